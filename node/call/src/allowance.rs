@@ -4,6 +4,7 @@
 //! node has leased from the cluster-wide limits.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use holdline_model::Name;
 use holdline_model::limit::LimitRequest;
@@ -46,4 +47,11 @@ impl Allowance for Unlimited {
     fn take(&self, _request: &LimitRequest<'_>, _again: bool) -> Allowed {
         Allowed::Pass
     }
+}
+
+/// Bounds the rate at which emergency calls bypass limits.
+pub trait EmergencyRate: fmt::Debug + Send + Sync {
+    /// Returns whether another emergency call of `tenant` from `source` may bypass limits. Each
+    /// invocation counts towards the bypass rate.
+    fn passes_limits(&self, tenant: &Name, source: IpAddr) -> bool;
 }

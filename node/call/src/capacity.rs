@@ -11,7 +11,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use holdline_model::{CallRecord, Name, Phase};
+use holdline_model::{CallRecord, LegRecord, Name, Phase};
 use parking_lot::Mutex;
 
 /// The capacity limits of a node.
@@ -75,6 +75,11 @@ impl CallCapacity {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns whether the node's call memory is exhausted.
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes() >= self.options.bytes.get()
+    }
+
     /// Returns whether there is capacity for another call from `originator`.
     pub(crate) fn has_capacity(&self, originator: &Originator) -> bool {
         let all = self.bytes();
@@ -132,11 +137,6 @@ impl CapacityGuard {
         self.set(Usage { calls, bytes: bytes_of(record) + COPIES * passing });
     }
 
-    /// Returns whether the node's call memory is exhausted.
-    pub(crate) fn is_full(&self) -> bool {
-        self.capacity.bytes() >= self.capacity.options.bytes.get()
-    }
-
     fn set(&mut self, used: Usage) {
         let before = std::mem::replace(&mut self.used, used);
         if before == used {
@@ -161,20 +161,13 @@ impl Drop for CapacityGuard {
 }
 
 fn bytes_of(record: &CallRecord) -> usize {
-    let early: usize = record.early.iter().map(|early| early.response.len()).sum();
-    let answer = record.answer.as_ref().map_or(0, |known| known.response.len() + known.ack.len());
+    let legs: usize = record.legs.iter().map(LegRecord::stored_bytes).sum();
+    let sdp: usize = record.legs.iter().map(|leg| leg.sdp.local.len() + leg.sdp.remote.len()).sum();
+    let answer = record.answer.as_ref().map_or(0, |known| known.response.len());
     let end = record.end.as_ref().map_or(0, |end| end.response.len());
-    let session = record.session.as_ref().map_or(0, |session| {
-        let changes = session.reinvite.iter().chain(&session.before);
-        let changes: usize = changes.map(|change| change.request.len()).sum();
-        let reliable: usize = session.reliable.iter().map(|known| known.response.len()).sum();
-        changes + reliable
-    });
     let otherwise = record.admission.redirect.as_ref().map_or(0, |left| left.len());
     let fields: usize = record.targets.iter().map(|it| it.edited_bytes()).sum();
-    CALL_BYTES
-        + fields
-        + COPIES * (record.invite.len() + early + answer + end + session + otherwise)
+    CALL_BYTES + fields + sdp + COPIES * (record.invite.len() + legs + answer + end + otherwise)
 }
 
 /// The approximate memory of a call without its messages.

@@ -1,16 +1,14 @@
 //! The read-only environment of an engine: options, routing, DNS results and listeners.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use holdline_model::{Flow, Millis, Target, Transport, UtcOffset};
+use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
+use holdline_model::{Flow, Target, Transport, UtcOffset};
 use holdline_routing::{
     Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, Trunk,
 };
 
-use crate::call::Ctx;
-use crate::udp_mtu::{LargeRequests, WithoutTcp};
-use crate::{CallOptions, EmergencyRate, Output};
+use crate::{CallCapacity, CallOptions, EmergencyRate};
 
 /// The configuration and lookups that all calls of an engine share.
 #[derive(Debug)]
@@ -24,6 +22,7 @@ pub(crate) struct Environment {
     pub(crate) trunks: Arc<holdline_routing::TrunksView>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) without_tcp: WithoutTcp,
+    pub(crate) capacity: Arc<CallCapacity>,
     pub(crate) utc_offset: UtcOffset,
 }
 
@@ -39,19 +38,20 @@ impl Environment {
             trunks: Arc::default(),
             listeners: Arc::default(),
             without_tcp: WithoutTcp::default(),
+            capacity: Arc::default(),
             utc_offset: UtcOffset::default(),
         }
     }
 
-    /// Creates the context in which a call handles one input.
-    pub(crate) fn ctx<'a>(&'a self, now: Millis, out: &'a mut VecDeque<Output>) -> Ctx<'a> {
-        let (options, routing, names) = (&self.options, &*self.routing, &*self.names);
-        Ctx { now, options, routing, names, trunks: &self.trunks, large: self.large(), out }
+    /// Returns the lookup of trunk hosts, for validating next hops.
+    pub(crate) fn hosts(&self) -> Option<TrunkHosts<'_>> {
+        Some(TrunkHosts { routing: &self.routing, names: &*self.names })
     }
 
     /// Returns the policy for requests that are too large for UDP.
     pub(crate) fn large(&self) -> LargeRequests<'_> {
-        LargeRequests::new(&self.options, &self.listeners, &self.without_tcp)
+        let (listeners, without_tcp) = (&self.listeners, &self.without_tcp);
+        LargeRequests { is_on: self.options.large_over_tcp, listeners, without_tcp }
     }
 
     /// Returns the trunk to which traffic on `flow` belongs.

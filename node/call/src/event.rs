@@ -4,7 +4,7 @@
 use std::fmt;
 
 use holdline_model::limit::{LimitReason, Operation};
-use holdline_model::{CallId, CdrId, Disposition, Flow, HangupBy, Name};
+use holdline_model::{CallId, Cause, CdrId, Disposition, Flow, HangupBy, Name};
 
 pub use holdline_registrar::{Authentication, Registration};
 use holdline_routing::CallOutcome;
@@ -75,6 +75,10 @@ pub enum Event {
         /// `None` if the commit reply did not include the CDR id.
         cdr: Option<CdrId>,
     },
+    /// A call that the switch was to originate was not admitted. It has no CDR.
+    NotOriginated { call: CallId, cause: Cause },
+    /// An end of a call could not be replaced. The call continues unchanged.
+    NotReplaced { call: CallId, cause: Cause },
     /// A call was rebuilt after a takeover.
     Recovered {
         call: CallId,

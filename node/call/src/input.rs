@@ -40,6 +40,8 @@ pub enum Input {
         /// `false` if this node failed to catch up.
         is_current: bool,
     },
+    /// An [`crate::Output::Query`] has finished.
+    Queried { call: CallId, query: crate::Query },
     /// This engine has become the owner of a slot.
     Gained {
         slot: SlotId,

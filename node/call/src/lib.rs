@@ -1,5 +1,9 @@
-//! The back-to-back user agent (B2BUA) and registrar: two dialogs per call, routing, and recovery
-//! of calls after a takeover.
+//! The call engine: admits calls, runs their controllers, and recovers them after a takeover. It
+//! also hosts the registrar.
+//!
+//! A call is a list of legs (`holdline-leg`) and a controller that decides what an event on one leg
+//! means for the others. `engine` matches inputs to calls, `admission` routes new calls, and
+//! `controller` runs each call.
 //!
 //! The crate is sans-IO: it has no clock, sockets or entropy source. [`CallEngine`] consumes
 //! [`Input`]s and produces [`Output`]s. It proposes each change to a call as a `holdline-model`
@@ -17,53 +21,26 @@
 
 mod admission;
 mod allowance;
-mod await_apply;
-mod call;
-mod call_table;
+mod caller_id;
 mod capacity;
-mod dialogs;
-mod emergency;
+mod controller;
 mod engine;
 mod environment;
 mod event;
-mod index;
 mod input;
-mod load_shedding;
-mod messages;
-mod next_hop;
+mod loopback;
 mod options;
-mod out_of_dialog;
 mod output;
-mod rate_limited;
-mod reach;
-mod recovery;
-mod redirect;
-mod registrar;
-mod rejected_invites;
 mod replaces;
-mod rewrite;
-mod route_test;
 mod session_timer;
-mod source_check;
-mod terms;
-mod test_call;
-mod timers;
-mod transfer;
-mod trunk_calls;
-mod trust_boundary;
-mod udp_mtu;
 
-pub use allowance::{Allowance, Allowed, Throttled, Unlimited};
+pub use admission::{Originate, Party};
+pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};
 pub use capacity::{CallCapacity, CapacityOptions};
-pub use emergency::EmergencyRate;
-pub use engine::CallEngine;
+pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};
 pub use event::{Authentication, DropReason, Event, Registration, RejectReason, Unconfirmed};
+pub use holdline_leg::header_policy::is_editable;
+pub use holdline_registrar::{Directory, NoUsers, RegistrarOptions, USERS, Unreadable};
 pub use input::{Input, Undecided};
-pub use load_shedding::NewCall;
-pub use messages::is_editable;
-pub use next_hop::next_hop_name;
 pub use options::{CallOptions, InvalidOptions};
-pub use output::Output;
-pub use registrar::{Directory, NoUsers, RegistrarOptions, USERS, Unreadable};
-pub use route_test::{RouteExplanation, TestedCall};
-pub use test_call::TestInvite;
+pub use output::{Output, Query};

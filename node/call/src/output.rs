@@ -1,7 +1,8 @@
 //! The outputs of the engine.
 
 use bytes::Bytes;
-use holdline_model::{CallCommand, Flow, Register};
+use holdline_model::{CallCommand, CallId, Flow, Register};
+use holdline_sip::locate::LocateRequest;
 
 use crate::Event;
 
@@ -28,6 +29,16 @@ pub enum Output {
         /// Correlates the outcome with this request. Unique within the engine.
         ticket: u64,
     },
+    /// Something that a call needs from outside. When it is available, or has failed, send
+    /// [`crate::Input::Queried`]. The call may wait for that, for at most three seconds.
+    Query { call: CallId, query: Query },
     /// An occurrence to count or log.
     Event(Event),
+}
+
+/// A request to the outside.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Query {
+    /// Resolve a host name, so that [`holdline_routing::Names`] knows the result.
+    Dns(LocateRequest),
 }

@@ -3,20 +3,19 @@
 //!
 //! Each side of a call knows only its own dialog, so its reference is useless to any other party.
 //! In a `Refer-To` we replace it with an opaque *handed-over* reference that any node can resolve.
-//! That reference identifies the call and the side, and proves that its creator knew the dialog.
+//! That reference identifies the call, and proves that its creator knew the dialog.
 //! When an INVITE arrives with either form, it is translated to the dialog of the call's other
-//! side. [`crate::transfer`] authorizes its use.
+//! side. `admission::transfer` authorizes its use.
 //!
 //! Invariant: one side's Call-ID and tags are never disclosed to another side.
 
 use std::net::SocketAddr;
 
+use holdline_leg::dialog::tag_of;
 use holdline_model::{CallId, CallIdentifier, CallRecord, Dialog, IdentifierKind, Phase, Side};
 use holdline_sip::digest::fingerprint;
 use holdline_sip::message::{Address, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-
-use crate::dialogs;
 
 /// A reference to a dialog. `to_tag` is the tag of the message's recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,19 +57,13 @@ impl<'a> DialogName<'a> {
         Some(Self { call_id, to_tag: to_tag?, from_tag: from_tag?, is_early_only })
     }
 
-    /// Returns the call and side that the reference identifies, from our tag or from the Call-ID of
-    /// a handed-over reference.
-    pub(crate) fn call(&self) -> Option<(CallId, Side)> {
+    /// Returns the call that the reference identifies, from our tag or from the Call-ID of a
+    /// handed-over reference.
+    pub(crate) fn call(&self) -> Option<CallId> {
         let of = |text: &str| {
-            let token = CallIdentifier::from_tag(text.as_bytes())?;
-            match token.kind {
-                IdentifierKind::CallerTag => Some((token.call, Side::Caller)),
-                IdentifierKind::CalleeTag => Some((token.call, Side::Callee)),
-                IdentifierKind::HandedOver(side) => Some((token.call, side)),
-                IdentifierKind::CalleeCallId
-                | IdentifierKind::Branch
-                | IdentifierKind::Stateless => None,
-            }
+            use IdentifierKind::{CalleeTag, CallerTag, HandedOver};
+            let identifier = CallIdentifier::from_tag(text.as_bytes())?;
+            matches!(identifier.kind, CallerTag | CalleeTag | HandedOver).then_some(identifier.call)
         };
         if self.is_handed_over() {
             return of(self.call_id);
@@ -80,54 +73,46 @@ impl<'a> DialogName<'a> {
 
     /// Returns whether this is a handed-over reference, which we created when relaying a REFER.
     pub(crate) fn is_handed_over(&self) -> bool {
-        let token = CallIdentifier::from_tag(self.call_id.as_bytes());
-        token.is_some_and(|token| matches!(token.kind, IdentifierKind::HandedOver(_)))
+        let identifier = CallIdentifier::from_tag(self.call_id.as_bytes());
+        identifier.is_some_and(|it| it.kind == IdentifierKind::HandedOver)
     }
 
     /// Builds the handed-over reference, or returns `None` if the dialog is not ours.
     ///
     /// It reveals none of the dialog's identifiers, and creating it requires all three.
     fn handed_over(&self) -> Option<String> {
-        let (call, side) = self.call().filter(|_| !self.is_handed_over())?;
+        let call = self.call().filter(|_| !self.is_handed_over())?;
         let is_ours = CallIdentifier::from_tag(self.to_tag.as_bytes()).is_some();
         let (ours, theirs) =
             if is_ours { (self.to_tag, self.from_tag) } else { (self.from_tag, self.to_tag) };
         let (call_id, [to_tag, from_tag]) =
-            (CallIdentifier::handed_over(call, side), proof_of(self.call_id, ours, theirs));
+            (CallIdentifier::handed_over(call), proof_of(self.call_id, ours, theirs));
         let early = if self.is_early_only { ";early-only" } else { "" };
         Some(format!("{call_id};to-tag={to_tag};from-tag={from_tag}{early}"))
     }
 
     /// Returns the side of `record` whose dialog matches this reference, in either form.
     pub(crate) fn side_in(&self, record: &CallRecord) -> Option<Side> {
-        let (call, side) = self.call()?;
-        let answer = record.answer.as_ref().filter(|_| call == record.call)?;
-        let dialog = match side {
-            Side::Caller => &answer.caller,
-            Side::Callee => &answer.callee,
-        };
-        let (ours, theirs) = (dialogs::tag_of(&dialog.local)?, dialogs::tag_of(&dialog.remote)?);
-        let tags = [self.to_tag, self.from_tag];
-        let is_it = if self.is_handed_over() {
-            proof_of(&dialog.call_id, ours, theirs) == tags
-        } else {
+        let is_named = |dialog: &Dialog| {
+            let Some((ours, theirs)) = tag_of(&dialog.local).zip(tag_of(&dialog.remote)) else {
+                return false;
+            };
+            let tags = [self.to_tag, self.from_tag];
+            if self.is_handed_over() {
+                return proof_of(&dialog.call_id, ours, theirs) == tags;
+            }
             self.call_id == dialog.call_id && (tags == [ours, theirs] || tags == [theirs, ours])
         };
-        is_it.then_some(side)
+        Side::BOTH.into_iter().find(|side| {
+            record.end_leg(*side).and_then(|leg| record.dialog(leg)).is_some_and(is_named)
+        })
     }
 
     /// Returns the dialog opposite the referenced one, if the call is answered and has not ended.
     pub(crate) fn other_dialog<'r>(&self, record: &'r CallRecord) -> Option<(Side, &'r Dialog)> {
         let is_up = matches!(record.phase, Phase::Answered | Phase::Confirmed);
         let other = self.side_in(record).filter(|_| is_up)?.other();
-        let answer = record.answer.as_ref()?;
-        Some((
-            other,
-            match other {
-                Side::Caller => &answer.caller,
-                Side::Callee => &answer.callee,
-            },
-        ))
+        Some((other, record.dialog(record.end_leg(other)?)?))
     }
 }
 
@@ -141,14 +126,14 @@ fn proof_of(call_id: &str, ours: &str, theirs: &str) -> [String; 2] {
 
 /// Formats a Replaces value for the peer of a dialog.
 pub(crate) fn replaces(dialog: &Dialog, is_early_only: bool) -> Option<String> {
-    let (ours, theirs) = (dialogs::tag_of(&dialog.local)?, dialogs::tag_of(&dialog.remote)?);
+    let (ours, theirs) = (tag_of(&dialog.local)?, tag_of(&dialog.remote)?);
     let early = if is_early_only { ";early-only" } else { "" };
     Some(format!("{};to-tag={theirs};from-tag={ours}{early}", dialog.call_id))
 }
 
 /// Formats a Target-Dialog value for the peer of a dialog.
 pub(crate) fn target_dialog(dialog: &Dialog) -> Option<String> {
-    let (ours, theirs) = (dialogs::tag_of(&dialog.local)?, dialogs::tag_of(&dialog.remote)?);
+    let (ours, theirs) = (tag_of(&dialog.local)?, tag_of(&dialog.remote)?);
     Some(format!("{};local-tag={theirs};remote-tag={ours}", dialog.call_id))
 }
 
@@ -250,7 +235,7 @@ mod tests {
     fn a_dialog_reference_is_replaced_by_an_opaque_proof() {
         let handed = |name: &str| map(&format!("<sip:carol@h?A=b&Replaces={name}>;a=b"));
         let one = handed(&format!("x%40phone%3Bto-tag%3D{OURS}a%3Bfrom-tag%3D77"));
-        let start = format!("<sip:carol@h?A=b&Replaces={OURS}ra%3Bto-tag%3D");
+        let start = format!("<sip:carol@h?A=b&Replaces={OURS}r%3Bto-tag%3D");
         assert!(one.starts_with(&start), "{one}");
         assert!(!one.contains("phone") && !one.contains(&format!("{OURS}a%")), "{one}");
         assert_eq!(one, handed(&format!("x%40phone%3Bfrom-tag%3D{OURS}a%3Bto-tag%3D77")));
@@ -279,13 +264,13 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_identifies_the_call_and_the_side() {
+    fn a_reference_identifies_the_call() {
         let name = format!("x;to-tag={OURS}a3;from-tag=1;early-only");
         let name = DialogName::of_replaces(&name).unwrap();
-        assert_eq!((name.call(), name.is_early_only), (Some((CALL, Side::Caller)), true));
+        assert_eq!((name.call(), name.is_early_only), (Some(CALL), true));
         let name = format!("x;remote-tag={OURS}b;local-tag=1");
         let name = DialogName::of_target_dialog(&name).unwrap();
-        assert_eq!(name.call(), Some((CALL, Side::Callee)));
+        assert_eq!(name.call(), Some(CALL));
         for bad in ["", "x", "x;to-tag=1", "x;from-tag=1"] {
             assert_eq!(DialogName::of_replaces(bad), None, "{bad}");
         }

@@ -6,26 +6,16 @@
 //! missing. A new owner needs only the committed expiry time.
 //!
 //! If neither peer supports timers, no expiry is committed. The switch refreshes both sides itself
-//! and ends the call when one stops responding (`call::alive`).
+//! and ends the call when one stops responding (`controller::liveness`).
 //!
 //! Everything here is a function of the messages and the committed record, so every owner sends the
 //! same headers.
 
-use holdline_model::{CallRecord, SessionTimer, Target};
+use holdline_leg::header_policy::TimerRewrite;
+use holdline_model::{CallRecord, Millis, SessionTimer, Target};
 use holdline_sip::message::{HeaderName, Message};
 
 use crate::CallOptions;
-
-/// How the session timer headers of a relayed message are treated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TimerRewrite {
-    /// Relay them unchanged.
-    Keep,
-    /// Remove them.
-    Strip,
-    /// Add this interval in seconds to a 2xx that has none, with the UAC as refresher.
-    Add(u32),
-}
 
 /// Returns the headers that request a timer from a target. Empty unless the mode is `Insert` and
 /// the caller requested no timer.
@@ -108,15 +98,20 @@ fn answered(
     }
 }
 
-/// Returns the session interval in seconds that a 2xx establishes, including one that we add.
-pub(crate) fn agreed(record: &CallRecord, timer: TimerRewrite, response: &Message) -> Option<u32> {
-    match (record.admission.timer, timer) {
-        (SessionTimer::Off, _) => None,
-        (SessionTimer::Pass | SessionTimer::Insert, TimerRewrite::Add(seconds)) => Some(seconds),
-        (SessionTimer::Pass | SessionTimer::Insert, TimerRewrite::Keep | TimerRewrite::Strip) => {
-            expires(response)
-        }
-    }
+/// Returns when the session expires, given a 2xx received at `at` (section 4). An interval that we
+/// add counts too.
+pub(crate) fn expiry(
+    record: &CallRecord,
+    at: Millis,
+    timer: TimerRewrite,
+    response: &Message,
+) -> Option<Millis> {
+    let seconds = match timer {
+        _ if record.admission.timer == SessionTimer::Off => return None,
+        TimerRewrite::Add(seconds) => seconds,
+        TimerRewrite::Keep | TimerRewrite::Strip => expires(response)?,
+    };
+    Some(at.plus_ms(u64::from(seconds.max(1)) * 1_000))
 }
 
 /// Returns whether the switch must refresh the session: the mode is `Insert` and no peer is the

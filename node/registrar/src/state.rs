@@ -13,7 +13,7 @@ use crate::options::RegistrarOptions;
 use crate::output::Registration;
 
 /// The reserved trunk name that call records use for registered users.
-pub const USERS: &str = "users";
+pub const USERS: &str = holdline_model::Target::USERS;
 
 /// The registrar for the slots that one shard owns.
 #[derive(Debug)]

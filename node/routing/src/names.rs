@@ -9,6 +9,11 @@ use holdline_sip::locate::{LocateRequest, Location};
 pub trait Names: fmt::Debug + Send + Sync {
     /// Returns the last result for a host, or `None` if it is unresolved or has no addresses.
     fn location(&self, host: &LocateRequest) -> Option<Arc<Location>>;
+
+    /// Returns `false` if a lookup would add to what [`Names::location`] knows.
+    fn is_fresh(&self, _host: &LocateRequest) -> bool {
+        true
+    }
 }
 
 /// Resolves no names.

@@ -19,9 +19,10 @@ pub(crate) fn enter_input(node: NodeId, input: &Input) -> Option<EnteredSpan> {
     let span = new_span(node)?;
     let (slot, call) = match input {
         Input::Sip { message, slot, .. } => (*slot, call_of(message)),
-        Input::Decided { call, .. } | Input::HangUp { call } | Input::InviteCopied { call, .. } => {
-            (call.slot, Some(*call))
-        }
+        Input::Decided { call, .. }
+        | Input::Queried { call, .. }
+        | Input::HangUp { call }
+        | Input::InviteCopied { call, .. } => (call.slot, Some(*call)),
         Input::Gained { slot, .. } | Input::Lost { slot } => (*slot, None),
         // The other inputs, such as a tick, may affect any call. Their outputs get their own spans.
         _ => return None,

@@ -27,6 +27,10 @@ impl Names for KnownNames {
     fn location(&self, query: &LocateRequest) -> Option<Arc<Location>> {
         self.0.last(query)?.ok()
     }
+
+    fn is_fresh(&self, query: &LocateRequest) -> bool {
+        self.0.is_fresh(query, Duration::ZERO)
+    }
 }
 
 /// Returns the transports and address families that these listeners support. The order of

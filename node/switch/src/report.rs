@@ -73,6 +73,9 @@ pub(crate) fn event(event: &Event) {
                 "timed out waiting for the peer's acknowledgment"
             );
         }
+        Event::NotOriginated { call, cause } | Event::NotReplaced { call, cause } => {
+            debug!(%call, status = cause.status, cause = %cause.text, "party not connected");
+        }
         // The trunk monitor counts these.
         Event::Trunk(_) => {}
     }
@@ -130,7 +133,7 @@ pub(crate) fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration
 }
 
 /// Updates the metrics of a [`holdline_model::WaitQueue`].
-pub(crate) fn queue(WaitReport { reason, entered, left, overflowed }: WaitReport) {
+pub(crate) fn queue(WaitReport { reason, entered, left, overflowed, .. }: WaitReport) {
     for (outcome, count) in [("queued", entered), ("queue_full", overflowed)] {
         if count > 0 {
             holdline_metrics::sip_waits_total(reason, outcome).increment(count);
@@ -138,14 +141,6 @@ pub(crate) fn queue(WaitReport { reason, entered, left, overflowed }: WaitReport
     }
     if entered != left {
         holdline_metrics::sip_queued_messages(reason).increment(entered as f64 - left as f64);
-    }
-}
-
-/// Updates the gauge of queued messages after a count changed from `before` to `now`.
-pub(crate) fn waiting(reason: &'static str, before: usize, now: usize) {
-    if before != now {
-        let count = |count| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
-        holdline_metrics::sip_queued_messages(reason).increment(count(now) - count(before));
     }
 }
 

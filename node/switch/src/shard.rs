@@ -15,16 +15,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use holdline_call::{Authentication, CallEngine, Event, Input, Output, Undecided};
+use holdline_call::{Authentication, CallEngine, Event, Input, Originate, Output, Undecided};
 use holdline_model::{
-    CallChange, CallId, CallRecord, Command, Epoch, Flow, Millis, Name, Reply, SlotId, Step,
+    CallChange, CallId, CallRecord, Cause, Command, Epoch, Flow, Millis, Name, Reply, SlotId, Step,
     Transport, WaitQueue,
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
-use holdline_sip::message::{Message, is_rejection};
+use holdline_sip::message::Message;
 use holdline_transport::Datagram;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -51,8 +51,8 @@ use crate::trunks::{ToTrunks, TrunkSender};
 pub enum ToShard {
     /// An input for the engine.
     Engine(Input),
-    /// The INVITE of a test call.
-    TestCall(Box<holdline_call::TestInvite>),
+    /// A call to originate. The reply is sent when its admission is decided.
+    Originate(Box<Originate>, oneshot::Sender<Result<CallId, Cause>>),
     /// A copy of an unanswered call's INVITE arrived at another address.
     InviteCopied { call: CallId, copy: u64 },
     /// The new listeners at the cluster's addresses.
@@ -91,7 +91,7 @@ pub(crate) struct ShardParts {
     pub(crate) trunk_calls: watch::Sender<BTreeMap<Name, u64>>,
     /// Reports call outcomes to the trunk monitor.
     pub(crate) to_trunks: TrunkSender,
-    /// Responses that are waiting for DNS.
+    /// The queries in flight.
     pub(crate) lookups: PendingLookups,
     /// Observes the engine's inputs and outputs for tracing.
     pub(crate) tap: TraceTap,
@@ -122,7 +122,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         buffered: WaitQueue::new("lease", MAX_BUFFERED).max_bytes(MAX_BUFFERED_BYTES, |input| {
             sent_once(input).map_or(0, |it| it.bytes().len())
         }),
-        waiting: [0; 6],
+        originated: HashMap::new(),
         rejections: RejectionLog::default(),
     };
     shard.run(stop).await;
@@ -178,8 +178,8 @@ struct Shard {
     expected: RecoveringSlots,
     /// Inputs that will not be retransmitted, buffered while the engine is suspended.
     buffered: WaitQueue<(), Input>,
-    /// The depths of the engine's queues as last reported.
-    waiting: [usize; 6],
+    /// The replies for originated calls whose admission is not yet decided.
+    originated: HashMap<CallId, oneshot::Sender<Result<CallId, Cause>>>,
     rejections: RejectionLog,
 }
 
@@ -204,7 +204,7 @@ impl Shard {
                 () = &mut stopped => return,
                 _ = self.decided.recv_many(&mut decided, BATCH) => {}
                 count = self.parts.inputs.recv_many(&mut inputs, BATCH) => if count == 0 { return },
-                found = self.parts.lookups.ready() => ready = found,
+                found = self.parts.lookups.ready() => ready.push(found),
                 caught_up = self.catch_up.ready() => ready = caught_up,
                 () = &mut timer => {}
             }
@@ -318,12 +318,8 @@ impl Shard {
             self.parts.trunk_calls.send_replace(calls.clone());
         }
         report::queue(self.expected.waiting.report());
-        report::queue(self.parts.lookups.waiting.report());
         report::queue(self.buffered.report());
-        let waiting = self.parts.engine.waiting().into_iter();
-        for ((reason, count), reported) in waiting.zip(&mut self.waiting) {
-            report::waiting(reason, std::mem::replace(reported, count), count);
-        }
+        self.parts.engine.wait_reports().into_iter().for_each(report::queue);
     }
 
     /// Returns whether the engine may resume after the lease is regained. The addresses return
@@ -358,17 +354,14 @@ impl Shard {
             ToShard::Engine(input) => {
                 let Some(input) = self.expected.pass(input) else { return };
                 let Some(input) = self.buffer_if_suspended(input) else { return };
-                let engine = &self.parts.engine;
-                let input = self.parts.lookups.pass(input, |response| engine.expects(response));
-                if let Some(input) = input {
-                    self.engine(input);
-                    self.parts.lookups.forget();
-                }
+                self.engine(input);
             }
-            ToShard::TestCall(invite) => {
-                let (flow, message, slot) = (invite.flow, invite.message.clone(), invite.slot);
-                self.parts.tap.input(now, &Input::Sip { flow, message, slot });
-                self.parts.engine.test_call(now, *invite);
+            ToShard::Originate(order, reply) => {
+                self.originated.retain(|_, reply| !reply.is_closed());
+                match self.parts.engine.originate(now, &order) {
+                    Ok(call) => _ = self.originated.insert(call, reply),
+                    Err(cause) => _ = reply.send(Err(cause)),
+                }
                 self.drain(now);
             }
             ToShard::InviteCopied { call, copy } => {
@@ -481,7 +474,6 @@ impl Shard {
                     self.send(flow, bytes);
                 }
                 Output::Propose(command) => {
-                    self.parts.lookups.sender_accepted();
                     let admits = matches!(command.change, CallChange::Admit(_));
                     let (call, step) = (command.call, command.step);
                     tracing::debug!(step = step.0, "proposing");
@@ -493,6 +485,11 @@ impl Shard {
                     self.propose(now, &Command::Register(command), ProposedFor::Register(ticket));
                 }
                 Output::CatchUp { ticket } => self.catch_up.request(ticket),
+                Output::Query { call, query } => {
+                    if let Some(outcome) = self.parts.lookups.start(call, query) {
+                        self.parts.engine.handle(now, outcome);
+                    }
+                }
                 Output::Event(Event::Trunk(outcome)) => {
                     self.parts.to_trunks.send(ToTrunks::Outcome(outcome));
                 }
@@ -504,6 +501,12 @@ impl Shard {
     /// Counts and logs an engine event.
     fn report(&mut self, now: Millis, event: &Event) {
         match event {
+            Event::Admitted { call, .. } => {
+                _ = self.originated.remove(call).map(|reply| reply.send(Ok(*call)));
+            }
+            Event::NotOriginated { call, cause } => {
+                _ = self.originated.remove(call).map(|reply| reply.send(Err(cause.clone())));
+            }
             Event::Authenticated { outcome: Authentication::Wrong { issued_to } } => {
                 self.parts.protection.auth_failed(*issued_to);
                 let (reason, from) = ("wrong_password", *issued_to);
@@ -525,9 +528,6 @@ impl Shard {
 
     fn send(&mut self, flow: Flow, bytes: Bytes) {
         debug_assert!(!self.suspended, "a shard without a lease sends nothing");
-        if !is_rejection(&bytes) {
-            self.parts.lookups.sender_accepted();
-        }
         if flow.transport != Transport::Udp {
             self.parts.egress.send(flow, bytes, 0);
             return;

@@ -316,7 +316,7 @@ fn canceled(response: &str, after_ms: u64) -> Ladder {
         call: id(1),
         signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(id(1)),
     }
-    .callee_tag();
+    .outbound_tag(holdline_model::Target::CALLEE);
     let of_leg =
         |start| format!("{start}\r\nf: <sip:secret>;tag={tag}\r\nCSeq: 1 INVITE\r\n\r\n").into();
     node.begin(1);

@@ -5,7 +5,9 @@
 
 use holdline_limit::LimitState;
 use holdline_model::limit::{LimitPermit, LimitVerdict};
-use holdline_model::{Admit, CallCommand, CallRecord, NodeId, Rejection, Reply, Step, limits};
+use holdline_model::{
+    Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Step, Target, limits,
+};
 
 use crate::{Action, ApplyOutcome, merged};
 
@@ -71,12 +73,28 @@ fn repeated(existing: &CallRecord, command: &CallCommand, admit: &Admit) -> Appl
     }
 }
 
-fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
-    if admit.targets.len() > limits::MAX_TARGETS {
+/// Checks targets that are added to the `known` ones of a call.
+pub(crate) fn targets_out_of_bounds(known: usize, targets: &[Target]) -> Option<&'static str> {
+    if known + targets.len() > limits::MAX_TARGETS {
         return Some("number of targets");
     }
-    if admit.targets.iter().any(|target| target.edited_fields() > limits::MAX_TARGET_FIELDS) {
-        return Some("number of header fields of a target");
+    let has_too_many = |target: &Target| target.edited_fields() > limits::MAX_TARGET_FIELDS;
+    targets.iter().any(has_too_many).then_some("number of header fields of a target")
+}
+
+/// Checks a party whose targets are added to the `known` ones of a call.
+pub(crate) fn dial_out_of_bounds(known: usize, dial: &Dial) -> Option<&'static str> {
+    if dial.targets.first().is_none_or(|first| first.parallel) {
+        return Some("first target");
+    }
+    let size = (dial.invite.len() > limits::MAX_MESSAGE_BYTES).then_some("size of the INVITE");
+    size.or_else(|| targets_out_of_bounds(known, &dial.targets))
+}
+
+fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
+    let callee = || dial_out_of_bounds(0, admit.callee.as_ref()?);
+    if let Some(what) = targets_out_of_bounds(0, &admit.targets).or_else(callee) {
+        return Some(what);
     }
     if admit.advertised.len() > limits::MAX_ADVERTISED {
         return Some("number of listeners");

@@ -3,11 +3,12 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, CdrId, Phase, Rejection, Reply, SlotRecord, limits, mutant,
+    CallChange, CallCommand, CallRecord, CdrId, Controller, LegId, Phase, Rejection, Reply,
+    SlotRecord, limits, mutant,
 };
 
-use crate::{Action, ApplyOutcome, LogPosition};
-use crate::{admit, answer, attempt, branch_failed, early, end, fail};
+use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
+use crate::{Action, ApplyOutcome, LogPosition, admit, end};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -31,49 +32,32 @@ pub(crate) fn apply<S: LimitState>(
     if let Some(outcome) = repeated_or_gap(&record, command) {
         return Ok(outcome);
     }
-    if !possible(record.phase, &command.change) {
+    if !is_possible(&record, &command.change) {
         return Ok(Err(Rejection::WrongPhase { call: command.call, phase: record.phase }));
     }
-    if command.attempts.as_ref().is_some_and(|it| it.len() > limits::MAX_TARGETS) {
-        return Ok(Err(Rejection::OutOfBounds { what: "number of attempts".to_owned() }));
+    if let Some(what) = out_of_bounds(&record, command) {
+        return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
     }
     record.advance(command);
-    let outcome = match &command.change {
-        CallChange::Admit(_) => Ok(Reply::Done),
-        CallChange::Attempt(change) => attempt::apply(state, &mut record, change)?,
-        CallChange::Early(change) => early::apply(&mut record, change),
-        CallChange::Answer(change) => answer::apply(&mut record, change, command.at),
-        CallChange::BranchFailed(change) => branch_failed::apply(&mut record, change),
-        CallChange::Cancel(_)
-        | CallChange::AckSeen(_)
-        | CallChange::Reinviting(_)
-        | CallChange::Reinvited(_)
-        | CallChange::ReinviteAcked(_)
-        | CallChange::Updated(_)
-        | CallChange::CseqAdvanced(_)
-        | CallChange::Pracked(_)
-        | CallChange::Merged(_)
-        | CallChange::Verified(_)
-        | CallChange::BranchesCanceled
-        | CallChange::LocalRequest(_) => bounded(&command.change).map(|()| {
-            record.change(&command.change, command.at, CdrId::default());
-            Reply::Done
-        }),
-        CallChange::Fail(change) => {
-            return fail::apply(state, position, record, &slot, command.at, change);
-        }
-        CallChange::End(end) => {
-            let change = (command.at, &command.change, end);
-            return end::apply(state, position, record, &slot, change);
-        }
-    };
-    if outcome.as_ref().is_ok_and(|reply| !matches!(reply, Reply::Limited(_))) {
-        if command.attempts.is_some() {
-            state.limits(|table| table.update_attempts(&record))?;
-        }
-        state.put_call(record)?;
+    if matches!(command.change, CallChange::Fail(_) | CallChange::End(_)) {
+        return end::apply(state, position, record, &slot, command);
     }
-    Ok(outcome)
+    let was_joining = matches!(record.controller, Controller::Join(_));
+    record.change(&command.change, command.at, CdrId::default());
+    record.assert_consistent();
+    let has_new_trunk = matches!(command.change, CallChange::Dial(_) | CallChange::Attempt(_));
+    // If the new trunk is at its concurrent call limit, nothing changes, and the proposer tries the
+    // following target.
+    if has_new_trunk && let Some(rejection) = state.limits(|table| table.attempt(&record))? {
+        return Ok(Ok(Reply::Limited(rejection)));
+    }
+    if has_new_trunk || was_joining {
+        state.limits(|table| table.track_call(&record))?;
+    } else if command.attempts.is_some() {
+        state.limits(|table| table.update_attempts(&record))?;
+    }
+    state.put_call(record)?;
+    Ok(Ok(Reply::Done))
 }
 
 fn stale(slot: &SlotRecord, command: &CallCommand) -> Option<Rejection> {
@@ -103,57 +87,91 @@ fn first_reply(record: &CallRecord) -> Reply {
     record.end.as_ref().map_or(Reply::Done, |end| Reply::Ended(end.cdr))
 }
 
-/// Returns whether a change is allowed in a phase.
-const fn possible(phase: Phase, change: &CallChange) -> bool {
+/// Returns whether a change is allowed in the state of a call.
+fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
+    let is_established = matches!(record.phase, Phase::Answered | Phase::Confirmed);
+    let is_bridged = record.phase == Phase::Inviting && record.controller == Controller::Bridge;
+    let has_targets_ringing = record.pending().next().is_some();
+    // A cancellation that is earlier in the log wins. A `Fail` then hangs up the target.
+    let may_answer = has_targets_ringing && record.cancel.is_none();
     match change {
         CallChange::Admit(_) => false,
-        CallChange::Attempt(_)
-        | CallChange::Early(_)
-        | CallChange::BranchFailed(_)
-        | CallChange::Cancel(_)
-        | CallChange::Answer(_)
-        | CallChange::Merged(_)
-        | CallChange::Fail(_) => matches!(phase, Phase::Inviting),
-        CallChange::AckSeen(_) => matches!(phase, Phase::Answered),
+        CallChange::Dial(dial) => match (record.phase, &record.controller) {
+            (Phase::Confirmed, Controller::Bridge) => true,
+            (Phase::Inviting, Controller::Originate(callee)) => {
+                !has_targets_ringing && dial.side == callee.side
+            }
+            _ => false,
+        },
+        CallChange::Attempt(_) | CallChange::Early(_) | CallChange::BranchFailed(_) => {
+            has_targets_ringing
+        }
+        CallChange::Cancel(_) => record.is_dialing(),
+        CallChange::Answer(_) => may_answer && is_bridged,
+        CallChange::Accepted(_) => may_answer && !is_bridged,
+        CallChange::Merged(_) | CallChange::Fail(_) => record.phase == Phase::Inviting,
+        CallChange::DialFailed(_) => is_established && record.is_dialing(),
+        CallChange::AckSeen(_) => record.phase == Phase::Answered,
         CallChange::End(_)
         | CallChange::Reinviting(_)
         | CallChange::Reinvited(_)
-        | CallChange::ReinviteAcked(_)
-        | CallChange::BranchesCanceled
+        | CallChange::ReinviteAcked { .. }
+        | CallChange::Retargeted { .. }
+        | CallChange::Released
         | CallChange::LocalRequest(_)
         | CallChange::Verified(_)
-        | CallChange::CseqAdvanced(_) => matches!(phase, Phase::Answered | Phase::Confirmed),
-        CallChange::Updated(_) | CallChange::Pracked(_) => !matches!(phase, Phase::Finished),
+        | CallChange::CseqAdvanced(_) => is_established,
+        CallChange::Updated(_)
+        | CallChange::Pracked(_)
+        | CallChange::Offer(_)
+        | CallChange::OfferAnswered(_) => record.phase != Phase::Finished,
     }
 }
 
-/// Checks that the SIP messages in a change are within the size limit.
-fn bounded(change: &CallChange) -> Result<(), Rejection> {
-    let (len, what) = match change {
-        CallChange::AckSeen(seen) | CallChange::ReinviteAcked(seen) => (seen.ack.len(), "ACK"),
-        CallChange::Reinviting(change) => (change.request.len(), "INVITE"),
-        CallChange::Reinvited(change) if change.request.len() > change.response.len() => {
-            (change.request.len(), "INVITE")
-        }
-        CallChange::Reinvited(change) => (change.response.len(), "answer"),
-        CallChange::Admit(_)
-        | CallChange::Attempt(_)
-        | CallChange::Early(_)
-        | CallChange::BranchFailed(_)
-        | CallChange::Cancel(_)
-        | CallChange::Answer(_)
-        | CallChange::Fail(_)
-        | CallChange::End(_)
-        | CallChange::Updated(_)
-        | CallChange::CseqAdvanced(_)
-        | CallChange::Pracked(_)
-        | CallChange::Merged(_)
-        | CallChange::Verified(_)
-        | CallChange::BranchesCanceled
-        | CallChange::LocalRequest(_) => return Ok(()),
-    };
-    if len > limits::MAX_MESSAGE_BYTES {
-        return Err(Rejection::OutOfBounds { what: format!("size of the {what}") });
+/// Returns the part of a command that exceeds a limit or refers to nothing.
+fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static str> {
+    let size =
+        |bytes: &[u8]| (bytes.len() > limits::MAX_MESSAGE_BYTES).then_some("size of a message");
+    let index = |is_valid: bool| (!is_valid).then_some("index of the target");
+    if command.attempts.as_ref().is_some_and(|it| it.len() > limits::MAX_TARGETS) {
+        return Some("number of attempts");
     }
-    Ok(())
+    match &command.change {
+        CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),
+        CallChange::Attempt(it) => {
+            let (at, known) = (usize::from(it.index), record.targets.len());
+            index(it.index > record.attempt && at <= known && at < known + it.targets.len())
+                .or_else(|| targets_out_of_bounds(known, &it.targets))
+                .or_else(|| size(&it.best.as_ref()?.response))
+        }
+        CallChange::Early(it) => {
+            let sent = record.leg(LegId::Inbound).map_or(0, |leg| leg.reliable().count());
+            let is_full = it.rseq.is_some() && sent >= limits::MAX_RELIABLE;
+            size(&it.response)
+                .or(index(record.is_pending(it.attempt)))
+                .or(is_full.then_some("number of reliable provisional responses"))
+        }
+        CallChange::BranchFailed(it) => {
+            let has_others = record.pending().any(|other| other != it.attempt);
+            index(record.is_pending(it.attempt) && has_others)
+                .or_else(|| size(&it.best.as_ref()?.response))
+        }
+        CallChange::Answer(it) => {
+            size(&it.callee.response).or(index(record.is_pending(it.callee.attempt)))
+        }
+        CallChange::Accepted(it) => size(&it.response).or(index(record.is_pending(it.attempt))),
+        CallChange::Fail(it) | CallChange::DialFailed(it) => {
+            let is_known = usize::from(it.attempt) < record.targets.len().max(1);
+            let may_have_answered = it.late_answer.is_none() || record.is_pending(it.attempt);
+            size(&it.response).or(index(is_known && may_have_answered))
+        }
+        CallChange::AckSeen(ack) | CallChange::ReinviteAcked { ack, .. } => size(ack),
+        CallChange::Reinviting(it) => size(&it.request),
+        CallChange::Reinvited(it) => size(&it.reinvite.request).or(size(&it.response)),
+        CallChange::Updated(it) => it.sdp.iter().find_map(|sdp| size(sdp)),
+        CallChange::Pracked(it) => it.sdp.iter().find_map(|sdp| size(sdp)),
+        CallChange::Offer(it) => size(&it.sdp),
+        CallChange::OfferAnswered(it) => size(&it.sdp),
+        _ => None,
+    }
 }

@@ -1,7 +1,8 @@
 //! Builds the CDR from the record of a call that ends.
 
 use holdline_model::{
-    CallRecord, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan, SlotRecord,
+    CallRecord, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan, Side,
+    SlotRecord,
 };
 
 use crate::LogPosition;
@@ -30,14 +31,11 @@ pub(crate) fn compose(
         call: record.call,
         tenant: record.admission.tenant.clone(),
         trunk_in: record.admission.trunk.clone(),
-        trunk_out: record
-            .targets
-            .get(usize::from(record.attempt))
-            .map(|target| target.trunk.clone()),
+        trunk_out: record.trunk(Side::Callee).cloned(),
         from: record.admission.from.clone(),
         to: record.admission.to.clone(),
         caller_call_id: record.admission.call_id.clone(),
-        callee_call_id: record.identifiers().callee_call_id(),
+        callee_call_id: record.call_id(Side::Callee),
         started_at,
         admitted_at: started_at.plus_ms(record.admission.permit.late_ms),
         answered_at: answered_at.map(|at| utc_offset.to_utc(at)),

@@ -23,12 +23,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
     CallChange, CallCommand, CallRecord, CdrRange, CdrRetention, ClockReading, ClusterId,
-    ClusterRecord, Command, ConfigVersion, Disposition, End, EndReason, Fail, GroupId, HangupBy,
-    LostCdrs, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, Sweep,
+    ClusterRecord, Command, ConfigVersion, End, EndReason, Fail, GroupId, HangupBy, LostCdrs,
+    Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, Sweep,
     TransferReason, limits,
 };
 use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
@@ -231,24 +230,10 @@ impl Restore<'_> {
         let (by, call) = (HangupBy::Switch, record.call);
         let cause = EndReason::Restored.cause(503);
         let change = match record.phase {
-            Phase::Inviting => CallChange::Fail(Box::new(Fail {
-                attempt: record.attempt,
-                by,
-                cause,
-                disposition: Disposition::Failed,
-                response: Bytes::new(),
-                late_answer: None,
-            })),
-            Phase::Answered | Phase::Confirmed | Phase::Finished => CallChange::End(End {
-                by,
-                cause,
-                ack_timed_out: false,
-                bye_caller: false,
-                bye_callee: false,
-                bye_cseq: None,
-                caller_cseq: 0,
-                callee_cseq: 0,
-            }),
+            Phase::Inviting => CallChange::Fail(Box::new(Fail::new(record.attempt, by, cause))),
+            Phase::Answered | Phase::Confirmed | Phase::Finished => {
+                CallChange::End(End::new(by, cause))
+            }
         };
         let (epoch, step, at) = (slot.epoch, record.step.next(), self.at.now);
         let command = Command::Call(CallCommand { call, epoch, step, at, change, attempts: None });

@@ -4,12 +4,12 @@
 //! derived from that set, so they cannot drift or become negative, and a new limit also counts the
 //! calls that were already active.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
 
 use holdline_model::limit::{LimitReason, LimitRejection, LimitRequest, Operation};
-use holdline_model::{CallId, CallRecord, Millis, Name, TrunkAttempts};
+use holdline_model::{CallId, CallRecord, Millis, Name, Side, TrunkAttempts};
 
 use crate::TrunkNames;
 use crate::per_key::value_of;
@@ -26,6 +26,8 @@ pub struct ActiveCall {
     pub trunk: Name,
     /// The outbound trunk of the current attempt.
     pub trunk_out: Option<Name>,
+    /// The trunks of further outbound legs, if the switch has dialed more than one party.
+    other_trunks: Box<[Name]>,
     source: IpAddr,
     caller: Box<str>,
     /// The dialed number.
@@ -43,11 +45,15 @@ impl ActiveCall {
     #[must_use]
     pub fn new(record: &CallRecord) -> Self {
         let admission = &record.admission;
+        let callee = record.trunk(Side::Callee);
+        let others = record.legs.iter().filter(|leg| !leg.is_leaving());
+        let others = others.filter_map(|leg| Some(&record.target(leg.id)?.trunk));
         Self {
             pop: admission.demand.pop.clone(),
             tenant: admission.tenant.clone(),
             trunk: admission.trunk.clone(),
-            trunk_out: trunk_of(record, record.attempt),
+            trunk_out: callee.cloned(),
+            other_trunks: others.filter(|trunk| Some(*trunk) != callee).cloned().collect(),
             source: admission.flow.peer.ip(),
             caller: truncate(&admission.demand.caller).into(),
             called: truncate(&admission.demand.called).into(),
@@ -68,11 +74,6 @@ impl ActiveCall {
             called: &self.called,
         }
     }
-}
-
-/// Returns the outbound trunk of the given attempt.
-pub(crate) fn trunk_of(record: &CallRecord, attempt: u16) -> Option<Name> {
-    record.targets.get(usize::from(attempt)).map(|target| target.trunk.clone())
 }
 
 /// The set of active calls.
@@ -144,10 +145,7 @@ impl ActiveCalls {
         let counted = self.active.get(&call);
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
             let Some(value) = self.value_in(concurrent, request, trunk_out) else { continue };
-            let before = counted.and_then(|tracked| {
-                self.value_in(concurrent, &tracked.request(), tracked.trunk_out.as_deref())
-            });
-            if before.as_deref() == Some(&*value) {
+            if counted.is_some_and(|call| self.values_in(concurrent, call).contains(&value)) {
                 continue;
             }
             if self.counts.get(&(at, value)).copied().unwrap_or(0) >= concurrent.calls {
@@ -171,24 +169,29 @@ impl ActiveCalls {
 
     fn count(&mut self, plan: &LimitPlan, tracked: &ActiveCall, is_added: bool) {
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
-            let Some(value) =
-                self.value_in(concurrent, &tracked.request(), tracked.trunk_out.as_deref())
-            else {
-                continue;
-            };
-            let key = (at, value);
-            let count = self.counts.get(&key).copied().unwrap_or(0);
-            debug_assert!(
-                is_added || count > 0,
-                "limit {} never counted this call",
-                concurrent.name
-            );
-            let count = if is_added { count.saturating_add(1) } else { count.saturating_sub(1) };
-            match count {
-                0 => self.counts.remove(&key),
-                count => self.counts.insert(key, count),
-            };
+            for value in self.values_in(concurrent, tracked) {
+                let key = (at, value);
+                let count = self.counts.get(&key).copied().unwrap_or(0);
+                debug_assert!(
+                    is_added || count > 0,
+                    "limit {} never counted this call",
+                    concurrent.name
+                );
+                let count =
+                    if is_added { count.saturating_add(1) } else { count.saturating_sub(1) };
+                match count {
+                    0 => self.counts.remove(&key),
+                    count => self.counts.insert(key, count),
+                };
+            }
         }
+    }
+
+    /// Returns the keys under which a limit counts an active call, each once.
+    fn values_in(&self, concurrent: &ConcurrentLimit, call: &ActiveCall) -> BTreeSet<Box<str>> {
+        let others = call.other_trunks.iter().map(|trunk| Some(trunk.as_str()));
+        let trunks = [call.trunk_out.as_deref()].into_iter().chain(others);
+        trunks.filter_map(|trunk| self.value_in(concurrent, &call.request(), trunk)).collect()
     }
 
     /// Returns the key under which a limit counts a call, or `None` if the limit does not match the

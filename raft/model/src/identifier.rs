@@ -7,31 +7,31 @@
 //! | identifier | name |
 //! |---|---|
 //! | tag towards the caller | `a`, followed by a number if the dialog belongs to a particular callee |
-//! | tag towards the callee | `b` |
-//! | Call-ID of the callee's leg | `c` |
+//! | tag on an outbound leg | `b`, followed by the number of the party unless it is the first callee |
+//! | Call-ID of an outbound leg | `c`, likewise |
 //! | branch | `.` and a suffix |
 //!
 //! The MAC covers the name and uses the call's [`CallKey`], so knowing the call's ID or one identifier
 //! does not reveal any other.
 //!
 //! Two identifiers are public and have no MAC. The tag of a stateless response is `hl`, 20 zeros
-//! and `s`. The Call-ID that stands for a dialog in a `Refer-To` is `hl`, the call's ID and `ra` or
-//! `rb`; the tags next to it authenticate it (see `node/call`).
+//! and `s`. The Call-ID that stands for a dialog in a `Refer-To` is `hl`, the call's ID and `r`;
+//! the tags next to it authenticate it (see `node/call`).
 
 use crate::ids::hex;
-use crate::{CallId, CallKey, IdentifierKey, Side, SlotId};
+use crate::{CallId, CallKey, IdentifierKey, SlotId};
 
 /// The kind of a call identifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdentifierKind {
     /// Our tag in the dialog with the caller.
     CallerTag,
-    /// Our tag in the dialog with the callee.
+    /// Our tag on an outbound leg.
     CalleeTag,
-    /// The Call-ID of the dialog with the callee.
+    /// The Call-ID of an outbound leg.
     CalleeCallId,
-    /// The Call-ID that stands for this side's dialog in a `Refer-To`.
-    HandedOver(Side),
+    /// The Call-ID that stands for one of the call's dialogs in a `Refer-To`.
+    HandedOver,
     /// The branch of a request that we sent.
     Branch,
     /// The tag of a stateless response, which belongs to no call.
@@ -69,12 +69,12 @@ impl<'a> CallIdentifier<'a> {
     #[must_use]
     pub fn from_tag(text: &'a [u8]) -> Option<Self> {
         let (call, mac, name) = parts(text.strip_prefix(MARK.as_bytes())?)?;
+        let is_number = |text: &[u8]| text.iter().all(u8::is_ascii_digit);
         let kind = match name {
-            [b'a', index @ ..] if index.iter().all(u8::is_ascii_digit) => IdentifierKind::CallerTag,
-            b"b" => IdentifierKind::CalleeTag,
-            b"c" => IdentifierKind::CalleeCallId,
-            b"ra" => IdentifierKind::HandedOver(Side::Caller),
-            b"rb" => IdentifierKind::HandedOver(Side::Callee),
+            [b'a', rest @ ..] if is_number(rest) => IdentifierKind::CallerTag,
+            [b'b', rest @ ..] if is_number(rest) => IdentifierKind::CalleeTag,
+            [b'c', rest @ ..] if is_number(rest) => IdentifierKind::CalleeCallId,
+            b"r" => IdentifierKind::HandedOver,
             b"s" => IdentifierKind::Stateless,
             _ => return None,
         };
@@ -100,14 +100,10 @@ impl<'a> CallIdentifier<'a> {
         [MARK, NO_CALL.to_string().as_str(), "s"].concat()
     }
 
-    /// Returns the Call-ID that stands for one side's dialog in a `Refer-To`.
+    /// Returns the Call-ID that stands for one of a call's dialogs in a `Refer-To`.
     #[must_use]
-    pub fn handed_over(call: CallId, side: Side) -> String {
-        let name = match side {
-            Side::Caller => "ra",
-            Side::Callee => "rb",
-        };
-        [MARK, call.to_string().as_str(), name].concat()
+    pub fn handed_over(call: CallId) -> String {
+        [MARK, call.to_string().as_str(), "r"].concat()
     }
 }
 
@@ -138,16 +134,16 @@ impl CallIdentifiers {
         self.make(MARK, &format!("a{number}"))
     }
 
-    /// Returns our tag in the dialog with the callee.
+    /// Returns our tag on the outbound legs to a party.
     #[must_use]
-    pub fn callee_tag(&self) -> String {
-        self.make(MARK, "b")
+    pub fn outbound_tag(&self, party: u8) -> String {
+        if party == 1 { self.make(MARK, "b") } else { self.make(MARK, &format!("b{party}")) }
     }
 
-    /// Returns the Call-ID of the dialog with the callee.
+    /// Returns the Call-ID of the outbound legs to a party.
     #[must_use]
-    pub fn callee_call_id(&self) -> String {
-        self.make(MARK, "c")
+    pub fn call_id(&self, party: u8) -> String {
+        if party == 1 { self.make(MARK, "c") } else { self.make(MARK, &format!("c{party}")) }
     }
 
     /// Returns a branch. `suffix` must be a SIP token that is unique among the call's requests.
@@ -175,7 +171,7 @@ impl IdentifierKey {
     #[must_use]
     pub fn is_forged(&self, identifier: &CallIdentifier<'_>) -> bool {
         let is_public =
-            matches!(identifier.kind, IdentifierKind::Stateless | IdentifierKind::HandedOver(_));
+            matches!(identifier.kind, IdentifierKind::Stateless | IdentifierKind::HandedOver);
         (identifier.is_signed() || !is_public)
             && !self.for_call(identifier.call).has_signed(identifier)
     }
@@ -206,17 +202,17 @@ mod tests {
         for (text, kind) in [
             (ours.caller_tag(), IdentifierKind::CallerTag),
             (ours.dialog_tag(11), IdentifierKind::CallerTag),
-            (ours.callee_tag(), IdentifierKind::CalleeTag),
-            (ours.callee_call_id(), IdentifierKind::CalleeCallId),
+            (ours.outbound_tag(1), IdentifierKind::CalleeTag),
+            (ours.call_id(2), IdentifierKind::CalleeCallId),
         ] {
             let identifier = CallIdentifier::from_tag(text.as_bytes()).unwrap();
             assert_eq!((identifier.call, identifier.kind), (CALL, kind));
             assert!(ours.has(&identifier) && !KEY.is_forged(&identifier));
         }
-        let handed_over = CallIdentifier::handed_over(CALL, Side::Callee);
+        let handed_over = CallIdentifier::handed_over(CALL);
         let kind =
             CallIdentifier::from_tag(handed_over.as_bytes()).map(|identifier| identifier.kind);
-        assert_eq!(kind, Some(IdentifierKind::HandedOver(Side::Callee)));
+        assert_eq!(kind, Some(IdentifierKind::HandedOver));
         let stateless = CallIdentifier::stateless_tag();
         let stateless = CallIdentifier::from_tag(stateless.as_bytes());
         assert_eq!(stateless.map(|identifier| identifier.kind), Some(IdentifierKind::Stateless));

@@ -13,6 +13,7 @@ pub mod access;
 pub mod alarm;
 mod aor;
 mod certified;
+mod change;
 mod cidr;
 pub mod command;
 pub mod deck;
@@ -45,20 +46,7 @@ pub use identifier_key::{CallKey, IdentifierKey};
 pub use ids::{CallId, CdrId, ClusterId, Epoch, GroupId, Incarnation, NodeId, SlotId, Step};
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use name::Name;
-pub use record::EndReason;
-pub use record::{
-    Admission, AnswerState, Binding, BranchFailure, Branches, CallRecord, CancelCause, Cause, Cdr,
-    CdrRetention, CdrSink, ClusterRecord, ConfigVersion, CseqShift, Dialog, DisabledTrunk,
-    DisabledTrunks, Disposition, EarlyState, EndState, FormerContact, Ha1, HangupBy,
-    InvalidPattern, Listener, LocationRecord, MemberState, NodeRecord, NodeRole, NumberPattern,
-    OwnerSpan, Phase, RegistrarTotals, Reinvite, ReliableProvisional, Removal, Roster, RosterEntry,
-    SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
-};
-pub use record::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
-pub use record::{CdrCutoff, PendingRetention};
-pub use record::{CdrRange, LostCdrs};
-pub use record::{Outage, ServiceHistory};
-pub use record::{TrunkAttempt, TrunkAttempts, TrunkIdentity};
+pub use record::*;
 pub use state::State;
 pub use time::{ClockReading, Millis, UtcOffset};
 pub use wait::{WaitQueue, WaitReport};

@@ -48,6 +48,10 @@ pub const MAX_MESSAGE_BYTES: usize = 65_535;
 /// The maximum number of reliable provisional responses in one call.
 pub const MAX_RELIABLE: usize = 16;
 
+/// The maximum number of consecutive re-INVITEs that the switch sends on a leg by itself. It ends
+/// the exchange between two peers that change their SDP in every answer.
+pub const MAX_OFFERS: u8 = 4;
+
 /// How far the CSeq numbers of relayed requests may get ahead of the committed record. A successor
 /// numbers its own requests above this margin.
 pub const CSEQ_AHEAD: u32 = 1_000;

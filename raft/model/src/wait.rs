@@ -39,6 +39,8 @@ struct Waiting<T> {
 pub struct WaitReport {
     /// What the queue's items wait for, as a metric label.
     pub reason: &'static str,
+    /// The number of items that wait now.
+    pub len: usize,
     /// The number of items that were queued.
     pub entered: u64,
     /// The number of items that were removed, for any reason.
@@ -49,7 +51,7 @@ pub struct WaitReport {
 
 impl WaitReport {
     const fn empty(reason: &'static str) -> Self {
-        Self { reason, entered: 0, left: 0, overflowed: 0 }
+        Self { reason, len: 0, entered: 0, left: 0, overflowed: 0 }
     }
 }
 
@@ -173,7 +175,7 @@ impl<K: Ord, T> WaitQueue<K, T> {
     /// Returns the counts since the previous call.
     pub const fn report(&mut self) -> WaitReport {
         let next = WaitReport::empty(self.report.reason);
-        mem::replace(&mut self.report, next)
+        WaitReport { len: self.len, ..mem::replace(&mut self.report, next) }
     }
 
     fn extract(&mut self, mut is_done: impl FnMut(&K, &mut Waiting<T>) -> bool) -> Vec<T> {

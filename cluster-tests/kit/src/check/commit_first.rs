@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdline_model::hash::fnv1a;
-use holdline_model::{CallChange, CallCommand, Reply, Side};
+use holdline_model::{CallChange, CallCommand, Exchange, LegId, Reply, Target};
 
 use crate::peer::{UaMessage, UaMethod};
 
@@ -28,8 +28,7 @@ pub struct CommitFirst {
 struct Committed {
     caller_call_id: String,
     late_offer: bool,
-    /// Whether each target is tried in parallel with the previous one.
-    parallel: Vec<bool>,
+    targets: Vec<Target>,
     attempt: u16,
     /// Parallel branches that have failed.
     over: BTreeSet<u16>,
@@ -49,18 +48,25 @@ struct Committed {
     late_answer: bool,
     ended: bool,
     cseq: u32,
-    /// Re-INVITEs by sender and CSeq number: those committed as pending, and those with a final
-    /// response.
-    reinviting: BTreeSet<(Side, u32)>,
-    reinvited: BTreeMap<(Side, u32), u16>,
-    /// Whether the last re-INVITE's final response was acknowledged.
-    reinvite_acked: bool,
-    late_reinvite: bool,
-    updated: BTreeSet<(Side, u32)>,
-    /// Requests that the switch originated, by recipient and CSeq number.
-    local_requests: BTreeSet<(Side, u32)>,
-    /// Re-INVITEs that were rejected with 491 or 500.
-    rejected: BTreeSet<(Side, u32)>,
+    /// Re-INVITEs that were committed as pending, and those with a final response.
+    reinviting: Vec<Exchange>,
+    reinvited: Vec<(Exchange, u16)>,
+    /// The legs whose last re-INVITE had no offer, and whose ACK is not yet committed.
+    late_reinvites: BTreeSet<LegId>,
+    updated: Vec<Exchange>,
+    /// The CSeq numbers reserved for the switch's own requests.
+    local_requests: BTreeSet<(LegId, u32)>,
+    /// The switch's own re-INVITEs that have no committed outcome.
+    offers: BTreeMap<LegId, u32>,
+    /// Whether a re-INVITE was rejected with 491 or 500.
+    has_rejected: bool,
+    /// Targets that answered a party that the switch dialed, and whether their ACK must wait for an
+    /// SDP answer.
+    accepted: BTreeMap<u16, bool>,
+    /// The number of targets that had been tried when dialing a party last failed.
+    abandoned: u16,
+    /// Whether a party has been dialed to replace another, and its SDP was accepted.
+    has_joined: bool,
 }
 
 impl Committed {
@@ -68,7 +74,23 @@ impl Committed {
     fn is_tried(&self, target: u16) -> bool {
         let after = usize::from(self.attempt) + 1..=usize::from(target);
         target <= self.attempt
-            || after.into_iter().all(|index| self.parallel.get(index) == Some(&true))
+            || after.into_iter().all(|index| self.targets.get(index).is_some_and(|it| it.parallel))
+    }
+
+    /// Returns whether a response goes to the sender of a relayed request.
+    fn is_response_in(&self, exchange: &Exchange, response: &UaMessage) -> bool {
+        let party = match exchange.from {
+            LegId::Inbound => None,
+            LegId::Outbound(index) => self.targets.get(usize::from(index)).map(|it| it.party),
+        };
+        let is_leg = match party {
+            None => response.call_id() == self.caller_call_id,
+            Some(Target::CALLEE) => {
+                response.call_id() != self.caller_call_id && response.call_id().ends_with('c')
+            }
+            Some(party) => response.call_id().ends_with(&format!("c{party}")),
+        };
+        is_leg && exchange.cseq == response.cseq().0
     }
 }
 
@@ -150,12 +172,33 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.caller_call_id.clone_from(&admit.call_id);
             call.cseq = admit.cseq;
             call.late_offer = admit.invite.ends_with(b"\r\n\r\n");
-            call.parallel = admit.targets.iter().map(|target| target.parallel).collect();
+            call.targets.clone_from(&admit.targets);
+        }
+        CallChange::Dial(dial) => {
+            let tried = (0..).take_while(|it| call.is_tried(*it)).count();
+            call.targets.truncate(tried);
+            call.targets.extend(dial.targets.iter().cloned());
+            call.attempt = u16::try_from(tried).unwrap_or(u16::MAX);
+            call.late_offer = dial.invite.ends_with(b"\r\n\r\n");
+            (call.canceled, call.declined, call.has_joined) = (false, false, false);
+        }
+        CallChange::Accepted(it) => _ = call.accepted.insert(it.attempt, call.late_offer),
+        CallChange::DialFailed(_) => {
+            call.abandoned = u16::try_from(call.targets.len()).unwrap_or(u16::MAX)
+        }
+        CallChange::Offer(offer) => {
+            call.local_requests.insert((offer.request.to, offer.request.cseq));
+            call.offers.insert(offer.request.to, offer.request.cseq);
+        }
+        CallChange::OfferAnswered(it) => {
+            call.offers.remove(&it.leg);
+            call.has_joined |= it.status < 300;
+            call.answered |= it.status < 300;
         }
         CallChange::Attempt(attempt) => {
             call.attempt = call.attempt.max(attempt.index);
-            let at = usize::from(attempt.index).min(call.parallel.len());
-            call.parallel.splice(at..at, attempt.targets.iter().map(|target| target.parallel));
+            let at = usize::from(attempt.index).min(call.targets.len());
+            call.targets.splice(at..at, attempt.targets.iter().cloned());
         }
         CallChange::BranchFailed(over) => {
             call.over.insert(over.attempt);
@@ -174,20 +217,21 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.late_answer |= fail.late_answer.is_some();
         }
         CallChange::End(_) => call.ended = true,
-        CallChange::Reinviting(change) => {
-            call.reinviting.insert((change.from, change.cseq));
+        CallChange::Reinviting(it) => call.reinviting.push(it.exchange),
+        CallChange::Reinvited(it) => {
+            let exchange = it.reinvite.exchange;
+            call.reinvited.push((exchange, it.status));
+            call.late_reinvites.remove(&exchange.from);
+            call.late_reinvites
+                .extend(it.reinvite.request.ends_with(b"\r\n\r\n").then_some(exchange.from));
         }
-        CallChange::Reinvited(change) => {
-            call.reinvited.insert((change.from, change.cseq), change.status);
-            call.late_reinvite = change.request.ends_with(b"\r\n\r\n");
-            call.reinvite_acked = false;
-        }
-        CallChange::ReinviteAcked(_) => call.reinvite_acked = true,
-        CallChange::Updated(change) => {
-            call.updated.insert((change.from, change.cseq));
-        }
+        CallChange::ReinviteAcked { from, .. } => _ = call.late_reinvites.remove(from),
+        CallChange::Updated(it) => call.updated.push(it.exchange),
         CallChange::Pracked(_) => call.pracked = true,
-        CallChange::BranchesCanceled | CallChange::CseqAdvanced(_) | CallChange::Verified(_) => {}
+        CallChange::Released
+        | CallChange::Retargeted { .. }
+        | CallChange::CseqAdvanced(_)
+        | CallChange::Verified(_) => {}
     }
 }
 
@@ -197,19 +241,19 @@ fn missing_for_response(
     message: &UaMessage,
 ) -> Option<&'static str> {
     let over = call.answered || call.failed;
-    let from = if message.call_id() == call.caller_call_id { Side::Caller } else { Side::Callee };
-    let key = (from, message.cseq().0);
-    let is_in_dialog = from == Side::Callee || message.cseq().0 != call.cseq;
+    let is_in_dialog = message.call_id().starts_with("hl") || message.cseq().0 != call.cseq;
+    call.has_rejected |= is_in_dialog && matches!(status, 491 | 500);
+    let is_it = |exchange: &Exchange| call.is_response_in(exchange, message);
     if is_in_dialog && message.cseq().1.as_str() == "INVITE" {
         let (allowed, entry) = match status {
             // These rejections change no state.
-            491 | 500 => {
-                call.rejected.insert(key);
-                (true, "")
-            }
-            100..=199 => (call.reinviting.contains(&key), "the pending re-INVITE"),
+            491 | 500 => (true, ""),
+            100..=199 => (call.reinviting.iter().any(is_it), "the pending re-INVITE"),
             487 | 408 if call.ended => (true, ""),
-            _ => (call.reinvited.get(&key) == Some(&status), "the re-INVITE's final response"),
+            _ => (
+                call.reinvited.iter().any(|it| is_it(&it.0) && it.1 == status),
+                "the re-INVITE's final response",
+            ),
         };
         return (!allowed).then_some(entry);
     }
@@ -223,11 +267,14 @@ fn missing_for_response(
         (482, "INVITE") => (call.answered || call.merged, "the rejection of the copy"),
         (300..=699, "INVITE") => (call.failed || call.limited, "the failure or rejection"),
         (200, "CANCEL") if is_in_dialog => (true, ""),
-        (200..=299, "UPDATE") => (call.updated.contains(&key), "the UPDATE"),
+        (200..=299, "UPDATE") => (call.updated.iter().any(is_it), "the UPDATE"),
         (200..=299, "PRACK") => (call.pracked, "the PRACK"),
         (_, "INFO" | "REFER" | "NOTIFY" | "UPDATE") => (over, "the answer"),
         (200, "CANCEL") => (call.canceled || over, "the cancellation"),
-        (200, "BYE") => (call.ended || call.canceled || call.failed, "the end of the call"),
+        (200, "BYE") => (
+            call.ended || call.canceled || call.failed || call.has_joined || call.abandoned > 0,
+            "the end of the call",
+        ),
         _ => (false, "anything (unexpected rejection)"),
     };
     (!allowed).then_some(entry)
@@ -241,56 +288,88 @@ fn missing_for_request(call: &Committed, message: &UaMessage) -> Option<&'static
         .map(|rest| rest.split('.').next().unwrap_or_default())
         .and_then(|rest| rest.parse().ok())
         .unwrap_or(0);
-    if matches!(kind, 'p' | 'k') {
-        return missing_for_passed(call, message, suffix);
+    if let Some((leg, _)) = suffix.get(1..).and_then(|rest| rest.split_once('-')) {
+        let outbound = leg.strip_prefix('b').and_then(|index| index.parse().ok());
+        return missing_in_dialog(
+            call,
+            message,
+            kind,
+            outbound.map_or(LegId::Inbound, LegId::Outbound),
+        );
     }
     let is_fork = suffix.contains('.');
-    let given_up =
-        call.attempt > target || call.failed || call.declined || call.over.contains(&target);
+    let given_up = call.attempt.max(call.abandoned) > target
+        || call.failed
+        || call.ended
+        || call.declined
+        || call.over.contains(&target);
     // Once a parallel branch has answered, the others have lost.
-    let has_lost = call.answered && call.is_tried(target);
+    let is_first_party =
+        call.targets.get(usize::from(target)).is_none_or(|it| it.party == Target::CALLEE);
+    let has_winner =
+        (call.answered && is_first_party) || call.accepted.keys().any(|it| *it >= call.attempt);
+    let has_lost = has_winner && call.is_tried(target);
     let (allowed, entry) = match (message.cseq().1.as_str(), kind) {
         ("INVITE", 'i') => (call.is_tried(target), "the attempt"),
         ("CANCEL", 'i') => (call.canceled || given_up || has_lost, "the cancellation"),
         ("ACK", 'i') => (given_up || has_lost, "the outcome of the failed attempt"),
         ("ACK" | "BYE", 'a' | 'y') if is_fork => {
-            (given_up || call.answered, "the reason for ending the fork")
+            (given_up || has_winner, "the reason for ending the fork")
         }
-        ("ACK", 'a') => {
-            let offered = !call.late_offer || call.ack_seen || call.ended;
-            ((call.answered && offered) || call.late_answer, "the answer or the caller's ACK")
-        }
-        ("OPTIONS" | "UPDATE", 'q') => {
-            let to = if suffix.get(1..2) == Some("a") { Side::Caller } else { Side::Callee };
-            (call.local_requests.contains(&(to, message.cseq().0)), "the CSeq of the local request")
-        }
-        ("BYE", 'y') => (call.ended || call.late_answer, "the end of the call"),
+        ("ACK", 'a') => match call.accepted.get(&target) {
+            Some(needs_answer) => (!needs_answer || call.has_joined || given_up, "the SDP answer"),
+            None => {
+                let offered = !call.late_offer || call.ack_seen || call.ended;
+                let is_late = call.late_answer || call.abandoned > target;
+                ((has_winner && offered) || is_late, "the answer or the caller's ACK")
+            }
+        },
         _ => (false, "anything (unknown request)"),
     };
     (!allowed).then_some(entry)
 }
 
-/// Checks a relayed request. Its branch suffix encodes the destination side and the original CSeq
-/// number.
-fn missing_for_passed(call: &Committed, message: &UaMessage, suffix: &str) -> Option<&'static str> {
-    let from = if suffix.get(1..2) == Some("a") { Side::Callee } else { Side::Caller };
-    let number = suffix.get(2..).and_then(|number| number.parse().ok()).unwrap_or(0);
-    let status = call.reinvited.get(&(from, number)).copied().unwrap_or(0);
-    let kind = suffix.chars().next().unwrap_or(' ');
-    let (allowed, entry) = match (message.cseq().1.as_str(), kind) {
-        // The ACK is also allowed if the sender already got a rejection and will not retransmit.
-        ("ACK", 'p') => {
-            let rejected = call.rejected.contains(&(from, number));
-            (status >= 300 || rejected, "the re-INVITE's final response")
+/// Checks an in-dialog request. Its branch shows whether it is relayed (`p`), the switch's own
+/// (`q`), a BYE (`y`) or the ACK of a 2xx (`k`).
+fn missing_in_dialog(
+    call: &Committed,
+    message: &UaMessage,
+    kind: char,
+    to: LegId,
+) -> Option<&'static str> {
+    let (cseq, method) = message.cseq();
+    let is_own = call.local_requests.contains(&(to, cseq));
+    let is_renumbered = call.local_requests.range((to, cseq)..=(to, u32::MAX)).next().is_some();
+    let outcome = call.reinvited.iter().find(|(it, _)| (it.to, it.sent_cseq) == (to, cseq));
+    let (allowed, entry) = match (method.as_str(), kind, outcome) {
+        ("ACK", ..) if call.ended || call.failed => (true, ""),
+        ("ACK", _, Some((exchange, status))) => {
+            let is_last = call.reinvited.iter().rfind(|it| it.0.from == exchange.from) == outcome;
+            let is_waiting =
+                *status < 300 && is_last && call.late_reinvites.contains(&exchange.from);
+            (
+                (*status < 300) == (kind == 'k') && !is_waiting,
+                "the re-INVITE's final response or ACK",
+            )
         }
-        ("ACK", 'k') => {
-            let offered = !call.late_reinvite || call.reinvite_acked || call.ended;
-            ((200..300).contains(&status) && offered, "the re-INVITE's final response or ACK")
-        }
-        ("INVITE" | "CANCEL" | "UPDATE" | "INFO" | "REFER" | "NOTIFY", 'p') => {
+        ("ACK", ..) if is_own => (call.offers.get(&to) != Some(&cseq), "the answer to the offer"),
+        // The same request is never relayed again: its sender has a rejection, or it is renumbered.
+        ("ACK", ..) => (call.has_rejected || is_renumbered, "the re-INVITE's final response"),
+        ("INVITE" | "OPTIONS" | "UPDATE", 'q', _) => (is_own, "the CSeq of the local request"),
+        ("INVITE" | "CANCEL" | "UPDATE" | "INFO" | "REFER" | "NOTIFY", 'p', _) => {
             (call.answered, "the answer")
         }
-        ("PRACK", 'p') => (!call.early.is_empty(), "the provisional response"),
+        ("PRACK", 'p', _) => (!call.early.is_empty(), "the provisional response"),
+        ("BYE", 'y', _) => {
+            let is_dialed =
+                matches!(to, LegId::Outbound(target) if call.accepted.contains_key(&target));
+            let has_left = (call.has_joined
+                && !call.accepted.is_empty()
+                && to != LegId::Outbound(call.attempt))
+                || (is_dialed && call.failed)
+                || matches!(to, LegId::Outbound(target) if target >= call.attempt && target < call.abandoned);
+            (call.ended || call.late_answer || has_left, "the end of the call or of the leg")
+        }
         _ => (false, "anything (unknown in-dialog request)"),
     };
     (!allowed).then_some(entry)

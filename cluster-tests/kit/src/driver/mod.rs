@@ -87,7 +87,7 @@ pub struct World {
     /// Whether a call's address is served when a copy of its INVITE arrives, or `None` if its owner
     /// is not notified.
     pub is_served: Option<bool>,
-    /// The REGISTER proposals and read barriers, which the test must complete.
+    /// The REGISTER proposals, read barriers and queries, which the test must complete.
     pub requests: Vec<Output>,
     /// Whether the peers are the fixture's. The driver then checks each message and each commit.
     is_checked: bool,
@@ -106,8 +106,8 @@ pub fn extend(engine: &mut CallEngine, change: impl FnOnce(CallEngine) -> CallEn
 }
 
 /// Returns the depth of one of the engine's queues.
-pub fn waiting(engine: &CallEngine, queue: &str) -> usize {
-    engine.waiting().into_iter().find(|(name, _)| *name == queue).unwrap().1
+pub fn waiting(engine: &mut CallEngine, queue: &str) -> usize {
+    engine.wait_reports().into_iter().find(|it| it.reason == queue).unwrap().len
 }
 
 impl Default for World {
@@ -203,7 +203,8 @@ impl World {
         self.pump();
     }
 
-    fn pump(&mut self) {
+    /// Processes the outputs after a direct call to the engine.
+    pub fn pump(&mut self) {
         while let Some(output) = self.engine.poll() {
             match output {
                 Output::Send { flow, bytes } => {
@@ -217,6 +218,7 @@ impl World {
                     assert!(!self.is_checked, "this engine has no registrar");
                     self.requests.push(output);
                 }
+                Output::Query { .. } => self.requests.push(output),
                 Output::Propose(command) => {
                     self.proposed += 1;
                     self.held.push(command);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use holdline_model::{
-    CallRecord, Cause, Cdr, CdrId, Dialog, Epoch, HangupBy, Millis, Phase, SlotRecord, limits,
+    CallRecord, Cause, Cdr, CdrId, Dialog, Epoch, HangupBy, Millis, Phase, Side, SlotRecord, limits,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -154,7 +154,6 @@ impl CallView {
     #[must_use]
     pub fn new(record: &CallRecord, slot: Option<&SlotRecord>) -> Self {
         let admission = &record.admission;
-        let target = record.targets.get(usize::from(record.attempt));
         let date = |at| time::format(admission.utc_offset.to_utc(at));
         Self {
             id: record.call.to_string(),
@@ -163,7 +162,7 @@ impl CallView {
             owner: slot.map(|slot| slot.owner.0),
             tenant: admission.tenant.to_string(),
             trunk_in: admission.trunk.to_string(),
-            trunk_out: target.map(|target| target.trunk.to_string()),
+            trunk_out: record.trunk(Side::Callee).map(ToString::to_string),
             from: admission.from.clone(),
             to: admission.to.clone(),
             started_at: date(admission.at),
@@ -187,10 +186,10 @@ impl CallDetailView {
             owners: owners(record, slot),
             config_version: decision.map(|it| it.version),
             route: decision.and_then(|it| it.route.as_deref()).map(str::to_owned),
-            caller: LegView::caller(record),
-            callee: LegView::callee(record),
+            caller: LegView::new(record, Side::Caller),
+            callee: LegView::new(record, Side::Callee),
             targets: targets(record),
-            early_status: record.early.last().map(|early| early.status),
+            early_status: record.legs.iter().rev().find_map(|leg| Some(leg.early.as_ref()?.status)),
             cancel_reason: record.cancel.map(|cause| cancel_reason(cause).to_owned()),
             answer_deadline: Some(time::format(utc(record.answer_by))),
             end_deadline: answer.and_then(|answer| answer.end_by).map(utc).map(time::format),
@@ -256,22 +255,14 @@ impl CallEndView {
 }
 
 impl LegView {
-    fn caller(record: &CallRecord) -> Self {
+    fn new(record: &CallRecord, side: Side) -> Self {
+        let leg = record.end_leg(side);
+        let flow = leg.map(|leg| record.target(leg).map_or(record.admission.flow, |it| it.flow));
         Self {
-            call_id: record.admission.call_id.clone(),
-            peer: Some(record.admission.flow.peer),
-            local: Some(record.admission.flow.local),
-            dialog: record.answer.as_ref().map(|answer| DialogView::from(&answer.caller)),
-        }
-    }
-
-    fn callee(record: &CallRecord) -> Self {
-        let target = record.targets.get(usize::from(record.attempt));
-        Self {
-            call_id: record.identifiers().callee_call_id(),
-            peer: target.map(|target| target.flow.peer),
-            local: Some(record.admission.flow.local),
-            dialog: record.answer.as_ref().map(|answer| DialogView::from(&answer.callee)),
+            call_id: record.call_id(side),
+            peer: flow.map(|flow| flow.peer),
+            local: Some(flow.unwrap_or(record.admission.flow).local),
+            dialog: leg.and_then(|leg| record.dialog(leg)).map(DialogView::from),
         }
     }
 }

@@ -303,8 +303,8 @@ impl World {
                 Output::Send { flow, bytes } => self.send(id, flow.local, flow.peer, bytes),
                 Output::Propose(command) => self.propose(id, command),
                 Output::Event(event) => self.notice(id, &event),
-                Output::Register { .. } | Output::CatchUp { .. } => {
-                    self.violations.push("unexpected registrar output".to_owned())
+                Output::Register { .. } | Output::CatchUp { .. } | Output::Query { .. } => {
+                    self.violations.push("unexpected request to the node".to_owned())
                 }
             }
         }

@@ -114,7 +114,7 @@ fn a_queued_request_is_rejected_before_its_first_retransmission_is_due() {
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.pass(1);
     assert_eq!(world.summaries(), ["429 REGISTER > 203.0.113.5:5062"]);
-    assert_eq!(driver::waiting(&world.engine, "tokens"), 0);
+    assert_eq!(driver::waiting(&mut world.engine, "tokens"), 0);
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn queued_requests_are_dropped_when_their_slot_is_lost() {
     let text = Device::new().authenticated(&mut world);
     world.receive(&text);
     world.input(holdline_call::Input::Lost { slot: driver::SLOT });
-    assert_eq!(driver::waiting(&world.engine, "tokens"), 0);
+    assert_eq!(driver::waiting(&mut world.engine, "tokens"), 0);
 }
 
 #[test]

@@ -164,10 +164,13 @@ fn both_dialogs_are_recorded_per_rfc_3261_section_12() {
     assert_eq!(answer.caller.route_set, ["<sip:192.0.2.10;lr>"]);
     assert_eq!(answer.caller.remote_target, "sip:alice@192.0.2.10:5060");
     assert_eq!((answer.caller.local_cseq, answer.caller.remote_cseq), (0, 1));
-    assert_eq!(answer.callee.call_id, identifiers.callee_call_id());
+    assert_eq!(answer.callee.call_id, identifiers.call_id(holdline_model::Target::CALLEE));
     assert_eq!(answer.callee.local_cseq, 1);
     assert_eq!(answer.callee.remote_target, "sip:bob@198.51.100.1:5060");
-    assert_eq!(invite.from().tag, Some(identifiers.callee_tag().as_str()));
+    assert_eq!(
+        invite.from().tag,
+        Some(identifiers.outbound_tag(holdline_model::Target::CALLEE).as_str())
+    );
     let tag = ok.to().tag.unwrap();
     assert!(answer.caller.local.ends_with(&format!(";tag={tag}")));
     assert!(identifiers.has(&holdline_model::CallIdentifier::from_tag(tag.as_bytes()).unwrap()));

@@ -39,7 +39,6 @@ mod session_timer;
 mod setup;
 mod shedding;
 mod spoofing;
-mod test_call;
 mod transfer;
 mod transports;
 mod trunk_digest;

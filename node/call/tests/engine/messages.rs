@@ -8,10 +8,10 @@ fn the_outgoing_invite_is_derived_from_the_stored_one() {
     assert_eq!(out.request_uri(), Some("sip:+1555@198.51.100.1:5060"));
     let branch = identifiers.branch("i0");
     assert_eq!(values(&out, "Via"), [format!("SIP/2.0/UDP 192.0.2.1:5060;branch={branch}")]);
-    let tag = identifiers.callee_tag();
+    let tag = identifiers.outbound_tag(holdline_model::Target::CALLEE);
     assert_eq!(values(&out, "From"), [format!("\"Alice\" <sip:alice@192.0.2.1>;tag={tag}")]);
     assert_eq!(values(&out, "To"), ["<sip:+1555@192.0.2.1>"]);
-    assert_eq!(values(&out, "Call-ID"), [identifiers.callee_call_id()]);
+    assert_eq!(values(&out, "Call-ID"), [identifiers.call_id(holdline_model::Target::CALLEE)]);
     assert_eq!(values(&out, "CSeq"), ["1 INVITE"]);
     assert_eq!(values(&out, "Contact"), ["<sip:192.0.2.1:5060>"]);
     assert_eq!(values(&out, "Max-Forwards"), ["69"]);

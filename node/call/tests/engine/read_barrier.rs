@@ -43,7 +43,7 @@ fn a_call_waits_for_a_registration_committed_on_another_node() {
     let statuses: Vec<Option<u16>> = sent.iter().map(Message::status).collect();
     assert_eq!(statuses, [Some(100), None], "the call is admitted");
     assert_eq!(sent[1].request_uri(), Some("sip:alice@203.0.113.5:5062"));
-    assert_eq!(waiting(&world.engine, "apply"), 0);
+    assert_eq!(waiting(&mut world.engine, "apply"), 0);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_suspended_node_drops_waiting_calls_without_responding() {
     assert!(call(&mut world, "bob", "c1").is_empty());
     world.input(Input::Suspended(true));
     assert!(caught_up(&mut world, true).is_empty());
-    assert_eq!(waiting(&world.engine, "apply"), 0);
+    assert_eq!(waiting(&mut world.engine, "apply"), 0);
     world.input(Input::Suspended(false));
     assert!(
         call(&mut world, "bob", "c1").is_empty(),
@@ -154,7 +154,7 @@ fn a_register_waits_for_a_password_changed_on_another_node() {
     world.sent.clear();
     world.decide_held();
     assert_eq!(world.sent[0].1.status(), Some(200));
-    assert_eq!(waiting(&world.engine, "apply"), 0);
+    assert_eq!(waiting(&mut world.engine, "apply"), 0);
 }
 
 #[test]

@@ -16,8 +16,10 @@ impl NodeApi {
     pub async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
         // CDRs are indexed by Call-ID, and the Call-ID of the callee's leg follows from the call's ID.
         let Some(key) = self.state.identifier_key() else { return Ok(None) };
-        let call_id =
-            Some(CallIdentifiers { call, signing_key: key.for_call(call) }.callee_call_id());
+        let call_id = Some(
+            CallIdentifiers { call, signing_key: key.for_call(call) }
+                .call_id(holdline_model::Target::CALLEE),
+        );
         let mut query = CdrQuery { call_id, limit: 1, ..CdrQuery::default() };
         loop {
             let page = self.cdrs(&query).await?;

@@ -1,11 +1,9 @@
-//! Routing for test calls: through one trunk group whatever the number, with a maximum duration.
-
-use std::time::Duration;
+//! Routing for test calls: through one trunk group whatever the number.
 
 use holdline_model::Name;
 
 use super::{ResolvedRoute, Route, Routing};
-use crate::{Conditions, Rules};
+use crate::Conditions;
 
 impl Routing {
     /// Returns true if `number` could be an emergency number for any caller. Every short code could
@@ -33,13 +31,5 @@ impl Routing {
         let route = Route { group: Some(name.clone()), ..Route::default() };
         self.routes.push(ResolvedRoute { route, group });
         Some(self)
-    }
-
-    /// Replaces the rules for the users of `tenant` with a maximum call duration.
-    #[must_use]
-    pub fn with_max_duration(mut self, tenant: Name, longest: Duration) -> Self {
-        self.user_rules
-            .insert(tenant, Rules { max_duration: Some(longest), ..Rules::NONE.clone() });
-        self
     }
 }

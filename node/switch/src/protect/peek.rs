@@ -105,7 +105,7 @@ mod tests {
         let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
         assert!(is_in_dialog(&request("BYE", "sip:a@b", &ours, "x")));
         assert!(is_in_dialog(&request("ACK", "sip:a@b", &ours, "x")));
-        let on_the_callees_leg = tokens.callee_call_id();
+        let on_the_callees_leg = tokens.call_id(holdline_model::Target::CALLEE);
         let theirs = "<sip:b@c>;tag=theirs";
         assert!(is_in_dialog(&request("BYE", "sip:a@b", theirs, &on_the_callees_leg)));
         assert!(!is_in_dialog(&request("BYE", "sip:a@b", theirs, "x")));

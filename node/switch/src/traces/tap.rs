@@ -97,7 +97,7 @@ impl TraceTap {
             self.observe(now, || Observation::Began(Box::new(AdmittedCall::new(call, admit))));
             trunk = Some(admit.trunk.clone());
         }
-        TappedProposal { call, change: name_of(&command.change), trunk }
+        TappedProposal { call, change: command.change.name(), trunk }
     }
 
     pub(crate) fn decided(
@@ -231,30 +231,5 @@ impl TraceTap {
         if self.config.shared.trace.enabled {
             self.batch.push((now, observation()));
         }
-    }
-}
-
-/// Returns the name of a change as it appears in traces.
-const fn name_of(change: &CallChange) -> &'static str {
-    match change {
-        CallChange::Admit(_) => "Admit",
-        CallChange::Attempt(_) => "Attempt",
-        CallChange::Early(_) => "Early",
-        CallChange::Cancel(_) => "Cancel",
-        CallChange::Answer(_) => "Answer",
-        CallChange::AckSeen(_) => "AckSeen",
-        CallChange::Fail(_) => "Fail",
-        CallChange::End(_) => "End",
-        CallChange::Reinviting(_) => "Reinviting",
-        CallChange::Reinvited(_) => "Reinvited",
-        CallChange::ReinviteAcked(_) => "ReinviteAcked",
-        CallChange::Updated(_) => "Updated",
-        CallChange::CseqAdvanced(_) => "CseqAdvanced",
-        CallChange::Pracked(_) => "Pracked",
-        CallChange::BranchFailed(_) => "BranchFailed",
-        CallChange::LocalRequest(_) => "LocalRequest",
-        CallChange::Merged(_) => "Merged",
-        CallChange::Verified(_) => "Verified",
-        CallChange::BranchesCanceled => "BranchesCanceled",
     }
 }

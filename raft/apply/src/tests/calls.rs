@@ -248,7 +248,7 @@ fn a_call_keeps_the_signing_key_of_its_admission() {
         key.for_call(CALL),
         "the cluster's key must not replace it"
     );
-    let call_id = record.identifiers().callee_call_id();
+    let call_id = record.identifiers().call_id(holdline_model::Target::CALLEE);
     cluster.call(1, 2, 2_100, answer());
     cluster.call(1, 3, 2_200, end(HangupBy::Caller));
     assert_eq!(cluster.state.cdrs[0].callee_call_id, call_id);

@@ -225,23 +225,23 @@ impl LimitTable {
         &self.calls
     }
 
-    /// Returns a rejection if failing over to the target `attempt` would exceed a concurrent call
+    /// Returns a rejection if dialing the current target would exceed a concurrent call
     /// limit.
     #[must_use]
-    pub fn attempt(&self, record: &CallRecord, attempt: u16) -> Option<LimitRejection> {
-        let trunk_out = crate::calls::trunk_of(record, attempt);
+    pub fn attempt(&self, record: &CallRecord) -> Option<LimitRejection> {
+        let trunk_out = record.targets.get(usize::from(record.attempt)).map(|it| it.trunk.as_str());
         let request = AdmissionRequest::of_record(record).request();
         if record.admission.demand.bypasses_limits() {
             return None;
         }
-        self.calls.rejects(&self.plan, record.call, &request, trunk_out.as_deref())
+        self.calls.rejects(&self.plan, record.call, &request, trunk_out)
     }
 
     /// Counts a call that was admitted or has moved to another outbound trunk.
     /// [`LimitTable::admit`] or [`LimitTable::attempt`] must have allowed that.
     pub fn track_call(&mut self, record: &CallRecord) {
         debug_assert_eq!(
-            self.attempt(record, record.attempt),
+            self.attempt(record),
             None,
             "call {} exceeds a concurrent call limit",
             record.call

@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::limit::Demand;
 use crate::record::{
-    BranchFailure, CallTerms, CancelCause, Cause, Dialog, Disposition, HangupBy, SessionTimer,
-    Target,
+    BranchFailure, CallTerms, CancelCause, Cause, Dial, Dialog, Disposition, HangupBy, LegId,
+    SessionTimer, Target,
 };
 use crate::{
-    CallId, CallKey, CseqAdvanced, Epoch, Flow, Listener, LocalRequest, Millis, Name, Pracked,
-    Reinvited, Reinviting, Step, TrunkAttempts, Updated, UtcOffset,
+    CallId, CallKey, Epoch, Exchange, Flow, Listener, LocalRequest, Millis, Name, NewTarget, Offer,
+    OfferAnswered, Pracked, Reinvited, Reinviting, Step, TrunkAttempts, Updated, UtcOffset,
 };
 
 /// A change to one call. The slot's epoch fences it, and the step makes it idempotent.
@@ -33,11 +33,13 @@ pub struct CallCommand {
     pub attempts: Option<TrunkAttempts>,
 }
 
-/// A change to a call.
+/// A change to a call. One change may affect several legs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CallChange {
     /// Admits an INVITE. Committed before `100 Trying` and the outgoing INVITE are sent.
     Admit(Box<Admit>),
+    /// Starts dialing a party that is to join the call. Committed before the INVITE is sent.
+    Dial(Box<Dial>),
     /// Moves on to the next target or round of targets. Committed before the INVITE is sent.
     Attempt(Box<Attempt>),
     /// Records a provisional response. If it carries SDP, it is committed before it is relayed.
@@ -46,9 +48,15 @@ pub enum CallChange {
     Cancel(Cancel),
     /// Records the callee's 2xx. Committed before the 2xx is relayed or acknowledged.
     Answer(Box<CalleeAnswer>),
-    /// Records the caller's ACK. If it carries SDP, it is committed before the ACK to the callee is
-    /// sent.
-    AckSeen(AckSeen),
+    /// Records the 2xx of a party that the switch dialed by itself. Committed before the 2xx is
+    /// acknowledged or its SDP is offered to another leg.
+    Accepted(Box<Accepted>),
+    /// Records the caller's ACK: as received if it carries SDP, otherwise empty. With SDP it is
+    /// committed before the ACK to the callee is sent.
+    AckSeen(Bytes),
+    /// Gives up a party that was to join an established call, which continues unchanged. Committed
+    /// before that party's final response is acknowledged.
+    DialFailed(Box<Fail>),
     /// Ends an unanswered call and writes its CDR. Committed before the failure is relayed.
     Fail(Box<Fail>),
     /// Ends an answered call and writes its CDR. Committed before the 200 to the BYE and the BYE on
@@ -60,27 +68,77 @@ pub enum CallChange {
     /// acknowledged.
     Reinvited(Box<Reinvited>),
     /// Records the ACK of a re-INVITE. If it carries SDP, it is committed before it is relayed.
-    ReinviteAcked(AckSeen),
+    ReinviteAcked {
+        /// The leg on which it arrived.
+        from: LegId,
+        /// The ACK as received if it carries SDP, otherwise empty.
+        ack: Bytes,
+    },
     /// Records the 2xx to an UPDATE. Committed before the 2xx is relayed.
     Updated(Box<Updated>),
-    /// Records the CSeq of relayed requests. Committed before the CSeq gets too far ahead of the
-    /// record.
-    CseqAdvanced(CseqAdvanced),
+    /// Records a new remote target in the 2xx to our session refresh.
+    Retargeted {
+        /// The leg on which the 2xx arrived.
+        leg: LegId,
+        /// The new target.
+        target: Box<NewTarget>,
+    },
+    /// Records the CSeq numbers of a request. Committed before it is relayed, if its number is more
+    /// than [`crate::limits::CSEQ_AHEAD`] above the record's.
+    CseqAdvanced(Exchange),
     /// Records a PRACK. Committed before the 200 to the PRACK is sent.
-    Pracked(Pracked),
+    Pracked(Box<Pracked>),
     /// Records the failure of one branch of a parallel fork. Committed before the failure is
     /// acknowledged.
     BranchFailed(Box<BranchFailed>),
-    /// Records that all losing branches have been canceled.
-    BranchesCanceled,
+    /// Removes the legs that have left the call, once their CANCELs and BYEs have completed.
+    Released,
     /// Records an in-dialog request that the switch originates. Committed before the request is
     /// sent.
     LocalRequest(LocalRequest),
+    /// Records a re-INVITE of our own. Committed before it is sent.
+    Offer(Box<Offer>),
+    /// Records the final response to that re-INVITE. Committed before it is acknowledged.
+    OfferAnswered(Box<OfferAnswered>),
     /// Rejects a copy of the INVITE that arrived at another address, identified by
     /// [`Admit::copy_id`]. Committed before the 482 to that copy is sent.
     Merged(u64),
     /// Records that the call is still up after the outages that ended by this time.
     Verified(Millis),
+}
+
+impl CallChange {
+    /// Returns the name of the variant, as it appears in traces.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Admit { .. } => "Admit",
+            Self::Dial { .. } => "Dial",
+            Self::Attempt { .. } => "Attempt",
+            Self::Early { .. } => "Early",
+            Self::Cancel { .. } => "Cancel",
+            Self::Answer { .. } => "Answer",
+            Self::Accepted { .. } => "Accepted",
+            Self::AckSeen { .. } => "AckSeen",
+            Self::DialFailed { .. } => "DialFailed",
+            Self::Fail { .. } => "Fail",
+            Self::End { .. } => "End",
+            Self::Reinviting { .. } => "Reinviting",
+            Self::Reinvited { .. } => "Reinvited",
+            Self::ReinviteAcked { .. } => "ReinviteAcked",
+            Self::Updated { .. } => "Updated",
+            Self::Retargeted { .. } => "Retargeted",
+            Self::CseqAdvanced { .. } => "CseqAdvanced",
+            Self::Pracked { .. } => "Pracked",
+            Self::BranchFailed { .. } => "BranchFailed",
+            Self::Released { .. } => "Released",
+            Self::LocalRequest { .. } => "LocalRequest",
+            Self::Offer { .. } => "Offer",
+            Self::OfferAnswered { .. } => "OfferAnswered",
+            Self::Merged { .. } => "Merged",
+            Self::Verified { .. } => "Verified",
+        }
+    }
 }
 
 /// The admission of a new call.
@@ -104,8 +162,13 @@ pub struct Admit {
     pub branch: String,
     /// The flow on which the INVITE arrived.
     pub flow: Flow,
-    /// The INVITE as received.
+    /// The INVITE as received, or as composed by the switch if it originates the call.
     pub invite: Bytes,
+    /// The From value for the targets, without a tag.
+    pub caller_id: String,
+    /// Set if the switch originates the call (RFC 3725). `targets` then belong to the caller, and
+    /// this party is dialed once the caller has answered.
+    pub callee: Option<Box<Dial>>,
     /// The targets in order of preference, at most [`crate::limits::MAX_TARGETS`]. The first is
     /// tried immediately.
     pub targets: Vec<Target>,
@@ -150,6 +213,8 @@ impl Admit {
             branch: String::new(),
             flow,
             invite: Bytes::new(),
+            caller_id: String::new(),
+            callee: None,
             targets: Vec::new(),
             answer_by: Millis(u64::MAX),
             utc_offset: UtcOffset::default(),
@@ -203,17 +268,24 @@ pub struct Cancel {
     pub cause: CancelCause,
 }
 
-/// The callee's answer.
+/// The 2xx of a target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Accepted {
+    /// The index of the target.
+    pub attempt: u16,
+    /// The 2xx as received.
+    pub response: Bytes,
+    /// The dialog that it created.
+    pub dialog: Dialog,
+}
+
+/// The answer to the caller's INVITE.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CalleeAnswer {
-    /// The index of the target that answered.
-    pub attempt: u16,
-    /// The callee's 2xx as received.
-    pub response: Bytes,
+    /// The callee's 2xx.
+    pub callee: Accepted,
     /// The dialog with the caller.
     pub caller: Dialog,
-    /// The dialog with the callee.
-    pub callee: Dialog,
     /// The time at which the switch ends the call, or `None` if there is no maximum duration.
     pub end_by: Option<Millis>,
     /// The time at which the session expires unless it is refreshed (RFC 4028), or `None` if there
@@ -221,14 +293,7 @@ pub struct CalleeAnswer {
     pub session_by: Option<Millis>,
 }
 
-/// An ACK of a final response to an INVITE.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AckSeen {
-    /// The ACK as received if it carries SDP (late offer), otherwise empty.
-    pub ack: Bytes,
-}
-
-/// The end of an unanswered call.
+/// The reason why dialing has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fail {
     /// The index of the target that failed or answered too late; otherwise of the current target.
@@ -246,6 +311,15 @@ pub struct Fail {
     pub late_answer: Option<Box<Dialog>>,
 }
 
+impl Fail {
+    /// Returns a failure that the switch itself reports, without a target's response.
+    #[must_use]
+    pub fn new(attempt: u16, by: HangupBy, cause: Cause) -> Self {
+        let (disposition, response) = (Disposition::Failed, Bytes::new());
+        Self { attempt, by, cause, disposition, response, late_answer: None }
+    }
+}
+
 /// The end of an answered call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct End {
@@ -256,14 +330,16 @@ pub struct End {
     /// Whether the call ends because the caller never acknowledged the 2xx (RFC 3261 section
     /// 13.3.1.4). Such a call is billed with a duration of 0.
     pub ack_timed_out: bool,
-    /// Whether a BYE must be sent to the caller.
-    pub bye_caller: bool,
-    /// Whether a BYE must be sent to the callee.
-    pub bye_callee: bool,
-    /// The CSeq number of the received BYE, if there was one.
-    pub bye_cseq: Option<u32>,
-    /// The CSeq number of our BYE to the caller, if `bye_caller` is set.
-    pub caller_cseq: u32,
-    /// The CSeq number of our BYE to the callee, if `bye_callee` is set.
-    pub callee_cseq: u32,
+    /// The ends that need a BYE, each with its CSeq number.
+    pub byes: Vec<(LegId, u32)>,
+    /// The leg on which a BYE arrived, with its CSeq number.
+    pub hung_up: Option<(LegId, u32)>,
+}
+
+impl End {
+    /// Returns an end for which no BYE is sent or was received.
+    #[must_use]
+    pub const fn new(by: HangupBy, cause: Cause) -> Self {
+        Self { by, cause, ack_timed_out: false, byes: Vec::new(), hung_up: None }
+    }
 }

@@ -11,11 +11,11 @@ mod reply;
 mod session;
 
 pub use call::{
-    AckSeen, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early,
+    Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early,
     End, Fail,
 };
 pub use reply::{Rejection, Reply};
-pub use session::{CseqAdvanced, LocalRequest, NewTarget, Pracked, Reinvited, Reinviting, Updated};
+pub use session::{OfferAnswered, Pracked, Reinvited, Reinviting, Updated};
 
 use std::net::SocketAddr;
 

@@ -2,7 +2,7 @@
 //!
 //! The record does not store outgoing messages. Every message that may have to be retransmitted,
 //! including its branch, tags, Call-ID and CSeq, is a pure function of the record (see
-//! `node/call`).
+//! `node/leg`).
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::limit::{Demand, LimitPermit};
-use crate::record::{Branches, Cause, Dialog, HangupBy, SessionState, Side};
+use crate::record::{BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Side};
 use crate::{
-    Admit, CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Epoch, Flow, Listener, Millis, Name,
+    CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Dial, Epoch, Flow, Listener, Millis, Name,
     Step, TrunkAttempts, UtcOffset,
 };
 
@@ -32,40 +32,130 @@ pub struct CallRecord {
     pub phase: Phase,
     /// The data fixed at admission.
     pub admission: Admission,
-    /// The caller's INVITE as received. It is emptied when the caller's ACK arrives.
+    /// The legs, in the order in which they were added.
+    pub legs: Vec<LegRecord>,
+    /// What the call does with its legs.
+    pub controller: Controller,
+    /// The legs of the caller and the callee, between which messages are relayed. Until the call is
+    /// answered, the end that is being dialed is the target at `attempt`.
+    pub ends: [Option<LegId>; 2],
+    /// The INVITE that is being set up: the caller's as received, or the one that the switch
+    /// composed to dial a party. It is emptied when it is no longer needed.
     pub invite: Bytes,
-    /// The targets in order of preference.
+    /// The targets of all parties that were dialed, each party's in order of preference.
     pub targets: Vec<Target>,
     /// The index of the first target of the current round, or of the target that answered.
     pub attempt: u16,
     /// The timing and outcome of each INVITE sent to a target so far.
     pub attempts: TrunkAttempts,
-    /// The time at which the call is canceled if it is still unanswered.
+    /// The time at which dialing is canceled.
     pub answer_by: Millis,
-    /// The last provisional response from each target of the current round.
-    pub early: Vec<EarlyState>,
-    /// Set while an unanswered call is being canceled.
+    /// Set while dialing is being canceled.
     pub cancel: Option<CancelCause>,
+    /// The best failure of the party that is being dialed, across all rounds.
+    pub best: Option<Box<BranchFailure>>,
     /// Set once the callee has answered.
     pub answer: Option<Box<AnswerState>>,
     /// Set once the call has ended. The record is then a tombstone.
     pub end: Option<Box<EndState>>,
-    /// The state of re-INVITEs, UPDATEs and reliable provisional responses, if there were any.
-    pub session: Option<Box<SessionState>>,
-    /// The state of forking, if there is any to remember.
-    pub branches: Option<Box<Branches>>,
-    /// The [`Admit::copy_id`] of the latest copies of the INVITE that were rejected while the call
+    /// The [`crate::Admit::copy_id`] of the latest copies of the INVITE that were rejected while the call
     /// was unanswered. At most [`crate::limits::MAX_MERGED`].
     pub merged: Vec<u64>,
 }
 
 impl CallRecord {
-    /// Returns the trunk on one side, or `None` for the callee of a call without targets.
+    /// Returns a leg, unless it has been removed or was never added.
+    #[must_use]
+    pub fn leg(&self, id: LegId) -> Option<&LegRecord> {
+        self.legs.iter().find(|leg| leg.id == id)
+    }
+
+    pub(crate) fn leg_mut(&mut self, id: LegId) -> Option<&mut LegRecord> {
+        self.legs.iter_mut().find(|leg| leg.id == id)
+    }
+
+    pub(crate) fn update_leg(&mut self, id: LegId, update: impl FnOnce(&mut LegRecord)) {
+        if let Some(leg) = self.leg_mut(id) {
+            update(leg);
+        }
+    }
+
+    /// Returns the confirmed dialog of a leg.
+    #[must_use]
+    pub fn dialog(&self, id: LegId) -> Option<&Dialog> {
+        self.leg(id)?.dialog.as_deref()
+    }
+
+    /// Returns the leg at one end of the call.
+    #[must_use]
+    pub const fn end_leg(&self, side: Side) -> Option<LegId> {
+        *side.of(&self.ends)
+    }
+
+    /// Returns the end of the call that a leg is, if any.
+    #[must_use]
+    pub fn side_of(&self, id: LegId) -> Option<Side> {
+        Side::BOTH.into_iter().find(|side| self.end_leg(*side) == Some(id))
+    }
+
+    /// Returns the leg to which the messages of `id` are relayed.
+    #[must_use]
+    pub fn opposite(&self, id: LegId) -> Option<LegId> {
+        self.end_leg(self.side_of(id)?.other())
+    }
+
+    /// Returns the target of an outbound leg.
+    #[must_use]
+    pub fn target(&self, id: LegId) -> Option<&Target> {
+        match id {
+            LegId::Inbound => None,
+            LegId::Outbound(index) => self.targets.get(usize::from(index)),
+        }
+    }
+
+    /// Returns the trunk of a leg.
+    #[must_use]
+    pub fn trunk_of(&self, id: LegId) -> Option<&Name> {
+        match id {
+            LegId::Inbound => Some(&self.admission.trunk),
+            LegId::Outbound(_) => self.target(id).map(|target| &target.trunk),
+        }
+    }
+
+    /// Returns the trunk at one end, or `None` if no target has been tried for it.
     #[must_use]
     pub fn trunk(&self, side: Side) -> Option<&Name> {
-        match side {
-            Side::Caller => Some(&self.admission.trunk),
-            Side::Callee => self.targets.get(usize::from(self.attempt)).map(|target| &target.trunk),
+        self.trunk_of(self.end_leg(side)?)
+    }
+
+    /// Returns the Call-ID of the leg at one end.
+    #[must_use]
+    pub fn call_id(&self, side: Side) -> String {
+        match (self.end_leg(side).and_then(|id| self.target(id)), side) {
+            (Some(target), _) => self.identifiers().call_id(target.party),
+            (None, Side::Caller) => self.admission.call_id.clone(),
+            (None, Side::Callee) => self.identifiers().call_id(Target::CALLEE),
+        }
+    }
+
+    /// Panics in tests if the legs contradict the state of the call.
+    pub fn assert_consistent(&self) {
+        let count = |state| self.legs.iter().filter(|leg| leg.state == state).count();
+        let is_unique =
+            |leg: &LegRecord| self.legs.iter().filter(|it| it.id == leg.id).count() == 1;
+        debug_assert!(self.legs.iter().all(is_unique), "{self:?}");
+        debug_assert!(self.pending().all(|target| self.round().contains(&target)), "{self:?}");
+        debug_assert!(count(LegState::Joining) <= usize::from(self.is_dialing()), "{self:?}");
+        debug_assert!(self.is_dialing() || self.pending().next().is_none(), "{self:?}");
+        debug_assert_eq!(self.end.is_some(), self.phase == Phase::Finished);
+        let connected = match self.phase {
+            Phase::Inviting => 0..=1,
+            Phase::Answered | Phase::Confirmed => 2..=2,
+            Phase::Finished => 0..=0,
+        };
+        debug_assert!(connected.contains(&count(LegState::Connected)), "{self:?}");
+        for leg in self.legs.iter().filter(|leg| leg.state == LegState::Connected) {
+            debug_assert!(leg.dialog.is_some() && self.side_of(leg.id).is_some(), "{self:?}");
         }
     }
 
@@ -80,68 +170,18 @@ impl CallRecord {
     pub const fn identifiers(&self) -> CallIdentifiers {
         CallIdentifiers { call: self.call, signing_key: self.admission.signing_key }
     }
+}
 
-    /// Returns a flow as the peer sees it, with our advertised address in place of the local one.
-    #[must_use]
-    pub fn as_advertised(&self, flow: Flow) -> Flow {
-        let is_it = |listener: &&Listener| {
-            listener.transport == flow.transport && listener.addr == flow.local
-        };
-        let listener = self.admission.advertised.iter().find(is_it);
-        let local = listener.and_then(|listener| listener.advertised).unwrap_or(flow.local);
-        Flow { local, ..flow }
-    }
-
-    /// Builds the record for an admission. Apply stores it, and the call's owner keeps its own
-    /// copy.
-    #[must_use]
-    pub fn admitted(call: CallId, step: Step, epoch: Epoch, at: Millis, admit: &Admit) -> Self {
-        Self {
-            call,
-            step,
-            epoch,
-            admit_epoch: epoch,
-            phase: Phase::Inviting,
-            admission: Admission {
-                at,
-                utc_offset: admit.utc_offset,
-                tenant: admit.tenant.clone(),
-                trunk: admit.trunk.clone(),
-                from: admit.from.clone(),
-                to: admit.to.clone(),
-                call_id: admit.call_id.clone(),
-                from_tag: admit.from_tag.clone(),
-                cseq: admit.cseq,
-                branch: admit.branch.clone(),
-                flow: admit.flow,
-                demand: admit.demand.clone(),
-                permit: LimitPermit::default(),
-                timer: admit.timer,
-                advertised: admit.advertised.clone(),
-                signing_key: admit.signing_key,
-                redirect: admit.redirect.clone(),
-                terms: admit.terms.clone(),
-            },
-            invite: admit.invite.clone(),
-            targets: admit.targets.clone(),
-            attempt: 0,
-            attempts: TrunkAttempts::default(),
-            answer_by: admit.answer_by,
-            early: Vec::new(),
-            cancel: None,
-            answer: None,
-            end: None,
-            session: None,
-            branches: None,
-            merged: Vec::new(),
-        }
-    }
-
-    /// Records the conditions under which the limits admitted the call.
-    pub fn set_permit(&mut self, permit: &LimitPermit) {
-        self.attempt = permit.first;
-        self.admission.permit = permit.clone();
-    }
+/// The logic that decides what an event on one leg means for the others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Controller {
+    /// Relays between the two ends. Until the call is answered, it dials the callee on behalf of
+    /// the inbound leg.
+    Bridge,
+    /// Dials the caller, and then this party (RFC 3725).
+    Originate(Box<Dial>),
+    /// Dials a party for this end, and connects it to the other end with a re-INVITE.
+    Join(Side),
 }
 
 /// The state of a call.
@@ -174,6 +214,8 @@ pub struct Admission {
     pub from: String,
     /// The called URI (Request-URI).
     pub to: String,
+    /// The From value for targets that do not have their own, without a tag.
+    pub caller_id: String,
     /// The caller's Call-ID. Together with `from_tag` and `cseq` it distinguishes a late
     /// retransmission of the INVITE from a new call, even after the INVITE has been discarded.
     pub call_id: String,
@@ -205,6 +247,17 @@ pub struct Admission {
 }
 
 impl Admission {
+    /// Returns a flow as the peer sees it, with our advertised address in place of the local one.
+    #[must_use]
+    pub fn as_advertised(&self, flow: Flow) -> Flow {
+        let is_it = |listener: &&Listener| {
+            listener.transport == flow.transport && listener.addr == flow.local
+        };
+        let listener = self.advertised.iter().find(is_it);
+        let local = listener.and_then(|listener| listener.advertised).unwrap_or(flow.local);
+        Flow { local, ..flow }
+    }
+
     /// Returns what all copies of the INVITE have in common: the authenticated sender, and the
     /// Call-ID, From tag and CSeq number (RFC 3261 section 8.2.2.2). The From URI as received
     /// identifies the sender if that is a user.
@@ -268,9 +321,18 @@ pub struct Target {
     pub to: Option<String>,
     /// The number of redirects that led to this target (RFC 3261 section 8.1.3.4).
     pub redirects: u8,
+    /// Numbers the party that the target belongs to. All targets of a party share a Call-ID and our
+    /// tag.
+    pub party: u8,
 }
 
 impl Target {
+    /// The trunk name that stands for all registered users.
+    pub const USERS: &str = "users";
+
+    /// The party number of a call's first callee. An originated call's caller has the one before.
+    pub const CALLEE: u8 = 1;
+
     /// Returns a target that is tried on its own, with no Route values and no header changes.
     #[must_use]
     pub const fn new(trunk: Name, flow: Flow, uri: String) -> Self {
@@ -285,6 +347,7 @@ impl Target {
             from: None,
             to: None,
             redirects: 0,
+            party: Self::CALLEE,
         }
     }
 
@@ -303,17 +366,6 @@ impl Target {
     fn edits(&self) -> impl Iterator<Item = &String> {
         self.fields.iter().chain(&self.removed_fields).chain(&self.from).chain(&self.to)
     }
-}
-
-/// The last provisional response from a target.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EarlyState {
-    /// The index of the target.
-    pub attempt: u16,
-    /// The status code.
-    pub status: u16,
-    /// The response as received. Empty unless it carried SDP or is reliable.
-    pub response: Bytes,
 }
 
 /// The reason why an unanswered call is canceled.
@@ -339,16 +391,10 @@ pub struct AnswerState {
     pub verified_at: Millis,
     /// The callee's 2xx as received. It is emptied when the caller's ACK arrives.
     pub response: Bytes,
-    /// The dialog with the caller.
-    pub caller: Dialog,
-    /// The dialog with the callee.
-    pub callee: Dialog,
     /// The time at which the switch ends the call, or `None` if there is no maximum duration.
     pub end_by: Option<Millis>,
     /// The time at which the session expires unless it is refreshed (RFC 4028).
     pub session_by: Option<Millis>,
-    /// The caller's ACK as received, kept only if it carries SDP (late offer).
-    pub ack: Bytes,
 }
 
 /// How a call ended.
@@ -365,13 +411,6 @@ pub struct EndState {
     pub response: Bytes,
     /// Whether the call ended because the caller never acknowledged the 2xx.
     pub ack_timed_out: bool,
-    /// Whether a BYE must be sent to the caller.
-    pub bye_caller: bool,
-    /// Whether a BYE must be sent to the callee.
-    pub bye_callee: bool,
-    /// The dialog created by a 2xx that arrived after the call was canceled. It needs an ACK and a
-    /// BYE.
-    pub late_answer: Option<Box<Dialog>>,
     /// The ID of the call's CDR.
     pub cdr: CdrId,
 }

@@ -1,19 +1,22 @@
-//! Our side of one of the two dialogs of an answered call (RFC 3261 section 12).
+//! Our side of a dialog (RFC 3261 section 12).
 
 use serde::{Deserialize, Serialize};
 
-use crate::Flow;
+use crate::{Flow, NewTarget, limits};
 
-/// One of the two parties of a call.
+/// One of the two ends of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Side {
-    /// The party that sent the initial INVITE.
+    /// The party that sent the initial INVITE, or that the switch dialed first.
     Caller,
     /// The party to which we sent the INVITE.
     Callee,
 }
 
 impl Side {
+    /// The caller and the callee.
+    pub const BOTH: [Self; 2] = [Self::Caller, Self::Callee];
+
     /// Returns the other party.
     #[must_use]
     pub const fn other(self) -> Self {
@@ -52,6 +55,9 @@ pub struct Dialog {
     /// The last committed CSeq number that we sent. Later requests may have used numbers up to
     /// [`crate::limits::CSEQ_AHEAD`] above it.
     pub local_cseq: u32,
+    /// The highest CSeq number reserved for a request of our own, or 0. A request that is relayed
+    /// from now on gets a higher one.
+    pub own_cseq: u32,
     /// The offset added to the CSeq of a request relayed into this dialog, so that every owner
     /// relays it with the same number. Requests that we originate increase the offset for later
     /// requests.
@@ -99,8 +105,19 @@ impl Dialog {
     /// Returns the CSeq number with which a request from the other side is relayed into this
     /// dialog.
     #[must_use]
-    pub fn passed_cseq(&self, cseq: u32) -> u32 {
+    pub fn relayed_cseq(&self, cseq: u32) -> u32 {
         self.shift.apply(cseq)
+    }
+
+    /// Sets the remote target (RFC 3261 section 12.2.1.2).
+    pub fn retarget(&mut self, target: &NewTarget) {
+        (self.remote_target, self.flow) = (target.uri.clone(), target.flow);
+    }
+
+    /// Skips the CSeq numbers that relayed requests may have used without a commit.
+    pub fn skip_uncommitted(&mut self) {
+        self.local_cseq =
+            self.local_cseq.saturating_add(limits::CSEQ_AHEAD).min(Self::MAX_CSEQ - 1);
     }
 }
 

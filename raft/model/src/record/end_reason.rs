@@ -88,6 +88,8 @@ end_reasons! {
     LimitReached = "rejected by limit <name>",
     /// The last remaining target was at its concurrent call limit (status 503).
     TrunkFull = "concurrent call limit reached on the last target",
+    /// A party that Holdline dialed answered, but the other party did not accept its SDP (with the status of that rejection).
+    OfferRejected = "the parties did not agree on a session",
     /// The call was active in a backup, and was closed when that backup was restored (status 503).
     Restored = "restored from a backup",
 }

@@ -1,20 +1,21 @@
 //! The stored records, one per file. `storage` defines their keys and encoding.
 
 mod attempt;
-mod branches;
 mod call;
 mod cdr;
 mod cdr_range;
 mod cdr_retention;
-mod change;
 mod cluster;
 mod config;
+mod dialing;
 mod dialog;
 mod end_reason;
+mod leg;
 mod location;
 mod node;
 mod outage;
 mod roster;
+mod sdp;
 mod session;
 mod slot;
 mod terms;
@@ -22,9 +23,8 @@ mod trunk;
 mod user;
 
 pub use attempt::{TrunkAttempt, TrunkAttempts};
-pub use branches::{BranchFailure, Branches};
 pub use call::{
-    Admission, AnswerState, CallRecord, CancelCause, EarlyState, EndState, Phase, SessionTimer,
+    Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, SessionTimer,
     Target,
 };
 pub use cdr::{Cause, Cdr, Disposition, HangupBy, InvalidPattern, NumberPattern};
@@ -32,13 +32,18 @@ pub use cdr_range::{CdrRange, LostCdrs};
 pub use cdr_retention::{CdrCutoff, CdrRetention, CdrSink, PendingRetention};
 pub use cluster::ClusterRecord;
 pub use config::ConfigVersion;
+pub use dialing::{BranchFailure, Dial};
 pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::EndReason;
+pub use leg::{AckBody, EarlyState, LegId, LegRecord, LegState};
 pub use location::{Binding, FormerContact, LocationRecord, RegistrarTotals};
 pub use node::{Listener, NodeRecord, NodeRole, Removal};
 pub use outage::{Outage, ServiceHistory};
 pub use roster::{MemberState, Roster, RosterEntry};
-pub use session::{Reinvite, ReliableProvisional, SessionState};
+pub use sdp::Sdp;
+pub use session::{
+    Exchange, LocalRequest, NewTarget, Offer, Reinvite, ReliableProvisional, SessionState,
+};
 pub use slot::{OwnerSpan, SlotRecord, TransferReason};
 pub use terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
 pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkIdentity};

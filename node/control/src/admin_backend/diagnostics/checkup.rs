@@ -14,12 +14,12 @@ use futures::future::join_all;
 use holdline_api::{FindingView, TrunkView};
 use holdline_config::VirtualIpConfig;
 use holdline_model::{Listener, Transport};
+use holdline_sip::message::{Builder, HeaderName, Method};
 use rustix::net::sockopt::{ip_mtu, ipv6_mtu};
 use rustix::thread::{CapabilitySet, capabilities};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::user_agent::UserAgent;
 use crate::admin_backend::api::NodeApi;
 use crate::queries::Checkup;
 use crate::status::{ListenerStatus, TrunkStatus};
@@ -53,7 +53,7 @@ async fn port(status: &ListenerStatus) -> Option<FindingView> {
     let (Listener { transport, addr, .. }, holder) = (status.listener, status.owner?);
     let probe = async {
         match transport {
-            Transport::Udp => UserAgent::new(socket_to(addr)?, "doctor")?.ping().await,
+            Transport::Udp => ping(addr).await,
             _ => TcpStream::connect(addr).await.map(drop),
         }
     };
@@ -68,6 +68,27 @@ async fn port(status: &ListenerStatus) -> Option<FindingView> {
         ),
         "check the route to that address, and allow the nodes' hosts in the firewall",
     ))
+}
+
+/// Sends OPTIONS every 500 ms until any response arrives.
+async fn ping(to: SocketAddr) -> io::Result<()> {
+    let socket = socket_to(to)?;
+    socket.set_nonblocking(true)?;
+    let (ours, socket) = (socket.local_addr()?, tokio::net::UdpSocket::from_std(socket)?);
+    let options = Builder::request(&Method::Options, &format!("sip:{to}"))
+        .header(HeaderName::Via, format!("SIP/2.0/UDP {ours};rport;branch=z9hG4bK{}", ours.port()))
+        .header(HeaderName::MaxForwards, "70")
+        .header(HeaderName::From, format!("<sip:doctor@{to}>;tag=doctor"))
+        .header(HeaderName::To, format!("<sip:{to}>"))
+        .header(HeaderName::CallId, format!("doctor-{ours}"))
+        .header(HeaderName::CSeq, "1 OPTIONS")
+        .finish();
+    loop {
+        socket.send(&options).await?;
+        if let Ok(received) = timeout(Duration::from_millis(500), socket.recv(&mut [0])).await {
+            return received.map(drop);
+        }
+    }
 }
 
 /// Checks that this host could take over `addresses`. `own` is the address at which other nodes
@@ -162,7 +183,7 @@ fn path_mtu(to: SocketAddr) -> io::Result<u32> {
 }
 
 /// Returns a UDP socket that is connected to `to`.
-pub(super) fn socket_to(to: SocketAddr) -> io::Result<UdpSocket> {
+fn socket_to(to: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr =
         if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;

@@ -4,7 +4,6 @@
 
 mod checkup;
 mod test_call;
-mod user_agent;
 
 use holdline_api::{NodeReportView, TestCallView};
 use holdline_cluster::forward::Query;

@@ -1,0 +1,424 @@
+//! Call admission: routes a new call and proposes the log entry that admits it.
+//!
+//! Invariant: a single configuration version makes all routing decisions, and the entry records
+//! them.
+
+mod emergency;
+mod originate;
+mod redirect;
+mod rewrite;
+mod terms;
+mod transfer;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdline_leg::header_policy::{TrustBoundary, filter_headers};
+use holdline_leg::reply::ErrorResponse;
+use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
+use holdline_model::limit::Demand;
+use holdline_model::{
+    Admit, CallId, CallRecord, Cause, Epoch, LegId, Millis, Name, SlotId, Step, Target, limits,
+};
+use holdline_registrar::{LocatedUri, Registrar, USERS};
+use holdline_routing::{
+    CallOrigin, InboundCall, Routing, Rules, ScreenedCall, Selector, Steps, TrunkChoice,
+    TrunkRequest, Trust, is_number, plain, secured,
+};
+use holdline_sip::message::{Message, ReceivedRequest};
+
+use crate::controller::{Outbox, Rejected};
+use crate::environment::Environment;
+use crate::{DropReason, RejectReason, caller_id, session_timer};
+
+pub(crate) use emergency::is_emergency;
+pub(crate) use originate::synthetic_invite;
+pub use originate::{Originate, Party};
+pub(crate) use transfer::{NamedDialogs, named_dialogs};
+
+/// The parts of an engine that route a call.
+#[derive(Debug)]
+pub(crate) struct Router<'a> {
+    pub(crate) env: &'a Environment,
+    pub(crate) registrar: &'a Registrar,
+    pub(crate) selector: &'a mut Selector,
+    /// Explains routing decisions. Recorded only in a route test.
+    pub(crate) steps: &'a mut Steps,
+    pub(crate) out: &'a mut Outbox,
+}
+
+/// The origin of a new call.
+#[derive(Debug)]
+pub(crate) struct Caller {
+    pub(crate) tenant: Name,
+    /// The inbound trunk, or [`USERS`].
+    pub(crate) trunk: Name,
+}
+
+/// A new call whose caller is identified and authorized.
+#[derive(Debug)]
+pub(crate) struct IdentifiedCall {
+    pub(crate) request: ReceivedRequest,
+    pub(crate) slot: SlotId,
+    pub(crate) caller: Caller,
+    pub(crate) named: NamedDialogs,
+}
+
+/// Why a call is not admitted. It then gets no CDR.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Unroutable {
+    Rejected(Rejected),
+    /// The user is unknown or not registered, unless this node's state is stale.
+    NoUser(Rejected),
+    Dropped(DropReason),
+}
+
+impl Unroutable {
+    /// Explains the outcome to an operator.
+    pub(crate) fn cause(self) -> Cause {
+        let (Self::Rejected((error, reason)) | Self::NoUser((error, reason))) = self else {
+            return Cause { status: 500, text: "the replicated state cannot be read".into() };
+        };
+        let known = REASONS.iter().find(|(known, _)| *known == reason);
+        Cause {
+            status: error.status(),
+            text: known.map_or(reason.as_str(), |(_, text)| text).into(),
+        }
+    }
+}
+
+const REASONS: [(RejectReason, &str); 6] = [
+    (RejectReason::UnknownSource, "the inbound trunk is not configured"),
+    (
+        RejectReason::Transit,
+        "the destination belongs to another tenant that is not listed in `transit`",
+    ),
+    (RejectReason::NotSecure, "a sips: URI requires TLS, but no destination uses TLS"),
+    (RejectReason::TrunksDown, "all trunks of the route are down, disabled or unusable"),
+    (RejectReason::UnknownUser, "the user does not exist"),
+    (RejectReason::Absent, "the user is not registered"),
+];
+
+const TRANSIT: Unroutable = Unroutable::Rejected((ErrorResponse::Forbidden, RejectReason::Transit));
+const NOT_SECURE: Unroutable =
+    Unroutable::Rejected((ErrorResponse::NotSecure, RejectReason::NotSecure));
+
+/// The routing result for a new call.
+#[derive(Debug)]
+pub(crate) struct Destinations {
+    /// The caller, as the active configuration knows it.
+    pub(crate) caller: Caller,
+    /// The number to bill and limit, if it differs from the dialed number.
+    pub(crate) reached: Option<String>,
+    /// The targets, in the order in which they are tried.
+    pub(crate) targets: Vec<Target>,
+    /// The 3xx response with the remaining contacts, followed if all targets fail.
+    pub(crate) otherwise: Option<Bytes>,
+    pub(crate) numbers: CallNumbers,
+}
+
+/// The numbers of a call after inbound rules, as used for routing.
+#[derive(Debug)]
+pub(crate) struct CallNumbers {
+    /// The calling number.
+    pub(crate) caller: String,
+    pub(crate) screened: ScreenedCall,
+}
+
+impl Caller {
+    /// Returns the attributes that routes match on, for a call from the number `caller`.
+    pub(crate) fn origin<'a>(
+        &'a self,
+        now: Millis,
+        env: &'a Environment,
+        caller: &'a str,
+    ) -> CallOrigin<'a> {
+        let (now, pop) = (env.utc_offset.to_utc(now), &env.options.pop);
+        CallOrigin { now, pop, tenant: &self.tenant, trunk: &self.trunk, caller }
+    }
+}
+
+impl Router<'_> {
+    /// Finds the targets of a call. A call without targets is still admitted, so that it gets a CDR.
+    pub(crate) fn route(
+        &mut self,
+        now: Millis,
+        call: &IdentifiedCall,
+    ) -> Result<Destinations, Unroutable> {
+        // The configuration may have changed while the request waited for the read barrier.
+        let caller = self.caller_now(&call.caller.trunk, &call.caller.tenant);
+        let caller = caller
+            .ok_or(Unroutable::Rejected((ErrorResponse::Forbidden, RejectReason::UnknownSource)))?;
+        let IdentifiedCall { request, named, .. } = call;
+        let received =
+            named.number.as_deref().or(request.message.request_uri()).unwrap_or_default();
+        let dialled_by = named.number.as_ref().map(|_| Rules::NONE);
+        let mut numbers = self.screen(now, &caller, &request.message, received, dialled_by);
+        // The Request-URI of a call with a given target is not the number that it reaches.
+        numbers.screened.is_emergency &= named.target.is_none() || named.number.is_some();
+        let dialled = numbers.screened.uri.as_deref().unwrap_or(received);
+        let mut targets = if numbers.screened.rejection.is_some() {
+            Vec::new()
+        } else if let Some(target) = &named.target {
+            self.env.reached_from(request.flow, vec![target.clone()])
+        } else if self.is_routed_emergency(now, (&caller, &numbers), dialled) {
+            self.by_trunks(now, request, &caller, &mut numbers)?
+        } else {
+            match self.locate(now, dialled) {
+                LocatedUri::Foreign => self.by_trunks(now, request, &caller, &mut numbers)?,
+                LocatedUri::Targets(_) if !self.reaches_user(&caller.trunk, dialled) => {
+                    return Err(TRANSIT);
+                }
+                LocatedUri::Targets(targets) => {
+                    let targets = Some(secured(dialled, targets)).filter(|it| !it.is_empty());
+                    one_by_one_if_reliable(&request.message, targets.ok_or(NOT_SECURE)?)
+                }
+                // Not a user, but a phone number dialed at one of our domains.
+                LocatedUri::Unknown if is_number(dialled) => {
+                    self.by_trunks(now, request, &caller, &mut numbers)?
+                }
+                LocatedUri::Unknown => {
+                    return Err(Unroutable::NoUser((
+                        ErrorResponse::NotFound,
+                        RejectReason::UnknownUser,
+                    )));
+                }
+                LocatedUri::Absent => {
+                    return Err(Unroutable::NoUser((ErrorResponse::Absent, RejectReason::Absent)));
+                }
+                LocatedUri::Unreadable => return Err(Unroutable::Dropped(DropReason::Unreadable)),
+            }
+        };
+        for target in &mut targets {
+            target.fields.extend(named.fields.iter().cloned());
+        }
+        Ok(Destinations {
+            caller,
+            reached: named.number.clone(),
+            targets,
+            otherwise: None,
+            numbers,
+        })
+    }
+
+    /// Looks up the bindings for a call to a registered user.
+    fn locate(&self, now: Millis, uri: &str) -> LocatedUri {
+        let is_taken = |ip| {
+            self.env.hosts().is_some_and(|it| it.is_a_trunk(ip)) || self.env.listeners.is_at(ip)
+        };
+        self.registrar.locate(now, uri, &is_taken)
+    }
+
+    /// Resolves the caller against the active configuration. Returns `None` if the trunk has been
+    /// removed.
+    pub(crate) fn caller_now(&self, trunk: &Name, tenant: &Name) -> Option<Caller> {
+        let tenant =
+            if trunk.as_str() == USERS { tenant } else { &self.env.routing.trunk(trunk)?.tenant };
+        Some(Caller { tenant: tenant.clone(), trunk: trunk.clone() })
+    }
+
+    /// Applies inbound rules and barrings to a call to `uri`. See [`InboundCall`] for `dialled_by`.
+    pub(crate) fn screen(
+        &mut self,
+        now: Millis,
+        caller: &Caller,
+        invite: &Message,
+        uri: &str,
+        dialled_by: Option<&Rules>,
+    ) -> CallNumbers {
+        let (routing, number) = (&self.env.routing, Routing::number(invite.from().uri));
+        let asserted =
+            if routing.has_rules() { rewrite::asserted_numbers(invite) } else { Vec::new() };
+        let origin = caller.origin(now, self.env, &number);
+        let mut call = InboundCall { origin, uri, asserted: &asserted, dialled_by };
+        // A user name may look like a number, but number translation must not touch it. The
+        // exception is a number such as 9911 that the rules turn into an emergency number.
+        let is_user = routing.has_rules() && self.registrar.tenant_of(uri).is_some();
+        if is_user && !routing.is_emergency_call(&call) {
+            call.dialled_by = Some(Rules::NONE);
+        }
+        let screened = routing.screen(&call, self.steps);
+        CallNumbers { caller: screened.caller.clone().unwrap_or(number), screened }
+    }
+
+    /// Selects the trunks for a call, in order. An empty list means that no route matches or a rule
+    /// rejects the call.
+    fn by_trunks(
+        &mut self,
+        now: Millis,
+        request: &ReceivedRequest,
+        caller: &Caller,
+        numbers: &mut CallNumbers,
+    ) -> Result<Vec<Target>, Unroutable> {
+        let ReceivedRequest { flow, message } = request;
+        let uri = numbers.screened.uri.as_deref().or(message.request_uri()).unwrap_or_default();
+        let trunk_request = TrunkRequest {
+            uri,
+            call_id: message.call_id(),
+            source: flow.peer.ip(),
+            local: flow.local,
+            from: self.env.routing.trunk(&caller.trunk),
+            is_emergency: numbers.screened.is_emergency,
+            origin: caller.origin(now, self.env, &numbers.caller),
+        };
+        self.selector.explain(&self.env.routing, &*self.env.names, &trunk_request, self.steps);
+        match self.selector.choose(&self.env.routing, &*self.env.names, &trunk_request) {
+            TrunkChoice::Targets(targets) => Ok(self.env.reached_from(*flow, targets)),
+            TrunkChoice::NoRoute => Ok(Vec::new()),
+            TrunkChoice::Rejected(cause) => {
+                numbers.screened.rejection = Some(cause);
+                Ok(Vec::new())
+            }
+            TrunkChoice::NoTransit => Err(TRANSIT),
+            TrunkChoice::NotSecure => Err(NOT_SECURE),
+            TrunkChoice::AllDown { until } => {
+                // Retry-After is the time until a trunk is usable, if that is known.
+                let after = until.map_or(self.env.options.retry_after, |it| {
+                    Duration::from_millis(it.since(now))
+                });
+                Err(Unroutable::Rejected((
+                    ErrorResponse::Unavailable(after),
+                    RejectReason::TrunksDown,
+                )))
+            }
+        }
+    }
+
+    /// Returns whether calls from `from` (a trunk or [`USERS`]) may reach the registered user
+    /// `uri`.
+    pub(crate) fn reaches_user(&self, from: &Name, uri: &str) -> bool {
+        let tenant = || self.registrar.tenant_of(uri).unwrap_or_default();
+        self.env.routing.trunk(from).is_none_or(|trunk| trunk.reaches(&tenant()))
+    }
+
+    /// Builds the admission of a routed call. Returns it with the INVITE as it is stored.
+    pub(crate) fn admission(
+        &mut self,
+        now: Millis,
+        id: CallId,
+        ReceivedRequest { flow, message }: ReceivedRequest,
+        destinations: Destinations,
+    ) -> Result<(Admit, Message), Unroutable> {
+        let Destinations { caller, reached, mut targets, otherwise, numbers } = destinations;
+        let CallNumbers { caller: calling, screened } = numbers;
+        // The entry that forms the cluster creates both the key and the slots.
+        let key = self
+            .registrar
+            .directory
+            .identifier_key()
+            .ok_or(Unroutable::Dropped(DropReason::NotOwner))?;
+        // One copy is stored for all targets, so it is filtered for the least trusted.
+        let message = filter_headers(message, || {
+            let trust = |trunk| self.env.routing.trust(trunk);
+            let to = targets.iter().map(|target| trust(&target.trunk)).min().unwrap_or_default();
+            // Emergency services need the caller's identity.
+            let to = if screened.is_emergency { Trust::Internal } else { to };
+            TrustBoundary { from: trust(&caller.trunk), to, is_withheld: false }
+        });
+        let message = message.ok_or(Unroutable::Dropped(DropReason::Unanswerable))?;
+        let timer = session_timer::fields(&self.env.options, &message);
+        for target in &mut targets {
+            target.fields.extend(timer.iter().cloned());
+            target.fields.extend(self.asserted(&caller.trunk, target, &message));
+        }
+        let dialled = reached
+            .as_deref()
+            .or(screened.uri.as_deref())
+            .or(message.request_uri())
+            .unwrap_or_default();
+        let called = Routing::number(dialled);
+        // Normalized, so that CDRs can be searched and rated by number.
+        let (from, mut to) = (plain(message.from().uri).into_owned(), plain(dialled).into_owned());
+        let mut emergency_throttled = false;
+        if screened.is_emergency {
+            to = emergency::without_parameters(&to);
+            let rate = self.env.emergency_rate.as_ref();
+            emergency_throttled =
+                rate.is_some_and(|it| !it.passes_limits(&caller.tenant, flow.peer.ip()));
+        }
+        let mut admit = Admit {
+            tenant: caller.tenant,
+            trunk: caller.trunk,
+            from,
+            to,
+            call_id: message.call_id().to_owned(),
+            from_tag: message.from().tag.unwrap_or_default().to_owned(),
+            cseq: message.cseq().number,
+            branch: message.top_via().branch.unwrap_or_default().to_owned(),
+            flow,
+            invite: message.bytes().clone(),
+            caller_id: String::new(),
+            callee: None,
+            targets,
+            answer_by: now + self.env.options.answer_timeout,
+            utc_offset: self.env.utc_offset,
+            demand: Demand {
+                pop: self.env.options.pop.clone(),
+                caller: calling,
+                is_emergency: screened.is_emergency,
+                emergency_throttled,
+                called,
+            },
+            timer: self.env.options.session_timer,
+            advertised: self.env.listeners.advertised(flow.local),
+            signing_key: key.for_call(id),
+            redirect: otherwise,
+            terms: None,
+        };
+        let first = admit.targets.first().map_or(flow, |target| target.flow);
+        admit.caller_id = caller_id::of(
+            &admit,
+            &message,
+            self.env.listeners.seen(first.transport, first.local).ip(),
+        );
+        self.apply_rules(now, id, &mut admit, &message, (&screened, reached.is_some()));
+        self.avoid_large_datagrams(now, id, &mut admit, &message);
+        Ok((admit, message))
+    }
+
+    /// Returns the P-Asserted-Identity header for a call from an authenticated user to a target in
+    /// the trust domain (RFC 3325 section 5).
+    fn asserted(&self, from: &Name, target: &Target, invite: &Message) -> Option<String> {
+        let is_allowed =
+            from.as_str() == USERS && self.env.routing.trust(&target.trunk) == Trust::Internal;
+        let aor = is_allowed.then(|| self.registrar.local_aor(invite.from().uri))??;
+        Some(format!("P-Asserted-Identity: <sip:{}>", aor.as_str()))
+    }
+
+    /// Inserts a TCP target before each UDP target for which our INVITE would be too large.
+    fn avoid_large_datagrams(
+        &self,
+        now: Millis,
+        call: CallId,
+        admit: &mut Admit,
+        invite: &Message,
+    ) {
+        // Fast path: our INVITE differs from the caller's mainly in Via, Contact and Route.
+        if !self.env.options.large_over_tcp || invite.bytes().len() < MAX_DATAGRAM_BYTES / 2 {
+            return;
+        }
+        let record = CallRecord::admitted(call, Step(0), Epoch(0), now, admit);
+        for (target, index) in std::mem::take(&mut admit.targets).into_iter().zip(0_u16..) {
+            let is_alone = !record.is_branch(index);
+            let ours = is_alone
+                .then(|| LegView::of(&record, LegId::Outbound(index)).invite(invite, false));
+            let tcp = ours
+                .flatten()
+                .and_then(|ours| self.env.large().instead(now, target.flow, ours.len()));
+            admit.targets.extend(tcp.map(|flow| Target { flow, ..target.clone() }));
+            admit.targets.push(target);
+        }
+        admit.targets.truncate(limits::MAX_TARGETS);
+    }
+}
+
+/// Disables parallel forking if the caller requires `100rel` (RFC 3262), which is not offered to
+/// parallel targets.
+fn one_by_one_if_reliable(invite: &Message, mut targets: Vec<Target>) -> Vec<Target> {
+    if invite.require().iter().any(|option| option.eq_ignore_ascii_case("100rel")) {
+        for target in &mut targets {
+            target.parallel = false;
+        }
+    }
+    targets
+}

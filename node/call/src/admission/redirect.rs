@@ -1,0 +1,376 @@
+//! Follows 3xx redirects (RFC 3261 section 8.1.3.4) if the trunk's policy allows it.
+//!
+//! A contact is followed only to a destination that routing knows: a trunk's address, a registered
+//! user, or a routable number in a `tel:` URI or at one of our addresses or domains. A redirect can
+//! thus only choose among configured peers, and the switch is not an open relay. Of the headers
+//! embedded in a contact URI, only those in [`REASONS`] are sent.
+//!
+//! Contacts for the dialed number become further targets of the call. A different number needs a
+//! new call, because routes, limits and CDRs identify a call by its number. The first call ends,
+//! and its INVITE is admitted again as a *successor* call. The caller sees one transaction with an
+//! additional early dialog, as with forking.
+//!
+//! A call is never routed by two configuration versions. If the version has changed since
+//! admission, the same number also gets a successor call. Number rules and barrings apply to
+//! contacts as they do to dialed numbers.
+//!
+//! The first call's tombstone holds everything needed to build the successor, whose id derives from
+//! the first call's. Any owner can therefore start it, and it is never started twice.
+//!
+//! At most [`limits::MAX_REDIRECTS`] consecutive redirects are followed, never to the same target
+//! twice, with at most [`limits::MAX_TARGETS`] targets per call. Redirects from users' devices are
+//! not followed.
+
+use std::sync::Arc;
+
+use holdline_leg::dialog::as_request_uri;
+use holdline_leg::header_policy::{TrustBoundary, is_withheld, may_disclose};
+use holdline_model::{
+    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Millis, Name, Target, Transport,
+    limits,
+};
+use holdline_registrar::{LocatedUri, USERS, thousandths};
+use holdline_routing::{Routing, Rules, TrunkChoice, TrunkRequest, Trust, is_number, secured};
+use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest, Uri};
+
+use super::rewrite::Rewriter;
+use super::{CallNumbers, Caller, Destinations, Router, Unroutable};
+use crate::controller::Redirected;
+use crate::replaces::unescaped;
+use crate::{DropReason, caller_id, session_timer};
+
+impl Router<'_> {
+    /// Resolves the redirect that a leg has received. Returns `None` if it must not be followed.
+    pub(crate) fn redirected(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        leg: LegId,
+        message: &Message,
+    ) -> Option<Redirected> {
+        // Otherwise it is a retransmission, or the switch has dialed this party by itself.
+        record.leg(leg)?.pending_target().filter(|_| record.controller == Controller::Bridge)?;
+        let from = record.target(leg)?;
+        let terms = self.env.routing.terms_in(record, &from.trunk)?;
+        if !terms.follows_redirects || from.redirects >= limits::MAX_REDIRECTS {
+            return None;
+        }
+        let version = record.terms().map_or(0, |terms| terms.decision.version);
+        let is_over = version != self.env.routing.version();
+        Some(self.contacts_of(now, record, from, message, is_over))
+    }
+
+    /// Resolves the contacts of a redirect: all contacts for the dialed number, or the first
+    /// routable one for another number if it has higher preference. With `is_over` the call accepts
+    /// no more targets, so any contact needs a successor call.
+    fn contacts_of(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        from: &Target,
+        message: &Message,
+        is_over: bool,
+    ) -> Redirected {
+        let mut targets: Vec<Target> = Vec::new();
+        let Admission { trunk, tenant, to, .. } = &record.admission;
+        let (Some(caller), Ok(invite)) =
+            (self.caller_now(trunk, tenant), Message::parse(record.invite.clone()))
+        else {
+            return Redirected::Targets(targets);
+        };
+        let routing = Arc::clone(&self.env.routing);
+        // Interpret contacts in the number format of the redirecting trunk, or the caller's if it
+        // has no rules.
+        let dialled_by = routing
+            .trunk(&from.trunk)
+            .map(|it| &it.policy.inbound)
+            .filter(|it| !it.callee.is_empty());
+        for contact in contacts(message) {
+            let mut numbers = match self.is_same_number(&contact, record, from) {
+                true => self.screen(now, &caller, &invite, to, Some(Rules::NONE)),
+                false => self.screen(now, &caller, &invite, &contact, dialled_by),
+            };
+            let uri = numbers.screened.uri.take().unwrap_or_else(|| contact.clone());
+            let is_same = self.is_same_number(&uri, record, from);
+            if is_same {
+                numbers.screened.is_emergency = record.admission.demand.is_emergency;
+            }
+            let mut found =
+                secured(&uri, self.allowed(now, record, (&caller, &numbers), &uri, is_same));
+            if found.is_empty() {
+                self.out.dropped(DropReason::Redirection);
+            }
+            for target in &mut found {
+                target.redirects = from.redirects.saturating_add(1);
+                target.fields = self.reasons(&from.trunk, &target.trunk, &uri, message);
+            }
+            if is_same {
+                found.retain(|target| {
+                    let is_it =
+                        |other: &Target| other.flow == target.flow && other.uri == target.uri;
+                    self.may_receive_invite(record, target)
+                        && !record.targets.iter().chain(&targets).any(is_it)
+                });
+            }
+            if is_same && !is_over {
+                let route = routing.route(to, &caller.origin(now, self.env, &numbers.caller));
+                let rewriter = Rewriter { routing: &routing, route, record, invite: &invite };
+                targets
+                    .extend(found.into_iter().filter_map(|target| self.further(rewriter, target)));
+            } else if targets.is_empty() && !found.is_empty() {
+                let uri = if is_same { to.clone() } else { uri };
+                return Redirected::Number { contact, uri, targets: found };
+            }
+        }
+        targets.truncate(limits::MAX_TARGETS.saturating_sub(record.targets.len()));
+        Redirected::Targets(targets)
+    }
+
+    /// Completes an additional target with the headers that admission adds to the initial ones.
+    fn further(&mut self, rewriter: Rewriter<'_>, mut target: Target) -> Option<Target> {
+        let Rewriter { record, invite, .. } = rewriter;
+        target.parallel = false;
+        if target.trunk.as_str() == USERS && is_withheld(invite) {
+            target.from = Some(caller_id::ANONYMOUS.to_owned());
+        }
+        target.fields.extend(session_timer::fields(&self.env.options, invite));
+        target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
+        rewriter.target(target, self.steps)
+    }
+
+    /// Returns whether a redirect target may receive the INVITE as it was filtered for the earlier
+    /// targets.
+    fn may_receive_invite(&self, record: &CallRecord, target: &Target) -> bool {
+        let is_allowed =
+            |target: &Target| self.env.routing.trust_in(record, &target.trunk) != Trust::Untrusted;
+        self.env.routing.trust(&target.trunk) != Trust::Untrusted
+            || !record.targets.iter().all(is_allowed)
+            || Message::parse(record.invite.clone()).is_ok_and(|invite| !is_withheld(&invite))
+    }
+
+    /// Returns whether a contact is for the dialed number. At a trunk's address, the number that we
+    /// sent to the redirecting target also counts, since the route may have stripped digits.
+    fn is_same_number(&self, uri: &str, record: &CallRecord, from: &Target) -> bool {
+        let [new, dialled, sent] = [uri, &record.admission.to, &from.uri].map(Routing::number);
+        let Admission { flow, trunk, to, .. } = &record.admission;
+        let user = |uri: &str| self.registrar.local_aor(uri);
+        let names_user = !is_number(uri) && user(uri) != user(to);
+        let is_at_trunk = || self.trunk_of(*flow, uri, trunk).is_some();
+        (new == dialled || (new == sent && is_at_trunk())) && !names_user
+    }
+
+    /// Returns the redirect headers for a contact: those embedded in its URI, with the response's
+    /// own Diversion as a fallback.
+    fn reasons(&self, from: &Name, to: &Name, uri: &str, message: &Message) -> Vec<String> {
+        let (from, to) = (self.env.routing.trust(from), self.env.routing.trust(to));
+        let between = TrustBoundary { from, to, is_withheld: false };
+        let headers = Uri::parse(uri).ok().and_then(|uri| uri.headers).unwrap_or_default();
+        let value_of = |name: &str| {
+            let pairs = headers.split('&').filter_map(|field| field.split_once('='));
+            let mut values = pairs.filter(|(other, _)| other.eq_ignore_ascii_case(name));
+            let value = values.next().and_then(|(_, value)| unescaped(value));
+            // Control characters would allow header injection.
+            let value = value.filter(|value| !value.contains(char::is_control));
+            let diversions = || message.list(HeaderName::Diversion).join(", ");
+            value.or_else(|| (name == DIVERSION).then(diversions)).filter(|value| !value.is_empty())
+        };
+        let known = REASONS.into_iter().filter_map(|name| Some((name, value_of(name)?)));
+        let allowed = known.filter(|(name, value)| may_disclose(name, value, between));
+        allowed.map(|(name, value)| format!("{name}: {value}")).collect()
+    }
+
+    /// Returns the targets that routing permits for a contact URI.
+    fn allowed(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        (caller, numbers): (&Caller, &CallNumbers),
+        uri: &str,
+        is_same: bool,
+    ) -> Vec<Target> {
+        if numbers.screened.rejection.is_some() {
+            return Vec::new();
+        }
+        let flow = record.admission.flow;
+        let from = &record.admission.trunk;
+        let trunk_request = TrunkRequest {
+            uri,
+            call_id: &record.admission.call_id,
+            source: flow.peer.ip(),
+            local: flow.local,
+            from: self.env.routing.trunk(from),
+            is_emergency: numbers.screened.is_emergency,
+            origin: caller.origin(now, self.env, &numbers.caller),
+        };
+        let named = self.trunk_of(flow, uri, from);
+        if let Some(target) = named.clone().filter(|_| is_same) {
+            let trunk_request = TrunkRequest { uri: &record.admission.to, ..trunk_request };
+            let target = self.env.routing.redirected_to(target, &trunk_request);
+            return self.env.reached_from(flow, target.into_iter().collect());
+        }
+        let is_emergency = self.is_routed_emergency(now, (caller, numbers), uri);
+        match self.locate(now, uri) {
+            LocatedUri::Targets(_) | LocatedUri::Absent if is_emergency => {}
+            LocatedUri::Targets(targets) if self.reaches_user(from, uri) => return targets,
+            LocatedUri::Targets(_) => return Vec::new(),
+            LocatedUri::Unknown if is_number(uri) => {}
+            LocatedUri::Foreign if named.is_some() => {}
+            LocatedUri::Foreign
+                if is_ours(flow, uri) || is_ours(record.admission.as_advertised(flow), uri) => {}
+            LocatedUri::Foreign
+            | LocatedUri::Unknown
+            | LocatedUri::Absent
+            | LocatedUri::Unreadable => {
+                return Vec::new();
+            }
+        }
+        match self.selector.choose(&self.env.routing, &*self.env.names, &trunk_request) {
+            TrunkChoice::Targets(mut targets) => {
+                // Prefer the trunk that the contact names, if the route includes it.
+                let named = named.map(|target| target.trunk);
+                targets.sort_by_key(|target| named.as_ref() != Some(&target.trunk));
+                self.env.reached_from(flow, targets)
+            }
+            TrunkChoice::NoRoute
+            | TrunkChoice::Rejected(_)
+            | TrunkChoice::NoTransit
+            | TrunkChoice::NotSecure
+            | TrunkChoice::AllDown { .. } => Vec::new(),
+        }
+    }
+
+    /// Builds the admission of the call that succeeds the tombstone `record`. Its caller is reached
+    /// on `flow`.
+    pub(crate) fn successor(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        id: CallId,
+        flow: Flow,
+    ) -> Result<(Admit, Message), Unroutable> {
+        let bad_record = Unroutable::Dropped(DropReason::BadRecord);
+        let (invite, redirection) = of_tombstone(record).ok_or(bad_record)?;
+        let from = record.targets.get(usize::from(record.attempt));
+        let found = from.map(|from| self.contacts_of(now, record, from, &redirection, true));
+        let (contact, uri, targets) = match found {
+            Some(Redirected::Number { contact, uri, targets }) => (contact, uri, targets),
+            // The routes have changed since. The successor fails with "no route".
+            Some(Redirected::Targets(_)) | None => {
+                let uri = contacts(&redirection).into_iter().next().unwrap_or_default();
+                (uri.clone(), uri, Vec::new())
+            }
+        };
+        let message = invite_to(&uri, &invite).ok_or(bad_record)?;
+        let otherwise = without(&redirection, &contact).filter(|rest| {
+            let found = from.map(|from| self.contacts_of(now, record, from, rest, true));
+            !matches!(found, Some(Redirected::Targets(targets)) if targets.is_empty())
+        });
+        let admission = &record.admission;
+        let caller = Caller { tenant: admission.tenant.clone(), trunk: admission.trunk.clone() };
+        let caller = self.caller_now(&caller.trunk, &caller.tenant).unwrap_or(caller);
+        let numbers = self.screen(now, &caller, &message, &uri, Some(Rules::NONE));
+        let request = ReceivedRequest { flow, message };
+        let otherwise = otherwise.map(|rest| rest.bytes().clone());
+        self.admission(
+            now,
+            id,
+            request,
+            Destinations { caller, reached: None, targets, otherwise, numbers },
+        )
+    }
+
+    /// Returns a target for the trunk whose address a URI names, if calls from `from` may reach it.
+    fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
+        let parsed = Uri::parse(uri).ok().filter(Uri::is_sip)?;
+        let transport = match parsed.param("transport") {
+            Some(name) => Transport::parse(name)?,
+            None if parsed.scheme.eq_ignore_ascii_case("sips") => Transport::Tls,
+            None => Transport::Udp,
+        };
+        let port = parsed.port.unwrap_or(transport.default_port());
+        let address = (parsed.host_ip()?, port).into();
+        let trunk = self.env.routing.at(transport, address)?;
+        let is_reached =
+            self.env.routing.trunk(from).is_none_or(|from| from.reaches(&trunk.tenant));
+        if self.selector.is_excluded(&trunk.name) || !is_reached {
+            return None;
+        }
+        let flow = Flow { transport, local: flow.local, peer: address };
+        Some(Target::new(trunk.name.clone(), flow, as_request_uri(uri).to_owned()))
+    }
+}
+
+/// Parses the caller's INVITE and the 3xx from a tombstone.
+fn of_tombstone(record: &CallRecord) -> Option<(Message, Message)> {
+    let redirection = record.end.as_ref()?.response.clone();
+    Some((Message::parse(record.invite.clone()).ok()?, Message::parse(redirection).ok()?))
+}
+
+/// Returns a copy of a 3xx with only the contacts after `uri`, or `None` if there are none.
+fn without(redirection: &Message, uri: &str) -> Option<Message> {
+    let later = contacts(redirection).into_iter().skip_while(|other| other != uri).skip(1);
+    let later: Vec<String> = later.map(|uri| format!("<{uri}>")).collect();
+    let status = redirection.status().filter(|_| !later.is_empty())?;
+    let others = redirection.headers().filter(|field| field.name != HeaderName::Contact);
+    let rest = others.fold(Builder::response(status, "Moved"), |rest, field| {
+        rest.header_named(field.raw_name, field.value)
+    });
+    Message::parse(rest.header(HeaderName::Contact, later.join(", ")).finish()).ok()
+}
+
+/// Returns a copy of an INVITE with a different Request-URI.
+fn invite_to(uri: &str, invite: &Message) -> Option<Message> {
+    let builder = Builder::request(&Method::Invite, as_request_uri(uri));
+    let fields = invite.headers();
+    let builder =
+        fields.fold(builder, |builder, field| builder.header_named(field.raw_name, field.value));
+    Message::parse(builder.body(invite.body())).ok()
+}
+
+/// Returns whether a URI is ours to route: a `tel:` URI, or a SIP URI at our address.
+fn is_ours(flow: Flow, uri: &str) -> bool {
+    let Ok(parsed) = Uri::parse(uri) else { return false };
+    let port = parsed.port.unwrap_or(flow.transport.default_port());
+    let is_here = parsed.host_ip() == Some(flow.local.ip()) && port == flow.local.port();
+    parsed.scheme.eq_ignore_ascii_case("tel") || (parsed.is_sip() && is_here)
+}
+
+/// Returns the contacts of a 3xx by descending q-value, and in message order within one q-value.
+fn contacts(message: &Message) -> Vec<String> {
+    let values = message.list(HeaderName::Contact);
+    let addresses = values.iter().filter_map(|value| Address::parse(value.as_bytes()).ok());
+    let mut contacts: Vec<(u16, String)> =
+        addresses.map(|address| (preference(&address), address.uri.to_owned())).collect();
+    contacts.sort_by_key(|(q, _)| std::cmp::Reverse(*q));
+    // Each contact costs a route lookup, and a message can hold thousands.
+    contacts.truncate(limits::MAX_TARGETS);
+    contacts.into_iter().map(|(_, uri)| uri).collect()
+}
+
+/// Returns a contact's q-value in thousandths (section 20.10). An invalid value sorts last.
+fn preference(address: &Address<'_>) -> u16 {
+    let Some(q) = address.param("q") else { return 1_000 };
+    let q = std::str::from_utf8(q).ok().and_then(|q| thousandths(q.trim()));
+    q.unwrap_or_default()
+}
+
+const DIVERSION: &str = "Diversion";
+
+/// The headers that describe why a call was redirected (RFC 5806, RFC 7044, RFC 7433).
+const REASONS: [&str; 3] = [DIVERSION, "History-Info", "User-to-User"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contacts_are_ordered_by_their_preference() {
+        let text = "SIP/2.0 302 Moved\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
+             To: <sip:b@h>;tag=2\r\nCall-ID: c\r\nCSeq: 1 INVITE\r\n\
+             Contact: <sip:c1@h>;q=0.2, <sip:c2@h?A=b,c>;q=0.75\r\nContact: <sip:c3@h>, \
+             <sip:c4@h>;q=0.75, <sip:c5@h>;q=7\r\nContent-Length: 0\r\n\r\n";
+        let message = Message::parse(text.into()).unwrap();
+        let found = contacts(&message);
+        assert_eq!(found, ["sip:c3@h", "sip:c2@h?A=b,c", "sip:c4@h", "sip:c1@h", "sip:c5@h"]);
+    }
+}

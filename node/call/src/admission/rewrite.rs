@@ -1,0 +1,275 @@
+//! Header manipulation: applies rules to the INVITE for one target.
+//!
+//! The caller's INVITE is stored unchanged. The differences are written into the [`Target`] before
+//! it is committed: added headers, removed headers, and replacements for From and To.
+//!
+//! Invariant: messages are built from these stored edits, never from the rules, so a retransmission
+//! is identical under any configuration.
+
+use std::time::Duration;
+
+use holdline_leg::header_policy::{is_editable, is_named, is_removed, is_withheld};
+use holdline_model::{CallRecord, Target, limits};
+use holdline_routing::{HeaderAction, Route, Routing, RuleStage, Rules, Steps, with_number};
+use holdline_sip::message::{Address, Header, ListItems, Message, Uri};
+
+use crate::{USERS, caller_id};
+
+/// Applies the rules of one call.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rewriter<'a> {
+    pub(crate) routing: &'a Routing,
+    pub(crate) route: Option<&'a Route>,
+    pub(crate) record: &'a CallRecord,
+    /// The INVITE after trust filtering.
+    pub(crate) invite: &'a Message,
+}
+
+/// The INVITE for one target while rules are being applied.
+struct DraftInvite<'a> {
+    invite: &'a Message,
+    target: Target,
+    /// `from` and `to` have no tag.
+    from: String,
+    to: String,
+}
+
+impl Rewriter<'_> {
+    /// Rewrites all targets of the call. Returns `None` if [`Rewriter::target`] does for any of
+    /// them.
+    pub(crate) fn all(&self, steps: &mut Steps) -> Option<Vec<Target>> {
+        self.record.targets.iter().map(|target| self.target(target.clone(), steps)).collect()
+    }
+
+    /// Applies the rules to a target. Returns `None` if the edits exceed the size limits of a
+    /// record.
+    pub(crate) fn target(&self, target: Target, steps: &mut Steps) -> Option<Target> {
+        let (record, invite) = (self.record, self.invite);
+        let stages = self.stages(&target);
+        if stages.iter().all(|(_, rules)| *rules == Rules::NONE) {
+            return Some(target);
+        }
+        let (from, to) = (record.admission.caller_id.clone(), format!("<{}>", record.admission.to));
+        // The caller is withheld from this user, so Copy actions must not leak the identity.
+        let is_hidden = target.trunk.as_str() == USERS && is_withheld(invite);
+        let shown = target.from.clone().unwrap_or_else(|| from.clone());
+        let mut draft = DraftInvite { invite, target, from: shown, to: to.clone() };
+        for (stage, rules) in stages {
+            let before = number_in(&draft.from);
+            // An INVITE with Replaces has no route: it goes to a Contact rather than a number.
+            draft.identities(stage, rules, self.route.is_some());
+            let after = number_in(&draft.from);
+            if after != before {
+                steps.record(|| {
+                    format!("{}: caller {before} → {after}", stage.at(&draft.target.trunk))
+                });
+            }
+            for action in rules
+                .headers
+                .iter()
+                .filter(|it| !is_hidden || !matches!(it, HeaderAction::Copy { .. }))
+            {
+                draft.act(action, &record.admission.tenant);
+            }
+        }
+        let mut target = draft.target;
+        target.from = Some(draft.from).filter(|new| *new != from);
+        target.to = Some(draft.to).filter(|new| *new != to);
+        let fits =
+            target.edited_fields() <= MAX_FIELDS && target.edited_bytes() + from.len() <= MAX_BYTES;
+        fits.then_some(target)
+    }
+
+    /// Returns the smallest maximum duration set by the inbound, route and first outbound rules.
+    pub(crate) fn max_duration(&self) -> Option<Duration> {
+        let stages = self.stages(self.record.targets.first()?);
+        stages.into_iter().filter_map(|(_, rules)| rules.max_duration).min()
+    }
+
+    fn stages(&self, target: &Target) -> [(RuleStage, &Rules); 3] {
+        let admission = &self.record.admission;
+        let trunk = self.routing.trunk(&target.trunk);
+        [
+            (RuleStage::Inbound, self.routing.inbound_rules(&admission.trunk, &admission.tenant)),
+            (RuleStage::Route, self.route.map_or(Rules::NONE, |route| &route.rules)),
+            (RuleStage::Outbound, trunk.map_or(Rules::NONE, |trunk| &trunk.policy.outbound)),
+        ]
+    }
+}
+
+impl DraftInvite<'_> {
+    /// Rewrites the numbers and hosts in From, To and the asserted identity headers.
+    fn identities(&mut self, stage: RuleStage, rules: &Rules, is_routed: bool) {
+        let calling = |identity: &str, host: &Option<String>| {
+            let number = number_in(identity);
+            let shown = rules.calling(stage, &number)?;
+            rewritten(identity, &shown, host.as_deref(), rules.caller_ids.is_some())
+        };
+        let hosts = &rules.hosts;
+        let is_anonymous = caller_id::is_anonymous(&self.from)
+            && number_in(&self.from).eq_ignore_ascii_case("anonymous");
+        // A disallowed caller ID gets this far only on an emergency call, so keep the number.
+        let as_it_is =
+            || rewritten(&self.from, &number_in(&self.from), hosts.from.as_deref(), false);
+        if let Some(from) =
+            calling(&self.from, &hosts.from).or_else(as_it_is).filter(|_| !is_anonymous)
+        {
+            self.from = from;
+        }
+        // A service URN stays in To even if it is routed as a number (RFC 6881).
+        let is_urn = self.to.get(..5).is_some_and(|head| head.eq_ignore_ascii_case("<urn:"));
+        let is_translated =
+            is_routed && !is_urn && stage != RuleStage::Inbound && !rules.callee.is_empty();
+        let called =
+            if is_translated { Routing::number(&self.target.uri) } else { number_in(&self.to) };
+        if let Some(to) = rewritten(&self.to, &called, hosts.to.as_deref(), false) {
+            self.to = to;
+        }
+        if rules.caller.is_empty() && rules.caller_ids.is_none() && hosts.asserted.is_none() {
+            return;
+        }
+        for name in ASSERTING {
+            let old = self.values(name);
+            let new: Vec<String> = old
+                .iter()
+                .flat_map(|value| items(value.as_bytes()))
+                .filter_map(|it| calling(&it, &hosts.asserted))
+                .collect();
+            if new != old {
+                self.set(name, new);
+            }
+        }
+    }
+
+    fn act(&mut self, action: &HeaderAction, tenant: &str) {
+        match action {
+            HeaderAction::Remove(name) => self.set(name, Vec::new()),
+            HeaderAction::Set { name, value } => {
+                let value =
+                    value.replace("{tenant}", tenant).replace("{callee}", &number_in(&self.to));
+                self.set(name, vec![value.replace("{caller}", &number_in(&self.from))]);
+            }
+            HeaderAction::Copy { from, to } => {
+                let values = self.values(from);
+                if !values.is_empty() {
+                    self.set(to, values);
+                }
+            }
+        }
+    }
+
+    /// Returns the values of a header after the edits so far.
+    fn values(&self, name: &str) -> Vec<String> {
+        match [(FROM, &self.from), (TO, &self.to)]
+            .into_iter()
+            .find(|(known, _)| is_named(known, name))
+        {
+            Some((_, identity)) => vec![identity.clone()],
+            None => {
+                let added = self.target.fields.iter().filter_map(|field| field.split_once(": "));
+                let added = added
+                    .filter(|(other, _)| is_named(other, name))
+                    .map(|(_, value)| value.to_owned());
+                added
+                    .chain(
+                        self.passing(name)
+                            .map(|header| String::from_utf8_lossy(header.value).into_owned()),
+                    )
+                    .collect()
+            }
+        }
+    }
+
+    fn passing(&self, pattern: &str) -> impl Iterator<Item = Header<'_>> {
+        self.invite.headers().filter(move |it| {
+            is_named(it.raw_name, pattern) && !is_removed(&self.target, it.raw_name)
+        })
+    }
+
+    fn set(&mut self, pattern: &str, values: Vec<String>) {
+        let removal = self.passing(pattern).next().map(|_| pattern.to_owned());
+        self.target.removed_fields.extend(removal);
+        let fields = &mut self.target.fields;
+        fields.retain(|field| {
+            field
+                .split_once(": ")
+                .is_none_or(|(name, _)| !is_named(name, pattern) || !is_editable(name))
+        });
+        fields.extend(values.into_iter().map(|value| format!("{pattern}: {value}")));
+    }
+}
+
+/// Returns the calling numbers in the asserted identity headers.
+pub(crate) fn asserted_numbers(invite: &Message) -> Vec<String> {
+    let fields = invite
+        .headers()
+        .filter(|it| ASSERTING.iter().any(|name| it.raw_name.eq_ignore_ascii_case(name)));
+    fields
+        .flat_map(|field| items(field.value))
+        .take(MAX_IDENTITIES)
+        .map(|it| number_in(&it))
+        .collect()
+}
+
+fn items(value: &[u8]) -> impl Iterator<Item = String> {
+    ListItems::new(value)
+        .flatten()
+        .take(MAX_IDENTITIES)
+        .map(|item| String::from_utf8_lossy(item).into_owned())
+}
+
+fn number_in(identity: &str) -> String {
+    Address::parse(identity.as_bytes()).map(|it| Routing::number(it.uri)).unwrap_or_default()
+}
+
+/// Returns an identity with the given number and host, or `None` if it does not parse. A numeric
+/// display name that could contradict the number is removed, because phones show it.
+fn rewritten(
+    identity: &str,
+    number: &str,
+    host: Option<&str>,
+    is_screened: bool,
+) -> Option<String> {
+    let address = Address::parse(identity.as_bytes()).ok()?;
+    let is_other = number != Routing::number(address.uri);
+    let mut uri = if is_other { with_number(address.uri, number) } else { address.uri.to_owned() };
+    if is_other && uri == address.uri {
+        // The URI scheme cannot hold a number.
+        uri = format!("tel:{number}");
+    }
+    if let Some(host) = host {
+        uri = at_host(&uri, host).unwrap_or(uri);
+    }
+    let is_misleading =
+        (is_other || is_screened) && caller_id::is_number_named(identity.as_bytes());
+    if uri == address.uri && !is_misleading {
+        return Some(identity.to_owned());
+    }
+    let display = std::str::from_utf8(address.display).ok()?;
+    let (_, rest) = identity.trim_start().strip_prefix(display)?.split_once(address.uri)?;
+    let parameters = rest.trim_start().trim_start_matches('>');
+    let display = if is_misleading { "" } else { display };
+    Some(format!("{display} <{uri}>{parameters}").trim_start().to_owned())
+}
+
+/// Sets the host of a SIP URI, or converts a `tel:` URI to a SIP URI at that host (RFC 3261 section
+/// 19.1.6). Returns `None` for other schemes.
+fn at_host(uri: &str, host: &str) -> Option<String> {
+    let parsed @ Uri { scheme, user, params, .. } = Uri::parse(uri).ok()?;
+    if scheme.eq_ignore_ascii_case("tel") {
+        return Some(format!("sip:{}{params}@{host};user=phone", user?));
+    }
+    let user = user.map(|user| format!("{user}@")).unwrap_or_default();
+    parsed.is_sip().then(|| format!("{scheme}:{user}{host}{params}"))
+}
+
+const FROM: &str = "From";
+const TO: &str = "To";
+
+/// The headers besides From that can present a calling number.
+const ASSERTING: [&str; 3] = ["P-Asserted-Identity", "P-Preferred-Identity", "Remote-Party-ID"];
+const MAX_IDENTITIES: usize = 8;
+
+/// The maximum number of header edits per target, leaving space for credentials and session timers.
+const MAX_FIELDS: usize = limits::MAX_TARGET_FIELDS - 8;
+const MAX_BYTES: usize = 8 << 10;

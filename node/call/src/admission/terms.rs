@@ -1,0 +1,94 @@
+//! Applies rules to a new call and snapshots the configuration that the call keeps for its lifetime
+//! (its terms).
+
+use std::sync::Arc;
+
+use holdline_model::{
+    Admit, CallId, CallRecord, CallTerms, EndReason, Epoch, Millis, RouteDecision, Step,
+    TrunkTerms, limits,
+};
+use holdline_routing::{CallOrigin, Route, Routing, ScreenedCall, with_number};
+use holdline_sip::message::Message;
+
+use super::Router;
+use super::rewrite::Rewriter;
+use crate::USERS;
+
+impl Router<'_> {
+    /// Writes the result of the rules into an admission. `replaces` is set for an INVITE with
+    /// Replaces, which has no route.
+    pub(crate) fn apply_rules(
+        &mut self,
+        now: Millis,
+        id: CallId,
+        admit: &mut Admit,
+        invite: &Message,
+        (screened, replaces): (&ScreenedCall, bool),
+    ) {
+        let routing = &*self.env.routing;
+        if routing.version() == 0 && !routing.has_rules() && screened.rejection.is_none() {
+            return;
+        }
+        let Admit { tenant, trunk, demand, .. } = &*admit;
+        let utc = admit.utc_offset.to_utc(now);
+        let origin =
+            CallOrigin { now: utc, pop: &demand.pop, tenant, trunk, caller: &demand.caller };
+        let is_routed =
+            !replaces && admit.targets.first().is_some_and(|it| it.trunk.as_str() != USERS);
+        let route = routing.route(&admit.to, &origin).filter(|_| is_routed);
+        let (mut rejection, mut longest) = (screened.rejection.clone(), None);
+        if routing.has_rules() {
+            let record = CallRecord::admitted(id, Step(0), Epoch(0), now, admit);
+            let rewriter = Rewriter { routing, route, record: &record, invite };
+            longest = rewriter.max_duration().filter(|_| !screened.is_emergency);
+            match rewriter.all(self.steps) {
+                Some(targets) => admit.targets = targets,
+                // Send an emergency call without the edits rather than reject it.
+                None if screened.is_emergency => {}
+                None => {
+                    admit.targets.clear();
+                    rejection = Some(EndReason::HeadersTooLarge.cause(513));
+                }
+            }
+        }
+        admit.terms = Some(Arc::new(CallTerms {
+            decision: decision(routing, route, admit, invite, screened),
+            max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
+            rejection,
+            trunks: trunks(routing, admit),
+        }));
+    }
+}
+
+/// Builds the routing decision. The admission gets the translated calling number, and the decision
+/// keeps the values as received.
+fn decision(
+    routing: &Routing,
+    route: Option<&Route>,
+    admit: &mut Admit,
+    invite: &Message,
+    screened: &ScreenedCall,
+) -> RouteDecision {
+    let caller = &mut admit.demand.caller;
+    caller.truncate(caller.floor_char_boundary(limits::MAX_LIMIT_TEXT));
+    // A user's call keeps the address of record as its From.
+    let number = screened.caller.as_ref().filter(|_| admit.trunk.as_str() != USERS);
+    let from = number.map(|number| with_number(&admit.from, number));
+    RouteDecision {
+        version: routing.version(),
+        route: route.map(|route| route.id().into()),
+        is_emergency: admit.demand.is_emergency,
+        received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),
+        received_to: screened.uri.as_ref().and(invite.request_uri()).map(str::to_owned),
+    }
+}
+
+fn trunks(routing: &Routing, admit: &Admit) -> Vec<TrunkTerms> {
+    let mut trunks: Vec<TrunkTerms> = Vec::with_capacity(admit.targets.len() + 1);
+    for name in [&admit.trunk].into_iter().chain(admit.targets.iter().map(|target| &target.trunk)) {
+        if trunks.iter().all(|known| known.name != *name) {
+            trunks.extend(routing.trunk(name).map(|trunk| trunk.terms()));
+        }
+    }
+    trunks
+}

@@ -1,0 +1,106 @@
+//! New calls that reference a dialog of another call: to replace it as the last step of an attended
+//! transfer (`Replaces`, RFC 3891), or to prove participation in it (`Target-Dialog`, RFC 4538).
+//!
+//! The referenced call may be in any slot and is looked up in the replicated state. The sender must
+//! be authorized (RFC 3891 section 3): it is the referenced party, belongs to the call's tenant, or
+//! was referred by that party.
+
+use holdline_model::{CallId, CallRecord, Side, Target};
+use holdline_registrar::{Registrar, USERS};
+use holdline_sip::message::{HeaderName, Message};
+
+use super::Caller;
+use crate::replaces::{self, DialogName};
+
+/// The resolved dialog references of an INVITE.
+#[derive(Debug, Default)]
+pub(crate) struct NamedDialogs {
+    /// The peer whose dialog is to be replaced.
+    pub(crate) target: Option<Target>,
+    /// The number at which that peer was reached. It is billed and limited instead of the dialed
+    /// one.
+    pub(crate) number: Option<String>,
+    /// Headers that reference dialogs as the callee knows them.
+    pub(crate) fields: Vec<String>,
+}
+
+/// Resolves the dialog references of an INVITE. `find` looks up a call in any slot.
+///
+/// Returns `None` if the dialog in Replaces does not exist or the caller is not authorized. Both get
+/// the same response (RFC 3891 section 3), which hides whether the dialog exists.
+pub(crate) fn named_dialogs(
+    invite: &Message,
+    caller: &Caller,
+    users: &Registrar,
+    find: impl Fn(CallId) -> Option<CallRecord>,
+) -> Option<NamedDialogs> {
+    let authorized = |name: &DialogName<'_>| {
+        let record = find(name.call()?)?;
+        let side = name.side_in(&record)?;
+        let is_allowed = name.is_handed_over()
+            || record.admission.tenant == caller.tenant
+            || is_party(users, &record, side, invite, caller);
+        is_allowed.then_some(record)
+    };
+    let mut fields = Vec::new();
+    if let Some(name) = field(invite, "Target-Dialog").and_then(DialogName::of_target_dialog)
+        && let Some(record) = authorized(&name)
+        && let Some((_, dialog)) = name.other_dialog(&record)
+        && let Some(value) = replaces::target_dialog(dialog)
+    {
+        // An unresolvable Target-Dialog is omitted, so the callee grants nothing based on it.
+        fields.push(format!("Target-Dialog: {value}"));
+    }
+    let Some(value) = invite.header(HeaderName::Replaces) else {
+        return Some(NamedDialogs { fields, ..NamedDialogs::default() });
+    };
+    let name = DialogName::of_replaces(std::str::from_utf8(value).ok()?)?;
+    let (target, number) = replaced(&name, &authorized(&name)?, fields)?;
+    Some(NamedDialogs { target: Some(target), number: Some(number), fields: Vec::new() })
+}
+
+/// Returns whether a caller is the given side of a call.
+fn is_party(
+    users: &Registrar,
+    record: &CallRecord,
+    side: Side,
+    invite: &Message,
+    caller: &Caller,
+) -> bool {
+    let theirs = *side.of(&[&record.admission.from, &record.admission.to]);
+    let is_same_user = || {
+        users.local_aor(invite.from().uri).is_some_and(|aor| Some(aor) == users.local_aor(theirs))
+    };
+    record.trunk(side) == Some(&caller.trunk) && (caller.trunk.as_str() != USERS || is_same_user())
+}
+
+/// Returns the target for an INVITE that replaces this dialog, regardless of its Request-URI, and
+/// the number at which that peer was reached.
+fn replaced(
+    name: &DialogName<'_>,
+    record: &CallRecord,
+    mut fields: Vec<String>,
+) -> Option<(Target, String)> {
+    let (side, dialog) = name.other_dialog(record)?;
+    if name.is_early_only {
+        // The dialog is already confirmed.
+        return None;
+    }
+    let trunk = record.trunk(side)?.clone();
+    fields.push(format!("Replaces: {}", replaces::replaces(dialog, false)?));
+    let number = match side {
+        Side::Caller => &record.admission.from,
+        Side::Callee => &record.admission.to,
+    };
+    let routes = dialog.route_set.clone();
+    let target = Target::new(trunk, dialog.flow, dialog.remote_target.clone());
+    let target = Target { routes, fields, ..target };
+    Some((target, number.clone()))
+}
+
+/// Returns the value of a header that has no [`HeaderName`].
+fn field<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
+    let mut fields = message.headers();
+    let found = fields.find(|header| header.raw_name.eq_ignore_ascii_case(name))?;
+    std::str::from_utf8(found.value).ok()
+}

@@ -1,0 +1,94 @@
+//! The caller's identity as the callee sees it in From.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use holdline_leg::dialog::name_addr;
+use holdline_leg::header_policy::is_withheld;
+use holdline_model::{Admit, Target};
+use holdline_sip::message::{Address, Identity, Message, Uri};
+
+/// Returns the default From, without a tag: the caller's identity, or anonymous if it is withheld
+/// from a registered user.
+///
+/// `ours` is our address as the first target knows it. It is used for all targets, so that From does
+/// not change on failover.
+pub(crate) fn of(admit: &Admit, invite: &Message, ours: IpAddr) -> String {
+    let shown = shown(admit, invite);
+    let uri = at_ours(ours, shown.uri);
+    let shown = Identity { uri: &uri, ..shown };
+    if admit.trunk.as_str() != Target::USERS {
+        return name_addr(&shown);
+    }
+    // Parameters such as `cpc` and `isup-oli` are asserted by networks. A phone must not set them.
+    let is_phone = Uri::parse(shown.uri).is_ok_and(|uri| uri.param("user") == Some("phone"));
+    let user = if is_phone { ";user=phone" } else { "" };
+    let uri = without_parameters(shown.uri) + user;
+    // A numeric display name could be mistaken for the calling number.
+    let raw = if is_number_named(shown.raw) { &[][..] } else { shown.raw };
+    name_addr(&Identity { raw, uri: &uri, ..shown })
+}
+
+/// Replaces an IP address in a URI with our own, to hide the caller's topology. A domain is part of
+/// the identity and is kept.
+fn at_ours(ours: IpAddr, uri: &str) -> Cow<'_, str> {
+    let parsed = Uri::parse(uri).ok().filter(|uri| uri.host_ip().is_some());
+    let Some(Uri { scheme, user, params, .. }) = parsed else { return Cow::Borrowed(uri) };
+    let ours = match ours.to_canonical() {
+        IpAddr::V4(ip) => ip.to_string(),
+        IpAddr::V6(ip) => format!("[{ip}]"),
+    };
+    let user = user.map(|user| format!("{user}@")).unwrap_or_default();
+    Cow::Owned(format!("{scheme}:{user}{ours}{params}"))
+}
+
+/// Strips the user parameters and URI parameters from a URI.
+pub(crate) fn without_parameters(uri: &str) -> String {
+    let plain = |part: &str| part.split(';').next().unwrap_or_default().to_owned();
+    match uri.split_once('@') {
+        Some((user, host)) => format!("{}@{}", plain(user), plain(host)),
+        None => plain(uri),
+    }
+}
+
+/// Returns the caller identity shown to the callee (RFC 3323 section 4.1.1.3). A trunk gets the
+/// real identity together with the privacy request.
+fn shown<'a>(admit: &Admit, invite: &'a Message) -> Identity<'a> {
+    let is_to_user = admit.targets.iter().any(|target| target.trunk.as_str() == Target::USERS);
+    let anonymous = Identity::parse(ANONYMOUS.as_bytes());
+    let is_hidden = is_to_user && is_withheld(invite);
+    anonymous.ok().filter(|_| is_hidden).unwrap_or_else(|| invite.from())
+}
+
+/// Returns whether an identity uses the `anonymous.invalid` domain.
+pub(crate) fn is_anonymous(identity: &str) -> bool {
+    identity.to_ascii_lowercase().contains("@anonymous.invalid")
+}
+
+pub(crate) const ANONYMOUS: &str = "\"Anonymous\" <sip:anonymous@anonymous.invalid>";
+
+/// Returns whether the display name is a number, in any script or formatting.
+pub(crate) fn is_number_named(identity: &[u8]) -> bool {
+    let display = Address::parse(identity).map(|address| address.display).unwrap_or_default();
+    let name = String::from_utf8_lossy(display);
+    name.chars().any(char::is_numeric) && !name.chars().any(char::is_alphabetic)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numeric_display_names_are_detected() {
+        for (identity, is_number) in [
+            ("\"+49 (110)\" <sip:a@h>", true),
+            ("110 <sip:a@h>", true),
+            ("\"\u{ff11}\u{ff11}\u{ff10}\" <sip:a@h>", true),
+            ("\"Room 110\" <sip:a@h>", false),
+            ("<sip:110@h>", false),
+            ("\"-\" <sip:a@h>", false),
+        ] {
+            assert_eq!(is_number_named(identity.as_bytes()), is_number, "{identity}");
+        }
+    }
+}

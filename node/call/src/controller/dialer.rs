@@ -1,0 +1,704 @@
+//! Dials a party (RFC 3261 sections 16.6 and 16.7): one outbound leg per target, failover, and
+//! cancellation of the losing legs.
+//!
+//! All targets of a round are sent the INVITE at once. A failure is committed before it is
+//! acknowledged, so that no later owner rings that target again. The first 2xx wins, and each other
+//! leg is canceled as soon as it has a provisional response. If every target fails, the outcome is
+//! the best failure. A 6xx stops the search.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use holdline_leg::dialog::tag_of;
+use holdline_leg::reply::{reason_of, status_of};
+use holdline_leg::{CancelReason, RequestKind, digest};
+use holdline_model::{
+    Accepted, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel, CancelCause,
+    Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegState, Millis, Phase,
+    Target, Transport, limits,
+};
+use holdline_routing::Routing;
+use holdline_sip::message::{Message, Method};
+
+use super::scope::{CallEvent, Proposal, Scope, callee_dialog, is_bridging};
+use super::trunk_outcome::{self, TrunkReport};
+use crate::{DropReason, Event, RejectReason, session_timer};
+
+const REQUEST_TIMEOUT: u16 = 408;
+const UNAVAILABLE: u16 = 503;
+
+/// How long a canceled or declined party's targets get for their final responses.
+const CANCEL_GRACE_MS: u64 = 1_000;
+
+/// The maximum number of challenges accepted from one target in one call.
+const MAX_CHALLENGES: usize = 3;
+
+/// The resolved destination of a redirect.
+#[derive(Debug)]
+pub(crate) enum Redirected {
+    /// Further targets for the dialed number, in order of preference.
+    Targets(Vec<Target>),
+    /// A contact that requires a successor call.
+    Number {
+        contact: String,
+        /// The URI that counts as dialed.
+        uri: String,
+        targets: Vec<Target>,
+    },
+}
+
+/// The unreplicated state of dialing.
+#[derive(Debug, Default)]
+pub(super) struct Dialer {
+    /// The parsed [`CallRecord::invite`], while it may be sent to a target.
+    invite: Option<Box<Message>>,
+    /// The targets that are being tried or canceled.
+    branches: Vec<Branch>,
+    /// The target index and status of a provisional response that is not yet committed.
+    ringing: Option<(u16, u16)>,
+    /// When to send the first INVITE, if a limit delays it.
+    release_at: Option<Millis>,
+    /// When a canceled or declined party is given up.
+    over_at: Option<Millis>,
+    /// The Reason of the caller's CANCEL. It is not replicated: a new owner omits it.
+    reason: CancelReason,
+    redirected: Option<(LegId, Box<Redirected>)>,
+}
+
+#[derive(Debug)]
+struct Branch {
+    attempt: u16,
+    /// When to fail over if the target has not responded at all.
+    silent_at: Option<Millis>,
+    report: TrunkReport,
+}
+
+impl Dialer {
+    /// Sets the INVITE whose headers and body the targets receive.
+    pub(super) fn dial_with(&mut self, invite: Message) {
+        self.invite = Some(Box::new(invite));
+    }
+
+    pub(super) const fn is_delayed(&self) -> bool {
+        self.release_at.is_some()
+    }
+
+    /// Starts dialing after the admission.
+    pub(super) fn start(&mut self, cx: &mut Scope<'_>) {
+        self.release_at = cx.record.held_until(cx.now);
+        if self.release_at.is_none() {
+            self.start_round(cx, None);
+        }
+    }
+
+    /// Starts dialing a further party.
+    pub(super) fn on_dial(&mut self, cx: &mut Scope<'_>, party: &Dial) {
+        self.invite = Message::parse(party.invite.clone()).ok().map(Box::new);
+        cx.agenda.attempts = cx.record.attempts.to_vec();
+        self.on_attempt(cx);
+    }
+
+    /// Moves on to the round that is now committed.
+    pub(super) fn on_attempt(&mut self, cx: &mut Scope<'_>) {
+        let record = cx.record;
+        for target in record.pending().filter_map(|it| record.target(LegId::Outbound(it))) {
+            cx.out.event(Event::Attempted { call: record.call, trunk: target.trunk.clone() });
+        }
+        self.cancel_unwanted(cx, None);
+        self.start_round(cx, None);
+    }
+
+    /// Resumes the legs of a previous owner. The progress of a CANCEL is not replicated, so it is
+    /// sent again.
+    pub(super) fn recover(&mut self, cx: &mut Scope<'_>, resend_at: Millis) {
+        let record = cx.record;
+        self.release_at = record.held_until(cx.now).filter(|_| record.is_dialing());
+        if self.release_at.is_some() {
+            return;
+        }
+        self.start_round(cx, Some(resend_at));
+        for leg in record.legs.iter().filter(|leg| leg.state == LegState::Canceling) {
+            let LegId::Outbound(attempt) = leg.id else { continue };
+            cx.leg(leg.id).resume_proceeding();
+            self.branches.push(Branch { attempt, silent_at: None, report: TrunkReport::default() });
+        }
+        if record.is_dialing() && record.is_given_up() {
+            // A target may have just answered. It retransmits its 2xx within T2, so wait that long.
+            let t2_ms = u64::from(cx.env.options.timers.t2_ms());
+            self.over_at = Some(resend_at.plus_ms(t2_ms + CANCEL_GRACE_MS));
+        }
+        self.cancel_unwanted(cx, Some(resend_at));
+    }
+
+    /// Sends the INVITEs of the current round.
+    fn start_round(&mut self, cx: &mut Scope<'_>, resend_at: Option<Millis>) {
+        let (record, sent_at) = (cx.record, resend_at.is_none().then_some(cx.now));
+        let Some(invite) = self.invite.as_deref() else { return };
+        // The last round waits for Timer B, because no other target could take the call.
+        let has_next = usize::from(record.round().end) < record.targets.len();
+        for attempt in record.pending() {
+            let (leg, mut silent_at) = (LegId::Outbound(attempt), None);
+            if record.early_of(attempt).is_some() {
+                cx.leg(leg).resume_proceeding();
+            } else {
+                cx.leg(leg).invite(invite, record.is_branch(attempt), resend_at);
+                silent_at =
+                    has_next.then(|| resend_at.unwrap_or(cx.now) + cx.env.options.target_timeout);
+            }
+            let report = trunk_outcome::attempt_sent(cx, attempt, sent_at);
+            self.branches.push(Branch { attempt, silent_at, report });
+        }
+    }
+
+    /// Stores the destination of a target's redirect until the response is handled.
+    pub(super) fn redirected(&mut self, leg: LegId, to: Option<Box<Redirected>>) {
+        self.redirected = to.map(|to| (leg, to)).or(self.redirected.take());
+    }
+
+    /// Notes a target's response. Returns whether it is a provisional one that the call wants.
+    pub(super) fn on_response(
+        &mut self,
+        cx: &mut Scope<'_>,
+        attempt: u16,
+        message: &Message,
+        is_known: bool,
+    ) -> bool {
+        let (record, status) = (cx.record, status_of(message));
+        let is_pending = record.is_pending(attempt);
+        if let Some(branch) = self.branch(attempt) {
+            branch.silent_at = None;
+            if is_pending {
+                branch.report.on_response(cx, attempt, message);
+            }
+        }
+        if status < 200 && !is_known && !is_pending {
+            self.cancel_late(cx, attempt);
+        }
+        // 100 Trying is hop-by-hop (section 16.7, step 5).
+        (101..200).contains(&status) && is_pending && !record.is_given_up()
+    }
+
+    /// Cancels a target that starts ringing after it was abandoned.
+    fn cancel_late(&self, cx: &mut Scope<'_>, attempt: u16) {
+        let leg = LegId::Outbound(attempt);
+        // Otherwise the provisional response was overtaken by its own 2xx.
+        if cx.record.dialog(leg).is_none() {
+            let reason = self.reason_for(cx.record, leg);
+            cx.leg(leg).cancel_once(&reason);
+        }
+    }
+
+    /// Notes a provisional response that needs no commit. It is committed lazily, so that a
+    /// successor may cancel the target at once.
+    pub(super) fn ringing(&mut self, record: &CallRecord, attempt: u16, status: u16) {
+        if self.lazy_change(record).is_none() {
+            self.ringing = Some((attempt, status));
+        }
+    }
+
+    pub(super) fn lazy_change(&self, record: &CallRecord) -> Option<CallChange> {
+        let (attempt, status) = self.ringing?;
+        let is_new = record.is_pending(attempt)
+            && record.early_of(attempt).is_none()
+            && record.cancel.is_none();
+        is_new.then(|| {
+            CallChange::Early(Early { attempt, status, response: Bytes::new(), rseq: None })
+        })
+    }
+
+    /// Handles a 2xx that is not in the record. Returns it if its target wins.
+    pub(super) fn on_success(
+        &mut self,
+        cx: &mut Scope<'_>,
+        attempt: u16,
+        message: &Message,
+    ) -> Option<Accepted> {
+        let (record, leg) = (cx.record, LegId::Outbound(attempt));
+        let Some(dialog) = callee_dialog(record, attempt, message, cx.env.hosts()) else {
+            cx.out.dropped(DropReason::StrayResponse);
+            return None;
+        };
+        if !record.is_pending(attempt) {
+            let sent = cx.legs.iter().flat_map(|leg| leg.sent());
+            let forks = sent.filter(|(kind, _)| matches!(kind, RequestKind::Fork(_))).count();
+            let may_start = forks < cx.env.options.max_forks;
+            if !cx.leg(leg).hang_up_fork(dialog, may_start) {
+                cx.out.dropped(DropReason::TooManyForks);
+            }
+            self.finish_loser(cx, leg);
+            return None;
+        }
+        if let Some(cause) = record.cancel {
+            fail(
+                cx,
+                Fail { late_answer: Some(Box::new(dialog)), ..canceled(cause, attempt) },
+                None,
+            );
+            return None;
+        }
+        Some(Accepted { attempt, response: message.bytes().clone(), dialog })
+    }
+
+    /// Handles a failure response: proposes a redirect, a retry, failover, or the end of dialing.
+    pub(super) fn on_failure(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
+        let (record, leg) = (cx.record, LegId::Outbound(attempt));
+        if !record.is_pending(attempt) {
+            // The consequences are already committed, so the ACK may be sent.
+            cx.leg(leg).ack_failure(RequestKind::Invite, &message, None);
+            return self.finish_loser(cx, leg);
+        }
+        let (status, response) = (status_of(&message), message.bytes().clone());
+        let is_open = record.round().len() == 1 && !record.is_given_up();
+        let redirected = self.redirected.take_if(|(by, _)| *by == leg).map(|(_, to)| *to);
+        let follow_up = match redirected {
+            _ if !is_open => None,
+            Some(to) if is_redirection(&message) => Some(to),
+            Some(_) | None => retry(cx, attempt, &message).map(|it| Redirected::Targets(vec![it])),
+        };
+        let trigger = CallEvent::Response(leg, RequestKind::Invite, message);
+        match follow_up {
+            // A successor call takes over the caller's INVITE.
+            Some(Redirected::Number { contact, .. }) => {
+                let cause = EndReason::Redirected.cause_with(status, Routing::number(&contact));
+                fail(
+                    cx,
+                    Fail { response, ..Fail::new(attempt, HangupBy::Switch, cause) },
+                    Some(trigger),
+                );
+            }
+            Some(Redirected::Targets(targets)) if !targets.is_empty() => {
+                let change = Attempt { index: record.round().end, targets, best: None };
+                cx.propose(CallChange::Attempt(Box::new(change)), Some(trigger));
+            }
+            Some(Redirected::Targets(_)) | None => {
+                let status = match status {
+                    // A challenge concerns our credentials. The caller cannot satisfy it.
+                    401 | 407 => 500,
+                    300..=399 | 485 if !cx.may_direct(leg, LegId::Inbound) => 480,
+                    status => status,
+                };
+                branch_failed(cx, BranchFailure { attempt, status, response }, trigger);
+            }
+        }
+    }
+
+    /// Handles the timeout of an INVITE transaction.
+    pub(super) fn on_timeout(&mut self, cx: &mut Scope<'_>, leg: LegId, is_canceled: bool) {
+        let LegId::Outbound(attempt) = leg else { return };
+        let has_lost = !cx.record.is_pending(attempt);
+        if let Some(branch) = self.branch(attempt).filter(|_| has_lost && !is_canceled) {
+            branch.report.on_silence(cx, attempt);
+        }
+        cx.push(CallEvent::Silent(attempt));
+    }
+
+    /// Handles an ICMP error. It can be spoofed, so it only brings the failover forward, for a
+    /// target that has not responded and is not the last.
+    pub(super) fn on_unreachable(&mut self, cx: &mut Scope<'_>, attempt: u16) {
+        if self.branch(attempt).and_then(|branch| branch.silent_at.take()).is_some() {
+            cx.push(CallEvent::Silent(attempt));
+        }
+    }
+
+    pub(super) fn on_silent(&mut self, cx: &mut Scope<'_>, attempt: u16) {
+        if !cx.record.is_pending(attempt) {
+            return self.finish_loser(cx, LegId::Outbound(attempt));
+        }
+        // Report the timeout even if the caller has canceled, since that is how callers react to a
+        // dead trunk.
+        if let Some(branch) = self.branch(attempt) {
+            branch.report.on_silence(cx, attempt);
+        }
+        let failure = BranchFailure { attempt, status: REQUEST_TIMEOUT, response: Bytes::new() };
+        branch_failed(cx, failure, CallEvent::Silent(attempt));
+    }
+
+    /// Finishes with a target whose failure is now committed: acknowledges it, or cancels the target
+    /// if a provisional response arrived while its timeout was being committed.
+    pub(super) fn settle(&mut self, cx: &mut Scope<'_>, trigger: Option<&CallEvent>) {
+        match trigger {
+            Some(CallEvent::Response(leg, RequestKind::Invite, message)) => {
+                cx.leg(*leg).ack_failure(RequestKind::Invite, message, None);
+            }
+            Some(CallEvent::Silent(attempt)) if cx.record.cancel.is_none() => {
+                let leg = LegId::Outbound(*attempt);
+                let is_ringing = cx.leg(leg).leg.is_proceeding(RequestKind::Invite) == Some(true);
+                if is_ringing && cx.record.leg(leg).is_none() {
+                    self.cancel_late(cx, *attempt);
+                }
+            }
+            Some(_) | None => {}
+        }
+    }
+
+    /// Acts on a committed cancellation. `request` is the caller's CANCEL or BYE.
+    pub(super) fn on_canceled(&mut self, cx: &mut Scope<'_>, request: Option<&Message>) {
+        self.reason = request.map(CancelReason::of).unwrap_or_default();
+        self.cancel_unwanted(cx, None);
+    }
+
+    /// Acts on the committed outcome of dialing.
+    pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
+        self.cancel_unwanted(cx, None);
+        (self.invite, self.redirected, self.release_at, self.over_at) = (None, None, None, None);
+    }
+
+    /// Cancels the legs that are no longer wanted, and drops the INVITE transactions that are over.
+    pub(super) fn cancel_unwanted(&mut self, cx: &mut Scope<'_>, resend_at: Option<Millis>) {
+        let (record, mut is_any_ringing) = (cx.record, false);
+        for attempt in self.branches.iter().map(|branch| branch.attempt).collect::<Vec<_>>() {
+            let id = LegId::Outbound(attempt);
+            let is_proceeding = cx.leg(id).leg.is_proceeding(RequestKind::Invite);
+            match record.leg(id).map(|leg| leg.state) {
+                Some(LegState::Inviting) if !record.is_given_up() => {}
+                Some(LegState::Inviting) if is_proceeding.is_none() => {}
+                Some(LegState::Inviting | LegState::Canceling) if is_proceeding.is_some() => {
+                    is_any_ringing |= is_proceeding == Some(true);
+                    let reason = self.reason_for(record, id);
+                    cx.leg(id).cancel(RequestKind::Invite, reason, resend_at);
+                }
+                Some(_) | None => self.finish_loser(cx, id),
+            }
+        }
+        if record.is_dialing() && record.is_given_up() {
+            // Wait briefly for targets that ring, one of which may have just answered, but not for
+            // those that never responded (section 9.2).
+            let grace_ms = if is_any_ringing { CANCEL_GRACE_MS } else { 0 };
+            self.over_at.get_or_insert(cx.now.plus_ms(grace_ms));
+        }
+    }
+
+    /// Drops the INVITE transaction of a leg that can no longer win.
+    pub(super) fn finish_loser(&mut self, cx: &mut Scope<'_>, leg: LegId) {
+        if cx.record.leg(leg).is_some_and(|leg| leg.state == LegState::Inviting) {
+            return;
+        }
+        cx.leg(leg).leg.finish(RequestKind::Invite);
+        self.branches.retain(|branch| LegId::Outbound(branch.attempt) != leg);
+        if self.branches.is_empty() {
+            self.branches = Vec::new();
+        }
+    }
+
+    fn reason_for(&self, record: &CallRecord, leg: LegId) -> CancelReason {
+        let party = |id| record.target(id).map(|target| target.party);
+        let mut answered = record.legs.iter().filter(|it| it.dialog.is_some());
+        let has_winner = record.cancel.is_none() && answered.any(|it| party(it.id) == party(leg));
+        if has_winner { CancelReason::completed_elsewhere() } else { self.reason.clone() }
+    }
+
+    fn branch(&mut self, attempt: u16) -> Option<&mut Branch> {
+        self.branches.iter_mut().find(|branch| branch.attempt == attempt)
+    }
+
+    /// Sends the first INVITE once a limit no longer delays it.
+    pub(super) fn tick(&mut self, cx: &mut Scope<'_>) {
+        if self.next_timer(cx.record).is_some_and(|at| at <= cx.now) {
+            self.release_at = None;
+            self.start_round(cx, None);
+        }
+    }
+
+    pub(super) fn next_timer(&self, record: &CallRecord) -> Option<Millis> {
+        self.release_at.filter(|_| record.cancel.is_none())
+    }
+
+    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+        if !record.is_dialing() {
+            return None;
+        }
+        let silences = self.branches.iter().filter_map(|branch| branch.silent_at);
+        let own = silences.chain([record.answer_by]).filter(|_| record.cancel.is_none());
+        own.chain(self.over_at).min()
+    }
+
+    /// Acts on the next deadline that is due. Returns `false` if there is none.
+    pub(super) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
+        let (record, now) = (cx.record, cx.now);
+        if !record.is_dialing() {
+            return false;
+        }
+        let is_over = self.over_at.is_some_and(|at| at <= now);
+        let silent = self.branches.iter_mut().find(|it| it.silent_at.is_some_and(|at| at <= now));
+        match (record.cancel, record.best.as_deref(), silent) {
+            _ if record.targets.is_empty() => {
+                let (cause, reason) = rejection_of(record);
+                let flow = record.admission.flow;
+                cx.out.event(Event::RequestRejected { reason, method: "INVITE", flow });
+                fail(cx, Fail::new(0, HangupBy::Switch, cause), None);
+            }
+            (Some(cause), ..) if is_over || self.release_at.is_some() => {
+                fail(cx, canceled(cause, record.attempt), None)
+            }
+            (Some(_), ..) => return false,
+            (None, Some(best), _) if is_over => fail(cx, failed_with(best.clone()), None),
+            _ if record.answer_by <= now => cancel(cx, CancelCause::NoAnswer, None),
+            (None, _, Some(branch)) => {
+                branch.silent_at = None;
+                cx.push(CallEvent::Silent(branch.attempt));
+            }
+            (None, _, None) => return false,
+        }
+        true
+    }
+}
+
+/// Proposes that dialing is canceled, unless it already is.
+pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<CallEvent>) {
+    if cx.record.cancel.is_none() {
+        cx.propose(CallChange::Cancel(Cancel { cause }), trigger);
+    }
+}
+
+/// Proposes that dialing has failed. That ends a call that is not yet answered.
+pub(super) fn fail(cx: &mut Scope<'_>, fail: Fail, trigger: Option<CallEvent>) {
+    let change =
+        if cx.record.phase == Phase::Inviting { CallChange::Fail } else { CallChange::DialFailed };
+    cx.propose(change(Box::new(fail)), trigger);
+}
+
+/// Acknowledges the recorded 2xx of an outbound leg.
+pub(super) fn ack(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Millis>) {
+    let body = cx.record.leg(leg).and_then(|leg| leg.ack.as_deref());
+    cx.leg(leg).ack(RequestKind::Invite, body, resend_at);
+}
+
+/// Returns whether a 2xx belongs to the recorded dialog of a leg.
+pub(super) fn is_recorded(record: &CallRecord, leg: LegId, success: &Message) -> bool {
+    record.dialog(leg).is_some_and(|dialog| tag_of(&dialog.remote) == success.to().tag)
+}
+
+/// Continues after a change was rejected because its first target's trunk is at its concurrent call
+/// limit.
+pub(super) fn skip_full_target(cx: &mut Scope<'_>, rejected: Proposal) {
+    let record = cx.record;
+    let cause = EndReason::TrunkFull.cause(UNAVAILABLE);
+    let next = match rejected.command.change {
+        CallChange::Attempt(full) => {
+            // The rejected change did not add its new targets, so the index stays the same.
+            let index = if full.targets.is_empty() {
+                record.round_from(full.index).end
+            } else {
+                full.index
+            };
+            let next = Attempt { index, targets: Vec::new(), best: full.best };
+            (usize::from(index) < record.targets.len()).then(|| CallChange::Attempt(Box::new(next)))
+        }
+        CallChange::Dial(mut party) => {
+            party.targets =
+                party.targets.into_iter().skip(1).skip_while(|it| it.parallel).collect();
+            (!party.targets.is_empty()).then_some(CallChange::Dial(party))
+        }
+        _ => None,
+    };
+    match next {
+        Some(change) => cx.propose(change, rejected.trigger),
+        None if record.is_dialing() => {
+            fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), rejected.trigger)
+        }
+        None => cx.out.event(Event::NotReplaced { call: record.call, cause }),
+    }
+}
+
+/// Returns a copy of a target with credentials (401, 407) or a longer session interval (422), if
+/// the failure asks for that and we can comply.
+fn retry(cx: &Scope<'_>, attempt: u16, failure: &Message) -> Option<Target> {
+    let (view, targets) = (cx.view(LegId::Outbound(attempt)), &cx.record.targets);
+    let target = view.target.filter(|_| targets.len() < limits::MAX_TARGETS)?;
+    let fields = if failure.status() == Some(422) {
+        session_timer::longer(target, failure)?
+    } else {
+        let is_same = |it: &&Target| {
+            (&it.trunk, it.flow, &it.uri) == (&target.trunk, target.flow, &target.uri)
+        };
+        let before = digest::credentials_in(target);
+        let field = view.authorize(&cx.env.routing, failure, &target.uri, before);
+        let field = field.filter(|_| targets.iter().filter(is_same).count() <= MAX_CHALLENGES)?;
+        target
+            .fields
+            .iter()
+            .filter(|it| !digest::is_credentials(it))
+            .cloned()
+            .chain([field])
+            .collect()
+    };
+    Some(Target { fields, parallel: false, ..target.clone() })
+}
+
+/// Handles the failure or timeout of a target: proposes the end of its leg, the next round, or the
+/// end of dialing.
+fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent) {
+    let (record, trigger) = (cx.record, Some(trigger));
+    let BranchFailure { attempt, status, .. } = failure;
+    let has_responded = !failure.response.is_empty();
+    let earlier = record.best.as_deref().filter(|best| rank(best) <= rank(&failure));
+    if record.pending().any(|other| other != attempt) {
+        let best = (earlier.is_none() && record.cancel.is_none()).then_some(failure);
+        return cx
+            .propose(CallChange::BranchFailed(Box::new(BranchFailed { attempt, best })), trigger);
+    }
+    if let Some(cause) = record.cancel {
+        return fail(cx, canceled(cause, record.attempt), trigger);
+    }
+    let best = earlier.cloned().unwrap_or(failure);
+    let is_to_user =
+        record.trunk_of(LegId::Outbound(attempt)).is_some_and(|it| it.as_str() == Target::USERS);
+    if let Some(index) =
+        next_round(cx, status, has_responded, is_to_user).filter(|_| best.status < 600)
+    {
+        let change =
+            Attempt { index, targets: Vec::new(), best: is_to_user.then(|| Box::new(best)) };
+        return cx.propose(CallChange::Attempt(Box::new(change)), trigger);
+    }
+    // The 3xx that created this call, reduced to its untried contacts.
+    let contacts =
+        record.admission.redirect.clone().filter(|_| best.status < 600 && is_bridging(record));
+    let outcome = match contacts.and_then(|left| Message::parse(left).ok()) {
+        Some(left) => {
+            let cause = EndReason::NextContact.cause_with(status_of(&left), best.status);
+            let (disposition, response) = (disposition(best.status), left.bytes().clone());
+            Fail { disposition, response, ..Fail::new(best.attempt, HangupBy::Switch, cause) }
+        }
+        None => failed_with(best),
+    };
+    fail(cx, outcome, trigger);
+}
+
+/// Returns the index of the round to try after a failure, if any.
+///
+/// Trunks fail over only on `failover_statuses`, but a user's bindings are all tried (section 16.7).
+/// `has_responded` is false if the target timed out.
+fn next_round(cx: &Scope<'_>, status: u16, has_responded: bool, is_to_user: bool) -> Option<u16> {
+    let (targets, index) = (&cx.record.targets, usize::from(cx.record.round().end));
+    let (failed, next) = (targets.get(usize::from(cx.record.attempt))?, targets.get(index)?);
+    // The contacts of a 3xx are also tried in turn (section 8.1.3.4). A redirect that preceded the
+    // admission of this call does not count.
+    let is_contact = next.redirects > targets.first()?.redirects;
+    if !is_to_user && !is_contact && !cx.env.options.failover_statuses.contains(&status) {
+        return None;
+    }
+    // Try another address of the same host name only after a timeout or 503 (RFC 3263 section 4.3).
+    let allows_same_uri = is_to_user || matches!(status, REQUEST_TIMEOUT | UNAVAILABLE);
+    let is_worth_trying = |target: &Target| {
+        (allows_same_uri || target.trunk != failed.trunk || target.uri != failed.uri)
+            && !(has_responded && is_udp_fallback(failed, target))
+    };
+    let later = targets.iter().enumerate().skip(index).find(|(_, target)| is_worth_trying(target));
+    u16::try_from(later?.0).ok()
+}
+
+/// Returns whether `udp` is the fallback for an INVITE that was tried over TCP because of its size.
+fn is_udp_fallback(tcp: &Target, udp: &Target) -> bool {
+    (tcp.flow.transport, udp.flow.transport) == (Transport::Tcp, Transport::Udp)
+        && (&tcp.trunk, &tcp.uri, tcp.flow.peer) == (&udp.trunk, &udp.uri, udp.flow.peer)
+}
+
+/// Returns the peer's address if the target after this leg's is its UDP fallback.
+pub(super) fn udp_fallback(record: &CallRecord, leg: LegId) -> Option<SocketAddr> {
+    let LegId::Outbound(attempt) = leg else { return None };
+    let (tried, next) = (record.target(leg)?, record.targets.get(usize::from(attempt) + 1)?);
+    is_udp_fallback(tried, next).then_some(tried.flow.peer)
+}
+
+/// Returns whether a response is a 300, 301 or 302 to an INVITE.
+pub(crate) fn is_redirection(message: &Message) -> bool {
+    matches!(message.status(), Some(300..=302)) && *message.method() == Method::Invite
+}
+
+/// Returns whether a call ended because a successor call follows its redirect.
+pub(crate) fn is_superseded(record: &CallRecord) -> bool {
+    let end = record.end.as_ref();
+    end.is_some_and(|end| end.by == HangupBy::Switch && (300..=302).contains(&end.cause.status))
+}
+
+/// Returns why a call was admitted without targets.
+pub(crate) fn rejection_of(record: &CallRecord) -> (Cause, RejectReason) {
+    match record.terms().and_then(|terms| terms.rejection.clone()) {
+        Some(cause) if cause.status == 513 => (cause, RejectReason::TooLong),
+        Some(cause) if cause.text.as_str() == EndReason::NoRate.text() => {
+            (cause, RejectReason::NoRoute)
+        }
+        Some(cause) => (cause, RejectReason::Barred),
+        None => (EndReason::NoRoute.cause(404), RejectReason::NoRoute),
+    }
+}
+
+/// Builds the outcome of canceled dialing.
+pub(super) fn canceled(cause: CancelCause, attempt: u16) -> Fail {
+    let (by, status, reason, disposition) = match cause {
+        CancelCause::Caller => (HangupBy::Caller, 487, EndReason::Canceled, Disposition::Canceled),
+        CancelCause::NoAnswer => {
+            (HangupBy::Timer, REQUEST_TIMEOUT, EndReason::NoAnswer, Disposition::NoAnswer)
+        }
+        CancelCause::Admin => (HangupBy::Admin, 480, EndReason::AdminHangup, Disposition::Failed),
+        CancelCause::Replaced => {
+            (HangupBy::Switch, 487, EndReason::Replaced, Disposition::Canceled)
+        }
+    };
+    Fail { disposition, ..Fail::new(attempt, by, reason.cause(status)) }
+}
+
+/// Builds the outcome of dialing from its best failure.
+fn failed_with(BranchFailure { attempt, status, response }: BranchFailure) -> Fail {
+    let (by, cause) = match Message::parse(response.clone()) {
+        Ok(message) if message.status() == Some(status) => {
+            (HangupBy::Callee, Cause { status, text: reason_of(&message).into() })
+        }
+        Ok(_) => (HangupBy::Callee, EndReason::CredentialsRejected.cause(status)),
+        // The target timed out, so no response is stored.
+        Err(_) => (HangupBy::Timer, EndReason::NoResponse.cause(REQUEST_TIMEOUT)),
+    };
+    Fail { disposition: disposition(status), response, ..Fail::new(attempt, by, cause) }
+}
+
+/// Maps a target's failure status to the CDR disposition.
+const fn disposition(status: u16) -> Disposition {
+    match status {
+        486 | 600 | 603 => Disposition::Busy,
+        480 | 408 => Disposition::NoAnswer,
+        _ => Disposition::Failed,
+    }
+}
+
+/// Ranks a failure, lowest first (RFC 3261 section 16.7, step 6): 6xx, then the lowest class.
+/// Within a class, responses that let the caller retry come first, then the most specific. The
+/// result does not depend on the order of arrival.
+fn rank(failure: &BranchFailure) -> (u8, u8, u16) {
+    let status = failure.status;
+    let class = if status >= 600 { 0 } else { u8::try_from(status / 100).unwrap_or(u8::MAX) };
+    let within = match status {
+        401 | 407 | 415 | 420 | 484 => 0,
+        486 => 1,
+        408 | 480 | 481 | 487 | 503 => 3,
+        _ => 2,
+    };
+    (class, within, failure.attempt)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn best_failure_is_6xx_then_lowest_class_then_most_specific() {
+        let best_of =
+            |statuses: &[u16]| {
+                let failures = statuses.iter().zip(0_u16..).map(|(status, attempt)| {
+                    BranchFailure { attempt, status: *status, response: Bytes::new() }
+                });
+                failures.min_by_key(rank).map(|best| best.status)
+            };
+        for (statuses, best) in [
+            (&[486, 603, 302][..], 603),
+            (&[503, 404], 404),
+            (&[408, 486, 404], 486),
+            (&[404, 480], 404),
+            (&[404, 407], 407),
+            (&[486, 302], 302),
+            (&[503, 500], 500),
+            (&[408, 480], 408),
+        ] {
+            assert_eq!(best_of(statuses), Some(best), "{statuses:?}");
+        }
+    }
+}

@@ -1,0 +1,704 @@
+//! Dispatches the messages, events, commits and deadlines of a call to its handlers.
+
+use holdline_leg::header_policy::is_withheld;
+use holdline_leg::reply::{self, ErrorResponse, status_of};
+use holdline_leg::{LegEvent, RequestKind, Served};
+use holdline_model::{
+    CallChange, CallRecord, CancelCause, CdrId, Disposition, EndReason, Flow, HangupBy, LegId,
+    LegState, Millis, Phase, Step, mutant,
+};
+use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
+
+use super::bridge::{self, Bridge};
+use super::dialer::{self, Dialer};
+use super::hangup::{self, Hangup};
+use super::join::{self, Join};
+use super::liveness::{self, Liveness};
+use super::reinvite::{self, Reinvites};
+use super::relay::{self, Relay};
+use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Scope, is_bridging};
+use crate::{DropReason, Event, Query, RejectReason, Unconfirmed};
+
+/// The unreplicated state of a call's controller.
+#[derive(Debug, Default)]
+pub(super) struct Handlers {
+    pub(super) dialer: Dialer,
+    pub(super) bridge: Bridge,
+    pub(super) liveness: Liveness,
+    join: Join,
+    relay: Relay,
+    reinvites: Reinvites,
+    hangup: Hangup,
+}
+
+/// The circumstances of a commit that the changed record no longer shows.
+#[derive(Debug)]
+pub(super) struct Commit {
+    at: Millis,
+    cdr: Option<CdrId>,
+    was_late_offer: bool,
+    was_answered: bool,
+    /// The legs that had a BYE due or sent, or whose 2xx had been acknowledged.
+    released: Vec<LegId>,
+    acked: [Option<LegId>; 2],
+}
+
+impl Commit {
+    pub(super) fn before(
+        record: &CallRecord,
+        handlers: &Handlers,
+        at: Millis,
+        cdr: Option<CdrId>,
+    ) -> Self {
+        let was_late_offer = handlers.bridge.is_late_offer(record);
+        let is_in = |id, state| record.leg(id).is_some_and(|leg| leg.state == state);
+        let acked = record
+            .ends
+            .map(|end| end.filter(|id| !was_late_offer && is_in(*id, LegState::Connected)));
+        let released =
+            record.legs.iter().map(|leg| leg.id).filter(|id| is_in(*id, LegState::Releasing));
+        let was_answered = record.answer.is_some();
+        Self { at, cdr, was_late_offer, was_answered, released: released.collect(), acked }
+    }
+}
+
+/// Returns what must be known from outside before an event is handled. A 2xx creates or refreshes a
+/// dialog, which is committed with the address of its next hop.
+pub(super) fn query_for(cx: &Scope<'_>, event: &CallEvent) -> Option<Query> {
+    let CallEvent::Response(leg, kind, message) = event else { return None };
+    let is_repeated = *kind == RequestKind::Invite && cx.record.dialog(*leg).is_some();
+    let is_needed = status_of(message) >= 200 && !is_repeated;
+    is_needed.then(|| cx.next_hop_query(*leg, message)).flatten()
+}
+
+impl Handlers {
+    /// Takes the INVITE of a call whose admission is being proposed.
+    pub(super) fn start(&mut self, cx: &mut Scope<'_>, invite: Message, is_successor: bool) {
+        if is_bridging(cx.record) {
+            let request =
+                ReceivedRequest { flow: cx.record.admission.flow, message: invite.clone() };
+            cx.leg(LegId::Inbound).leg.observe(request.flow, &invite);
+            cx.prefetch(LegId::Inbound, &invite);
+            self.bridge.start(cx, request, is_successor);
+        }
+        self.dialer.dial_with(invite);
+        if mutant::is("answer-before-commit") {
+            bridge::send_trying(cx);
+        }
+    }
+
+    /// Continues where a previous owner stopped.
+    pub(super) fn recover(
+        &mut self,
+        cx: &mut Scope<'_>,
+        resend_at: Millis,
+    ) -> Result<(), ParseError> {
+        let record = cx.record;
+        self.relay.taken_over(cx);
+        if !record.invite.is_empty() {
+            let message = Message::parse(record.invite.clone())?;
+            if record.pending().next().is_some() {
+                self.dialer.dial_with(message.clone());
+            }
+            if bridge::is_responding(record) {
+                cx.leg(LegId::Inbound).leg.peer.is_withheld = is_withheld(&message);
+                let request = ReceivedRequest { flow: record.admission.flow, message };
+                self.bridge.recover(cx, request, resend_at)?;
+            }
+        }
+        self.dialer.recover(cx, resend_at);
+        for leg in &record.legs {
+            // The peer retransmits its 2xx until it has the ACK, but the ACK is sent unprompted
+            // where it was just released, carries SDP or must precede a BYE.
+            let is_recent = match leg.state {
+                LegState::Connected => record.phase != Phase::Confirmed || leg.ack.is_some(),
+                LegState::Releasing => record.answer.is_none() || record.side_of(leg.id).is_none(),
+                LegState::Joining => true,
+                LegState::Inviting | LegState::Canceling | LegState::Closed => false,
+            };
+            if is_recent && self.may_ack(cx, leg.id) {
+                dialer::ack(cx, leg.id, Some(resend_at));
+            }
+            if leg.state == LegState::Releasing {
+                self.hangup.release(cx, leg.id, Some(resend_at));
+            }
+            if !cx.is_finished() {
+                reinvite::recover(cx, leg.id, resend_at)?;
+                join::send_offer(cx, leg.id, Some(resend_at));
+            }
+        }
+        self.liveness.start(cx, true);
+        Ok(())
+    }
+
+    /// Handles a request that has matched a leg (RFC 3261 section 12.2.2).
+    pub(super) fn on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
+        let (method, cseq) = (request.message.method().clone(), request.message.cseq().number);
+        let is_of_invite = leg == LegId::Inbound && cseq == cx.record.admission.cseq;
+        if method == Method::Cancel && is_of_invite {
+            return cx.push(CallEvent::Request(leg, request));
+        }
+        cx.leg(leg).leg.observe(request.flow, &request.message);
+        // Our tags are not disclosed until the admission is committed or rejected.
+        let is_open = cx.record.step > Step(0) || cx.is_finished();
+        match method {
+            Method::Ack if !is_open => cx.out.dropped(DropReason::StrayAck),
+            _ if !is_open => cx.out.reject(&request, NO_DIALOG),
+            Method::Ack if is_of_invite => {
+                if bridge::on_ack(cx, request) {
+                    self.hangup.release(cx, leg, None);
+                }
+            }
+            Method::Ack => self.reinvites.on_ack(cx, leg, request),
+            Method::Cancel => reinvite::on_cancel(cx, leg, &request),
+            _ if self.relay.is_retransmission(cx, leg, &request) => {}
+            _ => match self.relay.check_order(cx, leg, &request.message) {
+                Some(rejection) => cx.out.reject(&request, rejection),
+                None => self.on_new_request(cx, leg, request),
+            },
+        }
+    }
+
+    fn on_new_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
+        let method = request.message.method().clone();
+        self.bridge.on_request(cx.record, leg, &method);
+        if method != Method::Bye {
+            self.liveness.mark_active(cx.record, leg);
+            cx.prefetch(leg, &request.message);
+        }
+        let state = cx.record.leg(leg).map(|leg| leg.state);
+        let is_end = cx.record.side_of(leg).is_some();
+        let rejection = match method {
+            Method::Bye => return cx.push(CallEvent::Request(leg, request)),
+            // A subscription created by REFER outlives the call in the same dialog (RFC 5057).
+            Method::Notify if is_end => return self.forward(cx, leg, request),
+            _ if cx.is_finished() || cx.record.leg(leg).is_none_or(|leg| leg.is_leaving()) => {
+                NO_DIALOG
+            }
+            Method::Options => {
+                return cx.out.reply(&request, 200, reply::options(&request.message, request.flow));
+            }
+            Method::Other(_) => (ErrorResponse::NotImplemented, RejectReason::Method),
+            Method::Ack | Method::Cancel | Method::Register | Method::Publish => {
+                (ErrorResponse::NotAllowed, RejectReason::Method)
+            }
+            // It is not yet known whether this leg will be an end of the call.
+            _ if !is_end || state == Some(LegState::Joining) => OVERLAPPING,
+            Method::Prack => return relay::on_prack(cx, leg, request),
+            Method::Invite
+            | Method::Update
+            | Method::Info
+            | Method::Refer
+            | Method::Notify
+            | Method::Subscribe
+            | Method::Message => return self.forward(cx, leg, request),
+        };
+        cx.out.reject(&request, rejection);
+    }
+
+    /// Relays a request to the other end, queues it behind a commit, or rejects it.
+    fn forward(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
+        if *request.message.method() == Method::Invite {
+            self.reinvites.on_request(cx, (&mut self.relay, &mut self.bridge), leg, request);
+        } else if self.bridge.early_to_commit(cx.record, leg, &request.message).is_some() {
+            cx.push(CallEvent::Request(leg, request));
+        } else {
+            self.relay.on_request(cx, leg, request);
+        }
+    }
+
+    /// Continues with a request that has waited, and needs no further commit.
+    fn forward_queued(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
+        if *request.message.method() == Method::Invite {
+            self.forward(cx, leg, request);
+        } else {
+            self.relay.send(cx, leg, request);
+        }
+    }
+
+    /// Handles a response that has matched one of our requests.
+    pub(super) fn on_response(
+        &mut self,
+        cx: &mut Scope<'_>,
+        (leg, kind): (LegId, RequestKind),
+        flow: Flow,
+        message: Message,
+    ) {
+        let status = status_of(&message);
+        if !matches!(kind, RequestKind::Fork(_)) {
+            cx.leg(leg).leg.observe(flow, &message);
+        }
+        let was_pending = cx.leg(leg).on_response(kind, &message);
+        let is_first_final = was_pending == Some(true) && status >= 200;
+        match (kind, message.method(), leg) {
+            (RequestKind::Invite, Method::Invite, LegId::Outbound(attempt)) => {
+                if self.dialer.on_response(cx, attempt, &message, was_pending.is_some()) {
+                    self.on_provisional(cx, attempt, message);
+                } else if status >= 200 {
+                    cx.push(CallEvent::Response(leg, kind, message));
+                }
+            }
+            // The target has no such INVITE transaction, so no final response will follow.
+            (RequestKind::Invite, Method::Cancel, _) if status == 481 => {
+                self.dialer.finish_loser(cx, leg)
+            }
+            (_, Method::Cancel, _) => {}
+            (RequestKind::Relayed(_), Method::Invite, _) if status > 100 => {
+                cx.push(CallEvent::Response(leg, kind, message));
+            }
+            (RequestKind::Own(_), Method::Invite, _) if status >= 200 => {
+                cx.push(CallEvent::Response(leg, kind, message));
+            }
+            (RequestKind::Bye(_), Method::Bye, _) if is_first_final => {
+                self.hangup.on_bye_response(cx, leg, &message)
+            }
+            (RequestKind::Own(_), ..) if is_first_final => {
+                self.liveness.on_response(cx, (leg, kind), message)
+            }
+            (RequestKind::Relayed(cseq), ..) if is_first_final => {
+                if !matches!(status, 481 | 408) {
+                    self.liveness.mark_active(cx.record, leg);
+                }
+                relay::on_response(cx, leg, cseq, message);
+            }
+            (RequestKind::Bye(_), Method::Bye, _) if cx.is_finished() => {}
+            // If a previous owner relayed the request, its sender retransmits it, and it is then
+            // relayed again.
+            _ if was_pending.is_none() => cx.out.dropped(DropReason::StrayResponse),
+            _ => {}
+        }
+    }
+
+    fn on_provisional(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
+        let (leg, status) = (LegId::Outbound(attempt), status_of(&message));
+        cx.prefetch(leg, &message);
+        if is_bridging(cx.record) {
+            if bridge::needs_commit(cx, attempt, &message) {
+                return cx.push(CallEvent::Response(leg, RequestKind::Invite, message));
+            }
+            self.bridge.relay_ringing(cx, attempt, message);
+        }
+        self.dialer.ringing(cx.record, attempt, status);
+    }
+
+    /// Handles the timeout of a transaction.
+    pub(super) fn on_timeout(&mut self, cx: &mut Scope<'_>, leg: LegId, event: LegEvent) {
+        let (kind, method, is_canceled) = match event {
+            LegEvent::TimedOut { kind, method, is_canceled } => (kind, method, is_canceled),
+            LegEvent::AckMissing(key) => {
+                let is_failure = key == Served::Invite && cx.record.answer.is_none();
+                gave_up(cx, if is_failure { Unconfirmed::Failure } else { Unconfirmed::Answer });
+                match (cx.is_finished(), key) {
+                    (true, Served::Invite) => self.hangup.release(cx, leg, None),
+                    (true, Served::Reinvite | Served::Other(_)) => {}
+                    (false, _) => cx.push(CallEvent::AckMissing(leg, key)),
+                }
+                return;
+            }
+        };
+        match (kind, method) {
+            (RequestKind::Invite, Method::Invite) => self.dialer.on_timeout(cx, leg, is_canceled),
+            (RequestKind::Invite, _) => gave_up(cx, Unconfirmed::Cancel),
+            (RequestKind::Bye(_) | RequestKind::Fork(_), _) => gave_up(cx, Unconfirmed::Bye),
+            (_, Method::Cancel) => {}
+            (_, Method::Invite) => cx.push(CallEvent::Gone(leg, 408)),
+            (RequestKind::Own(_), _) => self.liveness.on_timeout(cx, leg),
+            (RequestKind::Relayed(_), method) => {
+                gave_up(cx, Unconfirmed::Request);
+                if method == Method::Update {
+                    cx.push(CallEvent::Gone(leg, 408));
+                }
+            }
+        }
+    }
+
+    /// Handles an event while no proposal is in flight.
+    pub(super) fn work(&mut self, cx: &mut Scope<'_>, event: CallEvent) {
+        match event {
+            CallEvent::Request(leg, request) => self.work_on_request(cx, leg, request),
+            CallEvent::Response(leg, kind, message) => match (kind, leg) {
+                (RequestKind::Invite, LegId::Outbound(attempt)) => {
+                    self.work_on_target(cx, attempt, message)
+                }
+                (RequestKind::Relayed(cseq), _) if *message.method() == Method::Invite => {
+                    if !matches!(status_of(&message), ..200 | 481 | 408) {
+                        self.liveness.mark_active(cx.record, leg);
+                    }
+                    reinvite::on_response(
+                        cx,
+                        (&self.relay, &mut self.bridge),
+                        (leg, cseq),
+                        message,
+                    );
+                }
+                (RequestKind::Relayed(cseq), _) => relay::commit_response(cx, leg, cseq, message),
+                (RequestKind::Own(_), _) if *message.method() == Method::Invite => {
+                    join::on_response(cx, (leg, kind), message);
+                }
+                _ => liveness::on_refreshed(cx, leg, &message),
+            },
+            CallEvent::Silent(attempt) => self.dialer.on_silent(cx, attempt),
+            CallEvent::AckMissing(leg, key) => {
+                let (is_fatal, reason) = match key {
+                    Served::Invite => (self.bridge.on_ack_missing(cx), EndReason::AckTimeout),
+                    _ => (self.reinvites.is_unacked(cx.record, leg), EndReason::ReinviteAckTimeout),
+                };
+                if is_fatal {
+                    hangup::end(
+                        cx,
+                        &mut self.liveness,
+                        (HangupBy::Timer, reason.cause(408)),
+                        Some(event),
+                    );
+                }
+            }
+            CallEvent::Gone(leg, status) => hangup::on_gone(cx, &mut self.liveness, leg, status),
+            CallEvent::HangUp => match cx.record.phase {
+                Phase::Inviting => dialer::cancel(cx, CancelCause::Admin, Some(event)),
+                Phase::Answered | Phase::Confirmed => {
+                    let cause = EndReason::AdminHangup.cause(200);
+                    hangup::end(cx, &mut self.liveness, (HangupBy::Admin, cause), Some(event));
+                }
+                Phase::Finished => cx.out.dropped(DropReason::UnknownCall),
+            },
+            CallEvent::Replace(party) => join::replace(cx, *party),
+        }
+    }
+
+    fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
+        let (message, record) = (&request.message, cx.record);
+        let is_of_invite = leg == LegId::Inbound && message.cseq().number == record.admission.cseq;
+        let change = match message.method() {
+            Method::Bye | Method::Cancel => return hangup::on_request(cx, leg, request),
+            Method::Ack if is_of_invite => self.bridge.ack_to_commit(cx, message),
+            Method::Ack => reinvite::ack_to_commit(cx, leg, message),
+            _ => {
+                let early =
+                    self.bridge.early_to_commit(record, leg, message).map(CallChange::Early);
+                let Some(change) = early.or_else(|| relay::cseq_to_commit(record, leg, message))
+                else {
+                    return self.forward_queued(cx, leg, request);
+                };
+                Some(change)
+            }
+        };
+        if let Some(change) = change {
+            cx.propose(change, Some(CallEvent::Request(leg, request)));
+        }
+    }
+
+    /// Handles a target's response to our INVITE.
+    fn work_on_target(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
+        let leg = LegId::Outbound(attempt);
+        match status_of(&message) {
+            ..200 => bridge::on_early_media(cx, attempt, message),
+            300.. => self.dialer.on_failure(cx, attempt, message),
+            // A retransmission of the recorded 2xx: our ACK was lost, or is not yet allowed.
+            _ if dialer::is_recorded(cx.record, leg, &message) => {
+                if self.may_ack(cx, leg) {
+                    dialer::ack(cx, leg, None);
+                }
+            }
+            _ => {
+                let Some(accepted) = self.dialer.on_success(cx, attempt, &message) else { return };
+                let change = match is_bridging(cx.record) {
+                    true => bridge::answer(cx, accepted, &message),
+                    false => Some(CallChange::Accepted(Box::new(accepted))),
+                };
+                match change {
+                    Some(change) => cx.propose(
+                        change,
+                        Some(CallEvent::Response(leg, RequestKind::Invite, message)),
+                    ),
+                    None => cx.out.dropped(DropReason::StrayResponse),
+                }
+            }
+        }
+    }
+
+    /// Returns whether the 2xx of an outbound leg may be acknowledged. If it carried the SDP offer,
+    /// the ACK waits until the answer is committed.
+    fn may_ack(&self, cx: &Scope<'_>, id: LegId) -> bool {
+        let Some(leg) = cx.record.leg(id).filter(|_| id != LegId::Inbound) else { return false };
+        let needs_answer = leg.state == LegState::Joining && leg.sdp.local.is_empty();
+        !needs_answer && !self.bridge.is_late_offer(cx.record)
+    }
+
+    /// Acts on a committed change: sends, in order, the messages that "commit before you speak" has
+    /// held back.
+    pub(super) fn committed(
+        &mut self,
+        cx: &mut Scope<'_>,
+        change: &CallChange,
+        trigger: Option<CallEvent>,
+        commit: &Commit,
+    ) {
+        let record = cx.record;
+        match (change, trigger) {
+            (CallChange::Admit(_), _) => self.on_admitted(cx),
+            (CallChange::Dial(party), _) => self.dialer.on_dial(cx, party),
+            (CallChange::Attempt(_), trigger) => {
+                self.dialer.settle(cx, trigger.as_ref());
+                self.leave_early_dialog(cx);
+                self.dialer.on_attempt(cx);
+            }
+            (CallChange::BranchFailed(_), trigger) => {
+                self.dialer.settle(cx, trigger.as_ref());
+                self.dialer.cancel_unwanted(cx, None);
+            }
+            (CallChange::Cancel(_), trigger) => {
+                self.hangup.confirm(cx, trigger);
+                self.dialer.on_canceled(cx, self.hangup.request());
+            }
+            (CallChange::Early(_), Some(CallEvent::Request(leg, request))) => {
+                self.forward(cx, leg, request)
+            }
+            (CallChange::Early(early), Some(CallEvent::Response(.., message))) => {
+                bridge::relay_to_caller(cx, early.attempt, &message);
+            }
+            (CallChange::Answer(_) | CallChange::Accepted(_), trigger) => {
+                if let (CallChange::Answer(_), Some(CallEvent::Response(.., message))) =
+                    (change, trigger)
+                {
+                    self.bridge.on_answer(cx, &message);
+                }
+                let leg = LegId::Outbound(record.attempt);
+                if self.may_ack(cx, leg) {
+                    dialer::ack(cx, leg, None);
+                }
+                self.dialer.stop(cx);
+            }
+            (CallChange::AckSeen(_), _) => {
+                if commit.was_late_offer {
+                    dialer::ack(cx, LegId::Outbound(record.attempt), None);
+                }
+                cx.leg(LegId::Inbound).leg.forget(Served::Invite);
+            }
+            (CallChange::Fail(_) | CallChange::DialFailed(_) | CallChange::End(_), trigger) => {
+                self.on_ending(cx, change, trigger, commit);
+            }
+            (change, trigger) => self.committed_in_dialog(cx, change, trigger, commit),
+        }
+        if record.answer.is_some() && !commit.was_answered {
+            let setup_ms = commit.at.since(record.admission.at);
+            cx.out.event(Event::Answered { call: record.call, setup_ms });
+        }
+        if !record.is_dialing() {
+            cx.agenda.attempts = Vec::new();
+        }
+        // Each of these changes can start the probes, or change who refreshes the session.
+        self.liveness.start(cx, false);
+    }
+
+    fn committed_in_dialog(
+        &mut self,
+        cx: &mut Scope<'_>,
+        change: &CallChange,
+        trigger: Option<CallEvent>,
+        commit: &Commit,
+    ) {
+        let (request, response) = match trigger {
+            Some(CallEvent::Request(leg, request)) => (Some((leg, request)), None),
+            Some(CallEvent::Response(leg, kind, message)) => (None, Some((leg, kind, message))),
+            Some(_) | None => (None, None),
+        };
+        match (change, request, response) {
+            (CallChange::CseqAdvanced(_), Some((leg, request)), _) => {
+                self.forward_queued(cx, leg, request)
+            }
+            (CallChange::Reinviting(it), _, response) => {
+                reinvite::send_provisional(cx, it.exchange.from, response.as_ref().map(|it| &it.2));
+            }
+            (CallChange::Reinvited(it), _, Some((.., message))) => {
+                reinvite::on_committed(cx, it.reinvite.exchange, &message)
+            }
+            (CallChange::ReinviteAcked { from, .. }, request, _) => {
+                self.reinvites.on_acked(cx, *from, request.is_some())
+            }
+            (CallChange::Updated(_) | CallChange::Pracked(_), _, Some((leg, kind, message))) => {
+                relay::relay_response(cx, leg, kind.cseq().unwrap_or_default(), &message);
+            }
+            (CallChange::LocalRequest(it), _, response) => {
+                cx.leg(it.to).leg.cseq_committed();
+                match response {
+                    None => self.liveness.send_probe(cx, *it),
+                    Some((leg, kind, message)) => relay::on_renumbered(cx, (leg, kind), &message),
+                }
+            }
+            (CallChange::Offer(it), _, challenge) => {
+                if let Some((leg, kind, message)) = challenge {
+                    join::finish_offer(cx, (leg, kind), &message);
+                }
+                cx.leg(it.request.to).leg.cseq_committed();
+                join::send_offer(cx, it.request.to, None);
+            }
+            (CallChange::OfferAnswered(_), _, Some((leg, kind, message))) => {
+                self.join.on_answered(cx, (leg, kind), &message);
+                if let Some(new) = cx
+                    .record
+                    .ends
+                    .into_iter()
+                    .flatten()
+                    .find(|id| !commit.acked.contains(&Some(*id)))
+                {
+                    self.liveness = Liveness::default();
+                    if cx.record.leg(new).is_some_and(|leg| leg.ack.is_some()) {
+                        dialer::ack(cx, new, None);
+                    }
+                }
+                self.release_legs(cx, commit);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_admitted(&mut self, cx: &mut Scope<'_>) {
+        let (call, admission) = (cx.record.call, &cx.record.admission);
+        cx.out.event(Event::Admitted { call, trunk: admission.trunk.clone() });
+        if !admission.permit.marks.is_empty() {
+            cx.out.event(Event::Marked { call });
+        }
+        if cx.record.targets.is_empty() {
+            return;
+        }
+        if cx.now.since(admission.at) >= cx.env.options.timers.transaction_timeout_ms() {
+            // The commit took longer than the caller's Timer B, so the caller has given up.
+            return dialer::fail(
+                cx,
+                dialer::canceled(CancelCause::Caller, cx.record.attempt),
+                None,
+            );
+        }
+        bridge::send_trying(cx);
+        self.dialer.start(cx);
+    }
+
+    /// Acts on the committed end of dialing, or of the whole call.
+    fn on_ending(
+        &mut self,
+        cx: &mut Scope<'_>,
+        change: &CallChange,
+        trigger: Option<CallEvent>,
+        commit: &Commit,
+    ) {
+        let (call, cdr) = (cx.record.call, commit.cdr);
+        cx.out.event(match change {
+            CallChange::End(end) => {
+                Event::Ended { call, disposition: Disposition::Answered, by: end.by, cdr }
+            }
+            CallChange::Fail(fail) => {
+                Event::Ended { call, disposition: fail.disposition, by: fail.by, cdr }
+            }
+            CallChange::DialFailed(fail) => Event::NotReplaced { call, cause: fail.cause.clone() },
+            _ => return,
+        });
+        self.dialer.settle(cx, trigger.as_ref());
+        self.hangup.confirm(cx, trigger);
+        if matches!(change, CallChange::End(_)) {
+            reinvite::on_end(cx);
+        }
+        self.release_legs(cx, commit);
+        if matches!(change, CallChange::Fail(_)) {
+            bridge::send_failure(cx, None);
+            self.leave_early_dialog(cx);
+        }
+        self.dialer.stop(cx);
+        if cx.is_finished() {
+            self.liveness.stop(cx);
+            join::on_end(cx);
+        }
+    }
+
+    /// Sends the BYEs that a commit has made due. An ACK that is still missing goes first.
+    fn release_legs(&mut self, cx: &mut Scope<'_>, commit: &Commit) {
+        let record = cx.record;
+        for leg in record.legs.iter().rev().filter(|leg| leg.is_leaving()) {
+            if commit.released.contains(&leg.id) {
+                continue;
+            }
+            if leg.id != LegId::Inbound && !commit.acked.contains(&Some(leg.id)) {
+                dialer::ack(cx, leg.id, None);
+            }
+            if leg.state == LegState::Releasing {
+                self.hangup.release(cx, leg.id, None);
+            } else if record.answer.is_some() {
+                cx.leg(leg.id).leg.forget(Served::Invite);
+            }
+        }
+    }
+
+    fn leave_early_dialog(&mut self, cx: &mut Scope<'_>) {
+        if cx.record.answer.is_none() {
+            self.bridge.forget_ringing();
+            relay::leave_early_dialog(cx);
+        }
+    }
+
+    /// Runs the timers that need no commit.
+    pub(super) fn tick(&mut self, cx: &mut Scope<'_>) {
+        self.dialer.tick(cx);
+        self.bridge.tick(cx);
+    }
+
+    /// Returns when [`Handlers::tick`] has work.
+    pub(super) fn next_timer(&self, record: &CallRecord) -> Option<Millis> {
+        self.dialer.next_timer(record).into_iter().chain(self.bridge.next_timer()).min()
+    }
+
+    /// Returns when [`Handlers::act_on_deadline`] has work. Deadlines are absolute and derive from
+    /// the record, so a takeover cannot lose them.
+    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+        let answer = record.answer.iter().flat_map(|answer| [answer.end_by, answer.session_by]);
+        let own = [
+            self.dialer.next_deadline(record),
+            self.liveness.next_deadline(record),
+            self.join.next_deadline(),
+        ];
+        answer.chain(own).flatten().min()
+    }
+
+    /// Acts on the most urgent deadline that is due. Returns `false` if there is none.
+    pub(super) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
+        if cx.record.step == Step(0) || cx.is_finished() || cx.agenda.hold_until.is_some() {
+            return false;
+        }
+        if let Some((leg, request)) = self.reinvites.release(cx, (&self.relay, &self.bridge)) {
+            self.forward(cx, leg, request);
+            return true;
+        }
+        hangup::end_if_expired(cx, &mut self.liveness)
+            || self.dialer.act_on_deadline(cx)
+            || self.commit_lazily(cx)
+            || self.join.act(cx)
+            || self.liveness.act_on_deadline(cx)
+    }
+
+    /// Schedules or proposes a change that a takeover may safely lose. It is skipped if the call has
+    /// moved on by then. The time is aligned across all calls, so that their changes share one log
+    /// entry.
+    fn commit_lazily(&mut self, cx: &mut Scope<'_>) -> bool {
+        let now = cx.now;
+        let change = (self.dialer.lazy_change(cx.record))
+            .or_else(|| self.bridge.lazy_change(cx.record))
+            .or_else(|| self.reinvites.lazy_change(cx))
+            .or_else(|| hangup::lazy_change(cx));
+        let Some(change) = change else {
+            cx.agenda.lazy_commit_at.take_if(|at| *at <= now);
+            return false;
+        };
+        let every = Millis::from(cx.env.options.lazy_commit_interval).0;
+        let next = now
+            .0
+            .checked_div(every)
+            .map_or(now, |at| Millis(at.saturating_add(2).saturating_mul(every)));
+        let is_due = *cx.agenda.lazy_commit_at.get_or_insert(next) <= now;
+        if is_due {
+            cx.propose(change, None);
+        }
+        is_due
+    }
+}
+
+fn gave_up(cx: &mut Scope<'_>, what: Unconfirmed) {
+    cx.out.event(Event::GaveUp { call: cx.record.call, what });
+}

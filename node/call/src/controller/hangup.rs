@@ -1,0 +1,192 @@
+//! Ends calls and releases their legs (RFC 3261 section 15). A tombstone repeats earlier responses
+//! to late messages, and proposes nothing.
+
+use holdline_leg::reply::status_of;
+use holdline_leg::{Content, RequestKind, Served};
+use holdline_model::{
+    CallChange, CancelCause, Cause, End, EndReason, Fail, HangupBy, LegId, LegState, Millis, Phase,
+    Side,
+};
+use holdline_sip::message::{Message, Method, ReceivedRequest};
+
+use super::dialer::{self, is_superseded};
+use super::liveness::Liveness;
+use super::scope::{CallEvent, NO_DIALOG, Scope};
+use crate::{DropReason, Event, Unconfirmed};
+
+/// The BYE or CANCEL that ends the call, whose Reason and other content are relayed. It is not
+/// replicated: a new owner sends the same transactions without that content.
+#[derive(Debug, Default)]
+pub(super) struct Hangup(Option<Box<Message>>);
+
+impl Hangup {
+    pub(super) fn request(&self) -> Option<&Message> {
+        self.0.as_deref()
+    }
+
+    /// Sends the 200 to a BYE or CANCEL whose effect is now committed.
+    pub(super) fn confirm(&mut self, cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
+        let Some(CallEvent::Request(leg, request)) = trigger else { return };
+        cx.reply_ok(&request);
+        if cx.record.side_of(leg).is_some() {
+            self.0 = Some(Box::new(request.message));
+        }
+    }
+
+    /// Sends the BYE of a leg that needs one. A caller must have our 2xx first, so its BYE waits
+    /// until the ACK arrives or times out.
+    pub(super) fn release(&self, cx: &mut Scope<'_>, id: LegId, resend_at: Option<Millis>) {
+        let is_due = cx.record.leg(id).is_some_and(|leg| leg.state == LegState::Releasing);
+        let content = self.content(cx);
+        let mut leg = cx.leg(id);
+        if is_due && !leg.leg.served(Served::Invite).is_some_and(|it| it.awaits_ack()) {
+            leg.leg.forget(Served::Invite);
+            leg.bye(content, resend_at);
+        }
+    }
+
+    /// Handles the final response to our BYE.
+    pub(super) fn on_bye_response(&self, cx: &mut Scope<'_>, leg: LegId, response: &Message) {
+        let content = self.content(cx);
+        let is_failure = matches!(status_of(response), 300..=407 | 409..=480 | 482..);
+        if is_failure && !cx.leg(leg).retry_bye(response, content) {
+            // The call has ended for us regardless (section 15.1.1), but the carrier may keep
+            // billing it.
+            cx.out.event(Event::GaveUp { call: cx.record.call, what: Unconfirmed::Bye });
+        }
+    }
+
+    fn content(&self, cx: &Scope<'_>) -> Content<'_> {
+        let bye =
+            self.request().filter(|it| *it.method() == Method::Bye && cx.record.answer.is_some());
+        bye.map_or(Content::Empty, Content::Relayed)
+    }
+}
+
+/// Handles a BYE, or the CANCEL of the initial INVITE.
+pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
+    let record = cx.record;
+    let (is_bye, cseq) = (*request.message.method() == Method::Bye, request.message.cseq().number);
+    let is_caller = record.side_of(leg) == Some(Side::Caller);
+    match (record.leg(leg).map(|leg| leg.state), record.phase) {
+        // The caller retransmits the CANCEL, which then reaches the successor call.
+        _ if !is_bye && is_superseded(record) => cx.out.dropped(DropReason::Absorbed),
+        // Only a UAC may end an early dialog with BYE.
+        (Some(LegState::Inviting), _) if leg != LegId::Inbound => {
+            cx.out.reject(&request, NO_DIALOG)
+        }
+        (Some(LegState::Joining), _) => {
+            let fail =
+                Fail::new(record.attempt, HangupBy::Callee, EndReason::CalleeHangup.cause(487));
+            dialer::fail(cx, fail, Some(CallEvent::Request(leg, request)));
+        }
+        (_, Phase::Inviting) if is_caller && record.cancel.is_none() => {
+            dialer::cancel(cx, CancelCause::Caller, Some(CallEvent::Request(leg, request)));
+        }
+        (Some(LegState::Connected), Phase::Answered | Phase::Confirmed) if is_bye => {
+            let (by, reason) = match is_caller {
+                true => (HangupBy::Caller, EndReason::CallerHangup),
+                false => (HangupBy::Callee, EndReason::CalleeHangup),
+            };
+            let mut end = with_byes(cx, by, reason.cause(200), Some(leg));
+            for (other, number) in &mut end.byes {
+                // The relayed BYE takes its translated CSeq number in the other dialog.
+                *number = record.dialog(*other).map_or(0, |it| it.relayed_cseq(cseq)).max(*number);
+            }
+            end.hung_up = Some((leg, cseq));
+            cx.propose(CallChange::End(end), Some(CallEvent::Request(leg, request)));
+        }
+        // A retransmission, a BYE that crossed ours, or a CANCEL after the final response, which has
+        // no effect (section 9.2).
+        _ => cx.reply_ok(&request),
+    }
+}
+
+/// Handles a peer that has lost its dialog or has stopped responding (section 12.2.1.2). An early
+/// dialog is left to its INVITE transaction.
+pub(super) fn on_gone(cx: &mut Scope<'_>, liveness: &mut Liveness, leg: LegId, status: u16) {
+    let record = cx.record;
+    let is_connected = record.leg(leg).is_some_and(|leg| leg.state == LegState::Connected);
+    let cause = match record.side_of(leg).filter(|_| is_connected) {
+        Some(Side::Caller) => EndReason::CallerGone.cause(status),
+        Some(Side::Callee) => EndReason::CalleeGone.cause(status),
+        None => return,
+    };
+    if record.phase == Phase::Inviting {
+        dialer::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), None);
+    } else {
+        end(cx, liveness, (HangupBy::Switch, cause), Some(CallEvent::Gone(leg, status)));
+    }
+}
+
+/// Ends an answered call that has reached its maximum duration, or whose session was not refreshed
+/// (RFC 4028 section 10). Returns whether it proposed anything.
+pub(super) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+    let Some(answer) = &cx.record.answer else { return false };
+    let is_due = |at: Option<Millis>| at.is_some_and(|at| at <= cx.now);
+    let cause = match (is_due(answer.end_by), is_due(answer.session_by)) {
+        (true, _) => EndReason::MaxDuration.cause(200),
+        (false, true) => EndReason::SessionExpired.cause(408),
+        (false, false) => return false,
+    };
+    end(cx, liveness, (HangupBy::Timer, cause), None);
+    true
+}
+
+/// Proposes the end of an answered call for a reason other than a BYE.
+///
+/// Apply dates such an end back to an outage that the call has not been shown to survive. If a peer
+/// has been up since, that is therefore committed first, so that nobody gains by silence.
+pub(super) fn end(
+    cx: &mut Scope<'_>,
+    liveness: &mut Liveness,
+    (by, cause): (HangupBy, Cause),
+    trigger: Option<CallEvent>,
+) {
+    if cx.is_finished() {
+        return;
+    }
+    // A 481 means that the peer has no dialog, so it needs no BYE.
+    let without_dialog = match trigger {
+        Some(CallEvent::Gone(leg, 481)) => Some(leg),
+        Some(_) | None => None,
+    };
+    let ack_timed_out = matches!(trigger, Some(CallEvent::AckMissing(_, Served::Invite)));
+    // Only a 481 from a peer that has not been up since the outage outweighs the other peer.
+    let has_hung_up =
+        without_dialog.and_then(|leg| cx.record.side_of(leg)).is_some_and(|it| !liveness.is_up(it));
+    if by != HangupBy::Admin && !ack_timed_out && !has_hung_up && liveness.confirm_survival(cx) {
+        return trigger.into_iter().for_each(|trigger| cx.push(trigger));
+    }
+    let end = End { ack_timed_out, ..with_byes(cx, by, cause, without_dialog) };
+    cx.propose(CallChange::End(end), trigger);
+}
+
+/// Builds an end that sends a BYE to both peers, except to `except`.
+fn with_byes(cx: &mut Scope<'_>, by: HangupBy, cause: Cause, except: Option<LegId>) -> End {
+    let ends = cx.record.ends.into_iter().flatten().filter(|leg| Some(*leg) != except);
+    End { byes: ends.map(|leg| (leg, cx.next_request(leg).cseq)).collect(), ..End::new(by, cause) }
+}
+
+/// Returns the change that removes the legs that have left an established call, once their
+/// transactions are over.
+pub(super) fn lazy_change(cx: &Scope<'_>) -> Option<CallChange> {
+    let mut leaving = cx.record.legs.iter().filter(|leg| leg.is_leaving()).peekable();
+    let is_busy = |id| {
+        let mut sent = cx.state(id).into_iter().flat_map(|leg| leg.sent());
+        sent.any(|(kind, _)| matches!(kind, RequestKind::Invite | RequestKind::Bye(_)))
+    };
+    let is_due = cx.record.answer.is_some() && leaving.peek().is_some();
+    (is_due && !leaving.any(|leg| is_busy(leg.id))).then_some(CallChange::Released)
+}
+
+/// A deliberate bug for mutation tests (`holdline_model::mutant`): sends the BYEs for an expired
+/// call without committing first.
+pub(super) fn without_commit(cx: &mut Scope<'_>) {
+    let end_by = cx.record.answer.as_ref().and_then(|answer| answer.end_by);
+    if !cx.is_finished() && end_by.is_some_and(|at| at <= cx.now) {
+        for leg in cx.record.ends.into_iter().flatten() {
+            cx.leg(leg).bye(Content::Empty, None);
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Third party call control (RFC 3725): connects a party that the switch has dialed to the opposite
+//! end of the call. This is how a call without an inbound leg is set up, and how an end is replaced.
+//!
+//! ```text
+//! stays               switch                joins           leaves
+//!   |                   |---- INVITE ------->|                |
+//!   |                   |<--- 200 (offer) ---|                |
+//!   |<- INVITE (offer) -|                    |                |
+//!   |--- 200 (answer) ->|                    |                |
+//!   |<------ ACK -------|--- ACK (answer) -->|                |
+//!   |                   |------------- BYE ------------------>|
+//! ```
+//!
+//! This is flow IV of section 4.4. If the INVITE carried an offer, the 200 is acknowledged at once.
+//! The ends change only when the peer that stays has accepted the new SDP, so a failure before that
+//! leaves an established call as it was.
+//!
+//! An answer to our re-INVITE may differ from the SDP that the other end has. It is then offered to
+//! that end in turn, at most [`limits::MAX_OFFERS`] times.
+
+use holdline_leg::dialog::address;
+use holdline_leg::reply::status_of;
+use holdline_leg::{Content, Request, RequestKind, Served};
+use holdline_model::hash::mix;
+use holdline_model::{
+    CallChange, CallRecord, Cause, Controller, Dial, EndReason, Fail, HangupBy, LegId, LegRecord,
+    Millis, Offer, OfferAnswered, Phase, Sdp, Side, limits,
+};
+use holdline_sip::message::{Message, Method};
+
+use super::dialer;
+use super::scope::{CallEvent, Scope};
+use crate::Event;
+
+/// The unreplicated state of our own re-INVITEs.
+#[derive(Debug, Default)]
+pub(super) struct Join {
+    /// No re-INVITE is sent before this time, because the last one crossed the peer's.
+    retry_at: Option<Millis>,
+}
+
+impl Join {
+    pub(super) const fn next_deadline(&self) -> Option<Millis> {
+        self.retry_at
+    }
+
+    /// Proposes the next step toward connecting the two ends. Returns `false` if there is none.
+    pub(super) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
+        let (record, now) = (cx.record, cx.now);
+        self.retry_at.take_if(|at| *at <= now);
+        if record.cancel.is_some() {
+            return false;
+        }
+        if let Controller::Originate(callee) = &record.controller {
+            let has_caller = record.pending().next().is_none();
+            if has_caller {
+                dial(cx, Dial::clone(callee));
+            }
+            return has_caller;
+        }
+        let Some((to, of)) = next_offer(record).filter(|(to, _)| to.offer().is_none()) else {
+            return false;
+        };
+        if of.sdp.remote.is_empty() || to.offers() >= limits::MAX_OFFERS {
+            let cause = EndReason::OfferRejected.cause(488);
+            dialer::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), None);
+            return true;
+        }
+        // Only one INVITE may be in progress in a dialog (RFC 3261 section 14.1).
+        let is_busy = cx.is_relaying_to(to.id)
+            || cx.legs.iter().any(|leg| leg.served(Served::Reinvite).is_some());
+        if is_busy || self.retry_at.is_some() {
+            return false;
+        }
+        let (request, sdp) = (cx.next_request(to.id), to.sdp.continued(&of.sdp.remote));
+        cx.propose(
+            CallChange::Offer(Box::new(Offer { request, sdp, of: of.id, authorization: None })),
+            None,
+        );
+        true
+    }
+
+    /// Acts on the committed final response to our re-INVITE.
+    pub(super) fn on_answered(
+        &mut self,
+        cx: &mut Scope<'_>,
+        (leg, kind): (LegId, RequestKind),
+        response: &Message,
+    ) {
+        finish_offer(cx, (leg, kind), response);
+        match status_of(response) {
+            status @ (481 | 408) => cx.push(CallEvent::Gone(leg, status)),
+            // The party that chose the Call-ID waits 2.1 to 4 s, the other up to 2 s (section 14.1).
+            491 | 500 => {
+                let least_ms = if leg == LegId::Inbound { 100 } else { 2_100 };
+                let spread_ms = mix(cx.record.call.nonce ^ cx.now.0) % 1_900;
+                self.retry_at = Some(cx.now.plus_ms(least_ms + spread_ms));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Starts replacing one end of an established call.
+pub(super) fn replace(cx: &mut Scope<'_>, party: Dial) {
+    let record = cx.record;
+    if record.phase == Phase::Confirmed && record.controller == Controller::Bridge {
+        return dial(cx, party);
+    }
+    let cause =
+        Cause { status: 491, text: "the call is not established, or is already dialing".into() };
+    cx.out.event(Event::NotReplaced { call: record.call, cause });
+}
+
+/// Proposes dialing a party, under the next party number and within the limit of targets.
+fn dial(cx: &mut Scope<'_>, mut party: Dial) {
+    let record = cx.record;
+    let number = record.targets.iter().map(|target| target.party.saturating_add(1)).max();
+    party.targets.truncate(limits::MAX_TARGETS.saturating_sub(record.round().end.into()));
+    party.targets.iter_mut().for_each(|target| target.party = number.unwrap_or_default());
+    if !party.targets.is_empty() {
+        return cx.propose(CallChange::Dial(Box::new(party)), None);
+    }
+    let cause = Cause { status: 503, text: "the call has tried too many targets".into() };
+    if record.is_dialing() {
+        dialer::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), None);
+    } else {
+        cx.out.event(Event::NotReplaced { call: record.call, cause });
+    }
+}
+
+/// Returns a leg that needs our re-INVITE, and the leg whose peer's SDP it lacks.
+fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
+    let end = |side: Side| record.leg(record.end_leg(side)?);
+    if let (Controller::Join(side), Some(joining)) = (&record.controller, record.joining()) {
+        return Some((end(side.other())?, joining));
+    }
+    if record.phase != Phase::Confirmed {
+        return None;
+    }
+    let (caller, callee) = (end(Side::Caller)?, end(Side::Callee)?);
+    // SDP that the peers exchange with each other is relayed, so it cannot differ.
+    let may_differ = caller.offers() > 0 || callee.offers() > 0;
+    let is_settled = caller.offer().is_none() && callee.offer().is_none();
+    [(caller, callee), (callee, caller)].into_iter().filter(|_| may_differ && is_settled).find(
+        |(to, of)| {
+            to.offers() < limits::MAX_OFFERS
+                && !of.sdp.remote.is_empty()
+                && Sdp::differ(&to.sdp.local, &of.sdp.remote)
+        },
+    )
+}
+
+/// Sends the committed re-INVITE of a leg, if it has one.
+pub(super) fn send_offer(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Millis>) {
+    let record = cx.record;
+    let Some((offer, dialog)) = record.leg(leg).and_then(LegRecord::offer).zip(record.dialog(leg))
+    else {
+        return;
+    };
+    let request = Request::new(
+        RequestKind::Own(offer.request.cseq),
+        Method::Invite,
+        Content::Offer(&offer.sdp),
+    );
+    cx.leg(leg).send(
+        dialog,
+        Request { authorization: offer.authorization.clone(), ..request },
+        resend_at,
+    );
+}
+
+/// Handles the final response to our re-INVITE.
+pub(super) fn on_response(
+    cx: &mut Scope<'_>,
+    (leg, kind): (LegId, RequestKind),
+    response: Message,
+) {
+    let record = cx.record;
+    let offer = record
+        .leg(leg)
+        .and_then(LegRecord::offer)
+        .filter(|it| Some(it.request.cseq) == kind.cseq());
+    let Some((offer, dialog)) = offer.zip(record.dialog(leg)) else {
+        // The outcome is committed, so our ACK was lost.
+        return finish_offer(cx, (leg, kind), &response);
+    };
+    let before = offer.authorization.as_deref();
+    let authorization =
+        cx.view(leg).authorize(&cx.env.routing, &response, address(dialog).uri, before);
+    let change = if authorization.is_some() && cx.may_change(leg) {
+        CallChange::Offer(Box::new(Offer {
+            request: cx.next_request(leg),
+            authorization,
+            ..offer.clone()
+        }))
+    } else {
+        let (status, sdp) = (status_of(&response), Sdp::in_message(response.bytes()));
+        let target = cx.new_target(leg, &response, None);
+        CallChange::OfferAnswered(Box::new(OfferAnswered { leg, status, sdp, target }))
+    };
+    cx.propose(change, Some(CallEvent::Response(leg, kind, response)));
+}
+
+/// Acknowledges the final response to an in-dialog INVITE that carried an offer.
+pub(super) fn finish_offer(
+    cx: &mut Scope<'_>,
+    (leg, kind): (LegId, RequestKind),
+    response: &Message,
+) {
+    let mut leg = cx.leg(leg);
+    leg.leg.finish(kind);
+    if status_of(response) < 300 {
+        leg.ack(kind, None, None)
+    } else {
+        leg.ack_failure(kind, response, None)
+    }
+}
+
+/// Stops retransmitting our re-INVITEs once the call has ended.
+pub(super) fn on_end(cx: &mut Scope<'_>) {
+    for leg in cx.legs.iter_mut() {
+        let own = leg.sent().find(|(kind, method)| {
+            matches!(kind, RequestKind::Own(_)) && **method == Method::Invite
+        });
+        if let Some((kind, _)) = own {
+            leg.finish(kind);
+        }
+    }
+}

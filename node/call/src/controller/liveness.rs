@@ -1,0 +1,329 @@
+//! In-dialog liveness probes for confirmed calls.
+//!
+//! A side is probed periodically with OPTIONS (RFC 3261 section 11) if its trunk's policy requires
+//! it. If the switch is the session refresher, the probe is an UPDATE (RFC 4028 sections 7.4 and
+//! 9), or OPTIONS for a peer that does not support UPDATE.
+//!
+//! A 481 or 408 ends the call at once, and so does a configured number of consecutive timeouts. Any
+//! other final response shows that the peer is alive. The timeout count is not replicated: a new
+//! owner starts from zero and staggers the probes of its calls.
+//!
+//! After an outage both sides are probed, with or without a keepalive. A 481 ends the call. Silence
+//! from one side does not, because some peers ignore OPTIONS: that side is left to its keepalive.
+//! Nor does it shorten the bill, if the other side shows that the call is up.
+//! Only a successful verification is committed, so a new owner repeats an incomplete one.
+
+use std::time::Duration;
+
+use holdline_leg::reply::status_of;
+use holdline_leg::{Content, Request, RequestKind};
+use holdline_model::hash::mix;
+use holdline_model::{CallChange, CallRecord, LegId, LocalRequest, Millis, Phase, Side};
+use holdline_sip::message::{HeaderName, Message, Method};
+
+use super::scope::{CallEvent, Scope};
+use crate::session_timer;
+
+/// The least number of timeouts on both sides that ends a call after an outage. The first probes
+/// may be lost while the network, too, is recovering.
+const MIN_SILENT_ROUNDS: u16 = 2;
+
+/// The probing state of both ends.
+#[derive(Debug, Default)]
+pub(super) struct Liveness {
+    watches: [Option<Box<Watch>>; 2],
+    /// The end of the outage after which the probes are verifying that the call is still up.
+    verifying: Option<Millis>,
+}
+
+/// The probing parameters for one side.
+#[derive(Clone, Copy, Debug)]
+struct Schedule {
+    interval: Duration,
+    /// The number of consecutive timeouts that ends the call.
+    failures: u16,
+    /// The session interval in seconds, if the probe also refreshes the session.
+    refresh_s: Option<u64>,
+}
+
+/// The probing state of one side.
+#[derive(Debug, Default)]
+struct Watch {
+    /// When the next probe is due.
+    probe_at: Option<Millis>,
+    /// The CSeq number of the latest probe.
+    cseq: Option<u32>,
+    /// Consecutive probes that timed out.
+    missed: u16,
+    /// The peer responded to UPDATE with 405 or 501.
+    no_update: bool,
+    verification: Verification,
+    /// The number of probes after the last outage that timed out. They do not count as `missed`.
+    silent_rounds: u16,
+    /// The side has sent a request, or responded to a relayed one, since the last outage.
+    is_active: bool,
+}
+
+/// What is known about a side since the last outage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Verification {
+    /// The side has responded, or there was no outage.
+    #[default]
+    Alive,
+    /// A probe is due or outstanding.
+    Probing,
+    /// The probe timed out.
+    Silent,
+}
+
+/// Returns the probing parameters for a side, or `None` if it is not probed.
+fn schedule(cx: &Scope<'_>, side: Side) -> Option<Schedule> {
+    let record = cx.record;
+    let alive = record.trunk(side).and_then(|trunk| cx.env.routing.terms_in(record, trunk)?.alive);
+    let expires = session_timer::is_ours(record).then_some(cx.env.options.session_expires);
+    // Refresh at half the session interval (RFC 4028 section 7.4).
+    let interval = alive.map(|it| it.interval).into_iter().chain(expires.map(|it| it / 2)).min()?;
+    let failures = alive.map_or(1, |it| it.failures.get());
+    Some(Schedule { interval, failures, refresh_s: expires.map(|it| it.as_secs()) })
+}
+
+impl Liveness {
+    /// Starts probing each side of a confirmed call that needs it.
+    pub(super) fn start(&mut self, cx: &Scope<'_>, is_recovered: bool) {
+        for side in Side::BOTH.into_iter().filter(|_| cx.record.phase == Phase::Confirmed) {
+            let Some(schedule) = schedule(cx, side) else { continue };
+            let interval_ms = Millis::from(schedule.interval).0.max(1);
+            // After a takeover, spread the probes over one interval. Wait 64 × T1 first: a request
+            // that the previous owner relayed may still be retransmitted with its old CSeq number.
+            let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
+            let wait_ms = if is_recovered {
+                timeout_ms + mix(cx.record.call.nonce) % interval_ms
+            } else {
+                interval_ms
+            };
+            let probe_at = Some(cx.now.plus_ms(wait_ms));
+            side.of_mut(&mut self.watches)
+                .get_or_insert_with(|| Box::new(Watch { probe_at, ..Watch::default() }));
+        }
+    }
+
+    /// Stops all probes.
+    pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
+        Side::BOTH.into_iter().for_each(|side| self.unwatch(cx, side));
+    }
+
+    /// Probes both sides at `at`, because a BYE may have been missed in an outage that ended at
+    /// `until`.
+    pub(super) fn verify(&mut self, cx: &mut Scope<'_>, until: Millis, at: Millis) {
+        self.verifying = Some(until);
+        for side in Side::BOTH {
+            // An outstanding probe may be about to time out because we could not receive.
+            self.abandon_probe(cx, side);
+            let watch = side.of_mut(&mut self.watches).get_or_insert_default();
+            (watch.probe_at, watch.verification) = (Some(at), Verification::Probing);
+            (watch.silent_rounds, watch.is_active) = (0, false);
+        }
+    }
+
+    /// Records that a peer has used its dialog, which is as good as a response to a probe.
+    pub(super) fn mark_active(&mut self, record: &CallRecord, leg: LegId) {
+        if let Some(watch) = record.side_of(leg).and_then(|side| self.watch(side)) {
+            watch.is_active = true;
+        }
+    }
+
+    /// Returns whether a side has shown since the last outage that it still has its dialog.
+    pub(super) fn is_up(&self, side: Side) -> bool {
+        side.of(&self.watches)
+            .as_ref()
+            .is_none_or(|it| it.is_active || it.verification == Verification::Alive)
+    }
+
+    /// Proposes that the call has survived the outage if either side is up. Returns whether it did.
+    pub(super) fn confirm_survival(&mut self, cx: &mut Scope<'_>) -> bool {
+        let is_up = Side::BOTH.into_iter().any(|side| self.is_up(side));
+        let Some(until) = self.verifying.take_if(|_| is_up) else { return false };
+        for side in Side::BOTH {
+            if schedule(cx, side).is_none() {
+                self.unwatch(cx, side);
+            }
+        }
+        cx.propose(CallChange::Verified(until), None);
+        true
+    }
+
+    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+        let probes = self.watches.iter().flatten().filter_map(|watch| watch.probe_at);
+        probes.min().filter(|_| record.phase == Phase::Confirmed)
+    }
+
+    /// Concludes a verification, or proposes the CSeq number for a probe that is due. Returns
+    /// `false` if there is nothing to do.
+    pub(super) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
+        let is_settled = |side| self.is_up(side) || self.verification(side) == Verification::Silent;
+        if Side::BOTH.into_iter().all(is_settled) && self.confirm_survival(cx) {
+            return true;
+        }
+        let (record, now) = (cx.record, cx.now);
+        for side in Side::BOTH.into_iter().filter(|_| record.phase == Phase::Confirmed) {
+            let is_due =
+                self.watch(side).and_then(|it| it.probe_at.take_if(|at| *at <= now)).is_some();
+            let Some(leg) = record.end_leg(side).and_then(|id| record.leg(id)).filter(|_| is_due)
+            else {
+                continue;
+            };
+            if self.verification(side) != Verification::Probing && schedule(cx, side).is_none() {
+                // The configuration changed, or a peer has become the refresher.
+                self.unwatch(cx, side);
+            } else if cx.is_relaying_to(leg.id) || leg.offer().is_some() {
+                // The pending request makes a probe redundant.
+                self.schedule_next(cx, side);
+            } else {
+                let request = cx.next_request(leg.id);
+                cx.propose(CallChange::LocalRequest(request), None);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Sends a probe whose CSeq number is now committed.
+    pub(super) fn send_probe(
+        &mut self,
+        cx: &mut Scope<'_>,
+        LocalRequest { to, cseq, .. }: LocalRequest,
+    ) {
+        let Some((side, dialog)) = cx.record.side_of(to).zip(cx.record.dialog(to)) else { return };
+        self.abandon_probe(cx, side);
+        let Some(watch) = self.watch(side) else { return };
+        watch.cseq = Some(cseq);
+        let (method, fields) =
+            match schedule(cx, side).and_then(|it| it.refresh_s).filter(|_| !watch.no_update) {
+                Some(expires_s) => {
+                    let expires = format!("{expires_s};refresher=uac").into();
+                    (
+                        Method::Update,
+                        vec![
+                            (HeaderName::Supported, "timer".into()),
+                            (HeaderName::SessionExpires, expires),
+                        ],
+                    )
+                }
+                None => (Method::Options, vec![(HeaderName::Accept, "application/sdp".into())]),
+            };
+        cx.leg(to).send(
+            dialog,
+            Request { fields, ..Request::new(RequestKind::Own(cseq), method, Content::Empty) },
+            None,
+        );
+    }
+
+    /// Handles the final response to a probe.
+    pub(super) fn on_response(
+        &mut self,
+        cx: &mut Scope<'_>,
+        (leg, kind): (LegId, RequestKind),
+        response: Message,
+    ) {
+        let Some((side, watch)) =
+            cx.record.side_of(leg).and_then(|side| Some((side, self.watch(side)?)))
+        else {
+            return;
+        };
+        let (status, is_update) = (status_of(&response), *response.method() == Method::Update);
+        watch.missed = 0;
+        watch.no_update |= is_update && matches!(status, 405 | 501);
+        match status {
+            // A 408 may come from a proxy in front of a peer that ignores OPTIONS.
+            408 if watch.verification == Verification::Probing => {
+                return self.verification_timed_out(cx, side);
+            }
+            481 | 408 => cx.push(CallEvent::Gone(leg, status)),
+            _ => watch.verification = Verification::Alive,
+        }
+        self.schedule_next(cx, side);
+        if is_update && status < 300 {
+            cx.push(CallEvent::Response(leg, kind, response));
+        }
+    }
+
+    pub(super) fn on_timeout(&mut self, cx: &mut Scope<'_>, leg: LegId) {
+        let Some((side, watch)) =
+            cx.record.side_of(leg).and_then(|side| Some((side, self.watch(side)?)))
+        else {
+            return;
+        };
+        if watch.verification == Verification::Probing {
+            return self.verification_timed_out(cx, side);
+        }
+        watch.missed = watch.missed.saturating_add(1);
+        if schedule(cx, side).is_some_and(|it| watch.missed >= it.failures) {
+            cx.push(CallEvent::Gone(leg, 408));
+        } else {
+            self.schedule_next(cx, side);
+        }
+    }
+
+    /// Handles the timeout of a probe after an outage. If both sides are silent and one has a
+    /// keepalive, they are probed again at once, until that keepalive's limit ends the call.
+    fn verification_timed_out(&mut self, cx: &mut Scope<'_>, side: Side) {
+        let Some(watch) = self.watch(side) else { return };
+        watch.verification = Verification::Silent;
+        watch.silent_rounds = watch.silent_rounds.saturating_add(1);
+        let rounds = watch.silent_rounds;
+        self.schedule_next(cx, side);
+        let is_gone = |side| self.verification(side) == Verification::Silent && !self.is_up(side);
+        let limits = Side::BOTH
+            .into_iter()
+            .filter_map(|it| Some((schedule(cx, it)?.failures, cx.record.end_leg(it)?)));
+        let Some((failures, leg)) = limits.max().filter(|_| Side::BOTH.into_iter().all(is_gone))
+        else {
+            return;
+        };
+        if rounds >= failures.max(MIN_SILENT_ROUNDS) {
+            return cx.push(CallEvent::Gone(leg, 408));
+        }
+        for watch in self.watches.iter_mut().flatten() {
+            (watch.verification, watch.probe_at) = (Verification::Probing, Some(cx.now));
+        }
+    }
+
+    fn schedule_next(&mut self, cx: &Scope<'_>, side: Side) {
+        let Some(watch) = self.watch(side) else { return };
+        let interval_ms = match watch.verification {
+            Verification::Probing => Some(u64::from(cx.env.options.timers.t2_ms())),
+            Verification::Alive | Verification::Silent => {
+                schedule(cx, side).map(|it| Millis::from(it.interval).0)
+            }
+        };
+        watch.probe_at = interval_ms.map(|ms| cx.now.plus_ms(ms.max(1)));
+    }
+
+    fn abandon_probe(&mut self, cx: &mut Scope<'_>, side: Side) {
+        if let Some((cseq, leg)) =
+            self.watch(side).and_then(|it| it.cseq.take()).zip(cx.record.end_leg(side))
+        {
+            cx.leg(leg).leg.finish(RequestKind::Own(cseq));
+        }
+    }
+
+    fn unwatch(&mut self, cx: &mut Scope<'_>, side: Side) {
+        self.abandon_probe(cx, side);
+        *side.of_mut(&mut self.watches) = None;
+    }
+
+    fn watch(&mut self, side: Side) -> Option<&mut Watch> {
+        side.of_mut(&mut self.watches).as_deref_mut()
+    }
+
+    fn verification(&self, side: Side) -> Verification {
+        side.of(&self.watches).as_ref().map_or(Verification::Alive, |watch| watch.verification)
+    }
+}
+
+/// Handles a 2xx to our session refresh, which may change the remote target (RFC 3311 section 5.1).
+pub(super) fn on_refreshed(cx: &mut Scope<'_>, leg: LegId, response: &Message) {
+    if let Some(target) = cx.new_target(leg, response, None).filter(|_| !cx.is_finished()) {
+        cx.propose(CallChange::Retargeted { leg, target: Box::new(target) }, None);
+    }
+}

@@ -1,0 +1,152 @@
+//! Matches received messages to the legs of a call, validates their source, and filters their
+//! headers.
+//!
+//! A response must come from the peer that our request went to, and a retransmission, CANCEL or ACK
+//! from the sender of the INVITE. A peer may use another port, a new connection if the old one broke
+//! (RFC 3261 section 18.2.2) or, if it is a trunk, any of its addresses. The transport must not be
+//! weaker: a request sent over a connection cannot get a response over UDP, where the source can be
+//! spoofed, and an encrypted request cannot get a plaintext response.
+//!
+//! The checks derive from the call record, so every owner of the call applies the same ones.
+//!
+//! Invariant: stored messages have already crossed the trust boundary (RFC 3325), so no later owner
+//! can disclose more.
+
+use std::borrow::Cow;
+
+use holdline_leg::header_policy::{TrustBoundary, filter_headers};
+use holdline_leg::{LegView, RequestKind, Served};
+use holdline_model::{CallIdentifier, Flow, IdentifierKind, LegId, Phase};
+use holdline_routing::Trust;
+use holdline_sip::message::{HeaderName, Message, ReceivedRequest};
+
+use super::Call;
+use super::scope::{CallLeg, dialog_of};
+use crate::DropReason;
+use crate::caller_id::is_anonymous;
+use crate::environment::Environment;
+
+impl Call {
+    /// Returns the caller's INVITE, while its transaction is running.
+    pub(crate) fn invite(&self) -> Option<&ReceivedRequest> {
+        Some(&self.leg(LegId::Inbound)?.served(Served::Invite)?.request)
+    }
+
+    /// Returns the flow of the caller's INVITE: the latest connection if the transport is reliable.
+    pub(crate) fn caller_flow(&self) -> Flow {
+        let flow = self.record.admission.flow;
+        let latest = self.leg(LegId::Inbound).and_then(|leg| leg.peer.connection);
+        latest.filter(|_| flow.transport.is_reliable()).unwrap_or(flow)
+    }
+
+    /// Returns whether a request with the INVITE's Call-ID, From tag and CSeq number also has its
+    /// branch (sections 17.2.3 and 9.1), and comes from the same sender (section 9.2).
+    pub(crate) fn is_of_invite(&self, env: &Environment, request: &ReceivedRequest) -> bool {
+        let branch = request.message.top_via().branch.unwrap_or_default();
+        let is_restarted =
+            || self.invite().is_some_and(|it| it.message.top_via().branch == Some(branch));
+        (self.record.admission.branch == branch || is_restarted())
+            && self.is_from(env, request.flow, LegId::Inbound, None)
+    }
+
+    /// Returns whether such a request restarts the INVITE as a new transaction (RFC 3263 section
+    /// 4.3): both use connections, the connections differ, and the number of Vias is the same.
+    pub(crate) fn is_restart(&self, env: &Environment, request: &ReceivedRequest) -> bool {
+        let (before, flow) = (self.caller_flow(), request.flow);
+        let vias =
+            |request: &ReceivedRequest| request.message.header_values(HeaderName::Via).count();
+        before.transport.is_reliable()
+            && flow != before
+            && self.invite().is_some_and(|invite| vias(invite) == vias(request))
+            && self.is_from(env, flow, LegId::Inbound, None)
+    }
+
+    /// Returns the leg of an in-dialog request, whose To tag is `tag`.
+    pub(crate) fn leg_of(
+        &self,
+        env: &Environment,
+        tag: CallIdentifier<'_>,
+        request: &ReceivedRequest,
+    ) -> Option<LegId> {
+        let mut legs = self.record.legs.iter().filter(|leg| match (leg.id, tag.kind) {
+            (LegId::Inbound, IdentifierKind::CallerTag) => true,
+            // Until one answers, all targets share our Call-ID and tag, so check the source too.
+            (LegId::Outbound(_), IdentifierKind::CalleeTag) => {
+                leg.dialog.is_some()
+                    || (!leg.is_leaving() && self.is_from(env, request.flow, leg.id, None))
+            }
+            _ => false,
+        });
+        Some(legs.find(|leg| LegView::of(&self.record, leg.id).is_dialog_of(&request.message))?.id)
+    }
+
+    /// Checks that a response with one of our branches matches our request and comes from its
+    /// destination.
+    pub(crate) fn check_response(
+        &self,
+        env: &Environment,
+        (id, kind): (LegId, RequestKind),
+        flow: Flow,
+        response: &Message,
+    ) -> Result<(), DropReason> {
+        let record = &self.record;
+        let dialog = match (kind, id) {
+            (RequestKind::Invite, LegId::Outbound(attempt))
+                if attempt >= record.round().end && record.phase != Phase::Finished =>
+            {
+                return Err(DropReason::StrayResponse);
+            }
+            (RequestKind::Invite, _) => None,
+            (RequestKind::Fork(_), _) => {
+                self.leg(id).and_then(|leg| leg.fork(kind)).map(Cow::Borrowed)
+            }
+            _ => dialog_of(record, &self.legs, id),
+        };
+        if !LegView::of(record, id).is_response_to(kind, dialog.as_deref(), response) {
+            return Err(DropReason::StrayResponse);
+        }
+        let is_expected = self.is_from(env, flow, id, dialog.map(|dialog| dialog.flow));
+        if is_expected { Ok(()) } else { Err(DropReason::UnexpectedSource) }
+    }
+
+    /// Removes the headers that the other end may not receive. Returns `None` if the result does
+    /// not parse.
+    pub(crate) fn filter(
+        &self,
+        env: &Environment,
+        from: LegId,
+        message: Message,
+    ) -> Option<Message> {
+        let record = &self.record;
+        filter_headers(message, || {
+            let trust = |leg: Option<LegId>| {
+                let trunk = leg.and_then(|leg| record.trunk_of(leg));
+                trunk.map_or(Trust::Untrusted, |name| env.routing.trust_in(record, name))
+            };
+            // The responses of every target of an inbound call go to its caller.
+            let to = record.opposite(from).or(record.leg(LegId::Inbound).map(|leg| leg.id));
+            let shown = to.filter(|to| *to != LegId::Inbound).and_then(|to| record.dialog(to));
+            let is_withheld = shown.is_some_and(|dialog| is_anonymous(&dialog.local))
+                || self.leg(from).is_some_and(|leg| leg.peer.is_withheld);
+            TrustBoundary { from: trust(Some(from)), to: trust(to), is_withheld }
+        })
+    }
+
+    fn leg(&self, id: LegId) -> Option<&CallLeg> {
+        self.legs.iter().find(|leg| leg.id == id)
+    }
+
+    /// Returns whether a message that arrived on `came` is from the peer of a leg. `dialog` is the
+    /// flow of the dialog to which the message belongs, if any.
+    fn is_from(&self, env: &Environment, came: Flow, id: LegId, dialog: Option<Flow>) -> bool {
+        let view = LegView::of(&self.record, id);
+        let went = dialog.unwrap_or_else(|| view.invite_flow());
+        let latest = self.leg(id).and_then(|leg| leg.peer.connection).filter(|_| dialog.is_some());
+        let is_host = |flow: Flow| flow.peer.ip().to_canonical() == came.peer.ip().to_canonical();
+        let is_as_safe = (!went.transport.is_reliable() || came.transport.is_reliable())
+            && (!went.transport.is_secure() || came.transport.is_secure());
+        is_as_safe
+            && ([went, view.invite_flow()].into_iter().chain(latest).any(is_host)
+                || env.source(came).is_some_and(|trunk| trunk.name == *view.trunk()))
+    }
+}

@@ -1,0 +1,437 @@
+//! A call: its committed record, its legs, and the controller that decides what an event on one leg
+//! means for the others.
+//!
+//! [`Call`] runs the loop of proposing a change, waiting for its commit, and acting on it. The
+//! decisions are made by one handler per concern, which `handlers` dispatches to:
+//!
+//! | handler | decides |
+//! |---|---|
+//! | `dialer` | which targets of a party are tried, and when dialing has failed |
+//! | `bridge` | what the inbound leg is sent while its callee is dialed |
+//! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
+//! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
+//! | `liveness` | when a peer is probed, and when it counts as gone |
+//! | `hangup` | how the call ends |
+//!
+//! Invariant: at most one proposal is in flight.
+//!
+//! Invariant: every message sent is a function of the committed record and of the message that
+//! triggered it.
+
+mod bridge;
+mod dialer;
+mod handlers;
+mod hangup;
+mod join;
+mod liveness;
+mod matching;
+mod reinvite;
+mod relay;
+mod scope;
+mod trunk_outcome;
+
+use holdline_leg::reply::ErrorResponse;
+use holdline_leg::{Leg, LegView, RequestKind, Served};
+use holdline_model::limit::LimitRejection;
+use holdline_model::{
+    Admit, CallChange, CallId, CallRecord, Cause, CdrId, EndReason, Epoch, Fail, Flow, HangupBy,
+    LegId, LegState, Millis, Phase, Rejection, Reply, Step, limits, mutant,
+};
+use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
+
+use crate::capacity::CapacityGuard;
+use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
+
+pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
+use handlers::{Commit, Handlers};
+use scope::{Agenda, CallLeg, Scope};
+pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Rejection as Rejected};
+
+/// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding
+/// load to a cluster that is already slow.
+const MAX_DOUBLINGS: u32 = 4;
+
+/// The number of retries after which their interval doubles, for an admission that waits for the
+/// owner of another copy of its INVITE. A takeover ends within the first few.
+const MERGE_RETRIES_PER_DOUBLING: u32 = 8;
+
+/// The longest that a call waits for a query. It is far less than a peer waits for an ACK.
+const QUERY_TIMEOUT_MS: u64 = 3_000;
+
+/// An input of one call.
+#[derive(Debug)]
+pub(crate) enum CallInput {
+    /// An in-dialog request, or the CANCEL or ACK of the initial INVITE.
+    Request(LegId, ReceivedRequest),
+    /// A response. A redirect comes with its destination, if it is to be followed.
+    Response(LegId, RequestKind, Flow, Message, Option<Box<Redirected>>),
+    /// A retransmission of the initial INVITE arrived on this flow.
+    InviteRetransmitted(Flow),
+    /// The caller has sent its INVITE again, as a new transaction.
+    InviteRestarted(ReceivedRequest),
+    /// See [`crate::Input::InviteCopied`].
+    InviteCopied {
+        copy: u64,
+        is_served: bool,
+    },
+    /// A request of ours could not be sent.
+    Unsent(LegId, RequestKind, Method),
+    /// An ICMP error arrived for the INVITE to this target.
+    Unreachable(u16),
+    Decided(Step, Result<Reply, Undecided>),
+    Queried(Query),
+    /// Probe both ends at `at`, because a BYE may have been missed in an outage.
+    Verify {
+        outage_until: Millis,
+        at: Millis,
+    },
+    Event(CallEvent),
+    Tick,
+    /// Act on whatever is due after a takeover.
+    Resume,
+}
+
+/// Whether the engine keeps a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallFate {
+    Keep,
+    /// Drop the call and send nothing more for it.
+    Forget,
+}
+
+/// The state machine of one call.
+#[derive(Debug)]
+pub(crate) struct Call {
+    /// The committed record or, until the admission is committed, the proposed one.
+    record: CallRecord,
+    legs: Vec<CallLeg>,
+    agenda: Agenda,
+    handlers: Handlers,
+    /// The call's share of the node's capacity. `None` until the call is in the call table.
+    pub(crate) capacity: Option<CapacityGuard>,
+}
+
+impl Call {
+    /// Creates a call and proposes its admission. `invite` is the parsed `admit.invite`.
+    /// `is_successor` means that the call continues a redirected one, whose caller already has a
+    /// provisional response.
+    pub(crate) fn admit(
+        ctx: &mut Ctx<'_>,
+        (call, epoch): (CallId, Epoch),
+        (admit, invite): (Admit, Message),
+        is_successor: bool,
+    ) -> Self {
+        let record = CallRecord::admitted(call, Step(0), epoch, ctx.now, &admit);
+        let mut this = Self::new(record, epoch, Vec::with_capacity(2));
+        let (mut cx, handlers) = this.split(ctx);
+        cx.propose(CallChange::Admit(Box::new(admit)), None);
+        handlers.start(&mut cx, invite, is_successor);
+        this
+    }
+
+    /// Rebuilds a call after a takeover. Messages that were committed but possibly not sent are
+    /// retransmitted at `resend_at`, and all other input is handled normally in the meantime.
+    ///
+    /// # Errors
+    /// A stored message no longer parses, although it did when it was received.
+    pub(crate) fn recover(
+        ctx: &mut Ctx<'_>,
+        record: CallRecord,
+        epoch: Epoch,
+        resend_at: Millis,
+    ) -> Result<Self, ParseError> {
+        let legs = record.legs.iter().map(|leg| Leg::new(LegView::of(&record, leg.id), true));
+        let legs = legs.collect();
+        let mut this = Self::new(record, epoch, legs);
+        let (mut cx, handlers) = this.split(ctx);
+        handlers.recover(&mut cx, resend_at)?;
+        debug_assert!(ctx.out.events.is_empty() && ctx.out.timeouts.is_empty());
+        Ok(this)
+    }
+
+    fn new(record: CallRecord, epoch: Epoch, legs: Vec<CallLeg>) -> Self {
+        let agenda = Agenda::new(epoch, &record);
+        Self { record, legs, agenda, handlers: Handlers::default(), capacity: None }
+    }
+
+    fn split<'a>(&'a mut self, ctx: &'a mut Ctx<'_>) -> (Scope<'a>, &'a mut Handlers) {
+        let Self { record, legs, agenda, handlers, .. } = self;
+        let (now, env, users) = (ctx.now, ctx.env, ctx.users);
+        (Scope { now, env, users, out: ctx.out, record, legs, agenda }, handlers)
+    }
+
+    /// Returns the record as last committed.
+    pub(crate) const fn record(&self) -> &CallRecord {
+        &self.record
+    }
+
+    /// Returns whether the admission is committed.
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.record.step > Step(0)
+    }
+
+    /// Returns whether the call is a tombstone.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.record.phase == Phase::Finished
+    }
+
+    /// Returns whether a limit is delaying the first INVITE.
+    pub(crate) const fn is_delayed(&self) -> bool {
+        self.handlers.dialer.is_delayed()
+    }
+
+    /// Returns whether a recovered call has messages to retransmit.
+    pub(crate) fn has_resends(&self) -> bool {
+        self.handlers.bridge.next_timer().is_some()
+            || self.legs.iter().any(|it| it.next_timer().is_some())
+    }
+
+    /// Handles one input, and then all events and deadlines until the call has to wait.
+    pub(crate) fn handle(&mut self, ctx: &mut Ctx<'_>, input: CallInput) -> CallFate {
+        let is_tick = matches!(input, CallInput::Tick);
+        if let CallInput::Decided(step, outcome) = input {
+            if self.decided(ctx, step, outcome) == CallFate::Forget {
+                return CallFate::Forget;
+            }
+        } else {
+            let (mut cx, handlers) = self.split(ctx);
+            dispatch(&mut cx, handlers, input);
+        }
+        let (mut cx, handlers) = self.split(ctx);
+        run(&mut cx, handlers);
+        self.legs.retain(|leg| !leg.is_idle() || self.record.leg(leg.id).is_some());
+        if let Some(capacity) = &mut self.capacity {
+            capacity.follow(&self.record, self.legs.iter().map(Leg::stored_bytes).sum());
+        }
+        let is_over = is_tick && self.forget_at().is_some_and(|at| at <= ctx.now);
+        if is_over { CallFate::Forget } else { CallFate::Keep }
+    }
+
+    /// Returns when the call needs its next [`CallInput::Tick`].
+    pub(crate) fn next_timer(&self) -> Option<Millis> {
+        let Agenda { proposal, query_until, hold_until, lazy_commit_at, .. } = &self.agenda;
+        let deadlines = match proposal {
+            // Deadlines are checked when the call is no longer blocked. A timer would only spin.
+            Some(proposal) => [proposal.retry_at, None],
+            None if query_until.is_some() || hold_until.is_some() => {
+                [query_until.or(*hold_until), None]
+            }
+            None if self.is_finished() => [self.forget_at(), None],
+            None => [self.handlers.next_deadline(&self.record), *lazy_commit_at],
+        };
+        let legs = self.legs.iter().map(Leg::next_timer);
+        legs.chain(deadlines).chain([self.handlers.next_timer(&self.record)]).flatten().min()
+    }
+
+    /// Returns when the tombstone expires. It stays while a BYE awaits its response, or waits for
+    /// the caller's ACK (RFC 3261 section 15).
+    fn forget_at(&self) -> Option<Millis> {
+        let end = self.record.end.as_ref()?;
+        let is_busy = |leg: &CallLeg| {
+            let is_releasing =
+                self.record.leg(leg.id).is_some_and(|it| it.state == LegState::Releasing);
+            leg.sent().any(|(_, method)| *method == Method::Bye)
+                || (is_releasing && leg.served(Served::Invite).is_some())
+        };
+        (!self.legs.iter().any(is_busy)).then(|| end.at.plus_ms(limits::TOMBSTONE_MS))
+    }
+
+    /// Handles the outcome of the proposal for `step`, which may be unknown.
+    fn decided(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        step: Step,
+        outcome: Result<Reply, Undecided>,
+    ) -> CallFate {
+        let call = self.record.call;
+        let Some(mut proposal) = self.agenda.proposal.take_if(|it| it.command.step == step) else {
+            ctx.out.dropped(DropReason::StrayDecision);
+            return CallFate::Keep;
+        };
+        let is_admission = !self.is_admitted();
+        let cdr = match outcome {
+            // An undecided proposal may have been committed, so nothing else is proposed until that
+            // is known.
+            Err(Undecided) | Ok(Reply::Rejected(Rejection::MergePending { .. })) => {
+                let per_doubling = if outcome.is_err() { 1 } else { MERGE_RETRIES_PER_DOUBLING };
+                let doublings = (proposal.retries / per_doubling).min(MAX_DOUBLINGS);
+                let pause_ms =
+                    Millis::from(ctx.env.options.propose_retry).0.saturating_mul(1 << doublings);
+                proposal.retry_at.get_or_insert(ctx.now.plus_ms(pause_ms));
+                self.agenda.proposal = Some(proposal);
+                if outcome.is_err() {
+                    ctx.out.event(Event::Undecided { call });
+                }
+                return CallFate::Keep;
+            }
+            Ok(Reply::Rejected(rejection)) => return self.rejected(ctx, &rejection),
+            Ok(Reply::Limited(LimitRejection { class, shortage, status, retry_after_ms })) => {
+                let cause = EndReason::LimitReached.cause_with(status, &class);
+                ctx.out.event(Event::Limited { class, shortage, status });
+                if is_admission {
+                    let error = ErrorResponse::Limited { status, retry_after_ms };
+                    return self.not_admitted(ctx, (error, RejectReason::Limited), cause);
+                }
+                dialer::skip_full_target(&mut self.split(ctx).0, *proposal);
+                return CallFate::Keep;
+            }
+            Ok(Reply::Admitted(permit)) => {
+                self.record.set_permit(&permit);
+                None
+            }
+            Ok(Reply::Ended(cdr)) => Some(cdr),
+            Ok(
+                Reply::Done | Reply::Count(_) | Reply::At(_) | Reply::Leased(_) | Reply::Node(_),
+            ) => None,
+        };
+        let command = &proposal.command;
+        let commit = Commit::before(&self.record, &self.handlers, command.at, cdr);
+        self.record.advance(command);
+        self.record.change(&command.change, command.at, cdr.unwrap_or_default());
+        self.record.assert_consistent();
+        let (mut cx, handlers) = self.split(ctx);
+        handlers.committed(&mut cx, &command.change, proposal.trigger, &commit);
+        CallFate::Keep
+    }
+
+    fn rejected(&mut self, ctx: &mut Ctx<'_>, rejection: &Rejection) -> CallFate {
+        // Another node owns the call or has advanced it, so our state is stale.
+        if matches!(
+            rejection,
+            Rejection::StaleEpoch { .. }
+                | Rejection::UnknownSlot { .. }
+                | Rejection::UnknownCall { .. }
+                | Rejection::StepGap { .. }
+        ) {
+            ctx.out.dropped(DropReason::Deposed);
+            return CallFate::Forget;
+        }
+        if matches!(rejection, Rejection::Merged { .. }) {
+            let cause = Cause { status: 482, text: "merged request".into() };
+            return self.not_admitted(ctx, (ErrorResponse::Merged, RejectReason::Merged), cause);
+        }
+        // Anything else indicates a bug. The call continues without the change, and its deadlines
+        // are paused briefly so that the bug cannot cause a storm of proposals.
+        let reason = rejection.to_string();
+        ctx.out.event(Event::ProposalRejected { call: self.record.call, reason });
+        if !self.is_admitted() {
+            let cause = Cause { status: 500, text: "not admitted".into() };
+            return self.not_admitted(
+                ctx,
+                (ErrorResponse::InternalError, RejectReason::NotAdmitted),
+                cause,
+            );
+        }
+        self.agenda.hold_until = Some(ctx.now + ctx.env.options.propose_retry);
+        CallFate::Keep
+    }
+
+    /// Rejects the INVITE of a call that has no committed record and no CDR.
+    fn not_admitted(&mut self, ctx: &mut Ctx<'_>, rejection: Rejected, cause: Cause) -> CallFate {
+        let Some(invite) = self.invite() else {
+            ctx.out.event(Event::NotOriginated { call: self.record.call, cause });
+            return CallFate::Forget;
+        };
+        if !self.handlers.bridge.is_successor() {
+            ctx.out.reject(invite, rejection);
+            return CallFate::Forget;
+        }
+        // The caller has a provisional response and no longer retransmits, so the rejection needs a
+        // transaction that retransmits it until the ACK.
+        let (reason, flow) = (rejection.1, invite.flow);
+        ctx.out.event(Event::RequestRejected { reason, method: "INVITE", flow });
+        self.record.failed(&Fail::new(0, HangupBy::Switch, cause), ctx.now, CdrId::default());
+        bridge::send_failure(&mut self.split(ctx).0, None);
+        CallFate::Keep
+    }
+}
+
+fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
+    match input {
+        CallInput::Request(leg, request) => handlers.on_request(cx, leg, request),
+        CallInput::Response(leg, kind, flow, message, redirected) => {
+            handlers.dialer.redirected(leg, redirected);
+            handlers.on_response(cx, (leg, kind), flow, message);
+        }
+        CallInput::InviteRetransmitted(flow) => handlers.bridge.on_retransmission(cx, flow),
+        CallInput::InviteRestarted(request) => handlers.bridge.on_restart(cx, request),
+        CallInput::InviteCopied { copy, is_served } => bridge::on_copy(cx, copy, is_served),
+        CallInput::Unsent(leg, kind, method) => {
+            let as_next_target =
+                dialer::udp_fallback(cx.record, leg).filter(|_| kind == RequestKind::Invite);
+            cx.out.without_tcp = cx.leg(leg).on_unsent(kind, &method).or(as_next_target);
+        }
+        CallInput::Unreachable(attempt) => handlers.dialer.on_unreachable(cx, attempt),
+        CallInput::Queried(query) => {
+            if cx.out.queries.get(&cx.record.call).any(|(awaited, _)| *awaited == query) {
+                resume(cx, handlers);
+            }
+        }
+        CallInput::Verify { outage_until, at } => handlers.liveness.verify(cx, outage_until, at),
+        CallInput::Event(event) => cx.push(event),
+        CallInput::Tick => tick(cx, handlers),
+        CallInput::Decided(..) | CallInput::Resume => {}
+    }
+}
+
+/// Runs the timers that do not need a commit.
+fn tick(cx: &mut Scope<'_>, handlers: &mut Handlers) {
+    let now = cx.now;
+    if mutant::is("timer-without-commit") {
+        hangup::without_commit(cx);
+    }
+    if let Some(proposal) = &mut cx.agenda.proposal
+        && proposal.retry_at.take_if(|at| *at <= now).is_some()
+    {
+        proposal.retries = proposal.retries.saturating_add(1);
+        cx.out.outputs.push_back(Output::Propose(proposal.command.clone()));
+    }
+    cx.agenda.hold_until.take_if(|at| *at <= now);
+    let is_due = |leg: &&CallLeg| leg.next_timer().is_some_and(|at| at <= now);
+    let due: Vec<LegId> = cx.legs.iter().filter(is_due).map(|leg| leg.id).collect();
+    due.iter().for_each(|id| cx.leg(*id).send_due_acks());
+    handlers.tick(cx);
+    due.iter().for_each(|id| cx.leg(*id).tick());
+    if cx.agenda.query_until.is_some_and(|at| at <= now) {
+        resume(cx, handlers);
+    }
+}
+
+/// Handles timeouts, events and deadlines until the call is blocked or nothing is left.
+fn run(cx: &mut Scope<'_>, handlers: &mut Handlers) {
+    loop {
+        while let Some((leg, timeout)) = cx.out.timeouts.pop_front() {
+            handlers.on_timeout(cx, leg, timeout);
+        }
+        if cx.agenda.is_blocked() {
+            return cx.park();
+        }
+        match cx.pop() {
+            Some(event) => match handlers::query_for(cx, &event) {
+                Some(query) => wait_for(cx, handlers, query, event),
+                None => handlers.work(cx, event),
+            },
+            None if handlers.act_on_deadline(cx) => {}
+            None => return,
+        }
+    }
+}
+
+/// Blocks the call, but not its engine, until a query has its result or has timed out.
+fn wait_for(cx: &mut Scope<'_>, handlers: &mut Handlers, query: Query, event: CallEvent) {
+    let call = cx.record.call;
+    match cx.out.queries.push(call, (query.clone(), event)) {
+        Ok(()) => {
+            cx.agenda.query_until = Some(cx.now.plus_ms(QUERY_TIMEOUT_MS));
+            cx.out.outputs.push_back(Output::Query { call, query });
+        }
+        Err((_, event)) => handlers.work(cx, event),
+    }
+}
+
+fn resume(cx: &mut Scope<'_>, handlers: &mut Handlers) {
+    cx.agenda.query_until = None;
+    if let Some((_, event)) = cx.out.queries.pop(&cx.record.call) {
+        handlers.work(cx, event);
+    }
+}

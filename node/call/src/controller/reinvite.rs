@@ -1,0 +1,431 @@
+//! Relays re-INVITEs (RFC 3261 section 14).
+//!
+//! A re-INVITE is relayed immediately, without a commit and without a 100. Its sender therefore
+//! keeps retransmitting it, and any owner of the call relays an identical INVITE. If it stays
+//! pending, it is committed and the sender gets a 100. The final response is committed before it is
+//! relayed and acknowledged. A failure leaves the session unchanged.
+//!
+//! Invariant: a successor never rejects a re-INVITE that its predecessor may have relayed. It relays
+//! one that crosses the other end's, and leaves the glare to the endpoints. One that cannot be
+//! relayed yet is held.
+//!
+//! Invariant: every 2xx gets its ACK, even if the sender of the re-INVITE never retransmits it.
+
+use bytes::Bytes;
+use holdline_leg::reply::{self, ErrorResponse, status_of};
+use holdline_leg::{CancelReason, RequestKind, Served, ServerTransaction};
+use holdline_model::{
+    AckBody, CallChange, CallRecord, Exchange, LegId, LegRecord, LegState, Millis, Phase, Reinvite,
+    Reinvited, Reinviting,
+};
+use holdline_sip::message::{Message, ParseError, ReceivedRequest};
+
+use super::bridge::Bridge;
+use super::join::finish_offer;
+use super::relay::{self, Relay};
+use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Rejection, Relayed, Scope, TOO_MANY};
+use crate::{DropReason, RejectReason};
+
+const GLARE: Rejection = (ErrorResponse::Pending, RejectReason::Glare);
+
+/// How long after a takeover a 2xx waits for its re-INVITE to be retransmitted, in multiples of T1.
+/// It covers the first four retransmissions.
+const ORPHAN_T1S: u64 = 16;
+
+/// The unreplicated state of relayed re-INVITEs.
+#[derive(Debug, Default)]
+pub(super) struct Reinvites {
+    /// The legs whose ACK has arrived and awaits a lazy commit.
+    acked: Vec<LegId>,
+    /// A re-INVITE that a previous owner may have relayed, and that must wait.
+    held: Option<Box<(LegId, ReceivedRequest)>>,
+}
+
+impl Reinvites {
+    /// Handles a new re-INVITE.
+    pub(super) fn on_request(
+        &mut self,
+        cx: &mut Scope<'_>,
+        (relay, bridge): (&mut Relay, &mut Bridge),
+        from: LegId,
+        request: ReceivedRequest,
+    ) {
+        let is_in_doubt = relay.may_predate_takeover(cx, from, request.message.cseq().number);
+        if is_in_doubt && is_blocked(cx, bridge, from) {
+            self.held = Some(Box::new((from, request)));
+            return cx.out.dropped(DropReason::Waiting);
+        }
+        let rejection = relay::check_dialogs(cx, from, &request.message);
+        if let Some(rejection) = rejection.or_else(|| check(cx, bridge, from, is_in_doubt)) {
+            return relay.reject(cx, from, &request, rejection);
+        }
+        if relay::must_wait(cx, from, &request.message) {
+            return cx.push(CallEvent::Request(from, request));
+        }
+        if !cx.may_change(from) {
+            return relay.reject(cx, from, &request, TOO_MANY);
+        }
+        if from == LegId::Inbound {
+            bridge.mark_acked(cx);
+        }
+        // A new re-INVITE implies that the sender has the final response to the previous one.
+        self.acked.retain(|leg| *leg != from);
+        relay.send(cx, from, request);
+    }
+
+    /// Returns the held re-INVITE once it can be relayed. It is dropped when its sender has timed
+    /// out.
+    pub(super) fn release(
+        &mut self,
+        cx: &Scope<'_>,
+        (relay, bridge): (&Relay, &Bridge),
+    ) -> Option<(LegId, ReceivedRequest)> {
+        let (from, request) = *self.held.take_if(|held| !is_blocked(cx, bridge, held.0))?;
+        relay
+            .may_predate_takeover(cx, from, request.message.cseq().number)
+            .then_some((from, request))
+    }
+
+    /// Handles the ACK of a re-INVITE.
+    pub(super) fn on_ack(&mut self, cx: &mut Scope<'_>, from: LegId, ack: ReceivedRequest) {
+        let cseq = ack.message.cseq().number;
+        if committed(cx, from).is_none_or(|known| known.exchange.cseq != cseq || known.is_pending())
+        {
+            // The ACK of a local rejection, or a retransmission.
+            if cx.is_finished() && served(cx, from).is_some_and(|it| it.cseq() == cseq) {
+                return cx.leg(from).leg.forget(Served::Reinvite);
+            }
+            return cx.out.dropped(DropReason::StrayAck);
+        }
+        if is_late_offer(cx, from) && !cx.is_finished() {
+            cx.leg(from).on_ack(Served::Reinvite);
+            return cx.push(CallEvent::Request(from, ack));
+        }
+        cx.leg(from).leg.forget(Served::Reinvite);
+        self.acked.push(from);
+    }
+
+    /// Acts on the committed ACK of a re-INVITE. With a late offer it relays the ACK.
+    pub(super) fn on_acked(&mut self, cx: &mut Scope<'_>, from: LegId, is_late_offer: bool) {
+        let Some(known) = cx.record.leg(from).and_then(LegRecord::reinvite) else { return };
+        if is_late_offer {
+            if served(cx, from).is_some_and(|it| it.cseq() == known.exchange.cseq) {
+                cx.leg(from).leg.forget(Served::Reinvite);
+            }
+            ack(cx, known, None);
+        }
+        self.acked.retain(|leg| *leg != from);
+    }
+
+    /// Returns whether our 2xx to a leg's re-INVITE is unacknowledged. Its timeout then ends the
+    /// call (section 13.3.1.4).
+    pub(super) fn is_unacked(&self, record: &CallRecord, from: LegId) -> bool {
+        let known = record
+            .leg(from)
+            .filter(|leg| leg.state == LegState::Connected)
+            .and_then(LegRecord::reinvite);
+        known.is_some_and(|it| it.is_success() && !it.acked) && !self.acked.contains(&from)
+    }
+
+    /// Returns the change to commit lazily: that a re-INVITE was acknowledged, or that it is still
+    /// pending.
+    pub(super) fn lazy_change(&self, cx: &Scope<'_>) -> Option<CallChange> {
+        let is_new = |from: &&LegId| {
+            cx.record.leg(**from).and_then(LegRecord::reinvite).is_some_and(|it| !it.acked)
+        };
+        if let Some(from) = self.acked.iter().find(is_new) {
+            return Some(CallChange::ReinviteAcked { from: *from, ack: Bytes::new() });
+        }
+        let mut uncommitted = cx.legs.iter().filter(|leg| committed(cx, leg.id).is_none());
+        let pending = uncommitted
+            .find_map(|leg| reinviting(leg.id, served(cx, leg.id).filter(|it| it.is_pending())?));
+        pending.map(|it| CallChange::Reinviting(Box::new(it)))
+    }
+}
+
+fn served<'a>(cx: &'a Scope<'_>, from: LegId) -> Option<&'a ServerTransaction<Relayed>> {
+    cx.state(from)?.served(Served::Reinvite)
+}
+
+/// Returns the record of the re-INVITE that a leg is serving, if it is committed.
+fn committed<'a>(cx: &Scope<'a>, from: LegId) -> Option<&'a Reinvite> {
+    let cseq = served(cx, from)?.cseq();
+    cx.record.leg(from)?.reinvite().filter(|known| known.exchange.cseq == cseq)
+}
+
+fn reinviting(from: LegId, served: &ServerTransaction<Relayed>) -> Option<Reinviting> {
+    let Relayed { to, sent_cseq, .. } = *served.note.as_ref()?;
+    let exchange = Exchange { from, cseq: served.cseq(), to, sent_cseq };
+    Some(Reinviting {
+        exchange,
+        flow: served.request.flow,
+        request: served.request.message.bytes().clone(),
+    })
+}
+
+/// Returns whether the 2xx carried the SDP offer, and the sender's ACK with the SDP answer is not
+/// yet committed.
+fn is_late_offer(cx: &Scope<'_>, from: LegId) -> bool {
+    served(cx, from).is_some_and(|it| !it.request.message.has_sdp())
+        && committed(cx, from).is_some_and(|known| known.is_success() && !known.acked)
+}
+
+/// Returns whether an INVITE of ours keeps a leg's re-INVITE from being relayed: our own re-INVITE
+/// on either end, or a 2xx that the caller may lack.
+fn is_blocked(cx: &Scope<'_>, bridge: &Bridge, from: LegId) -> bool {
+    let is_unacked = from != LegId::Inbound && bridge.is_unacked(cx.record);
+    is_unacked || cx.record.legs.iter().any(|leg| !leg.is_leaving() && leg.offer().is_some())
+}
+
+/// Checks that no other INVITE is in progress (section 14.1).
+fn check(cx: &Scope<'_>, bridge: &Bridge, from: LegId, is_in_doubt: bool) -> Option<Rejection> {
+    let to = cx.record.opposite(from).filter(|_| cx.record.phase != Phase::Inviting);
+    let Some(to) = to else { return Some(OVERLAPPING) };
+    if cx.is_finished() {
+        return Some(NO_DIALOG);
+    }
+    let is_crossing = served(cx, to).is_some() && (!is_in_doubt || is_late_offer(cx, to));
+    if is_crossing || is_blocked(cx, bridge, from) {
+        return Some(GLARE);
+    }
+    (bridge.is_late_offer(cx.record) || served(cx, from).is_some_and(|it| it.is_pending()))
+        .then_some(OVERLAPPING)
+}
+
+/// Handles the CANCEL of a re-INVITE (section 9.2). It needs no commit, because a re-INVITE can
+/// always succeed despite a CANCEL.
+pub(super) fn on_cancel(cx: &mut Scope<'_>, from: LegId, cancel: &ReceivedRequest) {
+    let (cseq, branch) = (cancel.message.cseq().number, cancel.message.top_via().branch);
+    let is_known = cx
+        .record
+        .leg(from)
+        .and_then(LegRecord::reinvite)
+        .is_some_and(|it| it.exchange.cseq == cseq);
+    let served = cx.leg(from).leg.served_mut(Served::Reinvite);
+    let served =
+        served.filter(|it| it.cseq() == cseq && it.request.message.top_via().branch == branch);
+    let relayed = served.and_then(|it| it.note.as_mut()).map(|note| {
+        note.is_canceled = true;
+        (note.to, RequestKind::Relayed(note.sent_cseq))
+    });
+    if relayed.is_none() && !is_known {
+        return cx.out.reject(cancel, NO_DIALOG);
+    }
+    // A CANCEL after the final response has no effect, but still gets a 200.
+    cx.out.reply(cancel, 200, reply::plain(cancel, 200));
+    if let Some((to, kind)) = relayed {
+        cx.leg(to).cancel(kind, CancelReason::default(), None);
+    }
+}
+
+/// Handles a response other than 100 to a re-INVITE that was relayed to `to`.
+pub(super) fn on_response(
+    cx: &mut Scope<'_>,
+    (relay, bridge): (&Relay, &mut Bridge),
+    (to, sent_cseq): (LegId, u32),
+    response: Message,
+) {
+    let (status, kind) = (status_of(&response), RequestKind::Relayed(sent_cseq));
+    if to == LegId::Inbound && (200..300).contains(&status) {
+        // The caller could not accept a re-INVITE without having our 2xx.
+        bridge.mark_acked(cx);
+    }
+    let source = relay::source(cx, to, sent_cseq)
+        .and_then(|(it, served)| Some((reinviting(it.from, served)?, served)));
+    let change = match source {
+        None if status < 200 => return,
+        None => match settled(cx, relay, (to, sent_cseq), &response) {
+            Some(change) => change,
+            None => return,
+        },
+        Some((reinvite, _)) if status < 200 => {
+            if committed(cx, reinvite.exchange.from).is_some() {
+                return send_provisional(cx, reinvite.exchange.from, Some(&response));
+            }
+            CallChange::Reinviting(Box::new(reinvite))
+        }
+        Some((reinvite, served)) => {
+            let (mut targets, session_by) =
+                relay::refreshed(cx, reinvite.exchange, &served.request, &response);
+            if status >= 300 {
+                targets = [None, None];
+            }
+            let change = Reinvited {
+                reinvite,
+                status,
+                response: response.bytes().clone(),
+                targets,
+                session_by,
+            };
+            relay::renumbering(cx, to, sent_cseq, &response)
+                .unwrap_or(CallChange::Reinvited(Box::new(change)))
+        }
+    };
+    cx.propose(change, Some(CallEvent::Response(to, kind, response)));
+}
+
+/// Handles a final response to a re-INVITE that this owner is not relaying. Returns the change that
+/// must be committed before it can be acknowledged, if there is one.
+fn settled(
+    cx: &mut Scope<'_>,
+    relay: &Relay,
+    (to, sent_cseq): (LegId, u32),
+    response: &Message,
+) -> Option<CallChange> {
+    let (record, is_success) = (cx.record, status_of(response) < 300);
+    let sessions = record.legs.iter().flat_map(|leg| &leg.session);
+    let known = sessions.flat_map(|it| it.reinvite.iter().chain(&it.previous));
+    let known = known.filter(|it| {
+        it.exchange.to == to && it.exchange.sent_cseq >= sent_cseq && !it.is_pending()
+    });
+    let known = known.min_by_key(|it| it.exchange.sent_cseq);
+    if let Some(known) =
+        known.filter(|it| it.exchange.sent_cseq == sent_cseq && it.is_success() && is_success)
+    {
+        let is_waiting = is_late_offer(cx, known.exchange.from)
+            && committed(cx, known.exchange.from) == Some(known);
+        if !is_waiting || cx.is_finished() {
+            ack(cx, known, None);
+        }
+        return None;
+    }
+    // In all these cases the same request is never relayed again.
+    let is_over = known.is_some()
+        || record.leg(to).is_none_or(LegRecord::is_leaving)
+        || record.dialog(to).is_some_and(|dialog| sent_cseq <= dialog.own_cseq)
+        || relay.has_rejected(record, to, sent_cseq);
+    if is_over {
+        finish_offer(cx, (to, RequestKind::Relayed(sent_cseq)), response);
+        return None;
+    }
+    // A previous owner relayed it. Its sender retransmits it, and it is then relayed again. A sender
+    // whose connection died with that owner does not. The request then gets a new number first,
+    // because the peer would not respond to one that is already acknowledged.
+    let timeout_ms = ORPHAN_T1S * u64::from(cx.env.options.timers.t1_ms());
+    if is_success
+        && relay.since_takeover(cx.now).is_none_or(|ms| ms >= timeout_ms)
+        && cx.may_change(to)
+    {
+        let mut request = cx.next_request(to);
+        request.cseq = request.cseq.max(sent_cseq);
+        return Some(CallChange::LocalRequest(request));
+    }
+    cx.out.dropped(DropReason::StrayResponse);
+    None
+}
+
+/// Sends a provisional response to a committed re-INVITE: the other end's, or else a 100.
+pub(super) fn send_provisional(cx: &mut Scope<'_>, from: LegId, response: Option<&Message>) {
+    let relayed = served(cx, from)
+        .zip(response)
+        .and_then(|(it, content)| relay::compose_response(cx, from, &it.request, content));
+    match relayed {
+        Some(bytes) => cx.leg(from).respond(Served::Reinvite, bytes),
+        None => cx.leg(from).respond_with(Served::Reinvite, 100),
+    }
+}
+
+/// Relays and acknowledges a final response that is now committed.
+pub(super) fn on_committed(
+    cx: &mut Scope<'_>,
+    Exchange { from, to, sent_cseq, .. }: Exchange,
+    response: &Message,
+) {
+    relay::relay_response(cx, to, sent_cseq, response);
+    cx.leg(to).leg.finish(RequestKind::Relayed(sent_cseq));
+    if committed(cx, to).is_some_and(|crossed| crossed.acked) {
+        cx.leg(to).leg.forget(Served::Reinvite);
+    }
+    if let Some(known) = committed(cx, from).filter(|_| !is_late_offer(cx, from)) {
+        ack(cx, known, None);
+    }
+    if let status @ (481 | 408) = status_of(response) {
+        cx.push(CallEvent::Gone(to, status));
+    }
+}
+
+/// Returns the change that commits the SDP answer in the ACK of a re-INVITE.
+pub(super) fn ack_to_commit(cx: &Scope<'_>, from: LegId, ack: &Message) -> Option<CallChange> {
+    let ack = if ack.has_sdp() { ack.bytes().clone() } else { Bytes::new() };
+    (is_late_offer(cx, from) && !cx.is_finished())
+        .then_some(CallChange::ReinviteAcked { from, ack })
+}
+
+/// Acknowledges the committed final response to a relayed re-INVITE.
+fn ack(cx: &mut Scope<'_>, known: &Reinvite, resend_at: Option<Millis>) {
+    let (mut leg, kind) =
+        (cx.leg(known.exchange.to), RequestKind::Relayed(known.exchange.sent_cseq));
+    if known.is_success() {
+        let body = (!known.ack.is_empty()).then(|| AckBody::Relayed(known.ack.clone()));
+        leg.ack(kind, body.as_ref(), resend_at);
+    } else if let Ok(failure) = Message::parse(known.response.clone()) {
+        leg.ack_failure(kind, &failure, resend_at);
+    }
+}
+
+/// Terminates the re-INVITEs of a call that has ended, normally with 487 (section 15.1.2).
+pub(super) fn on_end(cx: &mut Scope<'_>) {
+    let record = cx.record;
+    let status =
+        record.end.as_ref().map(|end| end.cause.status).filter(|it| *it != 200).unwrap_or(487);
+    for leg in &record.legs {
+        let Some((is_pending, Some(note))) =
+            served(cx, leg.id).map(|it| (it.is_pending(), it.note.clone()))
+        else {
+            continue;
+        };
+        if is_pending {
+            cx.leg(note.to).leg.finish(RequestKind::Relayed(note.sent_cseq));
+            cx.leg(leg.id).respond_with(Served::Reinvite, status);
+            continue;
+        }
+        // A 2xx with an offer must be acknowledged before the BYE.
+        if let Some(known) = committed(cx, leg.id).filter(|_| is_late_offer(cx, leg.id)) {
+            ack(cx, known, None);
+        }
+        if leg.state != LegState::Releasing {
+            // The sender has hung up and no longer needs the response.
+            cx.leg(leg.id).leg.forget(Served::Reinvite);
+        }
+    }
+}
+
+/// Resumes the re-INVITE of a leg that a previous owner committed.
+pub(super) fn recover(
+    cx: &mut Scope<'_>,
+    from: LegId,
+    resend_at: Millis,
+) -> Result<(), ParseError> {
+    let record = cx.record;
+    let Some(known) =
+        record.leg(from).filter(|leg| !leg.is_leaving()).and_then(LegRecord::reinvite)
+    else {
+        return Ok(());
+    };
+    let to = known.exchange.to;
+    if !known.acked {
+        let request =
+            ReceivedRequest { flow: known.flow, message: Message::parse(known.request.clone())? };
+        if let Some(dialog) = record.dialog(to).filter(|_| known.is_pending()) {
+            relay::start(cx, (from, to), dialog, request, None, Some(resend_at));
+            return Ok(());
+        }
+        let response =
+            relay::compose_response(cx, from, &request, &Message::parse(known.response.clone())?);
+        let sent_cseq = known.exchange.sent_cseq;
+        let note = Relayed { to, sent_cseq, rseq: None, authorization: None, is_canceled: false };
+        let mut leg = cx.leg(from);
+        leg.serve(Served::Reinvite, request, Some(note));
+        leg.resume_response(
+            Served::Reinvite,
+            response.unwrap_or_default(),
+            known.answered_at,
+            resend_at,
+        );
+    }
+    let is_ack_due = if known.acked { !known.ack.is_empty() } else { !is_late_offer(cx, from) };
+    if is_ack_due {
+        ack(cx, known, Some(resend_at));
+    }
+    Ok(())
+}

@@ -1,0 +1,536 @@
+//! Relays in-dialog requests between the two ends of a call, and the responses to those that are
+//! not INVITEs.
+//!
+//! A relayed request is a function of the committed dialogs and the received request, so it needs no
+//! commit. Its sender retransmits until it gets a response, and any owner of the call relays an
+//! identical request. Only these are committed: the effect of a 2xx to an UPDATE or PRACK, CSeq
+//! numbers that run too far ahead, and the new number of a request that is retried with
+//! credentials.
+//!
+//! Crossing offers in UPDATEs (RFC 3311 section 5.2) are left to the endpoints, which know their own
+//! offer state even across a takeover.
+//!
+//! Invariant: the CSeq number of a relayed request is at most [`limits::CSEQ_AHEAD`] above the
+//! committed one.
+
+use holdline_leg::dialog::address;
+use holdline_leg::digest::is_challenge;
+use holdline_leg::reply::{self, ErrorResponse, status_of};
+use holdline_leg::{Content, Request, RequestKind, Served, ServerTransaction};
+use holdline_model::{
+    CallChange, CallRecord, Dialog, Exchange, LegId, LocalRequest, Millis, NewTarget, Phase,
+    Pracked, Sdp, Updated, limits,
+};
+use holdline_routing::Trust;
+use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
+
+use super::bridge::is_in_early_dialog;
+use super::join::finish_offer;
+use super::scope::{
+    CallEvent, NO_DIALOG, OVERLAPPING, Rejection, Relayed, Scope, TOO_MANY, callee_dialog,
+    early_response,
+};
+use crate::{DropReason, RejectReason, replaces, session_timer};
+
+/// How many rejected requests a call remembers, to handle their retransmissions and responses to
+/// copies that a previous owner relayed.
+const MAX_REJECTED: usize = 8;
+
+/// How many CSeq numbers at the top of each dialog's range are reserved for our own requests.
+const RESERVED_CSEQS: u32 = 1 << 16;
+
+/// Event packages that only report state and do not control the device (RFC 3515, RFC 4235, RFC
+/// 4575, RFC 4730, RFC 3842, RFC 3856).
+const INFORMING: [&str; 7] =
+    ["refer", "dialog", "conference", "kpml", "message-summary", "presence", "telephone-event"];
+
+/// The unreplicated state of relaying.
+#[derive(Debug, Default)]
+pub(super) struct Relay {
+    /// The sender, CSeq number and response of recently rejected requests, newest first.
+    rejected: Vec<(LegId, u32, ErrorResponse)>,
+    /// When this owner took the call over.
+    taken_over_at: Option<Millis>,
+}
+
+impl Relay {
+    pub(super) const fn taken_over(&mut self, cx: &Scope<'_>) {
+        self.taken_over_at = Some(cx.now);
+    }
+
+    /// Returns how long ago this owner took the call over, in milliseconds.
+    pub(super) fn since_takeover(&self, now: Millis) -> Option<u64> {
+        self.taken_over_at.map(|at| now.since(at))
+    }
+
+    /// Returns whether a request may be the retransmission of one that a previous owner relayed
+    /// without a commit. That is possible for 64 × T1 after a takeover.
+    pub(super) fn may_predate_takeover(&self, cx: &Scope<'_>, from: LegId, cseq: u32) -> bool {
+        let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
+        self.since_takeover(cx.now).is_some_and(|ms| ms < timeout_ms)
+            && cx.record.dialog(from).is_none_or(|dialog| cseq > dialog.remote_cseq)
+    }
+
+    /// Returns whether this owner has rejected the request that is relayed with this number.
+    pub(super) fn has_rejected(&self, record: &CallRecord, to: LegId, sent_cseq: u32) -> bool {
+        let sent = |cseq| record.dialog(to).map(|dialog| dialog.relayed_cseq(cseq));
+        self.rejected.iter().any(|(from, cseq, _)| *from != to && sent(*cseq) == Some(sent_cseq))
+    }
+
+    /// Handles a retransmitted request. Returns `false` if the request is new.
+    pub(super) fn is_retransmission(
+        &self,
+        cx: &mut Scope<'_>,
+        from: LegId,
+        request: &ReceivedRequest,
+    ) -> bool {
+        let (message, cseq) = (&request.message, request.message.cseq().number);
+        if let Some((.., error)) = self.rejected.iter().find(|it| (it.0, it.1) == (from, cseq)) {
+            // Repeat the rejection even if its cause is gone, because the sender may have it.
+            cx.out.reply(request, error.status(), reply::reject(message, request.flow, *error));
+            return true;
+        }
+        let is_invite = *message.method() == Method::Invite;
+        let key = if is_invite { Served::Reinvite } else { Served::Other(cseq) };
+        let session = cx.record.leg(from).and_then(|leg| leg.session.as_deref());
+        let mut committed =
+            session.into_iter().flat_map(|it| it.reinvite.iter().chain(&it.previous));
+        let committed = committed.find(|it| is_invite && it.exchange.cseq == cseq);
+        let mut leg = cx.leg(from);
+        let is_same = |it: &&ServerTransaction<Relayed>| {
+            it.cseq() == cseq
+                && (is_invite || it.request.message.top_via().branch == message.top_via().branch)
+        };
+        match leg.leg.served(key).filter(is_same).map(ServerTransaction::is_pending) {
+            Some(true) if committed.is_some() => leg.respond_with(key, 100),
+            Some(_) => leg.on_retransmission(key, request.flow),
+            // A late copy of a completed re-INVITE is absorbed.
+            None => return committed.is_some_and(|it| !it.is_pending()),
+        }
+        true
+    }
+
+    /// Checks the CSeq number of a new request (RFC 3261 section 12.2.2), and remembers it.
+    pub(super) fn check_order(
+        &self,
+        cx: &mut Scope<'_>,
+        from: LegId,
+        request: &Message,
+    ) -> Option<Rejection> {
+        let (cseq, seen) = (request.cseq().number, cx.leg(from).leg.peer.seen_cseq);
+        let to =
+            cx.record.opposite(from).filter(|_| cseq > seen && *request.method() != Method::Bye);
+        // The numbers at the top of the other dialog's range must remain for our BYE.
+        if to
+            .and_then(|to| cx.dialog(to))
+            .is_some_and(|it| it.relayed_cseq(cseq) > Dialog::MAX_CSEQ - RESERVED_CSEQS)
+        {
+            return Some((ErrorResponse::BadRequest("CSeq too high"), RejectReason::BadRequest));
+        }
+        cx.leg(from).leg.peer.seen_cseq = seen.max(cseq);
+        let is_old = cseq < seen && !self.may_predate_takeover(cx, from, cseq);
+        is_old.then_some((ErrorResponse::InternalError, RejectReason::OldCSeq))
+    }
+
+    /// Relays a request other than INVITE, queues it behind a commit, or rejects it.
+    pub(super) fn on_request(&mut self, cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
+        if let Some(rejection) = check(cx, from, &request.message) {
+            self.reject(cx, from, &request, rejection);
+        } else if must_wait(cx, from, &request.message) {
+            cx.push(CallEvent::Request(from, request));
+        } else {
+            self.send(cx, from, request);
+        }
+    }
+
+    /// Relays a request that has passed all checks.
+    pub(super) fn send(&mut self, cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
+        match cx.record.opposite(from).and_then(|to| Some((to, cx.dialog(to)?))) {
+            Some((to, dialog)) => start(cx, (from, to), &dialog, request, None, None),
+            // The dialog ended while the request waited for a commit.
+            None => self.reject(cx, from, &request, NO_DIALOG),
+        }
+    }
+
+    /// Rejects a request instead of relaying it, and remembers the response for retransmissions.
+    pub(super) fn reject(
+        &mut self,
+        cx: &mut Scope<'_>,
+        from: LegId,
+        request: &ReceivedRequest,
+        rejection: Rejection,
+    ) {
+        self.rejected.insert(0, (from, request.message.cseq().number, rejection.0));
+        self.rejected.truncate(MAX_REJECTED);
+        cx.out.reject(request, rejection);
+    }
+}
+
+/// Runs the checks common to all relayed requests.
+pub(super) fn check_dialogs(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<Rejection> {
+    let record = cx.record;
+    if request.max_forwards() == Some(0) {
+        return Some((ErrorResponse::TooManyHops, RejectReason::TooManyHops));
+    }
+    if reply::has_bad_extension(request) {
+        return Some((ErrorResponse::BadExtension, RejectReason::BadExtension));
+    }
+    if record.phase == Phase::Inviting {
+        // The tag created an early dialog (section 12.1), but it may be one that only a previous
+        // owner saw, or one of several. That is resolved soon, so have the sender retry.
+        let early = early_response(record).filter(|_| record.round().len() == 1);
+        let is_known = early.is_some_and(|early| is_in_early_dialog(record, from, request, &early));
+        return (!is_known).then_some(OVERLAPPING);
+    }
+    record.answer.is_none().then_some(NO_DIALOG)
+}
+
+fn check(cx: &mut Scope<'_>, from: LegId, request: &Message) -> Option<Rejection> {
+    if let Some(rejection) = check_dialogs(cx, from, request) {
+        return Some(rejection);
+    }
+    if *request.method() == Method::Notify && !may_notify(cx, from, request) {
+        return Some((ErrorResponse::BadEvent, RejectReason::BadRequest));
+    }
+    let names_a_number =
+        request.header(HeaderName::ReferTo).is_some_and(|it| replaces::dialog_in(it).is_none());
+    if names_a_number && cx.record.opposite(from).is_some_and(|to| !cx.may_direct(from, to)) {
+        return Some((ErrorResponse::Forbidden, RejectReason::Transit));
+    }
+    let is_change =
+        *request.method() == Method::Update || cseq_to_commit(cx.record, from, request).is_some();
+    if (cx.record.answer.is_none() && runs_ahead(cx.record, from, request))
+        || (is_change && !cx.may_change(from))
+    {
+        return Some(TOO_MANY);
+    }
+    make_room(cx)
+}
+
+/// Returns whether a peer may send this NOTIFY. Phones treat some events as commands, such as
+/// auto-answer or reboot, so only trusted trunks may send events outside [`INFORMING`].
+fn may_notify(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
+    let event = request.header(HeaderName::Event).unwrap_or_default();
+    let event = event.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
+    INFORMING.iter().any(|known| event.eq_ignore_ascii_case(known.as_bytes()))
+        || cx.env.routing.trust_in(cx.record, cx.view(from).trunk()) == Trust::Internal
+}
+
+/// Returns whether a CSeq number is too far above the INVITE's to be relayed in an early dialog.
+fn runs_ahead(record: &CallRecord, from: LegId, request: &Message) -> bool {
+    from == LegId::Inbound
+        && request.cseq().number.saturating_sub(record.admission.cseq) > limits::CSEQ_AHEAD
+}
+
+/// Frees an entry for one more relayed request, or returns the rejection if none can be freed.
+fn make_room(cx: &mut Scope<'_>) -> Option<Rejection> {
+    // Out of memory, the call keeps working but relays one request at a time.
+    let (limit, reason) = match cx.env.capacity.is_full() {
+        true => (1, RejectReason::NoCapacity),
+        false => (cx.env.options.max_relayed.get(), RejectReason::TooManyRequests),
+    };
+    let all = requests(cx);
+    let excess = (all.len() + 1).saturating_sub(limit);
+    // A completed request is kept only for retransmissions.
+    let completed: Vec<_> =
+        all.into_iter().filter(|(.., is_pending)| !is_pending).take(excess).collect();
+    for (leg, key, _) in &completed {
+        cx.leg(*leg).leg.forget(*key);
+    }
+    (completed.len() < excess).then_some((ErrorResponse::Overlapping, reason))
+}
+
+/// Returns the received requests other than INVITEs, each with whether it is pending.
+fn requests(cx: &Scope<'_>) -> Vec<(LegId, Served, bool)> {
+    let all = cx
+        .legs
+        .iter()
+        .flat_map(|leg| leg.all_served().iter().map(|it| (leg.id, it.key, it.is_pending())));
+    all.filter(|(_, key, _)| matches!(key, Served::Other(_))).collect()
+}
+
+/// Returns whether a request must be queued: its CSeq number needs a commit, or it must follow a
+/// request of ours whose number is being committed.
+pub(super) fn must_wait(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
+    let is_reserving = match cx.agenda.proposal.as_ref().map(|it| &it.command.change) {
+        Some(CallChange::LocalRequest(request)) => request.to != from,
+        // These also decide whether an INVITE is in progress, and who the other end is.
+        Some(CallChange::Offer(_) | CallChange::OfferAnswered(_)) => true,
+        Some(_) | None => false,
+    };
+    is_reserving || cseq_to_commit(cx.record, from, request).is_some()
+}
+
+/// Returns the change that must be committed before a request with a high CSeq number is relayed.
+pub(super) fn cseq_to_commit(
+    record: &CallRecord,
+    from: LegId,
+    request: &Message,
+) -> Option<CallChange> {
+    let to = record
+        .opposite(from)
+        .filter(|_| matches!(record.phase, Phase::Answered | Phase::Confirmed))?;
+    let (dialog, cseq) = (record.dialog(to)?, request.cseq().number);
+    let sent_cseq = dialog.relayed_cseq(cseq);
+    let is_ahead = sent_cseq > dialog.local_cseq.saturating_add(limits::CSEQ_AHEAD);
+    is_ahead.then_some(CallChange::CseqAdvanced(Exchange { from, cseq, to, sent_cseq }))
+}
+
+/// Relays a request in `dialog`, and keeps it until its sender stops retransmitting. `rseq` is the
+/// callee's RSeq for a PRACK.
+pub(super) fn start(
+    cx: &mut Scope<'_>,
+    (from, to): (LegId, LegId),
+    dialog: &Dialog,
+    request: ReceivedRequest,
+    rseq: Option<u32>,
+    resend_at: Option<Millis>,
+) {
+    let (is_invite, cseq) =
+        (*request.message.method() == Method::Invite, request.message.cseq().number);
+    let note = Relayed {
+        to,
+        sent_cseq: dialog.relayed_cseq(cseq),
+        rseq,
+        authorization: None,
+        is_canceled: false,
+    };
+    transmit(cx, from, dialog, (&request.message, &note), resend_at);
+    cx.leg(from).serve(
+        if is_invite { Served::Reinvite } else { Served::Other(cseq) },
+        request,
+        Some(note),
+    );
+}
+
+fn transmit(
+    cx: &mut Scope<'_>,
+    from: LegId,
+    dialog: &Dialog,
+    (message, note): (&Message, &Relayed),
+    resend_at: Option<Millis>,
+) {
+    let (kind, to) = (RequestKind::Relayed(note.sent_cseq), cx.view(note.to));
+    let mut request = Request::new(kind, message.method().clone(), Content::Relayed(message));
+    request.authorization.clone_from(&note.authorization);
+    if let Some(rseq) = note.rseq {
+        request
+            .fields
+            .push((HeaderName::RAck, format!("{rseq} {} INVITE", to.invite_cseq()).into()));
+    }
+    if let Some((value, source)) =
+        message.header(HeaderName::ReferTo).and_then(|it| Some((it, cx.dialog(from)?)))
+    {
+        let (there, here) = (cx.view(from).contact(&source), to.contact(dialog));
+        let value = match cx.may_direct(from, to.id) {
+            true => replaces::refer_to(value, there.flow.local, here.flow.local),
+            // The sender may refer only to one of our dialogs, which is then reached at our address.
+            false => {
+                let named = replaces::dialog_in(value).unwrap_or_default();
+                format!("{}?{named}>", here.to_string().trim_end_matches('>')).into()
+            }
+        };
+        request.fields.push((HeaderName::ReferTo, value));
+    }
+    cx.leg(to.id).send(dialog, request, resend_at);
+}
+
+/// Handles a PRACK, which is relayed to the fork that sent the provisional response (RFC 3262).
+pub(super) fn on_prack(cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
+    let record = cx.record;
+    let rack = request
+        .message
+        .rack()
+        .filter(|it| it.method == Method::Invite && it.cseq == record.admission.cseq);
+    let known =
+        rack.and_then(|rack| record.leg(from)?.reliable().find(|(ours, _)| *ours == rack.rseq));
+    let dialog = known.and_then(|(_, it)| {
+        callee_dialog(record, it.attempt, &Message::parse(it.response.clone()).ok()?, None)
+    });
+    // It matches no reliable provisional response (section 3).
+    let Some(((_, known), dialog)) = known.zip(dialog) else {
+        return cx.out.reject(&request, NO_DIALOG);
+    };
+    let to = LegId::Outbound(known.attempt);
+    if record.leg(to).is_none_or(|leg| leg.is_leaving()) {
+        // That target is gone. Respond locally to stop the caller's retransmissions.
+        return cx.reply_ok(&request);
+    }
+    match runs_ahead(record, from, &request.message).then_some(TOO_MANY).or_else(|| make_room(cx)) {
+        Some(rejection) => cx.out.reject(&request, rejection),
+        None => start(cx, (from, to), &dialog, request, Some(known.rseq), None),
+    }
+}
+
+/// Returns the pending request that was relayed with this number, and its legs and numbers.
+pub(super) fn source<'a>(
+    cx: &'a Scope<'_>,
+    to: LegId,
+    sent_cseq: u32,
+) -> Option<(Exchange, &'a ServerTransaction<Relayed>)> {
+    cx.legs.iter().find_map(|leg| {
+        let is_it = |note: &Relayed| (note.to, note.sent_cseq) == (to, sent_cseq);
+        let served = leg
+            .all_served()
+            .iter()
+            .find(|it| it.is_pending() && it.note.as_ref().is_some_and(is_it))?;
+        Some((Exchange { from: leg.id, cseq: served.cseq(), to, sent_cseq }, served))
+    })
+}
+
+/// Handles the final response to a relayed request other than INVITE. Provisional ones are not
+/// relayed (RFC 4320).
+pub(super) fn on_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: Message) {
+    let (status, is_update) = (status_of(&response), *response.method() == Method::Update);
+    if is_challenge(status) || (status < 300 && (is_update || *response.method() == Method::Prack))
+    {
+        return cx.push(CallEvent::Response(to, RequestKind::Relayed(sent_cseq), response));
+    }
+    relay_response(cx, to, sent_cseq, &response);
+    if is_update && matches!(status, 481 | 408) {
+        cx.push(CallEvent::Gone(to, status));
+    }
+}
+
+/// Proposes the effect of a challenge, or of a 2xx to an UPDATE or PRACK. A response without an
+/// effect is relayed at once.
+pub(super) fn commit_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: Message) {
+    let record = cx.record;
+    let change = match source(cx, to, sent_cseq).filter(|_| !cx.is_finished()) {
+        None => None,
+        Some(_) if status_of(&response) >= 300 => renumbering(cx, to, sent_cseq, &response),
+        Some((exchange, served)) => {
+            let request = &served.request.message;
+            let sdp = [request, &response].map(|message| Sdp::in_message(message.bytes()));
+            if *request.method() == Method::Update {
+                let (targets, session_by) = refreshed(cx, exchange, &served.request, &response);
+                Some(CallChange::Updated(Box::new(Updated { exchange, targets, sdp, session_by })))
+            } else {
+                let mut sent = record.leg(exchange.from).into_iter().flat_map(|leg| leg.reliable());
+                let rack = request
+                    .rack()
+                    .filter(|rack| !sent.any(|(ours, it)| ours == rack.rseq && it.acked));
+                rack.map(|rack| CallChange::Pracked(Box::new(Pracked { rseq: rack.rseq, sdp })))
+            }
+        }
+    };
+    match change {
+        Some(change) => cx.propose(
+            change,
+            Some(CallEvent::Response(to, RequestKind::Relayed(sent_cseq), response)),
+        ),
+        None => relay_response(cx, to, sent_cseq, &response),
+    }
+}
+
+/// Returns what the 2xx to a target refresh request changes: the remote targets of the sender and
+/// the recipient (section 12.2), and the expiry of the session.
+pub(super) fn refreshed(
+    cx: &Scope<'_>,
+    Exchange { from, to, .. }: Exchange,
+    request: &ReceivedRequest,
+    response: &Message,
+) -> ([Option<NewTarget>; 2], Option<Millis>) {
+    let targets = [
+        cx.new_target(from, &request.message, Some(request.flow)),
+        cx.new_target(to, response, None),
+    ];
+    let timer = session_timer::within(cx.record, &request.message, response);
+    (targets, session_timer::expiry(cx.record, cx.now, timer, response))
+}
+
+/// Relays a response to the sender of the request.
+pub(super) fn relay_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) {
+    let composed = source(cx, to, sent_cseq).and_then(|(Exchange { from, .. }, served)| {
+        Some((from, served.key, compose_response(cx, from, &served.request, response)?))
+    });
+    match composed {
+        Some((from, key, bytes)) => cx.leg(from).respond(key, bytes),
+        None => cx.out.dropped(DropReason::StrayResponse),
+    }
+}
+
+pub(super) fn compose_response(
+    cx: &Scope<'_>,
+    from: LegId,
+    request: &ReceivedRequest,
+    content: &Message,
+) -> Option<bytes::Bytes> {
+    let timer = session_timer::within(cx.record, &request.message, content);
+    Some(cx.view(from).relayed_response(&*cx.dialog(from)?, request, content, timer))
+}
+
+/// Returns the change that gives a challenged request a new CSeq number for its retry. The retry is
+/// a function of the challenge, which the trunk repeats to any owner.
+///
+/// Returns `None` if we cannot respond to the challenge, a later request has been relayed since, or
+/// the dialog is early and has no spare numbers.
+pub(super) fn renumbering(
+    cx: &mut Scope<'_>,
+    to: LegId,
+    sent_cseq: u32,
+    response: &Message,
+) -> Option<CallChange> {
+    let (exchange, _) = source(cx, to, sent_cseq)?;
+    authorization(cx, to, sent_cseq, response)?;
+    let next = cx.next_request(to);
+    // Shift the numbering after the preceding request, so that the challenged one is renumbered too.
+    let request = LocalRequest {
+        to,
+        cseq: next.cseq.saturating_sub(1),
+        seen: exchange.cseq.saturating_sub(1),
+    };
+    let is_last = exchange.cseq >= next.seen && cx.record.opposite(to) == Some(exchange.from);
+    (is_last && cx.may_change(to)).then_some(CallChange::LocalRequest(request))
+}
+
+fn authorization(cx: &Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) -> Option<String> {
+    let note = source(cx, to, sent_cseq)?.1.note.as_ref().filter(|note| !note.is_canceled)?;
+    let uri = address(cx.record.dialog(to)?).uri;
+    cx.view(to).authorize(&cx.env.routing, response, uri, note.authorization.as_deref())
+}
+
+/// Acts on a committed shift of the CSeq numbers: finishes the request to which `response` belongs,
+/// and retries it if that was a challenge.
+pub(super) fn on_renumbered(
+    cx: &mut Scope<'_>,
+    (to, kind): (LegId, RequestKind),
+    response: &Message,
+) {
+    let sent_cseq = kind.cseq().unwrap_or_default();
+    if *response.method() == Method::Invite {
+        finish_offer(cx, (to, kind), response);
+    }
+    let authorization = authorization(cx, to, sent_cseq, response);
+    let Some(((exchange, served), dialog)) = source(cx, to, sent_cseq).zip(cx.record.dialog(to))
+    else {
+        return;
+    };
+    let Some(note) = served.note.clone() else { return };
+    let (key, message) = (served.key, served.request.message.clone());
+    let note = Relayed { sent_cseq: dialog.relayed_cseq(exchange.cseq), authorization, ..note };
+    transmit(cx, exchange.from, dialog, (&message, &note), None);
+    if let Some(served) = cx.leg(exchange.from).leg.served_mut(key) {
+        served.note = Some(note);
+    }
+}
+
+/// Responds locally to the pending requests of early dialogs that have ended. The callee's
+/// responses can no longer be validated.
+pub(super) fn leave_early_dialog(cx: &mut Scope<'_>) {
+    let error = if cx.is_finished() { ErrorResponse::NoDialog } else { ErrorResponse::Overlapping };
+    for (from, key, _) in requests(cx).into_iter().filter(|(.., is_pending)| *is_pending) {
+        let mut leg = cx.leg(from);
+        let Some(ServerTransaction { request, note: Some(note), .. }) = leg.leg.served(key) else {
+            continue;
+        };
+        let (to, kind) = (note.to, RequestKind::Relayed(note.sent_cseq));
+        let response = match request.message.method() {
+            // It acknowledges a response that we sent, so it gets a 2xx (RFC 3262 section 3).
+            Method::Prack => reply::plain(request, 200),
+            _ => reply::reject(&request.message, request.flow, error),
+        };
+        leg.respond(key, response);
+        cx.leg(to).leg.finish(kind);
+    }
+}

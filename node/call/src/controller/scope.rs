@@ -1,0 +1,443 @@
+//! What every handler of a call works with: the committed record, the legs, and the means to send
+//! and to propose.
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::mem::discriminant;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use holdline_guard::{Meter, MeterRate};
+use holdline_leg::reply::{self, ErrorResponse, label, reply_flow};
+use holdline_leg::{
+    ActiveLeg, Leg, LegEnv, LegEvent, LegOutput, LegView, RequestKind, Served, TrunkHosts, dialog,
+};
+use holdline_model::hash::{fnv1a, fnv1a_extend};
+use holdline_model::{
+    CallChange, CallCommand, CallId, CallRecord, Controller, Dial, Dialog, Epoch, Flow, LegId,
+    LocalRequest, Millis, NewTarget, Phase, Side, Target, TrunkAttempt, WaitQueue,
+};
+use holdline_registrar::Registrar;
+use holdline_sip::message::{Message, ReceivedRequest};
+
+use crate::environment::Environment;
+use crate::{DropReason, Event, Output, Query, RejectReason};
+
+/// The rate at which each end may change a call: 2 per second with a burst of 30.
+const CHANGES: MeterRate = MeterRate::new(2, 30);
+
+/// The maximum number of calls of one engine that wait for a [`Query`]. Further calls continue
+/// without the result.
+const MAX_QUERIES: usize = 1_024;
+
+/// A leg whose received requests note where they were relayed.
+pub(super) type CallLeg = Leg<Relayed>;
+
+/// The outgoing half of a relayed request.
+#[derive(Clone, Debug)]
+pub(super) struct Relayed {
+    pub(super) to: LegId,
+    pub(super) sent_cseq: u32,
+    /// For a PRACK, the callee's RSeq.
+    pub(super) rseq: Option<u32>,
+    /// Our credentials header, if the request was challenged.
+    pub(super) authorization: Option<String>,
+    /// The sender has canceled this re-INVITE.
+    pub(super) is_canceled: bool,
+}
+
+/// An input that may need a commit. A call has at most one proposal in flight, and events wait for
+/// it, so that proposals follow the order of events.
+#[derive(Clone, Debug)]
+pub(crate) enum CallEvent {
+    Request(LegId, ReceivedRequest),
+    Response(LegId, RequestKind, Message),
+    /// The target with this index did not respond in time, or not finally after a CANCEL.
+    Silent(u16),
+    /// Our 2xx to an INVITE was not acknowledged.
+    AckMissing(LegId, Served),
+    /// A peer no longer has its dialog (481), or has stopped responding (408).
+    Gone(LegId, u16),
+    /// An administrator hangs up.
+    HangUp,
+    /// One end is to be replaced by this party.
+    Replace(Box<Dial>),
+}
+
+impl CallEvent {
+    /// Returns whether both events would cause the same proposal, as a retransmission does.
+    fn is_duplicate_of(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Request(leg, one), Self::Request(other_leg, other)) => {
+                let (one, other) = (one.message.cseq(), other.message.cseq());
+                (leg, one.number, one.method) == (other_leg, other.number, other.method)
+            }
+            (Self::Response(leg, kind, one), Self::Response(other_leg, other_kind, other)) => {
+                let is_final = one.status() >= Some(200);
+                (leg, kind, one.status(), one.to().tag)
+                    == (other_leg, other_kind, other.status(), other.to().tag)
+                    && (is_final || one == other)
+            }
+            (Self::Silent(one), Self::Silent(other)) => one == other,
+            (Self::AckMissing(leg, key), Self::AckMissing(other_leg, other)) => {
+                (leg, key) == (other_leg, other)
+            }
+            _ => discriminant(self) == discriminant(other),
+        }
+    }
+
+    /// Returns whether a peer retransmits the event if it is dropped.
+    const fn is_retransmitted(&self) -> bool {
+        matches!(self, Self::Request(..) | Self::Response(..))
+    }
+}
+
+/// The queues that all calls of an engine share.
+#[derive(Debug)]
+pub(crate) struct Outbox {
+    pub(crate) outputs: VecDeque<Output>,
+    /// A peer to which a request that was too large for UDP could not be sent over TCP.
+    pub(crate) without_tcp: Option<SocketAddr>,
+    /// The timeouts and events of the call that is being handled.
+    pub(super) timeouts: VecDeque<(LegId, LegEvent)>,
+    pub(super) events: VecDeque<CallEvent>,
+    /// Events that wait for their call's proposal or query.
+    pub(crate) waiting: WaitQueue<CallId, CallEvent>,
+    /// Events that wait for the result of a query.
+    pub(crate) queries: WaitQueue<CallId, (Query, CallEvent)>,
+}
+
+impl Default for Outbox {
+    fn default() -> Self {
+        Self {
+            outputs: VecDeque::new(),
+            without_tcp: None,
+            timeouts: VecDeque::new(),
+            events: VecDeque::new(),
+            // The limit applies per call, and only to events that are retransmitted.
+            waiting: WaitQueue::new("proposal", usize::MAX),
+            queries: WaitQueue::new("dns", MAX_QUERIES),
+        }
+    }
+}
+
+impl LegOutput for Outbox {
+    fn request(&mut self, flow: Flow, bytes: Bytes) {
+        self.outputs.push_back(Output::Send { flow, bytes });
+    }
+
+    fn response(&mut self, flow: Flow, method: &'static str, status: u16, bytes: Bytes) {
+        self.outputs.push_back(Output::Send { flow, bytes });
+        self.event(Event::ResponseSent { method, class: status / 100 });
+    }
+
+    fn timeout(&mut self, leg: LegId, event: LegEvent) {
+        self.timeouts.push_back((leg, event));
+    }
+}
+
+impl Outbox {
+    pub(crate) fn event(&mut self, event: Event) {
+        self.outputs.push_back(Output::Event(event));
+    }
+
+    pub(crate) fn dropped(&mut self, reason: DropReason) {
+        self.event(Event::Dropped { reason });
+    }
+
+    /// Sends a response without a transaction.
+    pub(crate) fn reply(&mut self, request: &ReceivedRequest, status: u16, bytes: Bytes) {
+        let ReceivedRequest { flow, message } = request;
+        self.response(reply_flow(message, *flow), label(message.method()), status, bytes);
+    }
+
+    /// Rejects a request without a transaction.
+    pub(crate) fn reject(&mut self, request: &ReceivedRequest, (error, reason): Rejection) {
+        let ReceivedRequest { flow, message } = request;
+        self.event(Event::RequestRejected { reason, method: label(message.method()), flow: *flow });
+        self.reply(request, error.status(), reply::reject(message, *flow, error));
+    }
+
+    /// Drops everything that is queued for a call.
+    pub(crate) fn forget(&mut self, call: CallId) {
+        self.timeouts.clear();
+        self.events.clear();
+        self.waiting.take(&call);
+        self.queries.take(&call);
+    }
+}
+
+/// The response to a rejected request, and the reason to report.
+pub(crate) type Rejection = (ErrorResponse, RejectReason);
+
+pub(crate) const NO_DIALOG: Rejection = (ErrorResponse::NoDialog, RejectReason::NoDialog);
+pub(super) const OVERLAPPING: Rejection = (ErrorResponse::Overlapping, RejectReason::Overlapping);
+pub(super) const TOO_MANY: Rejection = (ErrorResponse::Overlapping, RejectReason::TooManyRequests);
+
+/// The surroundings of a call while it handles one input.
+#[derive(Debug)]
+pub(crate) struct Ctx<'a> {
+    pub(crate) now: Millis,
+    pub(crate) env: &'a Environment,
+    pub(crate) users: &'a Registrar,
+    pub(crate) out: &'a mut Outbox,
+}
+
+/// What a call is waiting for, and what it has yet to commit.
+#[derive(Debug, Default)]
+pub(super) struct Agenda {
+    /// The epoch in which we own the slot.
+    pub(super) epoch: Epoch,
+    pub(super) proposal: Option<Box<Proposal>>,
+    /// When to stop waiting for the result of a query.
+    pub(super) query_until: Option<Millis>,
+    /// When to propose changes that a takeover may safely lose, such as ringing or a received ACK.
+    pub(super) lazy_commit_at: Option<Millis>,
+    /// Deadlines are paused until this time, because the last proposal was rejected unexpectedly.
+    pub(super) hold_until: Option<Millis>,
+    /// The timings of the targets while a party is being dialed. They travel with the next proposal.
+    pub(super) attempts: Vec<TrunkAttempt>,
+    changes: [Meter; 2],
+}
+
+/// The proposal in flight.
+#[derive(Debug)]
+pub(super) struct Proposal {
+    pub(super) command: CallCommand,
+    /// The event that caused the proposal, acted on after the commit.
+    pub(super) trigger: Option<CallEvent>,
+    /// When to retry the proposal, if its outcome is unknown.
+    pub(super) retry_at: Option<Millis>,
+    pub(super) retries: u32,
+}
+
+impl Agenda {
+    pub(super) fn new(epoch: Epoch, record: &CallRecord) -> Self {
+        let attempts = if record.is_dialing() { record.attempts.to_vec() } else { Vec::new() };
+        Self { epoch, attempts, ..Self::default() }
+    }
+
+    pub(super) const fn is_blocked(&self) -> bool {
+        self.proposal.is_some() || self.query_until.is_some()
+    }
+}
+
+/// A call while it handles one input. The record changes only between inputs, by a commit.
+#[derive(Debug)]
+pub(super) struct Scope<'a> {
+    pub(super) now: Millis,
+    pub(super) env: &'a Environment,
+    pub(super) users: &'a Registrar,
+    pub(super) out: &'a mut Outbox,
+    pub(super) record: &'a CallRecord,
+    pub(super) legs: &'a mut Vec<CallLeg>,
+    pub(super) agenda: &'a mut Agenda,
+}
+
+impl<'a> Scope<'a> {
+    /// Returns a leg to act on. Its running state is created on first use.
+    pub(super) fn leg(&mut self, id: LegId) -> ActiveLeg<'_, Relayed> {
+        let view = self.view(id);
+        let index = self.legs.iter().position(|leg| leg.id == id).unwrap_or_else(|| {
+            self.legs.push(Leg::new(view, false));
+            self.legs.len() - 1
+        });
+        let Environment { options, routing, .. } = self.env;
+        let env =
+            LegEnv { now: self.now, timers: options.timers, routing, large: self.env.large() };
+        ActiveLeg { leg: &mut self.legs[index], view, env, out: self.out }
+    }
+
+    /// Returns the running state of a leg, if it has any.
+    pub(super) fn state(&self, id: LegId) -> Option<&CallLeg> {
+        self.legs.iter().find(|leg| leg.id == id)
+    }
+
+    pub(super) fn view(&self, id: LegId) -> LegView<'a> {
+        LegView::of(self.record, id)
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.record.phase == Phase::Finished
+    }
+
+    /// Returns the dialog in which requests are relayed on a leg. See [`dialog_of`].
+    pub(super) fn dialog(&self, id: LegId) -> Option<Cow<'a, Dialog>> {
+        dialog_of(self.record, self.legs, id)
+    }
+
+    /// Returns the remote target that a target refresh sets on a leg, if it changes (RFC 3261
+    /// section 12.2). `flow` is `None` for a response.
+    pub(super) fn new_target(
+        &self,
+        id: LegId,
+        message: &Message,
+        flow: Option<Flow>,
+    ) -> Option<NewTarget> {
+        let (known, reach) = (self.dialog(id)?, self.view(id).reach(self.env.hosts()));
+        dialog::new_target(&known, message, flow.unwrap_or(known.flow), reach)
+    }
+
+    /// Returns the reservation of a CSeq number for a request of our own.
+    pub(super) fn next_request(&mut self, to: LegId) -> LocalRequest {
+        let source = self.record.opposite(to).and_then(|from| self.state(from));
+        let seen = source.map_or(0, |leg| leg.peer.seen_cseq);
+        let cseq = self.record.dialog(to).map_or(0, |dialog| self.leg(to).leg.next_cseq(dialog));
+        LocalRequest { to, cseq, seen }
+    }
+
+    /// Returns whether a request that was relayed to a leg still awaits its response.
+    ///
+    /// A request of our own must not overtake it, because the peer would then reject its lower CSeq
+    /// number (RFC 3261 section 12.2.2).
+    pub(super) fn is_relaying_to(&self, to: LegId) -> bool {
+        let mut served = self.legs.iter().flat_map(Leg::all_served);
+        served.any(|it| it.is_pending() && it.note.as_ref().is_some_and(|note| note.to == to))
+    }
+
+    /// Charges one change against a leg's rate limit and returns whether it is allowed. Each change
+    /// costs a commit, so a single peer could otherwise saturate the cluster.
+    pub(super) fn may_change(&mut self, leg: LegId) -> bool {
+        let side = self.record.side_of(leg).unwrap_or(Side::Callee);
+        side.of_mut(&mut self.agenda.changes).take(self.now.0.saturating_mul(1_000_000), CHANGES)
+    }
+
+    /// Returns whether the peer of `from` may make that of `to` call a third party.
+    ///
+    /// Users of two different tenants may not, because the other would pay for that call.
+    pub(super) fn may_direct(&self, from: LegId, to: LegId) -> bool {
+        let record = self.record;
+        let Some((from, to)) = record.trunk_of(from).zip(record.trunk_of(to)) else { return true };
+        let is_foreign = [from, to].iter().all(|trunk| trunk.as_str() == Target::USERS)
+            && self.users.tenant_of(&record.admission.to).as_ref()
+                != Some(&record.admission.tenant);
+        !is_foreign && self.env.routing.may_direct(record, from, to)
+    }
+
+    /// Sends the 200 to a BYE or CANCEL. A response to a CANCEL should carry the same tag as the
+    /// response to its INVITE (RFC 3261 section 9.2).
+    pub(super) fn reply_ok(&mut self, request: &ReceivedRequest) {
+        let bytes =
+            reply::ok(&request.message, request.flow, &self.record.identifiers().caller_tag());
+        self.out.reply(request, 200, bytes);
+    }
+
+    /// Returns the DNS query for the next hop in a message, unless its result is known.
+    pub(super) fn next_hop_query(&self, leg: LegId, message: &Message) -> Option<Query> {
+        let name = dialog::next_hop_name(message, self.view(leg).invite_flow().transport)?;
+        (!self.env.names.is_fresh(&name)).then_some(Query::Dns(name))
+    }
+
+    /// Starts resolving the next hop in an accepted message, so that its dialog need not wait.
+    pub(super) fn prefetch(&mut self, leg: LegId, message: &Message) {
+        if let Some(query) = self.next_hop_query(leg, message) {
+            self.out.outputs.push_back(Output::Query { call: self.record.call, query });
+        }
+    }
+
+    /// Queues an event of this call.
+    pub(super) fn push(&mut self, event: CallEvent) {
+        self.out.events.push_back(event);
+    }
+
+    /// Returns the oldest event of this call.
+    pub(super) fn pop(&mut self) -> Option<CallEvent> {
+        self.out.waiting.pop(&self.record.call).or_else(|| self.out.events.pop_front())
+    }
+
+    /// Lets the remaining events wait until the call is no longer blocked.
+    pub(super) fn park(&mut self) {
+        let call = self.record.call;
+        while let Some(event) = self.out.events.pop_front() {
+            let Outbox { waiting, queries, .. } = &mut *self.out;
+            let deciding = self.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
+            let mut known =
+                deciding.chain(waiting.get(&call)).chain(queries.get(&call).map(|it| &it.1));
+            if known.any(|other| other.is_duplicate_of(&event)) {
+                continue;
+            }
+            drop(known);
+            let is_full = waiting.get(&call).count() >= self.env.options.max_waiting.get();
+            if (is_full && event.is_retransmitted()) || waiting.push(call, event).is_err() {
+                self.out.dropped(DropReason::QueueFull);
+            }
+        }
+    }
+
+    /// Proposes a change. `trigger` is handed back with the commit.
+    pub(super) fn propose(&mut self, change: CallChange, trigger: Option<CallEvent>) {
+        debug_assert!(self.agenda.proposal.is_none(), "a call has one proposal in flight");
+        let (record, observed) = (self.record, self.agenda.attempts.as_slice());
+        let is_new = record.is_dialing() && *record.attempts != *observed;
+        let command = CallCommand {
+            call: record.call,
+            epoch: self.agenda.epoch,
+            step: record.step.next(),
+            at: self.now,
+            change,
+            attempts: is_new.then(|| observed.into()),
+        };
+        self.out.outputs.push_back(Output::Propose(command.clone()));
+        self.agenda.proposal =
+            Some(Box::new(Proposal { command, trigger, retry_at: None, retries: 0 }));
+    }
+}
+
+/// Returns whether the callee is being dialed on behalf of an inbound leg.
+pub(super) fn is_bridging(record: &CallRecord) -> bool {
+    record.phase == Phase::Inviting && record.controller == Controller::Bridge
+}
+
+/// Returns our tag in the caller's dialog that corresponds to a target's response.
+///
+/// Each responding UAS gets its own dialog, even behind the same target, because within one dialog
+/// the caller would keep the first SDP answer (RFC 3261 section 13.2.1).
+pub(super) fn caller_tag(record: &CallRecord, attempt: u16, response: &Message) -> String {
+    let theirs = response.to().tag.unwrap_or_default();
+    let hash = fnv1a_extend(fnv1a(&attempt.to_be_bytes()), theirs.as_bytes());
+    // 32 bits are enough to distinguish the few callees of one call.
+    record.identifiers().dialog_tag(hash >> 32)
+}
+
+/// Builds the dialog that a target's response creates. It skips the CSeq numbers that requests
+/// relayed in an early dialog may have used.
+pub(super) fn callee_dialog(
+    record: &CallRecord,
+    attempt: u16,
+    response: &Message,
+    hosts: Option<TrunkHosts<'_>>,
+) -> Option<Dialog> {
+    let mut dialog =
+        LegView::of(record, LegId::Outbound(attempt)).outbound_dialog(response, hosts)?;
+    let had_dialog = record.early_of(attempt).is_some_and(|early| !early.response.is_empty());
+    if had_dialog || record.legs.iter().any(|leg| leg.session.is_some()) {
+        dialog.skip_uncommitted();
+    }
+    Some(dialog)
+}
+
+/// Returns the committed provisional response that created the early dialogs of a ringing call.
+pub(super) fn early_response(record: &CallRecord) -> Option<Message> {
+    let early = record.early_of(record.attempt).filter(|_| is_bridging(record))?;
+    Message::parse(early.response.clone()).ok()
+}
+
+/// Returns the confirmed dialog of a leg or, while the call rings, its committed early one.
+pub(super) fn dialog_of<'a>(
+    record: &'a CallRecord,
+    legs: &[CallLeg],
+    id: LegId,
+) -> Option<Cow<'a, Dialog>> {
+    if let Some(dialog) = record.dialog(id) {
+        return Some(Cow::Borrowed(dialog));
+    }
+    let (view, early) = (LegView::of(record, id), early_response(record)?);
+    Some(Cow::Owned(match record.side_of(id)? {
+        Side::Caller => {
+            let invite = legs.iter().find_map(|leg| leg.served(Served::Invite))?;
+            let tag = caller_tag(record, record.attempt, &early);
+            view.inbound_dialog(&invite.request.message, &tag, None)
+        }
+        Side::Callee => view.retargeted(callee_dialog(record, record.attempt, &early, None)?),
+    }))
+}

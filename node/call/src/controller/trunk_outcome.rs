@@ -1,0 +1,115 @@
+//! Reports the outcome of each attempt for trunk health, and records its timing for post-dial delay
+//! (RFC 6076 section 4.3) and statistics.
+//!
+//! The timings travel with the next proposal, and a new owner continues from the committed ones. It
+//! reports no latency, because it does not know when the INVITE was first sent.
+
+use holdline_leg::reply::status_of;
+use holdline_model::hash::fnv1a;
+use holdline_model::{CallRecord, LegId, Millis, Target, TrunkAttempt};
+use holdline_routing::{CallOutcome, InviteOutcome};
+use holdline_sip::message::{HeaderName, Message};
+
+use super::scope::Scope;
+use crate::Event;
+use crate::caller_id::without_parameters;
+
+/// Tracks which reports have been made for one attempt.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TrunkReport {
+    /// When this owner sent the INVITE.
+    since: Option<Millis>,
+    /// The latency of the first response has been reported.
+    is_latency_reported: bool,
+    /// Success or failure has been reported.
+    is_outcome_reported: bool,
+}
+
+/// Records that a target was sent its INVITE. `since` is `None` if a previous owner sent it; the
+/// earliest possible time is then assumed.
+pub(super) fn attempt_sent(cx: &mut Scope<'_>, target: u16, since: Option<Millis>) -> TrunkReport {
+    let (record, known) = (cx.record, &mut cx.agenda.attempts);
+    let trunk = record.trunk_of(LegId::Outbound(target)).cloned().unwrap_or_default();
+    if since.is_some() {
+        cx.env.trunks.attempted(&trunk);
+    }
+    if known.iter().all(|it| it.target != target) {
+        let released = record.admission.at.plus_ms(record.admission.permit.hold_ms);
+        let last_over = known.iter().filter_map(|it| it.over_ms).max().filter(|_| since.is_none());
+        let sent_ms = last_over.unwrap_or_else(|| age_ms(record, since.unwrap_or(released)));
+        known.push(TrunkAttempt { target, trunk, sent_ms, ..TrunkAttempt::default() });
+    }
+    TrunkReport { since, ..TrunkReport::default() }
+}
+
+impl TrunkReport {
+    /// Reports a trunk's response to our INVITE.
+    pub(super) fn on_response(&mut self, cx: &mut Scope<'_>, attempt: u16, message: &Message) {
+        let status = status_of(message);
+        record_result(cx, attempt, Some(status));
+        if let Some(since) = self.since.filter(|_| !self.is_latency_reported) {
+            self.is_latency_reported = true;
+            self.report(cx, attempt, InviteOutcome::First { after_ms: cx.now.since(since) });
+        }
+        let result = match status {
+            // A 100 comes from the next hop and does not show that the trunk can complete calls.
+            100 => return,
+            101..=299 => InviteOutcome::Progress,
+            503 if has_other_address(cx.record, attempt) => InviteOutcome::AddressFailed,
+            status => InviteOutcome::Failed { status, retry_after_s: retry_after(message) },
+        };
+        if !std::mem::replace(&mut self.is_outcome_reported, true) || status == 503 {
+            self.report(cx, attempt, result);
+        }
+    }
+
+    /// Reports that a trunk did not respond in time.
+    pub(super) fn on_silence(&mut self, cx: &mut Scope<'_>, attempt: u16) {
+        record_result(cx, attempt, None);
+        if !self.is_latency_reported && !std::mem::replace(&mut self.is_outcome_reported, true) {
+            let is_one_of_many = has_other_address(cx.record, attempt);
+            let result =
+                if is_one_of_many { InviteOutcome::AddressFailed } else { InviteOutcome::TimedOut };
+            self.report(cx, attempt, result);
+        }
+    }
+
+    fn report(&self, cx: &mut Scope<'_>, attempt: u16, result: InviteOutcome) {
+        let Some(target) = cx.record.target(LegId::Outbound(attempt)) else { return };
+        let tried_at = self.since.unwrap_or(cx.now);
+        let (trunk, peer) = (target.trunk.clone(), target.flow.peer);
+        let admission = &cx.record.admission;
+        let is_users = admission.trunk.as_str() == Target::USERS;
+        let user = is_users.then(|| fnv1a(without_parameters(&admission.from).as_bytes()));
+        cx.out.event(Event::Trunk(CallOutcome { trunk, tried_at, peer, user, result }));
+    }
+}
+
+/// Records a target's response status, or `None` for a timeout.
+fn record_result(cx: &mut Scope<'_>, target: u16, status: Option<u16>) {
+    let age_ms = Some(age_ms(cx.record, cx.now));
+    let mut open = cx.agenda.attempts.iter_mut().filter(|it| it.over_ms.is_none());
+    let Some(attempt) = open.find(|it| it.target == target) else { return };
+    match status {
+        Some(..=100) => {}
+        Some(101..=199) => attempt.rang_ms = attempt.rang_ms.or(age_ms),
+        Some(200..) | None => (attempt.over_ms, attempt.status) = (age_ms, status),
+    }
+}
+
+fn age_ms(record: &CallRecord, now: Millis) -> u32 {
+    u32::try_from(now.since(record.admission.at)).unwrap_or(u32::MAX)
+}
+
+/// Returns whether the next target is another address of the same trunk.
+fn has_other_address(record: &CallRecord, attempt: u16) -> bool {
+    let Some([this, next, ..]) = record.targets.get(usize::from(attempt)..) else { return false };
+    this.trunk == next.trunk && this.uri == next.uri && this.trunk.as_str() != Target::USERS
+}
+
+/// Parses the seconds of Retry-After, ignoring any comment or parameters (RFC 3261 section 20.33).
+fn retry_after(message: &Message) -> Option<u32> {
+    let value = std::str::from_utf8(message.header(HeaderName::RetryAfter)?).ok()?;
+    let digits = value.trim_start().split(|c: char| !c.is_ascii_digit()).next()?;
+    digits.parse().ok()
+}

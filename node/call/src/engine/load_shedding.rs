@@ -1,0 +1,65 @@
+//! Load shedding: lets the node classify a new call before handling it, and reject it when
+//! overloaded. The node decides whether it is overloaded.
+
+use std::time::Duration;
+
+use holdline_model::{Millis, Name};
+use holdline_sip::message::Method;
+
+use super::CallEngine;
+use crate::Input;
+use crate::admission::{Caller, is_emergency};
+
+/// An INVITE that would create a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewCall<'a> {
+    /// The tenant. For a user it derives from From and is not yet authenticated; it is empty if the
+    /// user does not exist.
+    pub tenant: Name,
+    /// The caller's URI.
+    pub from: &'a str,
+    /// The dialed URI.
+    pub to: &'a str,
+    /// Whether this is an emergency call, if the caller is who it claims to be.
+    pub is_emergency: bool,
+}
+
+impl CallEngine {
+    /// Returns the new call that an input would create, if any.
+    ///
+    /// That is an out-of-dialog INVITE from a trunk, or with a nonce that was issued to its source
+    /// address, and not a retransmission of a known or recently rejected INVITE. Other INVITEs get
+    /// at most a challenge. Counting them would let an attacker with spoofed sources cause
+    /// legitimate calls to be shed.
+    #[must_use]
+    pub fn new_call<'a>(&'a self, now: Millis, input: &'a Input) -> Option<NewCall<'a>> {
+        let Input::Sip { flow, message, .. } = input else { return None };
+        let is_invite = message.is_request() && *message.method() == Method::Invite;
+        if !is_invite || message.to().tag.is_some() {
+            return None;
+        }
+        let (tenant, trunk) = match self.env.source(*flow) {
+            Some(trunk) => (trunk.tenant.clone(), trunk.name.clone()),
+            None if self.registrar.verifies_source(now, flow.peer.ip(), message) => (
+                self.registrar.tenant_of(message.from().uri).unwrap_or_default(),
+                crate::USERS.into(),
+            ),
+            None => return None,
+        };
+        if self.calls.find(*flow, message).is_some() || self.rejected.find(message).is_some() {
+            return None;
+        }
+        let to = message.request_uri().unwrap_or_default();
+        let caller = Caller { tenant, trunk };
+        let is_emergency = is_emergency(&self.env, now, &caller, message);
+        Some(NewCall { tenant: caller.tenant, from: message.from().uri, to, is_emergency })
+    }
+
+    /// Like [`CallEngine::handle`], but rejects a new call with 503. Retransmissions of that INVITE
+    /// get the same response, even after shedding has stopped.
+    pub fn shed(&mut self, now: Millis, input: Input, retry_after: Duration) {
+        self.shedding = Some(retry_after);
+        self.handle(now, input);
+        self.shedding = None;
+    }
+}

@@ -1,0 +1,739 @@
+//! The call engine: dispatches messages, decisions and timers to the calls of the slots that it
+//! owns.
+//!
+//! The engine is sans-IO. Call `handle(now, input)`, drain `poll()`, then wait for the next input
+//! or for `next_timer()`. Per-call logic is in `controller`, and requests outside a call are handled in
+//! `out_of_dialog`.
+//!
+//! Invariant: while suspended, the engine sends nothing and proposes nothing.
+//!
+//! Invariant: the engine holds no calls of a slot that it does not own.
+
+mod call_table;
+mod index;
+mod load_shedding;
+mod out_of_dialog;
+mod rate_limited;
+mod read_barrier;
+mod recovery;
+mod registrar;
+mod rejected_invites;
+mod route_test;
+mod timers;
+mod trunk_calls;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_guard::{Meter, MeterRate};
+use holdline_leg::reply::{self, ErrorResponse, label, status_of};
+use holdline_leg::{LegOutput as _, RequestKind};
+use holdline_model::hash::mix;
+use holdline_model::{
+    Admit, CallId, CallIdentifier, CallRecord, Cause, Epoch, Flow, IdentifierKind, LegId, Millis,
+    Name, Outage, Phase, Rejection, Reply, Side, SlotId, Step, UtcOffset, WaitQueue, WaitReport,
+};
+use holdline_registrar::{Directory, Registrar, RegistrarOptions};
+use holdline_routing::{Certificates, Listeners, Names, Routing, Selector, Steps};
+use holdline_sip::digest::NonceKey;
+use holdline_sip::message::{Message, Method, ParseError, ParseErrorKind, ReceivedRequest, Via};
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha20Rng;
+
+use crate::admission::{IdentifiedCall, Router, Unroutable};
+use crate::controller::{Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, is_redirection};
+use crate::environment::Environment;
+use crate::{
+    Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input, Originate,
+    Output, RejectReason, Undecided, Unlimited, loopback,
+};
+
+use call_table::CallTable;
+pub use load_shedding::NewCall;
+use rate_limited::HeldRequests;
+use read_barrier::{AwaitingApply, ReadBarrier};
+use recovery::LeaseGaps;
+use rejected_invites::{Rejected, RejectedInvites};
+pub use route_test::{RouteExplanation, TestedCall};
+
+/// The B2BUA and registrar for the slots that one shard of a node owns.
+#[derive(Debug)]
+pub struct CallEngine {
+    env: Environment,
+    calls: CallTable,
+    registrar: Registrar,
+    /// The owned slots and their ownership epochs.
+    slots: BTreeMap<SlotId, Epoch>,
+    selector: Selector,
+    /// Explains routing decisions. Recorded only in a route test.
+    steps: Steps,
+    allowance: Arc<dyn Allowance>,
+    /// Requests waiting for rate-limit tokens.
+    held: HeldRequests,
+    /// Requests waiting for this node to catch up with the log.
+    read_barrier: ReadBarrier,
+    rejected: RejectedInvites,
+    outages: Arc<[Outage]>,
+    lease_gaps: LeaseGaps,
+    /// Set during [`CallEngine::shed`]: new calls are rejected with this Retry-After.
+    shedding: Option<Duration>,
+    /// Generates call identifiers and challenge salts, which a peer must not be able to guess.
+    rng: ChaCha20Rng,
+    /// Limits the rate of [`Event::Unreadable`].
+    unreadable: Meter,
+    /// Set while the node has no lease.
+    suspension: Option<Suspension>,
+    /// Proposal outcomes received while suspended. A call has at most one.
+    missed: WaitQueue<(), (CallId, Step, Result<Reply, Undecided>)>,
+    out: Outbox,
+}
+
+/// The rate at which malformed messages from trunks are logged: 1 per second with a burst of 10.
+const UNREADABLE: MeterRate = MeterRate::new(1, 10);
+
+/// How many random call IDs are tried before a new call is rejected. A draw collides with a
+/// probability of (number of calls) / 2^64.
+const NONCE_DRAWS: usize = 8;
+
+/// Work deferred until the engine resumes.
+#[derive(Debug)]
+struct Suspension {
+    since: Millis,
+    /// Slots gained while suspended.
+    to_run: Vec<SlotId>,
+}
+
+impl CallEngine {
+    /// Creates an engine that owns no slots.
+    ///
+    /// `options` must have passed [`CallOptions::validate`]. `seed` must come from the operating
+    /// system's CSPRNG and be unique to this engine and run, because call identifiers derive from
+    /// it.
+    #[must_use]
+    pub fn new(options: CallOptions, routing: Arc<Routing>, seed: [u8; 32]) -> Self {
+        let mut rng = ChaCha20Rng::from_seed(seed);
+        Self {
+            env: Environment::new(options, routing),
+            calls: CallTable::default(),
+            registrar: Registrar::none(),
+            slots: BTreeMap::new(),
+            selector: Selector::new(rng.next_u64()),
+            steps: Steps::default(),
+            allowance: Arc::new(Unlimited),
+            held: HeldRequests::default(),
+            read_barrier: ReadBarrier::default(),
+            rejected: RejectedInvites::default(),
+            outages: Arc::default(),
+            lease_gaps: LeaseGaps::default(),
+            shedding: None,
+            rng,
+            unreadable: Meter::default(),
+            suspension: None,
+            missed: WaitQueue::new("lease", usize::MAX),
+            out: Outbox::default(),
+        }
+    }
+
+    /// Enables the registrar. `key` signs nonces and must be the same on all nodes.
+    #[must_use]
+    pub fn with_registrar(
+        mut self,
+        options: RegistrarOptions,
+        key: NonceKey,
+        directory: Arc<dyn Directory>,
+    ) -> Self {
+        self.registrar = Registrar::new(options, key, directory);
+        self
+    }
+
+    /// Sets the rate limiter for requests that do not create a call.
+    #[must_use]
+    pub fn with_allowance(mut self, allowance: Arc<dyn Allowance>) -> Self {
+        self.allowance = allowance;
+        self
+    }
+
+    /// Shares the node's call capacity with its other engines.
+    #[must_use]
+    pub fn with_shared_capacity(mut self, capacity: Arc<CallCapacity>) -> Self {
+        self.env.capacity = capacity;
+        self
+    }
+
+    /// Sets the source of DNS results.
+    #[must_use]
+    pub fn with_names(mut self, names: Arc<dyn Names>) -> Self {
+        self.env.names = names;
+        self
+    }
+
+    /// Sets the source of the peers' TLS certificate identities.
+    #[must_use]
+    pub fn with_certificates(mut self, certificates: Arc<dyn Certificates>) -> Self {
+        self.env.certificates = certificates;
+        self
+    }
+
+    /// Sets the rate at which emergency calls bypass limits.
+    #[must_use]
+    pub fn with_emergency_rate(mut self, rate: Arc<dyn EmergencyRate>) -> Self {
+        self.env.emergency_rate = Some(rate);
+        self
+    }
+
+    /// Replaces the routing configuration for new calls.
+    pub fn set_routing(&mut self, routing: Arc<Routing>) {
+        self.env.routing = routing;
+        self.selector.forget_turns();
+    }
+
+    /// Sets the trunks that get no new calls because they are disabled or unusable.
+    pub fn set_excluded_trunks(&mut self, trunks: std::collections::BTreeSet<Name>) {
+        self.selector.set_excluded(trunks);
+    }
+
+    /// Replaces the listeners for new calls.
+    pub fn set_listeners(&mut self, listeners: Arc<Listeners>) {
+        self.env.listeners = listeners;
+    }
+
+    /// Sets how the engine's time converts to UTC. It dates new calls, and selects their rates and
+    /// scheduled rules.
+    pub const fn set_utc_offset(&mut self, offset: UtcOffset) {
+        self.env.utc_offset = offset;
+    }
+
+    /// Handles one input. Drain [`CallEngine::poll`] afterwards.
+    ///
+    /// This never fails: unusable input is dropped and reported as an [`Event`].
+    pub fn handle(&mut self, now: Millis, input: Input) {
+        match input {
+            Input::Gained { slot, epoch, calls } => self.gained(now, slot, epoch, calls),
+            Input::Lost { slot } => self.lost(slot),
+            Input::Suspended(suspended) => self.suspend(now, suspended),
+            Input::Trunks(view) => {
+                self.env.trunks = Arc::clone(&view);
+                self.selector.set_view(view);
+            }
+            Input::Outages(outages) => {
+                self.outages = outages;
+                self.verify_all(now);
+            }
+            Input::Registered { ticket, outcome } if self.suspension.is_some() => {
+                self.registrar.decided_while_suspended(ticket, outcome.as_ref().ok());
+                self.dropped(DropReason::Suspended);
+            }
+            Input::CaughtUp { ticket, .. } if self.suspension.is_some() => {
+                self.caught_up_while_suspended(ticket)
+            }
+            Input::Sip { .. }
+            | Input::Malformed { .. }
+            | Input::Unsent { .. }
+            | Input::Unreachable { .. }
+            | Input::HangUp { .. }
+            | Input::InviteCopied { .. }
+                if self.suspension.is_some() =>
+            {
+                self.dropped(DropReason::Suspended);
+            }
+            Input::Sip { flow, message, slot } => self.sip(now, flow, message, slot),
+            Input::Malformed { flow, error } => self.malformed(now, flow, &error),
+            Input::Unsent { message } => self.unsent(now, &message),
+            Input::Unreachable { branch } => {
+                if let Some((call, LegId::Outbound(attempt), RequestKind::Invite)) =
+                    parse_branch(&branch)
+                {
+                    self.feed(now, call.call, CallInput::Unreachable(attempt));
+                }
+            }
+            Input::Decided { call, step, outcome } if self.suspension.is_some() => {
+                _ = self.missed.push((), (call, step, outcome));
+            }
+            Input::Decided { call, step, outcome } => self.decided(now, call, step, outcome),
+            Input::Registered { ticket, outcome } => self.register_decided(now, ticket, outcome),
+            Input::CaughtUp { ticket, is_current } => self.caught_up(now, ticket, is_current),
+            // The call continues at its deadline.
+            Input::Queried { .. } if self.suspension.is_some() => {}
+            Input::Queried { call, query } => _ = self.feed(now, call, CallInput::Queried(query)),
+            Input::HangUp { call } => {
+                if !self.feed(now, call, CallInput::Event(CallEvent::HangUp)) {
+                    self.dropped(DropReason::UnknownCall);
+                }
+            }
+            Input::InviteCopied { call, copy, is_served } => {
+                self.feed(now, call, CallInput::InviteCopied { copy, is_served });
+            }
+            Input::Tick => self.tick(now),
+        }
+    }
+
+    /// Starts a call without an inbound INVITE (RFC 3725). Drain [`CallEngine::poll`] afterwards.
+    ///
+    /// The call exists once [`Event::Admitted`] is reported, and from then on survives this node. A
+    /// limit may still reject it, which is reported as [`Event::NotOriginated`].
+    ///
+    /// # Errors
+    /// Returns why a party cannot be routed, or a 503 if this engine cannot take the call now.
+    pub fn originate(&mut self, now: Millis, order: &Originate) -> Result<CallId, Cause> {
+        let has_capacity =
+            self.live_calls() < self.env.options.max_calls.get() && !self.env.capacity.is_full();
+        let id = self.new_call_id(order.slot).filter(|_| has_capacity && self.suspension.is_none());
+        let id =
+            id.ok_or(Cause { status: 503, text: "this node cannot take the call now".into() })?;
+        let active = order.routing.clone().map(|it| std::mem::replace(&mut self.env.routing, it));
+        let admission = self.router().originate(now, id, order);
+        if let Some(active) = active {
+            self.env.routing = active;
+        }
+        self.admit(now, id, admission?, false);
+        Ok(id)
+    }
+
+    /// Replaces one end of an established call by the party at `uri`. Drain [`CallEngine::poll`]
+    /// afterwards.
+    ///
+    /// The previous party is released once the new one has answered and the other end has accepted
+    /// its SDP. Otherwise the call continues unchanged, and [`Event::NotReplaced`] is reported.
+    ///
+    /// # Errors
+    /// Returns why the party cannot be routed, or a 481 if this engine has no such call.
+    pub fn replace(
+        &mut self,
+        now: Millis,
+        call: CallId,
+        side: Side,
+        uri: &str,
+    ) -> Result<(), Cause> {
+        let record = self
+            .record(call)
+            .filter(|it| it.phase == Phase::Confirmed && self.suspension.is_none());
+        let record = record
+            .cloned()
+            .ok_or(Cause { status: 481, text: "no such established call".into() })?;
+        let party = self.router().replacement(now, &record, side, uri)?;
+        self.feed(now, call, CallInput::Event(CallEvent::Replace(Box::new(party))));
+        Ok(())
+    }
+
+    /// Returns the next output. Outputs must be executed in this order.
+    pub fn poll(&mut self) -> Option<Output> {
+        self.out.outputs.pop_front()
+    }
+
+    /// Returns when to send the next [`Input::Tick`], or `None` if no timer is set or the engine is
+    /// suspended.
+    #[must_use]
+    pub fn next_timer(&self) -> Option<Millis> {
+        let timers = [self.calls.next_timer(), self.registrar.next_timer(), self.held.next_timer()];
+        if self.suspension.is_some() { None } else { timers.into_iter().flatten().min() }
+    }
+
+    /// Returns the trunk to which traffic on `flow` belongs.
+    #[must_use]
+    pub fn trunk(&self, flow: Flow) -> Option<&Name> {
+        self.env.source(flow).map(|trunk| &trunk.name)
+    }
+
+    /// Returns the committed record of a call that this engine owns.
+    #[must_use]
+    pub fn record(&self, call: CallId) -> Option<&CallRecord> {
+        self.calls.get(call).filter(|call| call.is_admitted()).map(|call| call.record())
+    }
+
+    /// Returns the flow on which the caller of an admitted call expects the response to its INVITE.
+    #[must_use]
+    pub fn caller_flow(&self, call: CallId) -> Option<Flow> {
+        self.calls.get(call).filter(|call| call.is_admitted()).map(Call::caller_flow)
+    }
+
+    /// Returns whether a response's branch identifies a call that this engine owns.
+    #[must_use]
+    pub fn expects(&self, response: &Message) -> bool {
+        let branch =
+            CallIdentifier::from_branch(response.top_via().branch.unwrap_or_default().as_bytes());
+        branch.is_some_and(|branch| self.calls.contains(branch.call))
+    }
+
+    /// Returns the number of active calls, including those being set up.
+    #[must_use]
+    pub fn live_calls(&self) -> usize {
+        self.calls.live()
+    }
+
+    /// Returns the number of finished calls kept for late retransmissions.
+    #[must_use]
+    pub const fn tombstones(&self) -> usize {
+        self.calls.tombstones()
+    }
+
+    /// Returns what has happened in each queue since the last call of this method.
+    pub fn wait_reports(&mut self) -> [WaitReport; 7] {
+        [
+            self.out.waiting.report(),
+            self.out.queries.report(),
+            self.calls.delayed.report(),
+            self.read_barrier.waiting.report(),
+            self.registrar.wait_report(),
+            self.held.waiting.report(),
+            self.missed.report(),
+        ]
+    }
+
+    /// Returns the exact number of active calls to each trunk, if it has changed since the last
+    /// call of this method.
+    pub fn take_trunk_calls(&mut self) -> Option<&BTreeMap<Name, u64>> {
+        self.calls.take_trunk_calls()
+    }
+
+    fn suspend(&mut self, now: Millis, suspended: bool) {
+        if suspended {
+            let suspension = Suspension { since: now, to_run: Vec::new() };
+            self.suspension.get_or_insert(suspension);
+            return;
+        }
+        let Some(Suspension { since, to_run }) = self.suspension.take() else { return };
+        let mut missed = self.missed.take(&());
+        // Handle lost ownership first, so that earlier commits send nothing for a slot that has a
+        // new owner.
+        let is_deposed = |outcome: &Result<Reply, Undecided>| {
+            matches!(outcome, Ok(Reply::Rejected(Rejection::StaleEpoch { .. })))
+        };
+        missed.sort_by_key(|(_, _, outcome)| !is_deposed(outcome));
+        for (call, step, outcome) in missed {
+            self.decided(now, call, step, outcome);
+        }
+        for slot in to_run {
+            self.run_slot(now, slot);
+        }
+        self.lease_gaps.add(since, now, self.slots.keys().copied());
+        self.verify_all(now);
+        self.tick(now);
+    }
+
+    /// Runs the state machines of all calls in a slot.
+    fn run_slot(&mut self, now: Millis, slot: SlotId) {
+        for call in self.calls.of_slot(slot) {
+            self.feed(now, call, CallInput::Resume);
+        }
+    }
+
+    fn gained(&mut self, now: Millis, slot: SlotId, epoch: Epoch, calls: Vec<CallRecord>) {
+        match self.slots.get(&slot) {
+            Some(known) if *known > epoch => {
+                self.dropped(DropReason::OldEpoch);
+                return;
+            }
+            // A duplicate notification. Our state machines are at least as recent as these records.
+            Some(known) if *known == epoch => {}
+            Some(_) | None => self.lost(slot),
+        }
+        self.slots.insert(slot, epoch);
+        self.recover(now, slot, epoch, calls);
+        self.verify_slot(now, slot);
+        match &mut self.suspension {
+            Some(suspension) => suspension.to_run.push(slot),
+            None => self.run_slot(now, slot),
+        }
+    }
+
+    fn lost(&mut self, slot: SlotId) {
+        self.slots.remove(&slot);
+        self.registrar.lost(slot);
+        self.held.lost(slot);
+        self.read_barrier.lost(slot);
+        self.calls.forget_slot(&mut self.out, slot);
+    }
+
+    fn decided(
+        &mut self,
+        now: Millis,
+        call: CallId,
+        step: Step,
+        outcome: Result<Reply, Undecided>,
+    ) {
+        if let Ok(Reply::Rejected(Rejection::StaleEpoch { slot, proposed, .. })) = &outcome {
+            self.deposed(*slot, *proposed);
+            return;
+        }
+        if let Ok(Reply::Rejected(Rejection::Merged { .. })) = &outcome
+            && let Some(invite) = self.calls.get(call).and_then(Call::invite)
+        {
+            self.rejected.insert(now, &invite.message, Rejected::Merged);
+        }
+        if !self.feed(now, call, CallInput::Decided(step, outcome)) {
+            self.dropped(DropReason::StrayDecision);
+        }
+    }
+
+    /// Gives up a slot after a stale-epoch rejection, which can precede [`Input::Lost`].
+    ///
+    /// The whole slot must go silent. If only the one call were dropped, its next request would get
+    /// a 481, and the peer would end a call that the new owner is still serving.
+    pub(crate) fn deposed(&mut self, slot: SlotId, proposed: Epoch) {
+        match self.slots.get(&slot) {
+            Some(ours) if *ours == proposed => {
+                self.dropped(DropReason::Deposed);
+                self.lost(slot);
+            }
+            // The rejection is for an earlier epoch. The calls have been rebuilt or dropped since.
+            Some(_) | None => self.dropped(DropReason::StrayDecision),
+        }
+    }
+
+    fn tick(&mut self, now: Millis) {
+        if self.suspension.is_some() {
+            return;
+        }
+        self.tick_registrar(now);
+        self.tick_held(now);
+        for call in self.calls.take_due(now) {
+            self.feed(now, call, CallInput::Tick);
+        }
+    }
+
+    fn sip(&mut self, now: Millis, flow: Flow, message: Message, slot: SlotId) {
+        if !self.slots.contains_key(&slot) {
+            self.dropped(DropReason::NotOwner);
+            return;
+        }
+        let is_long = message.bytes().len() > self.env.options.max_user_message_bytes;
+        if is_long && self.env.source(flow).is_none() {
+            self.too_long(ReceivedRequest { flow, message });
+            return;
+        }
+        if !message.is_request() {
+            self.response(now, flow, message);
+            return;
+        }
+        self.event(Event::Request { method: label(message.method()) });
+        let request = ReceivedRequest { flow, message };
+        let (method, tag) = (request.message.method(), request.message.to().tag);
+        if loopback::is_addressed(&request) {
+            if let Some(bytes) = loopback::response(&request) {
+                self.out.response(flow, label(method), 200, bytes);
+            }
+        } else if *method == Method::Cancel
+            && (tag.is_none() || self.transaction_of(&request).is_some())
+        {
+            self.cancel(now, request);
+        } else if tag.is_none() {
+            self.out_of_dialog(now, request, slot, false);
+        } else {
+            self.in_dialog(now, request);
+        }
+    }
+
+    fn too_long(&mut self, request: ReceivedRequest) {
+        if request.message.is_request() && *request.message.method() != Method::Ack {
+            self.reject(&request, ErrorResponse::TooLong, RejectReason::TooLong);
+        } else {
+            self.dropped(DropReason::TooLong);
+        }
+    }
+
+    fn response(&mut self, now: Millis, flow: Flow, message: Message) {
+        let branch = parse_branch(message.top_via().branch.unwrap_or_default());
+        let found = branch.and_then(|it| {
+            Some((self.calls.get(it.0.call).filter(|call| call.is_admitted())?, it))
+        });
+        let Some((call, (branch, leg, kind))) = found else {
+            return self.dropped(DropReason::StrayResponse);
+        };
+        if !call.record().identifiers().has(&branch) {
+            return self.dropped(DropReason::Forged);
+        }
+        if let Err(reason) = call.check_response(&self.env, (leg, kind), flow, &message) {
+            return self.dropped(reason);
+        }
+        let (id, record) = (branch.call, is_redirection(&message).then(|| call.record().clone()));
+        // A redirect is resolved before its headers are filtered for the caller.
+        let redirected =
+            record.and_then(|record| self.router().redirected(now, &record, leg, &message));
+        let Some(message) =
+            self.calls.get(id).and_then(|call| call.filter(&self.env, leg, message))
+        else {
+            return self.dropped(DropReason::StrayResponse);
+        };
+        self.event(Event::ResponseReceived {
+            method: label(message.method()),
+            class: status_of(&message) / 100,
+        });
+        self.feed(now, id, CallInput::Response(leg, kind, flow, message, redirected.map(Box::new)));
+    }
+
+    /// Handles a request that the transport could not send. An ACK needs nothing, because the peer
+    /// retransmits its response, which triggers another one.
+    fn unsent(&mut self, now: Millis, message: &Message) {
+        let branch = parse_branch(message.top_via().branch.unwrap_or_default());
+        let Some((branch, leg, kind)) = branch.filter(|_| message.is_request()) else { return };
+        self.feed(now, branch.call, CallInput::Unsent(leg, kind, message.method().clone()));
+        if let Some(peer) = self.out.without_tcp.take() {
+            self.env.without_tcp.add(now, peer);
+        }
+    }
+
+    /// Handles a request with a To tag (RFC 3261 section 12.2.2).
+    fn in_dialog(&mut self, now: Millis, request: ReceivedRequest) {
+        let is_ack = *request.message.method() == Method::Ack;
+        let tag = request.message.to().tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()));
+        // The ACK of a stateless rejection is ignored (section 8.2.7).
+        if is_ack && tag.is_some_and(|tag| tag.kind == IdentifierKind::Stateless) {
+            return;
+        }
+        let known = tag.and_then(|tag| Some((self.calls.get(tag.call)?, tag)));
+        if known.is_some_and(|(call, tag)| !call.record().identifiers().has(&tag)) {
+            return self.dropped(DropReason::Forged);
+        }
+        match known.and_then(|(call, tag)| Some((call, call.leg_of(&self.env, tag, &request)?))) {
+            Some((call, leg)) => {
+                let (id, ReceivedRequest { flow, message }) = (call.record().call, request);
+                match call.filter(&self.env, leg, message) {
+                    Some(message) => {
+                        _ = self.feed(
+                            now,
+                            id,
+                            CallInput::Request(leg, ReceivedRequest { flow, message }),
+                        )
+                    }
+                    None => self.dropped(DropReason::Unanswerable),
+                }
+            }
+            None if is_ack => self.dropped(DropReason::StrayAck),
+            None => self.out.reject(&request, NO_DIALOG),
+        }
+    }
+
+    fn malformed(&mut self, now: Millis, flow: Flow, error: &ParseError) {
+        if matches!(error.kind, ParseErrorKind::KeepAlive | ParseErrorKind::Empty) {
+            return;
+        }
+        let may_disclose = self.unreadable.take(now.0.saturating_mul(1_000_000), UNREADABLE);
+        if let Some(trunk) = self.env.source(flow).filter(|_| may_disclose) {
+            let (trunk, why) = (trunk.name.clone(), error.explanation.to_string());
+            self.event(Event::Unreadable { trunk, why });
+        }
+        let Some(bytes) = reply::malformed(error, flow) else {
+            self.dropped(DropReason::Unanswerable);
+            return;
+        };
+        let top = error.response_fields.as_ref().and_then(|known| known.vias.first());
+        let via = top.and_then(|top| Via::parse(top).ok());
+        let to = via.map_or(flow, |via| reply::via_flow(&via, flow));
+        let method = error.response_fields.as_ref().map_or("OTHER", |known| label(&known.method));
+        self.event(Event::RequestRejected { reason: RejectReason::Malformed, method, flow });
+        let status = error.kind.status();
+        self.out.response(to, method, status, bytes);
+    }
+
+    /// Rejects a request statelessly.
+    pub(crate) fn reject(
+        &mut self,
+        request: &ReceivedRequest,
+        error: ErrorResponse,
+        reason: RejectReason,
+    ) {
+        self.out.reject(request, (error, reason));
+    }
+
+    /// Routes a new call and proposes its admission. `is_current` means that this node has applied
+    /// every entry that was committed when the INVITE arrived.
+    fn route_call(&mut self, now: Millis, call: IdentifiedCall, is_current: bool) {
+        let busy =
+            (ErrorResponse::Unavailable(self.env.options.retry_after), RejectReason::TooManyCalls);
+        let routed = self.router().route(now, &call);
+        let routed = routed.and_then(|it| {
+            Ok((it, self.new_call_id(call.slot).ok_or(Unroutable::Rejected(busy))?))
+        });
+        match routed {
+            Ok((destinations, id)) => {
+                match self.router().admission(now, id, call.request, destinations) {
+                    Ok(admission) => self.admit(now, id, admission, false),
+                    Err(why) => self.not_admitted(why),
+                }
+            }
+            Err(Unroutable::NoUser(_)) if !is_current && self.read_barrier.has_capacity() => {
+                self.catch_up_before(AwaitingApply::Call(Box::new(call)));
+            }
+            Err(Unroutable::NoUser(rejection) | Unroutable::Rejected(rejection)) => {
+                self.out.reject(&call.request, rejection)
+            }
+            Err(why @ Unroutable::Dropped(_)) => self.not_admitted(why),
+        }
+    }
+
+    fn not_admitted(&mut self, why: Unroutable) {
+        if let Unroutable::Dropped(reason) = why {
+            self.dropped(reason);
+        }
+    }
+
+    /// Creates a call and proposes its admission.
+    fn admit(&mut self, now: Millis, id: CallId, admission: (Admit, Message), is_successor: bool) {
+        let Some(epoch) = self.slots.get(&id.slot).copied() else {
+            return self.dropped(DropReason::NotOwner);
+        };
+        let call = Call::admit(&mut self.split(now).1, (id, epoch), admission, is_successor);
+        self.insert(call);
+    }
+
+    /// Generates an unused call ID in a slot that this engine owns. The epoch is mixed in so that
+    /// two owners of a slot generate different IDs even from the same seed.
+    fn new_call_id(&mut self, slot: SlotId) -> Option<CallId> {
+        let epoch = *self.slots.get(&slot)?;
+        (0..NONCE_DRAWS)
+            .map(|_| CallId { slot, nonce: self.rng.next_u64() ^ mix(epoch.0) })
+            .find(|id| !self.calls.contains(*id))
+    }
+
+    /// Passes an input to a call, then starts the successors of redirected calls. Returns `false` if
+    /// the call is unknown.
+    fn feed(&mut self, now: Millis, id: CallId, input: CallInput) -> bool {
+        let (calls, mut ctx) = self.split(now);
+        let is_known = calls.feed(&mut ctx, id, input);
+        while let Some(ended) = self.calls.superseded.pop() {
+            // The ID derives from the first call's, so that no owner starts a second successor.
+            let id = CallId { nonce: mix(ended.nonce.wrapping_add(1)), ..ended };
+            let Some(call) = self.calls.get(ended).filter(|_| !self.calls.contains(id)) else {
+                continue;
+            };
+            let (record, flow) = (call.record().clone(), call.caller_flow());
+            match self.router().successor(now, &record, id, flow) {
+                Ok(admission) => self.admit(now, id, admission, true),
+                Err(why) => self.not_admitted(why),
+            }
+        }
+        is_known
+    }
+
+    /// Adds a call to the call table.
+    fn insert(&mut self, mut call: Call) {
+        let admission = &call.record().admission;
+        let originator = self.originator(&admission.trunk, &admission.from);
+        call.capacity = Some(self.env.capacity.take(originator, call.record()));
+        self.calls.insert(call);
+    }
+
+    fn split(&mut self, now: Millis) -> (&mut CallTable, Ctx<'_>) {
+        (&mut self.calls, Ctx { now, env: &self.env, users: &self.registrar, out: &mut self.out })
+    }
+
+    fn router(&mut self) -> Router<'_> {
+        let Self { env, registrar, selector, steps, out, .. } = self;
+        Router { env, registrar, selector, steps, out }
+    }
+
+    fn event(&mut self, event: Event) {
+        self.out.event(event);
+    }
+
+    fn dropped(&mut self, reason: DropReason) {
+        self.out.dropped(reason);
+    }
+}
+
+/// Parses one of our branches. Its signature is not yet checked.
+fn parse_branch(branch: &str) -> Option<(CallIdentifier<'_>, LegId, RequestKind)> {
+    let (leg, kind) = RequestKind::from_branch(branch)?;
+    Some((CallIdentifier::from_branch(branch.as_bytes())?, leg, kind))
+}

@@ -1,0 +1,121 @@
+//! A read barrier for requests that this node is about to reject based on possibly stale state:
+//! calls to unknown or unregistered users, and invalid credentials.
+//!
+//! A REGISTER gets its 200 when the slot's owner has applied it, and a user is reported as created
+//! when a quorum has stored it. Other nodes may lag by milliseconds. Before such a node rejects a
+//! request, it waits until it has applied everything that was committed when the request arrived,
+//! and then evaluates the request again.
+//!
+//! Unknown users and wrong passwords both wait, so that response time does not reveal which users
+//! exist.
+//!
+//! No response is sent in the meantime. Retransmissions and CANCELs are dropped, and the sender
+//! retransmits them.
+//!
+//! At most [`MAX_WAITING`] requests wait. Further ones are rejected based on the local state.
+
+use holdline_leg::reply::ErrorResponse;
+use holdline_model::{Millis, SlotId, WaitQueue};
+use holdline_sip::message::{Message, Method, ReceivedRequest};
+
+use super::CallEngine;
+use super::rejected_invites::{self, Rejected};
+use crate::admission::IdentifiedCall;
+use crate::{DropReason, Output, RejectReason};
+
+/// The requests that wait for this node to catch up with the log.
+#[derive(Debug)]
+pub(crate) struct ReadBarrier {
+    /// The key of a request's transaction is also its ticket.
+    pub(super) waiting: WaitQueue<u64, AwaitingApply>,
+}
+
+impl Default for ReadBarrier {
+    fn default() -> Self {
+        Self { waiting: WaitQueue::new("apply", MAX_WAITING) }
+    }
+}
+
+/// A request held at the read barrier.
+#[derive(Debug)]
+pub(crate) enum AwaitingApply {
+    /// A call to an unknown or unregistered user.
+    Call(Box<IdentifiedCall>),
+    /// An INVITE or REGISTER whose credentials failed verification.
+    Unverified { request: Box<ReceivedRequest>, slot: SlotId },
+}
+
+impl AwaitingApply {
+    fn request(&self) -> &ReceivedRequest {
+        match self {
+            Self::Call(call) => &call.request,
+            Self::Unverified { request, .. } => request,
+        }
+    }
+
+    fn slot(&self) -> SlotId {
+        match self {
+            Self::Call(call) => call.slot,
+            Self::Unverified { slot, .. } => *slot,
+        }
+    }
+}
+
+impl ReadBarrier {
+    /// Returns whether a request matches a waiting transaction (RFC 3261 sections 17.2.3 and 9.1).
+    pub(crate) fn holds(&self, request: &Message) -> bool {
+        !self.waiting.is_empty() && self.waiting.contains(&rejected_invites::key(request))
+    }
+
+    pub(crate) const fn has_capacity(&self) -> bool {
+        !self.waiting.is_full()
+    }
+
+    /// Drops the requests of a lost slot. Their retransmissions reach the new owner.
+    pub(crate) fn lost(&mut self, slot: SlotId) {
+        self.waiting.take_if(|_, waiting| waiting.slot() == slot);
+    }
+}
+
+impl CallEngine {
+    /// Holds a request until this node has applied everything committed so far. The caller must
+    /// have checked [`ReadBarrier::has_capacity`].
+    pub(crate) fn catch_up_before(&mut self, waiting: AwaitingApply) {
+        let ticket = rejected_invites::key(&waiting.request().message);
+        if self.read_barrier.waiting.push(ticket, waiting).is_ok() {
+            self.out.outputs.push_back(Output::CatchUp { ticket });
+        }
+    }
+
+    /// Resumes a held request, or rejects it with 503 if this node failed to catch up.
+    pub(crate) fn caught_up(&mut self, now: Millis, ticket: u64, is_current: bool) {
+        let Some(waiting) = self.read_barrier.waiting.pop(&ticket) else {
+            self.dropped(DropReason::StrayDecision);
+            return;
+        };
+        if !is_current {
+            let retry_after = self.env.options.retry_after;
+            let request = waiting.request();
+            if *request.message.method() == Method::Invite {
+                self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
+            }
+            self.reject(request, ErrorResponse::Unavailable(retry_after), RejectReason::NotCurrent);
+            return;
+        }
+        match waiting {
+            AwaitingApply::Call(call) => self.route_call(now, *call, true),
+            AwaitingApply::Unverified { request, slot } => {
+                self.out_of_dialog(now, *request, slot, true)
+            }
+        }
+    }
+
+    /// Drops a request that was released while the engine is suspended. The sender retransmits it.
+    pub(crate) fn caught_up_while_suspended(&mut self, ticket: u64) {
+        self.read_barrier.waiting.pop(&ticket);
+        self.dropped(DropReason::Suspended);
+    }
+}
+
+/// The maximum number of requests held at the read barrier.
+pub(crate) const MAX_WAITING: usize = 256;

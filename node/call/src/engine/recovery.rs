@@ -1,0 +1,249 @@
+//! Takeover: rebuilds calls from their records and retransmits messages that were committed but
+//! possibly not sent. Retransmissions are paced to avoid a burst.
+//!
+//! Each slot retransmits at half its recent message rate, estimated from its tombstones, so that
+//! new calls and retransmissions together stay below twice the usual rate. Slots are paced
+//! independently.
+//!
+//! Active calls and the newest tombstones go first, because the previous owner may have sent
+//! nothing for them. Older tombstones follow after a delay, newest first. The previous owner has
+//! already retransmitted their messages, and right after a takeover the callers' own
+//! retransmissions double the load.
+
+use std::cmp::Reverse;
+use std::num::NonZeroU32;
+
+use holdline_model::hash::mix;
+use holdline_model::{CallId, CallRecord, Epoch, LegState, Millis, Outage, Phase, SlotId, limits};
+
+use super::CallEngine;
+use crate::controller::{Call, CallInput};
+use crate::{DropReason, Event};
+
+/// Assigns retransmission times to the calls of one slot.
+#[derive(Clone, Debug)]
+pub(crate) struct ResendPacer {
+    interval_us: u64,
+    /// The next retransmission time, in microseconds.
+    next_us: u64,
+    /// A one-time offset after the first call, so that slots gained together do not send in
+    /// lockstep.
+    phase_us: u64,
+}
+
+impl ResendPacer {
+    /// Creates a pacer for a slot gained at `now`. `max_rate` is in calls per second.
+    pub(crate) fn new(now: Millis, slot: SlotId, ended: EndedCalls, max_rate: NonZeroU32) -> Self {
+        let usual_per_s = ended.calls.saturating_mul(MESSAGES_PER_CALL * 1_000) / ended.within_ms();
+        let per_s = (usual_per_s / 2).max(MIN_RESENDS_PER_S).min(u64::from(max_rate.get()));
+        let interval_us = 1_000_000 / per_s.max(1);
+        let phase_us = mix(u64::from(slot.0)) % interval_us.max(1);
+        Self { interval_us, next_us: now.plus_ms(1).0.saturating_mul(1_000), phase_us }
+    }
+
+    /// Returns the retransmission time for the next call.
+    pub(crate) fn next(&mut self) -> Millis {
+        let at_us = self.next_us;
+        let phase_us = std::mem::take(&mut self.phase_us);
+        self.next_us = at_us.saturating_add(self.interval_us).saturating_add(phase_us);
+        Millis(at_us / 1_000)
+    }
+}
+
+/// A summary of a slot's tombstones, for estimating its call rate.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct EndedCalls {
+    calls: u64,
+    oldest: Option<Millis>,
+    youngest: Option<Millis>,
+}
+
+impl EndedCalls {
+    fn of<'a>(records: impl IntoIterator<Item = &'a CallRecord>) -> Self {
+        let mut all = Self::default();
+        for at in records.into_iter().filter_map(|record| Some(record.end.as_ref()?.at)) {
+            all.calls += 1;
+            all.oldest = Some(all.oldest.map_or(at, |oldest| oldest.min(at)));
+            all.youngest = all.youngest.max(Some(at));
+        }
+        all
+    }
+
+    /// Returns the period over which the calls ended, clamped to a range that gives a usable
+    /// estimate.
+    fn within_ms(self) -> u64 {
+        let span = self.oldest.zip(self.youngest).map(|(oldest, youngest)| youngest.since(oldest));
+        span.unwrap_or_default().clamp(MIN_SPAN_MS, limits::TOMBSTONE_MS)
+    }
+}
+
+/// Detects a lease that is lost so often that every retransmission of a BYE may be dropped, even
+/// though the leader records no outage. The calls are probed, but their end is not estimated.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseGaps {
+    /// The total length of the current series of gaps.
+    total_ms: u64,
+    last_end: Millis,
+    /// Set when the total reaches [`MAX_LEASE_GAPS_MS`].
+    outage: Option<Outage>,
+}
+
+impl LeaseGaps {
+    /// Adds a period without a lease. A series ends after a transaction's lifetime without a gap.
+    pub(crate) fn add(
+        &mut self,
+        since: Millis,
+        until: Millis,
+        slots: impl Iterator<Item = SlotId>,
+    ) {
+        if since.since(self.last_end) > limits::TOMBSTONE_MS {
+            self.total_ms = 0;
+        }
+        self.total_ms = self.total_ms.saturating_add(until.since(since));
+        self.last_end = until;
+        if self.total_ms >= MAX_LEASE_GAPS_MS {
+            self.total_ms = 0;
+            self.outage = Some(Outage { since: until, until, slots: Some(slots.collect()) });
+        }
+    }
+}
+
+/// The total time without a lease after which calls are probed: a quarter of Timer F.
+const MAX_LEASE_GAPS_MS: u64 = 8_000;
+
+/// The shortest period over which a call rate is estimated.
+const MIN_SPAN_MS: u64 = 2_000;
+
+/// The messages that we send for a typical call: 100, INVITE, 180, 200, ACK, BYE, 200.
+const MESSAGES_PER_CALL: u64 = 7;
+
+/// The minimum rate per slot, used when there are few or no tombstones.
+const MIN_RESENDS_PER_S: u64 = 25;
+
+/// A tombstone that is this much older than the newest was handled by the previous owner. The value
+/// exceeds the delay from commit to send, even on a busy node.
+const YOUNG_MS: u64 = 200;
+
+/// The delay for older tombstones. It lets the peers' retransmissions at 500 and 1,500 ms pass
+/// first (RFC 3261 section 17.1.2.2).
+const OLDER_AFTER_MS: u64 = 2_000;
+
+impl CallEngine {
+    /// Runs [`Self::verify_slot`] for all slots.
+    pub(crate) fn verify_all(&mut self, now: Millis) {
+        for slot in self.slots.keys().copied().collect::<Vec<_>>() {
+            self.verify_slot(now, slot);
+        }
+    }
+
+    /// Schedules probes for the calls of a slot that may have ended during an outage, at
+    /// [`MIN_RESENDS_PER_S`] calls per second. A suspended engine does this when it resumes.
+    pub(crate) fn verify_slot(&mut self, now: Millis, slot: SlotId) {
+        let has_outages = !self.outages.is_empty() || self.lease_gaps.outage.is_some();
+        if !has_outages || self.suspension.is_some() {
+            return;
+        }
+        let max_rate = self.env.options.recovery_rate;
+        let mut pacer = ResendPacer::new(now, slot, EndedCalls::default(), max_rate);
+        for id in self.calls.of_slot(slot) {
+            let Some(record) = self.record(id) else { continue };
+            let outages = self.outages.iter().chain(&self.lease_gaps.outage);
+            let affecting = outages.filter(|outage| outage.affects(record));
+            let Some(until) = affecting.map(|outage| outage.until).max() else { continue };
+            self.feed(now, id, CallInput::Verify { outage_until: until, at: pacer.next() });
+        }
+    }
+
+    /// Rebuilds the calls of a slot that are not yet in the call table.
+    pub(crate) fn recover(
+        &mut self,
+        now: Millis,
+        slot: SlotId,
+        epoch: Epoch,
+        mut records: Vec<CallRecord>,
+    ) {
+        records.retain(|record| !self.calls.contains(record.call) && !is_swept(record, now));
+        records.sort_by_key(turn);
+        let ended = EndedCalls::of(&records);
+        let pacer = |from| ResendPacer::new(from, slot, ended, self.env.options.recovery_rate);
+        let (mut first, mut later) = (pacer(now), pacer(now.plus_ms(OLDER_AFTER_MS)));
+        for record in records {
+            let id = record.call;
+            let resend_at = match record.phase {
+                Phase::Confirmed if has_nothing_to_resend(&record) => now,
+                Phase::Finished if is_older(&record, ended.youngest) => later.next(),
+                Phase::Inviting | Phase::Answered | Phase::Confirmed | Phase::Finished => {
+                    first.next()
+                }
+            };
+            match Call::recover(&mut self.split(now).1, record, epoch, resend_at) {
+                Ok(call) => {
+                    let resent = call.has_resends();
+                    self.insert(call);
+                    self.event(Event::Recovered { call: id, resent });
+                }
+                Err(_) => self.dropped(DropReason::BadRecord),
+            }
+        }
+    }
+}
+
+/// Returns the sort key for retransmission: active calls, then tombstones from newest to oldest.
+/// Ties are broken by a hash, so that adjacent calls do not retransmit together.
+fn turn(record: &CallRecord) -> (Option<Reverse<Millis>>, u64, CallId) {
+    let ended = record.end.as_ref().map(|end| Reverse(end.at));
+    (ended, mix(record.call.nonce), record.call)
+}
+
+/// Returns whether a confirmed call has nothing to retransmit: no leg that joins or leaves, no
+/// late-offer ACK and no incomplete re-INVITE.
+fn has_nothing_to_resend(record: &CallRecord) -> bool {
+    record.legs.iter().all(|leg| {
+        let is_settled = leg.reinvite().is_none_or(|it| it.acked && it.ack.is_empty());
+        leg.state == LegState::Connected && is_settled && leg.ack.is_none() && leg.offer().is_none()
+    })
+}
+
+/// Returns whether a tombstone is more than [`YOUNG_MS`] older than the newest.
+fn is_older(record: &CallRecord, youngest: Option<Millis>) -> bool {
+    let ended = record.end.as_ref().map(|end| end.at.plus_ms(YOUNG_MS));
+    ended.is_some_and(|ended| youngest.is_some_and(|youngest| ended < youngest))
+}
+
+/// Returns whether a tombstone has expired.
+fn is_swept(record: &CallRecord, now: Millis) -> bool {
+    record.end.as_ref().is_some_and(|end| end.at.plus_ms(limits::TOMBSTONE_MS) <= now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ended(calls: u64, within_ms: u64) -> EndedCalls {
+        EndedCalls { calls, oldest: Some(Millis(50)), youngest: Some(Millis(50 + within_ms)) }
+    }
+
+    fn times(ended: EndedCalls, max_rate: u32, count: usize) -> Vec<u64> {
+        let max_rate = NonZeroU32::new(max_rate).unwrap();
+        let mut pacer = ResendPacer::new(Millis(1_000), SlotId(3), ended, max_rate);
+        (0..count).map(|_| pacer.next().0).collect()
+    }
+
+    #[test]
+    fn a_slot_retransmits_at_half_its_recent_message_rate() {
+        // 10 CPS produce 70 messages per second.
+        for (calls, within_ms) in [(320, 32_000), (100, 10_000), (20, 500)] {
+            let times = times(ended(calls, within_ms), 2_000, 37);
+            assert_eq!(times[0], 1_001);
+            assert_eq!(times[36] - times[1], 1_000, "35 per second");
+        }
+    }
+
+    #[test]
+    fn the_retransmission_rate_has_a_minimum_and_a_maximum() {
+        let span = |times: Vec<u64>| times.last().unwrap() - times[1];
+        assert_eq!(span(times(EndedCalls::default(), 2_000, 27)), 1_000);
+        assert_eq!(span(times(ended(1_000_000, 32_000), 2_000, 2_002)), 1_000);
+        assert_eq!(span(times(EndedCalls::default(), 10, 12)), 1_000);
+    }
+}

@@ -1,0 +1,153 @@
+//! Route tests: a throwaway engine routes a synthetic INVITE and explains its decisions.
+//!
+//! The test runs the same code as a real call, so the two cannot diverge.
+
+use std::sync::Arc;
+
+use holdline_leg::LegView;
+use holdline_model::{
+    CallId, CallRecord, Cause, Epoch, Flow, LegId, Millis, Name, SlotId, Step, Target,
+};
+use holdline_routing::{Steps, TrunksView};
+use holdline_sip::message::{HeaderName, Message};
+
+use super::CallEngine;
+use crate::USERS;
+use crate::admission::{Caller, IdentifiedCall, NamedDialogs, Unroutable, synthetic_invite};
+use crate::controller::rejection_of;
+
+/// The hypothetical call of a route test.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TestedCall {
+    /// The caller's URI.
+    pub from: String,
+    /// The Request-URI.
+    pub to: String,
+    /// The inbound trunk, or `None` for a call from a user.
+    pub trunk: Option<Name>,
+    /// The tenant to assume if `from` is not a known user.
+    pub tenant: Name,
+    /// Additional headers for the INVITE.
+    pub headers: Vec<(String, String)>,
+    /// The ingress PoP, or `None` for the engine's own.
+    pub pop: Option<Name>,
+    /// The time of the call, or `None` for now.
+    pub at: Option<Millis>,
+}
+
+/// The result of a route test.
+#[derive(Clone, Debug, Default)]
+pub struct RouteExplanation {
+    /// The configuration version used.
+    pub version: u64,
+    /// The routing decisions in order, one sentence each.
+    pub steps: Vec<String>,
+    /// Why the call would be rejected, if it would.
+    pub rejection: Option<Cause>,
+    /// The record that would be proposed, or `None` if the call would be rejected statelessly.
+    pub record: Option<CallRecord>,
+    /// The targets in the order in which they would be tried, each with the headers of its INVITE.
+    pub targets: Vec<(Target, Vec<String>)>,
+    /// The limits that would apply. The engine does not know them and leaves this for its caller to
+    /// fill.
+    pub limits: Vec<String>,
+}
+
+impl CallEngine {
+    /// Routes `call` as if it had arrived on `flow` and been authenticated. This consumes the
+    /// engine, so create one for the purpose.
+    #[must_use]
+    pub fn test_route(
+        mut self,
+        now: Millis,
+        flow: Flow,
+        view: &TrunksView,
+        call: &TestedCall,
+    ) -> RouteExplanation {
+        self.steps = Steps::recording();
+        self.selector.set_view(Arc::new(view.clone()));
+        self.env.options.pop = call.pop.clone().unwrap_or(self.env.options.pop);
+        let mut found =
+            RouteExplanation { version: self.env.routing.version(), ..RouteExplanation::default() };
+        match self.route_tested(
+            call.at.map_or(now, |at| self.env.utc_offset.to_cluster(at)),
+            flow,
+            call,
+        ) {
+            Ok(record) if record.targets.is_empty() => {
+                (found.rejection, found.record) = (Some(rejection_of(&record).0), Some(record));
+            }
+            Ok(record) => {
+                let headers = (0..).map(|attempt| headers(&record, attempt).unwrap_or_default());
+                found.targets = record.targets.iter().cloned().zip(headers).collect();
+                if let Some(longest) =
+                    record.terms().map_or(self.env.options.max_call_duration, |it| it.max_duration)
+                {
+                    self.steps.record(|| format!("maximum duration {} s", longest.as_secs()));
+                }
+                found.record = Some(record);
+            }
+            Err(cause) => found.rejection = Some(cause),
+        }
+        RouteExplanation { steps: self.steps.into_sentences(), ..found }
+    }
+
+    /// Returns the record that would be proposed for a call, or the cause of its stateless rejection.
+    fn route_tested(
+        &mut self,
+        now: Millis,
+        flow: Flow,
+        call: &TestedCall,
+    ) -> Result<CallRecord, Cause> {
+        let [from, to] = [&call.from, &call.to]
+            .map(|uri| uri.replace(TestedCall::HERE, &format!("@{}", flow.local)));
+        let request = synthetic_invite(flow, (&from, &to), &call.headers, None)?;
+        let trunk = call.trunk.clone().unwrap_or_else(|| USERS.into());
+        let tenant = self.registrar.tenant_of(&call.from).unwrap_or_else(|| call.tenant.clone());
+        let mut router = self.router();
+        if let Some(Caller { tenant, .. }) = router.caller_now(&trunk, &tenant) {
+            let source =
+                call.trunk.as_ref().map_or("a user".to_owned(), |it| format!("trunk \"{it}\""));
+            router.steps.record(|| {
+                format!("call from {source}, tenant {tenant}, at PoP {}", router.env.options.pop)
+            });
+        }
+        let (id, named) = (CallId { slot: SlotId(0), nonce: 0 }, NamedDialogs::default());
+        let call =
+            IdentifiedCall { request, slot: id.slot, caller: Caller { tenant, trunk }, named };
+        let admission =
+            router.route(now, &call).and_then(|it| router.admission(now, id, call.request, it));
+        Ok(CallRecord::admitted(
+            id,
+            Step(0),
+            Epoch(1),
+            now,
+            &admission.map_err(Unroutable::cause)?.0,
+        ))
+    }
+}
+
+impl TestedCall {
+    /// A URI suffix that stands for the local address at which the call arrives.
+    pub const HERE: &str = "@here.invalid";
+}
+
+/// Returns the headers of the INVITE to a target, omitting values that differ for every call.
+fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
+    use HeaderName as H;
+    let received = Message::parse(record.invite.clone()).ok()?;
+    let ours = LegView::of(record, LegId::Outbound(attempt))
+        .invite(&received, record.is_branch(attempt))?;
+    let ours = Message::parse(ours).ok()?;
+    let tag = format!(";tag={}", record.identifiers().outbound_tag(Target::CALLEE));
+    let fields = ours
+        .headers()
+        .filter(|it| !matches!(it.name, H::Via | H::CallId | H::CSeq | H::ContentLength));
+    Some(
+        fields
+            .map(|it| {
+                format!("{}: {}", it.raw_name, String::from_utf8_lossy(it.value).replace(&tag, ""))
+            })
+            .collect(),
+    )
+}

@@ -1,0 +1,330 @@
+//! Composes the messages of a leg. Each is a pure function of the leg's record and its content.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use holdline_model::{AckBody, Dialog, Flow, Sdp, SessionTimer, Target};
+use holdline_routing::{OurContact, OurVia, is_sips};
+use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
+
+use crate::header_policy::{self, MessageKind, TimerRewrite, copy_headers, with_allow};
+use crate::reply::{reason_of, status_of};
+use crate::view::{LegView, RequestKind};
+use crate::{dialog, digest};
+
+/// The Max-Forwards of our own requests, also assumed for a request without the header.
+const DEFAULT_MAX_FORWARDS: u32 = 70;
+
+const SDP: &str = "application/sdp";
+
+/// The end-to-end part of a request.
+#[derive(Clone, Copy, Debug)]
+pub enum Content<'a> {
+    Empty,
+    /// The body and the relayable headers of a request that arrived elsewhere.
+    Relayed(&'a Message),
+    /// An SDP offer, exactly as it is to be sent.
+    Offer(&'a [u8]),
+}
+
+/// An in-dialog request other than ACK and CANCEL.
+#[derive(Clone, Debug)]
+pub struct Request<'a> {
+    pub kind: RequestKind,
+    pub method: Method,
+    pub content: Content<'a>,
+    /// Additional headers.
+    pub fields: Vec<(HeaderName, Vec<u8>)>,
+    /// Our response to a challenge, as `Name: value`. By default, the credentials of the initial
+    /// INVITE are reused.
+    pub authorization: Option<String>,
+}
+
+impl<'a> Request<'a> {
+    /// Returns a request without additional headers.
+    #[must_use]
+    pub const fn new(kind: RequestKind, method: Method, content: Content<'a>) -> Self {
+        Self { kind, method, content, fields: Vec::new(), authorization: None }
+    }
+}
+
+/// A response to the initial INVITE of an inbound leg.
+#[derive(Clone, Copy, Debug)]
+pub struct InviteResponse<'a> {
+    pub status: u16,
+    /// Our To tag.
+    pub tag: &'a str,
+    /// The response whose body and headers are relayed.
+    pub content: Option<&'a Message>,
+    /// Set for a reliable provisional response (RFC 3262).
+    pub rseq: Option<u32>,
+    pub timer: TimerRewrite,
+}
+
+/// The Reason headers of a CANCEL (RFC 3326).
+#[derive(Clone, Debug, Default)]
+pub struct CancelReason(Vec<Vec<u8>>);
+
+impl CancelReason {
+    /// Another target has answered, so the phone should show no missed call.
+    #[must_use]
+    pub fn completed_elsewhere() -> Self {
+        Self(vec![b"SIP;cause=200;text=\"Call completed elsewhere\"".to_vec()])
+    }
+
+    /// Copies the reasons of a CANCEL or BYE.
+    #[must_use]
+    pub fn of(request: &Message) -> Self {
+        Self(request.header_values(HeaderName::Reason).map(<[u8]>::to_vec).collect())
+    }
+}
+
+impl LegView<'_> {
+    /// Composes the initial INVITE from `content`. Returns `None` for a leg without a target.
+    ///
+    /// One of several parallel targets is not offered `100rel`, because their RSeq sequences would
+    /// interleave.
+    #[must_use]
+    pub fn invite(&self, content: &Message, is_parallel: bool) -> Option<Bytes> {
+        let target = self.target?;
+        let flow = self.admission.as_advertised(target.flow);
+        let mut builder = self
+            .initial(target, &Method::Invite, None, next_max_forwards(content))
+            .header_display(HeaderName::Contact, OurContact { flow, secure: is_sips(&target.uri) });
+        for mark in &self.admission.permit.marks {
+            builder = with_field(builder, Some(mark));
+        }
+        builder = with_allow(builder, content);
+        for field in &target.fields {
+            builder = with_field(builder, Some(field));
+        }
+        let kind = if is_parallel { MessageKind::Within } else { MessageKind::Initial };
+        let is_removed = |name: &str| header_policy::is_removed(target, name);
+        let builder =
+            header_policy::copy_headers_except(builder, content, kind, self.timer(), is_removed);
+        Some(builder.body(content.body()))
+    }
+
+    /// Composes the CANCEL of an INVITE that was sent on `flow` (RFC 3261 section 9.1).
+    pub(crate) fn cancel(
+        &self,
+        kind: RequestKind,
+        flow: Flow,
+        reason: &CancelReason,
+    ) -> Option<Bytes> {
+        let builder = self.same_transaction(kind, flow, &Method::Cancel, None)?;
+        Some(reason.0.iter().fold(builder, |all, it| all.header(HeaderName::Reason, it)).finish())
+    }
+
+    /// Composes the ACK of a failure, with the To of that response (section 17.1.1.3).
+    pub(crate) fn failure_ack(
+        &self,
+        kind: RequestKind,
+        flow: Flow,
+        failure: &Message,
+    ) -> Option<Bytes> {
+        Some(self.same_transaction(kind, flow, &Method::Ack, Some(failure.to().raw))?.finish())
+    }
+
+    /// Composes the ACK of a 2xx (section 13.2.2.4). For the initial INVITE it repeats that
+    /// request's credentials.
+    pub(crate) fn success_ack(
+        &self,
+        kind: RequestKind,
+        dialog: &Dialog,
+        body: Option<&AckBody>,
+    ) -> Bytes {
+        let cseq = kind.cseq().unwrap_or_else(|| self.invite_cseq());
+        let transaction = (&Method::Ack, cseq, self.ack_branch(kind));
+        let builder = self.in_dialog(dialog, dialog.flow, transaction, DEFAULT_MAX_FORWARDS);
+        let credentials =
+            self.target.filter(|_| kind.cseq().is_none()).and_then(digest::credentials_in);
+        let builder = with_field(builder, credentials);
+        let ack = match body {
+            Some(AckBody::Relayed(ack)) => Message::parse(ack.clone()).ok(),
+            Some(AckBody::Sdp(sdp)) => {
+                return builder.header(HeaderName::ContentType, SDP).body(sdp);
+            }
+            None => None,
+        };
+        let Some(ack) = ack else { return builder.finish() };
+        let names = [HeaderName::ContentType, HeaderName::ContentDisposition];
+        let fields = names.into_iter().filter_map(|name| Some((name, ack.header(name)?)));
+        fields.fold(builder, |all, (name, value)| all.header(name, value)).body(&self.body_of(&ack))
+    }
+
+    /// Composes an in-dialog request that is sent on `flow`.
+    pub(crate) fn request(&self, dialog: &Dialog, flow: Flow, request: &Request<'_>) -> Bytes {
+        let Request { kind, method, content, .. } = request;
+        let cseq = kind.cseq().unwrap_or_else(|| dialog.local_cseq.saturating_add(1));
+        let relayed = match (kind, content) {
+            (RequestKind::Relayed(_), Content::Relayed(message)) => Some(*message),
+            _ => None,
+        };
+        let hops = relayed.map_or(DEFAULT_MAX_FORWARDS, next_max_forwards);
+        let mut builder = self.in_dialog(dialog, flow, (method, cseq, self.branch(*kind)), hops);
+        if let Some(message) = relayed {
+            builder = self.with_contact(builder, dialog, message);
+        } else if matches!(method, Method::Invite | Method::Update) {
+            builder = builder.header_display(HeaderName::Contact, self.contact(dialog));
+        }
+        builder =
+            request.fields.iter().fold(builder, |all, (name, value)| all.header(*name, value));
+        builder = with_field(builder, request.authorization.as_deref());
+        match content {
+            Content::Empty => builder.finish(),
+            Content::Offer(sdp) => builder
+                .header(HeaderName::Allow, header_policy::ALLOW)
+                .header(HeaderName::ContentType, SDP)
+                .body(sdp),
+            Content::Relayed(message) => {
+                let timer = if relayed.is_some() { self.timer() } else { TimerRewrite::Strip };
+                copy_headers(builder, message, MessageKind::Within, timer)
+                    .body(&self.body_of(message))
+            }
+        }
+    }
+
+    /// Composes a response to the initial INVITE. One below 300 creates a dialog (section 12.1.1).
+    pub(crate) fn invite_response(&self, invite: &Message, response: InviteResponse<'_>) -> Bytes {
+        let InviteResponse { status, tag, content, rseq, timer } = response;
+        let reason = content.filter(|it| it.status() == Some(status)).map_or("", reason_of);
+        let mut builder = Builder::response_to(invite, status, reason)
+            .with_source(self.admission.flow.peer)
+            .to_tag(tag);
+        let Some(content) = content else { return builder.finish() };
+        if status < 300 {
+            let flow = self.admission.as_advertised(self.admission.flow);
+            let contact = OurContact { flow, secure: is_sips(&self.admission.to) };
+            builder = builder.record_routes_of(invite).header_display(HeaderName::Contact, contact);
+        }
+        if status < 300 || status == header_policy::NOT_ALLOWED {
+            builder = with_allow(builder, content);
+        }
+        if let Some(rseq) = rseq {
+            builder = builder.header_display(HeaderName::RSeq, rseq);
+        }
+        let kind = match status {
+            // The Contacts of a 3xx or 485 are alternative destinations, so they are relayed.
+            300..=399 | 485 => MessageKind::Redirection,
+            // A response that is not sent reliably must not carry `100rel`.
+            ..300 if rseq.is_none() => MessageKind::Within,
+            _ => MessageKind::Initial,
+        };
+        copy_headers(builder, content, kind, timer).body(content.body())
+    }
+
+    /// Composes the response to an in-dialog request from a response that arrived elsewhere.
+    #[must_use]
+    pub fn relayed_response(
+        &self,
+        dialog: &Dialog,
+        request: &ReceivedRequest,
+        content: &Message,
+        timer: TimerRewrite,
+    ) -> Bytes {
+        // A challenge concerns our credentials with another peer. This one cannot satisfy it.
+        let (status, reason) = match status_of(content) {
+            401 | 407 => (500, ""),
+            status => (status, reason_of(content)),
+        };
+        let builder = Builder::response_to(&request.message, status, reason);
+        let builder = self.with_contact(builder.with_source(request.flow.peer), dialog, content);
+        copy_headers(builder, content, MessageKind::Within, timer).body(&self.body_of(content))
+    }
+
+    /// Returns the body to relay, with our own origin if this leg maintains one.
+    fn body_of<'m>(&self, message: &'m Message) -> Cow<'m, [u8]> {
+        let body = message.body();
+        let state =
+            self.record.map(|leg| &leg.sdp).filter(|it| it.owns_origin && message.has_sdp());
+        let Some((state, sdp)) = state.zip(Sdp::in_body(body)) else { return body.into() };
+        let start = sdp.as_ptr().addr() - body.as_ptr().addr();
+        let (before, rest) = body.split_at(start);
+        [before, &state.continued(sdp), rest.split_at(sdp.len()).1].concat().into()
+    }
+
+    const fn timer(&self) -> TimerRewrite {
+        match self.admission.timer {
+            SessionTimer::Off => TimerRewrite::Strip,
+            SessionTimer::Pass | SessionTimer::Insert => TimerRewrite::Keep,
+        }
+    }
+
+    /// Adds our Contact if the relayed message has one, and Allow where it applies.
+    fn with_contact(&self, mut builder: Builder, dialog: &Dialog, content: &Message) -> Builder {
+        if content.contact_uri().is_some() {
+            builder = builder.header_display(HeaderName::Contact, self.contact(dialog));
+        }
+        let needs_allow = content.status() == Some(header_policy::NOT_ALLOWED)
+            || matches!(content.method(), Method::Invite | Method::Update);
+        if needs_allow { with_allow(builder, content) } else { builder }
+    }
+
+    /// Starts a CANCEL or ACK with the branch and CSeq number of its INVITE.
+    fn same_transaction(
+        &self,
+        kind: RequestKind,
+        flow: Flow,
+        method: &Method,
+        to: Option<&[u8]>,
+    ) -> Option<Builder> {
+        Some(match kind.cseq() {
+            Some(cseq) => {
+                let transaction = (method, cseq, self.branch(kind));
+                self.in_dialog(self.dialog()?, flow, transaction, DEFAULT_MAX_FORWARDS)
+            }
+            None => self.initial(self.target?, method, to, DEFAULT_MAX_FORWARDS),
+        })
+    }
+
+    /// Starts a request with the headers that the initial INVITE, its CANCEL and its ACK share.
+    fn initial(&self, target: &Target, method: &Method, to: Option<&[u8]>, hops: u32) -> Builder {
+        let via =
+            OurVia(self.admission.as_advertised(target.flow), &self.branch(RequestKind::Invite));
+        let dialed = target.to.clone().unwrap_or_else(|| format!("<{}>", self.admission.to));
+        let builder = Builder::request(method, &target.uri)
+            .header_display(HeaderName::Via, via)
+            .header_display(HeaderName::MaxForwards, hops);
+        with_routes(builder, &target.routes)
+            .header(HeaderName::From, self.our_from(target))
+            .header(HeaderName::To, to.unwrap_or(dialed.as_bytes()))
+            .header(HeaderName::CallId, self.identifiers.call_id(target.party))
+            .header_display(HeaderName::CSeq, format_args!("{} {method}", self.invite_cseq()))
+    }
+
+    /// Starts an in-dialog request with its mandatory headers (section 12.2.1.1).
+    fn in_dialog(
+        &self,
+        dialog: &Dialog,
+        flow: Flow,
+        (method, cseq, branch): (&Method, u32, String),
+        hops: u32,
+    ) -> Builder {
+        let addressing = dialog::address(dialog);
+        let builder = Builder::request(method, addressing.uri)
+            .header_display(HeaderName::Via, OurVia(self.admission.as_advertised(flow), &branch));
+        with_routes(builder, &addressing.routes)
+            .header_display(HeaderName::MaxForwards, hops)
+            .header(HeaderName::From, &dialog.local)
+            .header(HeaderName::To, &dialog.remote)
+            .header(HeaderName::CallId, &dialog.call_id)
+            .header_display(HeaderName::CSeq, format_args!("{cseq} {method}"))
+    }
+}
+
+fn next_max_forwards(request: &Message) -> u32 {
+    request.max_forwards().unwrap_or(DEFAULT_MAX_FORWARDS).saturating_sub(1)
+}
+
+fn with_routes(builder: Builder, routes: &[String]) -> Builder {
+    routes.iter().fold(builder, |builder, route| builder.header(HeaderName::Route, route))
+}
+
+/// Adds a header field, given as `Name: value`.
+fn with_field(builder: Builder, field: Option<&str>) -> Builder {
+    match field.and_then(|field| field.split_once(": ")) {
+        Some((name, value)) => builder.header_named(name, value),
+        None => builder,
+    }
+}

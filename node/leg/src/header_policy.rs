@@ -1,0 +1,410 @@
+//! The policy for relaying headers. A B2BUA is not bound by RFC 3261 section 16, but headers that
+//! the switch does not act on are relayed unchanged.
+//!
+//! The following are not relayed:
+//!
+//! - headers specific to one leg: Via, routes, From, To, Contact, CSeq and credentials;
+//! - headers that reveal the other side's software: User-Agent, Server and the agent of a Warning;
+//! - option tags for extensions that the switch would have to implement and does not.
+//!
+//! Headers restricted by trust are removed when a message arrives ([`filter_headers`]). One
+//! table classifies headers for both steps.
+
+use holdline_model::Target;
+use holdline_routing::Trust;
+use holdline_sip::message::{Builder, Header, HeaderName, Message, Start};
+
+/// The methods that we handle or relay, for the Allow header.
+pub(crate) const ALLOW: &str =
+    "INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, REFER, NOTIFY, SUBSCRIBE, MESSAGE";
+
+/// The methods that work regardless of the other side's capabilities.
+const ALWAYS: &[&str] = &["INVITE", "ACK", "CANCEL", "BYE", "OPTIONS"];
+
+/// Option tags that need nothing from us except relaying their headers.
+const TRANSPARENT_OPTIONS: &[&str] =
+    &["histinfo", "resource-priority", "answermode", "norefersub", "timer", "replaces", "tdialog"];
+
+/// Option tags supported only in the initial INVITE and its responses.
+const INITIAL_OPTIONS: &[&str] = &["100rel"];
+
+/// The kind of message, which determines the headers and option tags to relay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MessageKind {
+    /// The initial INVITE or a response to it.
+    Initial,
+    /// A 3xx or 485, whose Contacts are relayed.
+    Redirection,
+    /// An in-dialog request or a response to one.
+    Within,
+}
+
+/// How the session timer headers of a relayed message are treated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimerRewrite {
+    /// Relay them unchanged.
+    Keep,
+    /// Remove them.
+    Strip,
+    /// Add this interval in seconds to a 2xx that has none, with the UAC as refresher.
+    Add(u32),
+}
+
+/// Returns whether an option tag is supported across the switch in this kind of message.
+pub(crate) fn is_transparent(option: &str, kind: MessageKind) -> bool {
+    let initial = if kind == MessageKind::Initial { INITIAL_OPTIONS } else { &[] };
+    let mut options = TRANSPARENT_OPTIONS.iter().chain(initial);
+    options.any(|known| known.eq_ignore_ascii_case(option))
+}
+
+/// The status whose response must include Allow (RFC 3261 section 21.4.6).
+pub(crate) const NOT_ALLOWED: u16 = 405;
+
+/// Adds Allow with the methods that both we and the sender of `from` support, or all of ours if
+/// `from` has no Allow.
+pub(crate) fn with_allow(builder: Builder, from: &Message) -> Builder {
+    if from.header(HeaderName::Allow).is_none() {
+        return builder.header(HeaderName::Allow, ALLOW);
+    }
+    let theirs = from.list(HeaderName::Allow);
+    let both = ALLOW.split(", ").filter(|ours| ALWAYS.contains(ours) || theirs.contains(ours));
+    builder.header(HeaderName::Allow, both.collect::<Vec<_>>().join(", "))
+}
+
+/// Copies the relayable headers of `from`. `timer` selects how session timer headers are treated.
+pub(crate) fn copy_headers(
+    builder: Builder,
+    from: &Message,
+    kind: MessageKind,
+    timer: TimerRewrite,
+) -> Builder {
+    copy_headers_except(builder, from, kind, timer, |_| false)
+}
+
+/// Like [`copy_headers`], but skips the headers for which `is_removed` returns true.
+pub(crate) fn copy_headers_except(
+    mut builder: Builder,
+    from: &Message,
+    kind: MessageKind,
+    timer: TimerRewrite,
+    is_removed: impl Fn(&str) -> bool,
+) -> Builder {
+    for header in from.headers().filter(|header| !is_removed(header.raw_name)) {
+        let is_timer = matches!(header.name, HeaderName::SessionExpires | HeaderName::MinSe);
+        if is_timer && timer == TimerRewrite::Strip {
+            continue;
+        }
+        match verdict(&header) {
+            // Restricted headers that are not allowed were removed on arrival.
+            HeaderRule::Pass | HeaderRule::Restricted(_) => {
+                // Compact header names are sent in their long form.
+                builder = builder.header_named(header.raw_name, header.value);
+            }
+            HeaderRule::Contact if kind == MessageKind::Redirection => {
+                builder = builder.header(HeaderName::Contact, header.value);
+            }
+            HeaderRule::Contact | HeaderRule::Stop | HeaderRule::Options | HeaderRule::Warning => {}
+        }
+    }
+    for warning in from.list(HeaderName::Warning) {
+        if let Some(warning) = with_our_agent(warning) {
+            builder = builder.header(HeaderName::Warning, warning);
+        }
+    }
+    for name in [HeaderName::Require, HeaderName::Supported] {
+        let kept: Vec<&str> =
+            from.list(name).into_iter().filter(|option| is_transparent(option, kind)).collect();
+        let is_kept =
+            |option: &&str| timer != TimerRewrite::Strip || !option.eq_ignore_ascii_case("timer");
+        let kept: Vec<&str> = kept.into_iter().filter(is_kept).collect();
+        if !kept.is_empty() {
+            builder = builder.header(name, kept.join(", "));
+        }
+    }
+    if let TimerRewrite::Add(seconds) = timer {
+        let value = format!("{seconds};refresher=uac");
+        builder = builder.header(HeaderName::SessionExpires, value);
+        builder = builder.header(HeaderName::Require, "timer");
+    }
+    builder
+}
+
+/// Replaces the agent of a Warning with our name, to hide its origin (RFC 3261 section 20.43).
+fn with_our_agent(warning: &str) -> Option<String> {
+    let (code, rest) = warning.split_once(' ')?;
+    let (_agent, text) = rest.trim_start().split_once(' ')?;
+    Some(format!("{code} {AGENT} {text}"))
+}
+
+/// The warn-agent in our Warning headers.
+pub(crate) const AGENT: &str = "holdline";
+
+/// How a header is relayed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HeaderRule {
+    /// Relayed unchanged.
+    Pass,
+    /// Relayed unchanged if the trust levels of sender and recipient allow it.
+    Restricted(HeaderTrust),
+    /// Relayed only in a redirect.
+    Contact,
+    /// Relayed with only the supported option tags.
+    Options,
+    /// Relayed with our name as the agent.
+    Warning,
+    /// Not relayed.
+    Stop,
+}
+
+/// The trust required to send and to receive a header (RFC 3323, RFC 3325).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct HeaderTrust {
+    /// Accepted from an untrusted party ([`Trust::Untrusted`]), such as a user's phone.
+    from_untrusted: bool,
+    /// Sent to an untrusted party.
+    to_untrusted: bool,
+    /// Sent to an untrusted party even if the sender requested privacy.
+    despite_privacy: bool,
+}
+
+/// Asserted identity, call history and caller information.
+const IDENTITY: HeaderRule = restricted(false, true, false);
+/// Instructions to the receiving device, such as distinctive ringing or auto-answer.
+const COMMAND: HeaderRule = restricted(false, true, true);
+/// Information exchanged between networks: priority, charging and point of origin.
+const NETWORK: HeaderRule = restricted(false, false, true);
+/// Information that users provide about themselves.
+const PERSONAL: HeaderRule = restricted(true, true, false);
+
+const fn restricted(from_untrusted: bool, to_untrusted: bool, despite_privacy: bool) -> HeaderRule {
+    HeaderRule::Restricted(HeaderTrust { from_untrusted, to_untrusted, despite_privacy })
+}
+
+/// The rules for headers without a [`HeaderName`]. Any other `P-` header is treated as [`NETWORK`]
+/// (RFC 5727 section 4).
+const OTHERS: &[(&str, HeaderRule)] = &[
+    // These identify a dialog of one leg (RFC 4538, RFC 3911).
+    ("Target-Dialog", HeaderRule::Stop),
+    ("Join", HeaderRule::Stop),
+    ("Remote-Party-ID", IDENTITY),
+    // The sender's location (RFC 6442).
+    ("Geolocation", PERSONAL),
+    ("P-Charge-Info", IDENTITY),
+    ("Identity-Info", IDENTITY),
+    ("Additional-Identity", IDENTITY),
+    ("Answer-Mode", COMMAND),
+    ("Priv-Answer-Mode", COMMAND),
+    ("Resource-Priority", NETWORK),
+    ("Attestation-Info", NETWORK),
+    ("Origination-Id", NETWORK),
+    ("Relayed-Charge", NETWORK),
+    ("Restoration-Info", NETWORK),
+    ("Service-Interact-Info", NETWORK),
+    ("Cellular-Network-Info", NETWORK),
+];
+
+fn verdict(header: &Header<'_>) -> HeaderRule {
+    if header.name != HeaderName::Other {
+        return of_known(header.name);
+    }
+    let name = header.raw_name;
+    let mut others = OTHERS.iter();
+    match others.find(|(known, _)| known.eq_ignore_ascii_case(name)) {
+        Some((_, verdict)) => *verdict,
+        None if name.get(..2).is_some_and(|start| start.eq_ignore_ascii_case("P-")) => NETWORK,
+        None => HeaderRule::Pass,
+    }
+}
+
+fn of_known(name: HeaderName) -> HeaderRule {
+    use HeaderName as H;
+    match name {
+        H::Identity
+        | H::PAssertedIdentity
+        | H::PPreferredIdentity
+        | H::Diversion
+        | H::HistoryInfo
+        | H::CallInfo => IDENTITY,
+        // `Priority: psap-callback` can bypass call screening (RFC 7090).
+        H::AlertInfo | H::ErrorInfo | H::Priority => COMMAND,
+        H::Organization | H::Subject | H::ReplyTo | H::InReplyTo | H::ReferredBy => PERSONAL,
+        H::Contact => HeaderRule::Contact,
+        H::Warning => HeaderRule::Warning,
+        H::Require | H::Supported => HeaderRule::Options,
+        // Specific to one leg, or generated by us.
+        H::Via
+        | H::From
+        | H::To
+        | H::CallId
+        | H::CSeq
+        | H::MaxForwards
+        | H::ContentLength
+        | H::Route
+        | H::RecordRoute
+        | H::Path
+        | H::ServiceRoute
+        | H::Authorization
+        | H::ProxyAuthorization
+        | H::AuthenticationInfo
+        | H::WwwAuthenticate
+        | H::ProxyAuthenticate
+        | H::Timestamp
+        | H::ProxyRequire
+        | H::Allow
+        // These would reveal the peer's software.
+        | H::UserAgent
+        | H::Server
+        | H::RSeq
+        | H::RAck
+        // Rewritten, because each side has a different dialog (see `replaces`).
+        | H::Replaces
+        | H::ReferTo => HeaderRule::Stop,
+        H::ContentType
+        // Lists the extensions that the caller must omit on a retry (RFC 3261 section 8.2.2.3).
+        | H::Unsupported
+        | H::SessionExpires
+        | H::MinSe
+        | H::Expires
+        | H::MinExpires
+        | H::Reason
+        | H::RetryAfter
+        | H::Date
+        | H::Accept
+        | H::AcceptEncoding
+        | H::AcceptLanguage
+        | H::AcceptContact
+        | H::RejectContact
+        | H::RequestDisposition
+        | H::MimeVersion
+        | H::ContentDisposition
+        | H::ContentEncoding
+        | H::ContentLanguage
+        | H::Event
+        | H::AllowEvents
+        | H::SubscriptionState
+        | H::Privacy
+        | H::Other => HeaderRule::Pass,
+    }
+}
+
+impl HeaderTrust {
+    fn allows(self, value: &[u8], between: TrustBoundary) -> bool {
+        let TrustBoundary { from, to, is_withheld } = between;
+        let is_withheld = is_withheld || withholds(value);
+        (self.from_untrusted || from != Trust::Untrusted)
+            && (self.to_untrusted || to != Trust::Untrusted)
+            && (self.despite_privacy || to != Trust::Untrusted || !is_withheld)
+    }
+}
+
+/// The trust levels of a message's sender and recipient.
+#[derive(Clone, Copy, Debug)]
+pub struct TrustBoundary {
+    pub from: Trust,
+    pub to: Trust,
+    /// The sender requested privacy in an earlier message.
+    pub is_withheld: bool,
+}
+
+/// Removes the headers that may not cross the trust boundary. Messages are filtered once, before
+/// they are stored, so everything built from them is safe. Returns `None` if the result does not
+/// parse.
+pub fn filter_headers(
+    message: Message,
+    between: impl FnOnce() -> TrustBoundary,
+) -> Option<Message> {
+    if !message.headers().any(|header| matches!(verdict(&header), HeaderRule::Restricted(_))) {
+        return Some(message);
+    }
+    let mut between = between();
+    between.is_withheld |= is_withheld(&message);
+    let is_allowed = |header: &Header<'_>| match verdict(header) {
+        HeaderRule::Restricted(trust) => trust.allows(header.value, between),
+        HeaderRule::Pass
+        | HeaderRule::Contact
+        | HeaderRule::Options
+        | HeaderRule::Warning
+        | HeaderRule::Stop => true,
+    };
+    if message.headers().all(|header| is_allowed(&header)) {
+        return Some(message);
+    }
+    let builder = match message.start() {
+        Start::Request { method, uri } => Builder::request(method, uri),
+        Start::Response { status, reason } => Builder::response(status, reason),
+    };
+    let kept = message.headers().filter(is_allowed);
+    let builder =
+        kept.fold(builder, |builder, header| builder.header_named(header.raw_name, header.value));
+    Message::parse(builder.body(message.body())).ok()
+}
+
+/// Returns whether header rules may modify a header. Headers that transactions, dialogs, session
+/// timers or the body depend on are protected.
+#[must_use]
+pub fn is_editable(raw_name: &str) -> bool {
+    use HeaderName as H;
+    let name = H::from_bytes(raw_name.as_bytes());
+    let passes = matches!(
+        verdict(&Header { name, raw_name, value: &[] }),
+        HeaderRule::Pass | HeaderRule::Restricted(_)
+    );
+    let is_needed =
+        matches!(name, H::ContentType | H::ContentEncoding | H::SessionExpires | H::MinSe);
+    (passes && !is_needed) || name == H::UserAgent
+}
+
+/// Returns whether rules removed one of the caller's headers for this target.
+pub fn is_removed(target: &Target, name: &str) -> bool {
+    target.removed_fields.iter().any(|pattern| is_named(name, pattern)) && is_editable(name)
+}
+
+/// Returns whether a header name matches `pattern`, ignoring case and compact forms. A trailing `*`
+/// matches a prefix.
+pub fn is_named(name: &str, pattern: &str) -> bool {
+    let long = |name| match HeaderName::from_bytes(str::as_bytes(name)) {
+        known if known != HeaderName::Other => known.as_str(),
+        _ => name,
+    };
+    match pattern.strip_suffix('*') {
+        Some(prefix) => {
+            long(name).get(..prefix.len()).is_some_and(|head| head.eq_ignore_ascii_case(prefix))
+        }
+        None => long(name).eq_ignore_ascii_case(long(pattern)),
+    }
+}
+
+/// Returns whether a header from outside a message's header section, such as a URI header, may
+/// cross the trust boundary.
+pub fn may_disclose(name: &str, value: &str, between: TrustBoundary) -> bool {
+    let (known, value) = (HeaderName::from_bytes(name.as_bytes()), value.as_bytes());
+    match verdict(&Header { name: known, raw_name: name, value }) {
+        HeaderRule::Pass => true,
+        HeaderRule::Restricted(trust) => trust.allows(value, between),
+        HeaderRule::Contact | HeaderRule::Options | HeaderRule::Warning | HeaderRule::Stop => false,
+    }
+}
+
+/// Returns whether the sender requests privacy for its identity (RFC 3323 section 4.2, RFC 3325
+/// section 9.3).
+pub fn is_withheld(message: &Message) -> bool {
+    let values = message.header_values(HeaderName::Privacy);
+    let values = values.filter_map(|value| std::str::from_utf8(value).ok());
+    let mut values = values.flat_map(|value| value.split([';', ',']));
+    values.any(|value| {
+        ["id", "user", "header", "session"]
+            .iter()
+            .any(|kind| value.trim().eq_ignore_ascii_case(kind))
+    })
+}
+
+/// Returns whether a header value has its own privacy marker, such as `privacy=full` in Diversion
+/// or `Privacy=history` in History-Info.
+fn withholds(value: &[u8]) -> bool {
+    let value = String::from_utf8_lossy(value).to_ascii_lowercase();
+    let mut parts = value.split("privacy=").skip(1);
+    parts.any(|part| {
+        let part = part.trim_start_matches('"');
+        !(part.starts_with("off") || part.starts_with("none"))
+    })
+}

@@ -1,0 +1,263 @@
+//! The replicated state of one leg, and the identifiers that derive from it.
+
+use holdline_model::{
+    Admission, CallIdentifiers, CallRecord, CseqShift, Dialog, Flow, LegId, LegRecord, Name, Target,
+};
+use holdline_routing::{OurContact, is_sips};
+use holdline_sip::message::{Message, Method};
+
+use crate::dialog::{request_flow, tag_of, with_tag};
+use crate::reach::{PeerReach, TrunkHosts};
+
+/// The part of a call's record that belongs to one leg.
+#[derive(Clone, Copy, Debug)]
+pub struct LegView<'a> {
+    pub id: LegId,
+    /// `None` for the inbound leg.
+    pub target: Option<&'a Target>,
+    /// `None` once the leg has been removed. Its peer may still send late responses.
+    pub record: Option<&'a LegRecord>,
+    pub(crate) identifiers: CallIdentifiers,
+    pub(crate) admission: &'a Admission,
+}
+
+/// Identifies a request of ours within its leg. It is encoded in the Via branch, which an INVITE
+/// shares with its CANCEL and with the ACK of its failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestKind {
+    /// The initial INVITE.
+    Invite,
+    /// An in-dialog request with another leg's content, and our CSeq number for it.
+    Relayed(u32),
+    /// A probe or re-INVITE of our own, with its CSeq number.
+    Own(u32),
+    /// A BYE, with its CSeq number.
+    Bye(u32),
+    /// The BYE in a surplus dialog, with a hash of the peer's tag.
+    Fork(u64),
+}
+
+impl RequestKind {
+    /// Parses one of our branches. Returns `None` for the branch of an ACK, which has no response.
+    #[must_use]
+    pub fn from_branch(branch: &str) -> Option<(LegId, Self)> {
+        let (kind, rest) = branch.split_once('.')?.1.split_at_checked(1)?;
+        let outbound = |index: &str| index.parse().ok().map(LegId::Outbound);
+        if let Some((target, hash)) = rest.split_once('.').filter(|_| kind == "y") {
+            return Some((outbound(target)?, Self::Fork(u64::from_str_radix(hash, 16).ok()?)));
+        }
+        if kind == "i" {
+            return Some((outbound(rest)?, Self::Invite));
+        }
+        let (leg, cseq) = rest.split_once('-')?;
+        let leg = if leg == "a" { LegId::Inbound } else { outbound(leg.strip_prefix('b')?)? };
+        let kind = match kind {
+            "p" => Self::Relayed,
+            "q" => Self::Own,
+            "y" => Self::Bye,
+            _ => return None,
+        };
+        Some((leg, kind(cseq.parse().ok()?)))
+    }
+
+    /// Returns the CSeq number of an in-dialog request.
+    #[must_use]
+    pub const fn cseq(self) -> Option<u32> {
+        match self {
+            Self::Relayed(cseq) | Self::Own(cseq) | Self::Bye(cseq) => Some(cseq),
+            Self::Invite | Self::Fork(_) => None,
+        }
+    }
+}
+
+impl<'a> LegView<'a> {
+    /// Selects one leg of a call.
+    #[must_use]
+    pub fn of(call: &'a CallRecord, id: LegId) -> Self {
+        let (identifiers, admission) = (call.identifiers(), &call.admission);
+        Self { id, target: call.target(id), record: call.leg(id), identifiers, admission }
+    }
+
+    /// Returns the confirmed dialog.
+    #[must_use]
+    pub fn dialog(&self) -> Option<&'a Dialog> {
+        self.record?.dialog.as_deref()
+    }
+
+    /// Returns the peer's trunk.
+    #[must_use]
+    pub fn trunk(&self) -> &'a Name {
+        self.target.map_or(&self.admission.trunk, |target| &target.trunk)
+    }
+
+    /// Returns the flow of the initial INVITE.
+    #[must_use]
+    pub fn invite_flow(&self) -> Flow {
+        self.target.map_or(self.admission.flow, |target| target.flow)
+    }
+
+    /// Returns the CSeq number of the initial INVITE. It increases from target to target, so that a
+    /// retry with credentials is in order.
+    #[must_use]
+    pub fn invite_cseq(&self) -> u32 {
+        match self.id {
+            LegId::Inbound => self.admission.cseq,
+            LegId::Outbound(index) => u32::from(index) + 1,
+        }
+    }
+
+    /// Returns the policy that restricts the peer's next hop.
+    #[must_use]
+    pub fn reach(&self, hosts: Option<TrunkHosts<'a>>) -> PeerReach<'a> {
+        PeerReach { party: self.trunk(), hosts }
+    }
+
+    /// Returns our address as the peer of a dialog knows it.
+    #[must_use]
+    pub fn contact(&self, dialog: &Dialog) -> OurContact {
+        let flow = self.admission.as_advertised(dialog.flow);
+        OurContact { flow, secure: is_sips(&self.admission.to) }
+    }
+
+    /// Builds the dialog in which we are the UAS (RFC 3261 section 12.1.1).
+    #[must_use]
+    pub fn inbound_dialog(
+        &self,
+        invite: &Message,
+        tag: &str,
+        hosts: Option<TrunkHosts<'a>>,
+    ) -> Dialog {
+        let route_set: Vec<String> =
+            invite.record_routes().into_iter().map(str::to_owned).collect();
+        let remote_target = invite.contact_uri().unwrap_or(invite.from().uri).to_owned();
+        self.retargeted(Dialog {
+            call_id: self.admission.call_id.clone(),
+            local: with_tag(&invite.to(), tag),
+            remote: invite.from().text().into_owned(),
+            local_cseq: 0,
+            own_cseq: 0,
+            shift: CseqShift::of(0),
+            remote_cseq: invite.cseq().number,
+            flow: request_flow(&route_set, &remote_target, self.admission.flow, self.reach(hosts)),
+            remote_target,
+            route_set,
+        })
+    }
+
+    /// Builds the dialog that a response to our INVITE creates (section 12.1.2). Returns `None` for
+    /// a leg without a target.
+    #[must_use]
+    pub fn outbound_dialog(
+        &self,
+        response: &Message,
+        hosts: Option<TrunkHosts<'a>>,
+    ) -> Option<Dialog> {
+        let target = self.target?;
+        let route_set: Vec<String> =
+            response.record_routes().into_iter().rev().map(str::to_owned).collect();
+        let remote_target = response.contact_uri().unwrap_or(&target.uri).to_owned();
+        let cseq = self.invite_cseq();
+        Some(Dialog {
+            call_id: self.identifiers.call_id(target.party),
+            local: self.our_from(target),
+            remote: response.to().text().into_owned(),
+            local_cseq: cseq,
+            own_cseq: 0,
+            shift: CseqShift::of(i64::from(cseq) - i64::from(self.admission.cseq)),
+            remote_cseq: 0,
+            flow: request_flow(&route_set, &remote_target, target.flow, self.reach(hosts)),
+            remote_target,
+            route_set,
+        })
+    }
+
+    /// Applies the remote target that an UPDATE has set in the early dialog, if any.
+    #[must_use]
+    pub fn retargeted(&self, mut dialog: Dialog) -> Dialog {
+        let session = self.record.and_then(|leg| leg.session.as_ref());
+        if let Some(target) = session.and_then(|session| session.early_target.as_ref()) {
+            dialog.retarget(target);
+        }
+        dialog
+    }
+
+    /// Returns whether a request has this leg's Call-ID and tags. Until the dialog is confirmed,
+    /// there may be several early ones. The Request-URI is not checked, because some peers ignore
+    /// our Contact.
+    #[must_use]
+    pub fn is_dialog_of(&self, request: &Message) -> bool {
+        let (ours, theirs) = (request.to().tag, request.from().tag.unwrap_or_default());
+        match (self.dialog(), self.target) {
+            (Some(dialog), _) => is_named(dialog, request.call_id(), ours, theirs),
+            (None, Some(target)) => self.is_of_party(target, request.call_id(), ours),
+            (None, None) => {
+                request.call_id() == self.admission.call_id && theirs == self.admission.from_tag
+            }
+        }
+    }
+
+    /// Returns whether a response has the Call-ID, tags and CSeq number of our request (sections
+    /// 8.1.3 and 12.2.1). `dialog` is the one in which an in-dialog request was sent.
+    #[must_use]
+    pub fn is_response_to(
+        &self,
+        kind: RequestKind,
+        dialog: Option<&Dialog>,
+        response: &Message,
+    ) -> bool {
+        let (call_id, ours, number) =
+            (response.call_id(), response.from().tag, response.cseq().number);
+        let is_of_party = || self.target.is_some_and(|it| self.is_of_party(it, call_id, ours));
+        match (kind, dialog) {
+            (RequestKind::Invite, _) => is_of_party() && number == self.invite_cseq(),
+            (_, None) => false,
+            // A PRACK goes to the fork that sent the provisional response, which may be another
+            // dialog.
+            _ if *response.method() == Method::Prack => is_of_party(),
+            (_, Some(dialog)) => {
+                is_named(dialog, call_id, ours, response.to().tag.unwrap_or_default())
+                    && kind.cseq().is_none_or(|cseq| cseq == number)
+            }
+        }
+    }
+
+    fn is_of_party(&self, target: &Target, call_id: &str, ours: Option<&str>) -> bool {
+        call_id == self.identifiers.call_id(target.party)
+            && ours == Some(self.identifiers.outbound_tag(target.party).as_str())
+    }
+
+    /// Returns our From on an outbound leg, with the tag.
+    pub(crate) fn our_from(&self, target: &Target) -> String {
+        let from = target.from.as_ref().unwrap_or(&self.admission.caller_id);
+        [from, ";tag=", &self.identifiers.outbound_tag(target.party)].concat()
+    }
+
+    pub(crate) fn branch(&self, kind: RequestKind) -> String {
+        let (leg, index) = (self.id, self.invite_cseq().saturating_sub(1));
+        self.identifiers.branch(&match kind {
+            RequestKind::Invite => format!("i{index}"),
+            RequestKind::Relayed(cseq) => format!("p{leg}-{cseq}"),
+            RequestKind::Own(cseq) => format!("q{leg}-{cseq}"),
+            RequestKind::Bye(cseq) => format!("y{leg}-{cseq}"),
+            RequestKind::Fork(hash) => format!("y{index}.{hash:016x}"),
+        })
+    }
+
+    /// Returns the branch for the ACK of a 2xx, which is a transaction of its own.
+    pub(crate) fn ack_branch(&self, kind: RequestKind) -> String {
+        let (leg, index) = (self.id, self.invite_cseq().saturating_sub(1));
+        self.identifiers.branch(&match kind {
+            RequestKind::Invite => format!("a{index}"),
+            RequestKind::Fork(hash) => format!("a{index}.{hash:016x}"),
+            RequestKind::Relayed(cseq) | RequestKind::Own(cseq) | RequestKind::Bye(cseq) => {
+                format!("k{leg}-{cseq}")
+            }
+        })
+    }
+}
+
+fn is_named(dialog: &Dialog, call_id: &str, ours: Option<&str>, theirs: &str) -> bool {
+    call_id == dialog.call_id
+        && ours == tag_of(&dialog.local)
+        && theirs == tag_of(&dialog.remote).unwrap_or_default()
+}

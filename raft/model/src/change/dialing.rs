@@ -1,0 +1,220 @@
+//! The effects of admitting a call and of dialing a party on the call's record.
+
+use bytes::Bytes;
+
+use crate::command::{Accepted, Admit, Attempt, BranchFailed, Early, Fail};
+use crate::limit::LimitPermit;
+use crate::record::{
+    AckBody, Admission, CallRecord, Controller, CseqShift, Dial, EarlyState, HangupBy, LegId,
+    LegRecord, LegState, Phase, ReliableProvisional, Sdp, Side, TrunkAttempts,
+};
+use crate::{CallId, Epoch, Millis, Step};
+
+impl CallRecord {
+    /// Builds the record for an admission. Apply stores it, and the call's owner keeps its own
+    /// copy.
+    #[must_use]
+    pub fn admitted(call: CallId, step: Step, epoch: Epoch, at: Millis, admit: &Admit) -> Self {
+        let inbound = admit.callee.is_none().then_some(LegId::Inbound);
+        let mut record = Self {
+            call,
+            step,
+            epoch,
+            admit_epoch: epoch,
+            phase: Phase::Inviting,
+            admission: Admission {
+                at,
+                utc_offset: admit.utc_offset,
+                tenant: admit.tenant.clone(),
+                trunk: admit.trunk.clone(),
+                from: admit.from.clone(),
+                to: admit.to.clone(),
+                caller_id: admit.caller_id.clone(),
+                call_id: admit.call_id.clone(),
+                from_tag: admit.from_tag.clone(),
+                cseq: admit.cseq,
+                branch: admit.branch.clone(),
+                flow: admit.flow,
+                demand: admit.demand.clone(),
+                permit: LimitPermit::default(),
+                timer: admit.timer,
+                advertised: admit.advertised.clone(),
+                signing_key: admit.signing_key,
+                redirect: admit.redirect.clone(),
+                terms: admit.terms.clone(),
+            },
+            // Most calls never have more than two legs.
+            legs: Vec::with_capacity(2),
+            controller: admit.callee.clone().map_or(Controller::Bridge, Controller::Originate),
+            ends: [inbound, None],
+            invite: admit.invite.clone(),
+            targets: admit.targets.clone(),
+            attempt: 0,
+            attempts: TrunkAttempts::default(),
+            answer_by: admit.answer_by,
+            cancel: None,
+            best: None,
+            answer: None,
+            end: None,
+            merged: Vec::new(),
+        };
+        record.legs.extend(inbound.map(LegRecord::new));
+        record.start_round(0);
+        record
+    }
+
+    /// Records the conditions under which the limits admitted the call.
+    pub fn set_permit(&mut self, permit: &LimitPermit) {
+        self.start_round(permit.first);
+        self.admission.permit = permit.clone();
+    }
+
+    /// Replaces the pending legs with those of the round that starts at `first`.
+    pub(crate) fn start_round(&mut self, first: u16) {
+        self.legs.retain(|leg| leg.pending_target().is_none());
+        self.legs.extend(self.round_from(first).map(LegId::Outbound).map(LegRecord::new));
+        self.set_attempt(first);
+    }
+
+    /// Moves to another target. Until the call is answered, that target is the end being dialed.
+    pub(crate) fn set_attempt(&mut self, attempt: u16) {
+        self.attempt = attempt;
+        let side = match self.controller {
+            Controller::Originate(_) => Side::Caller,
+            Controller::Bridge | Controller::Join(_) => Side::Callee,
+        };
+        if self.answer.is_none() {
+            *side.of_mut(&mut self.ends) = Some(LegId::Outbound(attempt));
+        }
+    }
+
+    /// Starts dialing another party. The untried targets of the previous one are discarded.
+    pub(crate) fn dialed(&mut self, change: &Dial) {
+        let first = self.round().end;
+        self.targets.truncate(usize::from(first));
+        self.targets.extend(change.targets.iter().cloned());
+        (self.invite, self.answer_by) = (change.invite.clone(), change.answer_by);
+        self.controller = Controller::Join(change.side);
+        self.start_round(first);
+    }
+
+    /// Starts the next round. Of the previous round, only the best failure is kept.
+    pub(crate) fn attempted(&mut self, change: &Attempt) {
+        let at = usize::from(change.index).min(self.targets.len());
+        self.targets.splice(at..at, change.targets.iter().cloned());
+        self.best = change.best.clone().or(self.best.take());
+        self.start_round(change.index);
+    }
+
+    /// Records a provisional response. A response without SDP never replaces one with SDP, because
+    /// the caller may already be receiving early media.
+    pub(crate) fn record_provisional(&mut self, change: &Early) {
+        let Early { attempt, status, response, rseq } = change.clone();
+        if let Some((rseq, caller)) = rseq.zip(self.leg_mut(LegId::Inbound)) {
+            let reliable =
+                ReliableProvisional { attempt, rseq, response: response.clone(), acked: false };
+            caller.session.get_or_insert_default().reliable.push(reliable);
+        }
+        self.update_leg(LegId::Outbound(attempt), |leg| {
+            let before = leg.early.take().filter(|_| response.is_empty());
+            let response = before.map_or(response, |before| before.response);
+            leg.early = Some(Box::new(EarlyState { status, response }));
+        });
+    }
+
+    /// Records the failure of one branch of a parallel fork.
+    pub(crate) fn branch_failed(&mut self, change: &BranchFailed) {
+        self.legs.retain(|leg| leg.pending_target() != Some(change.attempt));
+        self.best = change.best.clone().map(Box::new).or(self.best.take());
+    }
+
+    /// Records a target's 2xx, and marks the other targets of its round for cancellation.
+    pub(crate) fn target_answered(&mut self, change: &Accepted, state: LegState) {
+        let offer = Sdp::in_message(&self.invite);
+        let response = &change.response;
+        self.update_leg(LegId::Outbound(change.attempt), |leg| {
+            // An exchange in the early dialog is more recent than the INVITE and its 2xx.
+            if leg.sdp.local.is_empty() {
+                leg.sdp.local = offer;
+            }
+            let early = leg.early.iter().map(|early| &early.response);
+            for message in [response].into_iter().chain(early) {
+                if leg.sdp.remote.is_empty() {
+                    leg.sdp.remote = Sdp::in_message(message);
+                }
+            }
+            leg.confirm(&change.dialog, state);
+        });
+        self.cancel_pending();
+        self.set_attempt(change.attempt);
+        self.best = None;
+    }
+
+    /// Records the 2xx of a party that the switch dialed by itself.
+    pub(crate) fn accepted(&mut self, change: &Accepted) {
+        let is_first = matches!(self.controller, Controller::Originate(_));
+        let state = if is_first { LegState::Connected } else { LegState::Joining };
+        self.target_answered(change, state);
+        self.invite = Bytes::new();
+        self.legs.iter_mut().flat_map(|leg| &mut leg.session).for_each(|it| it.offers = 0);
+    }
+
+    /// Makes the joining leg the end on `side`, and releases the leg that it replaces. `answer` is
+    /// the SDP with which the other end has accepted it.
+    pub(crate) fn joined(&mut self, side: Side, answer: &Bytes) {
+        let Some((new, other)) = self.joining().map(|leg| leg.id).zip(self.end_leg(side.other()))
+        else {
+            return;
+        };
+        if let Some(old) = side.of_mut(&mut self.ends).replace(new).filter(|old| *old != new) {
+            self.update_leg(old, LegRecord::release);
+        }
+        self.update_leg(new, |leg| {
+            leg.state = LegState::Connected;
+            if leg.sdp.local.is_empty() {
+                leg.sdp.local = answer.clone();
+                leg.ack = Some(Box::new(AckBody::Sdp(answer.clone())));
+            }
+        });
+        for (from, to) in [(new, other), (other, new)] {
+            let seen = self.dialog(from).map_or(0, |dialog| dialog.remote_cseq);
+            if let Some(dialog) = self.leg_mut(to).and_then(|leg| leg.dialog.as_mut()) {
+                dialog.skip_uncommitted();
+                dialog.shift = CseqShift::of(i64::from(dialog.local_cseq) + 1 - i64::from(seen));
+            }
+        }
+        self.controller = Controller::Bridge;
+    }
+
+    /// Ends dialing without a new party.
+    pub(crate) fn stop_dialing(&mut self, fail: &Fail, at: Millis) {
+        let may_ring = self.is_given_up() && self.held_until(at).is_none();
+        if let Some(dialog) = fail.late_answer.as_deref() {
+            let id = LegId::Outbound(fail.attempt);
+            self.update_leg(id, |leg| leg.confirm(dialog, LegState::Releasing));
+        } else if !may_ring {
+            self.legs.retain(|leg| leg.pending_target().is_none());
+        }
+        self.cancel_pending();
+        for leg in self.legs.iter_mut().filter(|leg| leg.state == LegState::Joining) {
+            leg.abandon(fail.by == HangupBy::Callee);
+        }
+    }
+
+    pub(crate) fn cancel_pending(&mut self) {
+        for leg in self.legs.iter_mut().filter(|leg| leg.pending_target().is_some()) {
+            (leg.state, leg.early, leg.sdp) = (LegState::Canceling, None, Sdp::default());
+        }
+    }
+}
+
+impl LegRecord {
+    /// Gives up a leg that was never connected. An offer in its 2xx still needs an answer (RFC 3261
+    /// section 13.2.2.4).
+    pub(crate) fn abandon(&mut self, has_hung_up: bool) {
+        if self.sdp.local.is_empty() && !self.sdp.remote.is_empty() {
+            self.ack = Some(Box::new(AckBody::Sdp(Sdp::rejecting(&self.sdp.remote))));
+        }
+        self.state = if has_hung_up { LegState::Closed } else { LegState::Releasing };
+    }
+}

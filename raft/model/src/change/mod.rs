@@ -1,0 +1,179 @@
+//! The effect of a committed change on a call's record. `raft/apply` uses this after validating the
+//! change, and the call's owner uses it to keep its own copy identical.
+
+mod dialing;
+mod session;
+
+use bytes::Bytes;
+
+use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Sdp, Side};
+use crate::{
+    CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail, HangupBy,
+    Millis, OfferAnswered, Phase, limits,
+};
+
+impl CallRecord {
+    /// Applies the fields that every command carries: the step, the epoch and the attempts.
+    pub fn advance(&mut self, command: &CallCommand) {
+        (self.step, self.epoch) = (command.step, command.epoch);
+        if let Some(attempts) = &command.attempts {
+            self.attempts.clone_from(attempts);
+        }
+    }
+
+    /// Applies a change proposed at `at`. `cdr` is the ID of the CDR if the change ends the call.
+    pub fn change(&mut self, change: &CallChange, at: Millis, cdr: CdrId) {
+        match change {
+            // The record was built from the admission.
+            CallChange::Admit(_) => {}
+            CallChange::Dial(dial) => self.dialed(dial),
+            CallChange::Attempt(attempt) => self.attempted(attempt),
+            CallChange::Early(early) => self.record_provisional(early),
+            CallChange::BranchFailed(change) => self.branch_failed(change),
+            // The first cause wins.
+            CallChange::Cancel(cancel) => _ = self.cancel.get_or_insert(cancel.cause),
+            CallChange::Answer(answer) => self.answered(answer, at),
+            CallChange::Accepted(accepted) => self.accepted(accepted),
+            CallChange::AckSeen(ack) => self.acked(ack),
+            CallChange::Reinviting(change) => self.reinviting(change),
+            CallChange::Reinvited(change) => self.reinvited(change, at),
+            CallChange::ReinviteAcked { from, ack } => self.reinvite_acked(*from, ack),
+            CallChange::Updated(change) => self.updated(change),
+            CallChange::Retargeted { leg, target } => self.retargeted(*leg, target),
+            CallChange::CseqAdvanced(exchange) => self.advance_cseq(*exchange),
+            CallChange::Pracked(change) => self.pracked(change),
+            CallChange::LocalRequest(it) => {
+                self.update_leg(it.to, |leg| leg.local_request_sent(it))
+            }
+            CallChange::Offer(it) => self.update_leg(it.request.to, |leg| leg.offering(it)),
+            CallChange::OfferAnswered(change) => self.offer_answered(change, at),
+            CallChange::Released => self.legs.retain(|leg| !leg.is_leaving()),
+            CallChange::Merged(copy) => {
+                self.merged.insert(0, *copy);
+                self.merged.truncate(limits::MAX_MERGED);
+            }
+            CallChange::Verified(until) => {
+                if let Some(answer) = &mut self.answer {
+                    answer.verified_at = answer.verified_at.max(*until);
+                }
+            }
+            CallChange::DialFailed(fail) => {
+                self.stop_dialing(fail, at);
+                (self.controller, self.invite) = (Controller::Bridge, Bytes::new());
+                (self.cancel, self.best) = (None, None);
+            }
+            CallChange::Fail(fail) => self.failed(fail, at, cdr),
+            CallChange::End(end) => self.ended(end, at, cdr),
+        }
+    }
+
+    /// Connects the caller to the target that answered.
+    fn answered(&mut self, change: &CalleeAnswer, at: Millis) {
+        self.target_answered(&change.callee, LegState::Connected);
+        let callee = self.leg(LegId::Outbound(change.callee.attempt));
+        let Sdp { local, remote, .. } = callee.map(|leg| leg.sdp.clone()).unwrap_or_default();
+        self.update_leg(LegId::Inbound, |leg| {
+            leg.confirm(&change.caller, LegState::Connected);
+            (leg.sdp.local, leg.sdp.remote) = (remote, local);
+        });
+        self.phase = Phase::Answered;
+        self.answer = Some(Box::new(AnswerState {
+            at,
+            verified_at: at,
+            response: change.callee.response.clone(),
+            end_by: change.end_by,
+            session_by: change.session_by,
+        }));
+    }
+
+    /// Confirms the call, and discards the messages that were needed to retransmit the 2xx.
+    fn acked(&mut self, ack: &Bytes) {
+        self.phase = Phase::Confirmed;
+        self.discard_setup();
+        if !ack.is_empty() {
+            let callee = LegId::Outbound(self.attempt);
+            self.relay_sdp(LegId::Inbound, callee, &Sdp::in_message(ack));
+            self.update_leg(callee, |leg| leg.ack = Some(Box::new(AckBody::Relayed(ack.clone()))));
+        }
+    }
+
+    fn discard_setup(&mut self) {
+        self.invite = Bytes::new();
+        if let Some(answer) = &mut self.answer {
+            answer.response = Bytes::new();
+        }
+    }
+
+    /// Records the final response to our own re-INVITE, which completes a join if the offer was the
+    /// joining leg's. A call that the switch originated counts as answered from then on.
+    fn offer_answered(&mut self, change: &OfferAnswered, at: Millis) {
+        let accepted = self.leg_mut(change.leg).and_then(|leg| leg.offer_answered(change));
+        let is_joined = accepted.zip(self.joining()).is_some_and(|(it, leg)| it.of == leg.id)
+            && self.cancel.is_none();
+        let (Controller::Join(side), true) = (&self.controller, is_joined) else { return };
+        self.joined(*side, &change.sdp);
+        let longest = self.terms().and_then(|terms| terms.max_duration);
+        let (end_by, response) = (longest.map(|longest| at + longest), Bytes::new());
+        let first = AnswerState { at, verified_at: at, response, end_by, session_by: None };
+        // A session timer was negotiated between the previous ends.
+        self.answer.get_or_insert_with(|| Box::new(first)).session_by = None;
+        self.phase = Phase::Confirmed;
+    }
+
+    /// Ends an unanswered call.
+    pub fn failed(&mut self, change: &Fail, at: Millis, cdr: CdrId) {
+        self.stop_dialing(change, at);
+        self.set_attempt(change.attempt);
+        if let Some(caller) = self.end_leg(Side::Caller) {
+            self.update_leg(caller, |leg| match leg.state {
+                LegState::Connected if change.by != HangupBy::Caller => leg.release(),
+                LegState::Connected | LegState::Inviting => leg.state = LegState::Closed,
+                _ => {}
+            });
+        }
+        let Fail { by, cause, response, .. } = change.clone();
+        self.finish(EndState { at, by, cause, response, ack_timed_out: false, cdr });
+    }
+
+    fn ended(&mut self, end: &End, at: Millis, cdr: CdrId) {
+        // A caller that has not sent its ACK may not have received the 2xx, and must not be sent a
+        // BYE before it has (RFC 3261 section 15). Keep the messages needed to retransmit the 2xx.
+        let is_answer_owed =
+            self.phase == Phase::Answered && end.byes.iter().any(|(leg, _)| *leg == LegId::Inbound);
+        if !is_answer_owed {
+            self.discard_setup();
+        }
+        self.cancel_pending();
+        for leg in &mut self.legs {
+            let bye = end.byes.iter().find(|(id, _)| *id == leg.id);
+            match (leg.state, bye, &mut leg.dialog) {
+                (LegState::Connected, Some((_, cseq)), Some(dialog)) => {
+                    (leg.state, dialog.local_cseq) = (LegState::Releasing, cseq.saturating_sub(1));
+                }
+                (LegState::Connected, _, _) => leg.state = LegState::Closed,
+                (LegState::Joining, _, _) => leg.abandon(false),
+                _ => {}
+            }
+        }
+        if let Some((leg, cseq)) = end.hung_up
+            && let Some(dialog) = self.leg_mut(leg).and_then(|leg| leg.dialog.as_mut())
+        {
+            dialog.remote_cseq = cseq;
+        }
+        let End { by, cause, ack_timed_out, .. } = end.clone();
+        self.finish(EndState { at, by, cause, response: Bytes::new(), ack_timed_out, cdr });
+    }
+
+    /// Turns the record into a tombstone. The bodies of our ACKs stay, because a peer that
+    /// retransmits its 2xx must get the same ACK.
+    fn finish(&mut self, end: EndState) {
+        (self.phase, self.end) = (Phase::Finished, Some(Box::new(end)));
+        for leg in &mut self.legs {
+            leg.sdp = Sdp::default();
+            if let Some(session) = &mut leg.session {
+                session.offer = None;
+                session.reinvite.iter_mut().for_each(|reinvite| reinvite.discard_messages());
+            }
+        }
+    }
+}

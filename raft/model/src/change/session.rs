@@ -1,0 +1,166 @@
+//! The effects of in-dialog requests on a call's record.
+
+use bytes::Bytes;
+
+use crate::command::{OfferAnswered, Pracked, Reinvited, Reinviting, Updated};
+use crate::record::{
+    CallRecord, CseqShift, Exchange, LegId, LegRecord, LocalRequest, NewTarget, Offer, Reinvite,
+    Sdp,
+};
+use crate::{Millis, limits};
+
+impl LegRecord {
+    /// Updates the remote target (RFC 3261 section 12.2.1.2).
+    fn retarget(&mut self, target: Option<&NewTarget>) {
+        match (target, &mut self.dialog) {
+            (Some(target), Some(dialog)) => dialog.retarget(target),
+            (Some(_), None) => self.session.get_or_insert_default().early_target = target.cloned(),
+            (None, _) => {}
+        }
+    }
+
+    /// Records a request of our own, so that later requests are relayed with higher CSeq numbers.
+    pub(crate) fn local_request_sent(&mut self, request: &LocalRequest) {
+        let Some(dialog) = &mut self.dialog else { return };
+        dialog.local_cseq = dialog.local_cseq.max(request.cseq);
+        dialog.own_cseq = request.cseq;
+        let least = i64::from(request.cseq) - i64::from(request.seen);
+        let CseqShift { after, .. } = dialog.shift;
+        dialog.shift = CseqShift { before: after, pivot: request.seen, after: after.max(least) };
+    }
+
+    pub(crate) fn offering(&mut self, offer: &Offer) {
+        self.local_request_sent(&offer.request);
+        self.session.get_or_insert_default().offer = Some(offer.clone());
+    }
+
+    /// Records the final response to our own re-INVITE. Returns the offer if it was accepted.
+    pub(crate) fn offer_answered(&mut self, change: &OfferAnswered) -> Option<Offer> {
+        let session = self.session.as_mut()?;
+        let offer = session.offer.take()?;
+        session.offers = session.offers.saturating_add(1);
+        if change.status >= 300 {
+            // Only these two invite a retry (RFC 3261 section 14.1).
+            if !matches!(change.status, 491 | 500) {
+                session.offers = limits::MAX_OFFERS;
+            }
+            return None;
+        }
+        self.retarget(change.target.as_ref());
+        self.sdp.owns_origin |= offer.sdp != self.sdp.local;
+        self.sdp.local = offer.sdp.clone();
+        self.sdp.received(&change.sdp);
+        Some(offer)
+    }
+}
+
+impl CallRecord {
+    /// Records a relayed re-INVITE that has no final response yet.
+    pub(crate) fn reinviting(&mut self, change: &Reinviting) {
+        let Reinviting { exchange, flow, request } = change.clone();
+        self.advance_cseq(exchange);
+        self.update_leg(exchange.from, |leg| {
+            let session = leg.session.get_or_insert_default();
+            let last = session.reinvite.take().filter(|last| !last.is_pending());
+            if let Some(mut last) = last.filter(|last| last.exchange.cseq != exchange.cseq) {
+                last.discard_messages();
+                session.previous = Some(last);
+            }
+            let (response, ack) = (Bytes::new(), Bytes::new());
+            let (status, answered_at, acked) = (0, Millis::default(), false);
+            session.reinvite = Some(Reinvite {
+                exchange,
+                flow,
+                request,
+                status,
+                response,
+                answered_at,
+                acked,
+                ack,
+            });
+        });
+    }
+
+    /// Records the final response to a re-INVITE. A failure leaves the session unchanged.
+    pub(crate) fn reinvited(&mut self, change: &Reinvited, at: Millis) {
+        let Reinviting { exchange, request, .. } = &change.reinvite;
+        self.reinviting(&change.reinvite);
+        if let Some(reinvite) = self.leg_mut(exchange.from).and_then(LegRecord::reinvite_mut) {
+            (reinvite.status, reinvite.answered_at) = (change.status, at);
+            reinvite.response = change.response.clone();
+        }
+        if change.status >= 300 {
+            return;
+        }
+        // A peer that accepts a re-INVITE has completed its own (RFC 3261 section 14.2).
+        let crossed = self.leg_mut(exchange.to).and_then(LegRecord::reinvite_mut);
+        if let Some(crossed) = crossed.filter(|crossed| !crossed.is_pending()) {
+            crossed.discard_messages();
+            crossed.acked = true;
+        }
+        let sdp = [request, &change.response].map(|message| Sdp::in_message(message));
+        let (targets, session_by) = (change.targets.clone(), change.session_by);
+        self.updated(&Updated { exchange: *exchange, targets, sdp, session_by });
+    }
+
+    /// Records the ACK of the re-INVITE that arrived on a leg.
+    pub(crate) fn reinvite_acked(&mut self, from: LegId, ack: &Bytes) {
+        let Some(reinvite) = self.leg_mut(from).and_then(LegRecord::reinvite_mut) else { return };
+        reinvite.discard_messages();
+        (reinvite.acked, reinvite.ack) = (true, ack.clone());
+        let to = reinvite.exchange.to;
+        self.relay_sdp(from, to, &Sdp::in_message(ack));
+    }
+
+    /// Records the 2xx to a target refresh request.
+    pub(crate) fn updated(&mut self, change: &Updated) {
+        let Updated { exchange: Exchange { from, to, .. }, targets, sdp: [offer, answer], .. } =
+            change;
+        self.advance_cseq(change.exchange);
+        self.relay_sdp(*from, *to, offer);
+        self.relay_sdp(*to, *from, answer);
+        for (leg, target) in [*from, *to].into_iter().zip(targets) {
+            self.update_leg(leg, |leg| leg.retarget(target.as_ref()));
+        }
+        if let Some(answer) = &mut self.answer {
+            answer.session_by = change.session_by;
+        }
+    }
+
+    /// Records the new remote target in the 2xx to a request of our own.
+    pub(crate) fn retargeted(&mut self, leg: LegId, target: &NewTarget) {
+        self.update_leg(leg, |leg| leg.retarget(Some(target)));
+    }
+
+    /// Records the caller's PRACK.
+    pub(crate) fn pracked(&mut self, change: &Pracked) {
+        let index = usize::try_from(change.rseq).unwrap_or(usize::MAX).wrapping_sub(1);
+        let session = self.leg_mut(LegId::Inbound).and_then(|leg| leg.session.as_mut());
+        let Some(reliable) = session.and_then(|it| it.reliable.get_mut(index)) else { return };
+        reliable.acked = true;
+        let (to, [request, response]) = (LegId::Outbound(reliable.attempt), &change.sdp);
+        self.relay_sdp(LegId::Inbound, to, request);
+        self.relay_sdp(to, LegId::Inbound, response);
+    }
+
+    /// Advances the CSeq numbers of both dialogs for a relayed request.
+    pub(crate) fn advance_cseq(&mut self, exchange: Exchange) {
+        if let Some(dialog) = self.leg_mut(exchange.from).and_then(|leg| leg.dialog.as_mut()) {
+            dialog.remote_cseq = dialog.remote_cseq.max(exchange.cseq);
+        }
+        if let Some(dialog) = self.leg_mut(exchange.to).and_then(|leg| leg.dialog.as_mut()) {
+            dialog.local_cseq = dialog.local_cseq.max(exchange.sent_cseq);
+        }
+    }
+
+    /// Records SDP that was relayed from one leg to another.
+    pub(crate) fn relay_sdp(&mut self, from: LegId, to: LegId, sdp: &Bytes) {
+        self.update_leg(from, |leg| leg.sdp.received(sdp));
+        self.update_leg(to, |leg| {
+            leg.sdp.sent(sdp);
+            if let Some(session) = leg.session.as_mut().filter(|_| !sdp.is_empty()) {
+                session.offers = 0;
+            }
+        });
+    }
+}

@@ -1,0 +1,111 @@
+//! Dialing a party (RFC 3261 section 16.7): one outbound leg for each target that is tried.
+//!
+//! A *round* is a group of targets tried in parallel. With serial forking, each round has one
+//! target. While a party is being dialed, the call's `attempt` is the first target of the current
+//! round. After a 2xx, even a late one, `attempt` is the target that sent it.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::Millis;
+use crate::record::{
+    CallRecord, Controller, EarlyState, LegId, LegRecord, LegState, Phase, Side, Target,
+};
+
+/// A party that the switch dials by itself, and connects to the opposite end of the call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Dial {
+    /// The end that the party takes.
+    pub side: Side,
+    /// An INVITE with the headers and the body that the targets receive.
+    pub invite: Bytes,
+    /// The targets in order of preference. There is at least one.
+    pub targets: Vec<Target>,
+    /// The time at which the party is given up if it is not yet connected.
+    pub answer_by: Millis,
+}
+
+/// A failure response that may become the outcome of dialing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BranchFailure {
+    /// The index of the target that sent it.
+    pub attempt: u16,
+    /// The status code.
+    pub status: u16,
+    /// The response as received, or empty if the target timed out.
+    pub response: Bytes,
+}
+
+impl CallRecord {
+    /// Returns the target indexes of the current round.
+    #[must_use]
+    pub fn round(&self) -> Range<u16> {
+        self.round_from(self.attempt)
+    }
+
+    /// Returns the target indexes of the round that starts at `first`.
+    #[must_use]
+    pub fn round_from(&self, first: u16) -> Range<u16> {
+        let rest = self.targets.iter().skip(usize::from(first));
+        let parallel = rest.skip(1).take_while(|target| target.parallel).count();
+        let is_there = usize::from(first) < self.targets.len();
+        let count = if is_there { parallel.saturating_add(1) } else { 0 };
+        first..first.saturating_add(u16::try_from(count).unwrap_or(u16::MAX))
+    }
+
+    /// Returns whether a target is part of a parallel fork.
+    #[must_use]
+    pub fn is_branch(&self, attempt: u16) -> bool {
+        let parallel = |index: usize| self.targets.get(index).is_some_and(|target| target.parallel);
+        parallel(usize::from(attempt)) || parallel(usize::from(attempt).saturating_add(1))
+    }
+
+    /// Returns the targets that may still answer.
+    pub fn pending(&self) -> impl Iterator<Item = u16> + '_ {
+        self.legs.iter().filter_map(LegRecord::pending_target)
+    }
+
+    /// Returns whether a target may still answer.
+    #[must_use]
+    pub fn is_pending(&self, attempt: u16) -> bool {
+        self.pending().any(|other| other == attempt)
+    }
+
+    /// Returns whether a party is being dialed or joined.
+    #[must_use]
+    pub const fn is_dialing(&self) -> bool {
+        matches!(
+            (self.phase, &self.controller),
+            (Phase::Inviting, _) | (Phase::Confirmed, Controller::Join(_))
+        )
+    }
+
+    /// Returns whether dialing was canceled, or declined with a 6xx.
+    #[must_use]
+    pub fn is_given_up(&self) -> bool {
+        self.cancel.is_some() || self.best.as_ref().is_some_and(|best| best.status >= 600)
+    }
+
+    /// Returns the time until which a limit delays the first INVITE, if that is after `now`.
+    #[must_use]
+    pub fn held_until(&self, now: Millis) -> Option<Millis> {
+        let permit = &self.admission.permit;
+        let until = self.admission.at.plus_ms(permit.hold_ms);
+        let is_silent = || self.legs.iter().all(|leg| leg.early.is_none() && leg.dialog.is_none());
+        (until > now && self.attempt == permit.first && is_silent()).then_some(until)
+    }
+
+    /// Returns the last provisional response of a target.
+    #[must_use]
+    pub fn early_of(&self, attempt: u16) -> Option<&EarlyState> {
+        self.leg(LegId::Outbound(attempt))?.early.as_deref()
+    }
+
+    /// Returns the leg that has answered and is not yet connected to the other end.
+    #[must_use]
+    pub fn joining(&self) -> Option<&LegRecord> {
+        self.legs.iter().find(|leg| leg.state == LegState::Joining)
+    }
+}

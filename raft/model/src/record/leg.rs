@@ -1,0 +1,153 @@
+//! The record of a leg: one SIP dialog, or the INVITE that may create one.
+
+use std::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::record::{Dialog, Offer, Reinvite, ReliableProvisional, Sdp, SessionState};
+
+/// Identifies a leg within its call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum LegId {
+    /// The leg of the INVITE that created the call.
+    Inbound,
+    /// The leg of our INVITE to the target with this index.
+    Outbound(u16),
+}
+
+impl fmt::Display for LegId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Inbound => f.write_str("a"),
+            Self::Outbound(target) => write!(f, "b{target}"),
+        }
+    }
+}
+
+/// The state of a leg. An outbound leg whose INVITE has failed is removed from its call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LegState {
+    /// The INVITE has no final response.
+    Inviting,
+    /// Our INVITE is no longer wanted, and needs a CANCEL.
+    Canceling,
+    /// The peer has answered, and the other end of the call has not yet accepted its SDP.
+    Joining,
+    /// The leg is one end of the call.
+    Connected,
+    /// The dialog needs our BYE.
+    Releasing,
+    /// Nothing more is sent, except in response to retransmissions.
+    Closed,
+}
+
+/// Everything that a successor needs to continue a leg.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LegRecord {
+    /// The ID of the leg.
+    pub id: LegId,
+    /// The state of the leg.
+    pub state: LegState,
+    /// The last provisional response to our INVITE, until it has a final one.
+    pub early: Option<Box<EarlyState>>,
+    /// The dialog, once a 2xx has confirmed it.
+    pub dialog: Option<Box<Dialog>>,
+    /// The body of our ACK, if the peer's 2xx carried the SDP offer.
+    pub ack: Option<Box<AckBody>>,
+    /// The result of the last offer/answer exchange. It is discarded when the call ends.
+    pub sdp: Sdp,
+    /// The state of re-INVITEs and reliable provisional responses, if there were any.
+    pub session: Option<Box<SessionState>>,
+}
+
+/// The last provisional response to our INVITE.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlyState {
+    /// The status code.
+    pub status: u16,
+    /// The response as received. Empty unless it carried SDP, is reliable, or created an early
+    /// dialog in which a request was relayed.
+    pub response: Bytes,
+}
+
+/// The source of the SDP answer in an ACK.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AckBody {
+    /// The ACK that was received on another leg.
+    Relayed(Bytes),
+    /// A session description.
+    Sdp(Bytes),
+}
+
+impl LegRecord {
+    /// Returns a leg whose INVITE has no response yet.
+    #[must_use]
+    pub fn new(id: LegId) -> Self {
+        let (early, dialog, ack, session) = (None, None, None, None);
+        Self { id, state: LegState::Inviting, early, dialog, ack, sdp: Sdp::default(), session }
+    }
+
+    /// Returns the index of the target if our INVITE may still be answered.
+    #[must_use]
+    pub const fn pending_target(&self) -> Option<u16> {
+        match (self.id, self.state) {
+            (LegId::Outbound(target), LegState::Inviting) => Some(target),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the leg is kept only until its CANCEL or BYE has completed.
+    #[must_use]
+    pub const fn is_leaving(&self) -> bool {
+        matches!(self.state, LegState::Canceling | LegState::Releasing | LegState::Closed)
+    }
+
+    /// Returns the size of the stored messages, in bytes.
+    #[must_use]
+    pub fn stored_bytes(&self) -> usize {
+        let ack =
+            self.ack.as_deref().map_or(0, |(AckBody::Relayed(it) | AckBody::Sdp(it))| it.len());
+        let early = self.early.as_ref().map_or(0, |early| early.response.len());
+        ack + early + self.session.as_deref().map_or(0, SessionState::stored_bytes)
+    }
+
+    /// Returns the peer's most recent committed re-INVITE.
+    #[must_use]
+    pub fn reinvite(&self) -> Option<&Reinvite> {
+        self.session.as_ref()?.reinvite.as_ref()
+    }
+
+    /// Returns our own re-INVITE, until it has a final response.
+    #[must_use]
+    pub fn offer(&self) -> Option<&Offer> {
+        self.session.as_ref()?.offer.as_ref()
+    }
+
+    /// Returns [`SessionState::offers`].
+    #[must_use]
+    pub fn offers(&self) -> u8 {
+        self.session.as_ref().map_or(0, |session| session.offers)
+    }
+
+    /// Returns the reliable provisional responses that we sent, each with our RSeq.
+    pub fn reliable(&self) -> impl Iterator<Item = (u32, &ReliableProvisional)> {
+        (1..).zip(self.session.iter().flat_map(|session| &session.reliable))
+    }
+
+    pub(crate) fn reinvite_mut(&mut self) -> Option<&mut Reinvite> {
+        self.session.as_mut()?.reinvite.as_mut()
+    }
+
+    pub(crate) fn confirm(&mut self, dialog: &Dialog, state: LegState) {
+        (self.dialog, self.state, self.early) = (Some(Box::new(dialog.clone())), state, None);
+    }
+
+    /// Marks the dialog for a BYE whose CSeq number is above all that an owner may have used.
+    pub(crate) fn release(&mut self) {
+        self.state = LegState::Releasing;
+        if let Some(dialog) = &mut self.dialog {
+            dialog.skip_uncommitted();
+        }
+    }
+}

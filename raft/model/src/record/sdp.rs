@@ -1,0 +1,137 @@
+//! The offer/answer state of a leg (RFC 3264).
+//!
+//! SDP is relayed unchanged for as long as a peer receives the descriptions of one other party.
+//! Once the switch has offered another party's SDP, it maintains the `o=` line itself, because a
+//! peer must see one origin whose version increases with every change (section 8).
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The session descriptions that the two parties of a dialog last agreed on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sdp {
+    /// The SDP that we sent. Empty if there is none yet.
+    pub local: Bytes,
+    /// The SDP that the peer sent. Empty if there is none yet.
+    pub remote: Bytes,
+    /// Whether outgoing SDP needs [`Sdp::continued`].
+    pub owns_origin: bool,
+}
+
+impl Sdp {
+    /// Returns the SDP in a SIP message, also from a multipart body. It is empty if there is none.
+    /// The result is a copy, so that it does not keep the message in memory.
+    #[must_use]
+    pub fn in_message(message: &[u8]) -> Bytes {
+        let body = find(message, b"\r\n\r\n").and_then(|at| message.get(at + 4..));
+        Bytes::copy_from_slice(body.and_then(Self::in_body).unwrap_or_default())
+    }
+
+    /// Returns the part of a message body that is SDP.
+    #[must_use]
+    pub fn in_body(body: &[u8]) -> Option<&[u8]> {
+        if body.starts_with(b"v=0") {
+            return Some(body);
+        }
+        let part = body.get(find(body, b"\r\n\r\nv=0")? + 4..)?;
+        part.get(..find(part, b"\r\n--").unwrap_or(part.len()))
+    }
+
+    /// Returns whether two descriptions differ in more than their origin.
+    #[must_use]
+    pub fn differ(one: &[u8], other: &[u8]) -> bool {
+        let described = |sdp| lines(sdp).filter(|line| !line.starts_with(b"o="));
+        !described(one).eq(described(other))
+    }
+
+    /// Returns `next` as the successor of the SDP that we last sent: with the same origin, and the
+    /// next version if anything has changed.
+    #[must_use]
+    pub fn continued(&self, next: &[u8]) -> Bytes {
+        if !Self::differ(&self.local, next) {
+            return self.local.clone();
+        }
+        let Some(origin) = next_origin(&self.local) else { return Bytes::copy_from_slice(next) };
+        join(lines(next).map(|line| if line.starts_with(b"o=") { origin.as_bytes() } else { line }))
+    }
+
+    /// Returns an answer that rejects every stream of an offer (section 6).
+    #[must_use]
+    pub fn rejecting(offer: &[u8]) -> Bytes {
+        let head = ["v=0", "o=- 0 0 IN IP4 0.0.0.0", "s=-", "c=IN IP4 0.0.0.0", "t=0 0"];
+        let streams = lines(offer).filter_map(|line| {
+            let (media, rest) = std::str::from_utf8(line).ok()?.split_once(' ')?;
+            media.starts_with("m=").then_some(format!("{media} 0 {}", rest.split_once(' ')?.1))
+        });
+        join(head.map(str::to_owned).into_iter().chain(streams))
+    }
+
+    /// Records SDP that was sent to the peer, before any change to its origin.
+    pub(crate) fn sent(&mut self, sdp: &Bytes) {
+        if !sdp.is_empty() {
+            self.local = if self.owns_origin { self.continued(sdp) } else { sdp.clone() };
+        }
+    }
+
+    pub(crate) fn received(&mut self, sdp: &Bytes) {
+        if !sdp.is_empty() {
+            self.remote = sdp.clone();
+        }
+    }
+}
+
+/// Returns the `o=` line with the next session version.
+fn next_origin(sdp: &[u8]) -> Option<String> {
+    let origin = std::str::from_utf8(lines(sdp).find(|line| line.starts_with(b"o="))?).ok()?;
+    let mut fields = origin.splitn(4, ' ');
+    let (user, session) = (fields.next()?, fields.next()?);
+    let version = fields.next()?.parse::<u128>().ok()?.checked_add(1)?;
+    Some(format!("{user} {session} {version} {}", fields.next()?))
+}
+
+fn lines(sdp: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let lines = sdp.split(|byte| *byte == b'\n');
+    lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line)).filter(|line| !line.is_empty())
+}
+
+fn join(lines: impl Iterator<Item = impl AsRef<[u8]>>) -> Bytes {
+    lines.flat_map(|line| [line.as_ref(), b"\r\n"].concat()).collect()
+}
+
+fn find(text: &[u8], pattern: &[u8]) -> Option<usize> {
+    memchr::memmem::find(text, pattern)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sdp(origin: &str, port: u16) -> Bytes {
+        format!("v=0\r\no={origin} IN IP4 h\r\ns=-\r\nm=audio {port} RTP/AVP 8 0\r\n").into()
+    }
+
+    #[test]
+    fn the_version_increases_only_with_a_change() {
+        let state = Sdp { local: sdp("bob 7 41", 4000), ..Sdp::default() };
+        assert_eq!(state.continued(&sdp("carol 1 1", 4000)), sdp("bob 7 41", 4000));
+        assert_eq!(state.continued(&sdp("carol 1 1", 5000)), sdp("bob 7 42", 5000));
+    }
+
+    #[test]
+    fn sdp_is_found_in_plain_and_multipart_bodies() {
+        let plain = sdp("a 1 1", 4000);
+        let parts =
+            [b"--x\r\nContent-Type: application/sdp\r\n\r\n", &*plain, b"\r\n--x\r\n\r\n\x01"];
+        for body in [plain.to_vec(), parts.concat()] {
+            assert_eq!(Sdp::in_message(&[b"ACK x\r\n\r\n", &*body].concat()), plain);
+        }
+        assert!(Sdp::in_message(b"INFO x\r\n\r\nSignal=1").is_empty());
+    }
+
+    #[test]
+    fn a_rejection_has_port_zero_for_every_stream() {
+        assert!(
+            Sdp::rejecting(&sdp("a 1 1", 4000)).ends_with(b"t=0 0\r\nm=audio 0 RTP/AVP 8 0\r\n")
+        );
+    }
+}
