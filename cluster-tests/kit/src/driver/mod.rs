@@ -396,6 +396,11 @@ impl World {
         self.state.calls.values().next().unwrap()
     }
 
+    /// Returns the committed dialogs of the caller and the callee.
+    pub fn dialogs(&self) -> [&holdline_model::Dialog; 2] {
+        self.record().ends.map(|leg| self.record().dialog(leg.unwrap()).unwrap())
+    }
+
     pub fn cdr(&self) -> &Cdr {
         assert_eq!(self.state.cdrs.len(), 1, "expected exactly one CDR");
         self.state.cdrs.first().unwrap()

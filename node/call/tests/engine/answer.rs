@@ -157,22 +157,20 @@ fn a_2xx_from_another_fork_gets_a_bye_and_then_an_ack() {
 fn both_dialogs_are_recorded_per_rfc_3261_section_12() {
     let mut world = World::new();
     let (invite, ok) = world.up();
-    let record = world.record();
-    let answer = record.answer.as_ref().unwrap();
-    let identifiers = record.identifiers();
-    assert_eq!(answer.caller.call_id, "call1@192.0.2.10");
-    assert_eq!(answer.caller.route_set, ["<sip:192.0.2.10;lr>"]);
-    assert_eq!(answer.caller.remote_target, "sip:alice@192.0.2.10:5060");
-    assert_eq!((answer.caller.local_cseq, answer.caller.remote_cseq), (0, 1));
-    assert_eq!(answer.callee.call_id, identifiers.call_id(holdline_model::Target::CALLEE));
-    assert_eq!(answer.callee.local_cseq, 1);
-    assert_eq!(answer.callee.remote_target, "sip:bob@198.51.100.1:5060");
+    let ([caller, callee], identifiers) = (world.dialogs(), world.record().identifiers());
+    assert_eq!(caller.call_id, "call1@192.0.2.10");
+    assert_eq!(caller.route_set, ["<sip:192.0.2.10;lr>"]);
+    assert_eq!(caller.remote_target, "sip:alice@192.0.2.10:5060");
+    assert_eq!((caller.local_cseq, caller.remote_cseq), (0, 1));
+    assert_eq!(callee.call_id, identifiers.call_id(holdline_model::Target::CALLEE));
+    assert_eq!(callee.local_cseq, 1);
+    assert_eq!(callee.remote_target, "sip:bob@198.51.100.1:5060");
     assert_eq!(
         invite.from().tag,
         Some(identifiers.outbound_tag(holdline_model::Target::CALLEE).as_str())
     );
     let tag = ok.to().tag.unwrap();
-    assert!(answer.caller.local.ends_with(&format!(";tag={tag}")));
+    assert!(caller.local.ends_with(&format!(";tag={tag}")));
     assert!(identifiers.has(&holdline_model::CallIdentifier::from_tag(tag.as_bytes()).unwrap()));
     assert_eq!(values(&ok, "Record-Route"), ["<sip:192.0.2.10;lr>"]);
     assert_eq!(values(&ok, "X-Callee"), ["kept"]);

@@ -67,7 +67,7 @@ fn a_2xx_after_cancel_gets_an_ack_and_a_bye() {
         lines,
         ["200 CANCEL > caller", "ACK > target0", "BYE > target0", "487 INVITE > caller"]
     );
-    assert!(world.record().end.as_ref().unwrap().late_answer.is_some());
+    assert!(world.record().dialog(holdline_model::LegId::Outbound(0)).is_some());
     assert_eq!(world.cdr().disposition, Disposition::Canceled);
     world.receive(target(0), response(&invite, 200, SDP));
     assert_eq!(world.sent(), [sent[1].clone()], "only the ACK is retransmitted");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{CallRecord, Disposition, Flow, Listener, Transport};
+use holdline_model::{CallRecord, Disposition, Flow, LegId, LegState, Listener, Transport};
 use holdline_routing::Listeners;
 use holdline_sip::message::{Builder, HeaderName, Message};
 
@@ -166,6 +166,11 @@ fn devices_with_equal_q_values_ring_in_parallel_on_separate_branches() {
     assert_ne!(of_desk, of_soft, "each device has its own early dialog");
 }
 
+/// Returns the legs that still need a CANCEL.
+fn losers(record: &CallRecord) -> Vec<LegId> {
+    record.legs.iter().filter(|leg| leg.state == LegState::Canceling).map(|leg| leg.id).collect()
+}
+
 #[test]
 fn the_first_2xx_wins_and_other_branches_are_canceled_once_they_respond() {
     let mut call = ForkedCall::to(&[(DESK, 1_000), (SOFT, 1_000), (CELL, 1_000)]);
@@ -173,7 +178,7 @@ fn the_first_2xx_wins_and_other_branches_are_canceled_once_they_respond() {
     let sent = call.answer(SOFT, 200, SDP);
     assert_eq!(sent, ["200 INVITE > caller", "ACK > soft", "CANCEL > desk"]);
     assert_eq!(call.record().attempt, 1);
-    assert_eq!(call.record().losers(), [0, 2]);
+    assert_eq!(losers(&call.record()), [0, 2].map(LegId::Outbound));
     // The third device had not responded, so its CANCEL waits for a provisional response.
     assert_eq!(call.answer(CELL, 180, ""), ["CANCEL > cell"]);
     let cancel = call.expect_sent("CANCEL > cell");
@@ -181,7 +186,7 @@ fn the_first_2xx_wins_and_other_branches_are_canceled_once_they_respond() {
     assert_eq!(call.answer(CELL, 487, ""), ["ACK > cell"]);
     assert_eq!(call.answer(DESK, 487, ""), ["ACK > desk"]);
     call.pass(1_000);
-    assert!(call.record().losers().is_empty(), "the end of the losing branches is committed");
+    assert!(losers(&call.record()).is_empty(), "the end of the losing branches is committed");
     assert_eq!(call.take_over(), ["200 INVITE > caller", "ACK > soft"]);
 }
 
@@ -266,7 +271,7 @@ fn an_answer_after_cancel_gets_a_bye_and_other_branches_are_canceled() {
     call.receive(CARRIER, cancel());
     let sent = call.answer(SOFT, 200, SDP);
     assert_eq!(sent, ["ACK > soft", "BYE > soft", "487 INVITE > caller"]);
-    assert_eq!(call.record().losers(), [0]);
+    assert_eq!(losers(&call.record()), [LegId::Outbound(0)]);
     let sent = call.take_over();
     assert_eq!(sent, ["487 INVITE > caller", "ACK > soft", "BYE > soft", "CANCEL > desk"]);
     assert_eq!(call.answer(DESK, 487, ""), ["ACK > desk"]);
@@ -339,7 +344,7 @@ fn a_silent_device_times_out_while_the_others_keep_ringing() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(SOFT, 180, "");
     call.pass(32_000);
-    assert!(call.record().has_branch_ended(0));
+    assert!(!call.record().is_pending(0));
     assert_eq!(call.take_over(), Vec::<String>::new(), "no device is invited again");
     assert_eq!(call.answer(SOFT, 200, SDP)[..2], ["200 INVITE > caller", "ACK > soft"]);
 }

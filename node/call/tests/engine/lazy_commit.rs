@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdline_model::Phase;
+use holdline_model::{LegId, Phase};
 
 use super::driver::*;
 
@@ -17,9 +17,9 @@ fn ringing_is_committed_after_one_to_two_intervals() {
     let mut world = world();
     world.ringing();
     world.pass(EVERY);
-    assert!(world.record().early.is_empty());
+    assert!(world.record().early_of(0).is_none());
     world.pass(EVERY);
-    assert_eq!(world.record().early.first().map(|early| early.status), Some(180));
+    assert_eq!(world.record().early_of(0).map(|early| early.status), Some(180));
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn the_invite_and_reinvite_acks_are_committed_together() {
     world.sent();
     world.pass(2 * EVERY);
     let record = world.record();
-    let reinvite = record.session.as_ref().and_then(|session| session.reinvite.as_ref());
+    let reinvite = record.leg(LegId::Inbound).unwrap().reinvite();
     assert!(record.phase == Phase::Confirmed && reinvite.unwrap().acked, "{record:?}");
 }
 

@@ -1,6 +1,6 @@
 //! Session changes and other relayed in-dialog requests.
 
-use holdline_model::{CallChange, HangupBy, Side};
+use holdline_model::{CallChange, Exchange, HangupBy, LegId};
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -42,11 +42,10 @@ fn a_2xx_to_a_reinvite_is_committed_before_it_is_relayed_and_acknowledged() {
 fn a_failed_reinvite_leaves_the_session_unchanged() {
     let mut world = World::new();
     let (ok, passed) = reinviting(&mut world);
-    let before = world.record().answer.clone();
+    let before = world.dialogs()[1].remote_target.clone();
     world.receive(target(0), response(&passed, 488, ""));
     assert_eq!(world.summaries(), ["488 INVITE > caller", "ACK > target0"]);
-    let after = world.record().answer.clone().unwrap();
-    assert_eq!(after.callee.remote_target, before.unwrap().callee.remote_target);
+    assert_eq!(world.dialogs()[1].remote_target, before);
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
     world.pass(5_000);
     assert_eq!(world.summaries(), Vec::<String>::new());
@@ -243,7 +242,7 @@ fn a_large_cseq_jump_is_committed_before_the_request_is_relayed() {
     assert_eq!(world.summaries(), Vec::<String>::new());
     assert!(matches!(
         world.held[0].change,
-        CallChange::CseqAdvanced(holdline_model::CseqAdvanced { from: Side::Callee, cseq: 31_415 })
+        CallChange::CseqAdvanced(Exchange { from: LegId::Outbound(0), cseq: 31_415, .. })
     ));
     world.commit_held();
     assert_eq!(world.expect_sent("INFO > caller").message().cseq().number, 31_415);

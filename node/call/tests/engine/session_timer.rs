@@ -193,9 +193,8 @@ fn the_switch_refreshes_both_legs_when_neither_side_supports_timers() {
         }
     }
     assert_eq!(world.engine.live_calls(), 1);
-    let answer = world.record().answer.as_ref().unwrap();
-    assert_eq!(answer.caller.remote_target, format!("sip:updated@{}", caller()));
-    assert_eq!(answer.callee.remote_target, format!("sip:updated@{}", target(0)));
+    let targets = world.dialogs().map(|dialog| dialog.remote_target.clone());
+    assert_eq!(targets, [caller(), target(0)].map(|peer| format!("sip:updated@{peer}")));
 }
 
 #[test]
@@ -247,8 +246,8 @@ fn a_refresh_that_changes_the_target_does_not_inflate_cseq_numbers() {
                 let old = format!("<sip:bob@{}>", target(0));
                 world.receive(peer, answer.replace(&old, &moved));
             }
-            let answer = world.record().answer.as_ref().unwrap();
-            assert!(answer.callee.local_cseq < 10 && answer.caller.local_cseq < 10, "{answer:?}");
+            let dialogs = world.dialogs();
+            assert!(dialogs.iter().all(|dialog| dialog.local_cseq < 10), "{dialogs:?}");
         }
         world.sent();
         world.receive(caller(), request_from_caller("BYE", first + 1, &ok, ""));

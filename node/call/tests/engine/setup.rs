@@ -56,8 +56,8 @@ fn ringing_is_relayed_immediately_and_committed_afterwards() {
         "also relayed while the proposal is in flight"
     );
     world.commit_held();
-    assert_eq!(world.record().early.first().map(|early| early.status), Some(180));
-    assert!(world.record().early[0].response.is_empty());
+    assert_eq!(world.record().early_of(0).map(|early| early.status), Some(180));
+    assert!(world.record().early_of(0).unwrap().response.is_empty());
     assert!(world.held.is_empty(), "no second proposal");
 }
 

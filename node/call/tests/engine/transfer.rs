@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdline_model::{HangupBy, Side, Transport};
+use holdline_model::{HangupBy, Transport};
 use holdline_sip::message::{HeaderName, Message, Uri};
 
 use super::driver::*;
@@ -256,10 +256,8 @@ fn only_a_party_its_tenant_or_a_transferee_can_replace_a_dialog() {
     // The other tenant's carrier knows both dialogs' identifiers, but was never given the one
     // issued for a transfer.
     let alices_call = world.call();
-    let made_up = format!(
-        "{};to-tag=0;from-tag=0",
-        holdline_model::CallIdentifier::handed_over(alices_call, Side::Caller)
-    );
+    let made_up =
+        format!("{};to-tag=0;from-tag=0", holdline_model::CallIdentifier::handed_over(alices_call));
     for name in [&alices, &bobs, &made_up] {
         assert!(!taken(&mut world, target(1), name), "{name}");
     }
