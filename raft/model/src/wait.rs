@@ -232,7 +232,8 @@ mod tests {
         assert_eq!(rejected, [false, false, true, true, false, true]);
         queue.take(&1);
         assert_eq!(queue.push(1, "ddd".to_owned()), Ok(()), "the capacity is free again");
-        let expected = WaitReport { reason: "test", entered: 4, left: 2, overflowed: 3 };
-        assert_eq!([queue.report(), queue.report()], [expected, WaitReport::empty("test")]);
+        let expected = WaitReport { reason: "test", len: 2, entered: 4, left: 2, overflowed: 3 };
+        let unchanged = WaitReport { len: 2, ..WaitReport::empty("test") };
+        assert_eq!([queue.report(), queue.report()], [expected, unchanged]);
     }
 }

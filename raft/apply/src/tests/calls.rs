@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use holdline_model::{
-    AckSeen, Attempt, CallChange, CalleeAnswer, Cancel, CancelCause, Cause, CdrId, Command,
-    CseqShift, Dialog, Disposition, Early, End, Fail, HangupBy, IdentifierKey, Millis, Name, Phase,
-    Rejection, Reply, Sweep, limits,
+    Accepted, AckBody, Attempt, CallChange, CalleeAnswer, Cancel, CancelCause, Cause, CdrId,
+    Command, CseqShift, Dialog, Disposition, Early, End, Fail, HangupBy, IdentifierKey, LegId,
+    LegState, Millis, Name, Phase, Rejection, Reply, Sweep, limits,
 };
 
 use super::{CALL, Cluster, admit, flow};
@@ -15,6 +15,7 @@ pub(super) fn dialog(tag: &str) -> Dialog {
         local: "<sip:us@127.0.0.11>;tag=hl".to_owned(),
         remote: format!("<sip:{tag}@127.0.0.31>;tag={tag}"),
         local_cseq: 1,
+        own_cseq: 0,
         shift: CseqShift::of(0),
         remote_cseq: 1,
         remote_target: format!("sip:{tag}@127.0.0.31"),
@@ -23,12 +24,14 @@ pub(super) fn dialog(tag: &str) -> Dialog {
     }
 }
 
+pub(super) const CALLER: LegId = LegId::Inbound;
+pub(super) const CALLEE: LegId = LegId::Outbound(0);
+
 pub(super) fn answer() -> CallChange {
+    let response = Bytes::from_static(b"SIP/2.0 200 OK");
     CallChange::Answer(Box::new(CalleeAnswer {
-        attempt: 0,
-        response: Bytes::from_static(b"SIP/2.0 200 OK"),
+        callee: Accepted { attempt: 0, response, dialog: dialog("bob") },
         caller: dialog("alice"),
-        callee: dialog("bob"),
         end_by: Some(Millis(100_000)),
         session_by: None,
     }))
@@ -39,16 +42,15 @@ pub(super) fn attempt(index: u16) -> CallChange {
 }
 
 pub(super) fn end(by: HangupBy) -> CallChange {
-    CallChange::End(End {
-        by,
-        cause: Cause { status: 200, text: Name::from("Normal call clearing") },
-        ack_timed_out: false,
-        bye_caller: by != HangupBy::Caller,
-        bye_callee: by != HangupBy::Callee,
-        bye_cseq: Some(2),
-        caller_cseq: 7,
-        callee_cseq: 8,
-    })
+    let mut end = End::new(by, Cause { status: 200, text: Name::from("Normal call clearing") });
+    for (leg, party, cseq) in [(CALLER, HangupBy::Caller, 7), (CALLEE, HangupBy::Callee, 8)] {
+        if by == party {
+            end.hung_up = Some((leg, 2));
+        } else {
+            end.byes.push((leg, cseq));
+        }
+    }
+    CallChange::End(end)
 }
 
 pub(super) fn fail(status: u16, disposition: Disposition) -> CallChange {
@@ -67,10 +69,7 @@ fn the_entry_that_ends_a_call_bills_it_from_answer_to_end() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.call(1, 1, 2_000, admit()), Reply::Done);
     assert_eq!(cluster.call(1, 2, 5_000, answer()), Reply::Done);
-    assert_eq!(
-        cluster.call(1, 3, 5_100, CallChange::AckSeen(AckSeen { ack: Bytes::new() })),
-        Reply::Done
-    );
+    assert_eq!(cluster.call(1, 3, 5_100, CallChange::AckSeen(Bytes::new())), Reply::Done);
     assert!(cluster.state.cdrs.is_empty());
     let ended = CdrId { index: cluster.index + 1, position: 0 };
     assert_eq!(cluster.call(1, 4, 65_321, end(HangupBy::Caller)), Reply::Ended(ended));
@@ -92,9 +91,9 @@ fn the_entry_that_ends_a_call_bills_it_from_answer_to_end() {
 
     let record = &cluster.state.calls[&CALL];
     assert_eq!(record.phase, Phase::Finished);
-    let end = record.end.as_ref().expect("the call has ended");
-    assert!(end.bye_callee && !end.bye_caller);
-    assert_eq!(record.answer.as_ref().expect("the call was answered").caller.remote_cseq, 2);
+    let states: Vec<_> = record.legs.iter().map(|leg| (leg.id, leg.state)).collect();
+    assert_eq!(states, [(CALLER, LegState::Closed), (CALLEE, LegState::Releasing)]);
+    assert_eq!(record.dialog(CALLER).expect("the call was answered").remote_cseq, 2);
 }
 
 #[test]
@@ -134,7 +133,7 @@ fn the_next_attempt_discards_earlier_provisional_responses() {
     assert_eq!(cluster.call(1, 2, 2_100, ringing), Reply::Done);
     assert_eq!(cluster.call(1, 3, 2_200, attempt(1)), Reply::Done);
     let record = &cluster.state.calls[&CALL];
-    assert_eq!((record.attempt, record.early.is_empty()), (1, true));
+    assert_eq!((record.attempt, record.early_of(0)), (1, None));
     for index in [0, 1, 2] {
         let again = cluster.call(1, 4, 2_300, attempt(index));
         assert!(matches!(again, Reply::Rejected(Rejection::OutOfBounds { .. })), "{index}");
@@ -158,7 +157,7 @@ fn a_provisional_without_sdp_does_not_replace_early_media() {
         2_200,
         CallChange::Early(Early { attempt: 0, status: 180, response: Bytes::new(), rseq: None }),
     );
-    let early = cluster.state.calls[&CALL].early[0].clone();
+    let early = cluster.state.calls[&CALL].early_of(0).expect("recorded").clone();
     assert_eq!((early.status, early.response), (180, media));
 }
 
@@ -186,10 +185,11 @@ fn the_ack_discards_the_invite_and_the_2xx() {
     cluster.call(1, 2, 3_000, answer());
     assert!(!cluster.state.calls[&CALL].invite.is_empty());
     let ack = Bytes::from_static(b"ACK with SDP");
-    cluster.call(1, 3, 3_100, CallChange::AckSeen(AckSeen { ack: ack.clone() }));
+    cluster.call(1, 3, 3_100, CallChange::AckSeen(ack.clone()));
     let record = &cluster.state.calls[&CALL];
     let answer = record.answer.as_ref().expect("the call was answered");
-    assert_eq!((record.invite.len(), answer.response.len(), &answer.ack), (0, 0, &ack));
+    assert_eq!((record.invite.len(), answer.response.len()), (0, 0));
+    assert_eq!(record.legs[1].ack.as_deref(), Some(&AckBody::Relayed(ack)));
 }
 
 /// The callee may hang up before the caller's ACK arrives. The caller must then still get the 2xx
@@ -214,12 +214,13 @@ fn the_ack_of_a_late_offer_is_kept_in_the_tombstone() {
     let ack = Bytes::from_static(b"ACK ...");
     cluster.call(1, 1, 2_000, admit());
     cluster.call(1, 2, 3_000, answer());
-    cluster.call(1, 3, 3_100, CallChange::AckSeen(AckSeen { ack: ack.clone() }));
+    cluster.call(1, 3, 3_100, CallChange::AckSeen(ack.clone()));
     cluster.call(1, 4, 9_000, end(HangupBy::Callee));
     let record = &cluster.state.calls[&CALL];
     assert!(record.invite.is_empty());
     let answer = record.answer.as_ref().expect("answered");
-    assert_eq!((answer.response.is_empty(), &answer.ack), (true, &ack));
+    assert!(answer.response.is_empty());
+    assert_eq!(record.legs[1].ack.as_deref(), Some(&AckBody::Relayed(ack)));
 }
 
 #[test]

@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdline_model::{
-    AckSeen, BranchFailed, CallChange, Cancel, CancelCause, Command, CseqAdvanced, Disposition,
-    Early, Epoch, HangupBy, LocalRequest, Millis, NodeId, Phase, Side, SlotId, SlotMove,
-    TransferReason, TransferSlots,
+    BranchFailed, CallChange, Cancel, CancelCause, Command, Disposition, Early, Epoch, HangupBy,
+    LocalRequest, Millis, NodeId, Phase, SlotId, SlotMove, TransferReason, TransferSlots,
 };
 use proptest::prelude::*;
 
-use super::calls::{answer, attempt, end, fail};
+use super::calls::{CALLEE, CALLER, answer, attempt, end, fail};
 use super::{Cluster, admit, call_command, node_up};
 
 fn change() -> impl Strategy<Value = CallChange> {
@@ -22,9 +21,9 @@ fn change() -> impl Strategy<Value = CallChange> {
             attempt,
             best: None
         }))),
-        Just(CallChange::BranchesCanceled),
+        Just(CallChange::Released),
         (1u32..99, 0u32..9).prop_map(|(cseq, seen)| {
-            CallChange::LocalRequest(LocalRequest { to: Side::Callee, cseq, seen })
+            CallChange::LocalRequest(LocalRequest { to: CALLEE, cseq, seen })
         }),
         Just(CallChange::Early(Early {
             attempt: 0,
@@ -34,13 +33,13 @@ fn change() -> impl Strategy<Value = CallChange> {
         })),
         Just(CallChange::Cancel(Cancel { cause: CancelCause::Caller })),
         Just(answer()),
-        Just(CallChange::AckSeen(AckSeen { ack: Bytes::new() })),
+        Just(CallChange::AckSeen(Bytes::new())),
         (0u32..3_000, any::<bool>()).prop_map(|(cseq, caller)| {
-            let from = if caller { Side::Caller } else { Side::Callee };
-            CallChange::CseqAdvanced(CseqAdvanced { from, cseq })
+            let from = if caller { CALLER } else { CALLEE };
+            CallChange::CseqAdvanced(super::session::exchange(from, cseq))
         }),
         (0u32..9, 1u16..7).prop_map(|(cseq, class)| super::session::reinvited(cseq, class * 100)),
-        Just(CallChange::ReinviteAcked(AckSeen { ack: Bytes::from_static(b"ACK") })),
+        Just(CallChange::ReinviteAcked { from: CALLER, ack: Bytes::from_static(b"ACK") }),
         Just(fail(486, Disposition::Busy)),
         Just(end(HangupBy::Caller)),
     ]

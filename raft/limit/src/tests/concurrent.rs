@@ -48,14 +48,18 @@ fn a_call_counts_against_its_current_outbound_trunk() {
     let mut world = World::new(&limited(Some(Dimension::TrunkOut), 1));
     let (call, admit) = world.invite(&["a", "b"]);
     world.admit(call, &admit);
-    let mut record = CallRecord::admitted(call, Step(1), Epoch(1), Millis(0), &admit);
-    assert_eq!(world.table.attempt(&record, 1), None);
-    record.attempt = 1;
+    let failed_over = |call, admit| {
+        let mut record = CallRecord::admitted(call, Step(1), Epoch(1), Millis(0), admit);
+        record.set_permit(&LimitPermit { first: 1, ..LimitPermit::default() });
+        record
+    };
+    let record = failed_over(call, &admit);
+    assert_eq!(world.table.attempt(&record), None);
     world.table.track_call(&record);
     let (other, admit) = world.invite(&["a", "b"]);
     assert!(is_admitted(&world.admit(other, &admit)), "trunk a has capacity again");
-    let record = CallRecord::admitted(other, Step(1), Epoch(1), Millis(0), &admit);
-    let rejection = world.table.attempt(&record, 1).expect("trunk b is at its limit");
+    let record = failed_over(other, &admit);
+    let rejection = world.table.attempt(&record).expect("trunk b is at its limit");
     assert_eq!(rejection.shortage, LimitReason::Calls);
 }
 

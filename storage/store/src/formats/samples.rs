@@ -116,6 +116,7 @@ pub(crate) fn dialog() -> Dialog {
         local: "<sip:a@h>;tag=1".to_owned(),
         remote: "<sip:b@h>;tag=2".to_owned(),
         local_cseq: 3,
+        own_cseq: 2,
         shift: CseqShift { before: -1, pivot: 5, after: 2 },
         remote_cseq: 4,
         remote_target: "sip:b@h:5070".to_owned(),
@@ -168,6 +169,7 @@ pub(crate) fn target() -> Target {
         from: Some("<sip:c@h>".to_owned()),
         to: Some("<sip:d@h>".to_owned()),
         redirects: 2,
+        party: 3,
     }
 }
 
@@ -175,7 +177,46 @@ fn best() -> BranchFailure {
     BranchFailure { attempt: 2, status: 486, response: Bytes::from_static(b"486") }
 }
 
-#[expect(clippy::too_many_lines, reason = "sets every field of the record")]
+fn dial() -> Dial {
+    let (invite, targets) = (Bytes::from_static(b"INVITE"), vec![target()]);
+    Dial { side: Side::Callee, invite, targets, answer_by: Millis(62_000) }
+}
+
+const EXCHANGE: Exchange =
+    Exchange { from: LegId::Outbound(1), cseq: 22, to: LegId::Inbound, sent_cseq: 23 };
+const LOCAL_REQUEST: LocalRequest = LocalRequest { to: LegId::Outbound(1), cseq: 7, seen: 5 };
+
+fn offer() -> Offer {
+    Offer {
+        request: LOCAL_REQUEST,
+        sdp: Bytes::from_static(b"v=0"),
+        of: LegId::Outbound(2),
+        authorization: Some("Authorization: Digest".to_owned()),
+    }
+}
+
+fn leg(id: LegId, state: LegState, ack: fn(Bytes) -> AckBody) -> LegRecord {
+    let [early, local, remote] = ["183", "v=0 ours", "v=0 theirs"].map(Bytes::from);
+    let reliable =
+        ReliableProvisional { attempt: 1, rseq: 5, response: early.clone(), acked: true };
+    LegRecord {
+        id,
+        state,
+        early: Some(Box::new(EarlyState { status: 183, response: early })),
+        dialog: Some(Box::new(dialog())),
+        ack: Some(Box::new(ack(Bytes::from_static(b"ACK")))),
+        sdp: Sdp { local, remote, owns_origin: true },
+        session: Some(Box::new(SessionState {
+            reinvite: Some(reinvite(22)),
+            previous: Some(reinvite(21)),
+            early_target: Some(new_target()),
+            reliable: vec![reliable],
+            offer: Some(offer()),
+            offers: 2,
+        })),
+    }
+}
+
 pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
     CallRecord {
         call: id,
@@ -189,6 +230,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             trunk: "t1".into(),
             from: "sip:a@h".to_owned(),
             to: "sip:b@h".to_owned(),
+            caller_id: "<sip:c@h>".to_owned(),
             call_id: "x".to_owned(),
             branch: "z9hG4bKq".to_owned(),
             from_tag: "ft".to_owned(),
@@ -213,17 +255,20 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
         attempt: 1,
         attempts: attempts(),
         answer_by: Millis(61_000),
-        early: vec![EarlyState { attempt: 1, status: 183, response: Bytes::from_static(b"183") }],
+        legs: vec![
+            leg(LegId::Inbound, LegState::Closed, AckBody::Relayed),
+            leg(LegId::Outbound(1), LegState::Releasing, AckBody::Sdp),
+        ],
+        controller: Controller::Originate(Box::new(dial())),
+        ends: [Some(LegId::Inbound), Some(LegId::Outbound(1))],
+        best: Some(Box::new(best())),
         cancel: Some(CancelCause::NoAnswer),
         answer: Some(Box::new(AnswerState {
             at: Millis(2000),
             verified_at: Millis(3000),
             response: Bytes::from_static(b"200"),
-            caller: dialog(),
-            callee: dialog(),
             end_by: Some(Millis(7_202_000)),
             session_by: Some(Millis(92_000)),
-            ack: Bytes::from_static(b"ACK"),
         })),
         end: Some(Box::new(EndState {
             at: Millis(5000),
@@ -231,24 +276,8 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             cause: cause(),
             response: Bytes::from_static(b"486"),
             ack_timed_out: true,
-            bye_caller: true,
-            bye_callee: false,
-            late_answer: Some(Box::new(dialog())),
             cdr: CdrId { index: 4711, position: 3 },
         })),
-        session: Some(Box::new(SessionState {
-            reinvite: Some(reinvite(22)),
-            before: Some(reinvite(21)),
-            caller_target: Some(new_target()),
-            callee_target: None,
-            reliable: vec![ReliableProvisional {
-                attempt: 1,
-                rseq: 5,
-                response: Bytes::from_static(b"183"),
-                acked: true,
-            }],
-        })),
-        branches: Some(Box::new(Branches { over: vec![2], best: Some(best()), losers: vec![3] })),
         merged: vec![77],
     }
 }
@@ -319,8 +348,7 @@ fn registrar_commands() -> Vec<(&'static str, Command)> {
 
 fn reinvite(cseq: u32) -> Reinvite {
     Reinvite {
-        from: Side::Callee,
-        cseq,
+        exchange: Exchange { cseq, ..EXCHANGE },
         flow: dialog().flow,
         request: Bytes::from_static(b"INVITE"),
         status: 200,

@@ -18,6 +18,8 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
         cseq,
         flow,
         invite,
+        caller_id: "<sip:c@h>".to_owned(),
+        callee: Some(Box::new(dial())),
         targets,
         answer_by,
         demand: demand(),
@@ -28,47 +30,44 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
         terms: Some(terms().into()),
         utc_offset: holdline_model::UtcOffset(0),
     };
-    let response = Bytes::from_static(b"200");
-    let answer = CalleeAnswer {
-        attempt: 1,
-        response: response.clone(),
-        caller: dialog(),
-        callee: dialog(),
-        end_by: None,
-        session_by: None,
-    };
-    let fail = Fail {
-        attempt: 1,
-        by: HangupBy::Switch,
-        cause: cause(),
-        disposition: Disposition::Busy,
-        response: response.clone(),
-        late_answer: Some(Box::new(dialog())),
-    };
+    let answer =
+        CalleeAnswer { callee: accepted(), caller: dialog(), end_by: None, session_by: None };
     let end = End {
         by: HangupBy::Admin,
         cause: cause(),
         ack_timed_out: true,
-        bye_caller: true,
-        bye_callee: false,
-        bye_cseq: Some(9),
-        caller_cseq: 10,
-        callee_cseq: 11,
+        byes: vec![(LegId::Inbound, 10)],
+        hung_up: Some((LegId::Outbound(1), 9)),
     };
     vec![
         ("admit", CallChange::Admit(Box::new(admit))),
         ("attempt", CallChange::Attempt(Box::new(attempt()))),
-        ("early", CallChange::Early(early(response))),
+        ("early", CallChange::Early(early(Bytes::from_static(b"183")))),
         ("cancel", CallChange::Cancel(Cancel { cause: CancelCause::Admin })),
         ("answer", CallChange::Answer(Box::new(answer))),
-        ("ack_seen", CallChange::AckSeen(AckSeen { ack: Bytes::from_static(b"ACK") })),
-        ("fail", CallChange::Fail(Box::new(fail))),
+        ("ack_seen", CallChange::AckSeen(Bytes::from_static(b"ACK"))),
+        ("fail", CallChange::Fail(Box::new(fail()))),
         ("end", CallChange::End(end)),
     ]
     .into_iter()
     .chain(session_changes())
-    .chain(branch_changes())
+    .chain(dialing_changes())
     .collect()
+}
+
+fn accepted() -> Accepted {
+    Accepted { attempt: 1, response: Bytes::from_static(b"200"), dialog: dialog() }
+}
+
+fn fail() -> Fail {
+    Fail {
+        attempt: 1,
+        by: HangupBy::Switch,
+        cause: cause(),
+        disposition: Disposition::Busy,
+        response: Bytes::from_static(b"486"),
+        late_answer: Some(Box::new(dialog())),
+    }
 }
 
 fn attempt() -> Attempt {
@@ -79,42 +78,44 @@ const fn early(response: Bytes) -> Early {
     Early { attempt: 1, status: 183, response, rseq: Some(5) }
 }
 
-fn branch_changes() -> Vec<(&'static str, CallChange)> {
-    let over = BranchFailed { attempt: 2, best: Some(best()) };
+fn dialing_changes() -> Vec<(&'static str, CallChange)> {
+    let failed = BranchFailed { attempt: 2, best: Some(best()) };
     vec![
-        ("branch_over", CallChange::BranchFailed(Box::new(over))),
+        ("branch_failed", CallChange::BranchFailed(Box::new(failed))),
         ("merged", CallChange::Merged(77)),
-        ("verified", CallChange::Verified(holdline_model::Millis(3000))),
-        ("settled", CallChange::BranchesCanceled),
-        ("asked", CallChange::LocalRequest(LocalRequest { to: Side::Callee, cseq: 7, seen: 5 })),
+        ("dial", CallChange::Dial(Box::new(dial()))),
+        ("accepted", CallChange::Accepted(Box::new(accepted()))),
+        ("dial_failed", CallChange::DialFailed(Box::new(fail()))),
+        ("released", CallChange::Released),
     ]
 }
 
 fn session_changes() -> Vec<(&'static str, CallChange)> {
-    let (from, cseq, flow) = (Side::Callee, 22, dialog().flow);
-    let request = Bytes::from_static(b"INVITE");
-    let (caller_target, callee_target) = (Some(new_target()), None);
-    let reinviting = Reinviting { from, cseq, flow, request: request.clone() };
+    let (exchange, leg, targets) = (EXCHANGE, EXCHANGE.from, [Some(new_target()), None]);
+    let [request, response, ack] = ["INVITE", "200", "ACK"].map(Bytes::from);
+    let sdp = ["v=0 offer", "v=0 answer"].map(Bytes::from);
+    let reinviting = Reinviting { exchange, flow: dialog().flow, request };
     let reinvited = Reinvited {
-        from,
-        cseq,
-        flow,
-        request,
+        reinvite: reinviting.clone(),
         status: 200,
-        response: Bytes::from_static(b"200"),
-        caller_target: caller_target.clone(),
-        callee_target: None,
+        response,
+        targets: targets.clone(),
         session_by: Some(Millis(9000)),
     };
-    let session_by = None;
-    let updated = Updated { from, cseq, caller_target, callee_target, session_by };
-    let ack = Bytes::from_static(b"ACK");
+    let updated = Updated { exchange, targets, sdp: sdp.clone(), session_by: None };
+    let answered =
+        OfferAnswered { leg, status: 200, sdp: "v=0".into(), target: Some(new_target()) };
     vec![
         ("reinviting", CallChange::Reinviting(Box::new(reinviting))),
         ("reinvited", CallChange::Reinvited(Box::new(reinvited))),
-        ("reinvite_acked", CallChange::ReinviteAcked(AckSeen { ack })),
+        ("reinvite_acked", CallChange::ReinviteAcked { from: leg, ack }),
         ("updated", CallChange::Updated(Box::new(updated))),
-        ("counted", CallChange::CseqAdvanced(CseqAdvanced { from, cseq })),
-        ("pracked", CallChange::Pracked(Pracked { rseq: 2 })),
+        ("retargeted", CallChange::Retargeted { leg, target: Box::new(new_target()) }),
+        ("cseq_advanced", CallChange::CseqAdvanced(exchange)),
+        ("pracked", CallChange::Pracked(Box::new(Pracked { rseq: 2, sdp }))),
+        ("local_request", CallChange::LocalRequest(LOCAL_REQUEST)),
+        ("offer", CallChange::Offer(Box::new(offer()))),
+        ("offer_answered", CallChange::OfferAnswered(Box::new(answered))),
+        ("verified", CallChange::Verified(Millis(3000))),
     ]
 }
