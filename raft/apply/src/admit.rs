@@ -6,7 +6,7 @@
 use holdline_limit::LimitState;
 use holdline_model::limit::{LimitPermit, LimitVerdict};
 use holdline_model::{
-    Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Step, Target, limits,
+    Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Side, Step, Target, limits,
 };
 
 use crate::{Action, ApplyOutcome, merged};
@@ -95,6 +95,9 @@ fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
     let callee = || dial_out_of_bounds(0, admit.callee.as_ref()?);
     if let Some(what) = targets_out_of_bounds(0, &admit.targets).or_else(callee) {
         return Some(what);
+    }
+    if admit.callee.as_ref().is_some_and(|callee| callee.side != Side::Callee) {
+        return Some("side of the callee");
     }
     if admit.advertised.len() > limits::MAX_ADVERTISED {
         return Some("number of listeners");

@@ -1,14 +1,18 @@
 //! Validates and dispatches the commands for a call. It checks the slot, epoch, call, step and
 //! phase, in that order.
 
+use holdline_codec::{MAX_COMMAND_BYTES, MAX_RECORD_BYTES, encoded_len};
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, CdrId, Controller, LegId, Phase, Rejection, Reply,
-    SlotRecord, limits, mutant,
+    CallChange, CallCommand, CallRecord, CdrId, Controller, LegId, LegRecord, LegState, Phase,
+    Rejection, Reply, SlotRecord, limits, mutant,
 };
 
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
 use crate::{Action, ApplyOutcome, LogPosition, admit, end};
+
+/// The maximum size of the record of an active call. It leaves room for the change that ends it.
+const MAX_ACTIVE_BYTES: usize = MAX_RECORD_BYTES - 2 * MAX_COMMAND_BYTES;
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -42,20 +46,18 @@ pub(crate) fn apply<S: LimitState>(
     if matches!(command.change, CallChange::Fail(_) | CallChange::End(_)) {
         return end::apply(state, position, record, &slot, command);
     }
-    let was_joining = matches!(record.controller, Controller::Join(_));
     record.change(&command.change, command.at, CdrId::default());
     record.assert_consistent();
+    if encoded_len(&record).is_none_or(|bytes| bytes > MAX_ACTIVE_BYTES) {
+        return Ok(Err(Rejection::OutOfBounds { what: "size of the record".to_owned() }));
+    }
     let has_new_trunk = matches!(command.change, CallChange::Dial(_) | CallChange::Attempt(_));
     // If the new trunk is at its concurrent call limit, nothing changes, and the proposer tries the
     // following target.
     if has_new_trunk && let Some(rejection) = state.limits(|table| table.attempt(&record))? {
         return Ok(Ok(Reply::Limited(rejection)));
     }
-    if has_new_trunk || was_joining {
-        state.limits(|table| table.track_call(&record))?;
-    } else if command.attempts.is_some() {
-        state.limits(|table| table.update_attempts(&record))?;
-    }
+    state.limits(|table| table.update_call(&record))?;
     state.put_call(record)?;
     Ok(Ok(Reply::Done))
 }
@@ -89,6 +91,7 @@ fn first_reply(record: &CallRecord) -> Reply {
 
 /// Returns whether a change is allowed in the state of a call.
 fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
+    let is_active = record.phase != Phase::Finished;
     let is_established = matches!(record.phase, Phase::Answered | Phase::Confirmed);
     let is_bridged = record.phase == Phase::Inviting && record.controller == Controller::Bridge;
     let has_targets_ringing = record.pending().next().is_some();
@@ -99,7 +102,8 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         CallChange::Dial(dial) => match (record.phase, &record.controller) {
             (Phase::Confirmed, Controller::Bridge) => true,
             (Phase::Inviting, Controller::Originate(callee)) => {
-                !has_targets_ringing && dial.side == callee.side
+                let has_caller = record.legs.iter().any(|leg| leg.state == LegState::Connected);
+                has_caller && dial.side == callee.side
             }
             _ => false,
         },
@@ -116,15 +120,14 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         | CallChange::Reinviting(_)
         | CallChange::Reinvited(_)
         | CallChange::ReinviteAcked { .. }
-        | CallChange::Retargeted { .. }
         | CallChange::Released
         | CallChange::LocalRequest(_)
         | CallChange::Verified(_)
         | CallChange::CseqAdvanced(_) => is_established,
-        CallChange::Updated(_)
-        | CallChange::Pracked(_)
-        | CallChange::Offer(_)
-        | CallChange::OfferAnswered(_) => record.phase != Phase::Finished,
+        CallChange::Retargeted { leg, .. } => is_established && record.dialog(*leg).is_some(),
+        CallChange::Offer(it) => is_active && record.dialog(it.request.to).is_some(),
+        CallChange::OfferAnswered(it) => record.leg(it.leg).and_then(LegRecord::offer).is_some(),
+        CallChange::Updated(_) | CallChange::Pracked(_) => is_active,
     }
 }
 
@@ -140,7 +143,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),
         CallChange::Attempt(it) => {
             let (at, known) = (usize::from(it.index), record.targets.len());
-            index(it.index > record.attempt && at <= known && at < known + it.targets.len())
+            index(it.index >= record.round().end && at <= known && at < known + it.targets.len())
                 .or_else(|| targets_out_of_bounds(known, &it.targets))
                 .or_else(|| size(&it.best.as_ref()?.response))
         }

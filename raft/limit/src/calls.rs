@@ -45,15 +45,12 @@ impl ActiveCall {
     #[must_use]
     pub fn new(record: &CallRecord) -> Self {
         let admission = &record.admission;
-        let callee = record.trunk(Side::Callee);
-        let others = record.legs.iter().filter(|leg| !leg.is_leaving());
-        let others = others.filter_map(|leg| Some(&record.target(leg.id)?.trunk));
         Self {
             pop: admission.demand.pop.clone(),
             tenant: admission.tenant.clone(),
             trunk: admission.trunk.clone(),
-            trunk_out: callee.cloned(),
-            other_trunks: others.filter(|trunk| Some(*trunk) != callee).cloned().collect(),
+            trunk_out: record.trunk(Side::Callee).cloned(),
+            other_trunks: other_trunks(record).cloned().collect(),
             source: admission.flow.peer.ip(),
             caller: truncate(&admission.demand.caller).into(),
             called: truncate(&admission.demand.called).into(),
@@ -74,6 +71,13 @@ impl ActiveCall {
             called: &self.called,
         }
     }
+}
+
+fn other_trunks(record: &CallRecord) -> impl Iterator<Item = &Name> {
+    let callee = record.trunk(Side::Callee);
+    let legs = record.legs.iter().filter(|leg| !leg.is_leaving());
+    let trunks = legs.filter_map(|leg| Some(&record.target(leg.id)?.trunk));
+    trunks.filter(move |trunk| Some(*trunk) != callee)
 }
 
 /// The set of active calls.
@@ -98,9 +102,14 @@ impl ActiveCalls {
         self.active.insert(call, tracked);
     }
 
-    pub(crate) fn update_attempts(&mut self, record: &CallRecord) {
-        if let Some(tracked) = self.active.get_mut(&record.call) {
+    pub(crate) fn update(&mut self, plan: &LimitPlan, record: &CallRecord) {
+        let Some(tracked) = self.active.get_mut(&record.call) else { return };
+        if tracked.trunk_out.as_ref() == record.trunk(Side::Callee)
+            && tracked.other_trunks.iter().eq(other_trunks(record))
+        {
             tracked.attempts.clone_from(&record.attempts);
+        } else {
+            self.insert(plan, record.call, ActiveCall::new(record));
         }
     }
 
@@ -189,8 +198,9 @@ impl ActiveCalls {
 
     /// Returns the keys under which a limit counts an active call, each once.
     fn values_in(&self, concurrent: &ConcurrentLimit, call: &ActiveCall) -> BTreeSet<Box<str>> {
-        let others = call.other_trunks.iter().map(|trunk| Some(trunk.as_str()));
-        let trunks = [call.trunk_out.as_deref()].into_iter().chain(others);
+        let trunks = call.trunk_out.iter().chain(&call.other_trunks).map(|it| Some(it.as_str()));
+        let nowhere = (call.trunk_out.is_none() && call.other_trunks.is_empty()).then_some(None);
+        let trunks = trunks.chain(nowhere);
         trunks.filter_map(|trunk| self.value_in(concurrent, &call.request(), trunk)).collect()
     }
 

@@ -29,8 +29,8 @@ pub const FORMAT_VERSION: u8 = Format::OLDEST.0;
 /// The maximum size of an encoded command.
 pub const MAX_COMMAND_BYTES: usize = 512 << 10;
 
-/// The maximum size of an encoded record. A record holds the contents of only a few commands, so a
-/// valid command never produces a record that is too large to encode.
+/// The maximum size of an encoded record. A valid command never produces a larger one: most records
+/// hold the contents of only a few commands, and apply checks the size of a call's record.
 pub const MAX_RECORD_BYTES: usize = 4 << 20;
 
 /// The maximum size of an encoded log entry or message between nodes.
@@ -70,6 +70,14 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
 /// does not support the type.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, CodecError> {
     encode_within(value, MAX_RECORD_BYTES)
+}
+
+/// Returns the size that a value has when it is encoded, or `None` if it cannot be encoded.
+#[must_use]
+pub fn encoded_len<T: Serialize + ?Sized>(value: &T) -> Option<usize> {
+    let mut size = bincode::enc::write::SizeWriter::default();
+    bincode::serde::encode_into_writer((FORMAT_VERSION, value), &mut size, base()).ok()?;
+    Some(size.bytes_written)
 }
 
 /// Encodes one version of a record that has several.

@@ -37,7 +37,7 @@ pub(super) fn answer() -> CallChange {
     }))
 }
 
-pub(super) fn attempt(index: u16) -> CallChange {
+fn attempt(index: u16) -> CallChange {
     CallChange::Attempt(Box::new(Attempt { index, targets: Vec::new(), best: None }))
 }
 

@@ -6,6 +6,7 @@ mod cdrs;
 mod config;
 mod deck;
 mod fencing;
+mod joining;
 mod members;
 mod outages;
 mod properties;

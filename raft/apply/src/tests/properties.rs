@@ -1,54 +1,158 @@
-//! Property test: for any sequence of commands, each call has at most one CDR, and all replicas
-//! have the same tables.
+//! Property tests: no sequence of commands bills a call twice, makes replicas differ, leaves a
+//! record inconsistent, or makes a limit count anything but the stored calls.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdline_model::{
-    BranchFailed, CallChange, Cancel, CancelCause, Command, Disposition, Early, Epoch, HangupBy,
-    LocalRequest, Millis, NodeId, Phase, SlotId, SlotMove, TransferReason, TransferSlots,
+    Attempt, BranchFailed, CallChange, CallId, Cancel, CancelCause, Command, Early, Epoch,
+    Exchange, HangupBy, LegId, LocalRequest, Millis, NodeId, Phase, Pracked, Reply, Side, SlotId,
+    SlotMove, Target, TransferReason, TransferSlots, Updated, limits,
 };
 use proptest::prelude::*;
+use proptest::sample::select;
 
-use super::calls::{CALLEE, CALLER, answer, attempt, end, fail};
-use super::{Cluster, admit, call_command, node_up};
+use super::calls::{answer, end};
+use super::joining::{
+    accepted, failure, offer, offer_answered, origination, party, replacement, retargeted,
+};
+use super::session::reinvited;
+use super::{Cluster, admit, call_command, node_up, target};
+
+fn index() -> impl Strategy<Value = u16> {
+    prop_oneof![12 => 0u16..3, 3 => 3u16..20, 1 => Just(u16::MAX)]
+}
+
+fn leg() -> impl Strategy<Value = LegId> {
+    prop_oneof![1 => Just(LegId::Inbound), 3 => index().prop_map(LegId::Outbound)]
+}
+
+fn cseq() -> impl Strategy<Value = u32> {
+    prop_oneof![8 => 0u32..3_000, 1 => Just(u32::MAX)]
+}
+
+fn exchange() -> impl Strategy<Value = Exchange> {
+    (leg(), cseq(), leg(), cseq()).prop_map(|(from, cseq, to, sent_cseq)| Exchange {
+        from,
+        cseq,
+        to,
+        sent_cseq,
+    })
+}
+
+fn targets() -> impl Strategy<Value = Vec<Target>> {
+    let one = (select(&["out-1", "out-2", "out-3", "out-4"][..]), prop::bool::weighted(0.3))
+        .prop_map(|(trunk, parallel)| Target { parallel, ..target(trunk) });
+    prop_oneof![9 => prop::collection::vec(one.clone(), 0..4), 1 => prop::collection::vec(one, 14)]
+}
+
+fn admission() -> impl Strategy<Value = CallChange> {
+    let callee = prop::option::of((select(&Side::BOTH[..]), targets()));
+    (targets(), callee).prop_map(|(targets, callee)| {
+        let CallChange::Admit(mut admit) = admit() else { panic!("not an admission") };
+        (admit.targets, admit.callee) = (targets, callee.map(|(side, to)| party(side, to)));
+        CallChange::Admit(admit)
+    })
+}
+
+fn dialing() -> impl Strategy<Value = CallChange> {
+    prop_oneof![
+        (select(&Side::BOTH[..]), targets())
+            .prop_map(|(side, to)| CallChange::Dial(party(side, to))),
+        (index(), targets()).prop_map(|(index, targets)| {
+            CallChange::Attempt(Box::new(Attempt { index, targets, best: None }))
+        }),
+        index().prop_map(|attempt| {
+            CallChange::BranchFailed(Box::new(BranchFailed { attempt, best: None }))
+        }),
+        (index(), any::<Option<u32>>()).prop_map(|(attempt, rseq)| {
+            CallChange::Early(Early { attempt, status: 180, response: Bytes::new(), rseq })
+        }),
+        index().prop_map(|attempt| {
+            let CallChange::Answer(mut answer) = answer() else { panic!("not an answer") };
+            answer.callee.attempt = attempt;
+            CallChange::Answer(answer)
+        }),
+        index().prop_map(accepted),
+        Just(CallChange::AckSeen(Bytes::new())),
+        (leg(), leg()).prop_map(|(to, of)| offer(to, of)),
+        (leg(), select(&[200, 200, 488, 491][..])).prop_map(|(to, it)| offer_answered(to, it)),
+        Just(CallChange::Released),
+    ]
+}
+
+fn in_dialog() -> impl Strategy<Value = CallChange> {
+    prop_oneof![
+        (leg(), cseq(), cseq())
+            .prop_map(|(to, cseq, seen)| CallChange::LocalRequest(LocalRequest { to, cseq, seen })),
+        exchange().prop_map(CallChange::CseqAdvanced),
+        (exchange(), 0u16..7).prop_map(|(exchange, class)| {
+            let CallChange::Reinvited(mut it) = reinvited(0, class * 100) else { panic!("no 2xx") };
+            it.reinvite.exchange = exchange;
+            if class == 0 {
+                CallChange::Reinviting(it.reinvite.into())
+            } else {
+                CallChange::Reinvited(it)
+            }
+        }),
+        leg().prop_map(|from| CallChange::ReinviteAcked { from, ack: Bytes::from_static(b"ACK") }),
+        exchange().prop_map(|exchange| {
+            let (targets, sdp) = ([None, None], ["v=0 offer", "v=0 answer"].map(Bytes::from));
+            CallChange::Updated(Box::new(Updated { exchange, targets, sdp, session_by: None }))
+        }),
+        (0u32..3)
+            .prop_map(|rseq| CallChange::Pracked(Pracked { rseq, sdp: <_>::default() }.into())),
+        leg().prop_map(retargeted),
+    ]
+}
+
+fn ending() -> impl Strategy<Value = CallChange> {
+    prop_oneof![
+        Just(CallChange::Cancel(Cancel { cause: CancelCause::Caller })),
+        (index(), any::<bool>()).prop_map(|(at, late)| CallChange::DialFailed(failure(at, late))),
+        (index(), any::<bool>()).prop_map(|(at, late)| CallChange::Fail(failure(at, late))),
+        select(&[HangupBy::Caller, HangupBy::Admin][..]).prop_map(end),
+    ]
+}
 
 fn change() -> impl Strategy<Value = CallChange> {
+    prop_oneof![1 => admission(), 10 => dialing(), 2 => in_dialog(), 2 => ending()]
+}
+
+/// Generates the first steps of a call, so that every state of a join is a likely starting point.
+fn start() -> impl Strategy<Value = Vec<CallChange>> {
+    let valid = (select(vec![replacement(), origination()]), 1usize..8);
     prop_oneof![
-        Just(admit()),
-        (0u16..3).prop_map(attempt),
-        (0u16..3).prop_map(|attempt| CallChange::BranchFailed(Box::new(BranchFailed {
-            attempt,
-            best: None
-        }))),
-        Just(CallChange::Released),
-        (1u32..99, 0u32..9).prop_map(|(cseq, seen)| {
-            CallChange::LocalRequest(LocalRequest { to: CALLEE, cseq, seen })
-        }),
-        Just(CallChange::Early(Early {
-            attempt: 0,
-            status: 180,
-            response: Bytes::new(),
-            rseq: None
-        })),
-        Just(CallChange::Cancel(Cancel { cause: CancelCause::Caller })),
-        Just(answer()),
-        Just(CallChange::AckSeen(Bytes::new())),
-        (0u32..3_000, any::<bool>()).prop_map(|(cseq, caller)| {
-            let from = if caller { CALLER } else { CALLEE };
-            CallChange::CseqAdvanced(super::session::exchange(from, cseq))
-        }),
-        (0u32..9, 1u16..7).prop_map(|(cseq, class)| super::session::reinvited(cseq, class * 100)),
-        Just(CallChange::ReinviteAcked { from: CALLER, ack: Bytes::from_static(b"ACK") }),
-        Just(fail(486, Disposition::Busy)),
-        Just(end(HangupBy::Caller)),
+        valid.prop_map(|(changes, steps)| changes.into_iter().take(steps).collect()),
+        admission().prop_map(|admission| vec![admission]),
     ]
+}
+
+/// Applies a change as the next step of a call, and checks the record and the limit's counts.
+fn step(cluster: &mut Cluster, nonce: u64, change: CallChange) -> Reply {
+    let call = CallId { slot: SlotId(0), nonce };
+    let before = cluster.state.calls.get(&call).cloned();
+    let step = before.as_ref().map_or(1, |record| record.step.next().0);
+    let reply = cluster.run(&call_command(call, 1, step, 2_000, change));
+    if matches!(reply, Reply::Rejected(_) | Reply::Limited(_)) {
+        assert_eq!(cluster.state.calls.get(&call), before.as_ref());
+    }
+    let mut restarted = Cluster::with_trunk_limit(1).state.limits;
+    for record in cluster.state.calls.values() {
+        record.assert_consistent();
+        assert!(record.targets.len() <= limits::MAX_TARGETS);
+        assert!(record.legs.iter().all(|leg| leg.reliable().count() <= limits::MAX_RELIABLE));
+        restarted.restore_call(record);
+    }
+    assert_eq!(cluster.state.limits.view().concurrent, restarted.view().concurrent);
+    assert!(cluster.state.limits.calls_after(None).eq(restarted.calls_after(None)));
+    reply
 }
 
 fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
-        8 => (0u64..2, 1u64..4, 1u32..8, change()).prop_map(|(nonce, epoch, step, change)| {
-            let call = holdline_model::CallId { slot: SlotId(0), nonce };
+        8 => (0u64..2, 1u64..4, 1u32..8, prop_oneof![1 => Just(admit()), 9 => change()]).prop_map(|(nonce, epoch, step, change)| {
+            let call = CallId { slot: SlotId(0), nonce };
             call_command(call, epoch, step, 2_000 + u64::from(step), change)
         }),
         1 => (1u64..4, 1u64..4).prop_map(|(expected, to)| {
@@ -64,6 +168,24 @@ fn command() -> impl Strategy<Value = Command> {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
+
+    #[test]
+    fn after_any_changes_a_call_can_be_ended_and_is_no_longer_counted(
+        starts in [start(), start()],
+        changes in prop::collection::vec((0u64..2, change()), 1..80),
+    ) {
+        let mut cluster = Cluster::with_trunk_limit(1);
+        let starts = (0..).zip(starts).flat_map(|(call, it)| std::iter::repeat(call).zip(it));
+        for (call, change) in starts.chain(changes) {
+            step(&mut cluster, call, change);
+        }
+        for call in 0..2 {
+            step(&mut cluster, call, CallChange::Fail(failure(0, false)));
+            step(&mut cluster, call, end(HangupBy::Admin));
+        }
+        prop_assert_eq!(cluster.state.cdrs.len(), cluster.state.calls.len());
+        prop_assert!(cluster.state.limits.view().concurrent[0].fullest.is_empty());
+    }
 
     #[test]
     fn every_call_is_billed_at_most_once_and_replicas_agree(

@@ -14,7 +14,7 @@ fn target(port: u16) -> NewTarget {
     NewTarget { uri: format!("sip:alice@127.0.0.31:{port}"), flow }
 }
 
-pub(super) fn exchange(from: LegId, cseq: u32) -> Exchange {
+fn exchange(from: LegId, cseq: u32) -> Exchange {
     Exchange { from, cseq, to: if from == CALLER { CALLEE } else { CALLER }, sent_cseq: cseq }
 }
 

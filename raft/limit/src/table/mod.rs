@@ -237,8 +237,7 @@ impl LimitTable {
         self.calls.rejects(&self.plan, record.call, &request, trunk_out)
     }
 
-    /// Counts a call that was admitted or has moved to another outbound trunk.
-    /// [`LimitTable::admit`] or [`LimitTable::attempt`] must have allowed that.
+    /// Counts a new call. [`LimitTable::admit`] must have allowed it.
     pub fn track_call(&mut self, record: &CallRecord) {
         debug_assert_eq!(
             self.attempt(record),
@@ -254,9 +253,10 @@ impl LimitTable {
         &mut self.invites
     }
 
-    /// Updates the recorded attempts of an active call.
-    pub fn update_attempts(&mut self, record: &CallRecord) {
-        self.calls.update_attempts(record);
+    /// Follows a change to the trunks or attempts of an active call, so that it is counted as it
+    /// would be after a restart. [`LimitTable::attempt`] must have allowed a new trunk.
+    pub fn update_call(&mut self, record: &CallRecord) {
+        self.calls.update(&self.plan, record);
     }
 
     /// Returns the active calls in ID order, starting after `call`.

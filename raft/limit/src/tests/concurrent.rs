@@ -55,7 +55,7 @@ fn a_call_counts_against_its_current_outbound_trunk() {
     };
     let record = failed_over(call, &admit);
     assert_eq!(world.table.attempt(&record), None);
-    world.table.track_call(&record);
+    world.table.update_call(&record);
     let (other, admit) = world.invite(&["a", "b"]);
     assert!(is_admitted(&world.admit(other, &admit)), "trunk a has capacity again");
     let record = failed_over(other, &admit);

@@ -6,7 +6,7 @@ mod session;
 
 use bytes::Bytes;
 
-use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Sdp, Side};
+use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Sdp};
 use crate::{
     CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail, HangupBy,
     Millis, OfferAnswered, Phase, limits,
@@ -108,10 +108,13 @@ impl CallRecord {
     /// joining leg's. A call that the switch originated counts as answered from then on.
     fn offer_answered(&mut self, change: &OfferAnswered, at: Millis) {
         let accepted = self.leg_mut(change.leg).and_then(|leg| leg.offer_answered(change));
+        let Controller::Join(side) = self.controller else { return };
         let is_joined = accepted.zip(self.joining()).is_some_and(|(it, leg)| it.of == leg.id)
-            && self.cancel.is_none();
-        let (Controller::Join(side), true) = (&self.controller, is_joined) else { return };
-        self.joined(*side, &change.sdp);
+            && self.end_leg(side.other()) == Some(change.leg);
+        if !is_joined || self.cancel.is_some() {
+            return;
+        }
+        self.joined(side, &change.sdp);
         let longest = self.terms().and_then(|terms| terms.max_duration);
         let (end_by, response) = (longest.map(|longest| at + longest), Bytes::new());
         let first = AnswerState { at, verified_at: at, response, end_by, session_by: None };
@@ -124,12 +127,13 @@ impl CallRecord {
     pub fn failed(&mut self, change: &Fail, at: Millis, cdr: CdrId) {
         self.stop_dialing(change, at);
         self.set_attempt(change.attempt);
-        if let Some(caller) = self.end_leg(Side::Caller) {
-            self.update_leg(caller, |leg| match leg.state {
+        // Only the caller's leg can be in these states now.
+        for leg in &mut self.legs {
+            match leg.state {
                 LegState::Connected if change.by != HangupBy::Caller => leg.release(),
                 LegState::Connected | LegState::Inviting => leg.state = LegState::Closed,
                 _ => {}
-            });
+            }
         }
         let Fail { by, cause, response, .. } = change.clone();
         self.finish(EndState { at, by, cause, response, ack_timed_out: false, cdr });

@@ -52,7 +52,9 @@ impl Sdp {
             return self.local.clone();
         }
         let Some(origin) = next_origin(&self.local) else { return Bytes::copy_from_slice(next) };
-        join(lines(next).map(|line| if line.starts_with(b"o=") { origin.as_bytes() } else { line }))
+        // Replacing every `o=` line of malformed SDP would multiply its size.
+        let mut origin = Some(origin.as_bytes());
+        join(lines(next).map(|line| origin.take_if(|_| line.starts_with(b"o=")).unwrap_or(line)))
     }
 
     /// Returns an answer that rejects every stream of an offer (section 6).
@@ -115,6 +117,14 @@ mod tests {
         let state = Sdp { local: sdp("bob 7 41", 4000), ..Sdp::default() };
         assert_eq!(state.continued(&sdp("carol 1 1", 4000)), sdp("bob 7 41", 4000));
         assert_eq!(state.continued(&sdp("carol 1 1", 5000)), sdp("bob 7 42", 5000));
+    }
+
+    #[test]
+    fn only_one_origin_is_replaced_and_only_by_a_valid_one() {
+        let state = Sdp { local: sdp("bob 7 41", 4000), ..Sdp::default() };
+        assert_eq!(state.continued(b"v=0\no=\no=\n"), "v=0\r\no=bob 7 42 IN IP4 h\r\no=\r\n");
+        let state = Sdp { local: sdp("bob 7 x", 4000), ..Sdp::default() };
+        assert_eq!(state.continued(&sdp("carol 1 1", 5000)), sdp("carol 1 1", 5000));
     }
 
     #[test]
