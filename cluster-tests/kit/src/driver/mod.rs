@@ -296,22 +296,21 @@ impl World {
     /// Moves the slot to a new engine that has only the replicated state. Returns the old engine,
     /// which is not notified.
     pub fn take_over(&mut self) -> CallEngine {
-        self.replace_engine(None)
+        self.replace_engine(|_| {})
     }
 
     /// Like `take_over`, but the new owner uses `routing`.
     pub fn take_over_with(&mut self, routing: Arc<Routing>) {
-        self.replace_engine(Some(routing));
+        self.replace_engine(|engine| engine.set_routing(routing));
     }
 
-    fn replace_engine(&mut self, routing: Option<Arc<Routing>>) -> CallEngine {
+    /// Like `take_over`, but configures the new engine before it gains the slot.
+    pub fn replace_engine(&mut self, configure: impl FnOnce(&mut CallEngine)) -> CallEngine {
         let successor = NodeId(3 - self.owner.0);
         self.state.transfer(self.now, self.owner, successor, TransferReason::Failure);
         (self.owner, self.epoch) = (successor, self.state.slots[&SLOT].epoch);
         let old = std::mem::replace(&mut self.engine, (self.build)(&self.state, self.epoch));
-        if let Some(routing) = routing {
-            self.engine.set_routing(routing);
-        }
+        configure(&mut self.engine);
         (self.suspended, self.decide) = (false, Decide::Commit);
         self.held.clear();
         self.sent.clear();
@@ -386,6 +385,20 @@ impl World {
             (Some(one), None) => one.clone(),
             _ => panic!("{summary}: {:?}", sent.iter().map(Sent::summary).collect::<Vec<_>>()),
         }
+    }
+
+    /// Takes the sent messages. Panics unless they have exactly these summaries.
+    #[track_caller]
+    pub fn expect<const N: usize>(&mut self, summaries: [&str; N]) -> [Sent; N] {
+        assert_eq!(self.sent.iter().map(Sent::summary).collect::<Vec<_>>(), summaries);
+        self.sent().try_into().unwrap()
+    }
+
+    /// Delivers the response of the peer to which a request was sent.
+    pub fn respond(&mut self, request: &Sent, status: u16, sdp: &str) {
+        let text = String::from_utf8(response(&request.message(), status, sdp).into()).unwrap();
+        let contact = |peer: SocketAddr| format!("Contact: <sip:bob@{peer}>");
+        self.receive(request.to, text.replace(&contact(target(0)), &contact(request.to)));
     }
 
     pub fn call(&self) -> CallId {

@@ -20,7 +20,7 @@ fn the_callers_bye_is_accepted_and_relayed_after_its_commit() {
     assert_eq!(bye.cseq().number, 2);
     assert_eq!(bye.call_id(), invite.call_id());
     assert_eq!(bye.request_uri(), Some("sip:bob@198.51.100.1:5060"));
-    let branch = world.record().identifiers().branch("yb");
+    let branch = world.record().identifiers().branch("yb0-2");
     assert_eq!(bye.top_via().branch, Some(branch.as_str()));
     let cdr = world.cdr();
     assert_eq!((cdr.disposition, cdr.hangup_by), (Disposition::Answered, HangupBy::Caller));

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use holdline_model::{Listener, Transport};
 
 use super::driver::*;
-use holdline_call::Input;
+use holdline_call::{CallEngine, Input};
 use holdline_routing::Listeners;
 
 fn world() -> World {
     let mut world = World::new();
-    listen(&mut world);
+    listen(&mut world.engine);
     world
 }
 
-fn listen(world: &mut World) {
+fn listen(engine: &mut CallEngine) {
     let listener = |transport| Listener { transport, addr: switch(), advertised: None };
     let home = vec![listener(Transport::Udp), listener(Transport::Tcp)];
-    world.engine.set_listeners(Arc::new(Listeners::new(vec![home])));
+    engine.set_listeners(Arc::new(Listeners::new(vec![home])));
 }
 
 fn large() -> String {
@@ -157,8 +157,7 @@ fn the_ack_for_a_failure_uses_the_transport_of_its_invite_after_takeover() {
         let invite = world.expect_sent("INVITE > target0").message();
         world.receive(target(0), response(&invite, 488, ""));
         let first = acks(&mut world);
-        world.take_over();
-        listen(&mut world);
+        world.replace_engine(listen);
         world.pass(5_000);
         let again = acks(&mut world);
         let way = if large_one { Transport::Tcp } else { Transport::Udp };

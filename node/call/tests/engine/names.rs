@@ -1,15 +1,15 @@
 //! Trunks addressed by DNS name. The name is resolved before the call, and the addresses are stored
-//! in the admission.
+//! in the admission. A name in a peer's Contact or Record-Route is resolved by a query.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use holdline_model::Transport;
 use holdline_sip::locate::{LocateRequest, LocatedServer, Location};
 
 use super::driver::*;
-use holdline_call::{Event, Input};
+use holdline_call::{Event, Input, Output, Query};
 use holdline_routing::{
     CallOutcome, InviteOutcome, Names, Route, Routing, Trunk, TrunkAddress, TrunkProxy, TrunksView,
 };
@@ -132,4 +132,67 @@ fn a_call_from_a_resolved_address_is_attributed_to_its_trunk() {
     let mut world = world(two_addresses(), None);
     world.receive(target(1), invite_to("1", "+49", SDP));
     assert_eq!(world.record().admission.trunk.as_str(), "named");
+}
+
+/// A DNS cache that the test fills.
+#[derive(Debug, Default)]
+struct Cache(Mutex<FakeDns>);
+
+impl Names for Cache {
+    fn location(&self, host: &LocateRequest) -> Option<Arc<Location>> {
+        self.0.lock().unwrap().location(host)
+    }
+
+    fn is_fresh(&self, host: &LocateRequest) -> bool {
+        self.location(host).is_some()
+    }
+}
+
+/// Returns a world with an empty cache and a ringing call, and a 200 whose Contact is a host name.
+fn answering_by_name() -> (World, Arc<Cache>, String) {
+    let (mut world, cache) = (World::new(), Arc::new(Cache::default()));
+    extend(&mut world.engine, |it| it.with_names(cache.clone()));
+    let ok = String::from_utf8(response(&world.ringing(), 200, SDP).into()).unwrap();
+    (world, cache, ok.replace(&format!("bob@{}", target(0)), "bob@media.test"))
+}
+
+#[test]
+fn a_2xx_waits_for_its_next_hop_without_blocking_other_calls() {
+    let (mut world, cache, ok) = answering_by_name();
+    world.receive(target(0), ok.clone());
+    world.receive(target(0), ok);
+    world.receive(caller(), invite("2"));
+    world.expect(["100 INVITE > caller", "INVITE > target0"]);
+    let [Output::Query { call, query: Query::Dns(name) }] = &world.requests.clone()[..] else {
+        panic!("{:?}", world.requests);
+    };
+    world.input(Input::Queried { call: *call, query: Query::Dns(locate_request("other.test")) });
+    world.expect([]);
+    cache.0.lock().unwrap().0.insert(name.clone(), location(&[target(6)]));
+    world.input(Input::Queried { call: *call, query: Query::Dns(name.clone()) });
+    world.expect(["200 INVITE > caller", "ACK > 198.51.100.7:5060"]);
+}
+
+#[test]
+fn a_query_without_a_result_times_out_and_later_events_follow_in_order() {
+    let (mut world, _, ok) = answering_by_name();
+    world.receive(target(0), ok);
+    world.receive(caller(), cancel("1"));
+    world.pass(2_999);
+    world.expect([]);
+    world.pass(1);
+    world.expect(["200 INVITE > caller", "ACK > target0", "200 CANCEL > caller"]);
+    assert_eq!(waiting(&mut world.engine, "dns"), 0);
+}
+
+#[test]
+fn only_a_known_source_triggers_a_query() {
+    let (mut world, _, ok) = answering_by_name();
+    let invite = invite("2").replace("<sip:192.0.2.10;lr>", "<sip:proxy.test;lr>");
+    world.receive(target(7), ok);
+    world.receive(target(7), invite.clone());
+    assert_eq!(world.requests, []);
+    world.receive(caller(), invite);
+    assert_eq!(world.requests.len(), 1);
+    world.expect_sent("INVITE > target0");
 }

@@ -14,7 +14,7 @@ fn a_reinvite_is_relayed_immediately_with_the_next_cseq_and_our_identifiers() {
     assert_eq!(passed.cseq().number, 2);
     assert_eq!(passed.body(), SDP.as_bytes());
     assert!(passed.call_id().starts_with("hl") && passed.call_id().ends_with('c'));
-    assert!(passed.top_via().branch.unwrap().ends_with(".pb2"));
+    assert!(passed.top_via().branch.unwrap().ends_with(".pb0-2"));
     assert_eq!(passed.max_forwards(), Some(69));
     assert_eq!(passed.to().tag, Some("callee"));
 }
