@@ -229,11 +229,13 @@ impl Dialer {
             return None;
         }
         if let Some(cause) = record.cancel {
-            fail(
-                cx,
-                Fail { late_answer: Some(Box::new(dialog)), ..canceled(cause, attempt) },
-                None,
-            );
+            // An offer in the 2xx gets no answer, so its dialog is ended as a surplus one: BYE first.
+            let is_offer = self.invite.as_ref().is_some_and(|invite| !invite.has_sdp());
+            let late_answer = (!is_offer).then(|| Box::new(dialog));
+            fail(cx, Fail { late_answer, ..canceled(cause, attempt) }, None);
+            if is_offer {
+                cx.push(CallEvent::Response(leg, RequestKind::Invite, message.clone()));
+            }
             return None;
         }
         Some(Accepted { attempt, response: message.bytes().clone(), dialog })

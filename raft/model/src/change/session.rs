@@ -29,6 +29,14 @@ impl LegRecord {
         dialog.shift = CseqShift { before: after, pivot: request.seen, after: after.max(least) };
     }
 
+    /// A peer that accepts a re-INVITE has completed its own (RFC 3261 section 14.2).
+    fn accepted_invite(&mut self) {
+        if let Some(crossed) = self.reinvite_mut().filter(|crossed| !crossed.is_pending()) {
+            crossed.discard_messages();
+            crossed.acked = true;
+        }
+    }
+
     pub(crate) fn offering(&mut self, offer: &Offer) {
         self.local_request_sent(&offer.request);
         self.session.get_or_insert_default().offer = Some(offer.clone());
@@ -47,6 +55,7 @@ impl LegRecord {
             return None;
         }
         self.retarget(change.target.as_ref());
+        self.accepted_invite();
         self.sdp.owns_origin |= offer.sdp != self.sdp.local;
         self.sdp.local = offer.sdp.clone();
         self.sdp.received(&change.sdp);
@@ -92,12 +101,7 @@ impl CallRecord {
         if change.status >= 300 {
             return;
         }
-        // A peer that accepts a re-INVITE has completed its own (RFC 3261 section 14.2).
-        let crossed = self.leg_mut(exchange.to).and_then(LegRecord::reinvite_mut);
-        if let Some(crossed) = crossed.filter(|crossed| !crossed.is_pending()) {
-            crossed.discard_messages();
-            crossed.acked = true;
-        }
+        self.update_leg(exchange.to, LegRecord::accepted_invite);
         let sdp = [request, &change.response].map(|message| Sdp::in_message(message));
         let (targets, session_by) = (change.targets.clone(), change.session_by);
         self.updated(&Updated { exchange: *exchange, targets, sdp, session_by });
