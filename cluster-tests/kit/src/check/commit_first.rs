@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdline_model::hash::fnv1a;
-use holdline_model::{CallChange, CallCommand, Exchange, LegId, Reply, Target};
+use holdline_model::{CallChange, CallCommand, Exchange, LegId, Reply, Step, Target};
 
 use crate::peer::{UaMessage, UaMethod};
 
@@ -26,6 +26,7 @@ pub struct CommitFirst {
 /// The committed state of one call.
 #[derive(Debug, Default)]
 struct Committed {
+    step: Step,
     caller_call_id: String,
     late_offer: bool,
     targets: Vec<Target>,
@@ -114,6 +115,10 @@ impl CommitFirst {
             self.by_caller.insert(admit.call_id.clone(), command.call.to_string());
         }
         let call = self.calls.entry(command.call.to_string()).or_default();
+        // A proposal whose outcome was unknown is applied again, without effect.
+        if !limited && std::mem::replace(&mut call.step, command.step) == command.step {
+            return;
+        }
         call.limited |= limited;
         call.attempt = call.attempt.max(first);
         record(call, &command.change);
@@ -354,7 +359,9 @@ fn missing_in_dialog(
         }
         ("ACK", ..) if is_own => (call.offers.get(&to) != Some(&cseq), "the answer to the offer"),
         // The same request is never relayed again: its sender has a rejection, or it is renumbered.
-        ("ACK", ..) => (call.has_rejected || is_renumbered, "the re-INVITE's final response"),
+        ("ACK", ..) => {
+            (call.has_rejected || is_renumbered, "the re-INVITE's final response or ACK")
+        }
         ("INVITE" | "OPTIONS" | "UPDATE", 'q', _) => (is_own, "the CSeq of the local request"),
         ("INVITE" | "CANCEL" | "UPDATE" | "INFO" | "REFER" | "NOTIFY", 'p', _) => {
             (call.answered, "the answer")

@@ -1,7 +1,8 @@
 //! Checks that the owners of a call together act as one relay: they pass requests and SDP on
 //! unchanged, invite each target once, and never reject a request that a predecessor forwarded.
 //!
-//! A request is recognized on the other leg by its [`MARKER`] header.
+//! A request is recognized on the other leg by its [`MARKER`] header. In a dialog where the switch
+//! has made an offer of its own, the SDP may have another origin (RFC 3264 section 8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -9,6 +10,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_model::NodeId;
 
+use crate::peer::syntax::streams;
 use crate::peer::{MARKER, UaMessage, UaMethod};
 
 /// The messages seen so far.
@@ -16,6 +18,8 @@ use crate::peer::{MARKER, UaMessage, UaMethod};
 pub struct Relay {
     requests: Vec<Original>,
     bodies: BTreeSet<Bytes>,
+    /// The Call-IDs in which the switch has made an offer of its own.
+    offered: BTreeSet<String>,
     /// The branch of the initial INVITE, by target and credentials.
     branches: BTreeMap<(SocketAddr, String), String>,
 }
@@ -50,8 +54,14 @@ impl Relay {
         to: SocketAddr,
         message: &UaMessage,
     ) -> Option<String> {
+        let is_invite = message.status().is_none() && message.cseq().1 == UaMethod::Invite;
+        let is_own = is_invite && message.header(MARKER).is_none();
+        if is_own && message.tag("to").is_some() {
+            self.offered.insert(message.call_id().to_owned());
+        }
+        let is_relayed = || self.bodies.iter().any(|body| self.carries(message, body));
         let violation = match message.status() {
-            _ if message.has_sdp() && !self.bodies.contains(&message.body) => {
+            _ if message.has_sdp() && !is_relayed() && !is_placeholder(message, is_own) => {
                 Some("changed the SDP")
             }
             None => self.check_request(node, to, message),
@@ -75,14 +85,22 @@ impl Relay {
             if first.or_insert_with(|| request.branch().to_owned()) != request.branch() {
                 return Some("sent INVITEs with two different branches to one target");
             }
+            // A party that joins later has another Call-ID, and is not sent the caller's headers.
             let was_called = self.requests.iter().any(|it| it.request.tag("to").is_none());
-            if was_called && self.original(request).is_none() {
+            if was_called && request.call_id().ends_with('c') && self.original(request).is_none() {
                 return Some("did not relay an unknown header");
             }
         }
         let original = self.original(request).filter(|it| it.request.cseq().1 == method)?;
         original.forwarded.get_or_insert_with(|| (node, request.branch().to_owned()));
-        (original.request.body != request.body).then_some("changed the body of a request")
+        let body = original.request.body.clone();
+        (!self.carries(request, &body)).then_some("changed the body of a request")
+    }
+
+    /// Returns whether a message relays `body`.
+    fn carries(&self, message: &UaMessage, body: &[u8]) -> bool {
+        message.body == body
+            || (self.offered.contains(message.call_id()) && streams(&message.body) == streams(body))
     }
 
     fn check_rejection(&self, node: NodeId, response: &UaMessage) -> Option<&'static str> {
@@ -99,4 +117,12 @@ impl Relay {
         let marker = request.header(MARKER)?;
         self.requests.iter_mut().find(|it| it.request.get(MARKER) == marker)
     }
+}
+
+/// Returns whether a message has SDP without audio where the switch has nothing to relay: in the first
+/// INVITE of a call that it originates, or in the ACK to a party that it gives up (RFC 3725).
+fn is_placeholder(message: &UaMessage, is_own_invite: bool) -> bool {
+    let has = |text: &[u8]| streams(&message.body).iter().any(|line| line.starts_with(text));
+    (is_own_invite && message.tag("to").is_none() && has(b"m=audio 9 "))
+        || (message.cseq().1 == UaMethod::Ack && has(b"m=audio 0 "))
 }

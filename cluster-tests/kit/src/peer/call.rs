@@ -16,6 +16,7 @@ use super::message::{UaMessage, UaMethod};
 use super::plan::{CalleeScript, CallerPlan, InDialog, PlannedRequest, Trigger, When};
 use super::resend::Time;
 use super::server::Server;
+use super::syntax::{origin, streams};
 
 /// How long the dialog must have been idle before a BYE, so that the BYE cannot overtake an ACK.
 const QUIET: Duration = Duration::from_millis(500);
@@ -36,6 +37,7 @@ pub(super) struct Call<T> {
     /// The last RSeq that was acknowledged.
     pub(super) rseq: u32,
     pub(super) is_forgotten: bool,
+    pub(super) media: Media,
     sdp_version: u32,
     hang_up_wanted: bool,
     was_busy: bool,
@@ -73,6 +75,43 @@ pub struct Exchange<'a> {
     pub is_acked: bool,
 }
 
+/// The session descriptions of the offer/answer exchanges that succeeded (RFC 3264).
+#[derive(Clone, Debug, Default)]
+pub struct Media {
+    /// The last one that the peer sent.
+    pub local: Bytes,
+    /// All that it received, in order.
+    pub remote: Vec<Bytes>,
+}
+
+impl Media {
+    /// Records the bodies of a request and its 2xx, or of an ACK. Either may be empty.
+    pub(super) fn agree(&mut self, local: &[u8], remote: &Bytes) {
+        if !local.is_empty() {
+            self.local = Bytes::copy_from_slice(local);
+        }
+        self.remote.extend((!remote.is_empty()).then(|| remote.clone()));
+    }
+
+    /// Returns whether this peer sends its audio to where `other` receives it.
+    #[must_use]
+    pub fn reaches(&self, other: &Self) -> bool {
+        self.remote.last().is_some_and(|sdp| streams(sdp) == streams(&other.local))
+    }
+
+    /// Returns whether all received descriptions have one origin, and each its own version (section
+    /// 8). The versions must increase unless offers may have crossed or overtaken each other.
+    #[must_use]
+    pub fn has_one_origin(&self, is_in_order: bool) -> bool {
+        let follows = |old: &Bytes, new: &Bytes| match origin(old).zip(origin(new)) {
+            Some((a, b)) => a.0 == b.0 && (a.1 < b.1 || (a.1 > b.1 && !is_in_order)),
+            None => false,
+        };
+        (self.remote.iter().enumerate())
+            .all(|(at, new)| self.remote[..at].iter().all(|old| old == new || follows(old, new)))
+    }
+}
+
 /// The state that a call may modify while handling an input.
 #[derive(Debug)]
 pub(super) struct Cx<'a, T> {
@@ -100,7 +139,7 @@ impl<T: Time> Cx<'_, T> {
 }
 
 impl<T: Time> Call<T> {
-    pub(super) const fn new(role: Role, tag: String) -> Self {
+    pub(super) fn new(role: Role, tag: String) -> Self {
         Self {
             role,
             tag,
@@ -112,6 +151,7 @@ impl<T: Time> Call<T> {
             peer_tag: None,
             rseq: 0,
             is_forgotten: false,
+            media: Media::default(),
             sdp_version: 0,
             hang_up_wanted: false,
             was_busy: false,
@@ -287,9 +327,11 @@ impl<T: Time> Call<T> {
         let who = if self.is_caller() { "caller" } else { "callee" };
         let ip = path.host.ip();
         let family = if ip.is_ipv4() { "IP4" } else { "IP6" };
+        let has_moved = !is_initial && self.in_dialog().is_some_and(|it| it.changes_port);
+        let port = if has_moved { 40_002 } else { 40_000 };
         format!(
             "v=0\r\no={who} 1 {version} IN {family} {ip}\r\ns=-\r\nc=IN {family} {ip}\r\nt=0 0\r\n\
-             m=audio 40000 RTP/AVP 0\r\na=rtpmap:0 PCMU/8000\r\n"
+             m=audio {port} RTP/AVP 0\r\na=rtpmap:0 PCMU/8000\r\n"
         )
     }
 }

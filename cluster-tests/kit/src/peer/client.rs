@@ -190,6 +190,7 @@ impl<T: Time> Call<T> {
         let Some((to, draft)) = ack else { return cx.anomaly(Anomaly::Unanswered(UaMethod::Ack)) };
         let answer = (!client.request.has_sdp()).then(|| self.sdp(cx.path, is_initial));
         let ack = draft.end(answer.as_deref());
+        self.media.agree(answer.unwrap_or_default().as_bytes(), &Bytes::new());
         cx.send(to, &ack, ACK, false);
         self.clients[index].ack = Some((to, ack));
         if is_initial {
@@ -289,6 +290,9 @@ impl<T: Time> Call<T> {
         let client = &mut self.clients[index];
         (client.resend, client.state) = (None, State::Completed(status, response.raw.clone()));
         let (method, planned) = (client.method, client.planned);
+        if status < 300 && matches!(method, UaMethod::Invite | UaMethod::Update) {
+            self.media.agree(&client.request.body, &response.body);
+        }
         if status == 481 {
             cx.anomaly(Anomaly::DoesNotExist(method));
         } else if status >= 300 && !is_initial && planned.is_none() {

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 
-use super::call::{Call, Cx, Exchange, Role};
+use super::call::{Call, Cx, Exchange, Media, Role};
 use super::dialog::{Flavor, Path};
 use super::ids::Ids;
 use super::ledger::{Anomaly, Entry, Kind, Ledger, Stray, UaRole};
@@ -163,6 +163,12 @@ impl<T: Time> Endpoint<T> {
     /// started, then those that it served, each in order.
     pub fn exchanges(&self, index: usize) -> impl Iterator<Item = Exchange<'_>> {
         self.calls.get(index).into_iter().flat_map(|call| call.machine.exchanges())
+    }
+
+    /// Returns the session descriptions of the call with this index in the ledger.
+    #[must_use]
+    pub fn media(&self, index: usize) -> Option<&Media> {
+        Some(&self.calls.get(index)?.machine.media)
     }
 
     fn place(&mut self, now: T, ledger: &mut Ledger<T>, plan: CallerPlan) {

@@ -22,7 +22,7 @@ mod resend;
 mod server;
 pub(crate) mod syntax;
 
-pub use call::Exchange;
+pub use call::{Exchange, Media};
 pub use dialog::{Flavor, Path};
 pub use endpoint::{Endpoint, UaDatagram};
 pub use ledger::{Anomaly, Entry, Kind, Ledger, LedgerEvent, Stray, UaRole, Way};

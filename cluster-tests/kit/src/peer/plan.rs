@@ -112,6 +112,8 @@ pub struct InDialog {
     pub status: u16,
     /// The delay before each final response. A delayed re-INVITE gets 180 immediately.
     pub wait_ms: u64,
+    /// Whether its later session descriptions have another port than its first.
+    pub changes_port: bool,
 }
 
 /// An in-dialog request to send.

@@ -134,6 +134,11 @@ impl<T: Time> Call<T> {
         }
         let sdp = has_sdp.then(|| self.sdp(path, is_initial));
         let server = &mut self.servers[index];
+        if (200..300).contains(&status)
+            && (is_invite || server.request.cseq().1 == UaMethod::Update)
+        {
+            self.media.agree(sdp.as_deref().unwrap_or_default().as_bytes(), &server.request.body);
+        }
         server.response = Some((status, draft.end(sdp.as_deref())));
         server.resend = is_retransmitted.then(|| UaResend::other(cx.now));
         server.send(cx, false);
@@ -289,6 +294,7 @@ impl<T: Time> Call<T> {
         if is_repeat {
             return;
         }
+        self.media.agree(&[], &ack.body);
         // The ACK carries SDP exactly if the offer was in the 2xx, unless the call is over anyway.
         match (status < 300 && !server.request.has_sdp(), ack.has_sdp()) {
             (true, false) if !has_ended => cx.anomaly(Anomaly::NoSdp(kind)),
@@ -307,10 +313,13 @@ impl<T: Time> Call<T> {
         let is_initial = !self.is_caller() && index == 0;
         let server = &mut self.servers[index];
         let is_accepted = server.status().is_some_and(|status| status < 300);
+        // A BYE stops neither Timer G nor the retransmission of a 2xx (RFC 3261 sections 17.2.1 and
+        // 13.3.1.4), but not every stack observes that.
+        let outlives_dialog =
+            cx.path.flavor.is_strict() || (cx.path.flavor == Flavor::Sipp && !is_accepted);
         match due {
             Due::Nothing => {}
-            // A strict stack retransmits a 2xx even after a BYE (RFC 3261 section 13.3.1.4).
-            _ if has_ended && !(is_accepted && cx.path.flavor.is_strict()) => server.resend = None,
+            _ if has_ended && !outlives_dialog => server.resend = None,
             Due::Again => server.send(cx, true),
             Due::GaveUp => {
                 server.resend = None;

@@ -1,5 +1,5 @@
 //! The subset of the SIP grammar that the user agent needs (RFC 3261 section 25): parameters,
-//! name-addr and SIP URIs with IP addresses.
+//! name-addr, SIP URIs with IP addresses, and the origin of a session description.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -78,6 +78,19 @@ pub(super) fn split_list(value: &str) -> Vec<&str> {
     }
     parts.push(value[start..].trim());
     parts
+}
+
+/// Returns the lines of a session description other than its origin.
+pub(crate) fn streams(sdp: &[u8]) -> Vec<&[u8]> {
+    sdp.split(|byte| *byte == b'\n').filter(|line| !line.starts_with(b"o=")).collect()
+}
+
+/// Returns what identifies the origin of a session description, and its version.
+pub(super) fn origin(sdp: &[u8]) -> Option<([&str; 3], u64)> {
+    let line = std::str::from_utf8(sdp).ok()?.lines().find_map(|line| line.strip_prefix("o="))?;
+    let mut fields = line.splitn(4, ' ');
+    let (user, session, version) = (fields.next()?, fields.next()?, fields.next()?);
+    Some(([user, session, fields.next()?], version.parse().ok()?))
 }
 
 fn without_scheme(uri: &str) -> Option<&str> {

@@ -5,11 +5,11 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_call::{CallEngine, CallOptions, Input, NoUsers, RegistrarOptions};
+use holdline_call::{CallEngine, CallOptions, Input, NoUsers, Originate, RegistrarOptions};
 use holdline_kit::consensus::Consensus;
 use holdline_kit::driver::{NONCE_KEY, trunk};
 use holdline_kit::peer::UaRole;
-use holdline_model::{IdentifierKey, Millis, NodeId, SessionTimer};
+use holdline_model::{CallId, IdentifierKey, Millis, NodeId, SessionTimer, Side};
 use holdline_routing::{
     DialogKeepalive, Reachability, RedirectPolicy, Route, Routing, Trunk, TrunkCredentials,
     TrunkHealth, TrunkPolicy, TrunkSecret, TrunkState, TrunksView,
@@ -21,7 +21,7 @@ use super::point::Fault;
 use super::script::{Originates, Script};
 
 /// Maximum ringing time.
-const ANSWER_TIMEOUT_MS: u64 = 30_000;
+pub(crate) const ANSWER_TIMEOUT_MS: u64 = 30_000;
 /// Time to wait for a target's first response.
 const TARGET_TIMEOUT_MS: u64 = 6_000;
 /// Maximum duration of an answered call.
@@ -44,6 +44,21 @@ pub(crate) struct ModelNode {
     pub(crate) counts: Counts,
     /// Time of the last tick and number of ticks at that time, used to detect a busy loop.
     pub(crate) spinning: (u64, u32),
+}
+
+/// An input of an engine, or a call of one of its methods.
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "it is consumed at once")]
+pub(crate) enum Stimulus {
+    Input(Input),
+    Originate(Originate),
+    Replace(CallId, Side, String),
+}
+
+impl From<Input> for Stimulus {
+    fn from(input: Input) -> Self {
+        Self::Input(input)
+    }
 }
 
 /// Counts of a node's activity as owner.
@@ -82,6 +97,22 @@ impl ModelNode {
         engine.handle(Millis(0), Input::Trunks(trunks_seen_by(id, routing)));
         let counts = Counts::default();
         Self { id, engine, alive: true, suspended: false, fault: None, counts, spinning: (0, 0) }
+    }
+
+    /// Passes a stimulus to the engine. An order that it rejects is repeated by its injection.
+    pub(crate) fn handle(&mut self, now: Millis, stimulus: Stimulus) {
+        match stimulus {
+            Stimulus::Input(input) => {
+                if let Input::Suspended(suspended) = &input {
+                    self.suspended = *suspended;
+                }
+                self.engine.handle(now, input);
+            }
+            // A client does not repeat an order while this node is still working on it.
+            Stimulus::Originate(_) if self.engine.live_calls() > 0 => {}
+            Stimulus::Originate(order) => _ = self.engine.originate(now, &order),
+            Stimulus::Replace(call, side, uri) => _ = self.engine.replace(now, call, side, &uri),
+        }
     }
 
     /// Returns whether the node has crashed or holds no calls or tombstones.

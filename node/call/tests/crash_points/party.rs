@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_kit::peer::{
-    Anomaly, Endpoint, Entry, Exchange, Flavor, Kind, Ledger, Order, Path, UaMethod, UaRole, Way,
+    Anomaly, Endpoint, Entry, Exchange, Flavor, Kind, Ledger, Media, Order, Path, UaMethod, UaRole,
+    Way,
 };
 
 use super::script::{Script, is_dead};
@@ -83,6 +84,10 @@ impl Party {
     /// Returns the transactions of the call.
     pub(crate) fn exchanges(&self) -> impl Iterator<Item = Exchange<'_>> {
         self.calls().take(1).flat_map(|(index, _)| self.endpoint.exchanges(index))
+    }
+
+    pub(crate) fn media(&self) -> Option<&Media> {
+        self.endpoint.media(self.calls().next()?.0)
     }
 
     pub(crate) fn invite(&self) -> Option<Exchange<'_>> {

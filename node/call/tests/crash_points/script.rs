@@ -2,16 +2,17 @@
 //! them. Each script gets one test per sweep, so that they run in parallel.
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
-use holdline_call::Input;
+use holdline_call::{Input, Originate, Party};
 use holdline_kit::consensus::Consensus;
 use holdline_kit::peer::{
     CalleeScript, CallerPlan, InDialog, Last, PlannedRequest, UaMethod, When,
 };
-use holdline_model::NodeId;
+use holdline_model::{NodeId, Side, SlotId, Target};
 
 use super::limit::Limit;
-use super::node::address;
+use super::node::{ANSWER_TIMEOUT_MS, DOMAIN, Stimulus, address};
 
 /// The external description of one call.
 #[derive(Clone, Debug)]
@@ -28,6 +29,11 @@ pub(crate) struct Script {
     /// Requests that the switch originates during the call.
     pub(crate) originates: Originates,
     pub(crate) injections: Vec<Injection>,
+    /// The indexes of the two peers that must end up with each other's SDP, counting the callers
+    /// first. By default any two may, if the call is answered.
+    pub(crate) ends: Option<[usize; 2]>,
+    /// Whether every callee must be invited.
+    pub(crate) invites_all: bool,
     /// Whether log order decides between two valid results, so that a crash may change the result.
     pub(crate) race: bool,
     /// The limit that applies to the call.
@@ -41,7 +47,7 @@ pub(crate) struct Script {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Injection {
     pub(crate) after_ms: u64,
-    pub(crate) input: fn(&Consensus) -> Option<Input>,
+    pub(crate) input: fn(&Consensus) -> Option<Stimulus>,
 }
 
 /// Requests that the switch originates during a confirmed call.
@@ -75,6 +81,8 @@ fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
         bindings: Vec::new(),
         originates: Originates::Nothing,
         injections: Vec::new(),
+        ends: None,
+        invites_all: false,
         race: false,
         limit: Limit::Free,
         reconfigured: false,
@@ -104,9 +112,55 @@ fn race(script: Script) -> Script {
 fn admin(script: Script) -> Script {
     let input = |state: &Consensus| {
         let call = *state.calls.keys().next().filter(|_| state.cdrs.is_empty())?;
-        Some(Input::HangUp { call })
+        Some(Input::HangUp { call }.into())
     };
     Script { injections: vec![Injection { after_ms: 15_000, input }], ..script }
+}
+
+/// Returns the URI that reaches one callee.
+fn uri(callee: usize) -> String {
+    format!("sip:+1{callee}@{DOMAIN}")
+}
+
+/// A call that the switch sets up between two callees (RFC 3725).
+fn originated(callees: [CalleeScript; 2]) -> Script {
+    let input = |state: &Consensus| {
+        let order = Originate {
+            slot: SlotId(0),
+            local: address(NodeId(1)),
+            tenant: "acme".into(),
+            from: format!("sip:operator@{DOMAIN}"),
+            caller: Party::Uri(uri(0)),
+            callee: Party::Uri(uri(1)),
+            answer_timeout: Duration::from_millis(ANSWER_TIMEOUT_MS),
+            max_duration: None,
+            routing: None,
+        };
+        (state.calls.is_empty() && state.cdrs.is_empty()).then_some(Stimulus::Originate(order))
+    };
+    let injections = vec![Injection { after_ms: 0, input }];
+    Script { callers: Vec::new(), injections, invites_all: true, ..plain(&callees) }
+}
+
+/// Replaces one end of the call by the second callee after two seconds.
+fn replaced(side: Side, script: Script) -> Script {
+    fn order(state: &Consensus, side: Side) -> Option<Stimulus> {
+        let call = state.calls.values().next();
+        let is_dialed =
+            call.is_some_and(|it| it.targets.iter().any(|it| it.party > Target::CALLEE));
+        // Until the call exists, there is nothing to do but to try again.
+        let order = call.map_or(Input::Tick.into(), |it| Stimulus::Replace(it.call, side, uri(1)));
+        (!is_dialed && state.cdrs.is_empty()).then_some(order)
+    }
+    let input: fn(&Consensus) -> _ = match side {
+        Side::Caller => |state| order(state, Side::Caller),
+        Side::Callee => |state| order(state, Side::Callee),
+    };
+    Script { injections: vec![Injection { after_ms: 2_000, input }], invites_all: true, ..script }
+}
+
+fn connects(ends: [usize; 2], script: Script) -> Script {
+    Script { ends: Some(ends), ..script }
 }
 
 /// A caller that never ends the call.
@@ -160,7 +214,9 @@ const MOVED: CalleeScript =
     CalleeScript { headers: &[("Contact", "<sip:+49771@10.3.0.2:5060>")], ..responds(302, 200) };
 const ANSWERS_SLOWLY: CalleeScript = CalleeScript { in_dialog: Some(SLOW), ..ANSWERS };
 
-const ACCEPTS: InDialog = InDialog { requests: &[], status: 200, wait_ms: 0 };
+const ACCEPTS: InDialog = InDialog { requests: &[], status: 200, wait_ms: 0, changes_port: false };
+const REJECTS: InDialog = InDialog { status: 488, ..ACCEPTS };
+const NEW_PORT: InDialog = InDialog { changes_port: true, ..ACCEPTS };
 const SLOW: InDialog = InDialog { wait_ms: 1_500, ..ACCEPTS };
 const INFO: PlannedRequest = PlannedRequest {
     after_ms: 500,
@@ -171,6 +227,7 @@ const INFO: PlannedRequest = PlannedRequest {
 const UPDATE: PlannedRequest = PlannedRequest { method: UaMethod::Update, ..INFO };
 const HOLD: PlannedRequest = PlannedRequest { method: UaMethod::Invite, ..INFO };
 const LATE_HOLD: PlannedRequest = PlannedRequest { has_offer: false, ..HOLD };
+const LATER_HOLD: PlannedRequest = PlannedRequest { after_ms: 15_000, ..HOLD };
 const CANCELED_HOLD: PlannedRequest = PlannedRequest { cancel: When::ms(700), ..HOLD };
 
 macro_rules! scripts {
@@ -246,7 +303,7 @@ scripts! {
     reinvite_slow: call(sends(&[HOLD], 4_000), &[ANSWERS_SLOWLY]),
     reinvite_rejected: call(
         sends(&[HOLD, PlannedRequest { after_ms: 1_500, ..INFO }], 4_000),
-        &[CalleeScript { in_dialog: Some(InDialog { status: 488, ..ACCEPTS }), ..ANSWERS }],
+        &[CalleeScript { in_dialog: Some(REJECTS), ..ANSWERS }],
     ),
     // Case 141 of the interoperability suite: the re-INVITE follows the ACK before that is committed.
     reinvite_at_once: call(
@@ -342,4 +399,37 @@ scripts! {
         ..call(sends(&[HOLD], 20_000), &[UNAVAILABLE, CHALLENGES])
     },
     reconfigured_cancel: Script { reconfigured: true, ..call(cancels(1_000), &[RINGS]) },
+    originate: connects([0, 1], originated([answers_and_hangs_up(20_000), ANSWERS])),
+    originate_then_hold: connects(
+        [0, 1],
+        originated([ANSWERS, CalleeScript { hang_up: When::ms(4_000), ..answers_and_sends(&[HOLD]) }]),
+    ),
+    originate_busy: originated([ANSWERS, BUSY]),
+    originate_offer_rejected: originated([CalleeScript { in_dialog: Some(REJECTS), ..ANSWERS }, ANSWERS]),
+    // The first party hangs up just as the second one answers.
+    race_originate_bye_200: race(originated([answers_and_hangs_up(400), ANSWERS])),
+    replace_callee: connects([0, 2], replaced(Side::Callee, call(hangs_up(25_000), &[ANSWERS, ANSWERS]))),
+    replace_caller: connects(
+        [1, 2],
+        replaced(Side::Caller, call(waits(), &[answers_and_hangs_up(25_000), ANSWERS])),
+    ),
+    // The caller's later offer reaches the new callee, whose answer continues the old one's origin.
+    replace_then_hold: connects([0, 2], replaced(
+        Side::Callee,
+        call(
+            CallerPlan { in_dialog: Some(InDialog { requests: &[LATER_HOLD], ..NEW_PORT }), ..hangs_up(25_000) },
+            &[ANSWERS, CalleeScript { in_dialog: Some(NEW_PORT), ..ANSWERS }],
+        ),
+    )),
+    replace_busy: connects([0, 1], replaced(Side::Callee, call(hangs_up(25_000), &[ANSWERS, BUSY]))),
+    replace_offer_rejected: connects([0, 1], replaced(
+        Side::Callee,
+        call(CallerPlan { in_dialog: Some(REJECTS), ..hangs_up(25_000) }, &[ANSWERS, ANSWERS]),
+    )),
+    // The caller's own re-INVITE, or its BYE, crosses the one that offers the new callee's SDP.
+    race_replace_glare: race(replaced(
+        Side::Callee,
+        call(sends(&[PlannedRequest { after_ms: 1_995, ..HOLD }], 25_000), &[ANSWERS, ANSWERS]),
+    )),
+    race_replace_bye: race(replaced(Side::Callee, call(hangs_up(1_995), &[ANSWERS, ANSWERS]))),
 }

@@ -10,11 +10,15 @@ use super::point::Point;
 use super::trace::TraceEntry;
 use super::world::{START, World};
 
+const NO_SDP_ANSWER: Anomaly = Anomaly::NoSdp(Kind::Request(UaMethod::Ack));
+
 /// The final state of the peers and the CDRs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Outcome {
     parties: Vec<PartyOutcome>,
     cdrs: Vec<CdrOutcome>,
+    /// The indexes of the peers that have each other's latest SDP.
+    ends: Vec<[usize; 2]>,
 }
 
 /// The disposition, status and hang-up party of a CDR.
@@ -32,6 +36,8 @@ impl Outcome {
                 party.acked |= party.ended.is_some();
                 party.reinvites_acked |= party.ended.is_some();
             }
+            // `media_violations` checks these.
+            outcome.ends.clear();
             outcome
         };
         core(self) == core(expected)
@@ -60,17 +66,17 @@ pub(crate) fn run(point: &Point) -> Run {
     let outcome = outcome(&world);
     let mut violations = std::mem::take(&mut world.violations);
     violations.extend(contradictions(&outcome, point.script.limit));
-    violations.extend(cdr_violations(&world));
+    violations.extend(cdr_violations(&world, &outcome));
+    violations.extend(media_violations(&world, &outcome));
     if point.script.reconfigured {
         violations.extend(super::versions::violations(&world));
     }
     let mut excused = Vec::new();
     // If all of a peer's ACKs are lost before its BYE, the switch never gets its SDP answer.
-    excused.extend(world.is_lossy().then_some(Anomaly::NoSdp(Kind::Request(UaMethod::Ack))));
+    excused.extend(world.is_lossy().then_some(NO_SDP_ANSWER));
     // Each callee has its own early dialog with the caller.
     excused.extend((point.script.callees.len() > 1).then_some(Anomaly::TagChanged));
-    // A nonzero seed adds jitter, which may reorder datagrams.
-    let is_in_order = !world.is_lossy() && point.seed == 0;
+    let is_in_order = world.is_in_order();
     violations.extend(world.parties.iter().flat_map(|it| it.violations(&excused, is_in_order)));
     if !world.consensus.expiry.is_empty() || !world.consensus.calls.is_empty() {
         violations.push("calls remain in the replicated tables".to_owned());
@@ -127,7 +133,13 @@ fn allowed_duration_error_ms(run: &Run) -> u64 {
 
 fn outcome(world: &World) -> Outcome {
     let cdrs = world.consensus.cdrs.iter();
+    let media = |index: usize| world.parties[index].media();
+    let pairs = (0..world.parties.len()).flat_map(|one| (0..one).map(move |other| [other, one]));
+    let is_connected = |[one, other]: &[usize; 2]| {
+        media(*one).zip(media(*other)).is_some_and(|(a, b)| a.reaches(b) && b.reaches(a))
+    };
     Outcome {
+        ends: pairs.filter(is_connected).collect(),
         parties: world.parties.iter().map(|party| party.outcome(world.is_lossy())).collect(),
         cdrs: cdrs.map(|cdr| (cdr.disposition, cdr.cause.status, cdr.hangup_by)).collect(),
     }
@@ -174,17 +186,52 @@ fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
     violations
 }
 
-fn cdr_violations(world: &World) -> Vec<String> {
+/// Checks that the intended peers were invited, and that those of an answered call could hear each
+/// other. In a race, the call may end in the middle of an offer/answer exchange.
+fn media_violations(world: &World, outcome: &Outcome) -> Option<String> {
+    let script = world.script();
+    let is_answered = outcome.cdrs.iter().any(|cdr| cdr.0 == Disposition::Answered);
+    let anomalies = world.parties.iter().flat_map(|party| party.ledger.anomalies());
+    let lacks_answer = anomalies.into_iter().any(|(_, it)| *it == NO_SDP_ANSWER);
+    // The peers of the scripts that name their ends make one offer at a time.
+    let is_in_order = script.ends.is_some() && world.is_in_order();
+    let mut media = world.parties.iter().filter_map(|party| party.media());
+    if let Some(media) = media.find(|media| !media.has_one_origin(is_in_order)) {
+        return Some(format!("the origin of the SDP changed: {:?}", media.remote));
+    }
+    if script.race || lacks_answer {
+        return None;
+    }
+    if script.invites_all && outcome.parties.iter().any(|party| !party.has_call) {
+        return Some("a callee was not invited".to_owned());
+    }
+    let is_right = match script.ends {
+        Some(ends) => is_answered && outcome.ends == [ends],
+        None => !is_answered || !outcome.ends.is_empty(),
+    };
+    (!is_right).then(|| format!("the peers that have each other's SDP are {:?}", outcome.ends))
+}
+
+fn cdr_violations(world: &World, outcome: &Outcome) -> Vec<String> {
     let mut violations = Vec::new();
-    let callers = world.parties.iter().filter(|party| party.role == UaRole::Caller);
-    let call_id = callers.filter_map(|party| party.invite()).map(|it| it.request.call_id()).next();
+    let call_id = |index: usize| world.parties[index].invite().map(|it| it.request.call_id());
     for cdr in &world.consensus.cdrs {
         if cdr.owners.len() != cdr.takeovers as usize + 1 || cdr.takeovers > world.takeovers {
             violations.push(format!("{} takeovers, owners {:?}", cdr.takeovers, cdr.owners));
         }
-        if call_id.is_some_and(|call_id| cdr.caller_call_id != call_id)
+        // The CDR names the leg that started the call, and the last callee's.
+        let is_connected =
+            |ends: &[usize; 2]| ends.map(call_id).contains(&Some(&cdr.callee_call_id));
+        let has_callee = match world.script().ends {
+            Some(_) => outcome.ends.iter().all(is_connected),
+            None => {
+                cdr.callee_call_id.ends_with('c')
+                    || call_id(world.parties.len() - 1) == Some(&cdr.callee_call_id)
+            }
+        };
+        if call_id(0).is_some_and(|call_id| cdr.caller_call_id != call_id)
             || !cdr.callee_call_id.starts_with(&format!("hl{}", cdr.call))
-            || !cdr.callee_call_id.ends_with('c')
+            || !has_callee
             || cdr.tenant.as_str() != "acme"
             || cdr.started_at.0 < START
         {

@@ -21,10 +21,10 @@ use holdline_sip::message::Message;
 
 use super::limit::Limit;
 use super::network::LossyNetwork;
-use super::node::{self, Counts, DOMAIN, ModelNode, address};
+use super::node::{self, Counts, DOMAIN, ModelNode, Stimulus, address};
 use super::party::{Party, source};
 use super::point::{Fault, Mutant, Point};
-use super::script::{Injection, NUMBER};
+use super::script::{Injection, NUMBER, Script};
 use super::trace::TraceEntry;
 
 /// Number of slots. The preferred owner of slot `n` is node `n % 3 + 1`.
@@ -145,9 +145,18 @@ impl World {
         }
     }
 
+    pub(crate) const fn script(&self) -> &'static Script {
+        self.point.script
+    }
+
     /// Returns whether the run drops datagrams.
     pub(crate) fn is_lossy(&self) -> bool {
         self.point.loss > 0 || self.point.faults.iter().any(|it| matches!(it, Fault::LostSend(_)))
+    }
+
+    /// Returns whether all datagrams arrive, in order. A nonzero seed adds jitter.
+    pub(crate) fn is_in_order(&self) -> bool {
+        !self.is_lossy() && self.point.seed == 0
     }
 
     /// Returns the counters of the first owner.
@@ -289,13 +298,10 @@ impl World {
 
     /// Feeds an input to an engine and processes its outputs in order, stopping if the node
     /// crashes.
-    fn feed(&mut self, id: NodeId, input: Input) {
+    fn feed(&mut self, id: NodeId, input: impl Into<Stimulus>) {
         let now = Millis(self.now);
         let Some(node) = self.node(id).filter(|node| node.alive) else { return };
-        if let Input::Suspended(suspended) = &input {
-            node.suspended = *suspended;
-        }
-        node.engine.handle(now, input);
+        node.handle(now, input.into());
         loop {
             let Some(node) = self.node(id).filter(|node| node.alive) else { return };
             let Some(output) = node.engine.poll() else { return };

@@ -5,6 +5,7 @@ use holdline_call::Input;
 use holdline_model::{CallCommand, Command, Millis, NodeId, Phase, Reply, TransferReason};
 
 use super::{Due, World};
+use crate::node::Stimulus;
 use crate::point::{Fault, InFlight, Mutant};
 use crate::trace::TraceEntry;
 
@@ -19,7 +20,7 @@ const REORDER_GAP_MS: u64 = 8;
 
 impl World {
     /// Feeds an external input to the owner, injecting its fault if that is due.
-    pub(super) fn stimulate(&mut self, id: NodeId, input: Input) {
+    pub(super) fn stimulate(&mut self, id: NodeId, input: impl Into<Stimulus>) {
         let Some(node) = self.node(id).filter(|node| node.alive) else { return };
         node.counts.inputs += 1;
         match node.fault {
