@@ -33,7 +33,7 @@ fn class() -> ClassConfig {
     }
 }
 
-fn concurrent_limit(by: Dimension, calls: u32) -> ConcurrentConfig {
+pub(super) fn concurrent_limit(by: Dimension, calls: u32) -> ConcurrentConfig {
     let name = "lines".into();
     ConcurrentConfig { name, matches: Match::default(), by: Some(by), calls, status: None }
 }

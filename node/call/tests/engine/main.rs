@@ -39,6 +39,7 @@ mod session_timer;
 mod setup;
 mod shedding;
 mod spoofing;
+mod third_party;
 mod transfer;
 mod transports;
 mod trunk_digest;
