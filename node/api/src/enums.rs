@@ -49,7 +49,7 @@ enums! {
         Disposition::Failed,
         Disposition::Canceled,
     ].map(Disposition::as_str);
-    CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced].map(cancel_reason);
+    CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced, CancelCause::AddressLost].map(cancel_reason);
     HangupSide = [
         HangupBy::Caller,
         HangupBy::Callee,
@@ -89,5 +89,6 @@ pub(crate) const fn cancel_reason(cause: CancelCause) -> &'static str {
         CancelCause::NoAnswer => "no_answer",
         CancelCause::Admin => "admin",
         CancelCause::Replaced => "replaced",
+        CancelCause::AddressLost => "address_lost",
     }
 }

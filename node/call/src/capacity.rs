@@ -14,6 +14,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use holdline_model::{CallRecord, LegRecord, Name, Phase};
 use parking_lot::Mutex;
 
+use crate::pacer::TrunkPacer;
+
 /// The capacity limits of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CapacityOptions {
@@ -40,6 +42,7 @@ pub struct CallCapacity {
     bytes: AtomicUsize,
     /// Usage per originator. Originators without calls have no entry.
     originators: Mutex<BTreeMap<Originator, Usage>>,
+    pub(crate) relocations: TrunkPacer,
 }
 
 /// The user or trunk that placed a call.

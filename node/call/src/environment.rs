@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
-use holdline_model::{Flow, Target, Transport, UtcOffset};
+use holdline_model::{Flow, Millis, Name, Target, Transport, UtcOffset};
 use holdline_routing::{
-    Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, Trunk,
+    Addresses, Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, Trunk,
 };
 
 use crate::{CallCapacity, CallOptions, EmergencyRate};
@@ -21,6 +21,7 @@ pub(crate) struct Environment {
     pub(crate) emergency_rate: Option<Arc<dyn EmergencyRate>>,
     pub(crate) trunks: Arc<holdline_routing::TrunksView>,
     pub(crate) listeners: Arc<Listeners>,
+    pub(crate) addresses: Arc<Addresses>,
     pub(crate) without_tcp: WithoutTcp,
     pub(crate) capacity: Arc<CallCapacity>,
     pub(crate) utc_offset: UtcOffset,
@@ -37,6 +38,7 @@ impl Environment {
             emergency_rate: None,
             trunks: Arc::default(),
             listeners: Arc::default(),
+            addresses: Arc::default(),
             without_tcp: WithoutTcp::default(),
             capacity: Arc::default(),
             utc_offset: UtcOffset::default(),
@@ -52,6 +54,11 @@ impl Environment {
     pub(crate) fn large(&self) -> LargeRequests<'_> {
         let (listeners, without_tcp) = (&self.listeners, &self.without_tcp);
         LargeRequests { is_on: self.options.large_over_tcp, listeners, without_tcp }
+    }
+
+    /// Reserves the time at which a leg of `trunk` may be moved.
+    pub(crate) fn reserve_relocation(&self, now: Millis, trunk: &Name) -> Millis {
+        self.capacity.relocations.reserve(now, trunk, self.options.relocation_rate)
     }
 
     /// Returns the trunk to which traffic on `flow` belongs.

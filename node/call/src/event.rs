@@ -4,7 +4,7 @@
 use std::fmt;
 
 use holdline_model::limit::{LimitReason, Operation};
-use holdline_model::{CallId, Cause, CdrId, Disposition, Flow, HangupBy, Name};
+use holdline_model::{CallId, Cause, CdrId, Disposition, Flow, HangupBy, Name, Relocation};
 
 pub use holdline_registrar::{Authentication, Registration};
 use holdline_routing::CallOutcome;
@@ -79,6 +79,8 @@ pub enum Event {
     NotOriginated { call: CallId, cause: Cause },
     /// An end of a call could not be replaced. The call continues unchanged.
     NotReplaced { call: CallId, cause: Cause },
+    /// The move of a leg to another local address has succeeded or was given up.
+    Relocated { call: CallId, trunk: Name, outcome: Relocation },
     /// A call was rebuilt after a takeover.
     Recovered {
         call: CallId,

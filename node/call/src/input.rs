@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdline_model::{CallId, CallRecord, Epoch, Flow, Outage, Reply, SlotId, Step};
 use holdline_sip::message::{Message, ParseError};
 
-use holdline_routing::TrunksView;
+use holdline_routing::{Addresses, TrunksView};
 
 /// One input of a [`crate::CallEngine`].
 #[derive(Clone, Debug)]
@@ -65,6 +65,8 @@ pub enum Input {
     },
     /// The cluster's recent outages. The calls that they affect are probed.
     Outages(Arc<[Outage]>),
+    /// The addresses that calls must leave, and the one that they move to.
+    Addresses(Arc<Addresses>),
     /// The current trunk health, used for new calls.
     Trunks(Arc<TrunksView>),
     /// Runs the timers that are due.

@@ -31,6 +31,7 @@ mod input;
 mod loopback;
 mod options;
 mod output;
+mod pacer;
 mod replaces;
 mod session_timer;
 
@@ -41,6 +42,7 @@ pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};
 pub use event::{Authentication, DropReason, Event, Registration, RejectReason, Unconfirmed};
 pub use holdline_leg::header_policy::is_editable;
 pub use holdline_registrar::{Directory, NoUsers, RegistrarOptions, USERS, Unreadable};
+pub use holdline_routing::Addresses;
 pub use input::{Input, Undecided};
 pub use options::{CallOptions, InvalidOptions};
 pub use output::{Output, Query};

@@ -59,6 +59,8 @@ pub struct CallOptions {
     /// The maximum number of calls per second and slot that retransmit after a takeover. The actual
     /// rate is usually lower: half the slot's recent message rate.
     pub recovery_rate: NonZeroU32,
+    /// The number of legs per second and trunk that a node moves away from a lost address.
+    pub relocation_rate: NonZeroU32,
 }
 
 impl Default for CallOptions {
@@ -83,6 +85,7 @@ impl Default for CallOptions {
             retry_after: Duration::from_secs(5),
             lazy_commit_interval: Duration::from_millis(250),
             propose_retry: Duration::from_millis(100),
+            relocation_rate: NonZeroU32::new(1_000).unwrap_or(NonZeroU32::MIN),
             recovery_rate: NonZeroU32::new(2_000).unwrap_or(NonZeroU32::MIN),
         }
     }

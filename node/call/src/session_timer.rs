@@ -114,6 +114,12 @@ pub(crate) fn expiry(
     Some(at.plus_ms(u64::from(seconds.max(1)) * 1_000))
 }
 
+/// Returns the headers of an in-dialog request of our own that refreshes the session.
+pub(crate) fn request(expires_s: u64, refresher: &str) -> Vec<(HeaderName, Vec<u8>)> {
+    let expires = format!("{expires_s};refresher={refresher}").into();
+    vec![(HeaderName::Supported, "timer".into()), (HeaderName::SessionExpires, expires)]
+}
+
 /// Returns whether the switch must refresh the session: the mode is `Insert` and no peer is the
 /// refresher.
 pub(crate) fn is_ours(record: &CallRecord) -> bool {

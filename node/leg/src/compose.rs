@@ -87,7 +87,7 @@ impl LegView<'_> {
     #[must_use]
     pub fn invite(&self, content: &Message, is_parallel: bool) -> Option<Bytes> {
         let target = self.target?;
-        let flow = self.admission.as_advertised(target.flow);
+        let flow = self.shown(target.flow);
         let mut builder = self
             .initial(target, &Method::Invite, None, next_max_forwards(content))
             .header_display(HeaderName::Contact, OurContact { flow, secure: is_sips(&target.uri) });
@@ -173,6 +173,7 @@ impl LegView<'_> {
         builder = with_field(builder, request.authorization.as_deref());
         match content {
             Content::Empty => builder.finish(),
+            Content::Offer([]) => builder.header(HeaderName::Allow, header_policy::ALLOW).finish(),
             Content::Offer(sdp) => builder
                 .header(HeaderName::Allow, header_policy::ALLOW)
                 .header(HeaderName::ContentType, SDP)
@@ -194,7 +195,7 @@ impl LegView<'_> {
             .to_tag(tag);
         let Some(content) = content else { return builder.finish() };
         if status < 300 {
-            let flow = self.admission.as_advertised(self.admission.flow);
+            let flow = self.shown(self.admission.flow);
             let contact = OurContact { flow, secure: is_sips(&self.admission.to) };
             builder = builder.record_routes_of(invite).header_display(HeaderName::Contact, contact);
         }
@@ -278,10 +279,10 @@ impl LegView<'_> {
         })
     }
 
-    /// Starts a request with the headers that the initial INVITE, its CANCEL and its ACK share.
+    /// Starts a request with the headers that the initial INVITE, its CANCEL and its ACK share. The
+    /// Via identifies the transaction, so it keeps even a dead address.
     fn initial(&self, target: &Target, method: &Method, to: Option<&[u8]>, hops: u32) -> Builder {
-        let via =
-            OurVia(self.admission.as_advertised(target.flow), &self.branch(RequestKind::Invite));
+        let via = OurVia(self.advertised(target.flow, false), &self.branch(RequestKind::Invite));
         let dialed = target.to.clone().unwrap_or_else(|| format!("<{}>", self.admission.to));
         let builder = Builder::request(method, &target.uri)
             .header_display(HeaderName::Via, via)
@@ -303,7 +304,7 @@ impl LegView<'_> {
     ) -> Builder {
         let addressing = dialog::address(dialog);
         let builder = Builder::request(method, addressing.uri)
-            .header_display(HeaderName::Via, OurVia(self.admission.as_advertised(flow), &branch));
+            .header_display(HeaderName::Via, OurVia(self.shown(flow), &branch));
         with_routes(builder, &addressing.routes)
             .header_display(HeaderName::MaxForwards, hops)
             .header(HeaderName::From, &dialog.local)

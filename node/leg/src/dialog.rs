@@ -95,7 +95,7 @@ pub fn as_request_uri(uri: &str) -> &str {
 ///
 /// `flow` itself is returned if the next hop is unresolved, is not allowed ([`PeerReach`]), is
 /// behind a NAT, or is the host to which `flow` is already connected (compare RFC 5923).
-pub(crate) fn request_flow(
+pub fn request_flow(
     route_set: &[String],
     remote_target: &str,
     flow: Flow,

@@ -1,9 +1,10 @@
 //! The replicated state of one leg, and the identifiers that derive from it.
 
 use holdline_model::{
-    Admission, CallIdentifiers, CallRecord, CseqShift, Dialog, Flow, LegId, LegRecord, Name, Target,
+    Admission, CallIdentifiers, CallRecord, CseqShift, Dialog, Flow, LegId, LegRecord, Name,
+    Relocation, Target,
 };
-use holdline_routing::{OurContact, is_sips};
+use holdline_routing::{Addresses, Listeners, OurContact, is_sips};
 use holdline_sip::message::{Message, Method};
 
 use crate::dialog::{request_flow, tag_of, with_tag};
@@ -19,6 +20,8 @@ pub struct LegView<'a> {
     pub record: Option<&'a LegRecord>,
     pub(crate) identifiers: CallIdentifiers,
     pub(crate) admission: &'a Admission,
+    /// The node's current addresses. Without them, none counts as lost.
+    local: Option<(&'a Addresses, &'a Listeners)>,
 }
 
 /// Identifies a request of ours within its leg. It is encoded in the Via branch, which an INVITE
@@ -75,7 +78,41 @@ impl<'a> LegView<'a> {
     #[must_use]
     pub fn of(call: &'a CallRecord, id: LegId) -> Self {
         let (identifiers, admission) = (call.identifiers(), &call.admission);
-        Self { id, target: call.target(id), record: call.leg(id), identifiers, admission }
+        Self {
+            id,
+            target: call.target(id),
+            record: call.leg(id),
+            identifiers,
+            admission,
+            local: None,
+        }
+    }
+
+    /// Makes the leg's messages name a working address in place of a dead one.
+    #[must_use]
+    pub const fn at(self, addresses: &'a Addresses, listeners: &'a Listeners) -> Self {
+        Self { local: Some((addresses, listeners)), ..self }
+    }
+
+    /// Returns a flow as the peer is to see it: with the advertised form of a working address.
+    pub(crate) fn shown(&self, flow: Flow) -> Flow {
+        let usable =
+            self.local.and_then(|(addresses, listeners)| addresses.usable(listeners, flow));
+        let has_moved = self.record.is_some_and(|leg| leg.relocation != Relocation::None);
+        self.advertised(usable.unwrap_or(flow), has_moved || usable != Some(flow))
+    }
+
+    /// Returns a flow with our advertised address. The record has those of the call's first address
+    /// only, so the current configuration decides for a leg that is elsewhere.
+    pub(crate) fn advertised(&self, flow: Flow, has_moved: bool) -> Flow {
+        let recorded = self.admission.as_advertised(flow);
+        let is_elsewhere = has_moved || self.target.is_some_and(|it| it.party > Target::CALLEE);
+        match self.local.filter(|_| is_elsewhere && recorded == flow) {
+            Some((_, listeners)) => {
+                Flow { local: listeners.seen(flow.transport, flow.local), ..flow }
+            }
+            None => recorded,
+        }
     }
 
     /// Returns the confirmed dialog.
@@ -115,8 +152,7 @@ impl<'a> LegView<'a> {
     /// Returns our address as the peer of a dialog knows it.
     #[must_use]
     pub fn contact(&self, dialog: &Dialog) -> OurContact {
-        let flow = self.admission.as_advertised(dialog.flow);
-        OurContact { flow, secure: is_sips(&self.admission.to) }
+        OurContact { flow: self.shown(dialog.flow), secure: is_sips(&self.admission.to) }
     }
 
     /// Builds the dialog in which we are the UAS (RFC 3261 section 12.1.1).

@@ -8,6 +8,7 @@
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod address;
+mod addresses;
 mod listeners;
 mod names;
 mod ours;
@@ -18,6 +19,7 @@ mod sips;
 mod trunks;
 
 pub use address::TrunkAddress;
+pub use addresses::Addresses;
 pub use listeners::Listeners;
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};

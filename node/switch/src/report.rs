@@ -73,6 +73,7 @@ pub(crate) fn event(event: &Event) {
                 "timed out waiting for the peer's acknowledgment"
             );
         }
+        Event::Relocated { call, trunk, outcome } => debug!(%call, %trunk, ?outcome, "leg moved"),
         Event::NotOriginated { call, cause } | Event::NotReplaced { call, cause } => {
             debug!(%call, status = cause.status, cause = %cause.text, "party not connected");
         }

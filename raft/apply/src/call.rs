@@ -51,7 +51,10 @@ pub(crate) fn apply<S: LimitState>(
     if encoded_len(&record).is_none_or(|bytes| bytes > MAX_ACTIVE_BYTES) {
         return Ok(Err(Rejection::OutOfBounds { what: "size of the record".to_owned() }));
     }
-    let has_new_trunk = matches!(command.change, CallChange::Dial(_) | CallChange::Attempt(_));
+    let has_new_trunk = matches!(
+        command.change,
+        CallChange::Dial(_) | CallChange::Attempt(_) | CallChange::Redial(_)
+    );
     // If the new trunk is at its concurrent call limit, nothing changes, and the proposer tries the
     // following target.
     if has_new_trunk && let Some(rejection) = state.limits(|table| table.attempt(&record))? {
@@ -111,7 +114,7 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
             has_targets_ringing
         }
         CallChange::Cancel(_) => record.is_dialing(),
-        CallChange::Answer(_) => may_answer && is_bridged,
+        CallChange::Answer(_) | CallChange::Redial(_) => may_answer && is_bridged,
         CallChange::Accepted(_) => may_answer && !is_bridged,
         CallChange::Merged(_) | CallChange::Fail(_) => record.phase == Phase::Inviting,
         CallChange::DialFailed(_) => is_established && record.is_dialing(),
@@ -120,6 +123,7 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         | CallChange::Reinviting(_)
         | CallChange::Reinvited(_)
         | CallChange::ReinviteAcked { .. }
+        | CallChange::Relocated(_)
         | CallChange::Released
         | CallChange::LocalRequest(_)
         | CallChange::Verified(_)
@@ -147,10 +151,13 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
                 .or_else(|| targets_out_of_bounds(known, &it.targets))
                 .or_else(|| size(&it.best.as_ref()?.response))
         }
+        CallChange::Redial(targets) => index(targets.first().is_some_and(|it| !it.parallel))
+            .or_else(|| targets_out_of_bounds(usize::from(record.round().end), targets)),
         CallChange::Early(it) => {
             let sent = record.leg(LegId::Inbound).map_or(0, |leg| leg.reliable().count());
             let is_full = it.rseq.is_some() && sent >= limits::MAX_RELIABLE;
             size(&it.response)
+                .or(size(&it.ringing))
                 .or(index(record.is_pending(it.attempt)))
                 .or(is_full.then_some("number of reliable provisional responses"))
         }

@@ -45,7 +45,9 @@ fn permits_retry(first: &CallRecord) -> Option<bool> {
     match (first.cancel, &first.end) {
         _ if first.answer.is_some() => Some(false),
         (Some(CancelCause::Caller | CancelCause::Admin), _) => Some(false),
-        (Some(CancelCause::NoAnswer | CancelCause::Replaced), _) => Some(true),
+        (Some(CancelCause::NoAnswer | CancelCause::Replaced | CancelCause::AddressLost), _) => {
+            Some(true)
+        }
         // After these responses a sender tries its next server with the same CSeq number (RFC 3263
         // section 4.3, RFC 3261 section 16.7).
         (None, Some(end)) => Some(matches!(end.cause.status, 300..=399 | 408 | 500..=599)),

@@ -234,6 +234,8 @@ fn record(call: &mut Committed, change: &CallChange) {
         CallChange::Updated(it) => call.updated.push(it.exchange),
         CallChange::Pracked(_) => call.pracked = true,
         CallChange::Released
+        | CallChange::Redial(_)
+        | CallChange::Relocated(_)
         | CallChange::Retargeted { .. }
         | CallChange::CseqAdvanced(_)
         | CallChange::Verified(_) => {}

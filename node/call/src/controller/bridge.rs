@@ -164,6 +164,7 @@ impl Bridge {
             status: status_of(ringing),
             response: ringing.bytes().clone(),
             rseq: None,
+            ringing: Bytes::new(),
         })
     }
 
@@ -293,7 +294,8 @@ pub(super) fn on_early_media(cx: &mut Scope<'_>, attempt: u16, message: Message)
     if (rseq.is_some() && sent >= limits::MAX_RELIABLE) || !cx.may_change(leg) {
         return cx.out.dropped(DropReason::QueueFull);
     }
-    let early = Early { attempt, status: status_of(&message), response, rseq };
+    let early =
+        Early { attempt, status: status_of(&message), response, rseq, ringing: Bytes::new() };
     cx.propose(
         CallChange::Early(early),
         Some(CallEvent::Response(leg, RequestKind::Invite, message)),

@@ -14,8 +14,8 @@ use holdline_leg::reply::{reason_of, status_of};
 use holdline_leg::{CancelReason, RequestKind, digest};
 use holdline_model::{
     Accepted, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel, CancelCause,
-    Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegState, Millis, Phase,
-    Target, Transport, limits,
+    Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegRecord, LegState, Millis,
+    Phase, Target, Transport, limits,
 };
 use holdline_routing::Routing;
 use holdline_sip::message::{Message, Method};
@@ -54,8 +54,8 @@ pub(super) struct Dialer {
     invite: Option<Box<Message>>,
     /// The targets that are being tried or canceled.
     branches: Vec<Branch>,
-    /// The target index and status of a provisional response that is not yet committed.
-    ringing: Option<(u16, u16)>,
+    /// A provisional response that is not yet committed.
+    ringing: Option<Box<Early>>,
     /// When to send the first INVITE, if a limit delays it.
     release_at: Option<Millis>,
     /// When a canceled or declined party is given up.
@@ -138,7 +138,7 @@ impl Dialer {
         let has_next = usize::from(record.round().end) < record.targets.len();
         for attempt in record.pending() {
             let (leg, mut silent_at) = (LegId::Outbound(attempt), None);
-            if record.early_of(attempt).is_some() {
+            if record.early_of(attempt).is_some() || is_cut(cx, leg) {
                 cx.leg(leg).resume_proceeding();
             } else {
                 cx.leg(leg).invite(invite, record.is_branch(attempt), resend_at);
@@ -190,20 +190,20 @@ impl Dialer {
 
     /// Notes a provisional response that needs no commit. It is committed lazily, so that a
     /// successor may cancel the target at once.
-    pub(super) fn ringing(&mut self, record: &CallRecord, attempt: u16, status: u16) {
+    pub(super) fn ringing(&mut self, record: &CallRecord, attempt: u16, message: &Message) {
         if self.lazy_change(record).is_none() {
-            self.ringing = Some((attempt, status));
+            let (status, ringing) = (status_of(message), message.bytes().clone());
+            let early = Early { attempt, status, response: Bytes::new(), rseq: None, ringing };
+            self.ringing = Some(Box::new(early));
         }
     }
 
     pub(super) fn lazy_change(&self, record: &CallRecord) -> Option<CallChange> {
-        let (attempt, status) = self.ringing?;
-        let is_new = record.is_pending(attempt)
-            && record.early_of(attempt).is_none()
+        let early = self.ringing.as_deref()?;
+        let is_new = record.is_pending(early.attempt)
+            && record.early_of(early.attempt).is_none()
             && record.cancel.is_none();
-        is_new.then(|| {
-            CallChange::Early(Early { attempt, status, response: Bytes::new(), rseq: None })
-        })
+        is_new.then(|| CallChange::Early(early.clone()))
     }
 
     /// Handles a 2xx that is not in the record. Returns it if its target wins.
@@ -343,6 +343,7 @@ impl Dialer {
     pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
         self.cancel_unwanted(cx, None);
         (self.invite, self.redirected, self.release_at, self.over_at) = (None, None, None, None);
+        self.ringing = None;
     }
 
     /// Cancels the legs that are no longer wanted, and drops the INVITE transactions that are over.
@@ -350,6 +351,14 @@ impl Dialer {
         let (record, mut is_any_ringing) = (cx.record, false);
         for attempt in self.branches.iter().map(|branch| branch.attempt).collect::<Vec<_>>() {
             let id = LegId::Outbound(attempt);
+            let is_unwanted = |leg: &LegRecord| match leg.state {
+                LegState::Inviting => record.is_given_up(),
+                state => state == LegState::Canceling,
+            };
+            if is_cut(cx, id) && record.leg(id).is_some_and(is_unwanted) {
+                release_blindly(cx, attempt, (self.reason_for(record, id), resend_at));
+                continue;
+            }
             let is_proceeding = cx.leg(id).leg.is_proceeding(RequestKind::Invite);
             match record.leg(id).map(|leg| leg.state) {
                 Some(LegState::Inviting) if !record.is_given_up() => {}
@@ -442,6 +451,37 @@ impl Dialer {
             (None, _, None) => return false,
         }
         true
+    }
+}
+
+/// Returns whether the responses to a leg's INVITE go to a dead address.
+fn is_cut(cx: &Scope<'_>, leg: LegId) -> bool {
+    cx.env.addresses.is_dead(cx.view(leg).invite_flow().local)
+}
+
+/// Ends a leg for which [`is_cut`] holds. Its target may be ringing or may have answered, so it gets
+/// both a CANCEL and, if its early dialog is known, a BYE.
+fn release_blindly(
+    cx: &mut Scope<'_>,
+    attempt: u16,
+    (reason, resend_at): (CancelReason, Option<Millis>),
+) {
+    let (record, id) = (cx.record, LegId::Outbound(attempt));
+    let early = record
+        .early_of(attempt)
+        .map(|it| if it.response.is_empty() { &it.ringing } else { &it.response });
+    let early =
+        early.and_then(|it| Message::parse(it.clone()).ok()).filter(|it| it.to().tag.is_some());
+    let dialog = early.and_then(|early| callee_dialog(record, attempt, &early, cx.env.hosts()));
+    let mut leg = cx.leg(id);
+    if leg.leg.sent().any(|(_, method)| *method != Method::Invite) {
+        return;
+    }
+    leg.leg.finish(RequestKind::Invite);
+    leg.resume_proceeding();
+    leg.cancel(RequestKind::Invite, reason, resend_at);
+    if let Some(dialog) = dialog {
+        leg.hang_up_fork(dialog, true);
     }
 }
 
@@ -633,6 +673,9 @@ pub(super) fn canceled(cause: CancelCause, attempt: u16) -> Fail {
             (HangupBy::Timer, REQUEST_TIMEOUT, EndReason::NoAnswer, Disposition::NoAnswer)
         }
         CancelCause::Admin => (HangupBy::Admin, 480, EndReason::AdminHangup, Disposition::Failed),
+        CancelCause::AddressLost => {
+            (HangupBy::Switch, UNAVAILABLE, EndReason::AddressLost, Disposition::Failed)
+        }
         CancelCause::Replaced => {
             (HangupBy::Switch, 487, EndReason::Replaced, Disposition::Canceled)
         }

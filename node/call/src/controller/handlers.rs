@@ -5,7 +5,7 @@ use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{LegEvent, RequestKind, Served};
 use holdline_model::{
     CallChange, CallRecord, CancelCause, CdrId, Disposition, EndReason, Flow, HangupBy, LegId,
-    LegState, Millis, Phase, Step, mutant,
+    LegState, Millis, OfferAnswered, Phase, Relocated, Relocation, Side, Step, mutant,
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
@@ -16,6 +16,7 @@ use super::join::{self, Join};
 use super::liveness::{self, Liveness};
 use super::reinvite::{self, Reinvites};
 use super::relay::{self, Relay};
+use super::relocation::{self, Relocator};
 use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Scope, is_bridging};
 use crate::{DropReason, Event, Query, RejectReason, Unconfirmed};
 
@@ -26,6 +27,7 @@ pub(super) struct Handlers {
     pub(super) bridge: Bridge,
     pub(super) liveness: Liveness,
     join: Join,
+    relocator: Relocator,
     relay: Relay,
     reinvites: Reinvites,
     hangup: Hangup,
@@ -38,6 +40,8 @@ pub(super) struct Commit {
     cdr: Option<CdrId>,
     was_late_offer: bool,
     was_answered: bool,
+    /// The ends whose move was pending.
+    moving: [Option<LegId>; 2],
     /// The legs that had a BYE due or sent, or whose 2xx had been acknowledged.
     released: Vec<LegId>,
     acked: [Option<LegId>; 2],
@@ -58,7 +62,10 @@ impl Commit {
         let released =
             record.legs.iter().map(|leg| leg.id).filter(|id| is_in(*id, LegState::Releasing));
         let was_answered = record.answer.is_some();
-        Self { at, cdr, was_late_offer, was_answered, released: released.collect(), acked }
+        let moving = record
+            .ends
+            .map(|end| end.filter(|id| record.relocation_of(*id) == Relocation::Pending));
+        Self { at, cdr, was_late_offer, was_answered, moving, released: released.collect(), acked }
     }
 }
 
@@ -69,6 +76,19 @@ pub(super) fn query_for(cx: &Scope<'_>, event: &CallEvent) -> Option<Query> {
     let is_repeated = *kind == RequestKind::Invite && cx.record.dialog(*leg).is_some();
     let is_needed = status_of(message) >= 200 && !is_repeated;
     is_needed.then(|| cx.next_hop_query(*leg, message)).flatten()
+}
+
+/// Handles an in-dialog request that could not be sent. The peer's connection may have died with our
+/// own node, so this is no sign that the peer is gone.
+pub(super) fn on_unsent(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, method: &Method) {
+    match (kind, method) {
+        (_, Method::Cancel | Method::Ack) => {}
+        (RequestKind::Relayed(cseq), _) => _ = relay::fail(cx, leg, cseq),
+        (RequestKind::Own(cseq), Method::Invite) if relocation::is_moving(cx, leg) => {
+            cx.push(CallEvent::OfferLost(leg, cseq));
+        }
+        _ => {}
+    }
 }
 
 impl Handlers {
@@ -165,6 +185,18 @@ impl Handlers {
         if method != Method::Bye {
             self.liveness.mark_active(cx.record, leg);
             cx.prefetch(leg, &request.message);
+            if relocation::is_unsettled(cx, leg) && cx.is_from_peer(leg, request.flow) {
+                // A target refresh moves the leg by itself, and must not meet our re-INVITE.
+                let is_refresh = matches!(method, Method::Invite | Method::Update);
+                if !is_refresh
+                    || cx
+                        .record
+                        .leg(leg)
+                        .is_some_and(|it| it.offer().is_some() || it.relocation.has_failed())
+                {
+                    cx.push(CallEvent::Seen(leg, request.flow));
+                }
+            }
         }
         let state = cx.record.leg(leg).map(|leg| leg.state);
         let is_end = cx.record.side_of(leg).is_some();
@@ -270,15 +302,15 @@ impl Handlers {
     }
 
     fn on_provisional(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
-        let (leg, status) = (LegId::Outbound(attempt), status_of(&message));
+        let (leg, is_bridged) = (LegId::Outbound(attempt), is_bridging(cx.record));
         cx.prefetch(leg, &message);
-        if is_bridging(cx.record) {
-            if bridge::needs_commit(cx, attempt, &message) {
-                return cx.push(CallEvent::Response(leg, RequestKind::Invite, message));
-            }
+        if is_bridged && bridge::needs_commit(cx, attempt, &message) {
+            return cx.push(CallEvent::Response(leg, RequestKind::Invite, message));
+        }
+        self.dialer.ringing(cx.record, attempt, &message);
+        if is_bridged {
             self.bridge.relay_ringing(cx, attempt, message);
         }
-        self.dialer.ringing(cx.record, attempt, status);
     }
 
     /// Handles the timeout of a transaction.
@@ -301,6 +333,10 @@ impl Handlers {
             (RequestKind::Invite, _) => gave_up(cx, Unconfirmed::Cancel),
             (RequestKind::Bye(_) | RequestKind::Fork(_), _) => gave_up(cx, Unconfirmed::Bye),
             (_, Method::Cancel) => {}
+            (RequestKind::Own(cseq), Method::Invite) => cx.push(CallEvent::OfferLost(leg, cseq)),
+            (RequestKind::Relayed(cseq), _) if relocation::is_unsettled(cx, leg) => {
+                relay::fail(cx, leg, cseq);
+            }
             (_, Method::Invite) => cx.push(CallEvent::Gone(leg, 408)),
             (RequestKind::Own(_), _) => self.liveness.on_timeout(cx, leg),
             (RequestKind::Relayed(_), method) => {
@@ -353,6 +389,8 @@ impl Handlers {
                 }
             }
             CallEvent::Gone(leg, status) => hangup::on_gone(cx, &mut self.liveness, leg, status),
+            CallEvent::OfferLost(leg, cseq) => join::on_lost(cx, leg, cseq),
+            CallEvent::Seen(leg, flow) => relocation::follow_peer(cx, leg, flow),
             CallEvent::HangUp => match cx.record.phase {
                 Phase::Inviting => dialer::cancel(cx, CancelCause::Admin, Some(event)),
                 Phase::Answered | Phase::Confirmed => {
@@ -437,7 +475,7 @@ impl Handlers {
         match (change, trigger) {
             (CallChange::Admit(_), _) => self.on_admitted(cx),
             (CallChange::Dial(party), _) => self.dialer.on_dial(cx, party),
-            (CallChange::Attempt(_), trigger) => {
+            (CallChange::Attempt(_) | CallChange::Redial(_), trigger) => {
                 self.dialer.settle(cx, trigger.as_ref());
                 self.leave_early_dialog(cx);
                 self.dialer.on_attempt(cx);
@@ -532,23 +570,62 @@ impl Handlers {
                 cx.leg(it.request.to).leg.cseq_committed();
                 join::send_offer(cx, it.request.to, None);
             }
-            (CallChange::OfferAnswered(_), _, Some((leg, kind, message))) => {
-                self.join.on_answered(cx, (leg, kind), &message);
-                if let Some(new) = cx
-                    .record
-                    .ends
-                    .into_iter()
-                    .flatten()
-                    .find(|id| !commit.acked.contains(&Some(*id)))
-                {
-                    self.liveness = Liveness::default();
-                    if cx.record.leg(new).is_some_and(|leg| leg.ack.is_some()) {
-                        dialer::ack(cx, new, None);
-                    }
+            (CallChange::OfferAnswered(it), _, response) => {
+                if let Some((leg, kind, message)) = response {
+                    join::finish_offer(cx, (leg, kind), &message);
                 }
-                self.release_legs(cx, commit);
+                self.on_offer_answered(cx, it, commit);
             }
+            (CallChange::Relocated(it), ..) => self.on_relocated(cx, it),
             _ => {}
+        }
+    }
+
+    /// Acts on the committed outcome of our own re-INVITE.
+    fn on_offer_answered(&mut self, cx: &mut Scope<'_>, change: &OfferAnswered, commit: &Commit) {
+        let (record, leg, status) = (cx.record, change.leg, change.status);
+        if !matches!(status, 481 | 408) {
+            self.liveness.mark_active(record, leg);
+        }
+        if !matches!(status, 481 | 408 | 491 | 500) {
+            // The peer has the dialog, and no other INVITE in progress.
+            self.reinvites.mark_acked(cx, leg);
+            if leg == LegId::Inbound {
+                self.bridge.mark_acked(cx);
+            }
+        }
+        match (commit.moving.contains(&Some(leg)), status) {
+            (true, ..300) => relocated(cx, leg, Relocation::Moved),
+            (true, 300..=480 | 482..) => self.relocator.on_failure(cx, leg, status),
+            _ => self.join.on_failure(cx, leg, status),
+        }
+        let is_joined = |id: &LegId| !commit.acked.contains(&Some(*id)) && status < 300;
+        if let Some(new) = record.ends.into_iter().flatten().find(is_joined) {
+            self.liveness = Liveness::default();
+            if record.leg(new).is_some_and(|leg| leg.ack.is_some()) {
+                dialer::ack(cx, new, None);
+            }
+        }
+        self.release_legs(cx, commit);
+    }
+
+    /// Acts on a committed step of a move.
+    fn on_relocated(&mut self, cx: &mut Scope<'_>, &Relocated { leg, state, .. }: &Relocated) {
+        let record = cx.record;
+        self.relocator.on_relocated(record, leg);
+        if !state.has_failed() {
+            return relocation::settle_invites(cx, leg);
+        }
+        relocated(cx, leg, state);
+        if let Some(dialog) = record.dialog(leg) {
+            cx.leg(leg).leg.finish(RequestKind::Own(dialog.own_cseq));
+        }
+        let is_gone = |side: Side| {
+            let state = record.end_leg(side).map(|leg| record.relocation_of(leg));
+            state == Some(Relocation::Unreachable) && !self.liveness.is_up(side)
+        };
+        if Side::BOTH.into_iter().all(is_gone) {
+            cx.push(CallEvent::Gone(leg, 408));
         }
     }
 
@@ -653,6 +730,7 @@ impl Handlers {
             self.dialer.next_deadline(record),
             self.liveness.next_deadline(record),
             self.join.next_deadline(),
+            self.relocator.next_deadline(),
         ];
         answer.chain(own).flatten().min()
     }
@@ -667,6 +745,7 @@ impl Handlers {
             return true;
         }
         hangup::end_if_expired(cx, &mut self.liveness)
+            || self.relocator.act(cx, &self.bridge)
             || self.dialer.act_on_deadline(cx)
             || self.commit_lazily(cx)
             || self.join.act(cx)
@@ -697,6 +776,11 @@ impl Handlers {
         }
         is_due
     }
+}
+
+fn relocated(cx: &mut Scope<'_>, leg: LegId, outcome: Relocation) {
+    let trunk = cx.view(leg).trunk().clone();
+    cx.out.event(Event::Relocated { call: cx.record.call, trunk, outcome });
 }
 
 fn gave_up(cx: &mut Scope<'_>, what: Unconfirmed) {

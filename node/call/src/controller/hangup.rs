@@ -136,7 +136,7 @@ pub(super) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> boo
 /// Proposes the end of an answered call for a reason other than a BYE.
 ///
 /// Apply dates such an end back to an outage that the call has not been shown to survive. If a peer
-/// has been up since, that is therefore committed first, so that nobody gains by silence.
+/// has been up since, that is therefore committed first, so that silence cannot shorten the bill.
 pub(super) fn end(
     cx: &mut Scope<'_>,
     liveness: &mut Liveness,

@@ -19,6 +19,7 @@
 //! that end in turn, at most [`limits::MAX_OFFERS`] times.
 
 use holdline_leg::dialog::address;
+use holdline_leg::header_policy::TimerRewrite;
 use holdline_leg::reply::status_of;
 use holdline_leg::{Content, Request, RequestKind, Served};
 use holdline_model::hash::mix;
@@ -28,9 +29,9 @@ use holdline_model::{
 };
 use holdline_sip::message::{Message, Method};
 
-use super::dialer;
 use super::scope::{CallEvent, Scope};
-use crate::Event;
+use super::{dialer, relocation};
+use crate::{Event, session_timer};
 
 /// The unreplicated state of our own re-INVITEs.
 #[derive(Debug, Default)]
@@ -69,36 +70,47 @@ impl Join {
         // Only one INVITE may be in progress in a dialog (RFC 3261 section 14.1).
         let is_busy = cx.is_relaying_to(to.id)
             || cx.legs.iter().any(|leg| leg.served(Served::Reinvite).is_some());
-        if is_busy || self.retry_at.is_some() {
+        if is_busy || relocation::is_moving(cx, to.id) || self.retry_at.is_some() {
             return false;
         }
+        let session_s = session_interval(cx).filter(|_| !record.is_dialing());
         let (request, sdp) = (cx.next_request(to.id), to.sdp.continued(&of.sdp.remote));
         cx.propose(
-            CallChange::Offer(Box::new(Offer { request, sdp, of: of.id, authorization: None })),
+            CallChange::Offer(Box::new(Offer {
+                request,
+                sdp,
+                of: of.id,
+                session_s,
+                authorization: None,
+            })),
             None,
         );
         true
     }
 
-    /// Acts on the committed final response to our re-INVITE.
-    pub(super) fn on_answered(
-        &mut self,
-        cx: &mut Scope<'_>,
-        (leg, kind): (LegId, RequestKind),
-        response: &Message,
-    ) {
-        finish_offer(cx, (leg, kind), response);
-        match status_of(response) {
-            status @ (481 | 408) => cx.push(CallEvent::Gone(leg, status)),
-            // The party that chose the Call-ID waits 2.1 to 4 s, the other up to 2 s (section 14.1).
-            491 | 500 => {
-                let least_ms = if leg == LegId::Inbound { 100 } else { 2_100 };
-                let spread_ms = mix(cx.record.call.nonce ^ cx.now.0) % 1_900;
-                self.retry_at = Some(cx.now.plus_ms(least_ms + spread_ms));
-            }
+    /// Acts on the committed failure of our re-INVITE.
+    pub(super) fn on_failure(&mut self, cx: &mut Scope<'_>, leg: LegId, status: u16) {
+        match status {
+            481 | 408 => cx.push(CallEvent::Gone(leg, status)),
+            491 | 500 => self.retry_at = Some(retry_time(cx, leg)),
             _ => {}
         }
     }
+}
+
+/// Returns when to retry a re-INVITE that crossed the peer's. The party that chose the Call-ID waits
+/// 2.1 to 4 s, the other up to 2 s (RFC 3261 section 14.1).
+pub(super) fn retry_time(cx: &Scope<'_>, leg: LegId) -> Millis {
+    let least_ms = if leg == LegId::Inbound { 100 } else { 2_100 };
+    cx.now.plus_ms(least_ms + mix(cx.record.call.nonce ^ cx.now.0) % 1_900)
+}
+
+/// Returns the Session-Expires interval for our re-INVITE, if the call has a session timer. Without
+/// the header, the peer would turn the timer off (RFC 4028 section 7.2). The negotiated interval is
+/// not recorded, so a longer one is used, which no Min-SE rejects in practice.
+pub(super) fn session_interval(cx: &Scope<'_>) -> Option<u32> {
+    let remaining_s = cx.record.answer.as_ref()?.session_by?.since(cx.now) / 1_000;
+    u32::try_from(cx.env.options.session_expires.as_secs().max(remaining_s)).ok()
 }
 
 /// Starts replacing one end of an established call.
@@ -146,7 +158,7 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
         |(to, of)| {
             to.offers() < limits::MAX_OFFERS
                 && !of.sdp.remote.is_empty()
-                && Sdp::differ(&to.sdp.local, &of.sdp.remote)
+                && to.sdp.is_outdated_by(&of.sdp.remote)
         },
     )
 }
@@ -163,9 +175,14 @@ pub(super) fn send_offer(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Milli
         Method::Invite,
         Content::Offer(&offer.sdp),
     );
+    let timer = offer.session_s.map(|it| session_timer::request(it.into(), "uas"));
     cx.leg(leg).send(
         dialog,
-        Request { authorization: offer.authorization.clone(), ..request },
+        Request {
+            fields: timer.unwrap_or_default(),
+            authorization: offer.authorization.clone(),
+            ..request
+        },
         resend_at,
     );
 }
@@ -197,9 +214,20 @@ pub(super) fn on_response(
     } else {
         let (status, sdp) = (status_of(&response), Sdp::in_message(response.bytes()));
         let target = cx.new_target(leg, &response, None);
-        CallChange::OfferAnswered(Box::new(OfferAnswered { leg, status, sdp, target }))
+        let session_by = session_timer::expiry(record, cx.now, TimerRewrite::Keep, &response);
+        CallChange::OfferAnswered(Box::new(OfferAnswered { leg, status, sdp, target, session_by }))
     };
     cx.propose(change, Some(CallEvent::Response(leg, kind, response)));
+}
+
+/// Proposes that our re-INVITE has failed without a response.
+pub(super) fn on_lost(cx: &mut Scope<'_>, leg: LegId, cseq: u32) {
+    cx.leg(leg).leg.finish(RequestKind::Own(cseq));
+    if cx.record.leg(leg).and_then(LegRecord::offer).is_some_and(|it| it.request.cseq == cseq) {
+        let (sdp, target, session_by) = Default::default();
+        let change = OfferAnswered { leg, status: 408, sdp, target, session_by };
+        cx.propose(CallChange::OfferAnswered(Box::new(change)), None);
+    }
 }
 
 /// Acknowledges the final response to an in-dialog INVITE that carried an offer.

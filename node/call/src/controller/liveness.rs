@@ -11,7 +11,11 @@
 //! After an outage both sides are probed, with or without a keepalive. A 481 ends the call. Silence
 //! from one side does not, because some peers ignore OPTIONS: that side is left to its keepalive.
 //! Nor does it shorten the bill, if the other side shows that the call is up.
-//! Only a successful verification is committed, so a new owner repeats an incomplete one.
+//! Only a successful verification is committed, so a new owner repeats an incomplete one. A side that
+//! is being moved to another address is verified by that re-INVITE.
+//!
+//! If a side could not be moved, its BYE may never arrive. Both sides are then probed for the rest of
+//! the call, which stays as long as either responds.
 
 use std::time::Duration;
 
@@ -21,12 +25,16 @@ use holdline_model::hash::mix;
 use holdline_model::{CallChange, CallRecord, LegId, LocalRequest, Millis, Phase, Side};
 use holdline_sip::message::{HeaderName, Message, Method};
 
+use super::relocation;
 use super::scope::{CallEvent, Scope};
 use crate::session_timer;
 
 /// The least number of timeouts on both sides that ends a call after an outage. The first probes
 /// may be lost while the network, too, is recovering.
 const MIN_SILENT_ROUNDS: u16 = 2;
+
+/// The interval of the probes in a call that could not be moved.
+const STRANDED_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The probing state of both ends.
 #[derive(Debug, Default)]
@@ -44,6 +52,8 @@ struct Schedule {
     failures: u16,
     /// The session interval in seconds, if the probe also refreshes the session.
     refresh_s: Option<u64>,
+    /// Silence ends the call only if the other side is silent too.
+    is_excused: bool,
 }
 
 /// The probing state of one side.
@@ -82,9 +92,14 @@ fn schedule(cx: &Scope<'_>, side: Side) -> Option<Schedule> {
     let alive = record.trunk(side).and_then(|trunk| cx.env.routing.terms_in(record, trunk)?.alive);
     let expires = session_timer::is_ours(record).then_some(cx.env.options.session_expires);
     // Refresh at half the session interval (RFC 4028 section 7.4).
-    let interval = alive.map(|it| it.interval).into_iter().chain(expires.map(|it| it / 2)).min()?;
+    let usual = alive.map(|it| it.interval).into_iter().chain(expires.map(|it| it / 2)).min();
+    let stranded = relocation::has_failed(record).then_some(STRANDED_INTERVAL);
+    let interval = usual.into_iter().chain(stranded).min()?;
+    let is_excused = usual.is_none()
+        || record.end_leg(side).is_some_and(|leg| relocation::is_unsettled(cx, leg));
     let failures = alive.map_or(1, |it| it.failures.get());
-    Some(Schedule { interval, failures, refresh_s: expires.map(|it| it.as_secs()) })
+    let failures = if is_excused { failures.max(MIN_SILENT_ROUNDS) } else { failures };
+    Some(Schedule { interval, failures, refresh_s: expires.map(|it| it.as_secs()), is_excused })
 }
 
 impl Liveness {
@@ -128,7 +143,7 @@ impl Liveness {
     /// Records that a peer has used its dialog, which is as good as a response to a probe.
     pub(super) fn mark_active(&mut self, record: &CallRecord, leg: LegId) {
         if let Some(watch) = record.side_of(leg).and_then(|side| self.watch(side)) {
-            watch.is_active = true;
+            (watch.is_active, watch.missed) = (true, 0);
         }
     }
 
@@ -175,7 +190,10 @@ impl Liveness {
             if self.verification(side) != Verification::Probing && schedule(cx, side).is_none() {
                 // The configuration changed, or a peer has become the refresher.
                 self.unwatch(cx, side);
-            } else if cx.is_relaying_to(leg.id) || leg.offer().is_some() {
+            } else if cx.is_relaying_to(leg.id)
+                || leg.offer().is_some()
+                || relocation::is_moving(cx, leg.id)
+            {
                 // The pending request makes a probe redundant.
                 self.schedule_next(cx, side);
             } else {
@@ -199,16 +217,7 @@ impl Liveness {
         watch.cseq = Some(cseq);
         let (method, fields) =
             match schedule(cx, side).and_then(|it| it.refresh_s).filter(|_| !watch.no_update) {
-                Some(expires_s) => {
-                    let expires = format!("{expires_s};refresher=uac").into();
-                    (
-                        Method::Update,
-                        vec![
-                            (HeaderName::Supported, "timer".into()),
-                            (HeaderName::SessionExpires, expires),
-                        ],
-                    )
-                }
+                Some(expires_s) => (Method::Update, session_timer::request(expires_s, "uac")),
                 None => (Method::Options, vec![(HeaderName::Accept, "application/sdp".into())]),
             };
         cx.leg(to).send(
@@ -230,6 +239,9 @@ impl Liveness {
         else {
             return;
         };
+        if status_of(&response) == 408 && schedule(cx, side).is_some_and(|it| it.is_excused) {
+            return self.on_timeout(cx, leg);
+        }
         let (status, is_update) = (status_of(&response), *response.method() == Method::Update);
         watch.missed = 0;
         watch.no_update |= is_update && matches!(status, 405 | 501);
@@ -257,7 +269,12 @@ impl Liveness {
             return self.verification_timed_out(cx, side);
         }
         watch.missed = watch.missed.saturating_add(1);
-        if schedule(cx, side).is_some_and(|it| watch.missed >= it.failures) {
+        let is_silent = |side: Side| {
+            let missed = side.of(&self.watches).as_ref().map_or(0, |it| it.missed);
+            schedule(cx, side).is_some_and(|it| missed >= it.failures)
+        };
+        let is_excused = schedule(cx, side).is_some_and(|it| it.is_excused);
+        if is_silent(side) && (!is_excused || is_silent(side.other())) {
             cx.push(CallEvent::Gone(leg, 408));
         } else {
             self.schedule_next(cx, side);

@@ -21,7 +21,7 @@ use holdline_routing::Trust;
 use holdline_sip::message::{HeaderName, Message, ReceivedRequest};
 
 use super::Call;
-use super::scope::{CallLeg, dialog_of};
+use super::scope::{CallLeg, dialog_of, is_from};
 use crate::DropReason;
 use crate::caller_id::is_anonymous;
 use crate::environment::Environment;
@@ -136,17 +136,9 @@ impl Call {
         self.legs.iter().find(|leg| leg.id == id)
     }
 
-    /// Returns whether a message that arrived on `came` is from the peer of a leg. `dialog` is the
-    /// flow of the dialog to which the message belongs, if any.
+    /// Returns whether a message that arrived on `came` is from the peer of a leg. See [`is_from`].
     fn is_from(&self, env: &Environment, came: Flow, id: LegId, dialog: Option<Flow>) -> bool {
-        let view = LegView::of(&self.record, id);
-        let went = dialog.unwrap_or_else(|| view.invite_flow());
         let latest = self.leg(id).and_then(|leg| leg.peer.connection).filter(|_| dialog.is_some());
-        let is_host = |flow: Flow| flow.peer.ip().to_canonical() == came.peer.ip().to_canonical();
-        let is_as_safe = (!went.transport.is_reliable() || came.transport.is_reliable())
-            && (!went.transport.is_secure() || came.transport.is_secure());
-        is_as_safe
-            && ([went, view.invite_flow()].into_iter().chain(latest).any(is_host)
-                || env.source(came).is_some_and(|trunk| trunk.name == *view.trunk()))
+        is_from(env, LegView::of(&self.record, id), came, [dialog, latest])
     }
 }

@@ -10,6 +10,7 @@
 //! | `bridge` | what the inbound leg is sent while its callee is dialed |
 //! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
 //! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
+//! | `relocation` | how legs leave a lost local address |
 //! | `liveness` | when a peer is probed, and when it counts as gone |
 //! | `hangup` | how the call ends |
 //!
@@ -27,6 +28,7 @@ mod liveness;
 mod matching;
 mod reinvite;
 mod relay;
+mod relocation;
 mod scope;
 mod trunk_outcome;
 
@@ -87,7 +89,7 @@ pub(crate) enum CallInput {
     },
     Event(CallEvent),
     Tick,
-    /// Act on whatever is due after a takeover.
+    /// Act on whatever is due after a takeover, or after an address was lost.
     Resume,
 }
 
@@ -359,7 +361,11 @@ fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
         CallInput::Unsent(leg, kind, method) => {
             let as_next_target =
                 dialer::udp_fallback(cx.record, leg).filter(|_| kind == RequestKind::Invite);
-            cx.out.without_tcp = cx.leg(leg).on_unsent(kind, &method).or(as_next_target);
+            let over_udp = cx.leg(leg).on_unsent(kind, &method);
+            cx.out.without_tcp = over_udp.or(as_next_target);
+            if over_udp.is_none() {
+                handlers::on_unsent(cx, leg, kind, &method);
+            }
         }
         CallInput::Unreachable(attempt) => handlers.dialer.on_unreachable(cx, attempt),
         CallInput::Queried(query) => {

@@ -105,6 +105,14 @@ impl Reinvites {
         self.acked.push(from);
     }
 
+    /// Records that a peer has our final response, because it has accepted a later INVITE.
+    pub(super) fn mark_acked(&mut self, cx: &mut Scope<'_>, from: LegId) {
+        if committed(cx, from).is_some_and(|it| !it.is_pending()) && !is_late_offer(cx, from) {
+            cx.leg(from).leg.forget(Served::Reinvite);
+            self.acked.push(from);
+        }
+    }
+
     /// Acts on the committed ACK of a re-INVITE. With a late offer it relays the ACK.
     pub(super) fn on_acked(&mut self, cx: &mut Scope<'_>, from: LegId, is_late_offer: bool) {
         let Some(known) = cx.record.leg(from).and_then(LegRecord::reinvite) else { return };
@@ -168,6 +176,19 @@ fn reinviting(from: LegId, served: &ServerTransaction<Relayed>) -> Option<Reinvi
 fn is_late_offer(cx: &Scope<'_>, from: LegId) -> bool {
     served(cx, from).is_some_and(|it| !it.request.message.has_sdp())
         && committed(cx, from).is_some_and(|known| known.is_success() && !known.acked)
+}
+
+/// Returns whether either end owes us the SDP answer in the ACK of a re-INVITE.
+pub(super) fn has_late_offer(cx: &Scope<'_>) -> bool {
+    cx.legs.iter().any(|leg| is_late_offer(cx, leg.id))
+}
+
+/// Gives up a relayed re-INVITE that has no final response. Returns `false` if there is none.
+pub(super) fn fail_pending(cx: &mut Scope<'_>) -> bool {
+    let mut pending =
+        cx.legs.iter().filter_map(|leg| served(cx, leg.id).filter(|it| it.is_pending()));
+    let note = pending.find_map(|it| it.note.clone());
+    note.is_some_and(|note| relay::fail(cx, note.to, note.sent_cseq))
 }
 
 /// Returns whether an INVITE of ours keeps a leg's re-INVITE from being relayed: our own re-INVITE

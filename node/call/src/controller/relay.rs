@@ -19,7 +19,7 @@ use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{Content, Request, RequestKind, Served, ServerTransaction};
 use holdline_model::{
     CallChange, CallRecord, Dialog, Exchange, LegId, LocalRequest, Millis, NewTarget, Phase,
-    Pracked, Sdp, Updated, limits,
+    Pracked, Relocation, Sdp, Updated, limits,
 };
 use holdline_routing::Trust;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
@@ -174,6 +174,13 @@ pub(super) fn check_dialogs(cx: &Scope<'_>, from: LegId, request: &Message) -> O
     }
     if reply::has_bad_extension(request) {
         return Some((ErrorResponse::BadExtension, RejectReason::BadExtension));
+    }
+    // The sender would end the call when such a request times out.
+    let is_unreachable = |to| record.relocation_of(to) == Relocation::Unreachable;
+    if matches!(request.method(), Method::Invite | Method::Update)
+        && record.opposite(from).is_some_and(is_unreachable)
+    {
+        return Some(OVERLAPPING);
     }
     if record.phase == Phase::Inviting {
         // The tag created an early dialog (section 12.1), but it may be one that only a previous
@@ -437,6 +444,23 @@ pub(super) fn refreshed(
     ];
     let timer = session_timer::within(cx.record, &request.message, response);
     (targets, session_timer::expiry(cx.record, cx.now, timer, response))
+}
+
+/// Gives up a relayed request, and tells its sender to retry. Unlike a timeout, that leaves the
+/// dialog intact (RFC 5057). Returns `false` if the request is not pending.
+pub(super) fn fail(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32) -> bool {
+    let failure = source(cx, to, sent_cseq).and_then(|(_, served)| {
+        let ReceivedRequest { flow, message } = &served.request;
+        Message::parse(reply::reject(message, *flow, ErrorResponse::Overlapping)).ok()
+    });
+    let (Some(failure), kind) = (failure, RequestKind::Relayed(sent_cseq)) else { return false };
+    cx.leg(to).leg.finish(kind);
+    if *failure.method() == Method::Invite {
+        cx.push(CallEvent::Response(to, kind, failure));
+    } else {
+        relay_response(cx, to, sent_cseq, &failure);
+    }
+    true
 }
 
 /// Relays a response to the sender of the request.

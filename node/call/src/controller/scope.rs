@@ -58,6 +58,10 @@ pub(crate) enum CallEvent {
     AckMissing(LegId, Served),
     /// A peer no longer has its dialog (481), or has stopped responding (408).
     Gone(LegId, u16),
+    /// Our own re-INVITE with this CSeq number could not be sent, or got no response.
+    OfferLost(LegId, u32),
+    /// A request from the peer of a leg that is being moved has arrived on this flow.
+    Seen(LegId, Flow),
     /// An administrator hangs up.
     HangUp,
     /// One end is to be replaced by this party.
@@ -82,6 +86,8 @@ impl CallEvent {
             (Self::AckMissing(leg, key), Self::AckMissing(other_leg, other)) => {
                 (leg, key) == (other_leg, other)
             }
+            (Self::OfferLost(one, _), Self::OfferLost(other, _))
+            | (Self::Seen(one, _), Self::Seen(other, _)) => one == other,
             _ => discriminant(self) == discriminant(other),
         }
     }
@@ -245,7 +251,10 @@ impl<'a> Scope<'a> {
         let Environment { options, routing, .. } = self.env;
         let env =
             LegEnv { now: self.now, timers: options.timers, routing, large: self.env.large() };
-        ActiveLeg { leg: &mut self.legs[index], view, env, out: self.out }
+        let (leg, lost) = (&mut self.legs[index], &self.env.addresses.lost);
+        let is_left = |local| view.dialog().is_some_and(|dialog| dialog.flow.local != local);
+        leg.peer.connection.take_if(|it| lost.contains(&it.local) && is_left(it.local));
+        ActiveLeg { leg, view, env, out: self.out }
     }
 
     /// Returns the running state of a leg, if it has any.
@@ -254,7 +263,7 @@ impl<'a> Scope<'a> {
     }
 
     pub(super) fn view(&self, id: LegId) -> LegView<'a> {
-        LegView::of(self.record, id)
+        LegView::of(self.record, id).at(&self.env.addresses, &self.env.listeners)
     }
 
     pub(super) fn is_finished(&self) -> bool {
@@ -276,6 +285,13 @@ impl<'a> Scope<'a> {
     ) -> Option<NewTarget> {
         let (known, reach) = (self.dialog(id)?, self.view(id).reach(self.env.hosts()));
         dialog::new_target(&known, message, flow.unwrap_or(known.flow), reach)
+    }
+
+    /// Returns whether a message that arrived on `came` is from the peer of a confirmed leg.
+    pub(super) fn is_from_peer(&self, id: LegId, came: Flow) -> bool {
+        // A request has just been observed, so its own connection proves nothing.
+        let dialog = self.record.dialog(id).map(|dialog| dialog.flow);
+        dialog.is_some() && is_from(self.env, self.view(id), came, [dialog, None])
     }
 
     /// Returns the reservation of a CSeq number for a request of our own.
@@ -364,7 +380,7 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// Proposes a change. `trigger` is handed back with the commit.
+    /// Proposes a change. `trigger` is returned with the commit.
     pub(super) fn propose(&mut self, change: CallChange, trigger: Option<CallEvent>) {
         debug_assert!(self.agenda.proposal.is_none(), "a call has one proposal in flight");
         let (record, observed) = (self.record, self.agenda.attempts.as_slice());
@@ -381,6 +397,23 @@ impl<'a> Scope<'a> {
         self.agenda.proposal =
             Some(Box::new(Proposal { command, trigger, retry_at: None, retries: 0 }));
     }
+}
+
+/// Returns whether a message that arrived on `came` is from the peer of a leg. `dialog` is the flow
+/// of the dialog to which the message belongs, and `latest` the peer's latest connection, if any.
+pub(super) fn is_from(
+    env: &Environment,
+    view: LegView<'_>,
+    came: Flow,
+    [dialog, latest]: [Option<Flow>; 2],
+) -> bool {
+    let went = dialog.unwrap_or_else(|| view.invite_flow());
+    let is_host = |flow: Flow| flow.peer.ip().to_canonical() == came.peer.ip().to_canonical();
+    let is_as_safe = (!went.transport.is_reliable() || came.transport.is_reliable())
+        && (!went.transport.is_secure() || came.transport.is_secure());
+    is_as_safe
+        && ([went, view.invite_flow()].into_iter().chain(latest).any(is_host)
+            || env.source(came).is_some_and(|trunk| trunk.name == *view.trunk()))
 }
 
 /// Returns whether the callee is being dialed on behalf of an inbound leg.

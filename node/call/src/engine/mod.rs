@@ -7,6 +7,8 @@
 //!
 //! Invariant: while suspended, the engine sends nothing and proposes nothing.
 //!
+//! Invariant: nothing is sent from a dead address.
+//!
 //! Invariant: the engine holds no calls of a slot that it does not own.
 
 mod call_table;
@@ -100,7 +102,7 @@ const NONCE_DRAWS: usize = 8;
 #[derive(Debug)]
 struct Suspension {
     since: Millis,
-    /// Slots gained while suspended.
+    /// Slots that were gained, or whose addresses may have changed, while suspended.
     to_run: Vec<SlotId>,
 }
 
@@ -216,6 +218,14 @@ impl CallEngine {
                 self.env.trunks = Arc::clone(&view);
                 self.selector.set_view(view);
             }
+            Input::Addresses(addresses) => {
+                self.env.addresses = addresses;
+                let slots: Vec<SlotId> = self.slots.keys().copied().collect();
+                match &mut self.suspension {
+                    Some(suspension) => suspension.to_run = slots,
+                    None => slots.into_iter().for_each(|slot| self.run_slot(now, slot)),
+                }
+            }
             Input::Outages(outages) => {
                 self.outages = outages;
                 self.verify_all(now);
@@ -318,7 +328,14 @@ impl CallEngine {
 
     /// Returns the next output. Outputs must be executed in this order.
     pub fn poll(&mut self) -> Option<Output> {
-        self.out.outputs.pop_front()
+        let mut output = self.out.outputs.pop_front()?;
+        if let Output::Send { flow, .. } = &mut output {
+            match self.env.addresses.usable(&self.env.listeners, *flow) {
+                Some(usable) => *flow = usable,
+                None => output = Output::Event(Event::Dropped { reason: DropReason::Unanswerable }),
+            }
+        }
+        Some(output)
     }
 
     /// Returns when to send the next [`Input::Tick`], or `None` if no timer is set or the engine is

@@ -32,6 +32,7 @@ mod redirects;
 mod registrar;
 mod registrar_world;
 mod rejections;
+mod relocation;
 mod retargeting;
 mod rules;
 mod session;

@@ -128,8 +128,13 @@ fn a_failed_call_is_billed_with_no_duration() {
 fn the_next_attempt_discards_earlier_provisional_responses() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
-    let ringing =
-        CallChange::Early(Early { attempt: 0, status: 180, response: Bytes::new(), rseq: None });
+    let ringing = CallChange::Early(Early {
+        attempt: 0,
+        status: 180,
+        response: Bytes::new(),
+        rseq: None,
+        ringing: Bytes::new(),
+    });
     assert_eq!(cluster.call(1, 2, 2_100, ringing), Reply::Done);
     assert_eq!(cluster.call(1, 3, 2_200, attempt(1)), Reply::Done);
     let record = &cluster.state.calls[&CALL];
@@ -149,13 +154,25 @@ fn a_provisional_without_sdp_does_not_replace_early_media() {
         1,
         2,
         2_100,
-        CallChange::Early(Early { attempt: 0, status: 183, response: media.clone(), rseq: None }),
+        CallChange::Early(Early {
+            attempt: 0,
+            status: 183,
+            response: media.clone(),
+            rseq: None,
+            ringing: Bytes::new(),
+        }),
     );
     cluster.call(
         1,
         3,
         2_200,
-        CallChange::Early(Early { attempt: 0, status: 180, response: Bytes::new(), rseq: None }),
+        CallChange::Early(Early {
+            attempt: 0,
+            status: 180,
+            response: Bytes::new(),
+            rseq: None,
+            ringing: Bytes::new(),
+        }),
     );
     let early = cluster.state.calls[&CALL].early_of(0).expect("recorded").clone();
     assert_eq!((early.status, early.response), (180, media));

@@ -34,12 +34,24 @@ pub(super) fn accepted(attempt: u16) -> CallChange {
 
 pub(super) fn offer(to: LegId, of: LegId) -> CallChange {
     let request = LocalRequest { to, cseq: 5, seen: 1 };
-    CallChange::Offer(Box::new(Offer { request, sdp: sdp("carol"), of, authorization: None }))
+    CallChange::Offer(Box::new(Offer {
+        request,
+        sdp: sdp("carol"),
+        of,
+        session_s: None,
+        authorization: None,
+    }))
 }
 
 pub(super) fn offer_answered(leg: LegId, status: u16) -> CallChange {
     let sdp = sdp("alice");
-    CallChange::OfferAnswered(Box::new(OfferAnswered { leg, status, sdp, target: None }))
+    CallChange::OfferAnswered(Box::new(OfferAnswered {
+        leg,
+        status,
+        sdp,
+        target: None,
+        session_by: None,
+    }))
 }
 
 pub(super) fn failure(attempt: u16, is_late_answer: bool) -> Box<Fail> {

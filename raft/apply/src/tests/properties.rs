@@ -66,7 +66,13 @@ fn dialing() -> impl Strategy<Value = CallChange> {
             CallChange::BranchFailed(Box::new(BranchFailed { attempt, best: None }))
         }),
         (index(), any::<Option<u32>>()).prop_map(|(attempt, rseq)| {
-            CallChange::Early(Early { attempt, status: 180, response: Bytes::new(), rseq })
+            CallChange::Early(Early {
+                attempt,
+                status: 180,
+                response: Bytes::new(),
+                rseq,
+                ringing: Bytes::new(),
+            })
         }),
         index().prop_map(|attempt| {
             let CallChange::Answer(mut answer) = answer() else { panic!("not an answer") };

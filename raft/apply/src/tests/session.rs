@@ -102,7 +102,13 @@ fn reliable_provisional_responses_are_numbered_and_record_their_prack() {
     cluster.call(1, 1, 2_000, admit());
     let early = |text: &'static [u8]| {
         let response = Bytes::from_static(text);
-        CallChange::Early(Early { attempt: 0, status: 183, response, rseq: Some(77) })
+        CallChange::Early(Early {
+            attempt: 0,
+            status: 183,
+            response,
+            rseq: Some(77),
+            ringing: Bytes::new(),
+        })
     };
     cluster.call(1, 2, 2_100, early(b"183 first"));
     cluster.call(1, 3, 2_200, early(b"183 second"));

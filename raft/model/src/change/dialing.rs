@@ -6,7 +6,7 @@ use crate::command::{Accepted, Admit, Attempt, BranchFailed, Early, Fail};
 use crate::limit::LimitPermit;
 use crate::record::{
     AckBody, Admission, CallRecord, Controller, CseqShift, Dial, EarlyState, HangupBy, LegId,
-    LegRecord, LegState, Phase, ReliableProvisional, Sdp, Side, TrunkAttempts,
+    LegRecord, LegState, Phase, ReliableProvisional, Sdp, Side, Target, TrunkAttempts,
 };
 use crate::{CallId, Epoch, Millis, Step};
 
@@ -98,6 +98,17 @@ impl CallRecord {
         self.start_round(first);
     }
 
+    /// Dials the same party again. The abandoned legs keep their early dialogs, which need a BYE.
+    pub(crate) fn redialed(&mut self, targets: &[Target]) {
+        let first = self.round().end;
+        for leg in self.legs.iter_mut().filter(|leg| leg.pending_target().is_some()) {
+            leg.state = LegState::Canceling;
+        }
+        self.targets.truncate(usize::from(first));
+        self.targets.extend_from_slice(targets);
+        self.start_round(first);
+    }
+
     /// Starts the next round. Of the previous round, only the best failure is kept.
     pub(crate) fn attempted(&mut self, change: &Attempt) {
         let at = usize::from(change.index).min(self.targets.len());
@@ -109,7 +120,7 @@ impl CallRecord {
     /// Records a provisional response. A response without SDP never replaces one with SDP, because
     /// the caller may already be receiving early media.
     pub(crate) fn record_provisional(&mut self, change: &Early) {
-        let Early { attempt, status, response, rseq } = change.clone();
+        let Early { attempt, status, response, rseq, ringing } = change.clone();
         if let Some((rseq, caller)) = rseq.zip(self.leg_mut(LegId::Inbound)) {
             let reliable =
                 ReliableProvisional { attempt, rseq, response: response.clone(), acked: false };
@@ -118,7 +129,7 @@ impl CallRecord {
         self.update_leg(LegId::Outbound(attempt), |leg| {
             let before = leg.early.take().filter(|_| response.is_empty());
             let response = before.map_or(response, |before| before.response);
-            leg.early = Some(Box::new(EarlyState { status, response }));
+            leg.early = Some(Box::new(EarlyState { status, response, ringing }));
         });
     }
 

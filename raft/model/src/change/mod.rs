@@ -6,7 +6,7 @@ mod session;
 
 use bytes::Bytes;
 
-use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Sdp};
+use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Relocation, Sdp};
 use crate::{
     CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail, HangupBy,
     Millis, OfferAnswered, Phase, limits,
@@ -28,6 +28,8 @@ impl CallRecord {
             CallChange::Admit(_) => {}
             CallChange::Dial(dial) => self.dialed(dial),
             CallChange::Attempt(attempt) => self.attempted(attempt),
+            CallChange::Redial(targets) => self.redialed(targets),
+            CallChange::Relocated(it) => self.update_leg(it.leg, |leg| leg.relocated(it)),
             CallChange::Early(early) => self.record_provisional(early),
             CallChange::BranchFailed(change) => self.branch_failed(change),
             // The first cause wins.
@@ -108,6 +110,14 @@ impl CallRecord {
     /// joining leg's. A call that the switch originated counts as answered from then on.
     fn offer_answered(&mut self, change: &OfferAnswered, at: Millis) {
         let accepted = self.leg_mut(change.leg).and_then(|leg| leg.offer_answered(change));
+        let other = self.opposite(change.leg).map(|leg| self.relocation_of(leg));
+        if let Some(answer) = &mut self.answer
+            && accepted.as_ref().is_some_and(|offer| offer.session_s.is_some())
+        {
+            // Each peer that keeps the timer refreshes it, so it runs if either has kept it.
+            let of_other = answer.session_by.filter(|_| other == Some(Relocation::Moved));
+            answer.session_by = of_other.max(change.session_by);
+        }
         let Controller::Join(side) = self.controller else { return };
         let is_joined = accepted.zip(self.joining()).is_some_and(|(it, leg)| it.of == leg.id)
             && self.end_leg(side.other()) == Some(change.leg);

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::command::{OfferAnswered, Pracked, Reinvited, Reinviting, Updated};
+use crate::command::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
 use crate::record::{
     CallRecord, CseqShift, Exchange, LegId, LegRecord, LocalRequest, NewTarget, Offer, Reinvite,
-    Sdp,
+    Relocation, Sdp,
 };
 use crate::{Millis, limits};
 
@@ -42,6 +42,16 @@ impl LegRecord {
         self.session.get_or_insert_default().offer = Some(offer.clone());
     }
 
+    /// Records a step of a move. Our own re-INVITE from the previous flow is abandoned.
+    pub(crate) fn relocated(&mut self, change: &Relocated) {
+        let Some(dialog) = &mut self.dialog else { return };
+        (dialog.flow, self.relocation) = (change.flow, change.state);
+        if let Some(session) = &mut self.session {
+            session.offer = None;
+            session.offers = if change.state.has_failed() { limits::MAX_OFFERS } else { 0 };
+        }
+    }
+
     /// Records the final response to our own re-INVITE. Returns the offer if it was accepted.
     pub(crate) fn offer_answered(&mut self, change: &OfferAnswered) -> Option<Offer> {
         let session = self.session.as_mut()?;
@@ -53,6 +63,9 @@ impl LegRecord {
                 session.offers = limits::MAX_OFFERS;
             }
             return None;
+        }
+        if self.relocation == Relocation::Pending {
+            (self.relocation, session.offers) = (Relocation::Moved, 1);
         }
         self.retarget(change.target.as_ref());
         self.accepted_invite();

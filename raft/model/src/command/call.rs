@@ -13,7 +13,8 @@ use crate::record::{
 };
 use crate::{
     CallId, CallKey, Epoch, Exchange, Flow, Listener, LocalRequest, Millis, Name, NewTarget, Offer,
-    OfferAnswered, Pracked, Reinvited, Reinviting, Step, TrunkAttempts, Updated, UtcOffset,
+    OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Step, TrunkAttempts, Updated,
+    UtcOffset,
 };
 
 /// A change to one call. The slot's epoch fences it, and the step makes it idempotent.
@@ -42,6 +43,9 @@ pub enum CallChange {
     Dial(Box<Dial>),
     /// Moves on to the next target or round of targets. Committed before the INVITE is sent.
     Attempt(Box<Attempt>),
+    /// Cancels the pending INVITEs, whose local address is lost, and replaces the remaining targets
+    /// by these. Committed before the CANCELs and the new INVITEs are sent.
+    Redial(Vec<Target>),
     /// Records a provisional response. If it carries SDP, it is committed before it is relayed.
     Early(Early),
     /// Cancels the call. Committed before the 200 to the CANCEL and the outgoing CANCEL are sent.
@@ -100,6 +104,9 @@ pub enum CallChange {
     Offer(Box<Offer>),
     /// Records the final response to that re-INVITE. Committed before it is acknowledged.
     OfferAnswered(Box<OfferAnswered>),
+    /// Sets the flow of a leg that moves to another local address, or records that the move is given
+    /// up. Committed before the re-INVITE that announces the address.
+    Relocated(Box<Relocated>),
     /// Rejects a copy of the INVITE that arrived at another address, identified by
     /// [`Admit::copy_id`]. Committed before the 482 to that copy is sent.
     Merged(u64),
@@ -135,6 +142,8 @@ impl CallChange {
             Self::LocalRequest { .. } => "LocalRequest",
             Self::Offer { .. } => "Offer",
             Self::OfferAnswered { .. } => "OfferAnswered",
+            Self::Redial { .. } => "Redial",
+            Self::Relocated { .. } => "Relocated",
             Self::Merged { .. } => "Merged",
             Self::Verified { .. } => "Verified",
         }
@@ -259,6 +268,9 @@ pub struct Early {
     pub response: Bytes,
     /// The RSeq, if the response is reliable (RFC 3262).
     pub rseq: Option<u32>,
+    /// The response as received, if `response` is empty. It lets a successor at another address end
+    /// the dialog, in case the target has answered in the meantime.
+    pub ringing: Bytes,
 }
 
 /// The cancellation of an unanswered call.

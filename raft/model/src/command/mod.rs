@@ -15,7 +15,7 @@ pub use call::{
     End, Fail,
 };
 pub use reply::{Rejection, Reply};
-pub use session::{OfferAnswered, Pracked, Reinvited, Reinviting, Updated};
+pub use session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
 
 use std::net::SocketAddr;
 

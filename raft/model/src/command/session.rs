@@ -69,4 +69,17 @@ pub struct OfferAnswered {
     pub sdp: Bytes,
     /// The peer's new remote target, if it changed.
     pub target: Option<NewTarget>,
+    /// When the session expires according to a 2xx (RFC 4028).
+    pub session_by: Option<Millis>,
+}
+
+/// A step in moving a leg to another local address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relocated {
+    /// The leg that moves.
+    pub leg: LegId,
+    /// The flow for requests to its peer from now on.
+    pub flow: Flow,
+    /// The new state of the move.
+    pub state: crate::Relocation,
 }

@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::limit::{Demand, LimitPermit};
-use crate::record::{BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Side};
+use crate::record::{
+    BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Relocation, Side,
+};
 use crate::{
     CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Dial, Epoch, Flow, Listener, Millis, Name,
     Step, TrunkAttempts, UtcOffset,
@@ -84,6 +86,12 @@ impl CallRecord {
     #[must_use]
     pub fn dialog(&self, id: LegId) -> Option<&Dialog> {
         self.leg(id)?.dialog.as_deref()
+    }
+
+    /// Returns how far a leg has been moved.
+    #[must_use]
+    pub fn relocation_of(&self, id: LegId) -> Relocation {
+        self.leg(id).map(|leg| leg.relocation).unwrap_or_default()
     }
 
     /// Returns the leg at one end of the call.
@@ -379,6 +387,8 @@ pub enum CancelCause {
     Admin,
     /// The caller sent the INVITE again to another address, and the first is no longer served.
     Replaced,
+    /// The call's local address is lost, and the call cannot continue from another.
+    AddressLost,
 }
 
 /// The state of an answered call.

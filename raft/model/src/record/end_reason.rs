@@ -58,6 +58,8 @@ end_reasons! {
     EndEstimated = "end time estimated after an outage: <cause>",
     /// The caller sent the INVITE again to another address, because the first was no longer served (status 487). The retry has its own CDR.
     Replaced = "replaced by a retry at another address",
+    /// The call was not yet answered when its SIP address was lost, and could not continue from another (status 503).
+    AddressLost = "SIP address lost before the answer",
     /// The caller abandoned the call before it was answered (status 487).
     Canceled = "canceled",
     /// The callee did not answer before the ring timeout (status 408).

@@ -42,6 +42,32 @@ pub enum LegState {
     Closed,
 }
 
+/// How far a leg has been moved away from a lost local address. Later variants are worse.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub enum Relocation {
+    /// The leg has never had to move.
+    #[default]
+    None,
+    /// The peer has accepted the new address.
+    Moved,
+    /// The leg has a new address, which the peer has yet to accept.
+    Pending,
+    /// The peer has rejected the re-INVITE, so its requests may still go to the lost address.
+    Rejected,
+    /// The peer has not responded, or no other address has its transport.
+    Unreachable,
+}
+
+impl Relocation {
+    /// Returns whether the move was given up.
+    #[must_use]
+    pub const fn has_failed(self) -> bool {
+        matches!(self, Self::Rejected | Self::Unreachable)
+    }
+}
+
 /// Everything that a successor needs to continue a leg.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LegRecord {
@@ -59,6 +85,8 @@ pub struct LegRecord {
     pub sdp: Sdp,
     /// The state of re-INVITEs and reliable provisional responses, if there were any.
     pub session: Option<Box<SessionState>>,
+    /// Whether the leg has had to leave its first local address.
+    pub relocation: Relocation,
 }
 
 /// The last provisional response to our INVITE.
@@ -69,6 +97,8 @@ pub struct EarlyState {
     /// The response as received. Empty unless it carried SDP, is reliable, or created an early
     /// dialog in which a request was relayed.
     pub response: Bytes,
+    /// See [`crate::Early::ringing`].
+    pub ringing: Bytes,
 }
 
 /// The source of the SDP answer in an ACK.
@@ -85,7 +115,8 @@ impl LegRecord {
     #[must_use]
     pub fn new(id: LegId) -> Self {
         let (early, dialog, ack, session) = (None, None, None, None);
-        Self { id, state: LegState::Inviting, early, dialog, ack, sdp: Sdp::default(), session }
+        let (sdp, relocation) = (Sdp::default(), Relocation::None);
+        Self { id, state: LegState::Inviting, early, dialog, ack, sdp, session, relocation }
     }
 
     /// Returns the index of the target if our INVITE may still be answered.
@@ -108,7 +139,8 @@ impl LegRecord {
     pub fn stored_bytes(&self) -> usize {
         let ack =
             self.ack.as_deref().map_or(0, |(AckBody::Relayed(it) | AckBody::Sdp(it))| it.len());
-        let early = self.early.as_ref().map_or(0, |early| early.response.len());
+        let early =
+            self.early.as_ref().map_or(0, |early| early.response.len() + early.ringing.len());
         ack + early + self.session.as_deref().map_or(0, SessionState::stored_bytes)
     }
 

@@ -35,7 +35,7 @@ pub use config::ConfigVersion;
 pub use dialing::{BranchFailure, Dial};
 pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::EndReason;
-pub use leg::{AckBody, EarlyState, LegId, LegRecord, LegState};
+pub use leg::{AckBody, EarlyState, LegId, LegRecord, LegState, Relocation};
 pub use location::{Binding, FormerContact, LocationRecord, RegistrarTotals};
 pub use node::{Listener, NodeRecord, NodeRole, Removal};
 pub use outage::{Outage, ServiceHistory};

@@ -44,6 +44,28 @@ impl Sdp {
         !described(one).eq(described(other))
     }
 
+    /// Returns whether the peer must be offered `next`, the other party's current SDP.
+    ///
+    /// An answer to a repeated offer often differs from that party's earlier SDP only in what it
+    /// omits. That needs no new offer, as long as it keeps all formats that both peers use.
+    #[must_use]
+    pub fn is_outdated_by(&self, next: &[u8]) -> bool {
+        let [before, after, theirs] = [&*self.local, next, &*self.remote].map(streams);
+        let keeps = |((before, after), theirs): ((&Stream<'_>, &Stream<'_>), &Stream<'_>)| {
+            let mut in_use = before.formats.iter().filter(|it| theirs.formats.contains(it));
+            (&before.transport, before.direction) == (&after.transport, after.direction)
+                && after.bindings.iter().all(|line| before.bindings.contains(line))
+                && in_use.all(|it| after.formats.contains(it))
+        };
+        Self::differ(&self.local, next)
+            && (before.len() != after.len()
+                || !before
+                    .iter()
+                    .zip(&after)
+                    .zip(theirs.iter().chain(&before[theirs.len().min(before.len())..]))
+                    .all(keeps))
+    }
+
     /// Returns `next` as the successor of the SDP that we last sent: with the same origin, and the
     /// next version if anything has changed.
     #[must_use]
@@ -80,6 +102,41 @@ impl Sdp {
             self.remote = sdp.clone();
         }
     }
+}
+
+/// What a peer must know of one media description to exchange media.
+#[derive(Clone, Debug, Default)]
+struct Stream<'a> {
+    /// The connection address, media type, port and protocol.
+    transport: Vec<&'a [u8]>,
+    formats: Vec<&'a [u8]>,
+    /// `None` for `sendrecv`.
+    direction: Option<&'a [u8]>,
+    /// The attributes with keys and ICE credentials.
+    bindings: Vec<&'a [u8]>,
+}
+
+/// Returns the media descriptions, each with the session-level lines that apply to it.
+fn streams(sdp: &[u8]) -> Vec<Stream<'_>> {
+    const BINDINGS: [&[u8]; 4] = [b"a=crypto:", b"a=fingerprint:", b"a=ice-ufrag:", b"a=ice-pwd:"];
+    let (mut session, mut all) = (Stream { transport: vec![b""], ..Stream::default() }, Vec::new());
+    for line in lines(sdp) {
+        if line.starts_with(b"m=") {
+            let (mut stream, mut fields) = (session.clone(), line.split(|byte| *byte == b' '));
+            stream.transport.extend(fields.by_ref().take(3));
+            stream.formats.extend(fields);
+            all.push(stream);
+        }
+        let stream = all.last_mut().unwrap_or(&mut session);
+        match (line, stream.transport.first_mut()) {
+            (b"a=sendrecv", _) => stream.direction = None,
+            (b"a=sendonly" | b"a=recvonly" | b"a=inactive", _) => stream.direction = Some(line),
+            ([b'c', b'=', ..], Some(address)) => *address = line,
+            _ if BINDINGS.iter().any(|name| line.starts_with(name)) => stream.bindings.push(line),
+            _ => {}
+        }
+    }
+    all
 }
 
 /// Returns the `o=` line with the next session version.
@@ -125,6 +182,24 @@ mod tests {
         assert_eq!(state.continued(b"v=0\no=\no=\n"), "v=0\r\no=bob 7 42 IN IP4 h\r\no=\r\n");
         let state = Sdp { local: sdp("bob 7 x", 4000), ..Sdp::default() };
         assert_eq!(state.continued(&sdp("carol 1 1", 5000)), sdp("carol 1 1", 5000));
+    }
+
+    #[test]
+    fn an_answer_needs_a_new_offer_only_if_it_changes_the_media() {
+        let text = |rest: &str| Bytes::from(format!("v=0\r\nc=IN IP4 h\r\nm=audio {rest}\r\n"));
+        let local = text("4000 RTP/SAVP 9 8 101\r\na=crypto:1 x\r\na=crypto:2 y\r\na=sendrecv");
+        let state = Sdp { local, remote: text("5000 RTP/SAVP 8 101"), owns_origin: false };
+        for (next, is_outdated) in [
+            ("4000 RTP/SAVP 8 101\r\na=crypto:1 x\r\na=ptime:20", false),
+            ("4002 RTP/SAVP 8 101", true),
+            ("4000 RTP/SAVP 8", true),
+            ("4000 RTP/SAVP 8 101\r\nc=IN IP4 other", true),
+            ("4000 RTP/SAVP 8 101\r\na=crypto:1 z", true),
+            ("4000 RTP/SAVP 8 101\r\na=inactive", true),
+            ("4000 RTP/SAVP 8 101\r\nm=video 4002 RTP/AVP 96", true),
+        ] {
+            assert_eq!(state.is_outdated_by(&text(next)), is_outdated, "{next}");
+        }
     }
 
     #[test]

@@ -93,6 +93,8 @@ pub struct Offer {
     pub sdp: Bytes,
     /// The leg whose peer the SDP describes.
     pub of: LegId,
+    /// The Session-Expires interval in seconds, if the call has a session timer to keep running.
+    pub session_s: Option<u32>,
     /// The credentials header, if the previous try was challenged.
     pub authorization: Option<String>,
 }

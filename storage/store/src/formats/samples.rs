@@ -191,6 +191,7 @@ fn offer() -> Offer {
         request: LOCAL_REQUEST,
         sdp: Bytes::from_static(b"v=0"),
         of: LegId::Outbound(2),
+        session_s: Some(1_800),
         authorization: Some("Authorization: Digest".to_owned()),
     }
 }
@@ -202,10 +203,11 @@ fn leg(id: LegId, state: LegState, ack: fn(Bytes) -> AckBody) -> LegRecord {
     LegRecord {
         id,
         state,
-        early: Some(Box::new(EarlyState { status: 183, response: early })),
+        early: Some(Box::new(EarlyState { status: 183, response: early, ringing: "180".into() })),
         dialog: Some(Box::new(dialog())),
         ack: Some(Box::new(ack(Bytes::from_static(b"ACK")))),
         sdp: Sdp { local, remote, owns_origin: true },
+        relocation: holdline_model::Relocation::Moved,
         session: Some(Box::new(SessionState {
             reinvite: Some(reinvite(22)),
             previous: Some(reinvite(21)),

@@ -75,7 +75,7 @@ fn attempt() -> Attempt {
 }
 
 const fn early(response: Bytes) -> Early {
-    Early { attempt: 1, status: 183, response, rseq: Some(5) }
+    Early { attempt: 1, status: 183, response, rseq: Some(5), ringing: Bytes::from_static(b"180") }
 }
 
 fn dialing_changes() -> Vec<(&'static str, CallChange)> {
@@ -87,6 +87,15 @@ fn dialing_changes() -> Vec<(&'static str, CallChange)> {
         ("accepted", CallChange::Accepted(Box::new(accepted()))),
         ("dial_failed", CallChange::DialFailed(Box::new(fail()))),
         ("released", CallChange::Released),
+        ("redial", CallChange::Redial(dial().targets)),
+        (
+            "relocated",
+            CallChange::Relocated(Box::new(Relocated {
+                leg: EXCHANGE.from,
+                flow: new_target().flow,
+                state: Relocation::Pending,
+            })),
+        ),
     ]
 }
 
@@ -103,8 +112,13 @@ fn session_changes() -> Vec<(&'static str, CallChange)> {
         session_by: Some(Millis(9000)),
     };
     let updated = Updated { exchange, targets, sdp: sdp.clone(), session_by: None };
-    let answered =
-        OfferAnswered { leg, status: 200, sdp: "v=0".into(), target: Some(new_target()) };
+    let answered = OfferAnswered {
+        leg,
+        status: 200,
+        sdp: "v=0".into(),
+        target: Some(new_target()),
+        session_by: Some(Millis(9)),
+    };
     vec![
         ("reinviting", CallChange::Reinviting(Box::new(reinviting))),
         ("reinvited", CallChange::Reinvited(Box::new(reinvited))),

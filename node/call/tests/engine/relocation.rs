@@ -1,0 +1,204 @@
+//! Moving calls away from a lost address.
+
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use holdline_call::{Addresses, Input};
+use holdline_model::{Flow, LegId, Relocation, Transport};
+use holdline_sip::message::Message;
+
+use super::driver::*;
+
+const LEGS: [LegId; 2] = [LegId::Inbound, LegId::Outbound(0)];
+
+fn lose_address(world: &mut World, is_draining: bool) {
+    let (lost, draining) = ([switch()].into(), is_draining.then(switch).into_iter().collect());
+    world.input(Input::Addresses(Arc::new(Addresses {
+        lost,
+        draining,
+        home: Some(second_address()),
+    })));
+}
+
+/// Returns the re-INVITEs to the caller and the callee of an established call whose address is lost.
+fn moving(world: &mut World) -> [Message; 2] {
+    world.up();
+    world.pass(1_000);
+    world.take_over();
+    lose_address(world, false);
+    let sent = world.sent();
+    assert!(sent.iter().all(|it| it.flow.local == second_address()));
+    let summaries: Vec<_> = sent.iter().map(Sent::summary).collect();
+    assert_eq!(summaries, ["INVITE > caller", "INVITE > target0"]);
+    [sent[0].message(), sent[1].message()]
+}
+
+/// Delivers the response of the caller (0) or the callee (1) at the new address.
+fn respond(world: &mut World, side: usize, request: &Message, status: u16, sdp: &str) {
+    let flow = Flow::udp(second_address(), [caller(), target(0)][side]);
+    let contact = format!("Contact: <sip:{}>\r\n", flow.peer);
+    let text = String::from_utf8(response(request, status, sdp).to_vec()).unwrap();
+    let lines = text
+        .split_inclusive("\r\n")
+        .map(|it| if it.starts_with("Contact:") { &contact } else { it });
+    world.receive_over(flow, lines.collect::<String>());
+}
+
+fn states(world: &World) -> [Relocation; 2] {
+    LEGS.map(|leg| world.record().relocation_of(leg))
+}
+
+#[test]
+fn each_side_gets_one_reinvite_with_the_new_contact_and_the_same_sdp() {
+    let mut world = World::new();
+    for (side, invite) in moving(&mut world).iter().enumerate() {
+        assert!(invite.contact_uri().unwrap().contains(&second_address().to_string()));
+        assert_eq!(invite.body(), SDP.as_bytes());
+        respond(&mut world, side, invite, 200, SDP);
+    }
+    world.pass(100_000);
+    assert_eq!(world.summaries(), ["ACK > caller", "ACK > target0"]);
+    assert_eq!(states(&world), [Relocation::Moved; 2]);
+}
+
+#[test]
+fn an_answer_that_changes_the_media_is_offered_to_the_other_side() {
+    let mut world = World::new();
+    let [to_caller, to_callee] = moving(&mut world);
+    respond(&mut world, 0, &to_caller, 200, &format!("{SDP}m=audio 4002 RTP/AVP 8\r\n"));
+    world.sent();
+    respond(&mut world, 1, &to_callee, 200, SDP);
+    let offer = world.sent().pop().unwrap();
+    assert_eq!(offer.summary(), "INVITE > target0");
+    assert!(offer.message().body().ends_with(b"m=audio 4002 RTP/AVP 8\r\n"));
+}
+
+#[test]
+fn a_peer_that_hung_up_during_the_outage_ends_the_call() {
+    let mut world = World::new();
+    let [to_caller, _] = moving(&mut world);
+    respond(&mut world, 0, &to_caller, 481, "");
+    assert_eq!(world.summaries(), ["ACK > caller", "BYE > target0"]);
+    world.cdr();
+}
+
+#[test]
+fn a_call_that_cannot_be_moved_stays_until_both_sides_are_silent() {
+    for (status, state) in [
+        (Some(488), Relocation::Rejected),
+        (Some(491), Relocation::Rejected),
+        (None, Relocation::Unreachable),
+    ] {
+        let mut world = World::new();
+        let [to_caller, to_callee] = moving(&mut world);
+        respond(&mut world, 1, &to_callee, 200, SDP);
+        status.inspect(|status| respond(&mut world, 0, &to_caller, *status, ""));
+        for _ in 0..300 {
+            world.pass(1_000);
+            for sent in world.sent() {
+                match (sent.summary().as_str(), status) {
+                    ("OPTIONS > target0", _) => respond(&mut world, 1, &sent.message(), 200, ""),
+                    ("INVITE > caller", Some(status)) => {
+                        respond(&mut world, 0, &sent.message(), status, "")
+                    }
+                    _ => {}
+                }
+            }
+        }
+        assert_eq!(states(&world), [state, Relocation::Moved]);
+        assert!(world.state.cdrs.is_empty(), "{status:?}");
+        world.pass(200_000);
+        world.cdr();
+    }
+}
+
+#[test]
+fn a_request_at_another_address_moves_its_leg_unless_it_is_forged() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    world.pass(1_000);
+    lose_address(&mut world, false);
+    let third = "192.0.2.99:5060".parse().unwrap();
+    for (cseq, from, local) in
+        [(2, "198.51.100.66:5060".parse().unwrap(), second_address()), (3, caller(), third)]
+    {
+        world.receive_over(Flow::udp(third, from), request_from_caller("OPTIONS", cseq, &ok, ""));
+        assert_eq!(world.dialogs()[0].flow, Flow::udp(local, caller()));
+    }
+}
+
+#[test]
+fn reinvites_are_paced_per_trunk() {
+    let mut world = World::with(|options| options.relocation_rate = NonZeroU32::new(10).unwrap());
+    for id in ["1", "2", "3"] {
+        world.receive(caller(), invite(id));
+        let ours = world.sent().pop().unwrap().message();
+        world.receive(target(0), response(&ours, 200, SDP));
+        let ok = world.sent().remove(0).message();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    }
+    world.pass(1_000);
+    lose_address(&mut world, false);
+    for _ in 0..3 {
+        assert_eq!(world.summaries(), ["INVITE > caller", "INVITE > target0"]);
+        world.pass(100);
+    }
+}
+
+#[test]
+fn a_ringing_callee_is_released_and_dialed_again() {
+    let mut world = World::new();
+    let first = world.ringing();
+    world.pass(1_000);
+    lose_address(&mut world, false);
+    let sent = world.sent();
+    let summaries: Vec<_> = sent.iter().map(Sent::summary).collect();
+    assert_eq!(summaries, ["CANCEL > target0", "BYE > target0", "INVITE > target0"]);
+    assert_eq!(values(&sent[0].message(), "Via"), values(&first, "Via"));
+    assert_ne!(sent[2].message().call_id(), first.call_id());
+    respond(&mut world, 1, &sent[2].message(), 200, SDP);
+    let ok = world.sent().remove(0);
+    assert_eq!((ok.summary().as_str(), ok.flow.local), ("200 INVITE > caller", second_address()));
+    assert!(ok.message().contact_uri().unwrap().contains(&second_address().to_string()));
+}
+
+#[test]
+fn a_ringing_call_whose_caller_had_a_connection_ends_unbilled() {
+    let mut world = World::new();
+    world.receive_over(
+        Flow { transport: Transport::Tcp, ..Flow::udp(switch(), caller()) },
+        invite("1"),
+    );
+    let ours = world.sent().pop().unwrap().message();
+    world.receive(target(0), response(&ours, 180, ""));
+    world.pass(1_000);
+    world.sent();
+    lose_address(&mut world, false);
+    assert_eq!(world.summaries(), ["CANCEL > target0", "BYE > target0", "503 INVITE > caller"]);
+    assert_eq!(world.cdr().duration_ms, 0);
+}
+
+#[test]
+fn a_call_rings_on_at_a_draining_address_and_moves_after_the_answer() {
+    let mut world = World::new();
+    let ours = world.ringing();
+    lose_address(&mut world, true);
+    world.receive(target(0), response(&ours, 200, SDP));
+    let sent = world.sent();
+    assert_eq!(sent.iter().map(|it| it.flow.local).collect::<Vec<_>>(), [switch(); 2]);
+    world.receive(caller(), request_from_caller("ACK", 1, &sent[0].message(), ""));
+    assert_eq!(world.summaries(), ["INVITE > caller", "INVITE > target0"]);
+}
+
+#[test]
+fn a_request_that_cannot_be_delivered_gets_a_retryable_error_and_the_call_stays() {
+    let mut world = World::new();
+    let (ok, passed) = reinviting(&mut world);
+    world.input(Input::Unsent { message: passed });
+    let failure = world.sent().remove(0);
+    assert_eq!(failure.summary(), "500 INVITE > caller");
+    assert_eq!(values(&failure.message(), "Retry-After"), ["1"]);
+    world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
+    world.pass(100_000);
+    assert!(world.state.cdrs.is_empty());
+}

@@ -1,0 +1,40 @@
+//! Which of the cluster's SIP addresses a node's calls must leave, and where they move to.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use holdline_model::Flow;
+
+use crate::Listeners;
+
+/// The state of the cluster's SIP addresses, as it concerns one node's calls.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Addresses {
+    /// The addresses that calls must leave, because no node within their scope can keep them.
+    pub lost: BTreeSet<SocketAddr>,
+    /// Those of `lost` that still work, because their node is draining.
+    pub draining: BTreeSet<SocketAddr>,
+    /// An address that this node holds and that is not lost.
+    pub home: Option<SocketAddr>,
+}
+
+impl Addresses {
+    /// Returns whether nothing can be sent from or received at an address.
+    #[must_use]
+    pub fn is_dead(&self, local: SocketAddr) -> bool {
+        self.lost.contains(&local) && !self.draining.contains(&local)
+    }
+
+    /// Returns the flow to the same peer from this node's own address, or `None` if this node has no
+    /// listener for its transport and address family.
+    #[must_use]
+    pub fn moved(&self, listeners: &Listeners, flow: Flow) -> Option<Flow> {
+        Some(Flow { local: listeners.address_for(self.home?, flow.transport, flow.peer)?, ..flow })
+    }
+
+    /// Returns the flow on which a message for `flow` can be sent.
+    #[must_use]
+    pub fn usable(&self, listeners: &Listeners, flow: Flow) -> Option<Flow> {
+        if self.is_dead(flow.local) { self.moved(listeners, flow) } else { Some(flow) }
+    }
+}
