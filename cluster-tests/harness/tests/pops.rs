@@ -2,7 +2,7 @@
 //! round-trip matrix, and timer auto-tuning for distant PoPs.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use holdline_api as api;
@@ -24,6 +24,7 @@ async fn witness_keeps_the_quorum_and_the_leader_is_in_the_best_live_pop() {
     let options = ClusterOptions {
         pops: ["fra", "ams", "lon"].map(str::to_owned).into(),
         witness: Some(3),
+        address_scope: Some("cluster"),
         leader_pops: vec!["ams".to_owned()],
         ..ClusterOptions::default()
     };
@@ -54,6 +55,58 @@ async fn witness_keeps_the_quorum_and_the_leader_is_in_the_best_live_pop() {
         assert!(verdict.clean(), "{verdict:#?}");
     }
     wait_matrix(&stage.cluster).await;
+    stage.cluster.pass().unwrap();
+}
+
+/// Three PoPs with one node each, so that no address can move.
+fn fixed_addresses() -> ClusterOptions {
+    let pops = ["fra", "ams", "lon"].map(str::to_owned).into();
+    ClusterOptions { pops, ..ClusterOptions::default() }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_address_is_left_alone_and_serves_calls_again_before_failback() {
+    let options = ClusterOptions { failback_delay_ms: 600_000, ..fixed_addresses() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    stage.cluster.kill(1).unwrap();
+    let is_taken_over = |it: &api::ClusterHealthView| it.members[0].slots_owned == 0;
+    let cluster = &mut stage.cluster;
+    cluster.wait(LIMIT, "the slots have moved", |all| all.iter().all(is_taken_over)).await.unwrap();
+    let mut numbers = Vec::new();
+    for id in [2, 3] {
+        numbers.extend(stage.bring_up(10, id).await.unwrap());
+        assert!(stage.cluster.admin(id).ready().await, "node {id} is not ready");
+    }
+    drop(UdpSocket::bind(stage.cluster.sip(1)).expect("no survivor holds the address"));
+    stage.cluster.restart(1).unwrap();
+    let deadline = Instant::now() + LIMIT;
+    let survivor = stage.cluster.admin(2);
+    while survivor.fetch(api::list_listeners()).await.unwrap().items[0].owner != Some(1) {
+        assert!(Instant::now() < deadline, "the address is still lost");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    numbers.extend(stage.bring_up(10, 1).await.unwrap());
+    assert!(is_taken_over(&survivor.health().await.unwrap()), "node 1 only forwards");
+    stage.hang_up(&numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers).await.unwrap();
+    assert!(verdict.clean(), "{verdict:#?}");
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rolling_restart_of_one_node_pops_loses_no_established_call() {
+    let mut stage = Stage::open(&fixed_addresses(), 1).await.unwrap();
+    let numbers = stage.bring_up(20, 1).await.unwrap();
+    for id in 1..=3 {
+        let node = stage.cluster.node(id).unwrap();
+        assert!(node.terminate(LIMIT).await.unwrap().success());
+        assert!(!node.log_tail(200).contains("drain timed out"), "calls stayed at node {id}");
+        stage.cluster.restart(id).unwrap();
+        stage.cluster.wait_healthy(LIMIT).await.unwrap();
+    }
+    stage.hang_up(&numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers).await.unwrap();
+    assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
 

@@ -57,6 +57,7 @@ impl Consensus {
                 version: "test".to_owned(),
                 at,
                 listeners: Vec::new(),
+                address_scope: holdline_model::AddressScope::Pop,
                 gossip: address,
                 role: NodeRole::Full,
             })));

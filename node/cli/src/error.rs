@@ -44,6 +44,9 @@ pub(crate) enum CliError {
     /// The configuration version is not in the history.
     #[error("configuration version {0} not found; see: holdline config history")]
     UnknownConfigVersion(u64),
+    /// No member is in this PoP.
+    #[error("PoP \"{0}\" not found; see: holdline pop list")]
+    UnknownPop(String),
     /// No traced call has this number or Call-ID.
     #[error(
         "no trace found for {wanted:?} ({kept}); use the complete number, or search with: holdline cdr list"
@@ -162,6 +165,7 @@ impl CliError {
                 USAGE
             }
             Self::UnknownConfigVersion(_)
+            | Self::UnknownPop(_)
             | Self::NoAlarm(_)
             | Self::NoTrace { .. }
             | Self::NoFailedTrace { .. } => NOT_FOUND,

@@ -231,6 +231,8 @@ pub struct MemberStatus {
     pub slots_preferred: usize,
     /// The number of active calls that it owns.
     pub calls: usize,
+    /// While it is draining, the number of active calls with a leg on an address that it holds.
+    pub calls_at_address: usize,
     /// The kind of traffic from the member that does not arrive although the member is up.
     pub lost: Option<LostMessages>,
 }

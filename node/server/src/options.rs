@@ -73,6 +73,7 @@ pub(crate) fn announcement(config: &Config) -> Result<NodeUp, NodeError> {
         incarnation: Incarnation(getrandom::u64()?),
         pop: config.node.pop.clone(),
         sip: config.sip.addresses.clone(),
+        address_scope: config.sip.address_scope,
         rpc: config.cluster.advertise,
         admin: config.admin.listen,
         version: env!("CARGO_PKG_VERSION").to_owned(),

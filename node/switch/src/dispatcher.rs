@@ -214,15 +214,7 @@ impl Dispatcher {
         let slot = match destination::find(&message, flow.local, table, key) {
             Destination::Slot(slot) => slot,
             Destination::Anywhere => {
-                // Any local slot will do. A node without slots does not respond.
-                let Some((slot, _)) = table.owned_by(self.me).next() else {
-                    dropped("unknown_slot");
-                    return;
-                };
-                self.to_shard(
-                    shard_of(slot, self.shards.len()),
-                    Input::Sip { flow, message, slot },
-                );
+                self.stateless(table, flow, message, hops);
                 return;
             }
             Destination::Probe(probe) => {
@@ -257,6 +249,23 @@ impl Dispatcher {
                 let _outcome = self.forwarder.ingress(owner, flow, bytes, hops);
             }
             None => dropped("unknown_slot"),
+        }
+    }
+
+    /// Delivers a message that belongs to no call. Any slot will do, preferably a local one. A node
+    /// without slots forwards it, unless that would make a draining address look healthy.
+    fn stateless(&self, table: &SlotTable, flow: Flow, message: Message, hops: u8) {
+        if let Some((slot, _)) = table.owned_by(self.me).next() {
+            self.to_shard(shard_of(slot, self.shards.len()), Input::Sip { flow, message, slot });
+            return;
+        }
+        let slot = table.slot_for(flow.local, message.call_id().as_bytes());
+        match slot.and_then(|slot| table.ownership(slot)) {
+            Some(ownership) if hops == 0 && !table.rejects_new_calls(flow.local) => {
+                // The forwarder counts its own failures.
+                self.forwarder.ingress(ownership.owner, flow, message.bytes().clone(), hops);
+            }
+            Some(_) | None => dropped("unknown_slot"),
         }
     }
 

@@ -7,9 +7,10 @@
 //! state may already contain later entries, but none of them affects those calls, because only this
 //! node may change them now.
 //!
-//! Invariant: no virtual IP is requested without a valid lease.
+//! Invariant: an address that another node could take is not requested without a valid lease.
 //!
-//! Invariant: a shard receives the recorded outages before the calls that they affect.
+//! Invariant: a shard receives the recorded outages and the lost addresses before the calls that
+//! they affect.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt};
+use holdline_call::{Addresses, Input};
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{
     Command, Epoch, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
@@ -96,28 +98,35 @@ struct KnownOutages {
     is_unreadable: bool,
 }
 
+/// What the shards have been told, so that only changes are sent.
+#[derive(Debug, Default)]
+struct SentToShards {
+    listeners: Arc<Listeners>,
+    addresses: Arc<Addresses>,
+    outages: KnownOutages,
+}
+
 /// Runs until `stop` is cancelled.
 pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
     let mut holdings = OwnedSlots::default();
-    let mut listeners = Arc::default();
+    let mut sent = SentToShards::default();
     let mut announced: Option<Instant> = None;
     let mut checked_at = reconciler.clock.monotonic();
-    let mut outages = KnownOutages::default();
     let mut applied = reconciler.raft.subscribe();
     let copies = report_copies(reconciler.raft.subscribe(), reconciler.shards.clone());
     reconciler.tasks.spawn(stop.clone().run_until_cancelled_owned(copies));
-    reconciler.reconcile(&mut holdings, &mut listeners, &mut outages).await;
+    reconciler.reconcile(&mut holdings, &mut sent).await;
     loop {
         tokio::select! {
             biased;
             () = stop.cancelled() => break,
             () = applied.changed(concerns_slots) => {
-                reconciler.reconcile(&mut holdings, &mut listeners, &mut outages).await;
+                reconciler.reconcile(&mut holdings, &mut sent).await;
             }
             () = tokio::time::sleep(reconciler.pause()) => {}
         }
-        if outages.is_unreadable {
-            reconciler.follow_outages(&mut outages).await;
+        if sent.outages.is_unreadable {
+            reconciler.follow_outages(&mut sent.outages).await;
         }
         reconciler.follow_interface(&mut checked_at);
         reconciler.follow_lease();
@@ -195,11 +204,7 @@ impl SlotReconciler {
         match read.map(|history| history.unwrap_or_default().outages) {
             Ok(outages) if *outages != *known.recent => {
                 known.recent = outages.into();
-                for shard in &self.shards {
-                    let input = holdline_call::Input::Outages(Arc::clone(&known.recent));
-                    // The channel closes only when the node is stopping.
-                    let _closed = shard.send(ToShard::Engine(input)).await;
-                }
+                self.broadcast(|| ToShard::Engine(Input::Outages(Arc::clone(&known.recent)))).await;
             }
             Err(error) if !was_unreadable => {
                 warn!(event = "outage.read_failed", %error, "cannot read the recent outages; retrying");
@@ -208,19 +213,15 @@ impl SlotReconciler {
         }
     }
 
-    async fn reconcile(
-        &self,
-        holdings: &mut OwnedSlots,
-        listeners: &mut Arc<Listeners>,
-        outages: &mut KnownOutages,
-    ) {
+    async fn reconcile(&self, holdings: &mut OwnedSlots, sent: &mut SentToShards) {
         let slots = self.state.slots();
         let nodes = self.state.nodes();
         let is_live = self.is_live();
         self.table.publish(SlotTable::new(&slots, &nodes));
         // Read after the slots, so that it includes an outage that was recorded with their move.
-        self.follow_outages(outages).await;
-        self.follow_listeners(listeners).await;
+        self.follow_outages(&mut sent.outages).await;
+        self.follow_listeners(&mut sent.listeners).await;
+        self.follow_addresses(&mut sent.addresses).await;
         let changes = holdings.follow(self.me, is_live, &slots);
         let gained =
             changes.iter().filter(|change| matches!(change, SlotChange::Gained { .. })).count();
@@ -282,15 +283,42 @@ impl SlotReconciler {
             return;
         }
         *known = Arc::new(found);
+        self.broadcast(|| ToShard::Listeners(Arc::clone(known))).await;
+    }
+
+    /// Notifies the shards if the lost addresses or this node's home address changed.
+    async fn follow_addresses(&self, known: &mut Arc<Addresses>) {
+        let table = self.table.load();
+        let (lost, home) = (table.lost().clone(), table.home_of(self.me));
+        let found = Addresses { lost, draining: table.draining().clone(), home };
+        if **known == found {
+            return;
+        }
+        let lost = &found.lost;
+        for addr in lost.difference(&known.lost) {
+            warn!(
+                event = "address.lost", %addr,
+                "no node can take this address over; its calls move to other addresses"
+            );
+        }
+        for addr in known.lost.difference(lost) {
+            info!(event = "address.restored", %addr, "the address is in service again");
+        }
+        holdline_metrics::sip_addresses_lost().set(u32::try_from(lost.len()).unwrap_or(u32::MAX));
+        *known = Arc::new(found);
+        self.broadcast(|| ToShard::Engine(Input::Addresses(Arc::clone(known)))).await;
+    }
+
+    async fn broadcast(&self, message: impl Fn() -> ToShard) {
         for shard in &self.shards {
             // The channel closes only when the node is stopping.
-            let _closed = shard.send(ToShard::Listeners(Arc::clone(known))).await;
+            let _closed = shard.send(message()).await;
         }
     }
 
     async fn lose(&self, slot: SlotId) {
         info!(event = "slot.lost", %slot, "slot released");
-        self.send_to_shard(slot, ToShard::Engine(holdline_call::Input::Lost { slot })).await;
+        self.send_to_shard(slot, ToShard::Engine(Input::Lost { slot })).await;
     }
 
     /// Loads a slot's calls. A read error stops the node, because the calls would otherwise be lost
@@ -335,12 +363,13 @@ impl SlotReconciler {
         }
     }
 
-    /// Requests the addresses of this node's slots while it holds its lease, and releases them
-    /// otherwise. Returns the requested addresses.
+    /// Requests this node's addresses while it holds its lease, and otherwise only those that no
+    /// other node can take. Returns the requested addresses.
     fn follow_lease(&self) -> BTreeSet<SocketAddr> {
         let may = self.progress.borrow().is_live && self.lease.is_valid(self.clock.monotonic());
-        let wanted = if may { self.table.load().addresses_of(self.me) } else { BTreeSet::new() };
-        if may || !self.is_lease_recent() {
+        let wanted =
+            if may { self.table.load().addresses_of(self.me) } else { self.fixed_addresses() };
+        if may || !wanted.is_empty() || !self.is_lease_recent() {
             self.virtual_ips.hold(wanted.clone());
         } else {
             self.virtual_ips.suspend();
@@ -355,6 +384,14 @@ impl SlotReconciler {
         holdline_metrics::registrar_bindings().set(count(totals.bindings));
         holdline_metrics::lease_held().set(if may { 1.0 } else { 0.0 });
         wanted
+    }
+
+    /// Returns the addresses that no other node can take. The table may still describe an earlier
+    /// run, which may have had other addresses.
+    fn fixed_addresses(&self) -> BTreeSet<SocketAddr> {
+        let mut fixed = self.table.load().fixed_addresses_of(self.me);
+        fixed.retain(|addr| self.announcement.sip.contains(addr));
+        fixed
     }
 
     /// Returns whether the lease expired only recently, as it does on every node when the leader

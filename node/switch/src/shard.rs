@@ -383,9 +383,8 @@ impl Shard {
         }
     }
 
-    /// Returns whether a peer can still be reached on a flow. Its connection must be open, or its
-    /// address must be held in that address's own PoP: a node elsewhere may be able to bind the
-    /// address without receiving its traffic.
+    /// Returns whether a peer can still be reached on a flow. Its address must be in service, and
+    /// its connection open.
     fn is_served(&self, flow: Flow) -> bool {
         let Egress { me, ports, table, .. } = &self.parts.egress;
         let table = table.load();
@@ -393,9 +392,10 @@ impl Shard {
         if holder == *me && flow.transport.is_reliable() {
             return ports.streams().is_some_and(|streams| streams.is_connected(&flow));
         }
-        let pop = |node| self.state.node(node).map(|record| record.pop);
-        (holder != *me || ports.is_open(flow.transport, flow.local))
-            && pop(holder) == table.preferred_owner_of(flow.local).and_then(pop)
+        if holder == *me {
+            return ports.is_open(flow.transport, flow.local);
+        }
+        self.state.node(holder).is_some_and(|record| !record.failed)
     }
 
     /// Buffers inputs that will not be repeated while the engine is suspended. Requests are
@@ -435,7 +435,8 @@ impl Shard {
         self.drain(now);
     }
 
-    /// Counts a new call. Returns the Retry-After value if overload control rejects it.
+    /// Counts a new call. Returns the Retry-After value if it is rejected, by overload control or
+    /// because its address is going out of service.
     fn check_overload(&self, input: &Input) -> Option<Duration> {
         if self.suspended {
             return None;
@@ -445,6 +446,11 @@ impl Shard {
         let now_ns = protection.clock.elapsed_ns();
         protection.tops.call(now_ns, &call.tenant, call.from, call.to);
         let Input::Sip { flow, .. } = input else { return None };
+        let table = self.parts.egress.table.load();
+        let is_exempt = call.is_emergency && !table.lost().contains(&flow.local);
+        if table.rejects_new_calls(flow.local) && !is_exempt {
+            return Some(DRAIN_RETRY_AFTER);
+        }
         let source = flow.peer.ip();
         let is_known = || {
             self.parts.engine.trunk(*flow).is_some()
@@ -587,6 +593,10 @@ const ADDRESS_WAIT: Duration = Duration::from_millis(500);
 
 /// How long to wait for a new configuration version. It is less than T1.
 const CONFIG_WAIT: Duration = Duration::from_millis(250);
+
+/// The Retry-After value at an address that is going out of service. It is short, because a restart
+/// is, and peers avoid the address for that long.
+const DRAIN_RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The resolution of the engine's timers.
 const TIMER_GRAIN: Duration = Duration::from_millis(1);

@@ -319,11 +319,14 @@ fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
     egress
 }
 
-/// Returns the SIP addresses of all nodes, any of which this node may hold now or may have held
-/// before.
+/// Returns the SIP addresses whose scope includes this node, any of which it may hold now or may have
+/// held before.
 fn all_addresses(parts: &SwitchParts) -> BTreeSet<IpAddr> {
-    let ours = (parts.announcement.listeners.clone(), parts.announcement.sip.clone());
-    let theirs = parts.raft.state().nodes().into_iter().map(|node| (node.listeners, node.sip));
+    let me = &parts.announcement;
+    let ours = (me.listeners.clone(), me.sip.clone());
+    let mut nodes = parts.raft.state().nodes();
+    nodes.retain(|it| it.address_scope.includes((it.node, &it.pop), (me.node, &me.pop)));
+    let theirs = nodes.into_iter().map(|node| (node.listeners, node.sip));
     let addresses = theirs
         .chain([ours])
         .flat_map(|(listeners, sip)| listeners.into_iter().map(|it| it.addr).chain(sip));

@@ -67,6 +67,7 @@ pub fn apply<S: LimitState>(
         Command::SetDraining(command) => members::set_draining(state, position, *command, actions)?,
         Command::FormCluster(command) => cluster::form_cluster(state, command, actions)?,
         Command::Sweep(command) => cluster::sweep(state, *command)?,
+        Command::SetFailed(command) => members::set_failed(state, *command, actions)?,
         Command::InService(at) => outage::in_service(state, *at, actions)?,
         Command::PutUser(command) => registrar::put_user(state, position, command)?,
         Command::RemoveUser(command) => registrar::remove_user(state, position, command)?,

@@ -3,7 +3,7 @@
 use holdline_limit::LimitState;
 use holdline_model::{
     AdmitNode, MemberState, NodeId, NodeRecord, NodeUp, Rejection, Removal, RemoveNode, Reply,
-    Roster, RosterEntry, SetDraining, SetManualPromotion, State, TransferReason, limits,
+    Roster, RosterEntry, SetDraining, SetFailed, SetManualPromotion, State, TransferReason, limits,
 };
 
 use crate::outcome::out_of_bounds;
@@ -94,11 +94,13 @@ pub(crate) fn node_up<S: LimitState>(
         incarnation: up.incarnation,
         pop: up.pop.clone(),
         sip: up.sip.clone(),
+        address_scope: up.address_scope,
         rpc: up.rpc,
         admin: up.admin,
         version: up.version.clone(),
         up_at: up.at,
         draining: false,
+        failed: false,
         listeners: up.listeners.clone(),
         gossip: up.gossip,
         role: up.role,
@@ -115,7 +117,7 @@ pub(crate) fn node_up<S: LimitState>(
         }
     }
     if !owned.is_empty() {
-        outage::restarted(state, owned, up.at, actions)?;
+        outage::interrupted(state, owned, up.at, actions)?;
     }
     assert_slots(state)?;
     Ok(Ok(Reply::Done))
@@ -137,6 +139,23 @@ pub(crate) fn set_draining<S: State>(
         actions.push(Action::NodeChanged(set.node));
     }
     Ok(Ok(Reply::At(position.index)))
+}
+
+/// Sets or clears a node's failure flag, unless the node has restarted since the leader observed it.
+pub(crate) fn set_failed<S: State>(
+    state: &mut S,
+    set: SetFailed,
+    actions: &mut Vec<Action>,
+) -> Result<ApplyOutcome, S::Error> {
+    let Some(mut node) = state.node(set.node)? else {
+        return Ok(Err(Rejection::UnknownNode { node: set.node }));
+    };
+    if node.incarnation == set.incarnation && node.failed != set.failed {
+        node.failed = set.failed;
+        state.put_node(&node)?;
+        actions.push(Action::NodeChanged(set.node));
+    }
+    Ok(Ok(Reply::Done))
 }
 
 /// Sets whether a node stays a learner until an administrator promotes it.

@@ -1,12 +1,11 @@
 //! Records outages, and estimates the end of calls that did not survive one.
 //!
 //! There are three kinds: a gap between two `InService` commands, the restart of a node whose slots
-//! no other node took over, and the return of slots from another PoP, where their addresses may have been
-//! unreachable.
+//! no other node took over, and a takeover by a node that cannot hold the dead owner's addresses.
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallRecord, Millis, Outage, Reply, ServiceHistory, SlotId, SlotRecord, TransferReason, limits,
+    CallRecord, Millis, NodeId, Outage, Reply, ServiceHistory, SlotId, SlotRecord, limits,
 };
 
 use crate::{Action, ApplyOutcome};
@@ -31,9 +30,9 @@ pub(crate) fn in_service<S: LimitState>(
     Ok(Ok(Reply::Done))
 }
 
-/// Records that a node restarted and still owns `slots`. This is an outage for them however short it
-/// seems, because the cluster clock may not have counted the time in which all nodes were down.
-pub(crate) fn restarted<S: LimitState>(
+/// Records an outage of `slots` since the last `InService`, however short it seems. After a restart,
+/// the cluster clock may not have counted the time in which all nodes were down.
+pub(crate) fn interrupted<S: LimitState>(
     state: &mut S,
     slots: Vec<SlotId>,
     at: Millis,
@@ -48,33 +47,31 @@ pub(crate) fn restarted<S: LimitState>(
     state.put_keyed(&[], &history)
 }
 
-/// Records an outage if the move that was just added to a slot's history returns the slot to the
-/// PoP of its preferred owner, or takes it from a node that did not return when others restarted.
-pub(crate) fn moved<S: LimitState>(
+/// Records an outage if a slot that was just taken from the dead node `from` leaves an address
+/// behind, or if `from` did not return when other nodes restarted.
+pub(crate) fn taken_over<S: LimitState>(
     state: &mut S,
     slot: &SlotRecord,
+    from: NodeId,
+    at: Millis,
     actions: &mut Vec<Action>,
 ) -> Result<(), S::Error> {
     let nodes = state.nodes()?;
-    let pop = |node| nodes.iter().find(|record| record.node == node).map(|record| &record.pop);
-    let is_away = |node| pop(node) != pop(slot.preferred_owner);
-    let Some((now, earlier)) = slot.history.split_last() else { return Ok(()) };
-    let mut history = history(state)?;
+    let record = |node| nodes.iter().find(|record| record.node == node);
+    let is_left_behind = |node| {
+        let pair = record(node).zip(record(slot.owner));
+        pair.is_some_and(|(home, successor)| !home.shares_addresses_with(successor))
+    };
+    let history = history(state)?;
     let is_ongoing = |it: &Outage| it.slots.is_some() && it.since == history.in_service_at;
-    if now.reason == TransferReason::Failure && history.outages.last().is_some_and(is_ongoing) {
-        return restarted(state, vec![slot.slot], now.since, actions);
-    }
-    let at_home = earlier.iter().rposition(|span| !is_away(span.node));
-    let Some(left) = at_home.and_then(|index| earlier.get(index + 1)) else { return Ok(()) };
-    let (since, until) = (left.since, now.since);
-    if is_away(now.node)
-        || !matches!(left.reason, TransferReason::Failure | TransferReason::Drain)
-        || until.since(since) <= limits::OUTAGE_MS
+    // The calls arrived at the preferred owner's address, but may since have moved to that of `from`.
+    if is_left_behind(slot.preferred_owner)
+        || is_left_behind(from)
+        || history.outages.last().is_some_and(is_ongoing)
     {
-        return Ok(());
+        interrupted(state, vec![slot.slot], at, actions)?;
     }
-    add(&mut history, Outage { since, until, slots: Some(vec![slot.slot]) }, actions);
-    state.put_keyed(&[], &history)
+    Ok(())
 }
 
 /// Returns the last known activity of a call that ends at `at`, if it has not been shown to be up

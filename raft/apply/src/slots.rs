@@ -2,8 +2,8 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    Epoch, Millis, NodeId, OwnerSpan, Rejection, Reply, SetPreferredOwners, SlotRecord, State,
-    TransferReason, TransferSlots, limits, mutant,
+    Epoch, Millis, NodeId, NodeRecord, OwnerSpan, Rejection, Reply, SetPreferredOwners, SlotRecord,
+    State, TransferReason, TransferSlots, limits, mutant,
 };
 
 use crate::outcome::out_of_bounds;
@@ -11,6 +11,9 @@ use crate::{Action, ApplyOutcome, outage};
 
 /// Moves slots to new owners, each in a new epoch. A move is skipped if its slot is no longer in
 /// the epoch that the leader saw, so a duplicate or late command is harmless.
+///
+/// A move by failure also marks the old owner as failed, so that the successor learns in the same
+/// entry which addresses are lost.
 pub(crate) fn transfer_slots<S: LimitState>(
     state: &mut S,
     transfer: &TransferSlots,
@@ -34,9 +37,15 @@ pub(crate) fn transfer_slots<S: LimitState>(
         if slot.epoch != slot_move.expected {
             continue;
         }
+        let from = slot.owner;
         actions.push(assign_owner(&mut slot, slot_move.to, transfer.reason, transfer.at));
         state.put_slot(&slot)?;
-        outage::moved(state, &slot, actions)?;
+        if transfer.reason == TransferReason::Failure {
+            if let Some(dead) = state.node(from)?.filter(|node| !node.failed) {
+                state.put_node(&NodeRecord { failed: true, ..dead })?;
+            }
+            outage::taken_over(state, &slot, from, transfer.at, actions)?;
+        }
         moved += 1;
     }
     if mutant::is("bucket-refilled-on-takeover") {

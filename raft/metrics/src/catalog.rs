@@ -284,6 +284,9 @@ declare_metrics! {
     "Virtual IPs" {
         /// Virtual IPs that this node holds.
         virtual_ips_held(): Gauge;
+        /// SIP addresses of the cluster that calls must leave: their node is down or drained, and no
+        /// other node within their scope can take them over.
+        sip_addresses_lost(): Gauge;
         /// Operations on virtual IPs. `action` is `acquire`, `renew` or `release`. `outcome` is
         /// `ok` or `failed`.
         virtual_ip_operations_total(action, outcome): Counter;

@@ -75,6 +75,8 @@ pub struct ClusterOptions {
     pub max_format: Option<u8>,
     /// The PoP of each initial member, starting with node 1. If empty, all are in one PoP.
     pub pops: Vec<String>,
+    /// `sip.address_scope` of every node. With `None`, addresses move only within a PoP.
+    pub address_scope: Option<&'static str>,
     /// The ID of the initial member that is a witness.
     pub witness: Option<u64>,
     /// PoPs preferred for the leader, in order.
@@ -192,6 +194,7 @@ impl Default for ClusterOptions {
             node_tls: false,
             max_format: None,
             pops: Vec::new(),
+            address_scope: None,
             witness: None,
             leader_pops: Vec::new(),
             registrar: false,
@@ -268,6 +271,9 @@ impl ClusterOptions {
         writeln!(text, "[sip]")?;
         if !is_witness {
             writeln!(text, "addresses = [\"{}\"]", site.node(id, SIP_PORT))?;
+        }
+        if let Some(scope) = self.address_scope {
+            writeln!(text, "address_scope = \"{scope}\"")?;
         }
         if self.interface.is_none() {
             writeln!(text, "virtual_ip = \"bind\"")?;

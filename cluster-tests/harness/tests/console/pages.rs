@@ -16,7 +16,7 @@ const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 #[ignore = "needs Chromium; run with make chaos"]
 async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_viewer() {
     let pops = ["fra", "ams", "par"].map(Into::into).into();
-    let options = ClusterOptions { pops, ..slow_timers() };
+    let options = ClusterOptions { pops, address_scope: Some("cluster"), ..slow_timers() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
     let [ann, vic] = ["ann --role admin", "vic --role viewer"]

@@ -130,6 +130,8 @@ fn node_view(member: &MemberStatus, cluster: &ClusterStatus) -> NodeView {
         slots_owned: member.slots_owned,
         slots_preferred: member.slots_preferred,
         calls: member.calls,
+        calls_at_address: member.calls_at_address,
+        address_scope: record.map(|record| record.address_scope.as_str().to_owned()),
         sip: record.map(|record| record.sip.clone()).unwrap_or_default(),
         rpc: record.map(|record| record.rpc),
         admin: record.map(|record| record.admin),

@@ -99,6 +99,12 @@ pub struct NodeView {
     pub slots_preferred: usize,
     /// The number of active calls that it owns.
     pub calls: usize,
+    /// While the node is draining, the number of active calls with a leg on an address that it
+    /// holds; otherwise 0. The drain is complete when this and `slots_owned` are 0.
+    pub calls_at_address: usize,
+    /// How far the node's SIP addresses can move: `node`, `pop` or `cluster`; `null` if the node
+    /// has never started.
+    pub address_scope: Option<String>,
     /// The node's SIP addresses.
     #[schema(value_type = Vec<String>)]
     pub sip: Vec<SocketAddr>,

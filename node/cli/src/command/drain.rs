@@ -1,37 +1,59 @@
-//! `holdline node drain ID` and `holdline node undrain ID`.
+//! `drain` and `undrain`, of a node or of all nodes in a PoP.
 
 use holdline_api as api;
+use holdline_api::NodeView;
 
 use crate::error::CliError;
 use crate::output::Console;
 use crate::repeat::WaitArgs;
 use crate::target::ClusterTarget;
 
+/// Drains or undrains nodes. All requests are sent before the wait, so that slots do not move
+/// between these nodes.
 pub(crate) fn run(
     target: &ClusterTarget,
-    id: u64,
+    ids: &[u64],
     draining: bool,
     wait: WaitArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let client = target.client()?;
-    let mut node =
-        client.fetch(if draining { api::drain_node(id) } else { api::undrain_node(id) })?;
+    let request = if draining { api::drain_node } else { api::undrain_node };
+    let nodes = ids.iter().map(|id| client.fetch(request(*id)));
+    let mut nodes = nodes.collect::<Result<Vec<_>, _>>()?;
     wait.until(|| {
         let members = client.fetch(api::cluster_health())?.members;
-        let Some(now) = members.into_iter().find(|node| node.id == id) else {
-            return Ok(Some(format!("node {id} is not a member")));
-        };
-        node = now;
-        let owned = node.slots_owned;
-        let is_done = if draining { owned == 0 } else { owned >= node.slots_preferred };
-        Ok((!is_done).then(|| format!("node {id} owns {owned} slots")))
+        for node in &mut nodes {
+            let Some(now) = members.iter().find(|member| member.id == node.id) else {
+                return Ok(Some(format!("node {} is not a member", node.id)));
+            };
+            node.clone_from(now);
+        }
+        Ok(nodes.iter().find_map(|node| pending(node, draining)))
     })?;
-    if target.is_json() {
-        output.line(&serde_json::json!(node).to_string())?;
-        return Ok(());
+    for node in &nodes {
+        if target.is_json() {
+            output.line(&serde_json::json!(node).to_string())?;
+        } else {
+            output.line(&summary(node, draining, wait))?;
+        }
     }
-    let line = if wait.is_set() {
+    Ok(())
+}
+
+/// Describes what remains to be moved, if anything.
+fn pending(node: &NodeView, draining: bool) -> Option<String> {
+    let NodeView { id, slots_owned: owned, calls_at_address: calls, .. } = *node;
+    let has_moved = if draining { owned == 0 } else { owned >= node.slots_preferred };
+    if !has_moved {
+        return Some(format!("node {id} owns {owned} slots"));
+    }
+    (calls > 0).then(|| format!("{calls} calls still use an address of node {id}"))
+}
+
+fn summary(node: &NodeView, draining: bool, wait: WaitArgs) -> String {
+    let id = node.id;
+    if wait.is_set() {
         format!(
             "node {id} {}",
             if draining { "is drained and can be stopped" } else { "is back in service" }
@@ -46,7 +68,5 @@ pub(crate) fn run(
             "node {id} is returning to service; its {} preferred slots will fail back to it",
             node.slots_preferred
         )
-    };
-    output.line(&line)?;
-    Ok(())
+    }
 }

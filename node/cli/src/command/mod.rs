@@ -147,7 +147,7 @@ pub(crate) enum CliCommand {
     /// Transfer Raft leadership
     #[command(subcommand)]
     Leader(member::LeaderCommand),
-    /// Show points of presence (PoPs) and the latency between them
+    /// Show, drain or undrain points of presence (PoPs)
     #[command(subcommand)]
     Pop(pop::PopCommand),
     /// Show SIP listeners
@@ -205,7 +205,8 @@ pub(crate) struct NodeArgs {
 pub(crate) enum NodeCommand {
     /// Move a node's slots and calls to other nodes without dropping calls
     ///
-    /// With --wait, waits until the node owns no slots and can be stopped.
+    /// With --wait, waits until the node owns no slots, no call uses its addresses, and it can be
+    /// stopped.
     Drain {
         /// Node ID
         id: u64,
@@ -244,8 +245,10 @@ pub(super) fn run(
         CliCommand::Stats(args) => return stats::run(target, &args, output),
 
         CliCommand::Node(node) => match node.command {
-            Some(NodeCommand::Drain { id, wait }) => drain::run(target, id, true, wait, output),
-            Some(NodeCommand::Undrain { id, wait }) => drain::run(target, id, false, wait, output),
+            Some(NodeCommand::Drain { id, wait }) => drain::run(target, &[id], true, wait, output),
+            Some(NodeCommand::Undrain { id, wait }) => {
+                drain::run(target, &[id], false, wait, output)
+            }
             None => {
                 let path = node.config.unwrap_or_default();
                 node::run(&path, node.join.as_deref(), node.exit_with_parent, runner)
@@ -262,7 +265,7 @@ pub(super) fn run(
         CliCommand::Leader(it) => member::leader(target, &it, output),
         CliCommand::Listener(_) => listener::list(target, output),
         CliCommand::Certificate(_) => certificate::list(target, output),
-        CliCommand::Pop(_) => pop::list(target, output),
+        CliCommand::Pop(it) => pop::run(target, &it, output),
         CliCommand::Monitor => crate::monitor::run(target),
         CliCommand::Protection => protection::run(target, output),
         CliCommand::Access(it) => access::run(target, &it, output),
@@ -338,6 +341,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Run a node", "node --config /etc/holdline/node.toml"),
     ("Initialize a cluster whose nodes have just started", "cluster init"),
     ("Prepare node 2 for a restart", "node drain 2 --wait"),
+    ("Move all calls away from a site", "pop drain fra --wait"),
     ("Replace node 3 with node 4", "member replace 3 4"),
     ("Save a backup", "snapshot save holdline.backup --key-file backup.key"),
     (

@@ -1,20 +1,62 @@
-//! `holdline pop list`: the PoPs and the round-trip times between them.
+//! `holdline pop`: the PoPs, the round-trip times between them, and their drains.
 
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::PopView;
 
+use super::drain;
 use crate::error::CliError;
 use crate::output::Console;
+use crate::repeat::WaitArgs;
 use crate::target::ClusterTarget;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PopCommand {
     /// List PoPs and the round-trip times between nodes
     List,
+    /// Move the slots and calls of all nodes in a PoP to other PoPs
+    ///
+    /// With --wait, waits until the nodes can be stopped.
+    Drain {
+        /// PoP name
+        name: String,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Return the nodes of a drained PoP to service
+    ///
+    /// With --wait, waits until they own their slots again.
+    Undrain {
+        /// PoP name
+        name: String,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
 }
 
-pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+pub(crate) fn run(
+    target: &ClusterTarget,
+    command: &PopCommand,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    match command {
+        PopCommand::List => list(target, output),
+        PopCommand::Drain { name, wait } => {
+            drain::run(target, &nodes_in(target, name)?, true, *wait, output)
+        }
+        PopCommand::Undrain { name, wait } => {
+            drain::run(target, &nodes_in(target, name)?, false, *wait, output)
+        }
+    }
+}
+
+fn nodes_in(target: &ClusterTarget, name: &str) -> Result<Vec<u64>, CliError> {
+    let pops = target.client()?.fetch(api::list_pops())?.pops;
+    let pop = pops.into_iter().find(|pop| pop.pop == name);
+    pop.map(|pop| pop.nodes).ok_or_else(|| CliError::UnknownPop(name.to_owned()))
+}
+
+fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     let Some(view) = target.fetch(api::list_pops(), output)? else { return Ok(()) };
     for warning in &view.warnings {
         output.line(warning)?;

@@ -96,6 +96,7 @@ mod tests {
         NodeState {
             node: NodeId(node),
             pop: Name::from("a"),
+            address_scope: holdline_model::AddressScope::Pop,
             verdict: Presence::Alive,
             caught_up: true,
             up_for_ms: 1000,

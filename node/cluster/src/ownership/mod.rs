@@ -15,6 +15,6 @@ mod slot_table;
 
 pub use balance::balance;
 pub use node_state::{NodeState, Presence};
-pub use plan::{PlanOptions, plan};
+pub use plan::{PlanOptions, has_quorum, plan};
 pub use slot_of::slot_of;
 pub use slot_table::{Ownership, SlotTable};

@@ -1,6 +1,6 @@
 //! The leader's view of a node, as input to planning.
 
-use holdline_model::{Name, NodeId};
+use holdline_model::{AddressScope, Name, NodeId};
 
 /// The leader's current view of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,6 +9,8 @@ pub struct NodeState {
     pub node: NodeId,
     /// The PoP that the member runs in.
     pub pop: Name,
+    /// How far the member's addresses can move.
+    pub address_scope: AddressScope,
     /// The member's liveness.
     pub verdict: Presence,
     /// The member has applied nearly all committed entries, so it could take over immediately.

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `Failure` | the owner is dead or no longer a member | one survivor for each preferred owner |
 //! | `Failback` | the owner is not the preferred owner | the preferred owner, once it is settled |
+//! | `Failback` | the owner cannot hold the preferred owner's addresses | a settled node that can |
 //! | `Drain` | the owner is draining or may no longer own slots | one survivor for each preferred owner |
 //!
 //! A node is *settled* when it may own slots, is alive, is caught up, is not draining, and has been
@@ -14,11 +15,12 @@
 //! order:
 //! 1. It is not draining.
 //! 2. It is caught up.
-//! 3. It is not the preferred owner, which may be flapping.
-//! 4. It already owns other slots of this preferred owner.
-//! 5. It is in the preferred owner's PoP, where the virtual IPs are reachable.
-//! 6. It owns the fewest slots.
-//! 7. It has the lowest ID.
+//! 3. It is within the scope of the preferred owner's addresses, so that they can follow.
+//! 4. It is not the preferred owner, which may be flapping.
+//! 5. It already owns other slots of this preferred owner.
+//! 6. It is in the preferred owner's PoP, close to its peers.
+//! 7. It owns the fewest slots.
+//! 8. It has the lowest ID.
 //!
 //! Invariants:
 //! - Nothing moves unless a majority of the voters is alive.
@@ -57,7 +59,7 @@ pub fn plan(
     options: &PlanOptions,
 ) -> Vec<(TransferReason, Vec<SlotMove>)> {
     let mut planner = Planner::new(slots, nodes, options);
-    if !planner.has_quorum() {
+    if !has_quorum(nodes) {
         return Vec::new();
     }
     let mut groups: BTreeMap<(MoveCause, NodeId), Vec<&SlotRecord>> = BTreeMap::new();
@@ -86,6 +88,15 @@ pub fn plan(
         }
     }
     transfers.into_iter().map(|(cause, moves)| (cause.reason(), moves)).collect()
+}
+
+/// Returns whether a majority of the voters is alive. Otherwise the leader's view of the other nodes
+/// is no basis for a decision.
+#[must_use]
+pub fn has_quorum(nodes: &[NodeState]) -> bool {
+    let voters = || nodes.iter().filter(|state| state.voter);
+    let alive = voters().filter(|state| state.verdict == Presence::Alive).count();
+    alive * 2 > voters().count()
 }
 
 /// The causes of a move, in planning order. Slots without a live owner come first.
@@ -123,12 +134,6 @@ impl<'a> Planner<'a> {
         Self { nodes, owned, failback_delay_ms: options.failback_delay.as_millis() }
     }
 
-    fn has_quorum(&self) -> bool {
-        let voters = || self.nodes.values().filter(|state| state.voter);
-        let alive = voters().filter(|state| state.verdict == Presence::Alive).count();
-        alive * 2 > voters().count()
-    }
-
     fn presence(&self, node: NodeId) -> Presence {
         self.nodes.get(&node).map_or(Presence::Dead, |state| state.verdict)
     }
@@ -140,14 +145,27 @@ impl<'a> Planner<'a> {
             Presence::Dead => Some(MoveCause::Failure),
             // The owner's lease may still be valid, and it might not learn of the move.
             Presence::Suspect => None,
-            Presence::Alive
-                if record.owner != record.preferred_owner
-                    && self.is_settled(record.preferred_owner) =>
-            {
+            Presence::Alive if self.may_fail_back(record.preferred_owner, owner) => {
                 Some(MoveCause::Failback)
             }
             Presence::Alive => (owner.draining || !owner.may_own).then_some(MoveCause::Drain),
         }
+    }
+
+    /// Returns whether a settled node is a better place than `owner` for a preferred owner's slots.
+    fn may_fail_back(&self, preferred_owner: NodeId, owner: &NodeState) -> bool {
+        let can_hold = |state: &NodeState| self.is_in_scope(preferred_owner, state);
+        owner.node != preferred_owner
+            && (self.is_settled(preferred_owner)
+                || (!can_hold(owner)
+                    && self.nodes.values().any(|it| can_hold(it) && self.is_settled(it.node))))
+    }
+
+    /// Returns whether `other` can hold the addresses of `home`.
+    fn is_in_scope(&self, home: NodeId, other: &NodeState) -> bool {
+        self.nodes.get(&home).is_none_or(|home| {
+            home.address_scope.includes((home.node, &home.pop), (other.node, &other.pop))
+        })
     }
 
     fn is_settled(&self, node: NodeId) -> bool {
@@ -175,7 +193,7 @@ impl<'a> Planner<'a> {
                 && match cause {
                     // The slots have no owner, so any live node will do.
                     MoveCause::Failure => true,
-                    MoveCause::Failback => false,
+                    MoveCause::Failback => self.is_settled(state.node),
                     // The owner still serves its slots, so they can wait for a healthy node.
                     MoveCause::Drain => {
                         !state.draining && state.caught_up && state.node != preferred_owner
@@ -189,6 +207,7 @@ impl<'a> Planner<'a> {
             (
                 state.draining,
                 !state.caught_up,
+                !self.is_in_scope(preferred_owner, state),
                 state.node == preferred_owner,
                 Reverse(holds_part),
                 Reverse(pop == Some(&state.pop)),

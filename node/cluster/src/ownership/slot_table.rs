@@ -1,11 +1,23 @@
 //! A snapshot of the replicated slot table and the nodes' addresses, indexed for the lookups that
 //! every datagram needs. Cloning is cheap. The node publishes a new snapshot after each change.
+//!
+//! Owning a slot and holding an address are separate. A node's addresses follow its preferred slots
+//! only within their [scope](holdline_model::AddressScope):
+//!
+//! | the slots' owner is | the addresses' own node is | holder | lost |
+//! |---|---|---|---|
+//! | within the scope | in any state | the slots' owner | no |
+//! | outside it | in service | their own node, which forwards | no |
+//! | outside it | draining or failed | their own node, as long as it runs | yes |
+//! | outside it | removed | none | yes |
+//!
+//! Invariant: the holder of an address is within its scope.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdline_model::{Epoch, Listener, NodeId, NodeRecord, SlotId, SlotRecord};
+use holdline_model::{Epoch, Listener, NodeId, NodeRecord, NodeRole, SlotId, SlotRecord};
 
 use super::slot_of;
 
@@ -40,7 +52,17 @@ struct SlotTableState {
     /// The first node that announced each address. It permanently determines which slots are served
     /// there.
     first_announcers: HashMap<SocketAddr, NodeId>,
+    /// The holder of each address. Looked up for every forwarded message, and never iterated.
+    holders: HashMap<SocketAddr, NodeId>,
+    /// The addresses of each holder.
     addresses: BTreeMap<NodeId, BTreeSet<SocketAddr>>,
+    /// The addresses that have no other node within their scope.
+    fixed: BTreeSet<SocketAddr>,
+    /// The fixed addresses of draining nodes.
+    closing: BTreeSet<SocketAddr>,
+    lost: BTreeSet<SocketAddr>,
+    /// The lost addresses whose node still runs.
+    draining: BTreeSet<SocketAddr>,
     listeners: BTreeMap<NodeId, Vec<Listener>>,
 }
 
@@ -67,29 +89,11 @@ impl SlotTable {
         }
         let mut nodes: Vec<_> = nodes.iter().collect();
         nodes.sort_unstable_by_key(|record| (record.removed.is_some(), record.node));
-        let mut held = BTreeSet::new();
-        for record in nodes {
-            let node = record.node;
-            inner.listeners.insert(node, record.listeners.clone());
-            for addr in &record.sip {
-                let first = inner.first_announcers.entry(*addr).or_insert(node);
-                *first = node.min(*first);
-                inner.preferred_owners.entry(*addr).or_insert(node);
-                let Some(holder) = inner.holder_for(node) else { continue };
-                if held.insert(*addr) {
-                    inner.preferred_owners.insert(*addr, node);
-                    inner.addresses.entry(holder).or_default().insert(*addr);
-                }
-            }
+        for record in &nodes {
+            inner.listeners.insert(record.node, record.listeners.clone());
+            inner.place_addresses(record, &nodes);
         }
-        let table = Self { inner: Arc::new(inner) };
-        debug_assert!(
-            table.inner.addresses.iter().all(|(holder, addresses)| {
-                addresses.iter().all(|addr| table.holder_of(*addr) == Some(*holder))
-            }),
-            "a node would bind an address that belongs to another node: {table:?}"
-        );
-        table
+        Self { inner: Arc::new(inner) }
     }
 
     /// Returns the ownership of `slot`, or `None` if there is no such slot.
@@ -142,18 +146,55 @@ impl SlotTable {
         slot_of(aor.as_bytes(), &self.inner.all)
     }
 
-    /// Returns the node that should currently hold `addr`, or `None` if no node should.
+    /// Returns the node that holds `addr` if it is running, or `None` if no node should.
     #[must_use]
     pub fn holder_of(&self, addr: SocketAddr) -> Option<NodeId> {
-        self.preferred_owner_of(addr)
-            .and_then(|preferred_owner| self.inner.holder_for(preferred_owner))
+        self.inner.holders.get(&addr).copied()
     }
 
-    /// Returns the virtual IPs that `node` should currently hold: those of every preferred owner
-    /// whose slots it owns.
+    /// Returns the addresses that `node` should hold while it has a lease.
     #[must_use]
     pub fn addresses_of(&self, node: NodeId) -> BTreeSet<SocketAddr> {
         self.inner.addresses.get(&node).cloned().unwrap_or_default()
+    }
+
+    /// Returns whether no other node can take `addr` from its holder.
+    #[must_use]
+    pub fn is_fixed(&self, addr: SocketAddr) -> bool {
+        self.inner.fixed.contains(&addr)
+    }
+
+    /// Returns the addresses that only `node` can hold. It needs no lease for them.
+    #[must_use]
+    pub fn fixed_addresses_of(&self, node: NodeId) -> BTreeSet<SocketAddr> {
+        &self.addresses_of(node) & &self.inner.fixed
+    }
+
+    /// Returns the addresses that calls must leave, because they are out of service or about to be.
+    #[must_use]
+    pub fn lost(&self) -> &BTreeSet<SocketAddr> {
+        &self.inner.lost
+    }
+
+    /// Returns the lost addresses that their node still forwards for, because it is only draining.
+    #[must_use]
+    pub fn draining(&self) -> &BTreeSet<SocketAddr> {
+        &self.inner.draining
+    }
+
+    /// Returns the address to which `node` moves calls from lost addresses. It prefers one of its
+    /// own, which no failback takes away.
+    #[must_use]
+    pub fn home_of(&self, node: NodeId) -> Option<SocketAddr> {
+        let usable = self.inner.addresses.get(&node)?.difference(&self.inner.lost);
+        usable.copied().min_by_key(|addr| self.preferred_owner_of(*addr) != Some(node))
+    }
+
+    /// Returns whether new calls at `addr` are rejected, because it is lost or will be once its
+    /// node is drained.
+    #[must_use]
+    pub fn rejects_new_calls(&self, addr: SocketAddr) -> bool {
+        self.inner.lost.contains(&addr) || self.inner.closing.contains(&addr)
     }
 
     /// Returns the listeners of each node, ordered by node ID.
@@ -169,13 +210,50 @@ impl SlotTable {
 }
 
 impl SlotTableState {
-    /// Returns the holder of a node's addresses, which is the owner of its lowest preferred slot.
+    /// Assigns the addresses of `home` to their holder, except those that already have one.
+    fn place_addresses(&mut self, home: &NodeRecord, nodes: &[&NodeRecord]) {
+        let is_member = home.removed.is_none();
+        let is_peer = |other: &&NodeRecord| {
+            other.node != home.node && other.removed.is_none() && other.role == NodeRole::Full
+        };
+        let mut peers = nodes.iter().copied().filter(is_peer);
+        let is_fixed = is_member && !peers.any(|peer| home.shares_addresses_with(peer));
+        let owner = self.owner_for(home.node);
+        let is_in_scope = |owner: &NodeId| {
+            nodes.iter().any(|other| other.node == *owner && home.shares_addresses_with(other))
+        };
+        let follower = owner.filter(is_in_scope);
+        // A movable address of a node that has just joined may still be held for a removed node.
+        let stays = is_fixed || (is_member && owner.is_some());
+        let holder = follower.or(stays.then_some(home.node));
+        let is_lost = follower.is_none() && (!is_member || home.failed || home.draining);
+        for addr in home.sip.iter().copied() {
+            let first = self.first_announcers.entry(addr).or_insert(home.node);
+            *first = home.node.min(*first);
+            self.preferred_owners.entry(addr).or_insert(home.node);
+            if self.holders.contains_key(&addr) {
+                continue;
+            }
+            if let Some(holder) = holder {
+                self.preferred_owners.insert(addr, home.node);
+                self.holders.insert(addr, holder);
+                self.addresses.entry(holder).or_default().insert(addr);
+                self.lost.remove(&addr);
+            }
+            self.lost.extend(is_lost.then_some(addr));
+            self.draining.extend((is_lost && holder.is_some() && !home.failed).then_some(addr));
+            self.fixed.extend(is_fixed.then_some(addr));
+            self.closing.extend((is_fixed && home.draining).then_some(addr));
+        }
+    }
+
+    /// Returns the node that a node's addresses follow: the owner of its lowest preferred slot.
     ///
     /// The slots of one preferred owner move together. If they are briefly split, there is still
     /// exactly one holder, which forwards the datagrams of the other slots. A removed node's
-    /// addresses follow those of its successor. A node without preferred slots, such as one that
-    /// has just joined, has no holder.
-    fn holder_for(&self, preferred_owner: NodeId) -> Option<NodeId> {
+    /// addresses follow those of its successor. The result is `None` for a node without preferred
+    /// slots, such as one that has just joined.
+    fn owner_for(&self, preferred_owner: NodeId) -> Option<NodeId> {
         let mut preferred_owner = preferred_owner;
         // Each step leads to a node that was removed later, so the chain ends. The bound guards
         // against a corrupt table.
@@ -191,7 +269,7 @@ impl SlotTableState {
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::{Incarnation, Millis, Name, NodeRole, Removal};
+    use holdline_model::{AddressScope, Incarnation, Millis, Name, Removal};
 
     use super::*;
 
@@ -220,7 +298,9 @@ mod tests {
             admin: addr("127.0.0.1:2"),
             version: String::new(),
             up_at: Millis(0),
+            address_scope: AddressScope::Pop,
             draining: false,
+            failed: false,
             listeners: Vec::new(),
             gossip: addr("127.0.0.1:3"),
             role: NodeRole::Full,
@@ -310,6 +390,88 @@ mod tests {
             served,
             "the address serves the same slots as before"
         );
+    }
+
+    /// Returns nodes 1, 2, … with one PoP letter each.
+    fn sites(pops: &str, address_scope: AddressScope) -> Vec<NodeRecord> {
+        let site = |(id, pop): (u64, char)| NodeRecord {
+            pop: pop.to_string().into(),
+            address_scope,
+            ..node(id, &[&format!("127.0.0.1{id}:5060")])
+        };
+        (1..).zip(pops.chars()).map(site).collect()
+    }
+
+    /// Returns the table in which `owner` has the preferred slot of node 1.
+    fn owned_by(owner: u64, nodes: &[NodeRecord]) -> SlotTable {
+        SlotTable::new(&[record(0, 1, owner, 2), record(1, 2, 2, 1), record(2, 3, 3, 1)], nodes)
+    }
+
+    const FIRST: &str = "127.0.0.11:5060";
+
+    #[test]
+    fn the_address_of_a_failed_node_moves_within_its_scope_and_is_lost_outside_it() {
+        use AddressScope::{Cluster, Node, Pop};
+        for (scope, owner, moves) in
+            [(Pop, 2, true), (Pop, 3, false), (Node, 2, false), (Cluster, 3, true)]
+        {
+            let mut nodes = sites("aab", scope);
+            nodes[0].failed = true;
+            let (table, successor) = (owned_by(owner, &nodes), NodeId(owner));
+            assert_eq!(table.addresses_of(successor).contains(&addr(FIRST)), moves, "{scope:?}");
+            assert_eq!(table.lost().iter().eq([&addr(FIRST)]), !moves, "{scope:?}");
+            assert_eq!(table.rejects_new_calls(addr(FIRST)), !moves, "{scope:?}");
+            assert_eq!(table.home_of(successor), Some(addr(&format!("127.0.0.1{owner}:5060"))));
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_back_serves_its_address_before_its_slots_return() {
+        let table = owned_by(3, &sites("aab", AddressScope::Pop));
+        assert_eq!(table.holder_of(addr(FIRST)), Some(NodeId(1)));
+        assert!(table.lost().is_empty() && !table.rejects_new_calls(addr(FIRST)));
+    }
+
+    #[test]
+    fn an_address_is_fixed_if_no_other_full_member_is_within_its_scope() {
+        let is_fixed = |nodes: &[NodeRecord]| owned_by(1, nodes).is_fixed(addr(FIRST));
+        assert!(is_fixed(&sites("abc", AddressScope::Pop)));
+        assert!(is_fixed(&sites("aaa", AddressScope::Node)));
+        assert!(!is_fixed(&sites("abc", AddressScope::Cluster)));
+        let mut nodes = sites("aab", AddressScope::Pop);
+        nodes[1].failed = true;
+        assert!(!is_fixed(&nodes), "the other node may return and take it");
+        nodes[1].role = NodeRole::Witness;
+        assert!(is_fixed(&nodes));
+        let late = owned_by(1, &sites("abcd", AddressScope::Pop));
+        assert_eq!(late.fixed_addresses_of(NodeId(4)).len(), 1, "it needs no slots");
+    }
+
+    #[test]
+    fn a_draining_fixed_address_rejects_new_calls_and_is_lost_once_its_slots_have_moved() {
+        let mut nodes = sites("abc", AddressScope::Pop);
+        nodes[0].draining = true;
+        let (before, after) = (owned_by(1, &nodes), owned_by(2, &nodes));
+        assert!(before.rejects_new_calls(addr(FIRST)) && before.lost().is_empty());
+        assert!(after.lost().contains(&addr(FIRST)));
+        assert_eq!(after.holder_of(addr(FIRST)), Some(NodeId(1)), "it still forwards");
+        assert_eq!(after.home_of(NodeId(1)), None);
+        assert_eq!(after.draining(), after.lost());
+        nodes[0].failed = true;
+        let stopped = owned_by(2, &nodes);
+        assert!(stopped.draining().is_empty() && stopped.lost() == after.lost());
+    }
+
+    #[test]
+    fn the_fixed_address_of_a_removed_node_is_lost_until_its_machine_rejoins() {
+        let mut nodes = sites("abc", AddressScope::Node);
+        nodes[0].removed = Some(Removal { at: Millis(0), successor: Some(NodeId(2)) });
+        let slots = [record(0, 2, 2, 2), record(1, 3, 3, 1)];
+        let table = SlotTable::new(&slots, &nodes);
+        assert!(table.lost().contains(&addr(FIRST)) && table.holder_of(addr(FIRST)).is_none());
+        nodes.push(NodeRecord { address_scope: AddressScope::Node, ..node(4, &[FIRST]) });
+        let table = SlotTable::new(&slots, &nodes);
+        assert!(table.lost().is_empty() && table.holder_of(addr(FIRST)) == Some(NodeId(4)));
     }
 
     #[test]

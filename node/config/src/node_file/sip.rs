@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 
 use holdline_call::{CallOptions, CapacityOptions};
-use holdline_model::{Listener, NodeRole, Transport};
+use holdline_model::{AddressScope, Listener, NodeRole, Transport};
 use holdline_transport::{ClientCertificates, StreamOptions, TlsFiles};
 
 use super::NodeConfig;
@@ -23,8 +23,10 @@ const MIB: NonZeroUsize = NonZeroUsize::new(1 << 20).expect("it is not zero");
 /// The `[sip]` section of the node file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SipConfig {
-    /// The distinct addresses of `listeners`. Another node takes them over if this node fails.
+    /// The distinct addresses of `listeners`.
     pub addresses: Vec<SocketAddr>,
+    /// Which other nodes can take the addresses over.
+    pub address_scope: AddressScope,
     pub listeners: Vec<Listener>,
     pub tls: Option<TlsFiles>,
     pub connections: StreamOptions,
@@ -47,9 +49,13 @@ pub fn sip_address(text: &str) -> Result<SocketAddr, InvalidValue> {
 pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipConfig> {
     let mut capacity = CapacityOptions::default();
     keys! { table:
-        /// The UDP addresses on which this node receives SIP. They are virtual IPs: another node
-        /// takes them over if this node fails.
+        /// The UDP addresses on which this node receives SIP. If this node fails, another node
+        /// within `address_scope` takes them over.
         addresses: ty::list(ty::address_with_default(Transport::Udp.default_port())).length(1..=64), or_default();
+        /// How far this node's SIP addresses can move: to any node in the `cluster`, within the
+        /// `pop`, or not at all (`node`). Where an address cannot follow its calls, they are moved to
+        /// another address by re-INVITE.
+        address_scope: ty::choice(AddressScope::ALL.map(|it| (it.as_str(), it))), or(AddressScope::Pop);
         /// The number of tasks that process calls.
         shards: ty::int(1..=256), defaults_to("`node.threads`");
         /// The maximum number of concurrent calls on this node. Further calls are rejected with 503.
@@ -89,6 +95,7 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
     let mut seen = BTreeSet::new();
     Some(SipConfig {
         addresses: listeners.iter().map(|it| it.addr).filter(|it| seen.insert(*it)).collect(),
+        address_scope,
         listeners,
         tls,
         connections,

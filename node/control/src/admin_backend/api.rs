@@ -154,6 +154,11 @@ impl NodeApi {
             let owned = slots.iter().filter(|slot| slot.owner == member.node);
             let up: u64 = owned.filter_map(|slot| Some(counts.get(&slot.slot)?.active())).sum();
             member.calls = usize::try_from(up).unwrap_or(usize::MAX);
+            if member.record.as_ref().is_some_and(|record| record.draining && !record.failed) {
+                let node = member.node;
+                member.calls_at_address =
+                    self.read(move |state| crate::drain::calls_at_address(state, node)).await?;
+            }
         }
         Ok(status)
     }
@@ -324,7 +329,7 @@ impl NodeApi {
                 ListenerStatus {
                     listener: *listener,
                     preferred_owner,
-                    owner: table.holder_of(addr),
+                    owner: table.holder_of(addr).filter(|_| !table.lost().contains(&addr)),
                     is_open_here,
                     connections: count.filter(|_| is_open_here && transport.is_reliable()),
                 }
@@ -396,6 +401,7 @@ impl NodeApi {
             slots_owned: slots.iter().filter(|slot| slot.owner == *node).count(),
             slots_preferred: slots.iter().filter(|slot| slot.preferred_owner == *node).count(),
             calls: 0,
+            calls_at_address: 0,
         };
         let members = status.members.iter().map(member).collect();
         ClusterStatus {

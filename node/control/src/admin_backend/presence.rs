@@ -103,6 +103,8 @@ mod tests {
             up_at: Millis(0),
             draining: false,
             listeners: Vec::new(),
+            address_scope: holdline_model::AddressScope::Pop,
+            failed: false,
             gossip: at,
             role: NodeRole::Full,
             removed: None,

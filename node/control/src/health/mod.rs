@@ -199,9 +199,12 @@ fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
                 reason(
                     HealthStatus::Yellow,
                     "draining",
-                    match member.slots_owned {
-                        0 => format!("node {node} is drained"),
-                        slots => format!("node {node} is draining, and still owns {slots} slots"),
+                    match (member.slots_owned, member.calls_at_address) {
+                        (0, 0) => format!("node {node} is drained"),
+                        (0, calls) => format!("node {node} is draining: {calls} calls use it"),
+                        (slots, _) => {
+                            format!("node {node} is draining, and still owns {slots} slots")
+                        }
                     },
                     &format!("when maintenance is finished, run holdline node undrain {node}"),
                 )

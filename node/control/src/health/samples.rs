@@ -123,6 +123,8 @@ fn member(id: u8) -> MemberStatus {
             addr: address(5060),
             advertised: None,
         }],
+        address_scope: holdline_model::AddressScope::Pop,
+        failed: false,
         gossip: address(7060),
         role: NodeRole::Full,
         removed: None,
@@ -141,6 +143,7 @@ fn member(id: u8) -> MemberStatus {
         slots_owned: 2,
         slots_preferred: 2,
         calls: if id == 3 { 1 } else { 2 },
+        calls_at_address: 0,
         lost: None,
         impairment: None,
     }

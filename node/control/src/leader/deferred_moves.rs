@@ -4,6 +4,9 @@
 //! calls are not affected. However, a phone whose connection breaks before the answer often
 //! abandons the call, and a ringing phone forgets it. A planned move therefore waits, for a limited
 //! time, until no such call exists.
+//!
+//! A drain that leaves the address behind waits for all call setups, because only an established
+//! dialog can be moved to another address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -42,7 +45,12 @@ impl LeaderLoop {
             let is_deferred = match deferred.wait(preferred_owner, now, max_delay) {
                 None => false,
                 Some(Deferral::RecentlyChecked) => true,
-                Some(Deferral::Check) => self.has_calls_in_setup(&group).await,
+                Some(Deferral::Check) => {
+                    let loses_address = reason == TransferReason::Drain
+                        && self.leaves_scope(preferred_owner, &group);
+                    let is_at_risk = if loses_address { is_in_setup } else { needs_connection };
+                    self.has_call(&group, is_at_risk).await
+                }
             };
             if !is_deferred {
                 due.extend(group);
@@ -51,10 +59,17 @@ impl LeaderLoop {
         due
     }
 
-    async fn has_calls_in_setup(&self, moves: &[SlotMove]) -> bool {
+    /// Returns whether the addresses of `preferred_owner` cannot follow these moves.
+    fn leaves_scope(&self, preferred_owner: NodeId, moves: &[SlotMove]) -> bool {
+        let to = moves.first().and_then(|step| self.state.node(step.to));
+        let pair = self.state.node(preferred_owner).zip(to);
+        pair.is_some_and(|(home, to)| !home.shares_addresses_with(&to))
+    }
+
+    async fn has_call(&self, moves: &[SlotMove], matches: fn(&CallRecord) -> bool) -> bool {
         let state = self.state.clone();
         let slots: Vec<SlotId> = moves.iter().map(|step| step.slot).collect();
-        let scan = move || slots.into_iter().any(|slot| has_call_in_setup(&state, slot));
+        let scan = move || slots.into_iter().any(|slot| slot_has_call(&state, slot, matches));
         // This fails only when the node is stopping.
         holdline_raft::offload(&self.tasks, scan).await.unwrap_or(false)
     }
@@ -92,7 +107,7 @@ impl DeferredMoves {
         let (since, check_at) = self.0.entry(preferred_owner).or_insert_with(|| {
             info!(
                 event = "slots.move_deferred", %preferred_owner,
-                "moving this node's slots is deferred until no call is being set up over a connection"
+                "moving this node's slots is deferred until the calls that it would interrupt are set up"
             );
             (now, now)
         });
@@ -117,13 +132,17 @@ fn max_delay(reason: TransferReason, options: &PlanOptions) -> Option<Duration> 
 }
 
 /// A read error does not defer the move.
-fn has_call_in_setup(state: &StateReader, slot: SlotId) -> bool {
+fn slot_has_call(state: &StateReader, slot: SlotId, matches: fn(&CallRecord) -> bool) -> bool {
     let mut found = false;
     let read = state.for_each_call(slot, |call| {
-        found = needs_connection(&call);
+        found = matches(&call);
         if found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
     read.is_ok() && found
+}
+
+fn is_in_setup(call: &CallRecord) -> bool {
+    matches!(call.phase, Phase::Inviting | Phase::Answered)
 }
 
 /// Returns whether a call is being set up with a peer that is reached over a connection.

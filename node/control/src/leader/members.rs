@@ -191,6 +191,7 @@ mod tests {
             nodes.push(NodeState {
                 node,
                 pop,
+                address_scope: holdline_model::AddressScope::Pop,
                 verdict: Presence::Alive,
                 caught_up: true,
                 up_for_ms: 1_000,

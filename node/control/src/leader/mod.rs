@@ -28,11 +28,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdline_cluster::gossip::ClusterView;
-use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, plan};
+use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, has_quorum, plan};
 use holdline_config::Config;
 use holdline_model::{
     Command, FormCluster, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection, SetDraining,
-    SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
+    SetFailed, SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
 };
 use holdline_raft::{Fence, Liveness, NodeContact, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
@@ -94,6 +94,7 @@ pub(crate) async fn run(leader_loop: LeaderLoop, rejection: watch::Sender<Option
         }
         let rejection = leader_loop.move_slots(&mut up, &mut deferred).await;
         rejected_moves.follow(leader_loop.clock.monotonic(), rejection.as_ref());
+        leader_loop.record_failures(&mut up).await;
         leader_loop.record_service(&mut up, &mut in_service_at).await;
         let now = leader_loop.clock.monotonic();
         if now.saturating_duration_since(collected_at) >= COLLECT_EVERY {
@@ -210,6 +211,7 @@ impl LeaderLoop {
             nodes.push(NodeState {
                 node,
                 pop: record.map(|record| record.pop.clone()).unwrap_or_default(),
+                address_scope: record.map(|record| record.address_scope).unwrap_or_default(),
                 verdict,
                 caught_up: node == self.me || lag.is_some_and(|entries| entries <= CAUGHT_UP),
                 up_for_ms: up.follow(node, verdict, record, now),
@@ -219,6 +221,30 @@ impl LeaderLoop {
             });
         }
         nodes
+    }
+
+    /// Records that a node without slots has died, or that a failed node is back. This decides
+    /// whether the addresses that stayed with it are lost.
+    async fn record_failures(&self, up: &mut UpSince) {
+        let nodes = self.nodes(up);
+        if !has_quorum(&nodes) {
+            return;
+        }
+        for &NodeState { node, verdict, .. } in &nodes {
+            let Some(record) = self.state.node(node) else { continue };
+            let is_due = match verdict {
+                Presence::Alive => record.failed,
+                Presence::Suspect => false,
+                Presence::Dead => {
+                    !record.failed && self.state.slots().iter().all(|slot| slot.owner != node)
+                }
+            };
+            if is_due {
+                let set =
+                    SetFailed { node, incarnation: record.incarnation, failed: !record.failed };
+                self.propose(Command::SetFailed(set), "record whether a node has failed").await;
+            }
+        }
     }
 
     /// Records once a second that the active calls are being served, so that a gap reveals an outage

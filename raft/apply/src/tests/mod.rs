@@ -86,6 +86,7 @@ fn node_up(node: NodeId, incarnation: u64) -> Command {
         version: "0.1.0".to_owned(),
         at: Millis(900),
         listeners: Vec::new(),
+        address_scope: holdline_model::AddressScope::Pop,
         gossip: "127.0.0.1:7060".parse().expect("an address"),
         role: holdline_model::NodeRole::Full,
     }))

@@ -2,8 +2,8 @@
 
 use holdline_limit::LimitTable;
 use holdline_model::{
-    CallChange, CallId, Command, HangupBy, Millis, NodeId, Outage, Rejection, Reply,
-    ServiceHistory, SlotId, SlotMove, State as _, Sweep, TransferReason, TransferSlots,
+    AddressScope, CallChange, CallId, Command, HangupBy, Millis, NodeId, Outage, Rejection, Reply,
+    ServiceHistory, SetFailed, SlotId, SlotMove, State as _, Sweep, TransferReason, TransferSlots,
 };
 
 use super::calls::{answer, end};
@@ -74,16 +74,49 @@ fn a_restart_is_an_outage_for_the_calls_of_a_node_that_does_not_return() {
 }
 
 #[test]
-fn the_return_of_a_slot_is_an_outage_only_from_another_pop() {
-    for (pop, count) in [("pop-a", 0), ("pop-b", 1)] {
+fn a_takeover_outside_the_scope_of_the_address_is_an_outage_since_the_last_known_service() {
+    use AddressScope::{Cluster as Everywhere, Node, Pop};
+    let cases =
+        [(Pop, "pop-a", 0), (Pop, "pop-b", 1), (Node, "pop-a", 1), (Everywhere, "pop-b", 0)];
+    for (scope, pop, count) in cases {
         let mut cluster = Cluster::with_call();
+        cluster.state.nodes.get_mut(&NodeId(1)).unwrap().address_scope = scope;
         cluster.state.nodes.get_mut(&NodeId(2)).unwrap().pop = pop.into();
         cluster.move_call(2, TransferReason::Failure, 5_000);
-        cluster.move_call(1, TransferReason::Failback, 65_000);
         let outage =
-            Outage { since: Millis(5_000), until: Millis(65_000), slots: Some(vec![CALL.slot]) };
-        assert_eq!(cluster.outages(), vec![outage; count]);
+            Outage { since: Millis(4_000), until: Millis(5_000), slots: Some(vec![CALL.slot]) };
+        assert_eq!(cluster.outages(), vec![outage.clone(); count], "{scope:?} {pop}");
+        cluster.move_call(1, TransferReason::Failback, 65_000);
+        assert_eq!(cluster.outages(), vec![outage; count], "the return adds nothing");
     }
+}
+
+#[test]
+fn a_drain_is_no_outage_but_the_loss_of_the_node_that_the_calls_moved_to_is() {
+    let mut cluster = Cluster::with_call();
+    cluster.state.nodes.get_mut(&NodeId(2)).unwrap().pop = "pop-b".into();
+    cluster.move_call(2, TransferReason::Drain, 4_500);
+    assert_eq!(cluster.outages(), []);
+    cluster.move_call(1, TransferReason::Failure, 5_000);
+    let outages = cluster.outages();
+    assert!(outages.len() == 1 && outages[0].affects(&cluster.state.calls[&CALL]), "{outages:?}");
+}
+
+#[test]
+fn a_node_counts_as_failed_from_its_takeover_until_it_is_back() {
+    let mut cluster = Cluster::with_call();
+    let is_failed = |cluster: &Cluster| cluster.state.nodes[&NodeId(1)].failed;
+    let incarnation = cluster.state.nodes[&NodeId(1)].incarnation;
+    let set = |failed| Command::SetFailed(SetFailed { node: NodeId(1), incarnation, failed });
+    cluster.move_call(2, TransferReason::Failure, 5_000);
+    assert!(is_failed(&cluster));
+    cluster.run(&set(false));
+    assert!(!is_failed(&cluster));
+    cluster.run(&set(true));
+    assert!(is_failed(&cluster));
+    cluster.run(&node_up(NodeId(1), 77));
+    cluster.run(&set(true));
+    assert!(!is_failed(&cluster), "a late command does not affect the next run");
 }
 
 #[test]

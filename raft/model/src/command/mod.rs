@@ -26,9 +26,9 @@ use crate::alarm::AlarmCommand;
 use crate::deck::DeckCommand;
 use crate::limit::{LeaseTokens, LimitConfig};
 use crate::{
-    Aor, Binding, CdrId, CdrRange, ClusterId, ConfigVersion, Epoch, Format, IdentifierKey,
-    Incarnation, Listener, Millis, Name, NodeId, NodeRole, SlotId, TransferReason, TrunkIdentity,
-    UserRecord,
+    AddressScope, Aor, Binding, CdrId, CdrRange, ClusterId, ConfigVersion, Epoch, Format,
+    IdentifierKey, Incarnation, Listener, Millis, Name, NodeId, NodeRole, SlotId, TransferReason,
+    TrunkIdentity, UserRecord,
 };
 
 /// A command in the Raft log.
@@ -89,6 +89,8 @@ pub enum Command {
     Deck(Box<DeckCommand>),
     /// Changes the alarms.
     Alarm(Box<AlarmCommand>),
+    /// Records that a node without slots has failed, or that a failed node is back.
+    SetFailed(SetFailed),
 }
 
 /// Forms the cluster and assigns the slots to the members round-robin. A second such command has no
@@ -119,8 +121,10 @@ pub struct NodeUp {
     pub incarnation: Incarnation,
     /// The node's PoP.
     pub pop: Name,
-    /// The node's virtual IP addresses for SIP.
+    /// The node's IP addresses for SIP.
     pub sip: Vec<SocketAddr>,
+    /// How far the addresses in `sip` can move.
+    pub address_scope: AddressScope,
     /// The address for RPCs from other nodes.
     pub rpc: SocketAddr,
     /// The address of the admin API.
@@ -146,6 +150,18 @@ pub struct SetDraining {
     pub draining: bool,
     /// The proposer's time.
     pub at: Millis,
+}
+
+/// Sets or clears [`crate::NodeRecord::failed`]. A node that owns slots is instead marked by the
+/// transfer that takes them away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetFailed {
+    /// The node that has failed or is back.
+    pub node: NodeId,
+    /// The run that the leader observed. The command has no effect on a later one.
+    pub incarnation: Incarnation,
+    /// Whether the node is dead.
+    pub failed: bool,
 }
 
 /// Removes expired tombstones, at most [`crate::limits::SWEEP_LIMIT`].

@@ -37,7 +37,7 @@ pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::EndReason;
 pub use leg::{AckBody, EarlyState, LegId, LegRecord, LegState, Relocation};
 pub use location::{Binding, FormerContact, LocationRecord, RegistrarTotals};
-pub use node::{Listener, NodeRecord, NodeRole, Removal};
+pub use node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
 pub use outage::{Outage, ServiceHistory};
 pub use roster::{MemberState, Roster, RosterEntry};
 pub use sdp::Sdp;

@@ -15,9 +15,11 @@ pub struct NodeRecord {
     pub incarnation: Incarnation,
     /// The node's PoP.
     pub pop: Name,
-    /// The node's virtual IP addresses for SIP. They move with the slots of which it is the
-    /// preferred owner.
+    /// The node's IP addresses for SIP. Within `address_scope`, they move with the slots of which
+    /// it is the preferred owner.
     pub sip: Vec<SocketAddr>,
+    /// How far the addresses in `sip` can move.
+    pub address_scope: AddressScope,
     /// The address for RPCs from other nodes.
     pub rpc: SocketAddr,
     /// The address of the admin API.
@@ -28,6 +30,8 @@ pub struct NodeRecord {
     pub up_at: Millis,
     /// Whether the node should own no slots. A restart or an undrain clears this.
     pub draining: bool,
+    /// Whether the leader has declared the node dead. Cleared when it restarts or regains its lease.
+    pub failed: bool,
     /// The listeners at the addresses in `sip`. An address without an entry has only UDP.
     pub listeners: Vec<Listener>,
     /// The gossip address, which nodes that start later use as a seed.
@@ -37,6 +41,52 @@ pub struct NodeRecord {
     /// Set once the node is removed. It then neither votes nor owns slots, and its ID is never
     /// reused.
     pub removed: Option<Removal>,
+}
+
+impl NodeRecord {
+    /// Returns whether `other` is within the scope of this node's addresses, and so may hold them.
+    #[must_use]
+    pub fn shares_addresses_with(&self, other: &Self) -> bool {
+        self.address_scope.includes((self.node, &self.pop), (other.node, &other.pop))
+    }
+}
+
+/// How far a node's SIP addresses can move.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum AddressScope {
+    /// Only the node itself can use them, as on a plain VM or in a pod.
+    Node,
+    /// Any node in the same PoP can take them over.
+    #[default]
+    Pop,
+    /// Any node can take them over, for example through BGP.
+    Cluster,
+}
+
+impl AddressScope {
+    /// All scopes, from the narrowest to the widest.
+    pub const ALL: [Self; 3] = [Self::Node, Self::Pop, Self::Cluster];
+
+    /// Returns whether addresses of the node `home` can be held by `other`. Each node is given with
+    /// its PoP.
+    #[must_use]
+    pub fn includes(self, home: (NodeId, &Name), other: (NodeId, &Name)) -> bool {
+        match self {
+            Self::Node => home.0 == other.0,
+            Self::Pop => home.1 == other.1,
+            Self::Cluster => true,
+        }
+    }
+
+    /// Returns the name used in the configuration and the API.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Pop => "pop",
+            Self::Cluster => "cluster",
+        }
+    }
 }
 
 /// The role of a node.

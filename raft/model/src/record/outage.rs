@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CallRecord, Keyed, Keyspace, Millis, SlotId, limits};
+use crate::{CallRecord, Keyed, Keyspace, Millis, SlotId};
 
 /// When the cluster was last known to serve its calls, and its recent outages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceHistory {
     /// The time of the last [`crate::Command::InService`].
     pub in_service_at: Millis,
-    /// The most recent outages, oldest first. At most [`limits::MAX_OUTAGES`].
+    /// The most recent outages, oldest first. At most [`crate::limits::MAX_OUTAGES`].
     pub outages: Vec<Outage>,
 }
 
@@ -22,9 +22,9 @@ impl Keyed for ServiceHistory {
 pub struct Outage {
     /// The last time at which a BYE would certainly have been received.
     pub since: Millis,
-    /// The time at which service resumed.
+    /// The time at which the slots had a live owner again.
     pub until: Millis,
-    /// The slots whose addresses were away from their PoP, or `None` if the whole cluster was out.
+    /// The slots whose owner or address was out of service, or `None` if the whole cluster was out.
     pub slots: Option<Vec<SlotId>>,
 }
 
@@ -36,11 +36,7 @@ impl Outage {
         let Some(answer) = record.answer.as_ref().filter(|_| record.end.is_none()) else {
             return false;
         };
-        let is_covered = self.slots.as_ref().is_none_or(|slots| {
-            // A call that was up in the middle of this period shows that its address did move.
-            answer.verified_at.since(self.since) <= limits::OUTAGE_MS
-                && slots.contains(&record.call.slot)
-        });
+        let is_covered = self.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot));
         is_covered && answer.verified_at < self.until
     }
 }

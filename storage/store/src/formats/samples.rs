@@ -39,9 +39,29 @@ pub(crate) fn node(node: u64) -> NodeRecord {
             addr: addr(5061),
             advertised: Some(addr(443)),
         }],
+        address_scope: holdline_model::AddressScope::Cluster,
+        failed: true,
         gossip: addr(7001),
         role: NodeRole::Witness,
         removed: Some(Removal { at: Millis(1000), successor: Some(NodeId(3)) }),
+    }
+}
+
+fn node_up(at: Millis) -> NodeUp {
+    let record = node(2);
+    NodeUp {
+        node: record.node,
+        incarnation: record.incarnation,
+        pop: record.pop,
+        sip: record.sip,
+        address_scope: record.address_scope,
+        rpc: record.rpc,
+        admin: record.admin,
+        version: record.version,
+        at,
+        listeners: record.listeners,
+        gossip: record.gossip,
+        role: record.role,
     }
 }
 
@@ -504,21 +524,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         })
         .collect();
     let moves = vec![SlotMove { slot: SlotId(7), expected: Epoch(5), to: NodeId(3) }];
-    let NodeRecord {
-        node,
-        incarnation,
-        pop,
-        sip,
-        rpc,
-        admin,
-        version,
-        listeners,
-        gossip,
-        role,
-        ..
-    } = node(2);
-    let up =
-        NodeUp { node, incarnation, pop, sip, rpc, admin, version, at, listeners, gossip, role };
+    let (node, incarnation) = (NodeId(2), Incarnation(0xabcdef));
     let form = FormCluster {
         identifier_key: identifier_key(),
         cluster: ClusterId(77),
@@ -529,7 +535,8 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let reason = TransferReason::Failback;
     all.extend([
         ("transfer_slots", Command::TransferSlots(TransferSlots { moves, reason, at })),
-        ("node_up", Command::NodeUp(Box::new(up))),
+        ("node_up", Command::NodeUp(Box::new(node_up(at)))),
+        ("set_failed", Command::SetFailed(SetFailed { node, incarnation, failed: true })),
         ("set_draining", Command::SetDraining(SetDraining { node, draining: true, at })),
         ("form_cluster", Command::FormCluster(form)),
         ("sweep", Command::Sweep(Sweep { up_to: at })),

@@ -100,6 +100,7 @@ async fn form(raft: &RaftHandle, members: &BTreeMap<NodeId, Member>) -> Result<(
             version: String::new(),
             at: Millis(1),
             listeners: Vec::new(),
+            address_scope: holdline_model::AddressScope::Pop,
             gossip: member.rpc,
             role: NodeRole::Full,
         };

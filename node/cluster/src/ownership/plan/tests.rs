@@ -1,4 +1,4 @@
-use holdline_model::{Epoch, Name, SlotId};
+use holdline_model::{AddressScope, Epoch, Name, SlotId};
 use proptest::prelude::*;
 
 use super::*;
@@ -29,6 +29,7 @@ fn up(node: u64) -> NodeState {
     NodeState {
         node: NodeId(node),
         pop: Name::from("a"),
+        address_scope: AddressScope::Pop,
         verdict: Presence::Alive,
         caught_up: true,
         up_for_ms: 60_000,
@@ -96,6 +97,18 @@ fn a_survivor_in_the_same_pop_is_preferred_to_one_with_fewer_slots() {
     let elsewhere = NodeState { pop: Name::from("b"), ..up(3) };
     let got = moves(&slots, &[up(1), dead(2), elsewhere]);
     assert_eq!(got, [(TransferReason::Failure, vec![(2, 1)])]);
+}
+
+#[test]
+fn slots_leave_the_scope_of_their_address_only_while_no_node_in_it_can_take_them() {
+    let far = |node| NodeState { pop: Name::from("b"), ..up(node) };
+    let mut slots = [slot(0, 1, 1), slot(1, 2, 2)];
+    let transfers = plan(&slots, &[dead(1), dead(2), far(3), far(4), far(5)], &OPTIONS);
+    make(&mut slots, &transfers);
+    assert_eq!(slots.each_ref().map(|record| record.owner.0), [3, 4]);
+    let back = |second| moves(&slots, &[dead(1), second, far(3), far(4), far(5)]);
+    assert_eq!(back(NodeState { up_for_ms: 999, ..up(2) }), []);
+    assert_eq!(back(up(2)), [(TransferReason::Failback, vec![(0, 2), (1, 2)])]);
 }
 
 #[test]
@@ -221,8 +234,10 @@ fn any_node(node: u64) -> impl Strategy<Value = NodeState> {
         1 => Just(Presence::Suspect),
         2 => Just(Presence::Dead)
     ];
-    (verdict, any::<bool>(), 0u64..2000, any::<bool>(), 0u8..2).prop_map(
-        move |(verdict, caught_up, up_for_ms, draining, pop)| NodeState {
+    let scope = prop::sample::select(AddressScope::ALL.to_vec());
+    (verdict, any::<bool>(), 0u64..2000, any::<bool>(), 0u8..2, scope).prop_map(
+        move |(verdict, caught_up, up_for_ms, draining, pop, address_scope)| NodeState {
+            address_scope,
             node: NodeId(node),
             pop: Name::from(if pop == 0 { "a" } else { "b" }),
             verdict,
@@ -288,7 +303,12 @@ proptest! {
                     }
                     TransferReason::Failback => {
                         prop_assert_eq!(owner, Some(Presence::Alive));
-                        prop_assert_eq!(step.to, record.preferred_owner);
+                        let home = state(record.preferred_owner).unwrap();
+                        let can_hold = |it: &NodeState| {
+                            home.address_scope.includes((home.node, &home.pop), (it.node, &it.pop))
+                        };
+                        let regains_address = can_hold(to) && !can_hold(state(record.owner).unwrap());
+                        prop_assert!(step.to == record.preferred_owner || regains_address);
                         prop_assert!(to.up_for_ms >= 1000 && to.caught_up && !to.draining);
                     }
                     TransferReason::Drain => {

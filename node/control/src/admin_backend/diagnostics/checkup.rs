@@ -33,7 +33,7 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     let mut findings: Vec<_> =
         join_all(listeners.iter().map(port)).await.into_iter().flatten().collect();
     if takes_calls {
-        let addresses = listeners.iter().map(|it| it.listener.addr.ip()).collect();
+        let addresses = movable_addresses(api);
         findings.extend(virtual_ips(&config.sip.virtual_ip, &addresses, config.cluster.rpc.ip()));
         let trunks = api.trunks();
         let routing = Arc::clone(&api.config.borrow().routing);
@@ -46,6 +46,15 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     let names = ours.map(|it| [it.contents.names, it.contents.sip_domains].concat());
     let certified = takes_calls.then(|| names.unwrap_or_default());
     Checkup { findings, mtu: mtu.collect(), certified }
+}
+
+/// Returns the addresses that can move between this node and another.
+fn movable_addresses(api: &NodeApi) -> BTreeSet<IpAddr> {
+    let (table, me) = (api.table.load(), (api.me, &api.node_config.node.pop));
+    let mut nodes = api.state.nodes();
+    nodes.retain(|home| home.address_scope.includes((home.node, &home.pop), me));
+    let addresses = nodes.into_iter().flat_map(|home| home.sip);
+    addresses.filter(|addr| !table.is_fixed(*addr)).map(|addr| addr.ip()).collect()
 }
 
 /// Checks that a listener responds to this host. Over UDP, any SIP response counts.
@@ -106,7 +115,7 @@ fn virtual_ips(
             format!(
                 "{own} is both a SIP address and the host's own address (cluster.rpc), so it cannot fail over"
             ),
-            "use a separate virtual IP in sip.addresses",
+            "use a separate virtual IP in sip.addresses, or set sip.address_scope = \"node\"",
         );
     }
     match how {
@@ -116,7 +125,7 @@ fn virtual_ips(
                     format!(
                         "this node cannot bind {ip}, so it cannot take over that address's calls"
                     ),
-                    "configure [sip.virtual_ip.netlink] or [sip.virtual_ip.command]",
+                    "configure [sip.virtual_ip.netlink] or [sip.virtual_ip.command], or narrow sip.address_scope",
                 );
             }
         }
