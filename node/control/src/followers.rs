@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::forward::{ForwardPeer, Forwarder};
-use holdline_cluster::gossip::{ClusterView, Gossip, NodeLoad};
-use holdline_raft::{Leadership, RaftHandle};
+use holdline_cluster::gossip::{Gossip, NodeLoad};
+use holdline_raft::{Detours, Leadership, RaftHandle};
 use holdline_storage::StateReader;
 use holdline_switch::Switch;
 use holdline_switch::clock::Clock;
@@ -13,21 +13,23 @@ use holdline_switch::protect::disk::DiskFill;
 use holdline_trust::Revocations;
 use tokio::sync::watch;
 
-/// Keeps the forwarder's peer list in sync with the Raft membership. Liveness from gossip only
-/// shortens the delay before reconnecting.
+/// Keeps the forwarder's peer list in sync with the Raft membership and the working paths.
 pub(crate) async fn forwarding_peers(
     forwarder: Forwarder,
     mut leadership: watch::Receiver<Leadership>,
-    mut view: watch::Receiver<ClusterView>,
+    mut detours: watch::Receiver<Detours>,
 ) {
     loop {
         let members = leadership.borrow_and_update().members.clone();
-        let live = view.borrow_and_update().live.clone();
-        let peer = |(node, rpc)| (node, ForwardPeer { rpc, alive: live.contains_key(&node) });
+        let unreachable = detours.borrow_and_update().clone();
+        let peer = |(node, rpc)| {
+            let detour = unreachable.get(&node).copied();
+            (node, ForwardPeer { rpc, alive: detour.is_none(), relay: detour.flatten() })
+        };
         forwarder.set_peers(&members.into_iter().map(peer).collect());
         let changed = tokio::select! {
             changed = leadership.changed() => changed,
-            changed = view.changed() => changed,
+            changed = detours.changed() => changed,
         };
         if changed.is_err() {
             return;

@@ -61,7 +61,7 @@ pub fn start(
     runtime.spawn(followers::load(Arc::clone(gossip), raft.clone(), switch.clone()));
     runtime.spawn(followers::revocations(parts.revocations.clone(), raft.state(), clock.clone()));
     let forwarder = parts.forwarder.clone();
-    runtime.spawn(followers::forwarding_peers(forwarder, raft.leadership(), gossip.view()));
+    runtime.spawn(followers::forwarding_peers(forwarder, raft.leadership(), raft.detours()));
     let (data_dir, protection) = (Arc::clone(&parts.data_dir), Arc::clone(&switch.protection));
     runtime.spawn(formats::follow(runtime.clone(), raft.state(), data_dir, protection));
     let timing = parts.timing.clone();

@@ -18,6 +18,7 @@ use crate::lease::{Contacts, FailureDetector, Lease, Liveness};
 use crate::network::peers::Peers;
 use crate::options::WallClock;
 use crate::proposal::{Proposals, ProposeError, ReplyTo, SubmitError};
+use crate::reachability::Detours;
 use crate::round_trips::RoundTrips;
 use crate::status::RaftStatus;
 use crate::store::applied_index;
@@ -51,6 +52,7 @@ pub(crate) struct RaftShared {
     pub(crate) sync_history: SyncHistory,
     pub(crate) fresh: Freshness,
     pub(crate) round_trips: RoundTrips,
+    pub(crate) detours: watch::Sender<Detours>,
     pub(crate) cdr_survey: CdrSurvey,
     pub(crate) snapshots: crate::store::Snapshots,
 }

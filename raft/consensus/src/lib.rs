@@ -13,6 +13,7 @@
 //! | `server` | the gRPC handlers |
 //! | `restore` | starting a new cluster from a backup |
 //! | `join` | admission and rollback detection |
+//! | `connectivity` | probing the members, and moving leadership off a broken path |
 //! | `membership` | adding, promoting and removing members |
 //! | `read` | linearizable reads and staleness |
 //! | `cdr_gaps` | fetching CDRs that a snapshot omits |
@@ -24,6 +25,7 @@
 //! | `proposal` | batching and retrying commands |
 //! | `round_trips` | round-trip times to the other members |
 //! | `network` | connections and gRPC clients |
+//! | `reachability` | which members reach each other, and what follows from that |
 //! | `time` | the cluster time, used for all timestamps |
 //! | `horizon`, `max_lease` | the maximum age of a proposal, and the longest lease |
 //! | `status`, `leadership` | this node's view of the group |
@@ -43,6 +45,7 @@ mod cdr_copies;
 mod cdr_gaps;
 mod clock;
 mod committed;
+mod connectivity;
 mod founding;
 mod handle;
 mod horizon;
@@ -58,6 +61,7 @@ mod offload;
 mod options;
 mod placement;
 mod proposal;
+mod reachability;
 mod read;
 mod resign;
 mod restore;
@@ -91,6 +95,7 @@ pub use node::{RaftNode, StartError, Storage};
 pub use offload::{low_priority, offload, throttled};
 pub use options::{OptionsError, RaftOptions, RaftTuning, Timekeeper, WallClock};
 pub use proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
+pub use reachability::Detours;
 pub use read::ReadError;
 pub use restore::{Restore, RestoreError, Restored};
 pub use status::{RaftStatus, Role};

@@ -33,7 +33,7 @@ use crate::server::RaftService;
 use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine};
 use crate::sync_history::SyncHistory;
 use crate::types::TypeConfig;
-use crate::{RaftInstance, clock, read, resign};
+use crate::{RaftInstance, clock, connectivity, read, resign};
 
 /// The opened on-disk stores of one group.
 #[derive(Debug)]
@@ -169,8 +169,7 @@ impl RaftParts {
         let (failure_detector, lease) =
             (failure_detector(tuning, peers.max_lease().clone()), Lease::new(pending));
         let (proposed, origins) = (ProposalCount::default(), ProposalOrigins::default());
-        let participation = Participation::default();
-        let (evict, evicted) = watch::channel(None);
+        let (participation, (evict, evicted)) = (Participation::default(), watch::channel(None));
         tasks.spawn(leadership::follow(
             observer.clone(),
             participation.clone(),
@@ -216,6 +215,7 @@ impl RaftParts {
             sync_history: SyncHistory::default(),
             fresh: Freshness::default(),
             round_trips: RoundTrips::default(),
+            detours: watch::Sender::default(),
             snapshots,
         };
         let handle = RaftHandle { shared: Arc::new(shared) };
@@ -283,6 +283,10 @@ fn start_monitors(
     let RaftShared { peers, observer, .. } = &*handle.shared;
     tasks.spawn(peers.horizon().clone().track(observer.clone(), cancel.clone()));
     tasks.spawn(probe_paths(peers.clone(), leadership.clone(), cancel.clone()));
+    let probes = connectivity::probe_members(handle.clone());
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(probes));
+    let transfers = connectivity::avoid_broken_paths(handle.clone());
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(transfers));
     tasks.spawn(resign::log_impairment(handle.clone(), cancel.clone()));
     tasks.spawn(resign::resign(handle.clone(), cancel.clone()));
     tasks.spawn(read::watch_freshness(handle.clone(), leadership.clone(), cancel.clone()));

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
+use crate::clock;
 use crate::handle::RaftHandle;
 use crate::proposal::ProposalCount;
 
@@ -115,6 +116,8 @@ pub(crate) async fn leader_affinity(
     let mut tick = interval((far.after / STREAK_TICKS).max(far.report_interval * 2));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut placement = None;
+    let is_well_connected =
+        |node| handle.shared.peers.reachability().is_well_connected(node, clock::now());
     loop {
         tokio::select! {
             _ = tick.tick() => {}
@@ -128,7 +131,8 @@ pub(crate) async fn leader_affinity(
         let mut others = origins.take();
         others.retain(|node, _| seen.voters.contains(node));
         let placement = placement.get_or_insert_with(|| LeaderPlacement::new(far.above));
-        let Some(node) = placement.tick(proposed.take(), &others) else { continue };
+        let busiest = placement.tick(proposed.take(), &others);
+        let Some(node) = busiest.filter(|node| is_well_connected(*node)) else { continue };
         tracing::info!(
             event = "leader.transferring", %node,
             "transferring leadership to the node that proposes most commands"

@@ -124,7 +124,7 @@ impl RaftService {
     ) -> Result<wire::RenewalResponse, Status> {
         let lease = self.decide_lease(request.from, self.open(identity, request)?);
         let impairments = self.failure_detector.found_impairments(clock::now());
-        Ok(wire::RenewalResponse { lease, impairments })
+        Ok(wire::RenewalResponse { lease, full_lease: self.peers.tuning().lease, impairments })
     }
 
     fn decide_lease(&self, from: NodeId, request: wire::LeaseRenewal) -> LeaseResponse {
@@ -287,8 +287,11 @@ impl Raft for RaftService {
         Ok(Response::new(exchange::serve(request.into_inner(), handler)))
     }
 
-    async fn path_probe(&self, request: Request<wire::PathProbe>) -> Result<Response<()>, Status> {
-        self.take(request).map(|_padding| Response::new(()))
+    async fn path_probe(
+        &self,
+        request: Request<wire::PathProbe>,
+    ) -> Result<Response<wire::PeerReport>, Status> {
+        self.take(request).map(|_padding| Response::new(self.handle.peer_report(clock::now())))
     }
 
     async fn members(

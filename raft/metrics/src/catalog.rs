@@ -334,6 +334,11 @@ declare_metrics! {
         /// 1 while this node is running but cannot serve calls, otherwise 0. `/readyz` states the
         /// reason.
         node_impaired(): Gauge;
+        /// 1 while this node has no lease and reaches no leader with a quorum. It then rejects new
+        /// calls with 503 at the addresses that no other node can take.
+        node_cut_off(): Gauge;
+        /// Members that have not responded to this node's probes for 1.5 s.
+        members_unreachable(): Gauge;
         /// Slots that this node owns.
         slots_owned(): Gauge;
         /// Slots that this node gained. `reason` is `formed`, `failure`, `drain`, `failback` or
@@ -419,6 +424,8 @@ declare_metrics! {
         forward_sent_total(): Counter;
         /// SIP messages that other nodes forwarded to this node.
         forward_received_total(): Counter;
+        /// SIP messages that this node relayed between two nodes that cannot reach each other.
+        forward_relayed_total(): Counter;
         /// SIP messages dropped while forwarding. `reason` is `unknown_node`, `queue_full`,
         /// `inbox_full`, `stale` or `hops`.
         forward_dropped_total(reason): Counter;

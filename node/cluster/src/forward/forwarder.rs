@@ -45,9 +45,11 @@ pub(super) struct ForwarderShared {
 pub struct ForwardPeer {
     /// The peer's RPC address.
     pub rpc: SocketAddr,
-    /// Whether gossip reports the peer as alive. Connections are attempted either way; this only
-    /// ends a backoff early.
+    /// Whether the peer responds to probes. Connections are attempted either way, but a change to
+    /// `true` starts a new attempt at once.
     pub alive: bool,
+    /// The node through which datagrams are sent, because the direct path is broken.
+    pub relay: Option<NodeId>,
 }
 
 /// The sending side of the link to one peer.
@@ -55,6 +57,8 @@ pub struct ForwardPeer {
 pub(super) struct PeerLink {
     pub(super) queue: mpsc::Sender<QueuedDatagram>,
     peer: watch::Sender<ForwardPeer>,
+    /// A copy of [`ForwardPeer::relay`] that is read without a lock.
+    relay: Option<NodeId>,
     channels: Arc<PeerChannels>,
     stop: CancellationToken,
 }
@@ -106,7 +110,7 @@ impl Forwarder {
                 *known = *peer;
                 changed
             });
-            links.insert(*node, link);
+            links.insert(*node, PeerLink { relay: peer.relay, ..link });
         }
         for (_, gone) in old.iter().filter(|(node, _)| !links.contains_key(node)) {
             gone.stop.cancel();
@@ -134,17 +138,30 @@ impl Forwarder {
         bytes: Bytes,
         hops: u8,
     ) -> ForwardOutcome {
-        let (links, hops) = (self.inner.links.load(), hops.saturating_add(1));
+        let datagram = ForwardedDatagram { direction, flow, bytes, hops: hops.saturating_add(1) };
+        match self.inner.links.load().get(&node).and_then(|link| link.relay) {
+            Some(relay) => self.enqueue(relay, Some(node), datagram),
+            None => self.enqueue(node, None, datagram),
+        }
+    }
+
+    /// Queues a datagram on the direct stream to `node`, which passes it on to `relay_to`, if any.
+    pub(super) fn enqueue(
+        &self,
+        node: NodeId,
+        relay_to: Option<NodeId>,
+        datagram: ForwardedDatagram,
+    ) -> ForwardOutcome {
+        let links = self.inner.links.load();
         let Some(link) = links.get(&node) else {
             self.inner.unknown_node.increment(1);
             return ForwardOutcome::UnknownNode;
         };
-        if hops > MAX_HOPS {
+        if datagram.hops > MAX_HOPS {
             self.inner.too_many_hops.increment(1);
             return ForwardOutcome::TooManyHops;
         }
-        let datagram = ForwardedDatagram { direction, flow, bytes, hops };
-        match link.queue.try_send(QueuedDatagram { datagram, since: Instant::now() }) {
+        match link.queue.try_send(QueuedDatagram { datagram, relay_to, since: Instant::now() }) {
             Ok(()) => ForwardOutcome::Queued,
             Err(mpsc::error::TrySendError::Full(_)) => {
                 self.inner.queue_full.increment(1);
@@ -171,7 +188,7 @@ impl Forwarder {
         let route = SenderAndReceiver { from: options.node, to: node };
         let stream = PeerStream::new(route, queued, Arc::clone(&channels));
         self.inner.tasks.spawn(stop.clone().run_until_cancelled_owned(stream.run(watch)));
-        PeerLink { queue, peer, channels, stop }
+        PeerLink { queue, peer, relay: None, channels, stop }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The task that maintains the stream to one peer. It opens the stream when there is something to
-//! send, and reopens it after a failure with exponential backoff. The backoff ends early when
-//! gossip reports the peer as alive.
+//! send, and reopens it after a failure with exponential backoff. The backoff, or a connection
+//! attempt that began while the path was broken, ends early when the peer responds to probes again.
 //!
 //! Datagrams that the stream had accepted when it failed are lost. They count as sent, as with UDP.
 
@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_metrics::Counter;
+use holdline_model::NodeId;
 use holdline_rpc::RpcCredentials;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
@@ -28,6 +29,8 @@ pub(super) type PeerClient = ForwardClient<InterceptedService<Channel, RpcCreden
 /// A datagram in a peer's queue.
 pub(super) struct QueuedDatagram {
     pub(super) datagram: ForwardedDatagram,
+    /// The final receiver, if the peer is only a relay.
+    pub(super) relay_to: Option<NodeId>,
     pub(super) since: Instant,
 }
 
@@ -54,7 +57,7 @@ pub(super) struct PeerStream {
 enum StreamEnd {
     /// This node closed it.
     Stopped,
-    /// The peer's address changed.
+    /// The peer's address changed, or the path to it was repaired during the connection attempt.
     Moved,
     /// The peer or the network closed it.
     Broken(Status),
@@ -133,9 +136,16 @@ impl PeerStream {
     async fn stream(&mut self, peer: &mut watch::Receiver<ForwardPeer>) -> StreamEnd {
         let rpc = peer.borrow_and_update().rpc;
         let (batches, outgoing) = mpsc::channel(BATCHES_IN_FLIGHT);
-        let mut incoming = match self.open(rpc, outgoing).await {
-            Ok(incoming) => incoming,
-            Err(status) => return StreamEnd::Broken(status),
+        let mut incoming = tokio::select! {
+            opened = self.open(rpc, outgoing) => match opened {
+                Ok(incoming) => incoming,
+                Err(status) => return StreamEnd::Broken(status),
+            },
+            () = reported_alive(peer) => {
+                // The kernel would retransmit a lost SYN only after a second.
+                *self.channels.current.lock() = None;
+                return StreamEnd::Moved;
+            }
         };
         info!(event = "forward.opened", node = %self.route.to, %rpc, "opened the forwarding stream");
         holdline_metrics::forward_streams_total("opened").increment(1);
@@ -200,21 +210,26 @@ impl PeerStream {
                 return StreamEnd::Broken(Status::unavailable("the stream ended"));
             };
             let Some(mut next) = self.next().await else { return StreamEnd::Stopped };
-            let mut batch = DatagramBatch { route: self.route, datagrams: Vec::new() };
-            let mut bytes = 0;
+            let mut batch =
+                DatagramBatch { route: self.route, datagrams: Vec::new(), relayed: Vec::new() };
+            let (mut count, mut bytes) = (0, 0);
             loop {
-                if let Some(QueuedDatagram { datagram, .. }) = self.unless_stale(next) {
+                if let Some(QueuedDatagram { datagram, relay_to, .. }) = self.unless_stale(next) {
                     bytes += datagram.bytes.len();
-                    batch.datagrams.push(datagram);
+                    count += 1;
+                    match relay_to {
+                        Some(node) => batch.relayed.push((node, datagram)),
+                        None => batch.datagrams.push(datagram),
+                    }
                 }
-                if batch.datagrams.len() >= BATCH_DATAGRAMS || bytes >= BATCH_BYTES {
+                if count >= BATCH_DATAGRAMS || bytes >= BATCH_BYTES {
                     break;
                 }
                 let Ok(queued) = self.queue.try_recv() else { break };
                 next = queued;
             }
-            if !batch.datagrams.is_empty() {
-                self.sent.increment(batch.datagrams.len() as u64);
+            if count > 0 {
+                self.sent.increment(count as u64);
                 permit.send(batch);
             }
         }

@@ -10,6 +10,9 @@
 //! peer retransmits it. Every queue therefore drops the newest message when it is full, and nothing
 //! blocks.
 //!
+//! If the path to a node is broken, its datagrams pass through one relay ([`ForwardPeer::relay`]),
+//! which does not count as a hop. Queries are not relayed.
+//!
 //! | module | purpose |
 //! |---|---|
 //! | `wire` | message types |

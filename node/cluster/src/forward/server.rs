@@ -32,6 +32,7 @@ pub fn service(forwarder: &Forwarder) -> (ForwardService, mpsc::Receiver<Vec<For
     let (deliver, received) = mpsc::channel(options.inbox_batches.max(1));
     let counters = ForwardCounters {
         received: holdline_metrics::forward_received_total(),
+        relayed: holdline_metrics::forward_relayed_total(),
         inbox_full: dropped("inbox_full"),
         hops: dropped("hops"),
         misdirected: holdline_metrics::rpc_rejected_total("forward", "misdirected"),
@@ -66,6 +67,7 @@ pub struct Inbox {
 
 struct ForwardCounters {
     received: Counter,
+    relayed: Counter,
     inbox_full: Counter,
     hops: Counter,
     misdirected: Counter,
@@ -107,6 +109,11 @@ impl Inbox {
         while let Some(batch) = batches.message().await? {
             self.check(identity, batch.route)?;
             self.take(batch.datagrams);
+            for (node, datagram) in batch.relayed {
+                self.counters.relayed.increment(1);
+                // Always sent directly, so that no datagram can circulate. Failures are counted.
+                let _outcome = self.forwarder.enqueue(node, None, datagram);
+            }
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ fn forwarder(options: ForwardOptions) -> (Forwarder, TaskTracker, CancellationTo
 }
 
 fn set_peer(forwarder: &Forwarder, node: u64, rpc: SocketAddr, alive: bool) {
-    forwarder.set_peers(&[(NodeId(node), ForwardPeer { rpc, alive })].into());
+    forwarder.set_peers(&[(NodeId(node), ForwardPeer { rpc, alive, relay: None })].into());
 }
 
 fn local() -> SocketAddr {
@@ -112,6 +112,26 @@ fn flow() -> Flow {
 fn ingress(forwarder: &Forwarder, payload: &str) -> ForwardOutcome {
     let bytes = Bytes::copy_from_slice(payload.as_bytes());
     forwarder.ingress(NodeId(2), flow(), bytes, 0)
+}
+
+#[tokio::test]
+async fn a_relay_carries_datagrams_around_a_broken_path_without_using_up_a_hop() {
+    let (mut two, mut three) = (serve(&options(2)).await, serve(&options(3)).await);
+    let (one, ..) = forwarder(options(1));
+    let peer = |rpc, relay: Option<u64>| ForwardPeer { rpc, alive: true, relay: relay.map(NodeId) };
+    let broken = "127.0.0.1:1".parse().unwrap();
+    one.set_peers(&[(NodeId(2), peer(broken, Some(3))), (NodeId(3), peer(three.rpc, None))].into());
+    // The relay ignores its own detour, which would send the datagram back.
+    let peers = [(NodeId(1), peer(broken, None)), (NodeId(2), peer(two.rpc, Some(1)))];
+    three.forwarder.set_peers(&peers.into());
+    one.egress(NodeId(2), flow(), "far".into(), MAX_HOPS - 1);
+    one.egress(NodeId(3), flow(), "near".into(), 0);
+    let (direction, bytes) = (Direction::Egress, "far".into());
+    assert_eq!(
+        two.next().await,
+        [ForwardedDatagram { direction, flow: flow(), bytes, hops: MAX_HOPS }]
+    );
+    assert_eq!(three.payloads(1).await, ["near"]);
 }
 
 #[tokio::test]
@@ -312,7 +332,9 @@ async fn a_query_to_all_nodes_includes_this_one_and_names_those_without_a_respon
     let _servers = [&one, &two.forwarder, &four.forwarder].map(serve_queries);
     let peers = [(2, two.rpc), (3, silent.local_addr().unwrap()), (4, four.rpc)];
     one.set_peers(
-        &peers.map(|(node, rpc)| (NodeId(node), ForwardPeer { rpc, alive: true })).into(),
+        &peers
+            .map(|(node, rpc)| (NodeId(node), ForwardPeer { rpc, alive: true, relay: None }))
+            .into(),
     );
     let deadline = |node| tokio::time::sleep(if node == NodeId(3) { LIMIT / 100 } else { LIMIT });
     let all = one.query_all((1..=5).map(NodeId), &Divide(6), deadline);

@@ -31,6 +31,8 @@ pub struct ForwardedDatagram {
 pub struct DatagramBatch {
     pub route: SenderAndReceiver,
     pub datagrams: Vec<ForwardedDatagram>,
+    /// Datagrams that the receiver passes on, each to a node that the sender cannot reach.
+    pub relayed: Vec<(NodeId, ForwardedDatagram)>,
 }
 
 /// The addressing of a message.

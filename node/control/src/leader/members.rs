@@ -20,9 +20,10 @@ impl LeaderLoop {
         if self.config.cluster.auto_promote {
             self.promote(&status, &nodes, logged);
         }
-        if let Some(node) =
-            better_leader(self.me, &nodes, &status, &self.config.cluster.leader_pops, &self.plan)
-        {
+        let mut candidates = nodes;
+        candidates.retain(|it| self.raft.is_well_connected(it.node));
+        let pops = &self.config.cluster.leader_pops;
+        if let Some(node) = better_leader(self.me, &candidates, &status, pops, &self.plan) {
             self.transfer_leadership(node);
         }
     }

@@ -26,6 +26,8 @@ struct Cell {
     base: Instant,
     /// The expiry, in nanoseconds since `base`. 0 before the first grant.
     until: AtomicU64,
+    /// Until when this node may hold its addresses without a lease, like `until`.
+    hold_until: AtomicU64,
     /// The clock offsets at the time of the last granted request.
     boot_ahead: AtomicI64,
     wall_ahead: AtomicI64,
@@ -43,6 +45,7 @@ impl Lease {
             cell: Arc::new(Cell {
                 base: clock::now(),
                 until: AtomicU64::new(0),
+                hold_until: AtomicU64::new(0),
                 boot_ahead: AtomicI64::new(0),
                 wall_ahead: AtomicI64::new(0),
                 safe: AtomicBool::new(false),
@@ -60,6 +63,23 @@ impl Lease {
             return true;
         }
         self.nanos(now) < until && !ClockOffsets::read().shows_a_gap_since(self.granted())
+    }
+
+    /// Returns whether no other node can have been given this node's addresses at `now`. This
+    /// outlasts the lease during an election, but does not permit acting on calls.
+    #[must_use]
+    pub fn may_hold_addresses(&self, now: Instant) -> bool {
+        self.is_valid(now)
+            || (self.nanos(now) < self.cell.hold_until.load(Ordering::Acquire)
+                && !ClockOffsets::read().shows_a_gap_since(self.granted()))
+    }
+
+    /// Extends the hold on the addresses, unless it has ended. They may have moved then, and only a
+    /// new lease shows that this node knows where.
+    pub(crate) fn hold_addresses(&self, until: Instant, now: Instant) {
+        if self.may_hold_addresses(now) {
+            self.cell.hold_until.fetch_max(self.nanos(until), Ordering::AcqRel);
+        }
     }
 
     /// Returns when the lease ends or ended, or `None` if none was ever granted.
@@ -108,6 +128,7 @@ impl Lease {
         let until = self.nanos(until);
         if at_request.shows_a_gap_since(self.granted()) {
             self.cell.until.store(until, Ordering::Release);
+            self.cell.hold_until.store(0, Ordering::Release);
         } else {
             self.cell.until.fetch_max(until, Ordering::AcqRel);
         }
@@ -143,6 +164,19 @@ mod tests {
         assert!(lease.is_valid(end - Duration::from_nanos(1)));
         assert!(!lease.is_valid(end));
         assert_eq!(lease.valid_until(), Some(end));
+    }
+
+    #[test]
+    fn a_hold_on_the_addresses_outlasts_the_lease_but_is_never_revived() {
+        let lease = Lease::new(PendingSyncs::default());
+        let start = clock::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        lease.extend(at(300), ClockOffsets::read());
+        lease.hold_addresses(at(500), at(299));
+        lease.hold_addresses(at(700), at(499));
+        assert!(lease.may_hold_addresses(at(699)) && !lease.is_valid(at(300)));
+        lease.hold_addresses(at(900), at(700));
+        assert!(!lease.may_hold_addresses(at(700)));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The leader's failure detector. The RPC server and the probes record contacts here, and `verdict`
 //! classifies them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -30,6 +30,11 @@ struct DetectorState {
     leading: Option<(u64, Instant)>,
     /// One entry for each other member.
     nodes: BTreeMap<NodeId, Contact>,
+    /// The voters, possibly including this node.
+    voters: BTreeSet<NodeId>,
+    /// The last time at which a quorum of voters may have regarded this leader as absent. Nodes
+    /// keep their addresses for a lease from then.
+    absent_at: Option<Instant>,
     /// The index that a node must apply before it gets a lease. It covers all entries of earlier
     /// terms.
     floor: Option<u64>,
@@ -105,6 +110,10 @@ impl FailureDetector {
         state.nodes = others.map(|n| (n, known.get(&n).copied().unwrap_or_default())).collect();
     }
 
+    pub(crate) fn set_voters(&self, voters: &BTreeSet<NodeId>) {
+        self.state.lock().voters.clone_from(voters);
+    }
+
     /// Records that this node is not the leader.
     pub(crate) fn follow(&self) {
         let mut state = self.state.lock();
@@ -128,6 +137,9 @@ impl FailureDetector {
         now: Instant,
     ) -> bool {
         let mut state = self.state.lock();
+        if state.is_quorum_silent(&self.rules, now) {
+            state.absent_at = Some(now);
+        }
         let may = state.may_hold(node, applied);
         let keeps_up = applied >= state.committed.due(now, self.rules.applies_within());
         let is_fit = keeps_up && report.declined.is_none() && !state.exclusion.denies(node);
@@ -277,9 +289,13 @@ impl FailureDetector {
         let Some((_, since)) = state.leading else {
             return Contacts { leader_since: None, nodes: BTreeMap::new() };
         };
+        let was_absent = state.absent_at.is_some_and(|at| now < at + self.rules.dead_after());
         let classify = |contact: &Contact| NodeContact {
             contact: *contact,
-            verdict: verdict(&self.rules, since, contact, now),
+            verdict: match verdict(&self.rules, since, contact, now) {
+                Liveness::Dead if was_absent => Liveness::Suspect,
+                verdict => verdict,
+            },
         };
         let nodes = state.nodes.iter().map(|(node, contact)| (*node, classify(contact))).collect();
         Contacts { leader_since: Some(since), nodes }
@@ -287,6 +303,15 @@ impl FailureDetector {
 }
 
 impl DetectorState {
+    /// Returns whether a majority of the voters has sent no lease request for half a lease.
+    fn is_quorum_silent(&self, rules: &LeaseTimes, now: Instant) -> bool {
+        let Some((_, since)) = self.leading else { return false };
+        let contacts = self.voters.iter().filter_map(|voter| self.nodes.get(voter));
+        let silent =
+            contacts.filter(|it| now >= it.last_request.unwrap_or(since) + rules.suspect_after());
+        silent.count() * 2 > self.voters.len()
+    }
+
     /// Returns whether the node is not fenced and has applied every move of its slots.
     fn may_hold(&self, node: NodeId, applied: Option<u64>) -> bool {
         let fence = self.fences.get(&node).copied().unwrap_or_default();

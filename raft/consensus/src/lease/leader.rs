@@ -75,6 +75,7 @@ fn record(
         let me = peers.node();
         let others = leadership.members.keys().copied().filter(|node| *node != me);
         failure_detector.lead(leadership.term, clock::now(), observer.last_log(), others);
+        failure_detector.set_voters(&leadership.voters);
         peers.followers().lead(me, &leadership.voters);
     } else {
         failure_detector.follow();

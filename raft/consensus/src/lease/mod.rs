@@ -24,6 +24,19 @@
 //! applied everything that the leader's log then held, including the moves. Planned moves fence a
 //! live node in the same way. The same rules apply to the leader itself.
 //!
+//! # Addresses outlast the lease during an election
+//!
+//! A node keeps its addresses until `s + lease` if a quorum of voters, probed at `s` or later, has
+//! had no contact with a leader for half a lease (`reachability`).
+//! - A leader that is elected after `s` declares no node dead before `s + lease + margin`. One that
+//!   was elected just before is known to its voters within the margin.
+//! - Any other leader has then had no request from a majority for half a lease. When that silence
+//!   ends, it waits `lease + margin` again before it declares a node dead.
+//!
+//! Until the voters can confirm that, it suffices that they know no later term: the addresses are
+//! then kept for an unshortened `lease` from the last granted request. A node that is cut off gets
+//! neither confirmation, and releases its addresses within `lease` of that request.
+//!
 //! # Other conditions
 //!
 //! A node with an [`Impairment`] gets no lease, and becomes [`Liveness::Stuck`] when its last one

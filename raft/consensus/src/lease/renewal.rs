@@ -18,6 +18,7 @@ use crate::lease::{FailureDetector, Lease};
 use crate::network::exchange::ExchangePool;
 use crate::network::peers::{Lane, Peers};
 use crate::proposal::ProposalCount;
+use crate::reachability::Grant;
 use crate::round_trips::LatestRoundTrips;
 use crate::time::TimeReport;
 use crate::wire::{
@@ -36,10 +37,17 @@ pub(crate) async fn renew(
 ) {
     let tuning = peers.tuning().clone();
     let mut streams: HashMap<SocketAddr, LeaseStream> = HashMap::new();
+    let mut known_term = None;
     loop {
         let began = tokio::time::Instant::now();
         let mut pause = tuning.lease_renew;
         let leader = leadership.borrow_and_update().clone();
+        if leader.leader.is_some() && known_term.replace(leader.term) != Some(leader.term) {
+            peers.reachability().leader_seen(clock::now());
+        }
+        if let Some(acked) = observer.quorum_acked() {
+            peers.reachability().leader_seen(acked);
+        }
         let settled = tokio::select! {
             settled = settle(&lease, &peers, &leader) => settled,
             () = cancel.cancelled() => return,
@@ -49,7 +57,7 @@ pub(crate) async fn renew(
         } else if leader.is_me {
             // A single node cannot decline, because no other node could take over its slots.
             if !lease.is_declined() || leader.members.len() == 1 {
-                own(&lease, &peers, &observer, &failure_detector);
+                own(&lease, &peers, &observer, &failure_detector, leader.term);
                 let left = lease.valid_until().map(|end| end.duration_since(clock::now()));
                 pause = until_next_extension(pause, left.unwrap_or_default());
             }
@@ -62,10 +70,12 @@ pub(crate) async fn renew(
                 proposed: proposed.take(),
                 round_trip_us: micros(stream.round_trip.best().unwrap_or_default()),
             };
-            let pending =
-                request_lease(stream, &lease, &peers, &failure_detector, (node, address), request);
+            let to = (leader.term, node, address);
+            let pending = request_lease(stream, &lease, &peers, &failure_detector, to, request);
             tokio::select! {
                 granted = pending => pause = until_next(pause, granted),
+                // The lease would run out while a request to the former leader times out.
+                Ok(()) = new_term(leadership.clone(), leader.term) => continue,
                 () = cancel.cancelled() => return,
             }
         }
@@ -77,10 +87,19 @@ pub(crate) async fn renew(
     }
 }
 
+async fn new_term(
+    mut leadership: watch::Receiver<Leadership>,
+    term: u64,
+) -> Result<(), watch::error::RecvError> {
+    leadership.wait_for(|seen| seen.term != term).await.map(drop)
+}
+
 /// Returns the delay until the next request. A leader configured with shorter leases would consider
-/// this node silent if it kept its own renewal interval.
+/// this node silent if it kept its own renewal interval. A request that is not granted is repeated
+/// early: after a leadership transfer or a planned slot move, the node only has to apply one entry,
+/// and can then renew its lease before it expires.
 fn until_next(renew: Duration, granted: Option<Duration>) -> Duration {
-    granted.map_or(renew, |time| renew.min(time * 3 / 8))
+    granted.map_or(renew / 4, |time| renew.min(time * 3 / 8))
 }
 
 /// Returns the delay until the leader next extends its own lease, which shrinks with the time
@@ -117,13 +136,23 @@ async fn settle(lease: &Lease, peers: &Peers, leadership: &Leadership) -> bool {
 /// Extends the leader's own lease for as long as openraft lets it lead without a new quorum
 /// acknowledgement. Like a follower, the leader must have applied all slot moves and must keep up
 /// with the commit index.
-fn own(lease: &Lease, peers: &Peers, observer: &RaftObserver, failure_detector: &FailureDetector) {
+fn own(
+    lease: &Lease,
+    peers: &Peers,
+    observer: &RaftObserver,
+    failure_detector: &FailureDetector,
+    term: u64,
+) {
     let awake = peers.time().awake_since();
     let ahead = ClockOffsets::read();
     let may = failure_detector.may_lead(peers.node(), observer.applied(), clock::now());
     if let Some(acked) = observer.quorum_acked().filter(|acked| may && *acked >= awake) {
         lease.extend(acked + peers.tuning().election_max, ahead);
         lease.set_safe(true);
+        let full_lease = peers.tuning().lease;
+        // No later leader acts before then, so the addresses stay through a leadership transfer.
+        lease.hold_addresses(acked + full_lease, clock::now());
+        peers.reachability().granted(Grant { term, requested: acked, full_lease });
     }
 }
 
@@ -148,7 +177,7 @@ async fn request_lease(
     lease: &Lease,
     peers: &Peers,
     failure_detector: &FailureDetector,
-    (node, address): (NodeId, SocketAddr),
+    (term, node, address): (u64, NodeId, SocketAddr),
     request: LeaseRenewal,
 ) -> Option<Duration> {
     if peers.is_cut(node) {
@@ -163,7 +192,8 @@ async fn request_lease(
     let pending = stream.pool.call(request, open);
     let mut granted = None;
     let outcome = match timeout(limit, pending).await {
-        Ok(Ok(RenewalResponse { lease: response, impairments })) => {
+        Ok(Ok(RenewalResponse { lease: response, full_lease, impairments })) => {
+            peers.reachability().leader_seen(sent);
             if impairments.contains_key(&peers.node()) {
                 lease.set_safe(false);
             }
@@ -173,6 +203,7 @@ async fn request_lease(
                     stream.round_trip.took(clock::now().saturating_duration_since(sent));
                     lease.extend(sent + time, ahead);
                     lease.set_safe(safe);
+                    peers.reachability().granted(Grant { term, requested: sent, full_lease });
                     granted = Some(time);
                     "granted"
                 }

@@ -17,4 +17,4 @@
 mod follow;
 mod lead;
 
-pub(crate) use lead::{admit, ready};
+pub(crate) use lead::{CAUGHT_UP, admit, ready};

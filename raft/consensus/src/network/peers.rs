@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use holdline_model::{GroupId, NodeId};
 use holdline_rpc::{ActiveFormat, Connect, RpcCredentials};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -24,6 +24,7 @@ use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
 use crate::network::paths::Paths;
 use crate::options::{RaftOptions, RaftTuning};
+use crate::reachability::Reachability;
 use crate::time::{ClusterTime, TimeReport};
 use crate::wire::service::join_rpc_client::JoinRpcClient;
 use crate::wire::service::raft_client::RaftClient;
@@ -77,6 +78,7 @@ struct PeersShared {
     followers: Followers,
     horizon: LocalHorizon,
     paths: Paths,
+    reachability: Mutex<Reachability>,
     /// One pool for each member.
     proposals: Mutex<HashMap<SocketAddr, ExchangePool<Propose, ProposeResponse>>>,
     #[cfg(test)]
@@ -107,6 +109,11 @@ impl Peers {
             followers: Followers::default(),
             horizon: LocalHorizon::default(),
             paths: Paths::new(options.tuning.lease_request_timeout / 2),
+            reachability: Mutex::new(Reachability::new(
+                options.node,
+                &options.tuning,
+                clock::now(),
+            )),
             proposals: Mutex::default(),
             #[cfg(test)]
             cut: Mutex::default(),
@@ -137,6 +144,11 @@ impl Peers {
 
     pub(crate) fn paths(&self) -> &Paths {
         &self.shared.paths
+    }
+
+    /// Do not hold the guard across an await.
+    pub(crate) fn reachability(&self) -> MutexGuard<'_, Reachability> {
+        self.shared.reachability.lock()
     }
 
     pub(crate) fn followers(&self) -> &Followers {

@@ -320,6 +320,12 @@ impl Cluster {
         }
     }
 
+    /// Breaks the path between two nodes in both directions.
+    pub(super) fn break_path(&self, one: NodeId, other: NodeId) {
+        self.handle(one).shared.peers.cut(other, true);
+        self.handle(other).shared.peers.cut(one, true);
+    }
+
     /// Waits until a node has applied this call.
     pub(super) async fn has_call(&self, id: NodeId, number: u64) {
         let state = self.handle(id).state();

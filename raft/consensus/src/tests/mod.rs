@@ -7,6 +7,7 @@
 mod access;
 mod calls;
 mod cluster;
+mod connectivity;
 mod founding;
 mod late;
 mod latency;

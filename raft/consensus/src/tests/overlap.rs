@@ -212,6 +212,27 @@ fn verdicts_follow_silence_and_probes() {
     assert_eq!(classify(probe(250, ProbeOutcome::Responded), 2_100), Liveness::Dead);
 }
 
+/// Both followers may have concluded that there is an election, and kept their addresses.
+#[test]
+fn a_leader_that_a_quorum_could_not_reach_waits_a_whole_lease_again() {
+    let base = clock::now();
+    let at = |ms: u64| base + Duration::from_millis(ms);
+    let directory = tempfile::tempdir().unwrap();
+    let kept = NumberFile::new(directory.path(), "LEASE");
+    let detector =
+        FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap());
+    let (me, other) = (NodeId(NODE.0 + 1), NodeId(NODE.0 + 2));
+    detector.lead(3, at(0), None, [NODE, other].into_iter());
+    detector.set_voters(&[me, NODE, other].into());
+    detector.nodes_to_probe(at(150));
+    detector.probed(NODE, at(150), ProbeOutcome::Failed);
+    for ms in [1_000, 1_100, 1_200, 1_300] {
+        detector.on_lease_request(other, None, SelfReport::default(), at(ms));
+    }
+    let classify = |ms| detector.contacts(at(ms)).nodes[&NODE].verdict;
+    assert_eq!((classify(1_349), classify(1_350)), (Liveness::Suspect, Liveness::Dead));
+}
+
 #[test]
 fn a_new_leader_waits_a_whole_lease() {
     let base = clock::now();

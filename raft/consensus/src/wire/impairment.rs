@@ -61,3 +61,14 @@ pub(crate) struct SelfReport {
     /// The members that receive this node's small messages, but not its large ones.
     pub(crate) black_holes: BTreeSet<NodeId>,
 }
+
+/// A node's view of the network. It is the response to a path probe.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PeerReport {
+    /// The members that do not respond to the node's probes.
+    pub(crate) unreachable: BTreeSet<NodeId>,
+    /// The highest term that the node has seen.
+    pub(crate) term: u64,
+    /// Whether the node has had no contact with a leader for half a lease.
+    pub(crate) is_leaderless: bool,
+}

@@ -20,7 +20,7 @@ use crate::types::{self, TypeConfig};
 
 pub use change::{ChangeError, ChangedMembership, MemberChange};
 pub use impairment::Impairment;
-pub(crate) use impairment::SelfReport;
+pub(crate) use impairment::{PeerReport, SelfReport};
 pub use join::InitError;
 pub(crate) use join::{
     GreetingResponse, Holding, Invitation, InvitationResponse, JoinGreeting, JoinRequest,
@@ -50,7 +50,7 @@ pub(crate) type LeaseRequest = Envelope<LeaseRenewal>;
 pub(crate) type Probe = Envelope<()>;
 /// The body is padding.
 pub(crate) type PathProbe = Envelope<Bytes>;
-pub(crate) type PathProbeResponse = ();
+pub(crate) type PathProbeResponse = PeerReport;
 pub(crate) type MembershipRequest = Envelope<MemberChange>;
 pub(crate) type MembershipResponse = Result<ChangedMembership, ChangeError>;
 pub(crate) type CdrRequest = Envelope<CdrRange>;
@@ -136,6 +136,8 @@ pub(crate) struct LeaseRenewal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RenewalResponse {
     pub(crate) lease: LeaseResponse,
+    /// The leader's lease duration, before it is shortened for this grant.
+    pub(crate) full_lease: Duration,
     /// All impaired members. They are sent here because this message is small enough to arrive when
     /// gossip does not.
     pub(crate) impairments: BTreeMap<NodeId, Impairment>,

@@ -1,0 +1,82 @@
+//! Broken paths, isolation and elections between real nodes.
+
+use super::calls;
+use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use crate::{Detours, Liveness, clock};
+
+/// Returns a cluster in which every node has a lease.
+async fn leased(size: u64) -> Cluster {
+    let cluster = Cluster::formed(Kind::Memory, size, slow_tuning()).await;
+    all_have_leases(&cluster).await;
+    cluster
+}
+
+async fn all_have_leases(cluster: &Cluster) {
+    let has_lease = |id| cluster.handle(id).lease().is_valid(clock::now());
+    eventually("all leases", || cluster.running().into_iter().all(has_lease).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leadership_leaves_a_broken_path_and_both_ends_commit_again() {
+    for size in [3, 5] {
+        let cluster = leased(size).await;
+        let (old, far) = (cluster.leader().await, cluster.follower().await);
+        cluster.break_path(old, far);
+        let new = cluster.leader_of_the_others(old).await;
+        assert_ne!(new, far);
+        for (number, end) in [(1, old), (2, far)] {
+            cluster.handle(end).propose(&calls::admit(number)).await.unwrap();
+        }
+        all_have_leases(&cluster).await;
+        let relay = cluster.running().into_iter().find(|id| ![old, far].contains(id));
+        assert_eq!(*cluster.handle(far).detours().borrow(), Detours::from([(old, relay)]));
+        assert!(!cluster.handle(new).is_well_connected(old), "a preference could move it back");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn survivors_hold_their_addresses_through_an_election() {
+    let mut cluster = leased(3).await;
+    let old = cluster.leader().await;
+    cluster.kill(old);
+    let survivors: Vec<_> = cluster.running().into_iter().map(|id| cluster.handle(id)).collect();
+    let mut expired = false;
+    eventually("leases from a new leader", || {
+        let now = clock::now();
+        assert!(survivors.iter().all(|it| it.lease().may_hold_addresses(now) && !it.is_cut_off()));
+        let have_leases = survivors.iter().all(|it| it.lease().is_valid(now));
+        expired |= !have_leases;
+        (expired && have_leases).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_the_leader_cannot_reach_releases_its_addresses_before_it_is_dead() {
+    for is_isolated in [true, false] {
+        let cluster = leased(3).await;
+        let (leader, far) = (cluster.leader().await, cluster.follower().await);
+        match is_isolated {
+            true => cluster.isolate(far, true),
+            false => cluster.break_path(leader, far),
+        }
+        let verdict = || cluster.handle(leader).contacts().nodes.get(&far).map(|it| it.verdict);
+        eventually("the verdict", || (verdict() == Some(Liveness::Dead)).then_some(())).await;
+        assert!(!cluster.handle(far).lease().may_hold_addresses(clock::now()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_isolated_leader_is_cut_off_until_it_returns() {
+    let cluster = leased(3).await;
+    let old = cluster.leader().await;
+    for is_cut in [true, false] {
+        cluster.isolate(old, is_cut);
+        eventually("the change", || {
+            let mut others = cluster.running().into_iter().filter(|id| *id != old);
+            assert!(!others.any(|id| cluster.handle(id).is_cut_off()));
+            (cluster.handle(old).is_cut_off() == is_cut).then_some(())
+        })
+        .await;
+    }
+}
