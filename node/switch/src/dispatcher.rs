@@ -1,8 +1,9 @@
 //! Receives messages from the sockets and from other nodes, parses each once, and passes it to the
 //! shard or node that owns its slot.
 //!
-//! The dispatcher keeps no call state and sends no responses. A datagram is dropped and counted if
-//! its slot's owner is unreachable or its shard's queue is full, and the peer retransmits it.
+//! The dispatcher keeps no call state, and responds only while the node is cut off (`cut_off`). A
+//! datagram is dropped and counted if its slot's owner is unreachable or its shard's queue is full,
+//! and the peer retransmits it.
 //!
 //! A message from a connection is not retransmitted, so it waits here if its shard's queue is full.
 //! Until it is delivered, nothing more is read from connections or other nodes, and TCP flow
@@ -19,15 +20,20 @@ use holdline_call::Input;
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder};
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{CallIdentifier, Flow, NodeId, Transport};
+use holdline_raft::{Lease, RaftHandle};
 use holdline_routing::ProbeId;
-use holdline_sip::message::{Message, Method, ParseErrorKind, quoted_invite};
+use holdline_sip::message::{
+    HeaderName, Message, Method, ParseErrorKind, ReceivedRequest, quoted_invite,
+};
 use holdline_transport::{Datagram, Packet, StreamEvents, UnsentMessage};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::active_config::ActiveConfig;
 use crate::backpressure::BackpressureQueue;
+use crate::cut_off::{InviteAction, RecentInvites, Service};
 use crate::destination::{self, Destination};
 use crate::egress::Egress;
 use crate::protect::Protection;
@@ -51,6 +57,9 @@ pub(crate) struct Dispatcher {
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// Inputs that are waiting for capacity in a shard's queue.
     pub(crate) backlog: BackpressureQueue,
+    pub(crate) raft: RaftHandle,
+    pub(crate) lease: Lease,
+    pub(crate) invites: Mutex<RecentInvites>,
 }
 
 /// The dispatcher's inputs.
@@ -214,6 +223,11 @@ impl Dispatcher {
         let slot = match destination::find(&message, flow.local, table, key) {
             Destination::Slot(slot) => slot,
             Destination::Anywhere => {
+                let is_ping = hops == 0 && is_initial(&message, &Method::Options);
+                if is_ping && self.is_cut_off(table, flow) {
+                    self.reject(&ReceivedRequest { flow, message });
+                    return;
+                }
                 self.stateless(table, flow, message, hops);
                 return;
             }
@@ -233,7 +247,17 @@ impl Dispatcher {
         if hops == 0 {
             self.egress.unanswered.track(self.egress.uptime(), flow, &message);
         }
-        match table.ownership(slot).map(|ownership| ownership.owner) {
+        let owner = table.ownership(slot).map(|ownership| ownership.owner);
+        if hops == 0 && is_initial(&message, &Method::Invite) {
+            let service = self.service(table, flow, owner);
+            let action = self.invites.lock().decide(self.egress.uptime(), &message, service);
+            match action {
+                InviteAction::Pass => {}
+                InviteAction::Drop => return dropped("no_lease"),
+                InviteAction::Reject => return self.reject(&ReceivedRequest { flow, message }),
+            }
+        }
+        match owner {
             Some(owner) if owner == self.me => {
                 let shard = shard_of(slot, self.shards.len());
                 self.to_shard(shard, Input::Sip { flow, message, slot });
@@ -250,6 +274,32 @@ impl Dispatcher {
             }
             None => dropped("unknown_slot"),
         }
+    }
+
+    /// Returns what this node can do for a new call in a slot of `owner`.
+    fn service(&self, table: &SlotTable, flow: Flow, owner: Option<NodeId>) -> Service {
+        if self.lease.is_valid(self.protection.clock.monotonic()) {
+            Service::Available
+        } else if self.is_cut_off(table, flow) {
+            Service::CutOff
+        } else if owner == Some(self.me) {
+            Service::Suspended
+        } else {
+            Service::Available
+        }
+    }
+
+    /// Returns whether new requests on this flow must get 503. At an address that can move, another
+    /// node may be serving them.
+    fn is_cut_off(&self, table: &SlotTable, flow: Flow) -> bool {
+        table.is_fixed(flow.local) && self.raft.is_cut_off()
+    }
+
+    /// Responds with 503. Retry-After is short, because peers avoid this node for that long.
+    fn reject(&self, request: &ReceivedRequest) {
+        holdline_metrics::sip_requests_rejected_total("no_quorum").increment(1);
+        let response = request.stateless_response(503, "").header(HeaderName::RetryAfter, "1");
+        self.egress.send(request.reply_flow(), response.finish(), 0);
     }
 
     /// Delivers a message that belongs to no call. Any slot will do, preferably a local one. A node
@@ -273,9 +323,7 @@ impl Dispatcher {
     /// certificate, which only this node can see.
     fn is_authenticated_here(&self, message: &Message, flow: Flow) -> bool {
         flow.transport.is_secure()
-            && *message.method() == Method::Invite
-            && message.is_request()
-            && message.to().tag.is_none()
+            && is_initial(message, &Method::Invite)
             && self.config.borrow().knows_certificates()
             && self.egress.ports.identities(&flow).is_some()
     }
@@ -297,4 +345,9 @@ impl Dispatcher {
             dropped("shard_queue_full");
         }
     }
+}
+
+/// Returns whether a message is an out-of-dialog request with this method.
+fn is_initial(message: &Message, method: &Method) -> bool {
+    message.is_request() && message.method() == method && message.to().tag.is_none()
 }

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `start` | creates the components and starts their tasks: see [`Switch`] | none |
 //! | `dispatcher` | parses each message once and passes it to a shard or to the slot's owner | one |
+//! | `cut_off` | decides which INVITEs get 503 from a node without a quorum | none |
 //! | [`protect`] | per-source rate limits, bans, overload control and the disk guard | four |
 //! | [`shard`] | runs one [`holdline_call::CallEngine`] and executes its outputs | one each |
 //! | [`directory`] | reads users and bindings for the engines | none |
@@ -24,13 +25,14 @@
 //! All queues are bounded. An excess datagram is dropped and counted, and the peer retransmits it.
 //! A message from a connection waits instead (`backpressure`).
 //!
-//! Invariant: without a valid lease, nothing is sent and no virtual IP is bound.
+//! Invariant: without a valid lease, no shard sends or proposes anything.
 
 pub mod active_config;
 mod backpressure;
 mod call_span;
 mod catch_up;
 pub mod clock;
+mod cut_off;
 mod deferred_sends;
 mod destination;
 pub mod directory;

@@ -7,7 +7,8 @@
 //! state may already contain later entries, but none of them affects those calls, because only this
 //! node may change them now.
 //!
-//! Invariant: an address that another node could take is not requested without a valid lease.
+//! Invariant: an address that another node could take is requested only with a valid lease, or
+//! during the election that follows it ([`Lease::may_hold_addresses`]).
 //!
 //! Invariant: a shard receives the recorded outages and the lost addresses before the calls that
 //! they affect.
@@ -363,10 +364,11 @@ impl SlotReconciler {
         }
     }
 
-    /// Requests this node's addresses while it holds its lease, and otherwise only those that no
-    /// other node can take. Returns the requested addresses.
+    /// Requests this node's addresses while no leader can have moved them, and otherwise only those
+    /// that no other node can take. Returns the requested addresses.
     fn follow_lease(&self) -> BTreeSet<SocketAddr> {
-        let may = self.progress.borrow().is_live && self.lease.is_valid(self.clock.monotonic());
+        let (is_live, now) = (self.progress.borrow().is_live, self.clock.monotonic());
+        let may = is_live && self.lease.may_hold_addresses(now);
         let wanted =
             if may { self.table.load().addresses_of(self.me) } else { self.fixed_addresses() };
         if may || !wanted.is_empty() || !self.is_lease_recent() {
@@ -376,13 +378,16 @@ impl SlotReconciler {
         }
         let missing = wanted.difference(&self.virtual_ips.held().borrow()).count();
         let elsewhere = self.virtual_ips.conflicts().len();
-        let now = self.clock.monotonic();
         self.progress.send_if_modified(|progress| progress.set_addresses(missing, elsewhere, now));
         let totals = self.state.registrar_totals();
         let count = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
         holdline_metrics::registrar_users().set(count(totals.users));
         holdline_metrics::registrar_bindings().set(count(totals.bindings));
-        holdline_metrics::lease_held().set(if may { 1.0 } else { 0.0 });
+        holdline_metrics::lease_held().set(if is_live && self.lease.is_valid(now) {
+            1.0
+        } else {
+            0.0
+        });
         wanted
     }
 
@@ -394,9 +399,8 @@ impl SlotReconciler {
         fixed
     }
 
-    /// Returns whether the lease expired only recently, as it does on every node when the leader
-    /// dies. Connections stay open during that time, because peers behind a NAT are unreachable
-    /// without them.
+    /// Returns whether the lease expired only recently. Connections stay open during that time,
+    /// because the lease may return, and peers behind a NAT are unreachable without them.
     fn is_lease_recent(&self) -> bool {
         let ended = self.lease.valid_until();
         let gone = ended.map(|end| self.clock.monotonic().saturating_duration_since(end));

@@ -20,6 +20,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::active_config::ActiveConfig;
 use crate::backpressure::BackpressureQueue;
+use crate::cut_off::RecentInvites;
 use crate::deferred_sends::DeferredSends;
 use crate::directory::StateDirectory;
 use crate::dispatcher::{self, Dispatcher, Sources};
@@ -75,6 +76,9 @@ pub struct Switch {
     pub fill: Option<watch::Receiver<DiskFill>>,
     pub progress: watch::Receiver<OwnershipProgress>,
     pub trunks: watch::Receiver<Arc<TrunksView>>,
+    raft: RaftHandle,
+    /// Whether this node has run in the cluster before.
+    is_restart: bool,
     egress: Egress,
     to_trunks: TrunkSender,
     /// Each shard's number of active calls.
@@ -103,6 +107,8 @@ impl Switch {
         let channels = TrunkChannels::new();
         let switch = Self {
             config: parts.config.clone(),
+            raft: parts.raft.clone(),
+            is_restart: parts.raft.state().node(runtime.config.node.id).is_some(),
             egress: start_egress(runtime, parts),
             calls: shards.iter().map(|_| Arc::default()).collect(),
             shards,
@@ -137,6 +143,9 @@ impl Switch {
             to_trunks: self.to_trunks.clone(),
             config: self.config.clone(),
             backlog: BackpressureQueue::default(),
+            raft: self.raft.clone(),
+            lease: self.raft.lease(),
+            invites: RecentInvites::new(self.egress.uptime(), self.is_restart).into(),
         };
         runtime.tasks.spawn(dispatcher::run(dispatcher, sources, runtime.halt.clone()));
     }
