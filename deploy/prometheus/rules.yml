@@ -45,6 +45,14 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
           description: "Run `holdline status`. If the node is up, check the API token and the CA certificate of the scrape job."
+      # A member that is down is unreachable for all others. Only a broken path makes their counts differ.
+      - alert: HoldlinePathBroken
+        expr: max by (cluster) (holdline_members_unreachable) > min by (cluster) (holdline_members_unreachable)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Running nodes of cluster {{ $labels.cluster }} cannot reach each other."
+          description: "One more failure can cost the quorum. The log event peer.unreachable names the nodes: check the network between them."
       # Remove this alert and the next if the cluster sends its alarms to the same Alertmanager, to avoid duplicate pages.
       - alert: HoldlineAlarm
         expr: max by (cluster, kind, severity) (holdline_alarms_active) > 0

@@ -88,6 +88,10 @@ tests:
         values: 1x20 0x30
       - series: 'holdline_trunk_state{job="holdline",cluster="c",instance="1",trunk="a",state="down"}'
         values: 0x20 1x30
+      - series: 'holdline_members_unreachable{job="holdline",cluster="c",instance="1"}'
+        values: 1x50
+      - series: 'holdline_members_unreachable{job="holdline",cluster="c",instance="2"}'
+        values: 1x20 2x30
       - series: 'holdline_alarm_events_pending{job="holdline",cluster="c",instance="1"}'
         values: 0x18 1x32
       - series: 'holdline_calls_lost_total{job="holdline",cluster="c",instance="1"}'
@@ -120,6 +124,7 @@ tests:
           - {labels: '{alertname="HoldlineAlarm"}', value: 1}
           - {labels: '{alertname="HoldlineTrunkDown"}', value: 1}
           - {labels: '{alertname="HoldlineNotificationsStuck"}', value: 1}
+          - {labels: '{alertname="HoldlinePathBroken"}', value: 1}
           - {labels: '{alertname="HoldlineCallsLost"}', value: 1}
           - {labels: '{alertname="HoldlineLeaderFlapping"}', value: 1}
           - {labels: '{alertname="HoldlineCommitsSlow"}', value: 1}

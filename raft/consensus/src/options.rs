@@ -181,7 +181,8 @@ pub struct RaftTuning {
     pub leader_affinity_delay: Duration,
     /// The timeout for connecting to a node.
     pub connect_timeout: Duration,
-    /// The interval between HTTP/2 keepalive pings.
+    /// The interval between HTTP/2 keepalive pings. With their timeout, it bounds how long a
+    /// connection stays in TCP's retransmission backoff after a short partition.
     pub keepalive_interval: Duration,
     /// How long to wait for the response to a keepalive ping before closing the connection.
     pub keepalive_timeout: Duration,
@@ -219,7 +220,7 @@ impl Default for RaftTuning {
             leader_affinity_min_rtt: Duration::from_millis(5),
             leader_affinity_delay: Duration::from_secs(10),
             connect_timeout: Duration::from_millis(200),
-            keepalive_interval: Duration::from_secs(1),
+            keepalive_interval: Duration::from_millis(500),
             keepalive_timeout: Duration::from_secs(1),
             reconnect: Duration::from_millis(30),
         }

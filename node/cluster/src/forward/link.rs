@@ -95,7 +95,7 @@ impl PeerChannels {
             .expect("a socket address is a valid URI authority")
             .connect_timeout(self.options.connect_timeout)
             .tcp_nodelay(true)
-            .http2_keep_alive_interval(self.options.keepalive)
+            .http2_keep_alive_interval(self.options.keepalive / 2)
             .keep_alive_timeout(self.options.keepalive)
             .keep_alive_while_idle(true);
         self.options.connect.channel(endpoint)

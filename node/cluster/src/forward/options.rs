@@ -22,7 +22,7 @@ pub struct ForwardOptions {
     pub inbox_batches: usize,
     /// The timeout for connecting to a peer.
     pub connect_timeout: Duration,
-    /// Both the interval and the timeout of HTTP/2 keepalive pings.
+    /// The timeout of HTTP/2 keepalive pings, and twice their interval.
     pub keepalive: Duration,
     /// The delay after the first failure to open a stream. It doubles with each further failure.
     pub retry_pause: Duration,
