@@ -1,7 +1,7 @@
 //! Receives messages from the sockets and from other nodes, parses each once, and passes it to the
 //! shard or node that owns its slot.
 //!
-//! The dispatcher keeps no call state, and responds only while the node is cut off (`cut_off`). A
+//! The dispatcher keeps no call state, and responds only with 503 (see `cut_off`). A
 //! datagram is dropped and counted if its slot's owner is unreachable or its shard's queue is full,
 //! and the peer retransmits it.
 //!
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use holdline_call::Input;
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder};
 use holdline_cluster::ownership::SlotTable;
+use holdline_leg::reply::reply_flow;
 use holdline_model::{CallIdentifier, Flow, NodeId, Transport};
 use holdline_raft::{Lease, RaftHandle};
 use holdline_routing::ProbeId;
@@ -225,10 +226,12 @@ impl Dispatcher {
             Destination::Anywhere => {
                 let is_ping = hops == 0 && is_initial(&message, &Method::Options);
                 if is_ping && self.is_cut_off(table, flow) {
-                    self.reject(&ReceivedRequest { flow, message });
-                    return;
+                    self.reject(flow, message, "no_quorum");
+                } else if is_ping && table.rejects_new_calls(flow.local) {
+                    self.reject(flow, message, "out_of_service");
+                } else {
+                    self.stateless(table, flow, message, hops);
                 }
-                self.stateless(table, flow, message, hops);
                 return;
             }
             Destination::Probe(probe) => {
@@ -254,7 +257,7 @@ impl Dispatcher {
             match action {
                 InviteAction::Pass => {}
                 InviteAction::Drop => return dropped("no_lease"),
-                InviteAction::Reject => return self.reject(&ReceivedRequest { flow, message }),
+                InviteAction::Reject => return self.reject(flow, message, "no_quorum"),
             }
         }
         match owner {
@@ -296,10 +299,11 @@ impl Dispatcher {
     }
 
     /// Responds with 503. Retry-After is short, because peers avoid this node for that long.
-    fn reject(&self, request: &ReceivedRequest) {
-        holdline_metrics::sip_requests_rejected_total("no_quorum").increment(1);
+    fn reject(&self, flow: Flow, message: Message, reason: &'static str) {
+        holdline_metrics::sip_requests_rejected_total(reason).increment(1);
+        let request = ReceivedRequest { flow, message };
         let response = request.stateless_response(503, "").header(HeaderName::RetryAfter, "1");
-        self.egress.send(request.reply_flow(), response.finish(), 0);
+        self.egress.send(reply_flow(&request.message, flow), response.finish(), 0);
     }
 
     /// Delivers a message that belongs to no call. Any slot will do, preferably a local one. A node

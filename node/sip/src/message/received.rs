@@ -1,10 +1,8 @@
 //! A request together with the flow on which it arrived.
 
-use std::net::SocketAddr;
-
 use holdline_model::{CallIdentifier, Flow};
 
-use super::{Builder, Message, Rport};
+use super::{Builder, Message};
 
 /// A request and the flow on which it arrived.
 #[derive(Clone, Debug)]
@@ -14,16 +12,6 @@ pub struct ReceivedRequest {
 }
 
 impl ReceivedRequest {
-    /// Returns the flow for responses (RFC 3261 section 18.2.2, RFC 3581).
-    #[must_use]
-    pub fn reply_flow(&self) -> Flow {
-        let (via, flow) = (self.message.top_via(), self.flow);
-        if flow.transport.is_reliable() || !matches!(via.rport, Rport::Absent) {
-            return flow;
-        }
-        flow.to(SocketAddr::new(flow.peer.ip(), via.port.unwrap_or(flow.transport.default_port())))
-    }
-
     /// Starts a response that creates no transaction (RFC 3261 section 8.2.7). It gets the
     /// stateless To tag unless the request already has a tag. An empty `reason` selects the default
     /// reason phrase.
