@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::CdrsQuery;
+use holdline_api::{CdrsQuery, TestCallBody};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 use serde_json::{Value, json};
@@ -22,6 +22,27 @@ fn run(cluster: &Cluster, command: &str) -> (i32, String) {
     let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     eprintln!("{printed}");
     (output.status.code().unwrap(), printed)
+}
+
+/// Checks that repeating a request through another node places no second call, and that the trace
+/// of the call shows both of its legs.
+async fn check_repeated_test_call(cluster: &Cluster) {
+    let body = TestCallBody { to: Some("+4930555123".to_owned()), ..TestCallBody::default() };
+    let place = async |via| {
+        cluster.admin(via).fetch(api::place_test_call(3, "twice", &body)).await.unwrap()
+    };
+    let ended = async {
+        while place(1).await.passed.is_none() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), ended).await.unwrap();
+    let call = place(1).await.call.unwrap();
+    assert_eq!(place(2).await.call.unwrap(), call);
+    let wanted = ["dialing a", "200 OK (BYE)", "the test call was hung up"];
+    let trace = wait_output(cluster, &format!("call trace {call}"), &wanted).await;
+    // One INVITE for each party, and the re-INVITE that connects them.
+    assert!(trace.matches("INVITE").count() >= 3, "{trace}");
 }
 
 #[tokio::test]
@@ -60,19 +81,12 @@ async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_b
         ["group bad", "503"],
     ];
     assert_eq!((code, lines.map(count)), (5, [3; 4]));
-    let why =
-        printed.lines().find_map(|line| line.trim().strip_prefix("details: holdline ")).unwrap();
-    println!("{}", wait_output(&cluster, why, &["INVITE", "404"]).await);
+    // A call that cannot be routed is never placed, so it has no CDR.
     let cdrs = CdrsQuery { tenant: Some("selftest".into()), ..Default::default() };
-    assert_eq!(cluster.admin(1).fetch(api::list_cdrs(&cdrs)).await.unwrap().items.len(), 9);
+    let cdrs = cluster.admin(1).fetch(api::list_cdrs(&cdrs)).await.unwrap().items;
+    assert_eq!(cdrs.len(), 6);
     assert!(run(&cluster, "selftest --callee 9999").1.contains("may be an emergency number"));
-    let place = async |via| {
-        cluster.admin(via).put("/v1/nodes/3/test-calls/twice", &json!({})).await.unwrap()
-    };
-    let call_id = |body: &str| {
-        serde_json::from_str::<Value>(body).unwrap()["call_id"].as_str().unwrap().to_owned()
-    };
-    assert_eq!(call_id(&place(1).await.body), call_id(&place(2).await.body));
+    check_repeated_test_call(&cluster).await;
 
     assert_eq!(run(&cluster, "trunk add c address=sip.ursula.invalid").0, 0);
     cluster.kill(3).unwrap();

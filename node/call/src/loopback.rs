@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 use holdline_model::{CallIdentifier, Flow, Target};
-use holdline_sip::message::{Builder, HeaderName, Method, ReceivedRequest};
+use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
 const URI_PREFIX: &str = "sip:loopback@";
 
@@ -20,8 +20,14 @@ pub(crate) fn sdp(ip: IpAddr) -> String {
     format!("v=0\r\no=- 1 1 {host}\r\ns=-\r\nc={host}\r\nt=0 0\r\nm=audio 9 RTP/AVP 8 0\r\n")
 }
 
-/// Returns whether a request is for the test destination.
-pub(crate) fn is_addressed(ReceivedRequest { flow, message }: &ReceivedRequest) -> bool {
+/// Returns whether a target is the test destination in the role of an originated call's caller.
+pub(crate) fn is_caller(target: &Target) -> bool {
+    target.party < Target::CALLEE && target.flow.peer == target.flow.local
+}
+
+/// Returns whether a message is a request from this cluster to a node's test destination.
+#[must_use]
+pub fn is_loopback_request(flow: Flow, message: &Message) -> bool {
     flow.peer == flow.local && message.request_uri().is_some_and(|uri| uri.starts_with(URI_PREFIX))
 }
 

@@ -20,7 +20,7 @@ use holdline_call::Input;
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder};
 use holdline_cluster::ownership::SlotTable;
 use holdline_leg::reply::reply_flow;
-use holdline_model::{CallIdentifier, Flow, NodeId, Transport};
+use holdline_model::{CallIdentifier, Flow, NodeId};
 use holdline_raft::{Lease, RaftHandle};
 use holdline_routing::ProbeId;
 use holdline_sip::message::{
@@ -136,7 +136,7 @@ impl Dispatcher {
         let protection = &self.protection;
         watch.taken(&protection.pressure, protection.clock.monotonic(), left);
         let mut screen = protection.screen();
-        batch.retain(|datagram| screen.passes(Transport::Udp, datagram.peer, &datagram.bytes));
+        batch.retain(|datagram| screen.passes_datagram(datagram));
     }
 
     /// Redelivers unanswered requests from connections, sends parked messages, and reports the

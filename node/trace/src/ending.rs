@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use holdline_model::{CallRecord, Cause, HangupBy, Name, Side};
+use holdline_model::{CallRecord, Cause, Controller, HangupBy, Name, Side};
 use serde::{Deserialize, Serialize};
 
 /// How a call ended.
@@ -44,7 +44,10 @@ impl CallEnding {
     #[must_use]
     pub fn of(record: &CallRecord) -> Option<Self> {
         use EndingPhase::{Answered, Inviting, Routing};
-        let (end, trunk) = (record.end.as_ref()?, record.trunk(Side::Callee).cloned());
+        // An originated call may fail while its caller is being dialed.
+        let is_first = matches!(record.controller, Controller::Originate(_));
+        let side = if is_first { Side::Caller } else { Side::Callee };
+        let (end, trunk) = (record.end.as_ref()?, record.trunk(side).cloned());
         let phase = match (&record.answer, &trunk) {
             (Some(_), _) => Answered,
             (None, Some(_)) => Inviting,
@@ -55,6 +58,7 @@ impl CallEnding {
             (_, HangupBy::Switch, 503) if end.cause.text.starts_with("restored") => "restored",
             (Answered, HangupBy::Caller, 200) => "caller_hung_up",
             (Answered, HangupBy::Callee, 200) => "callee_hung_up",
+            (Answered, HangupBy::Switch, 200) => "test_completed",
             (Answered, _, 200) => "max_duration",
             (Answered, ..) if end.ack_timed_out => "ack_timeout",
             (Answered, ..) => "session_lost",
@@ -63,6 +67,11 @@ impl CallEnding {
             (Routing, ..) => "no_route",
             (_, HangupBy::Timer, _) if record.cancel.is_some() => "no_answer",
             (_, HangupBy::Timer, _) => "no_response",
+            (_, HangupBy::Switch, status)
+                if status != 503 && record.controller != Controller::Bridge =>
+            {
+                "not_connected"
+            }
             (_, HangupBy::Switch, 487) => "replaced",
             (_, HangupBy::Switch, 300..=399) => "redirected",
             (_, HangupBy::Switch, _) => "trunk_full",

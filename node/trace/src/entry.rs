@@ -60,6 +60,8 @@ pub enum TraceEvent {
     Ended(Box<CallEnding>),
     /// The trace reached its maximum size.
     Truncated,
+    /// The switch dials a further party at these targets.
+    Dialed(Vec<(Name, SocketAddr)>),
 }
 
 /// A SIP message after redaction.

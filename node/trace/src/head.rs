@@ -5,6 +5,7 @@
 //! cost more than the rest of tracing.
 
 use bytes::Bytes;
+use holdline_model::CallIdentifier;
 
 use crate::TraceOptions;
 
@@ -51,6 +52,12 @@ impl<'a> MessageHead<'a> {
 
     pub(crate) fn status(&self) -> Option<u16> {
         std::str::from_utf8(self.status_line()?.get(..3)?).ok()?.parse().ok()
+    }
+
+    /// Returns our tag in a message that we sent or received.
+    pub(crate) fn our_tag(&self, is_sent: bool) -> Option<CallIdentifier<'a>> {
+        let is_our_request = is_sent == self.status_line().is_none();
+        CallIdentifier::from_tag(if is_our_request { self.from_tag } else { self.to_tag })
     }
 
     /// Returns whether the message is an INVITE outside a dialog.

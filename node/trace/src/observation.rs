@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallRecord, CallTerms, Flow, Millis, Name, RouteDecision, SlotId, Target,
+    Admit, CallId, CallRecord, CallTerms, Controller, Flow, Millis, Name, RouteDecision, SlotId,
+    Target,
 };
 
 use crate::{CallEnding, Handover, TraceEvent, TraceId};
@@ -83,7 +84,10 @@ impl AdmittedCall {
             flow: admit.flow,
             demand: admit.demand.clone(),
             decision: decision(admit.terms.as_deref()),
-            targets: target_addresses(&admit.targets),
+            // The decision of an originated call is its callee's.
+            targets: target_addresses(
+                admit.callee.as_ref().map_or(&admit.targets, |it| &it.targets),
+            ),
         }
     }
 }
@@ -102,18 +106,24 @@ impl From<&CallRecord> for RecoveredCall {
             decision: decision(record.terms()),
             targets: target_addresses(&record.targets),
         };
-        let (invite, ending) = (record.invite.clone(), CallEnding::of(record));
+        // Other controllers store an INVITE that the switch composed instead of receiving it.
+        let is_received = record.controller == Controller::Bridge;
+        let invite = if is_received { record.invite.clone() } else { Bytes::new() };
+        let ending = CallEnding::of(record);
         let started = admission.utc_offset.to_utc(admission.at);
         Self { admitted, started, attempt: record.attempt, invite, ending }
     }
 }
 
 impl TraceEvent {
-    /// Returns the event for a failover to the record's current targets.
+    /// Returns the event for the record's current targets: a failover, or the first of a new party.
     #[must_use]
-    pub fn failed_over(record: &CallRecord) -> Self {
+    pub fn attempted(record: &CallRecord) -> Self {
         let round = usize::from(record.attempt)..usize::from(record.round().end);
-        Self::FailedOver(target_addresses(record.targets.get(round).unwrap_or_default()))
+        let party = |index: usize| record.targets.get(index).map(|target| target.party);
+        let is_new_party = party(round.start.saturating_sub(1)) != party(round.start);
+        let targets = target_addresses(record.targets.get(round).unwrap_or_default());
+        if is_new_party { Self::Dialed(targets) } else { Self::FailedOver(targets) }
     }
 }
 

@@ -340,6 +340,28 @@ fn a_trunk_that_never_rings_is_blamed_when_the_caller_cancels() {
 }
 
 #[test]
+fn an_originated_call_shows_each_party_in_its_own_column() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    let signing_key = holdline_model::IdentifierKey::new([7; 16]).for_call(id(1));
+    node.round([Observation::Began(Box::new(AdmittedCall::new(id(1), &admit(1))))]);
+    for (party, host) in [(0, 7), (1, 8), (2, 9)] {
+        let tag = CallIdentifiers { call: id(1), signing_key }.outbound_tag(party);
+        let of_leg =
+            |start| format!("{start}\r\nf: <sip:a>;tag={tag}\r\nCSeq: 1 INVITE\r\n\r\n").into();
+        let dialed = TraceEvent::Dialed(vec![(format!("party-{party}").into(), flow(host).peer)]);
+        node.round([
+            Observation::Call(id(1), dialed),
+            Observation::Sent(flow(host), of_leg("INVITE sip:1 SIP/2.0")),
+            Observation::Received(flow(host), of_leg("SIP/2.0 200 OK")),
+        ]);
+    }
+    let ladder = ladder(&[&node], 1);
+    let arrows: Vec<_> = ladder.rows.iter().filter_map(|row| Some((row.from, row.to?))).collect();
+    assert_eq!(arrows, [(1, 0), (0, 1), (1, 2), (2, 1), (1, 3), (3, 1)]);
+    assert!(ladder.for_tenant().rows.iter().all(|row| row.message.is_none()));
+}
+
+#[test]
 fn a_tenant_sees_only_the_arrows_of_the_callee_leg() {
     let shows = |it: &Ladder| {
         ["180 X", "secret", "192.0.2.8", "selected"].map(|word| format!("{it:?}").contains(word))

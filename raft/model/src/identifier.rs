@@ -94,6 +94,16 @@ impl<'a> CallIdentifier<'a> {
         self.mac.is_some()
     }
 
+    /// Returns the party whose legs use this tag or Call-ID, or `None` for any other identifier.
+    #[must_use]
+    pub fn party(&self) -> Option<u8> {
+        match self.name {
+            [b'b' | b'c'] => Some(1),
+            [b'b' | b'c', number @ ..] => std::str::from_utf8(number).ok()?.parse().ok(),
+            _ => None,
+        }
+    }
+
     /// Returns the tag for stateless responses.
     #[must_use]
     pub fn stateless_tag() -> String {
@@ -199,14 +209,15 @@ mod tests {
     #[test]
     fn tags_identify_the_call_and_the_side() {
         let ours = identifiers();
-        for (text, kind) in [
-            (ours.caller_tag(), IdentifierKind::CallerTag),
-            (ours.dialog_tag(11), IdentifierKind::CallerTag),
-            (ours.outbound_tag(1), IdentifierKind::CalleeTag),
-            (ours.call_id(2), IdentifierKind::CalleeCallId),
+        for (text, kind, party) in [
+            (ours.caller_tag(), IdentifierKind::CallerTag, None),
+            (ours.dialog_tag(11), IdentifierKind::CallerTag, None),
+            (ours.outbound_tag(0), IdentifierKind::CalleeTag, Some(0)),
+            (ours.outbound_tag(1), IdentifierKind::CalleeTag, Some(1)),
+            (ours.call_id(2), IdentifierKind::CalleeCallId, Some(2)),
         ] {
             let identifier = CallIdentifier::from_tag(text.as_bytes()).unwrap();
-            assert_eq!((identifier.call, identifier.kind), (CALL, kind));
+            assert_eq!((identifier.call, identifier.kind, identifier.party()), (CALL, kind, party));
             assert!(ours.has(&identifier) && !KEY.is_forged(&identifier));
         }
         let handed_over = CallIdentifier::handed_over(CALL);

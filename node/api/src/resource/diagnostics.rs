@@ -75,15 +75,13 @@ pub struct TestCallView {
     pub passed: Option<bool>,
     /// A description of the outcome.
     pub detail: String,
-    /// The call's id, once its CDR exists.
+    /// The call's id, which finds its trace and CDR; `null` unless the call has been admitted.
     pub call: Option<String>,
-    /// The SIP Call-ID, which finds the call's trace.
-    pub call_id: String,
     /// The last trunk tried.
     pub trunk: Option<String>,
     /// The status of the final response to the INVITE.
     pub status: Option<u16>,
-    /// Post-dial delay: the time from the INVITE to the first response other than 100.
+    /// Post-dial delay: the time from the callee's INVITE to the first response other than 100.
     pub pdd_ms: Option<u64>,
 }
 

@@ -11,10 +11,10 @@ use holdline_model::{
     Admit, CallId, CallRecord, CallTerms, Cause, Dial, Epoch, Flow, Millis, Name, Side, SlotId,
     Step, Target,
 };
-use holdline_routing::Routing;
+use holdline_routing::{Routing, ScreenedCall};
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest};
 
-use super::{Caller, IdentifiedCall, NamedDialogs, Router};
+use super::{CallNumbers, Caller, Destinations, IdentifiedCall, NamedDialogs, Router};
 use crate::controller::rejection_of;
 use crate::loopback;
 
@@ -33,7 +33,8 @@ pub struct Originate {
     pub callee: Party,
     /// How long each party may ring.
     pub answer_timeout: Duration,
-    /// Shortens the configured maximum duration. Zero hangs up as soon as the parties are connected.
+    /// Shortens the configured maximum duration. Zero makes it a test call, which is hung up as soon
+    /// as the parties are connected.
     pub max_duration: Option<Duration>,
     /// The routing to use instead of the active configuration.
     pub routing: Option<Arc<Routing>>,
@@ -68,11 +69,13 @@ impl Router<'_> {
         let (mut admit, _) =
             self.party(now, (id, flow), (caller(), &order.from), &order.callee, callee_offer)?;
         admit.answer_by = now + order.answer_timeout;
+        let caller_timeout =
+            if order.caller == Party::Loopback { Duration::ZERO } else { order.answer_timeout };
         admit.callee = Some(Box::new(Dial {
             side: Side::Callee,
             invite: std::mem::replace(&mut admit.invite, first.invite),
             targets: std::mem::replace(&mut admit.targets, first.targets),
-            answer_by: admit.answer_by + order.answer_timeout,
+            answer_by: admit.answer_by + caller_timeout,
         }));
         admit.targets.iter_mut().for_each(|target| target.party = Target::CALLEE - 1);
         let identifiers = CallRecord::admitted(id, Step(0), Epoch(0), now, &admit).identifiers();
@@ -119,19 +122,27 @@ impl Router<'_> {
         party: &Party,
         offer: Option<&str>,
     ) -> Result<(Admit, Message), Cause> {
-        let target = (*party == Party::Loopback).then(|| loopback::target(flow.local));
         let to = match party {
             Party::Uri(uri) => uri.clone(),
             Party::Loopback => loopback::target(flow.local).uri,
         };
         let request = synthetic_invite(flow, (from, &to), &[], offer)?;
-        let call = IdentifiedCall {
-            request,
-            slot: id.slot,
-            caller,
-            named: NamedDialogs { target, ..NamedDialogs::default() },
+        let call =
+            IdentifiedCall { request, slot: id.slot, caller, named: NamedDialogs::default() };
+        let destinations = match party {
+            Party::Uri(_) => self.route(now, &call).map_err(|it| it.cause())?,
+            // It is not a number, so no barring or number rule applies.
+            Party::Loopback => Destinations {
+                caller: call.caller,
+                reached: None,
+                targets: vec![loopback::target(flow.local)],
+                otherwise: None,
+                numbers: CallNumbers {
+                    caller: Routing::number(from),
+                    screened: ScreenedCall::default(),
+                },
+            },
         };
-        let destinations = self.route(now, &call).map_err(|it| it.cause())?;
         let (mut admit, invite) =
             self.admission(now, id, call.request, destinations).map_err(|it| it.cause())?;
         if admit.demand.is_emergency {

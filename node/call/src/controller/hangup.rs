@@ -124,12 +124,16 @@ pub(super) fn on_gone(cx: &mut Scope<'_>, liveness: &mut Liveness, leg: LegId, s
 pub(super) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
     let Some(answer) = &cx.record.answer else { return false };
     let is_due = |at: Option<Millis>| at.is_some_and(|at| at <= cx.now);
-    let cause = match (is_due(answer.end_by), is_due(answer.session_by)) {
-        (true, _) => EndReason::MaxDuration.cause(200),
-        (false, true) => EndReason::SessionExpired.cause(408),
+    let ending = match (is_due(answer.end_by), is_due(answer.session_by)) {
+        // Only a test call has a maximum duration of zero.
+        (true, _) if answer.end_by == Some(answer.at) => {
+            (HangupBy::Switch, EndReason::TestCompleted.cause(200))
+        }
+        (true, _) => (HangupBy::Timer, EndReason::MaxDuration.cause(200)),
+        (false, true) => (HangupBy::Timer, EndReason::SessionExpired.cause(408)),
         (false, false) => return false,
     };
-    end(cx, liveness, (HangupBy::Timer, cause), None);
+    end(cx, liveness, ending, None);
     true
 }
 

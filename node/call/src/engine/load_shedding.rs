@@ -35,7 +35,7 @@ impl CallEngine {
     pub fn new_call<'a>(&'a self, now: Millis, input: &'a Input) -> Option<NewCall<'a>> {
         let Input::Sip { flow, message, .. } = input else { return None };
         let is_invite = message.is_request() && *message.method() == Method::Invite;
-        if !is_invite || message.to().tag.is_some() {
+        if !is_invite || message.to().tag.is_some() || crate::is_loopback_request(*flow, message) {
             return None;
         }
         let (tenant, trunk) = match self.env.source(*flow) {

@@ -526,7 +526,7 @@ impl CallEngine {
         self.event(Event::Request { method: label(message.method()) });
         let request = ReceivedRequest { flow, message };
         let (method, tag) = (request.message.method(), request.message.to().tag);
-        if loopback::is_addressed(&request) {
+        if loopback::is_loopback_request(flow, &request.message) {
             if let Some(bytes) = loopback::response(&request) {
                 self.out.response(flow, label(method), 200, bytes);
             }

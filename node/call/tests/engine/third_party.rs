@@ -201,7 +201,7 @@ fn a_loopback_call_completes_without_a_peer() {
         sent.extend(world.sent());
     }
     assert_eq!(methods, ["INVITE", "ACK", "INVITE", "ACK", "INVITE", "ACK", "BYE", "BYE"]);
-    assert_eq!(outcome(&world), (Disposition::Answered, HangupBy::Timer, 200));
+    assert_eq!(outcome(&world), (Disposition::Answered, HangupBy::Switch, 200));
 }
 
 /// Sets up a call from Alice to Bob, and dials Carol in place of Bob. Returns the 200 to Alice and

@@ -42,22 +42,22 @@ pub(crate) fn run(
     {
         target.confirm(&format!("Place {count} calls, which carriers may charge for?"), output)?;
     }
-    let (mut items, mut failed) = (Vec::new(), Vec::new());
+    let (mut items, mut failed) = (Vec::new(), 0);
     for (call, node) in calls.iter().flat_map(|call| nodes.iter().map(move |it| (call, it.id))) {
         let result = place(&client, node, call)?;
         if !target.is_json() {
             output.line(&line(node, call, &result))?;
-            if result.passed != Some(true) && !result.call_id.is_empty() {
-                output.line(&format!("        details: holdline call trace {}", result.call_id))?;
+            if let Some(id) = result.call.as_ref().filter(|_| result.passed != Some(true)) {
+                output.line(&format!("        details: holdline call trace {id}"))?;
             }
         }
         items.push(json!({ "node": node, "to": call.to, "group": call.group, "result": result }));
-        failed.extend((result.passed != Some(true)).then_some(result.call_id));
+        failed += usize::from(result.passed != Some(true));
     }
     output.line(&match target.output {
         OutputFormat::Json => json!({ "items": items }).to_string(),
         OutputFormat::Table => {
-            format!("{} of {} calls passed", items.len() - failed.len(), items.len())
+            format!("{} of {} calls passed", items.len() - failed, items.len())
         }
     })?;
     for node in idle {
@@ -76,11 +76,7 @@ pub(crate) fn run(
             output.note(&format!("not tested: group {group}; add --callee {group}=NUMBER"));
         }
     }
-    Ok(if failed.is_empty() && !items.is_empty() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::from(UNHEALTHY)
-    })
+    Ok(if failed == 0 && !items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
 impl SelftestArgs {
@@ -119,7 +115,7 @@ fn place(client: &Client, node: u64, call: &TestCallBody) -> Result<TestCallView
     loop {
         match response {
             Ok(newer) => view = newer,
-            Err(error) if view.call_id.is_empty() && !error.is_transient() => {
+            Err(error) if view.detail.is_empty() && !error.is_transient() => {
                 return Err(error.into());
             }
             Err(error) => (view.passed, view.detail) = (Some(false), error.to_string()),

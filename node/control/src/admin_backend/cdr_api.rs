@@ -1,8 +1,7 @@
 //! Admin API backend: CDR lookup, retention, export cursors and purging.
 
 use holdline_model::{
-    CallId, CallIdentifiers, Cdr, CdrCommand, CdrCursor, CdrCutoff, CdrId, CdrRange, CdrRetention,
-    Command, Name,
+    CallId, Cdr, CdrCommand, CdrCursor, CdrCutoff, CdrId, CdrRange, CdrRetention, Command, Name,
 };
 use holdline_raft::low_priority;
 use holdline_storage::CdrQuery;
@@ -14,12 +13,7 @@ use crate::leader::cdrs;
 impl NodeApi {
     /// Returns the CDR of an ended call, or `None` if there is none or it has been purged.
     pub async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
-        // CDRs are indexed by Call-ID, and the Call-ID of the callee's leg follows from the call's ID.
-        let Some(key) = self.state.identifier_key() else { return Ok(None) };
-        let call_id = Some(
-            CallIdentifiers { call, signing_key: key.for_call(call) }
-                .call_id(holdline_model::Target::CALLEE),
-        );
+        let call_id = Some(call.to_string());
         let mut query = CdrQuery { call_id, limit: 1, ..CdrQuery::default() };
         loop {
             let page = self.cdrs(&query).await?;

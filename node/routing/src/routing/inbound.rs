@@ -24,7 +24,7 @@ pub struct InboundCall<'a> {
 }
 
 /// A call after inbound processing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScreenedCall {
     /// The new Request-URI, if a rule changed it.
     pub uri: Option<String>,

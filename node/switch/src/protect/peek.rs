@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use holdline_guard::Traffic;
-use holdline_model::{IdentifierKey, IdentifierKind, Millis};
+use holdline_model::{CallIdentifier, IdentifierKey, IdentifierKind, Millis};
 use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
@@ -29,6 +29,15 @@ pub(super) fn is_emergency(bytes: &[u8], routing: &Routing) -> bool {
 pub(super) fn is_in_dialog(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
     has_marker(bytes)
         && Message::parse(bytes.clone()).is_ok_and(|message| has_call_identifier(&message, key))
+}
+
+/// Returns whether a message has a branch that we signed: it is one of our requests, or a response
+/// to one.
+pub(super) fn has_our_branch(bytes: &Bytes, key: &IdentifierKey) -> bool {
+    Message::parse(bytes.clone()).is_ok_and(|message| {
+        let branch = message.top_via().branch.unwrap_or_default();
+        CallIdentifier::from_branch(branch.as_bytes()).is_some_and(|it| !key.is_forged(&it))
+    })
 }
 
 /// Returns whether a message responds to a challenge that we sent to `address`. Called only for
@@ -68,7 +77,7 @@ const MAX_URI: usize = 512;
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::{CallId, CallIdentifier, CallIdentifiers, SlotId};
+    use holdline_model::{CallId, CallIdentifiers, SlotId};
 
     use super::*;
 
@@ -105,9 +114,10 @@ mod tests {
         let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
         assert!(is_in_dialog(&request("BYE", "sip:a@b", &ours, "x")));
         assert!(is_in_dialog(&request("ACK", "sip:a@b", &ours, "x")));
-        let on_the_callees_leg = tokens.call_id(holdline_model::Target::CALLEE);
         let theirs = "<sip:b@c>;tag=theirs";
-        assert!(is_in_dialog(&request("BYE", "sip:a@b", theirs, &on_the_callees_leg)));
+        for party in 0..3 {
+            assert!(is_in_dialog(&request("BYE", "sip:a@b", theirs, &tokens.call_id(party))));
+        }
         assert!(!is_in_dialog(&request("BYE", "sip:a@b", theirs, "x")));
         let rejected = format!("<sip:b@c>;tag={}", CallIdentifier::stateless_tag());
         assert!(!is_in_dialog(&request("ACK", "sip:a@b", &rejected, "x")));
@@ -127,6 +137,22 @@ mod tests {
         assert!(!passes(IdentifierKey::new([8; 16]).for_call(CALL)));
         let unsigned = format!("<sip:b@c>;tag=hl{CALL}a");
         assert!(!is_in_dialog(&request("BYE", "sip:a@b", &unsigned, "x"), Some(&key)));
+    }
+
+    #[test]
+    fn only_a_signed_branch_is_ours() {
+        let key = IdentifierKey::new([7; 16]);
+        let invite = request("INVITE", "sip:loopback@b", "<sip:b@c>", "x");
+        let is_ours = |signer: &IdentifierKey| {
+            let branch =
+                CallIdentifiers { call: CALL, signing_key: signer.for_call(CALL) }.branch("i0");
+            has_our_branch(
+                &String::from_utf8_lossy(&invite).replace("z9hG4bKx", &branch).into(),
+                &key,
+            )
+        };
+        assert!(is_ours(&key) && !is_ours(&IdentifierKey::new([8; 16])));
+        assert!(!has_our_branch(&invite, &key));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use holdline_guard::{BanScope, Bans, CidrSet, SourceLimitCause, SourceVerdict, Traffic};
 use holdline_model::{Millis, Transport};
 use holdline_sip::message::Message;
+use holdline_transport::Datagram;
 use parking_lot::MutexGuard;
 
 use super::ban_sync::BanEvent;
@@ -59,6 +60,14 @@ impl DatagramScreen<'_> {
             Some(BanScope::New) if self.is_emergency_call(source, bytes) => true,
             Some(_) => self.drop_message("banned"),
         }
+    }
+
+    /// Like [`Self::passes`], but does not count what a test call sends to the node's own address.
+    /// The signature is checked because a source address can be spoofed.
+    pub(crate) fn passes_datagram(&mut self, Datagram { local, peer, bytes }: &Datagram) -> bool {
+        let key = self.protection.identifier_key.get().filter(|_| peer == local);
+        key.is_some_and(|key| peek::has_our_branch(bytes, key))
+            || self.passes(Transport::Udp, *peer, bytes)
     }
 
     fn limited(&mut self, source: ScreenedSource, bytes: &Bytes) -> bool {

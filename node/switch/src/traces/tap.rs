@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_call::{Authentication, CallEngine, DropReason, Event, Input, RejectReason};
+use holdline_call::{
+    Authentication, CallEngine, DropReason, Event, Input, RejectReason, is_loopback_request,
+};
 use holdline_model::limit::LimitRejection;
 use holdline_model::{
     CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Reply, SlotId,
@@ -58,6 +60,8 @@ impl TraceTap {
     pub(crate) fn input(&mut self, now: Millis, input: &Input) {
         (self.has_message, self.rejection) = (false, None);
         match input {
+            // The call's trace already has this message as a sent one.
+            Input::Sip { flow, message, .. } if is_loopback_request(*flow, message) => {}
             Input::Sip { flow, message, .. }
                 if matches!(message.method(), Method::Invite | Method::Ack | Method::Cancel)
                     || message.to().tag.is_some() =>
@@ -162,7 +166,7 @@ impl TraceTap {
                 );
             }
             Event::Attempted { call, .. } => {
-                let Some(event) = engine.record(*call).map(TraceEvent::failed_over) else { return };
+                let Some(event) = engine.record(*call).map(TraceEvent::attempted) else { return };
                 // The engine emits this event for each target of a parallel attempt.
                 if !matches!(self.batch.last(), Some((_, Observation::Call(_, last))) if *last == event)
                 {

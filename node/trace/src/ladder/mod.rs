@@ -124,15 +124,24 @@ impl Ladder {
     }
 
     /// Restricts the ladder to what the caller's tenant may see. It removes routing and limit
-    /// decisions. The callee's leg belongs to a carrier or another tenant, so only its arrows
-    /// remain.
+    /// decisions. An outbound leg belongs to a carrier or another tenant, so only its arrows remain.
     #[must_use]
     pub fn for_tenant(mut self) -> Self {
         self.rows.retain(|row| row.kind != RowKind::Decision);
+        let is_outbound = |it: &mut CapturedMessage| {
+            MessageHead::read(&it.bytes)
+                .our_tag(it.is_sent)
+                .is_some_and(|tag| tag.party().is_some())
+        };
+        let mut is_originated = false;
         for row in &mut self.rows {
-            row.message.take_if(|message| message.leg == Side::Callee);
+            let hidden = row.message.take_if(is_outbound);
+            is_originated |= hidden.is_some_and(|it| it.leg == Side::Caller);
         }
-        self.participants.iter_mut().skip(1).for_each(|it| it.address = None);
+        self.participants
+            .iter_mut()
+            .skip(usize::from(!is_originated))
+            .for_each(|it| it.address = None);
         self
     }
 }
@@ -180,6 +189,10 @@ impl<'a> LadderBuilder<'a> {
                 self.passed(*hold_ms, *is_marked, *skipped)
             }
             TraceEvent::FailedOver(targets) => self.failed_over(targets),
+            TraceEvent::Dialed(targets) => {
+                self.decision(&format!("dialing {}", names(targets)));
+                self.targets.splice(..0, targets.iter().cloned());
+            }
             TraceEvent::Remark(text) => self.decision(text),
             TraceEvent::TakenOver(handover, target) => {
                 self.targets.splice(..0, target.clone());

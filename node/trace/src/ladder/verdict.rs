@@ -62,6 +62,11 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
         "caller_hung_up" => (NoFault, "the caller hung up"),
         "callee_hung_up" => (NoFault, "the callee hung up"),
         "max_duration" => (NoFault, "the call reached its maximum duration"),
+        "test_completed" => (NoFault, "the test call was hung up by the switch"),
+        "not_connected" => (
+            NoFault,
+            "the parties could not be connected ({status}, {detail}); see the responses to our re-INVITE",
+        ),
         "admin" => (NoFault, "an operator hung up the call; see `holdline audit list`"),
         "canceled" => (NoFault, "the caller canceled the call before it was answered"),
         "busy" => (NoFault, "the callee was busy or declined the call ({status})"),

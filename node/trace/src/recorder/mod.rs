@@ -14,8 +14,7 @@ use holdline_guard::Meter;
 use holdline_limit::LimitPlan;
 use holdline_model::limit::{LimitRequest, Operation};
 use holdline_model::{
-    CallId, CallIdentifier, Flow, IdentifierKind, Millis, Name, NodeId, Side, SlotId,
-    TransferReason,
+    CallId, Flow, IdentifierKind, Millis, Name, NodeId, Side, SlotId, Target, TransferReason,
 };
 
 use self::open_trace::{OpenTrace, TraceDecision};
@@ -148,12 +147,15 @@ impl Recorder {
 
     fn message(&mut self, at: Millis, is_sent: bool, flow: Flow, bytes: Bytes) -> Option<TraceId> {
         let head = MessageHead::read(&bytes);
-        let is_our_request = is_sent == head.status_line().is_none();
-        let ours =
-            CallIdentifier::from_tag(if is_our_request { head.from_tag } else { head.to_tag });
-        let (trace, leg) = match ours.map(|token| (token.kind, token.call)) {
-            Some((IdentifierKind::CallerTag, call)) => (*self.calls.get(&call)?, Side::Caller),
-            Some((IdentifierKind::CalleeTag, call)) => (*self.calls.get(&call)?, Side::Callee),
+        let ours = head.our_tag(is_sent);
+        let (trace, leg) = match ours.map(|tag| (tag.kind, tag.call, tag.party())) {
+            Some((IdentifierKind::CalleeTag, call, Some(Target::CALLEE..))) => {
+                (*self.calls.get(&call)?, Side::Callee)
+            }
+            // The caller of an originated call is an outbound party too.
+            Some((IdentifierKind::CallerTag | IdentifierKind::CalleeTag, call, _)) => {
+                (*self.calls.get(&call)?, Side::Caller)
+            }
             Some(_) | None => {
                 let trace = self.keys.trace(head.call_id, head.from_tag, flow.peer.ip());
                 match head.is_initial_invite() {

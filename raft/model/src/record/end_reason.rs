@@ -44,6 +44,8 @@ end_reasons! {
     AdminHangup = "hung up by an administrator",
     /// The call reached its configured maximum duration (status 200).
     MaxDuration = "maximum duration reached",
+    /// Holdline hung up a test call as soon as it was answered (status 200).
+    TestCompleted = "test call completed",
     /// Neither side refreshed the session before its RFC 4028 timer expired (status 408).
     SessionExpired = "session expired",
     /// The caller did not acknowledge the 2xx response within 32 s (status 408). The duration is 0.

@@ -43,7 +43,7 @@ pub struct CdrQuery {
     pub caller: Option<NumberPattern>,
     /// Only calls to these numbers.
     pub callee: Option<NumberPattern>,
-    /// Only calls with this Call-ID on either leg.
+    /// Only calls with this Call-ID on either leg, or with this ID.
     pub call_id: Option<String>,
     /// The maximum number of CDRs per page.
     pub limit: usize,
@@ -86,9 +86,10 @@ impl CdrQuery {
             && self.tenant.as_ref().is_none_or(|tenant| cdr.tenant == *tenant)
             && self.caller.as_ref().is_none_or(|caller| caller.matches(cdr.caller()))
             && self.callee.as_ref().is_none_or(|callee| callee.matches(cdr.callee()))
-            && self
-                .call_id
-                .as_ref()
-                .is_none_or(|id| cdr.caller_call_id == *id || cdr.callee_call_id == *id)
+            && self.call_id.as_ref().is_none_or(|id| {
+                cdr.caller_call_id == *id
+                    || cdr.callee_call_id == *id
+                    || id.parse::<CallId>().is_ok_and(|call| call == cdr.call)
+            })
     }
 }

@@ -62,11 +62,11 @@ impl TestCalls {
         all.truncate(MAX_KEPT);
         let node = Arc::clone(api);
         api.tasks.spawn(async move {
-            let view = evaluate(&node, admitted).await;
-            let TestCallView { call, call_id, passed, status, trunk, .. } = &view;
+            let view = evaluate(&node, admitted, &publish).await;
+            let TestCallView { call, passed, status, trunk, .. } = &view;
             info!(
                 event = "selftest.ended",
-                trace_id, call, call_id, passed, status, trunk, "test call ended"
+                trace_id, call, passed, status, trunk, "test call ended"
             );
             publish.send_replace(view);
         });
@@ -113,7 +113,11 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<Admitted, DiagnosticsError
     sent.map(|()| admitted).map_err(|_| DiagnosticsError::Busy(api.me))
 }
 
-async fn evaluate(api: &NodeApi, admitted: Admitted) -> TestCallView {
+async fn evaluate(
+    api: &NodeApi,
+    admitted: Admitted,
+    publish: &watch::Sender<TestCallView>,
+) -> TestCallView {
     let failed = |detail| TestCallView { passed: Some(false), detail, ..TestCallView::default() };
     let call = match timeout(GRACE, admitted).await {
         Ok(Ok(Ok(call))) => call,
@@ -122,6 +126,7 @@ async fn evaluate(api: &NodeApi, admitted: Admitted) -> TestCallView {
         }
         _ => return failed("not admitted: check that the cluster has a quorum".to_owned()),
     };
+    publish.send_modify(|view| view.call = Some(call.to_string()));
     let ended = async {
         loop {
             if let Ok(Some(cdr)) = api.cdr_of(call).await {
@@ -130,7 +135,7 @@ async fn evaluate(api: &NodeApi, admitted: Admitted) -> TestCallView {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    let view = match timeout(2 * ANSWER_TIMEOUT + GRACE, ended).await {
+    let view = match timeout(ANSWER_TIMEOUT + GRACE, ended).await {
         Ok(cdr) => verdict(cdr),
         Err(_) => failed("no CDR was written: check that the cluster has a quorum".to_owned()),
     };
@@ -139,32 +144,37 @@ async fn evaluate(api: &NodeApi, admitted: Admitted) -> TestCallView {
 
 fn verdict(cdr: Cdr) -> TestCallView {
     let trunk = cdr.trunk_out.filter(|trunk| trunk.as_str() != USERS);
-    // The first attempt is the loopback caller's.
-    let attempt = cdr.attempts.iter().skip(1).next_back();
-    let has_rung = attempt.is_some_and(|it| it.rang_ms.is_some());
+    // The loopback caller has no attempt, so all are the callee's.
+    let (first, last) = (cdr.attempts.first(), cdr.attempts.last());
+    let has_rung = last.is_some_and(|it| it.rang_ms.is_some());
+    let responded_ms = last.and_then(|it| it.rang_ms.or(it.status.and(it.over_ms)));
     let Cause { status, text } = cdr.cause;
     let (passed, detail) = match cdr.disposition {
         Disposition::Answered => (true, "answered, hung up, CDR written".to_owned()),
-        Disposition::Busy if trunk.is_some() => (true, "busy, CDR written".to_owned()),
-        _ if cdr.hangup_by == HangupBy::Timer && has_rung => {
-            (true, "rang, cancelled, CDR written".to_owned())
+        Disposition::Busy if trunk.is_some() && status != 603 => {
+            (true, "busy, CDR written".to_owned())
         }
-        _ => (false, format!("{status}: {text}")),
+        _ if cdr.hangup_by != HangupBy::Timer => (false, format!("{status}: {text}")),
+        _ if has_rung => (true, "rang, canceled, CDR written".to_owned()),
+        _ if first.is_none() => (
+            false,
+            "the node cannot reach its own SIP address: check the host's firewall".to_owned(),
+        ),
+        _ => (false, format!("no ringing within {} s", ANSWER_TIMEOUT.as_secs())),
     };
     TestCallView {
         passed: Some(passed),
         detail,
         trunk: trunk.map(|trunk| trunk.to_string()),
         status: Some(if cdr.answered_at.is_some() { 200 } else { status }),
-        pdd_ms: attempt.and_then(|it| it.rang_ms.or(it.over_ms)).map(u64::from),
+        pdd_ms: responded_ms.zip(first).map(|(at, first)| at.saturating_sub(first.sent_ms).into()),
         call: None,
-        call_id: cdr.callee_call_id,
     }
 }
 
 /// The tenant of test calls in CDRs and statistics.
 const TENANT: &str = "selftest";
-/// How long each party may ring.
+/// How long the callee may ring.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time allowed for the admission, and again for the CDR to appear.
 const GRACE: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@
 
 use std::hash::Hasher as _;
 
-use holdline_model::{Cdr, CdrId, GroupId, NumberPattern};
+use holdline_model::{CallIdentifier, Cdr, CdrId, GroupId, NumberPattern};
 
 /// The prefix lengths that have their own term, in bytes.
 const LENGTHS: [usize; 3] = [2, 5, 8];
@@ -68,8 +68,8 @@ impl TermHasher {
     /// Calls `add` with each term of a CDR and the value of its entry.
     pub(super) fn of(&self, cdr: &Cdr, mut add: impl FnMut(IndexTerm, &[u8])) {
         add(self.term(TermKind::Tenant as u8, cdr.tenant.as_bytes()), &[]);
-        add(self.term(TermKind::CallId as u8, cdr.caller_call_id.as_bytes()), &[]);
-        add(self.term(TermKind::CallId as u8, cdr.callee_call_id.as_bytes()), &[]);
+        add(self.call_id(&cdr.caller_call_id), &[]);
+        add(self.call_id(&cdr.callee_call_id), &[]);
         for (number, whole, prefix) in [
             (cdr.caller(), TermKind::Caller, TermKind::CallerPrefix),
             (cdr.callee(), TermKind::Callee, TermKind::CalleePrefix),
@@ -94,8 +94,11 @@ impl TermHasher {
         self.term(TermKind::Tenant as u8, tenant.as_bytes())
     }
 
+    /// The Call-IDs that we generate share the term of their call's ID, so that the ID finds the CDR
+    /// whichever party was the callee.
     pub(super) fn call_id(&self, call_id: &str) -> IndexTerm {
-        self.term(TermKind::CallId as u8, call_id.as_bytes())
+        let ours = CallIdentifier::from_tag(call_id.as_bytes()).map(|it| it.call.to_string());
+        self.term(TermKind::CallId as u8, ours.as_deref().unwrap_or(call_id).as_bytes())
     }
 
     pub(super) fn caller(&self, pattern: &NumberPattern) -> Option<(IndexTerm, Option<TermHint>)> {
@@ -192,7 +195,7 @@ fn after() -> impl Iterator<Item = usize> {
 }
 
 /// Change this whenever the computation of terms changes.
-const FORMAT: &[u8] = b"cdr index 1";
+const FORMAT: &[u8] = b"cdr index 2";
 
 #[cfg(test)]
 mod tests {
