@@ -7,7 +7,7 @@
 //! | group, `0x02` | [`holdline_model::ClusterRecord`] |
 //! | group, `0x03` | [`holdline_model::RegistrarTotals`] |
 //! | group, `0x04` | [`holdline_model::DisabledTrunks`] |
-//! | group, `0x05` | [`holdline_model::CdrKeeping`] |
+//! | group, `0x05` | [`holdline_model::CdrRetention`] |
 //! | group, `0x06` | [`holdline_model::Format`]; the oldest format if absent |
 //! | group, `0x08`, version (u64) | [`holdline_model::ConfigVersion`] |
 //! | group, `0x09`, keyspace (u8), key | [`holdline_model::Keyed`] records |
