@@ -283,6 +283,12 @@ impl<'a> Scope<'a> {
         message: &Message,
         flow: Option<Flow>,
     ) -> Option<NewTarget> {
+        // A user's device may change networks, but a trunk's hosts are known.
+        let is_trunk =
+            self.record.dialog(id).is_some() && self.view(id).trunk().as_str() != Target::USERS;
+        if flow.is_some_and(|came| is_trunk && !self.is_from_peer(id, came)) {
+            return None;
+        }
         let (known, reach) = (self.dialog(id)?, self.view(id).reach(self.env.hosts()));
         dialog::new_target(&known, message, flow.unwrap_or(known.flow), reach)
     }

@@ -1,5 +1,6 @@
 //! Moving calls away from a lost address.
 
+use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use holdline_sip::message::Message;
 
 use super::driver::*;
 
+const FORGER: &str = "198.51.100.66:5060";
 const LEGS: [LegId; 2] = [LegId::Inbound, LegId::Outbound(0)];
 
 fn lose_address(world: &mut World, is_draining: bool) {
@@ -118,13 +120,29 @@ fn a_request_at_another_address_moves_its_leg_unless_it_is_forged() {
     let (_, ok) = world.up();
     world.pass(1_000);
     lose_address(&mut world, false);
-    let third = "192.0.2.99:5060".parse().unwrap();
-    for (cseq, from, local) in
-        [(2, "198.51.100.66:5060".parse().unwrap(), second_address()), (3, caller(), third)]
-    {
-        world.receive_over(Flow::udp(third, from), request_from_caller("OPTIONS", cseq, &ok, ""));
-        assert_eq!(world.dialogs()[0].flow, Flow::udp(local, caller()));
+    let moved = SocketAddr::new(caller().ip(), 5070);
+    for (cseq, from, offers) in [(2, FORGER.parse().unwrap(), 0), (3, moved, 1)] {
+        world.sent();
+        let flow = Flow { transport: Transport::Tcp, ..Flow::udp(second_address(), from) };
+        world.receive_over(flow, request_from_caller("OPTIONS", cseq, &ok, ""));
+        let invites =
+            world.sent().into_iter().filter(|it| it.message().is_request() && it.flow == flow);
+        assert_eq!(invites.filter(|it| it.summary().starts_with("INVITE")).count(), offers);
+        assert_eq!(world.dialogs()[0].flow == flow, offers == 1);
     }
+}
+
+#[test]
+fn a_forged_reinvite_does_not_move_a_trunks_leg() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    let before = world.dialogs()[0].clone();
+    let forged = request_from_caller("INVITE", 2, &ok, SDP).replace("192.0.2.10:5060", FORGER);
+    world.receive(FORGER.parse().unwrap(), forged);
+    let relayed = world.expect_sent("INVITE > target0").message();
+    world.receive(target(0), response(&relayed, 200, SDP));
+    let after = world.dialogs()[0];
+    assert_eq!((after.flow, &after.remote_target), (before.flow, &before.remote_target));
 }
 
 #[test]
@@ -140,7 +158,9 @@ fn reinvites_are_paced_per_trunk() {
     world.pass(1_000);
     lose_address(&mut world, false);
     for _ in 0..3 {
-        assert_eq!(world.summaries(), ["INVITE > caller", "INVITE > target0"]);
+        let mut sent = world.summaries();
+        sent.sort();
+        assert_eq!(sent, ["INVITE > caller", "INVITE > target0"]);
         world.pass(100);
     }
 }
