@@ -21,7 +21,7 @@ use super::{dialer, join, reinvite};
 
 /// How long a user's device is tried, in multiples of 64 × T1. A device behind a NAT or on a
 /// WebSocket can be reached only after it has reconnected. A trunk is tried for one such period.
-const USER_PATIENCE: u64 = 4;
+const USER_PERIODS: u64 = 4;
 
 /// The unreplicated state of moving both ends. It exists only while one of them moves.
 #[derive(Debug, Default)]
@@ -124,7 +124,7 @@ impl Move {
             return false;
         };
         let periods =
-            if cx.view(leg.id).trunk().as_str() == Target::USERS { USER_PATIENCE } else { 1 };
+            if cx.view(leg.id).trunk().as_str() == Target::USERS { USER_PERIODS } else { 1 };
         let give_up_at = cx.now.plus_ms(periods * timers.transaction_timeout_ms());
         if leg.offer().is_some() {
             self.give_up_at.get_or_insert(give_up_at);
