@@ -229,7 +229,12 @@ impl TestCluster {
 
     /// Like [`TestCluster::call`], but from the trunk at `NET.host`.
     pub fn call_from(&self, host: u8, number: &str, status: u16) -> CallId {
-        let (source, switch) = (self.network.address(host).ip(), self.network.address(11));
+        self.call_between(host, 1, number, status)
+    }
+
+    /// Like [`TestCluster::call_from`], but sent to the address of `node`.
+    pub fn call_between(&self, host: u8, node: u8, number: &str, status: u16) -> CallId {
+        let (source, switch) = (self.network.address(host).ip(), self.network.address(10 + node));
         self.peers.lock().call(source, switch, number, status);
         let phase = match status {
             180 => Phase::Inviting,
@@ -300,7 +305,8 @@ impl Network {
              listener = [{{ transport = 'tls', address = 'NET.1{id}:{tls}' }}]\n\
              tls = {{ certificate = 'sip.pem', key = 'sip.pem' }}\n\
              [admin]\nlisten = 'NET.1{id}:{admin}'\ntoken = '{TOKEN}'\n\
-             [storage]\nmin_free_bytes = 0\ntrace_bytes = 1048576\n"
+             [storage]\nmin_free_bytes = 0\nreserve_bytes = 0\ntrace_bytes = 1048576\n\
+             warn_percent = 99\nreject_percent = 100\n"
         ))
     }
 }

@@ -18,8 +18,8 @@ use holdline_server::{
 };
 use holdline_storage::engine::{Durability, EngineBatch, KeyRange, Read as _};
 use holdline_storage::{
-    DataDir, Engine as _, LogOptions, LogStore, MemoryEngine, ScanOrder, SnapshotStore, StateBatch,
-    StateStore, Table,
+    DataDir, Engine as _, LogOptions, LogStore, MemoryEngine, ScanOrder, SnapshotStore, Space,
+    StateBatch, StateStore, Table,
 };
 use holdline_switch::clock::ClusterClock;
 use holdline_transport::{
@@ -138,8 +138,17 @@ impl Machine for TestMachine {
         let data_dir = DataDir::open(&config.node.data_dir, &config.identity())?;
         let (snapshots, state) = open_state(&self.engine, group, &data_dir.snapshots_path());
         let log = LogStore::open(Arc::new(self.engine.clone()), group, LogOptions::default())?;
+        // The disk guard stops a node whose database files have vanished.
+        let database = config.node.data_dir.join("db");
+        std::fs::create_dir_all(&database).unwrap();
+        std::fs::write(database.join("CURRENT"), "").unwrap();
         let (lease, cluster_id) = (data_dir.lease(), data_dir.cluster_id());
         Ok((data_dir, Storage { log, state, snapshots, lease, cluster_id }))
+    }
+
+    /// Without it, the node would store no traces.
+    fn space(&self, data_dir: &DataDir) -> Option<Space> {
+        RealMachine.space(data_dir)
     }
 
     async fn listen(&self, rpc: SocketAddr) -> Result<Self::Incoming, NodeError> {

@@ -500,9 +500,11 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
         let text = list();
         text.contains("unreachable") && text.lines().nth(1).is_some_and(|it| it.ends_with(" 1"))
     });
-    let table = "NAME ADDRESS STATE PROBE PROBED BY LATENCY CALLS \
-        a NET.31:PORT up - - - 1 carrier-a NET.32:PORT down unreachable 1 - ";
-    has(&list(), &[&cluster.fill_in(table)]);
+    // The latency of trunk a is measured from the call.
+    let before =
+        cluster.fill_in("NAME ADDRESS STATE PROBE PROBED BY LATENCY CALLS a NET.31:PORT up - - ");
+    let after = cluster.fill_in("s 1 carrier-a NET.32:PORT down unreachable 1 - 0");
+    has(&list(), &[&before, &after]);
     let details = "trunk carrier-a address NET.32:PORT tenant default state down \
         probe unreachable, probed by node 1 latency - calls ";
     has(&shown(&cluster, &["trunk", "show", "carrier-a"]), &[&cluster.fill_in(details)]);
@@ -546,7 +548,8 @@ fn concurrent_call_limits_are_added_listed_and_removed() {
 
 #[test]
 fn leased_tokens_are_shown() {
-    let class = "[[limits.class]]\nname = 'api'\nassured = '1000/s'\nburst = 1000\n";
+    let class = "[[limits.class]]\nname = 'api'\nassured = '1000/s'\nburst = 1000\n\
+        match.operation = ['api']\n";
     let cluster = Setup { config: Some(CONFIG.to_owned() + class), ..Setup::default() }.start();
     let header = "rate limit tokens leased since startup, for requests other than new calls: \
         CLASS LEASED SPENT RETURNED MISSED HELD api ";

@@ -142,14 +142,7 @@ async fn every_example_of_a_change_succeeds_and_logs_its_intent_and_then_its_eff
     }
     assert_eq!(
         silent,
-        [
-            "setAuditRetention",
-            "acceptCdrLoss",
-            "initCluster",
-            "rotateKey",
-            "undrainNode",
-            "enableTrunk"
-        ],
+        ["setAuditRetention", "acceptCdrLoss", "initCluster", "undrainNode", "enableTrunk"],
         "only requests that change nothing have no details"
     );
 }

@@ -47,8 +47,9 @@ async fn invalid_bans_are_explained() {
 #[tokio::test]
 async fn heavy_hitters_are_listed_by_dimension() {
     let cluster = TestCluster::of(2);
-    for number in ["49691", "49692", "49693"] {
-        cluster.call(number, 180);
+    // A node that has counted nothing contributes no list.
+    for (node, number) in [(1, "49691"), (1, "49692"), (2, "49693")] {
+        cluster.call_between(32, node, number, 180);
     }
     let top = async |dimension| {
         let list = async || get(&cluster, &format!("/v1/top/{dimension}?limit=1")).await;

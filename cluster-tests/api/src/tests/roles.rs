@@ -91,7 +91,9 @@ async fn a_rejection_names_the_required_role_and_is_audited() {
 
 #[tokio::test]
 async fn a_tenant_admin_cannot_escalate_and_no_secret_is_audited() {
-    let cluster = TestCluster::of(1);
+    let domain = "[[domain]]\n";
+    let config = Some(CONFIG.replace(domain, &format!("{domain}tenant = 'acme'\n")));
+    let cluster = Setup { config, ..Setup::default() }.start();
     let boss = cluster.grant("boss", Admin, Some("acme"));
     let other = r#"POST /v1/tokens {"name": "x", "role": "admin", "tenant": "default"}"#;
     assert_eq!(status(&cluster, &boss, other).await, 403);

@@ -149,7 +149,15 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
 fn a_host_name_whose_first_lookup_is_pending_raises_no_alarm() {
     let found = |error: &str| {
         let resolves_to = Some(Err(error.to_owned()));
-        let trunk = TrunkStatus { resolves_to, ..samples::trunk("carrier-a") };
+        let health = Some(TrunkHealth {
+            state: TrunkState::Up,
+            reachability: Reachability::Reachable,
+            prober: None,
+            latency_ms: None,
+            quality: None,
+            calls: 0,
+        });
+        let trunk = TrunkStatus { resolves_to, health, ..samples::trunk("carrier-a") };
         let (facts, table) = (samples::cluster_status(), AlarmTable::default());
         let (local, vitals) = (samples::local_status(), NodeVitals::default());
         let report = NodeReport::new((&facts, &local), &vitals, &[trunk], &table);
