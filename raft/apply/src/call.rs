@@ -182,6 +182,15 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         CallChange::Pracked(it) => it.sdp.iter().find_map(|sdp| size(sdp)),
         CallChange::Offer(it) => size(&it.sdp),
         CallChange::OfferAnswered(it) => size(&it.sdp),
-        _ => None,
+        CallChange::Admit(_)
+        | CallChange::Cancel(_)
+        | CallChange::End(_)
+        | CallChange::Retargeted { .. }
+        | CallChange::CseqAdvanced(_)
+        | CallChange::Released
+        | CallChange::LocalRequest(_)
+        | CallChange::Merged(_)
+        | CallChange::Relocated(_)
+        | CallChange::Verified(_) => None,
     }
 }

@@ -18,13 +18,13 @@ pub(crate) fn apply<S: LimitState>(
     command: &CallCommand,
 ) -> Result<ApplyOutcome, S::Error> {
     let at = command.at;
-    let cdr = match &command.change {
-        CallChange::End(end) => of_answered(state, position, (&record, slot), at, end)?,
-        CallChange::Fail(fail) => {
-            let (by, cause, disposition) = (fail.by, &fail.cause, fail.disposition);
-            cdr::compose(position, &record, slot, &CallEnding { at, by, cause, disposition })
-        }
-        _ => return Ok(Ok(Reply::Done)),
+    let cdr = if let CallChange::End(end) = &command.change {
+        of_answered(state, position, (&record, slot), at, end)?
+    } else if let CallChange::Fail(fail) = &command.change {
+        let (by, cause, disposition) = (fail.by, &fail.cause, fail.disposition);
+        cdr::compose(position, &record, slot, &CallEnding { at, by, cause, disposition })
+    } else {
+        return Ok(Ok(Reply::Done));
     };
     let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);
     if !(mutant::is("cdr-on-the-owner-only") && elsewhere()) {

@@ -302,11 +302,8 @@ impl Router<'_> {
         let Destinations { caller, reached, mut targets, otherwise, numbers } = destinations;
         let CallNumbers { caller: calling, screened } = numbers;
         // The entry that forms the cluster creates both the key and the slots.
-        let key = self
-            .registrar
-            .directory
-            .identifier_key()
-            .ok_or(Unroutable::Dropped(DropReason::NotOwner))?;
+        let key = self.registrar.directory.identifier_key();
+        let key = key.ok_or(Unroutable::Dropped(DropReason::NotOwner))?;
         // One copy is stored for all targets, so it is filtered for the least trusted.
         let message = filter_headers(message, || {
             let trust = |trunk| self.env.routing.trust(trunk);

@@ -353,7 +353,11 @@ impl Dialer {
             let id = LegId::Outbound(attempt);
             let is_unwanted = |leg: &LegRecord| match leg.state {
                 LegState::Inviting => record.is_given_up(),
-                state => state == LegState::Canceling,
+                LegState::Canceling => true,
+                LegState::Joining
+                | LegState::Connected
+                | LegState::Releasing
+                | LegState::Closed => false,
             };
             if is_cut(cx, id) && record.leg(id).is_some_and(is_unwanted) {
                 release_blindly(cx, attempt, (self.reason_for(record, id), resend_at));
@@ -515,23 +519,17 @@ pub(super) fn is_recorded(record: &CallRecord, leg: LegId, success: &Message) ->
 pub(super) fn skip_full_target(cx: &mut Scope<'_>, rejected: Proposal) {
     let record = cx.record;
     let cause = EndReason::TrunkFull.cause(UNAVAILABLE);
-    let next = match rejected.command.change {
-        CallChange::Attempt(full) => {
-            // The rejected change did not add its new targets, so the index stays the same.
-            let index = if full.targets.is_empty() {
-                record.round_from(full.index).end
-            } else {
-                full.index
-            };
-            let next = Attempt { index, targets: Vec::new(), best: full.best };
-            (usize::from(index) < record.targets.len()).then(|| CallChange::Attempt(Box::new(next)))
-        }
-        CallChange::Dial(mut party) => {
-            party.targets =
-                party.targets.into_iter().skip(1).skip_while(|it| it.parallel).collect();
-            (!party.targets.is_empty()).then_some(CallChange::Dial(party))
-        }
-        _ => None,
+    let next = if let CallChange::Attempt(full) = rejected.command.change {
+        // The rejected change did not add its new targets, so the index stays the same.
+        let index =
+            if full.targets.is_empty() { record.round_from(full.index).end } else { full.index };
+        let next = Attempt { index, targets: Vec::new(), best: full.best };
+        (usize::from(index) < record.targets.len()).then(|| CallChange::Attempt(Box::new(next)))
+    } else if let CallChange::Dial(mut party) = rejected.command.change {
+        party.targets = party.targets.into_iter().skip(1).skip_while(|it| it.parallel).collect();
+        (!party.targets.is_empty()).then_some(CallChange::Dial(party))
+    } else {
+        None
     };
     match next {
         Some(change) => cx.propose(change, rejected.trigger),

@@ -161,16 +161,16 @@ impl Handlers {
         cx.leg(leg).leg.observe(request.flow, &request.message);
         // Our tags are not disclosed until the admission is committed or rejected.
         let is_open = cx.record.step > Step(0) || cx.is_finished();
-        match method {
-            Method::Ack if !is_open => cx.out.dropped(DropReason::StrayAck),
-            _ if !is_open => cx.out.reject(&request, NO_DIALOG),
-            Method::Ack if is_of_invite => {
+        match (method, is_open) {
+            (Method::Ack, false) => cx.out.dropped(DropReason::StrayAck),
+            (_, false) => cx.out.reject(&request, NO_DIALOG),
+            (Method::Ack, true) if is_of_invite => {
                 if bridge::on_ack(cx, request) {
                     self.hangup.release(cx, leg, None);
                 }
             }
-            Method::Ack => self.reinvites.on_ack(cx, leg, request),
-            Method::Cancel => reinvite::on_cancel(cx, leg, &request),
+            (Method::Ack, true) => self.reinvites.on_ack(cx, leg, request),
+            (Method::Cancel, true) => reinvite::on_cancel(cx, leg, &request),
             _ if self.relay.is_retransmission(cx, leg, &request) => {}
             _ => match self.relay.check_order(cx, leg, &request.message) {
                 Some(rejection) => cx.out.reject(&request, rejection),
@@ -377,7 +377,9 @@ impl Handlers {
             CallEvent::AckMissing(leg, key) => {
                 let (is_fatal, reason) = match key {
                     Served::Invite => (self.bridge.on_ack_missing(cx), EndReason::AckTimeout),
-                    _ => (self.reinvites.is_unacked(cx.record, leg), EndReason::ReinviteAckTimeout),
+                    Served::Reinvite | Served::Other(_) => {
+                        (self.reinvites.is_unacked(cx.record, leg), EndReason::ReinviteAckTimeout)
+                    }
                 };
                 if is_fatal {
                     hangup::end(
@@ -406,10 +408,10 @@ impl Handlers {
     fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         let (message, record) = (&request.message, cx.record);
         let is_of_invite = leg == LegId::Inbound && message.cseq().number == record.admission.cseq;
-        let change = match message.method() {
-            Method::Bye | Method::Cancel => return hangup::on_request(cx, leg, request),
-            Method::Ack if is_of_invite => self.bridge.ack_to_commit(cx, message),
-            Method::Ack => reinvite::ack_to_commit(cx, leg, message),
+        let change = match (message.method(), is_of_invite) {
+            (Method::Bye | Method::Cancel, _) => return hangup::on_request(cx, leg, request),
+            (Method::Ack, true) => self.bridge.ack_to_commit(cx, message),
+            (Method::Ack, false) => reinvite::ack_to_commit(cx, leg, message),
             _ => {
                 let early =
                     self.bridge.early_to_commit(record, leg, message).map(CallChange::Early);
@@ -659,16 +661,18 @@ impl Handlers {
         commit: &Commit,
     ) {
         let (call, cdr) = (cx.record.call, commit.cdr);
-        cx.out.event(match change {
-            CallChange::End(end) => {
-                Event::Ended { call, disposition: Disposition::Answered, by: end.by, cdr }
-            }
-            CallChange::Fail(fail) => {
-                Event::Ended { call, disposition: fail.disposition, by: fail.by, cdr }
-            }
-            CallChange::DialFailed(fail) => Event::NotReplaced { call, cause: fail.cause.clone() },
-            _ => return,
-        });
+        if let CallChange::End(end) = change {
+            cx.out.event(Event::Ended {
+                call,
+                disposition: Disposition::Answered,
+                by: end.by,
+                cdr,
+            });
+        } else if let CallChange::Fail(fail) = change {
+            cx.out.event(Event::Ended { call, disposition: fail.disposition, by: fail.by, cdr });
+        } else if let CallChange::DialFailed(fail) = change {
+            cx.out.event(Event::NotReplaced { call, cause: fail.cause.clone() });
+        }
         self.dialer.settle(cx, trigger.as_ref());
         self.hangup.confirm(cx, trigger);
         if matches!(change, CallChange::End(_)) {

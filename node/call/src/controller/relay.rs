@@ -549,10 +549,10 @@ pub(super) fn leave_early_dialog(cx: &mut Scope<'_>) {
             continue;
         };
         let (to, kind) = (note.to, RequestKind::Relayed(note.sent_cseq));
-        let response = match request.message.method() {
+        let response = match *request.message.method() == Method::Prack {
             // It acknowledges a response that we sent, so it gets a 2xx (RFC 3262 section 3).
-            Method::Prack => reply::plain(request, 200),
-            _ => reply::reject(&request.message, request.flow, error),
+            true => reply::plain(request, 200),
+            false => reply::reject(&request.message, request.flow, error),
         };
         leg.respond(key, response);
         cx.leg(to).leg.finish(kind);
