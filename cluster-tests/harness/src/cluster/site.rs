@@ -26,6 +26,8 @@ pub struct Site {
     control: Option<[u8; 3]>,
     /// Whether traffic between nodes also uses the control network.
     apart: bool,
+    /// Whether each node has a /24 of its own.
+    subnets: bool,
     _claim: Option<UdpSocket>,
 }
 
@@ -74,20 +76,26 @@ impl Site {
                 TcpListener::bind(address).map_err(taken(address))?;
             }
         }
-        Ok(Self { network, control: None, apart: false, _claim: Some(claim) })
+        Ok(Self { network, control: None, apart: false, subnets: false, _claim: Some(claim) })
     }
 
     /// Describes networks that the caller has set up, with the admin APIs in `control`. The SIP
     /// addresses are virtual IPs, distinct from the nodes' own addresses.
     #[must_use]
     pub const fn made(network: [u8; 3], control: [u8; 3]) -> Self {
-        Self { network, control: Some(control), apart: false, _claim: None }
+        Self { network, control: Some(control), apart: false, subnets: false, _claim: None }
     }
 
     /// Moves the traffic between nodes to the control network.
     #[must_use]
     pub fn with_nodes_apart(self) -> Self {
         Self { apart: true, ..self }
+    }
+
+    /// Puts the addresses of each node in the /24 whose third octet is its ID.
+    #[must_use]
+    pub fn with_subnets(self) -> Self {
+        Self { subnets: true, ..self }
     }
 
     #[must_use]
@@ -102,6 +110,11 @@ impl Site {
     pub fn node(&self, id: u64, port: u16) -> SocketAddr {
         let host = u8::try_from(id).unwrap_or(u8::MAX);
         match (self.control, port) {
+            _ if self.subnets && port != ADMIN_PORT => {
+                let [a, b, _] = self.network;
+                let offset = if port == SIP_PORT { 20 } else { 10 };
+                SocketAddr::from(([a, b, host, host.saturating_add(offset)], port))
+            }
             (Some(_), SIP_PORT) => self.address(host.saturating_add(20), port),
             (Some([a, b, c]), _) if self.apart || port == ADMIN_PORT => {
                 SocketAddr::from(([a, b, c, host.saturating_add(10)], port))
@@ -119,8 +132,9 @@ impl Site {
     /// Returns the addresses that nodes and user agents may use.
     #[must_use]
     pub fn addresses(&self) -> Vec<IpAddr> {
-        let hosts = (1..=20).chain(101..=103);
-        hosts.map(|host| self.address(host, 0).ip()).collect()
+        let hosts = (1..=20).chain(101..=105).map(|host| self.address(host, 0));
+        let nodes = (1..=9).filter(|_| self.subnets).map(|id| self.node(id, SIP_PORT));
+        hosts.chain(nodes).map(|address| address.ip()).collect()
     }
 
     #[must_use]

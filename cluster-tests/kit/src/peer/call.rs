@@ -164,11 +164,16 @@ impl<T: Time> Call<T> {
             (Trigger::Answer, false) => self.answer(cx),
             (Trigger::Ack, true) => self.acknowledge(cx, 0),
             (Trigger::Cancel, true) => self.cancel(cx, 0),
+            (Trigger::Abandon, true) => {
+                self.clients[0].resend = None;
+                self.cancel(cx, 0);
+            }
             (Trigger::Duplicate(to), true) => self.duplicate(cx, to),
             (Trigger::HangUp, _) => self.hang_up(cx),
             (Trigger::Forget, _) => self.forget(cx),
             (Trigger::Ring | Trigger::Answer, true)
-            | (Trigger::Ack | Trigger::Cancel | Trigger::Duplicate(_), false) => {}
+            | (Trigger::Ack | Trigger::Cancel | Trigger::Abandon | Trigger::Duplicate(_), false) => {
+            }
         }
     }
 

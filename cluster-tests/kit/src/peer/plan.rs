@@ -198,6 +198,9 @@ pub enum Trigger {
     Ack,
     /// Caller: send CANCEL.
     Cancel,
+    /// Caller: stop retransmitting the INVITE, as before trying another server (RFC 3263 section
+    /// 4.3), and cancel it if it gets a response after all.
+    Abandon,
     /// Either: send BYE.
     HangUp,
     /// Caller: send the INVITE of a ringing or active call again, to another address and with a new

@@ -239,6 +239,10 @@ impl<T: Time> Call<T> {
                 cx.anomaly(Anomaly::Unexpected(kind));
                 (if method == UaMethod::Invite { 488 } else { 501 }, 0)
             }
+            // A dialog cannot be modified after its BYE (RFC 5407 section 3.2.2).
+            (UaMethod::Invite, Some(_)) if self.has_ended() && cx.path.flavor == Flavor::Plain => {
+                (481, 0)
+            }
             (UaMethod::Invite, Some(_)) if is_glare => (491, 0),
             (UaMethod::Invite | UaMethod::Update, Some(plan)) => {
                 let dialog = self.dialog.iter_mut().filter(|_| plan.status < 300);
