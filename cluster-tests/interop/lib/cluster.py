@@ -58,10 +58,12 @@ def shared_config(cases):
 class Cluster:
     """A cluster of local processes. A node is identified by `host`, the last octet of its address."""
 
-    def __init__(self, options, directory, network, hosts):
+    def __init__(self, options, directory, network, hosts, is_sites=False):
         self.binary, self.relaxed_timeouts = options.binary, options.relaxed_timeouts
         self.directory, self.network, self.hosts = directory, network, hosts
         self.processes = {}
+        # Whether each node is in a PoP of its own, so that its address cannot move.
+        self.is_sites = is_sites
         # Why the switch rejected the keys proposed with `#?`, if it did.
         self.proposal_error = None
         os.makedirs(directory, exist_ok=True)
@@ -94,7 +96,8 @@ class Cluster:
         return self.validate("cluster.toml") or self.validate(f"node-{self.hosts[0]}.toml")
 
     def node_config(self, host, extra_addresses):
-        members = ", ".join(f'{{ id = {self.node_id(h)}, rpc = "{self.network}.{h}:7420" }}' for h in self.hosts)
+        pop = lambda h: f', pop = "site-{h}"' if self.is_sites else ""
+        members = ", ".join(f'{{ id = {self.node_id(h)}, rpc = "{self.network}.{h}:7420"{pop(h)} }}' for h in self.hosts)
         seeds = [f"{self.network}.{h}:7421" for h in self.hosts]
         return f"""[node]
 id = {self.node_id(host)}

@@ -74,12 +74,12 @@ class Case:
             self.trace("!!", "", message, b"")
         return bool(condition)
 
-    def start_cluster(self, config="", route="b", node="", nodes=1, extra_addresses=(), **trunks):
+    def start_cluster(self, config="", route="b", node="", nodes=1, extra_addresses=(), is_sites=False, **trunks):
         """Starts the nodes of a case above 100.
 
         Each of the arguments `a` to `d` adds a trunk with the given extra keys. +49 routes to the trunks in `route`
         and +33 to trunk a. `config` extends the cluster configuration, `node` extends each node file, and
-        `extra_addresses` are additional UDP addresses for the node.
+        `extra_addresses` are additional UDP addresses for the node. With `is_sites`, each node is in its own PoP.
         """
         text = cluster.DOMAIN_CONFIG
         for name, keys in trunks.items():
@@ -88,7 +88,7 @@ class Case:
         for prefix, names in (("+49", route), ("+33", "a")):
             if names and all(name in trunks for name in names):
                 text += f'[[route]]\nprefix = "{prefix}"\ntrunks = {json.dumps(list(names))}\n\n'
-        self.cluster = cluster.Cluster(self.options, self.directory, self.network, [11, 12, 13][:nodes])
+        self.cluster = cluster.Cluster(self.options, self.directory, self.network, [11, 12, 13][:nodes], is_sites)
         self.cluster.configure(text + config, node, extra_addresses, self.ips)
         self.cluster.start_all([self])
 
