@@ -1,6 +1,7 @@
 # Holdline's build targets. Missing Debian packages are installed automatically (as root or with sudo).
 #
 # make demo         Start three nodes, kill call owners in every phase of a call, and count lost calls
+# make regions      Start three distant sites, cut the power of one, and show what its calls saw (root; ARGS='--calls 1000')
 # make dev          Run a local three-node cluster until Ctrl-C
 # make test         Run the tests and the repository checks
 # make verify       Run make test, rustfmt, Clippy, rustdoc and cargo-deny, without changing files
@@ -16,7 +17,7 @@ MINUTES ?= 20
 SHELL := /bin/bash
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 
-.PHONY: help setup setup-test build demo dev test verify fix reference bench build-times chaos
+.PHONY: help setup setup-test build demo regions dev test verify fix reference bench build-times chaos
 
 help:
 	@sed -n '/^$$/q; s/^# \{0,1\}//p' Makefile
@@ -39,6 +40,12 @@ build: setup
 
 demo: build
 	@$(TARGET)/debug/demo $(ARGS)
+
+regions: setup
+	@.ci/setup regions
+	@$(CARGO) build --locked -p holdline -p holdline-cluster-tests -p jepsen --bin holdline --bin jepsen
+	@.ci/crates save
+	@$(TARGET)/debug/jepsen sites $(ARGS)
 
 dev: build
 	@$(TARGET)/debug/holdline dev $(ARGS)

@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::History;
 
+/// The [`Run::world`] of a run whose nodes are sites.
+pub const SITES: &str = "sites";
+
 /// `:run`: the parameters of the run. It is the first entry of every history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
@@ -21,7 +24,7 @@ pub struct Run {
     pub commit: String,
     /// Start time (RFC 3339).
     pub started: String,
-    /// `lan` (network namespaces) or `loopback`.
+    /// `lan` (network namespaces), [`SITES`] or `loopback`.
     pub world: String,
     /// The callers' SIP transport, such as `udp`.
     pub transport: String,
@@ -270,6 +273,68 @@ pub struct BilledFact {
     pub number: String,
     /// Whether this is the first CDR received for the call.
     pub is_new: bool,
+}
+
+/// What the nemesis has done to a site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SiteState {
+    /// Nothing, or the cluster has converged since.
+    Healthy,
+    /// It has lost power.
+    Off,
+    /// It reaches neither the other sites nor the user agents.
+    Unreachable,
+    /// It reaches the user agents, but no other site.
+    Isolated,
+    /// It reaches all but one of the other sites.
+    PathDown,
+    /// Its network works again.
+    Reconnected,
+    /// Its node is stopping or starting.
+    Restarting,
+}
+
+/// `:site`: a site enters a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteChange {
+    pub node: u64,
+    pub state: SiteState,
+}
+
+/// `:ping`: a site responded to an out-of-dialog OPTIONS request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ping {
+    pub node: u64,
+    pub status: u16,
+}
+
+/// `:ready`: a sample of a node's readiness endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ready {
+    pub node: u64,
+    pub is_ready: bool,
+}
+
+/// `:failover`: a caller gave up on one site and called another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failover {
+    /// The number of the first attempt.
+    pub first: String,
+    /// The number of the new attempt.
+    pub number: String,
+}
+
+/// `:cdr-seen`: the first time that a healthy site listed the CDRs of these calls.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CdrsSeen {
+    pub numbers: Vec<String>,
+}
+
+/// `:foreign`: the number of packets that sites sent from an address outside their subnet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Foreign {
+    pub packets: u64,
 }
 
 impl Run {

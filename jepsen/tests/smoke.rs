@@ -44,6 +44,15 @@ fn a_rollback_composes_with_a_disk_fault() {
 }
 
 #[test]
+fn the_calls_of_a_site_that_loses_power_move_to_the_other_sites() {
+    if let Err(error) = jepsen::world::Lan::sites(1) {
+        return eprintln!("SKIPPED: sites need root, nftables and iptables: {error}");
+    }
+    let (passed, text) = jepsen(&["sites", "--calls", "12", "--out", &dir("sites")]);
+    assert!(passed && text.contains("12 of 12 calls left a lost site"), "{text}");
+}
+
+#[test]
 fn each_call_is_billed_once_across_restores() {
     let out = dir("restore");
     let run = ["restore", "--restores", "2", "--seed", "3", "--out", &out];

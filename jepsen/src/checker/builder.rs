@@ -10,6 +10,8 @@ use crate::history::{EntryRecord, EventRecord, History, HistoryOp, OpType, Proce
 #[derive(Debug, Default)]
 pub(super) struct HistoryBuilder {
     ops: Vec<HistoryOp>,
+    /// The time of the next entry.
+    now_ms: u64,
 }
 
 impl HistoryBuilder {
@@ -22,7 +24,7 @@ impl HistoryBuilder {
         let value = edn::to_value(value);
         let op = HistoryOp {
             index,
-            time: index * 1_000_000,
+            time: self.now_ms * 1_000_000,
             ty,
             process,
             f: f.into(),
@@ -30,7 +32,13 @@ impl HistoryBuilder {
             error: None,
         };
         self.ops.push(op);
+        self.now_ms += 1;
         self
+    }
+
+    /// Sets the time of the next entry.
+    pub(super) fn at(self, now_ms: u64) -> Self {
+        Self { now_ms, ..self }
     }
 
     pub(super) fn fact(self, f: &str, value: &impl Serialize) -> Self {

@@ -1,7 +1,7 @@
 //! Checks that after faults are healed, all nodes converge on the same state within the time limit.
 
 use super::{CheckResult, Checker, Finding};
-use crate::fact::{Converged, Final};
+use crate::fact::{Converged, Final, Run, SITES};
 use crate::history::History;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -28,12 +28,17 @@ fn check(history: &History) -> CheckResult {
         }
     }
     let finals: Vec<_> = history.facts::<Final>("final").collect();
+    // The final states of distant sites are read at different log indexes.
+    let is_apart = Run::of(history).is_some_and(|run| run.world == SITES);
     if let Some(((first_op, first), others)) = finals.split_first() {
         for (op, other) in others {
             for (detail, same) in [
-                ("applied index", first.applied == other.applied),
+                ("applied index", is_apart || first.applied == other.applied),
                 ("slots", first.slots == other.slots),
-                ("active calls and tombstones", first.call_records == other.call_records),
+                (
+                    "active calls and tombstones",
+                    is_apart || first.call_records == other.call_records,
+                ),
                 ("CDR ids", first.cdrs == other.cdrs),
                 ("CDR contents", first.digest == other.digest),
                 ("drained nodes", first.drained == other.drained),

@@ -24,6 +24,7 @@ mod one_owner;
 mod protocol;
 mod resources;
 mod restored;
+pub mod sites;
 mod tolerance;
 mod window;
 
@@ -168,6 +169,12 @@ pub fn check_all(history: &History) -> Vec<CheckResult> {
         }
         result
     };
+    if run.world == crate::fact::SITES {
+        // The other checkers assume that an address outlives its node, and that no message is lost
+        // for good.
+        let general = [effect::CHECKER, call_leak::CHECKER, converge::CHECKER];
+        return sites::CHECKERS.iter().chain(&general).map(apply).collect();
+    }
     ALL.iter().map(apply).collect()
 }
 

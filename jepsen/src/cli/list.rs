@@ -47,8 +47,15 @@ fn write(out: &mut String, network: &Network) -> std::fmt::Result {
             Err(why) => writeln!(out, "  {:22} SKIPPED: {why}", spec.name)?,
         }
     }
+    writeln!(
+        out,
+        "\nFaults between sites (jepsen sites --fault NAME[,NAME...]; all: each in turn)"
+    )?;
+    for spec in fault::site::SPECS {
+        writeln!(out, "  {:22} {}", spec.name, spec.about)?;
+    }
     writeln!(out, "\nCheckers")?;
-    for checker in checker::ALL {
+    for checker in checker::ALL.iter().chain(&checker::sites::CHECKERS) {
         writeln!(out, "  {:22} {}", checker.name, checker.about)?;
     }
     writeln!(out, "\nNot covered by this harness")?;

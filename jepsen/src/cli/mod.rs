@@ -7,6 +7,7 @@ mod mutants;
 mod peer;
 mod restore;
 mod run;
+mod sites;
 
 use clap::{Parser, Subcommand};
 
@@ -28,6 +29,8 @@ enum JepsenCommand {
     Peer(peer::PeerArgs),
     /// Repeatedly destroy all disks and restore the last backup, while calls and billing continue.
     Restore(restore::RestoreArgs),
+    /// Lose, cut off or restart whole sites that have fixed addresses and are far apart.
+    Sites(sites::SitesArgs),
     /// Write a table of lost calls from saved histories.
     Losses(losses::LossesArgs),
     /// Run builds of the switch with known bugs, and verify that the checkers detect each one.
@@ -43,6 +46,7 @@ impl Args {
             JepsenCommand::Run(args) => run::execute(args),
             JepsenCommand::Peer(args) => peer::execute(&args),
             JepsenCommand::Restore(args) => restore::execute(&args),
+            JepsenCommand::Sites(args) => sites::execute(&args),
             JepsenCommand::List(args) => list::execute(&args),
             JepsenCommand::Losses(args) => losses::execute(&args),
             JepsenCommand::Mutants(args) => mutants::execute(&args),

@@ -21,6 +21,7 @@ mod power;
 mod quorum_loss;
 mod rollback;
 mod rolling;
+pub mod site;
 mod stale_virtual_ip;
 mod unplugged;
 mod vm_pause;

@@ -2,11 +2,13 @@
 
 mod html;
 mod losses;
+mod sites;
 mod summary;
 mod svg;
 
 pub use html::html;
 pub use losses::losses;
+pub use sites::sites;
 pub use summary::{json, text};
 
 /// Converts a history timestamp to milliseconds.

@@ -25,7 +25,10 @@ fn write(out: &mut String, history: &History, results: &[CheckResult]) -> std::f
         let (name, summary) = (result.checker, &result.summary);
         writeln!(out, "{:8} {name:13} {summary}", word(result.verdict))?;
         for finding in result.findings.iter().take(SHOWN) {
-            writeln!(out, "           - {} (lines {:?})", finding.detail, finding.lines)?;
+            match &finding.lines[..] {
+                [] => writeln!(out, "           - {}", finding.detail)?,
+                lines => writeln!(out, "           - {} (lines {lines:?})", finding.detail)?,
+            }
         }
         if result.findings.len() > SHOWN {
             writeln!(out, "           - … and {} more", result.findings.len() - SHOWN)?;

@@ -5,11 +5,13 @@ mod nemesis;
 mod peer;
 mod plan;
 mod restore;
+mod sites;
 mod target_calls;
 
 pub use peer::{PeerMissing, run_peer};
 pub use plan::{Plan, PlanError, RATE, Request, Workload};
 pub use restore::run_restore;
+pub use sites::{SitesRequest, run_sites};
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -16,6 +16,7 @@ use crate::fact::{Effect, Heal, Inject, Outage};
 use crate::fault::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::runner::Workload;
 use crate::workload::{Kind, Registers};
+use crate::world::World;
 
 /// Maximum delay between the first half of the racing requests and the fault.
 const FLIGHT_US: u64 = 6000;
@@ -62,7 +63,7 @@ impl Run<'_> {
         target_calls.send_racing(Half::After).await?;
         fault.proceed(&mut self.world, target).await.context("the fault's second step failed")?;
         let from = recorder.nanos(Instant::now());
-        let seen = self.evidence(fault.as_mut(), target).await;
+        let seen = evidence(&mut self.world, fault.as_mut(), target).await;
         let seen = seen.context("cannot verify the fault's effect")?;
         (self.progress)(&format!("  {}", seen.detail));
         let (took_effect, evidence) = (seen.took_effect, seen.detail);
@@ -86,22 +87,6 @@ impl Run<'_> {
         self.converged(Some(id)).await;
         target_calls.finish().await?;
         Ok(())
-    }
-
-    /// Waits until the fault shows its effect, or its time limit has passed.
-    async fn evidence(
-        &mut self,
-        fault: &mut dyn Fault,
-        target: FaultTarget,
-    ) -> anyhow::Result<Evidence> {
-        let deadline = Instant::now() + fault.takes_effect_within();
-        loop {
-            let seen = fault.evidence(&mut self.world, target).await?;
-            if seen.took_effect || Instant::now() >= deadline {
-                return Ok(seen);
-            }
-            tokio::time::sleep(POLL).await;
-        }
     }
 
     /// Starts clients that write and read one register during the fault. The register never belongs
@@ -136,5 +121,21 @@ impl Run<'_> {
             TargetRole::Any => *all.choose(&mut self.rng).unwrap_or(&leader),
         };
         Ok(FaultTarget { node, leader })
+    }
+}
+
+/// Waits until the fault shows its effect, or its time limit has passed.
+pub(super) async fn evidence(
+    world: &mut World,
+    fault: &mut dyn Fault,
+    target: FaultTarget,
+) -> anyhow::Result<Evidence> {
+    let deadline = Instant::now() + fault.takes_effect_within();
+    loop {
+        let seen = fault.evidence(world, target).await?;
+        if seen.took_effect || Instant::now() >= deadline {
+            return Ok(seen);
+        }
+        tokio::time::sleep(POLL).await;
     }
 }

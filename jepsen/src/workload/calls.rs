@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdline_cluster_tests::ua::{
-    AgentError, CalleeScript, CallerPlan, Ledger, Order, Trigger, UaRole, When,
+    AgentError, CalleeScript, CallerPlan, InDialog, Ledger, Order, Trigger, UaRole, When,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -33,12 +33,20 @@ pub struct Kind {
     hang_up: When,
     cancel: When,
     expect: &'static str,
+    in_dialog: Option<InDialog>,
+}
+
+/// Accepts a re-INVITE from any address, and sends later requests to its Contact.
+const MOVABLE: InDialog = InDialog { requests: &[], status: 200, wait_ms: 0 };
+
+const fn answer_movable(after_ms: u64) -> CalleeScript {
+    CalleeScript { in_dialog: Some(MOVABLE), ..CalleeScript::answer_after_ms(after_ms) }
 }
 
 impl Kind {
     const fn new(phase: &'static str, prefix: &'static str, script: fn() -> CalleeScript) -> Self {
         let (hang_up, cancel) = (When::OnTrigger, When::OnTrigger);
-        Self { phase, prefix, script, hang_up, cancel, expect: "answered" }
+        Self { phase, prefix, script, hang_up, cancel, expect: "answered", in_dialog: None }
     }
 
     /// Answered, then hung up by the caller.
@@ -86,7 +94,33 @@ impl Kind {
     pub const EXPIRING: Self =
         Self::new(crate::checker::EXPIRING, "100", || CalleeScript::answer_after_ms(10));
 
-    const ALL: [Self; 11] = [
+    /// Between sites: stays active until after its site is lost.
+    pub const SITE_ESTABLISHED: Self = Self::movable("established", "30", || answer_movable(10));
+    /// Between sites: hung up just after its site is lost.
+    pub const SITE_GAP: Self = Self::movable("gap", "31", || answer_movable(10));
+    /// Between sites: rings until the runner answers it.
+    pub const SITE_RINGING: Self = Self::movable("ringing", "32", || CalleeScript {
+        in_dialog: Some(MOVABLE),
+        ..CalleeScript::ring_only()
+    });
+    /// Between sites: background traffic.
+    pub const SITE_NEW: Self =
+        Self { hang_up: When::ms(1000), ..Self::movable("new", "33", || answer_movable(700)) };
+
+    /// Returns a scenario whose parties accept a re-INVITE.
+    const fn movable(
+        phase: &'static str,
+        prefix: &'static str,
+        script: fn() -> CalleeScript,
+    ) -> Self {
+        Self { in_dialog: Some(MOVABLE), ..Self::new(phase, prefix, script) }
+    }
+
+    const ALL: [Self; 15] = [
+        Self::SITE_ESTABLISHED,
+        Self::SITE_GAP,
+        Self::SITE_RINGING,
+        Self::SITE_NEW,
         Self::SHORT,
         Self::CALLEE_ENDS,
         Self::CANCELED,
@@ -162,8 +196,9 @@ impl Calls {
             let process = CALLS_FROM + sequence;
             self.recorder.invoke(process, "call", &call);
             self.open.lock().push(Open { process, call, since: Instant::now() });
-            let (hang_up, cancel) = (kind.hang_up, kind.cancel);
-            let plan = CallerPlan { hang_up, cancel, ..CallerPlan::hold(number.clone(), to) };
+            let Kind { hang_up, cancel, in_dialog, .. } = kind;
+            let plan =
+                CallerPlan { hang_up, cancel, in_dialog, ..CallerPlan::hold(number.clone(), to) };
             orders.push(Order::Place(plan));
             numbers.push(number);
         }

@@ -8,6 +8,7 @@ mod configuration;
 mod health;
 mod limits;
 mod probe;
+mod sites;
 
 pub use admin::Registers;
 pub use alarms::run_alarms;
@@ -17,3 +18,4 @@ pub use configuration::{ADMINISTRATORS, administer};
 pub use health::{HealthProbe, Replicated};
 pub use limits::{limit, storm};
 pub use probe::{ProbeWorkload, final_states, resources};
+pub use sites::{Dialer, ping, watch_cdrs, watch_readiness};

@@ -8,7 +8,7 @@ use holdline_api::{CallState, CdrView};
 use holdline_cluster_tests::cluster::Admin;
 use tokio::time::Instant;
 
-use crate::fact::{Acting, Final, Resources, Slots};
+use crate::fact::{Acting, Final, Resources, SITES, Slots};
 use crate::history::Recorder;
 use crate::world::World;
 
@@ -96,18 +96,26 @@ pub async fn resources(world: &mut World, when: &str) {
 /// Fails if a node does not respond.
 pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> {
     let deadline = Instant::now() + limit;
+    // Between sites the reads take so long that they never see one log index while tombstones expire.
+    let is_exact = world.network() != SITES;
     loop {
         let mut finals = Vec::new();
         let mut records = Vec::new();
         for (id, admin) in world.admins() {
-            let (fact, cdrs) = state(id, &admin).await?;
+            let (fact, cdrs) = if is_exact {
+                state(id, &admin, deadline).await?
+            } else {
+                read_state(id, &admin).await?
+            };
             finals.push(fact);
             if records.is_empty() {
                 records = cdrs;
             }
         }
         let same = finals.windows(2).all(|pair| match pair {
-            [a, b] => a.applied == b.applied && a.digest == b.digest && a.slots == b.slots,
+            [a, b] => {
+                (a.applied == b.applied || !is_exact) && a.digest == b.digest && a.slots == b.slots
+            }
             _ => true,
         });
         let up = finals.iter().any(|last| last.active_calls > 0);
@@ -125,11 +133,12 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
 }
 
 /// Reads a node's state at a single log index, retrying if the index advances during the read.
-async fn state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<CdrView>)> {
+/// While calls are active it may never rest, so any read counts after the deadline.
+async fn state(id: u64, admin: &Admin, deadline: Instant) -> anyhow::Result<(Final, Vec<CdrView>)> {
     let mut before = admin.health().await?.applied_index;
     loop {
         let (fact, cdrs) = read_state(id, admin).await?;
-        if fact.applied == before {
+        if fact.applied == before || Instant::now() >= deadline {
             return Ok((fact, cdrs));
         }
         before = fact.applied;

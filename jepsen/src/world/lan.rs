@@ -4,13 +4,20 @@
 //! The bridges have their own namespace, so the machine's network is untouched. Frames are dropped
 //! at the bridge because a drop on the host would make `sendto` fail, which a real network never
 //! does.
+//!
+//! As sites ([`Lan::sites`]), the hosts have a subnet each, and a router takes the place of the data
+//! bridge. Like the Internet, it delays packets and drops those with a foreign source address.
 
 use std::fmt::Write as _;
 use std::fs::File;
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns};
+use tokio::time::Instant;
 
 use super::command::{CommandError, run, run_with};
+use super::queue::{DelayQueue, TO_QUEUE};
 
 /// The data network of the nodes and user agents.
 pub(super) const NETWORK: [u8; 3] = [10, 77, 0];
@@ -18,6 +25,10 @@ pub(super) const NETWORK: [u8; 3] = [10, 77, 0];
 pub(super) const CONTROL: [u8; 3] = [10, 78, 0];
 /// The interface of each host in [`NETWORK`].
 pub(super) const INTERFACE: &str = "eth0";
+/// The round-trip time in milliseconds between each site and the sites before it.
+const ROUND_TRIPS_MS: [&[u64]; 5] = [&[], &[70], &[90, 150], &[80, 100, 130], &[110, 120, 70, 90]];
+/// The round-trip time between the user agents and any site.
+const ACCESS_ROUND_TRIP_MS: u64 = 20;
 
 /// A filter rule on the data bridge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +39,9 @@ pub enum Rule {
     Lossy,
     /// Drops the packets of more than 600 bytes.
     Large,
+    /// Drops the packets whose source address is outside the sender's subnet. It always applies
+    /// between sites.
+    Foreign,
 }
 
 impl Rule {
@@ -36,6 +50,7 @@ impl Rule {
             Self::Cut => "cut",
             Self::Lossy => "lossy",
             Self::Large => "large",
+            Self::Foreign => "foreign",
         }
     }
 }
@@ -45,6 +60,9 @@ impl Rule {
 pub struct Lan {
     prefix: String,
     nodes: u64,
+    is_routed: bool,
+    /// The delay between sites.
+    queue: Option<DelayQueue>,
 }
 
 /// The network cannot be set up or changed.
@@ -56,6 +74,9 @@ pub enum LanError {
     /// A namespace could not be entered.
     #[error("cannot enter {path}: {cause}")]
     Enter { path: String, cause: std::io::Error },
+    /// Packets cannot be delayed.
+    #[error("cannot delay packets with NFQUEUE: {0}")]
+    Queue(std::io::Error),
 }
 
 impl Lan {
@@ -64,7 +85,32 @@ impl Lan {
     /// # Errors
     /// Fails if any of these is unavailable.
     pub fn build(nodes: u64) -> Result<Self, LanError> {
-        let lan = Self { prefix: format!("hj{}", std::process::id()), nodes };
+        Self::connect(nodes, false)
+    }
+
+    /// Creates up to five sites of one host each. Also requires iptables and NFQUEUE.
+    ///
+    /// # Errors
+    /// Fails if a requirement is not met.
+    pub fn sites(nodes: u64) -> Result<Self, LanError> {
+        let mut lan = Self::connect(nodes, true)?;
+        let router = lan.namespace("bridge");
+        run_with(&format!("ip netns exec {router} tee /proc/sys/net/ipv4/ip_forward"), "1")?;
+        let [a, b, _] = NETWORK;
+        for id in 1..=nodes {
+            let (port, subnet) = (Self::host_name(id), format!("{a}.{b}.{id}.0/24"));
+            let rule = format!("iifname {port} ip saddr != {subnet} counter name foreign drop");
+            lan.nft(&format!("add rule ip chaos foreign_c {rule}\n"))?;
+        }
+        let queue = DelayQueue::start(&router, |packet, now| now + one_way(packet));
+        lan.queue = Some(queue.map_err(LanError::Queue)?);
+        run(&format!("ip netns exec {router} iptables -I FORWARD {TO_QUEUE}"))?;
+        Ok(lan)
+    }
+
+    fn connect(nodes: u64, is_routed: bool) -> Result<Self, LanError> {
+        let prefix = format!("hj{}", std::process::id());
+        let lan = Self { prefix, nodes, is_routed, queue: None };
         let bridge = lan.namespace("bridge");
         run(&format!("ip netns add {bridge}"))?;
         for name in ["data", "control"] {
@@ -72,12 +118,41 @@ impl Lan {
             run(&format!("ip -n {bridge} link set {name} up"))?;
         }
         for id in 1..=nodes {
-            lan.host(&Self::host_name(id), &format!("{}", 10 + id), &[])?;
+            lan.host(&Self::host_name(id), id, 10 + id, &[])?;
         }
-        let agents = ["101", "102", "103", "111", "112", "120"];
-        lan.host("client", "100", &agents)?;
-        run_with(&format!("ip netns exec {bridge} nft -f -"), &rules())?;
+        let agents = ["101", "102", "103", "105", "111", "112", "120"];
+        lan.host("client", 0, 100, &agents)?;
+        lan.nft(&rules(lan.family()))?;
         Ok(lan)
+    }
+
+    /// Returns whether the hosts are sites.
+    #[must_use]
+    pub const fn is_routed(&self) -> bool {
+        self.is_routed
+    }
+
+    /// Returns the nftables family that sees the packets between hosts.
+    const fn family(&self) -> &'static str {
+        if self.is_routed { "ip" } else { "bridge" }
+    }
+
+    /// Measures the round-trip time from a node's host to a TCP port, open or closed.
+    ///
+    /// # Errors
+    /// Fails if the namespace cannot be entered.
+    pub fn round_trip(&self, from: u64, to: SocketAddr) -> Result<Duration, LanError> {
+        let connect = |_| {
+            let start = Instant::now();
+            let _open_or_closed = TcpStream::connect_timeout(&to, Duration::from_secs(1));
+            start.elapsed()
+        };
+        let measure = || {
+            self.enter(&Self::host_name(from))?;
+            Ok((0..2).map(connect).min().unwrap_or_default())
+        };
+        let measured = std::thread::scope(|scope| scope.spawn(measure).join());
+        measured.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
     /// Returns the data network and the control network.
@@ -122,7 +197,17 @@ impl Lan {
     /// Fails if `nft` fails.
     pub fn set(&self, rule: Rule, from: &str, to: &str) -> Result<(), LanError> {
         let element = format!("{{ \"{from}\" . \"{to}\" }}");
-        self.nft(&format!("add element bridge chaos {} {element}\n", rule.set()))
+        self.nft(&format!("add element {} chaos {} {element}\n", self.family(), rule.set()))
+    }
+
+    /// Drops all packets between a host and the others, in both directions and in one step.
+    ///
+    /// # Errors
+    /// Fails if `nft` fails.
+    pub fn separate(&self, host: &str, others: &[String]) -> Result<(), LanError> {
+        let both = |other| format!("\"{host}\" . \"{other}\", \"{other}\" . \"{host}\"");
+        let elements = others.iter().map(both).collect::<Vec<_>>().join(", ");
+        self.nft(&format!("add element {} chaos cut {{ {elements} }}\n", self.family()))
     }
 
     /// Removes a rule from all pairs of hosts.
@@ -130,7 +215,7 @@ impl Lan {
     /// # Errors
     /// Fails if `nft` fails.
     pub fn clear(&self, rule: Rule) -> Result<(), LanError> {
-        self.nft(&format!("flush set bridge chaos {}\n", rule.set()))
+        self.nft(&format!("flush set {} chaos {}\n", self.family(), rule.set()))
     }
 
     /// Returns the number of frames that a rule has dropped so far.
@@ -138,8 +223,8 @@ impl Lan {
     /// # Errors
     /// Fails if `nft` fails.
     pub fn dropped(&self, rule: Rule) -> Result<u64, LanError> {
-        let bridge = self.namespace("bridge");
-        let line = format!("ip netns exec {bridge} nft list counter bridge chaos {}", rule.set());
+        let (bridge, family) = (self.namespace("bridge"), self.family());
+        let line = format!("ip netns exec {bridge} nft list counter {family} chaos {}", rule.set());
         let text = run(&line)?;
         let mut words = text.split_whitespace().skip_while(|word| *word != "packets");
         Ok(words.nth(1).and_then(|number| number.parse().ok()).unwrap_or(0))
@@ -173,7 +258,8 @@ impl Lan {
         Ok(())
     }
 
-    fn host(&self, name: &str, own: &str, more: &[&str]) -> Result<(), LanError> {
+    /// Creates a host. `subnet` is the third octet of its data network if the hosts are sites.
+    fn host(&self, name: &str, subnet: u64, own: u64, more: &[&str]) -> Result<(), LanError> {
         let (ns, bridge) = (self.namespace(name), self.namespace("bridge"));
         run(&format!("ip netns add {ns}"))?;
         run(&format!("ip -n {ns} link set lo up"))?;
@@ -187,11 +273,18 @@ impl Lan {
             run(&format!(
                 "ip -n {bridge} link add {port} type veth peer name {interface} netns {ns}"
             ))?;
-            run(&format!("ip -n {bridge} link set {port} master {at}"))?;
             run(&format!("ip -n {bridge} link set {port} up"))?;
+            let is_routed = self.is_routed && interface == INTERFACE;
             let [a, b, c] = network;
+            let c = if is_routed { subnet } else { c.into() };
             run(&format!("ip -n {ns} address add {a}.{b}.{c}.{own}/24 dev {interface}"))?;
             run(&format!("ip -n {ns} link set {interface} up"))?;
+            if is_routed {
+                run(&format!("ip -n {bridge} address add {a}.{b}.{c}.1/24 dev {port}"))?;
+                run(&format!("ip -n {ns} route add default via {a}.{b}.{c}.1"))?;
+            } else {
+                run(&format!("ip -n {bridge} link set {port} master {at}"))?;
+            }
         }
         let [a, b, c] = NETWORK;
         for host in more {
@@ -211,8 +304,22 @@ impl Drop for Lan {
     }
 }
 
-fn rules() -> String {
-    let mut text = "table bridge chaos {\n".to_owned();
+/// Returns the delay of an IPv4 packet between sites. The third octet of an address is the number of
+/// its site, or 0 for the user agents.
+fn one_way(packet: &[u8]) -> Duration {
+    let site = |offset: usize| packet.get(offset).map_or(0, |octet| usize::from(*octet));
+    let (from, to) = (site(14), site(18));
+    let between =
+        || ROUND_TRIPS_MS.get(from.max(to).checked_sub(1)?)?.get(from.min(to).checked_sub(1)?);
+    Duration::from_millis(*between().unwrap_or(&ACCESS_ROUND_TRIP_MS)) / 2
+}
+
+fn rules(family: &str) -> String {
+    let mut text = format!("table {family} chaos {{\n");
+    // Before routing, so that the kernel's own reverse path filter cannot hide such packets.
+    text.push_str(
+        " counter foreign { }\n chain foreign_c { type filter hook prerouting priority 0; }\n",
+    );
     for (rule, when) in [
         (Rule::Cut, ""),
         (Rule::Lossy, "numgen random mod 100 < 5 "),

@@ -5,6 +5,7 @@ mod disk;
 mod lan;
 mod network;
 mod nodes;
+mod queue;
 mod tools;
 
 pub use command::{CommandError, has, run};
@@ -12,4 +13,5 @@ pub use disk::Disk;
 pub use lan::{Lan, Rule};
 pub use network::{FAKETIME, Needs, Network};
 pub use nodes::{Agents, Converge, DRAINED, NODES, SHORT_CALLS_MS, Stuck, World};
+pub use queue::{DelayQueue, TO_QUEUE};
 pub use tools::Tools;

@@ -56,10 +56,11 @@ impl Network {
         }
     }
 
-    /// Returns `lan` or `loopback`.
+    /// Returns `lan`, `sites` or `loopback`.
     #[must_use]
     pub const fn word(&self) -> &'static str {
         match self {
+            Self::Lan(lan) if lan.is_routed() => crate::fact::SITES,
             Self::Lan(_) => "lan",
             Self::Loopback { .. } => "loopback",
         }

@@ -1,6 +1,7 @@
 //! Starts and supervises the cluster and the two user agents.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use holdline_api::ClusterHealthView;
 use holdline_cluster_tests::cluster::{
-    Admin, Cluster, ClusterOptions, FakeClocks, SipTransport, Site, unsettled,
+    Admin, Cluster, ClusterOptions, FakeClocks, SIP_PORT, SipTransport, Site, unsettled,
 };
 use holdline_cluster_tests::ua::Agent;
 use tokio::time::Instant;
@@ -20,7 +21,7 @@ use super::network::{FAKETIME, Needs, Network};
 use super::tools::Tools;
 use crate::history::Recorder;
 
-/// The cluster size.
+/// The cluster size, unless the nodes are sites.
 pub const NODES: u64 = 3;
 /// Polling interval for the cluster's health.
 const POLL: Duration = Duration::from_millis(50);
@@ -95,6 +96,11 @@ impl World {
         recorder: Recorder,
     ) -> anyhow::Result<Self> {
         let (site, options) = match &network {
+            Network::Lan(lan) if lan.is_routed() => {
+                let site = Site::made(NETWORK, CONTROL).with_subnets();
+                let options = site_options(&site, lan.nodes(), caller_over)?;
+                (site, options)
+            }
             Network::Lan(_) => {
                 let options = ClusterOptions {
                     interface: Some(INTERFACE.into()),
@@ -111,20 +117,22 @@ impl World {
             }
         };
         let cluster = Cluster::prepare_at(site, &options)?;
-        let over = cluster.over(caller_over)?;
+        let (over, callee_over) = (cluster.over(caller_over)?, cluster.over(options.callee_over)?);
+        let is_routed = matches!(&network, Network::Lan(lan) if lan.is_routed());
+        let callee = if is_routed { carrier(cluster.site()) } else { cluster.site().callee() };
         let agents = Agents {
             caller: Agent::start_over(over, cluster.site().caller(), seed.wrapping_mul(2))?,
-            callee: Agent::start(cluster.site().callee(), seed.wrapping_mul(2).wrapping_add(1))?,
+            callee: Agent::start_over(callee_over, callee, seed.wrapping_mul(2).wrapping_add(1))?,
         };
         let tools = needs.iter().any(|need| matches!(need, Needs::Disk | Needs::Shim));
         let tools = if tools { Some(Tools::build(cluster.dir())?) } else { None };
         let agents = Arc::new(agents);
         let (disks, clocks) = (BTreeMap::new(), BTreeMap::new());
         let mut world = Self { cluster, agents, recorder, tools, disks, clocks, network };
-        for id in 1..=NODES {
+        for id in world.ids() {
             world.prepare_node(id, needs).with_context(|| format!("preparing node {id}"))?;
         }
-        for id in 1..=NODES {
+        for id in world.ids() {
             world.cluster.restart(id)?;
         }
         world.cluster.init().await?;
@@ -214,12 +222,12 @@ impl World {
 
     /// Returns the node ids.
     pub fn ids(&self) -> impl Iterator<Item = u64> + use<> {
-        1..=NODES
+        1..=self.lan().map_or(NODES, Lan::nodes)
     }
 
     /// Returns the node ids, starting at `first` and wrapping around.
     pub fn ids_from(&self, first: u64) -> impl Iterator<Item = u64> + use<> {
-        (first..=NODES).chain(1..first)
+        self.ids().filter(move |id| *id >= first).chain(1..first)
     }
 
     /// Returns an admin API client for each node.
@@ -401,4 +409,50 @@ fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
         max_call_duration_ms: short.then_some(SHORT_CALLS_MS),
         ..ClusterOptions::shipped()
     }
+}
+
+/// Returns the callee's address when the nodes are sites.
+fn carrier(site: &Site) -> SocketAddr {
+    site.address(105, SIP_PORT)
+}
+
+/// Returns the options for one node per PoP with a fixed address, and the shipped timers. Numbers
+/// that start with 3 go to a carrier that each site probes, so a site whose probes fail rejects calls.
+fn site_options(site: &Site, nodes: u64, over: SipTransport) -> anyhow::Result<ClusterOptions> {
+    let (address, transport) = (carrier(site), over.param());
+    let more = format!(
+        r#"
+[probe]
+interval_ms = 1000
+suspect_interval_ms = 500
+timeout_ms = 1500
+
+[[trunk]]
+name = "carrier"
+address = "{address}"
+transport = "{transport}"
+probe = true
+
+[[trunk_group]]
+name = "carriers"
+when_down = "reject"
+members = [{{ trunk = "carrier" }}]
+
+[[route]]
+prefix = "3"
+group = "carriers"
+"#
+    );
+    Ok(ClusterOptions {
+        nodes: nodes.try_into()?,
+        pops: (1..=nodes).map(|id| format!("site-{id}")).collect(),
+        failback_delay_ms: 10_000,
+        // With netlink, nothing but its scope keeps a node from sending from another site's address.
+        interface: Some(INTERFACE.into()),
+        admin_token: Some(TOKEN.into()),
+        caller_over: over,
+        callee_over: over,
+        more,
+        ..ClusterOptions::shipped()
+    })
 }

@@ -1,0 +1,138 @@
+//! The table that `make regions` prints: what callers, callees and the bill saw at each site.
+
+use comfy_table::{CellAlignment, Table, presets};
+use holdline_cluster_tests::ua::UaRole;
+
+use crate::checker::sites::{Call, Observed, silences};
+use crate::fact::{Aborted, Final, Run};
+use crate::history::History;
+
+/// A label, and the function that computes a cell from the calls of one site.
+type Row = (&'static str, fn(&Observed, &[&Call]) -> String);
+
+/// A heading, the phase of the calls below it, and their rows.
+const SECTIONS: [(&str, &str, &[Row]); 4] = [
+    (
+        "Established calls",
+        "established",
+        &[
+            ("callers moved by re-INVITE", |seen, calls| moved(seen, calls, UaRole::Caller)),
+            ("callees moved by re-INVITE", |seen, calls| moved(seen, calls, UaRole::Callee)),
+            ("dropped by the switch", |_, calls| count(calls, Call::is_dropped)),
+            ("BYE reached the other party", |_, calls| slowest(calls, Call::bye_delay)),
+            ("with exactly one CDR", |_, calls| count(calls, |call| call.cdrs.len() == 1)),
+            ("largest billing error", |_, calls| billing_error(calls)),
+        ],
+    ),
+    (
+        "Calls hung up as the fault began",
+        "gap",
+        &[
+            ("both parties know", |_, calls| slowest(calls, Call::bye_delay)),
+            ("CDR written", |_, calls| {
+                slowest(calls, |call| Some(call.billed_at?.saturating_sub(call.hung_up()?)))
+            }),
+            ("largest billing error", |_, calls| billing_error(calls)),
+        ],
+    ),
+    (
+        "Calls ringing as the fault began",
+        "ringing",
+        &[
+            ("connected", |_, calls| count(calls, |call| call.connected().is_some())),
+            ("callee released instead", |_, calls| {
+                count(calls, |call| call.connected().is_none() && call.released().is_some())
+            }),
+            ("billed without connecting", |_, calls| {
+                count(calls, |call| call.connected().is_none() && call.billed_ms() > 0)
+            }),
+        ],
+    ),
+    (
+        "Attempts to place a new call",
+        "new",
+        &[
+            ("connected (answer takes 0.7 s)", |_, calls| {
+                slowest(calls, |call| Some(call.connected()? - call.placed()))
+            }),
+            ("rejected with 503", |_, calls| {
+                count(calls, |call| matches!(call.response(), Some((503, _))))
+            }),
+            ("never connected, at any site", |seen, calls| {
+                let is_failed = |call: &Call| {
+                    call.first_attempt == call.fact.number
+                        && !seen.connected().any(|it| it.first_attempt == call.first_attempt)
+                };
+                count(calls, is_failed)
+            }),
+        ],
+    ),
+];
+
+/// Renders the table. It is empty for an aborted run, whose history is incomplete.
+#[must_use]
+pub fn sites(history: &History) -> String {
+    if Aborted::of(history).is_some() {
+        return String::new();
+    }
+    let (seen, sites) = (Observed::of(history), 1..=Run::of(history).unwrap_or_default().nodes);
+    let mut table = Table::new();
+    let mut add = |label: &str, cell: &dyn Fn(u64) -> String| {
+        table.add_row([label.to_owned()].into_iter().chain(sites.clone().map(cell)));
+    };
+    add("", &|site| {
+        let mark = if seen.troubles(site).next().is_some() { " (fault)" } else { "" };
+        format!("site {site}{mark}")
+    });
+    for (heading, phase, rows) in SECTIONS {
+        let cell = |site: u64, of: fn(&Observed, &[&Call]) -> String| {
+            let is_its = |call: &&Call| call.fact.via == site && call.fact.phase == phase;
+            let calls: Vec<&Call> = seen.calls.iter().filter(is_its).collect();
+            if calls.is_empty() { "-".to_owned() } else { of(&seen, &calls) }
+        };
+        add(heading, &|site| cell(site, |_, calls| calls.len().to_string()));
+        for (label, of) in rows {
+            add(&format!("  {label}"), &|site| cell(site, *of));
+        }
+    }
+    add("Longest silence to OPTIONS", &|site| {
+        seconds(silences(history, site).iter().map(|(from, until)| until - from).max().unwrap_or(0))
+    });
+    add("Calls still active at the end", &|site| {
+        let last = history.facts::<Final>("final").find(|(_, last)| last.node == site);
+        last.map_or_else(|| "-".to_owned(), |(_, last)| last.active_calls.to_string())
+    });
+    table.load_preset(presets::NOTHING);
+    table.column_iter_mut().skip(1).for_each(|it| it.set_cell_alignment(CellAlignment::Right));
+    format!("{}\n", table.trim_fmt())
+}
+
+fn count(calls: &[&Call], is_counted: impl Fn(&Call) -> bool) -> String {
+    calls.iter().filter(|call| is_counted(call)).count().to_string()
+}
+
+/// Formats the number of calls that have a delay, and the longest delay.
+fn slowest(calls: &[&Call], delay: impl Fn(&Call) -> Option<u64>) -> String {
+    let delays: Vec<u64> = calls.iter().filter_map(|call| delay(call)).collect();
+    let longest = delays.iter().max();
+    longest.map_or_else(|| "0".to_owned(), |it| format!("{} within {}", delays.len(), seconds(*it)))
+}
+
+fn moved(seen: &Observed, calls: &[&Call], role: UaRole) -> String {
+    slowest(calls, |call| {
+        seen.move_delay(call.parties().nth(usize::from(role == UaRole::Callee))?, role)
+    })
+}
+
+fn billing_error(calls: &[&Call]) -> String {
+    let errors =
+        calls.iter().filter(|call| !call.cdrs.is_empty()).filter_map(|it| it.overbilled_ms());
+    errors.max_by_key(|error| error.abs()).map_or_else(
+        || "-".to_owned(),
+        |error| format!("{}{}", if error < 0 { '-' } else { '+' }, seconds(error.unsigned_abs())),
+    )
+}
+
+fn seconds(ms: u64) -> String {
+    format!("{:.1} s", std::time::Duration::from_millis(ms).as_secs_f64())
+}
