@@ -152,6 +152,14 @@ impl Consensus {
         self.replicate();
     }
 
+    /// Makes all bindings of `aor` flows of one device.
+    pub fn join_flows(&mut self, aor: &Aor) {
+        for binding in self.locations.get_mut(aor).into_iter().flat_map(|it| &mut it.bindings) {
+            binding.instance = Some("<urn:uuid:1>".to_owned());
+        }
+        self.replicate();
+    }
+
     /// Returns an engine's view of the users, bindings and calls.
     #[must_use]
     pub fn directory(&self, key: IdentifierKey) -> Arc<dyn Directory> {

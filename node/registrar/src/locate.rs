@@ -1,9 +1,11 @@
 //! The location service. Bindings are tried in descending q-value, and those with the same q-value
-//! in parallel (RFC 3261 sections 16.6 and 10.2.1.2).
+//! in parallel (RFC 3261 sections 16.6 and 10.2.1.2). A device that has several bindings, such as
+//! a flow to each PoP, is called on one at a time (RFC 5626 section 7).
 //!
 //! Invariant: a call to a user goes to the source host of the REGISTER or to a configured edge
 //! proxy. Contact and Path cannot direct it to a trunk, a node or an internal network.
 
+use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddr};
 
 use holdline_model::{Binding, Flow, Millis, Target, limits};
@@ -28,12 +30,14 @@ pub enum LocatedUri {
 
 impl Registrar {
     /// Looks up the bindings of a Request-URI. `is_reserved` returns whether an address belongs to a
-    /// trunk or to this node.
+    /// trunk or to this node. `source` returns the local address that stands in for a flow's own:
+    /// the same one unless it is lost, and `None` if there is no other.
     pub fn locate(
         &self,
         now: Millis,
         uri: &str,
         is_reserved: &dyn Fn(IpAddr) -> bool,
+        source: &dyn Fn(Flow) -> Option<SocketAddr>,
     ) -> LocatedUri {
         let is_local =
             Uri::parse(uri).is_ok_and(|uri| uri.is_sip() && self.options.is_local(uri.host));
@@ -44,9 +48,9 @@ impl Registrar {
         match self.directory.location(&aor) {
             Err(_) => LocatedUri::Unreadable,
             Ok(Some(location)) if location.live(now).next().is_some() => {
-                let max_parallel = self.options.max_branches.get();
-                let bindings = location.live(now).cloned().collect();
-                match self.targets(bindings, max_parallel, is_reserved) {
+                let reach = |binding| self.reach(binding, is_reserved, source);
+                let reachable = location.live(now).filter_map(reach).collect();
+                match in_order(reachable, self.options.max_branches.get()) {
                     targets if targets.is_empty() => LocatedUri::Absent,
                     targets => LocatedUri::Targets(targets),
                 }
@@ -59,57 +63,141 @@ impl Registrar {
         }
     }
 
-    /// Converts bindings to targets, with at most `max_parallel` in parallel.
-    fn targets(
-        &self,
-        mut bindings: Vec<Binding>,
-        max_parallel: usize,
-        is_reserved: &dyn Fn(IpAddr) -> bool,
-    ) -> Vec<Target> {
-        // Highest q-value first, then newest first.
-        bindings.sort_by(|a, b| b.q.cmp(&a.q).then(b.at.cmp(&a.at)));
-        let (mut previous_q, mut count) = (None, 0);
-        let target = |binding: Binding| {
-            let (flow, routes) = self.flow_to(&binding, is_reserved)?;
-            let parallel = previous_q.replace(binding.q) == Some(binding.q) && count < max_parallel;
-            count = if parallel { count + 1 } else { 1 };
-            Some(Target { parallel, routes, ..Target::new(USERS.into(), flow, binding.contact) })
-        };
-        bindings.into_iter().filter_map(target).take(limits::MAX_TARGETS).collect()
-    }
-
-    /// Returns the flow and routes for a binding.
+    /// Returns the target for a binding.
     ///
     /// A trusted Path is used if present. Otherwise the Contact is used if it names the REGISTER's
-    /// source host. In all other cases (NAT, a host name, a connection) the REGISTER's flow is
-    /// reused. Returns `None` if a proxy would forward the call to a trunk or to this node.
-    fn flow_to(
+    /// source host. In all other cases (NAT, a host name, a connection) only the REGISTER's flow
+    /// reaches the device. Returns `None` if that flow's local address is lost, or if a proxy would
+    /// forward the call to a trunk or to this node.
+    fn reach<'a>(
         &self,
-        binding: &Binding,
+        binding: &'a Binding,
         is_reserved: &dyn Fn(IpAddr) -> bool,
-    ) -> Option<(Flow, Vec<String>)> {
-        let flow = binding.flow;
+        source: &dyn Fn(Flow) -> Option<SocketAddr>,
+    ) -> Option<(&'a Binding, Target)> {
+        let flow = Flow { local: source(binding.flow)?, ..binding.flow };
         let contact = address(&binding.contact, flow);
         let routes = self.options.trusted_path(&binding.path, flow);
-        if let Some(first) = routes.first() {
-            if contact.is_some_and(|contact| is_reserved(contact.ip())) {
-                return None;
-            }
-            let next = Address::parse(first.as_bytes()).ok();
-            let next = next.and_then(|next| address(next.uri, flow)).unwrap_or(flow.peer);
-            return Some((flow.to(next), routes.into_iter().map(str::to_owned).collect()));
-        }
         let is_direct = |contact: &SocketAddr| {
             contact.ip() == flow.peer.ip()
                 && !flow.transport.is_reliable()
                 && !is_reserved(contact.ip())
         };
-        Some((contact.filter(is_direct).map_or(flow, |contact| flow.to(contact)), Vec::new()))
+        let peer = match routes.first() {
+            Some(_) if contact.is_some_and(|contact| is_reserved(contact.ip())) => return None,
+            Some(first) => {
+                let next = Address::parse(first.as_bytes()).ok();
+                next.and_then(|next| address(next.uri, flow)).unwrap_or(flow.peer)
+            }
+            None => contact.filter(is_direct).or((flow == binding.flow).then_some(flow.peer))?,
+        };
+        let routes = routes.into_iter().map(str::to_owned).collect();
+        let target = Target::new(USERS.into(), flow.to(peer), binding.contact.clone());
+        Some((binding, Target { routes, ..target }))
     }
+}
+
+/// Orders the targets, with at most `max_parallel` in parallel. The further flows of a device
+/// follow the other devices of the same q-value, one at a time.
+fn in_order(mut reachable: Vec<(&Binding, Target)>, max_parallel: usize) -> Vec<Target> {
+    // A firewall may drop what comes from another address than the one that it has seen.
+    reachable.sort_by_key(|(binding, target)| {
+        (Reverse(binding.q), target.flow.local != binding.flow.local, Reverse(binding.at))
+    });
+    let instances: Vec<_> = reachable.iter().map(|it| it.0.instance.as_deref()).collect();
+    let mut ranked = Vec::new();
+    for (index, (binding, target)) in reachable.iter().enumerate() {
+        let instance = binding.instance.as_deref();
+        let first = instances.iter().position(|it| it.is_some() && *it == instance);
+        let device = first.and_then(|first| u8::try_from(first).ok());
+        let is_further_flow = first.is_some_and(|first| first < index);
+        ranked.push(((Reverse(binding.q), is_further_flow), Target { device, ..target.clone() }));
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    let (mut previous, mut count) = (None, 0);
+    let targets = ranked.into_iter().map(|(rank @ (_, is_further_flow), target)| {
+        let parallel =
+            previous.replace(rank) == Some(rank) && !is_further_flow && count < max_parallel;
+        count = if parallel { count + 1 } else { 1 };
+        Target { parallel, ..target }
+    });
+    targets.take(limits::MAX_TARGETS).collect()
 }
 
 /// Returns the socket address of a URI whose host is an IP address.
 fn address(uri: &str, flow: Flow) -> Option<SocketAddr> {
     let uri = Uri::parse(uri).ok()?;
     Some(SocketAddr::new(uri.host_ip()?, uri.port.unwrap_or(flow.transport.default_port())))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use holdline_model::Transport;
+    use holdline_sip::digest::NonceKey;
+
+    use super::*;
+    use crate::{NoUsers, RegistrarOptions};
+
+    const PHONE: &str = "203.0.113.5:5062";
+
+    fn pop(number: u8) -> SocketAddr {
+        ([192, 0, 2, number], 5060).into()
+    }
+
+    /// Returns a TCP flow that the device `name` has registered at a PoP. A later PoP is newer.
+    fn binding(name: &str, number: u8) -> Binding {
+        let peer = PHONE.parse().unwrap();
+        Binding {
+            key: format!("{name};{number}"),
+            contact: format!("sip:{name}@10.0.0.1"),
+            q: 1_000,
+            path: Vec::new(),
+            instance: Some(name.to_owned()),
+            reg_id: Some(number.into()),
+            call_id: "c".to_owned(),
+            cseq: 1,
+            flow: Flow { transport: Transport::Tcp, local: pop(number), peer },
+            at: Millis(number.into()),
+            granted_s: 600,
+            until: Millis(600_000),
+        }
+    }
+
+    /// Returns the rounds of a call while PoP `lost` is replaced by PoP 9, such as "a2+b1, a1".
+    fn rounds(bindings: &[Binding], lost: u8) -> String {
+        let (key, users) = (NonceKey::new([1; 32]), Arc::new(NoUsers::default()));
+        let registrar = Registrar::new(RegistrarOptions::default(), key, users);
+        let source = |flow: Flow| Some(if flow.local == pop(lost) { pop(9) } else { flow.local });
+        let reachable = bindings.iter().filter_map(|it| registrar.reach(it, &|_| false, &source));
+        let mut text = String::new();
+        for target in in_order(reachable.collect(), 8) {
+            let number = (1..=9).find(|it| pop(*it) == target.flow.local).unwrap();
+            text += if target.parallel { "+" } else { ", " };
+            text += &format!("{}{number}", &target.uri[4..5]);
+        }
+        text.trim_start_matches(", ").to_owned()
+    }
+
+    #[test]
+    fn devices_ring_in_parallel_but_each_on_one_flow_at_a_time() {
+        let low = Binding { q: 500, ..binding("c", 5) };
+        let all = [binding("a", 1), binding("a", 4), binding("b", 2), binding("b", 3), low];
+        assert_eq!(rounds(&all, 0), "a4+b3, b2, a1, c5");
+        assert_eq!(rounds(&all, 4), "b3+a1, b2, c5");
+        let anonymous = [1, 2].map(|pop| Binding { instance: None, ..binding("a", pop) });
+        assert_eq!(rounds(&anonymous, 0), "a2+a1");
+    }
+
+    #[test]
+    fn a_binding_at_a_lost_address_is_used_only_if_the_device_does_not_need_its_flow() {
+        let udp = Binding { flow: Flow::udp(pop(2), PHONE.parse().unwrap()), ..binding("a", 2) };
+        let public = Binding { contact: format!("sip:a@{PHONE}"), ..udp.clone() };
+        let proxied = Binding { path: vec![format!("<sip:{PHONE};lr>")], ..binding("a", 2) };
+        assert_eq!(rounds(&[binding("a", 2)], 2), "", "a connection");
+        assert_eq!(rounds(&[udp], 2), "", "behind NAT");
+        assert_eq!(rounds(&[proxied], 2), "a9");
+        assert_eq!(rounds(&[public, binding("a", 1)], 2), "a1, a9", "an intact flow comes first");
+    }
 }

@@ -11,7 +11,40 @@ use crate::output::RegisterError;
 
 /// Returns whether a REGISTER requires an unsupported extension.
 pub fn requires_unsupported_extension(request: &Message) -> bool {
-    request.require().iter().any(|option| !option.eq_ignore_ascii_case("path"))
+    let is_supported = |option: &&str| {
+        option.eq_ignore_ascii_case("path") || is_outbound_tag(option) && can_keep_flow(request)
+    };
+    !request.require().iter().all(is_supported)
+}
+
+/// Returns whether the 200 to a REGISTER confirms SIP Outbound (RFC 5626 section 6). A device waits
+/// for that before it registers further flows.
+pub(crate) fn uses_outbound(request: &Message) -> bool {
+    let names_flow = |contact: &&str| {
+        let has = |address: &Address<'_>, name| address.param(name).is_some();
+        Address::parse(contact.as_bytes())
+            .is_ok_and(|it| has(&it, "+sip.instance") && has(&it, "reg-id"))
+    };
+    request.supported().iter().chain(&request.require()).any(is_outbound_tag)
+        && request.list(HeaderName::Contact).iter().any(names_flow)
+        && can_keep_flow(request)
+}
+
+fn is_outbound_tag(option: &&str) -> bool {
+    option.eq_ignore_ascii_case("outbound")
+}
+
+/// Returns whether the device's first hop responds to its keepalives: this node on a connection, or
+/// an edge proxy that puts `ob` in its Path. Over UDP the keepalives are STUN requests, which we do
+/// not implement, so the device would consider its flow dead (RFC 5626 section 4.4.2).
+fn can_keep_flow(request: &Message) -> bool {
+    if request.vias().len() == 1 {
+        return !request.top_via().transport.eq_ignore_ascii_case("UDP");
+    }
+    // Each proxy prepends its own value, so the last one is the first hop's.
+    let path = request.list(HeaderName::Path);
+    let first_hop = path.last().and_then(|it| Address::parse(it.as_bytes()).ok());
+    first_hop.is_some_and(|it| Uri::parse(it.uri).is_ok_and(|uri| uri.param("ob").is_some()))
 }
 
 /// Parses the Contacts of a REGISTER. A query has none, and yields no changes.
@@ -33,7 +66,13 @@ pub(crate) fn parse(
     if contacts.len() > limits::MAX_BINDINGS_PER_AOR {
         return Err(RegisterError::BadRequest("Too many Contacts"));
     }
-    contacts.iter().map(|contact| change(now, request, contact, options)).collect()
+    let changes = contacts.iter().map(|contact| change(now, request, contact, options));
+    let changes = changes.collect::<Result<Vec<_>, _>>()?;
+    let is_put = |change: &&BindingChange| matches!(change, BindingChange::Put(_));
+    if uses_outbound(message) && changes.iter().filter(is_put).count() > 1 {
+        return Err(RegisterError::BadRequest("A flow has only one Contact"));
+    }
+    Ok(changes)
 }
 
 fn change(
@@ -153,5 +192,30 @@ mod tests {
         );
         assert_ne!(key("sip:alice@h"), key("sip:alice@h:5060"), "RFC 3261 section 19.1.4");
         assert_ne!(key("sip:alice@h"), key("sip:Alice@h"));
+    }
+
+    #[test]
+    fn outbound_is_confirmed_only_if_the_first_hop_keeps_the_flow_alive() {
+        let register = |transport: &str, fields: &str| {
+            let text = format!(
+                "REGISTER sip:h SIP/2.0\r\nVia: SIP/2.0/{transport} h;branch=z9hG4bK1\r\n{fields}\
+                 From: <sip:a@h>;tag=1\r\nTo: <sip:a@h>\r\nCall-ID: c\r\nCSeq: 1 REGISTER\r\n\
+                 Contact: <sip:a@p>;+sip.instance=\"<urn:uuid:1>\";reg-id=2\r\nl: 0\r\n\r\n"
+            );
+            Message::parse(text.into_bytes().into()).unwrap()
+        };
+        let proxied = "Via: SIP/2.0/TCP p;branch=z9hG4bK2\r\n";
+        for (transport, fields, expected) in [
+            ("TLS", String::new(), true),
+            ("UDP", String::new(), false),
+            ("TCP", proxied.to_owned(), false),
+            ("UDP", format!("{proxied}Path: <sip:e;lr>\r\n"), false),
+            ("UDP", format!("{proxied}Path: <sip:e;lr;ob>\r\n"), true),
+        ] {
+            let with = |name| register(transport, &format!("{fields}{name}: path, outbound\r\n"));
+            assert_eq!(uses_outbound(&with("Supported")), expected, "{transport} {fields}");
+            assert_eq!(requires_unsupported_extension(&with("Require")), !expected, "{fields}");
+        }
+        assert!(!uses_outbound(&register("TLS", "")), "the device does not support it");
     }
 }

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use holdline_model::{Binding, Millis};
 use holdline_sip::message::{HeaderName, ReceivedRequest};
 
+use crate::request::uses_outbound;
+
 /// Builds the 200 to a REGISTER, with all bindings and their remaining lifetimes (RFC 3261 section
 /// 10.3, step 8). `path` is the accepted part of the Path (RFC 3327 section 5.3).
 pub(crate) fn registered(
@@ -19,7 +21,10 @@ pub(crate) fn registered(
     for path in path {
         builder = builder.header(HeaderName::Path, path);
     }
-    builder.header(HeaderName::Supported, "path").finish()
+    if uses_outbound(&request.message) {
+        builder = builder.header(HeaderName::Require, "outbound");
+    }
+    builder.header(HeaderName::Supported, "path, outbound").finish()
 }
 
 fn contact(binding: &Binding, now: Millis) -> String {

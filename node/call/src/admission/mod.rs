@@ -206,7 +206,7 @@ impl Router<'_> {
         let is_taken = |ip| {
             self.env.hosts().is_some_and(|it| it.is_a_trunk(ip)) || self.env.listeners.is_at(ip)
         };
-        self.registrar.locate(now, uri, &is_taken)
+        self.registrar.locate(now, uri, &is_taken, &|flow| Some(flow.local))
     }
 
     /// Resolves the caller against the active configuration. Returns `None` if the trunk has been

@@ -580,11 +580,12 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     if let Some(cause) = record.cancel {
         return fail(cx, canceled(cause, record.attempt), trigger);
     }
+    let reached = [Some(&failure), record.best.as_deref()].map(|it| device_reached(record, it?));
     let best = earlier.cloned().unwrap_or(failure);
     let is_to_user =
         record.trunk_of(LegId::Outbound(attempt)).is_some_and(|it| it.as_str() == Target::USERS);
     if let Some(index) =
-        next_round(cx, status, has_responded, is_to_user).filter(|_| best.status < 600)
+        next_round(cx, status, has_responded, is_to_user, &reached).filter(|_| best.status < 600)
     {
         let change =
             Attempt { index, targets: Vec::new(), best: is_to_user.then(|| Box::new(best)) };
@@ -604,11 +605,35 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     fail(cx, outcome, trigger);
 }
 
+/// An edge proxy has lost its flow to the device (RFC 5626 section 11.5).
+const FLOW_FAILED: u16 = 430;
+
+/// Identifies a registered device among a call's targets. Each redirect numbers its devices anew.
+type Device = (u8, u8);
+
+fn device_of(target: &Target) -> Option<Device> {
+    Some((target.redirects, target.device?))
+}
+
+/// Returns the device that sent a failure, or `None` if only the flow to it failed.
+fn device_reached(record: &CallRecord, failure: &BranchFailure) -> Option<Device> {
+    let is_flow_failure = failure.response.is_empty()
+        || matches!(failure.status, REQUEST_TIMEOUT | FLOW_FAILED | UNAVAILABLE);
+    device_of(record.targets.get(usize::from(failure.attempt))?).filter(|_| !is_flow_failure)
+}
+
 /// Returns the index of the round to try after a failure, if any.
 ///
 /// Trunks fail over only on `failover_statuses`, but a user's bindings are all tried (section 16.7).
-/// `has_responded` is false if the target timed out.
-fn next_round(cx: &Scope<'_>, status: u16, has_responded: bool, is_to_user: bool) -> Option<u16> {
+/// `has_responded` is false if the target timed out. The other flows of the `reached` devices are
+/// skipped (RFC 5626 section 7).
+fn next_round(
+    cx: &Scope<'_>,
+    status: u16,
+    has_responded: bool,
+    is_to_user: bool,
+    reached: &[Option<Device>],
+) -> Option<u16> {
     let (targets, index) = (&cx.record.targets, usize::from(cx.record.round().end));
     let (failed, next) = (targets.get(usize::from(cx.record.attempt))?, targets.get(index)?);
     // The contacts of a 3xx are also tried in turn (section 8.1.3.4). A redirect that preceded the
@@ -622,6 +647,7 @@ fn next_round(cx: &Scope<'_>, status: u16, has_responded: bool, is_to_user: bool
     let is_worth_trying = |target: &Target| {
         (allows_same_uri || target.trunk != failed.trunk || target.uri != failed.uri)
             && !(has_responded && is_udp_fallback(failed, target))
+            && device_of(target).is_none_or(|device| !reached.contains(&Some(device)))
     };
     let later = targets.iter().enumerate().skip(index).find(|(_, target)| is_worth_trying(target));
     u16::try_from(later?.0).ok()

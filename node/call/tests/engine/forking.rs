@@ -25,6 +25,10 @@ impl ForkedCall {
     }
 
     fn with(devices: &[(&str, u16)], fields: &str, at_once: usize) -> Self {
+        Self::start(Self::registered(devices, at_once), fields)
+    }
+
+    fn registered(devices: &[(&str, u16)], at_once: usize) -> World {
         let mut world = World::of(
             |options| options.max_branches = at_once.try_into().unwrap(),
             |engine| {
@@ -36,6 +40,10 @@ impl ForkedCall {
         );
         let devices: Vec<_> = devices.iter().map(|(device, q)| (addr(device), *q)).collect();
         world.state.bind(aor("bob"), addr(OURS), &devices);
+        world
+    }
+
+    fn start(world: World, fields: &str) -> Self {
         let mut call = Self { world, invites: Vec::new() };
         call.receive(CARRIER, invite(fields));
         call.invites = call.take_invites();
@@ -347,4 +355,17 @@ fn a_silent_device_times_out_while_the_others_keep_ringing() {
     assert!(!call.record().is_pending(0));
     assert_eq!(call.take_over(), Vec::<String>::new(), "no device is invited again");
     assert_eq!(call.answer(SOFT, 200, SDP)[..2], ["200 INVITE > caller", "ACK > soft"]);
+}
+
+#[test]
+fn the_next_flow_of_a_device_is_tried_only_if_the_first_did_not_reach_it() {
+    for (status, next) in [(430, "INVITE"), (408, "INVITE"), (486, "486"), (480, "480")] {
+        let mut world = ForkedCall::registered(&[(DESK, 1_000), (SOFT, 1_000)], 8);
+        world.state.join_flows(&aor("bob"));
+        let mut call = ForkedCall::start(world, "");
+        assert_eq!(call.sent(), ["100 INVITE > caller", "INVITE > desk"], "one flow at a time");
+        let mut sent = call.answer(DESK, status, "");
+        sent.retain(|it| !it.starts_with("ACK"));
+        assert!(matches!(&sent[..], [only] if only.starts_with(next)), "{status}: {sent:?}");
+    }
 }

@@ -317,6 +317,9 @@ pub struct Target {
     /// Whether the target is tried in parallel with the previous one, instead of after it has
     /// failed.
     pub parallel: bool,
+    /// Equal for the targets that are flows of one registered device (RFC 5626 section 7). `None` if
+    /// the target has no instance ID.
+    pub device: Option<u8>,
     /// The Route values in order, each a name-addr. For a registered contact this is its Path.
     pub routes: Vec<String>,
     /// Header fields added to the INVITE, each as `Name: value`.
@@ -352,6 +355,7 @@ impl Target {
             routes: Vec::new(),
             fields: Vec::new(),
             removed_fields: Vec::new(),
+            device: None,
             from: None,
             to: None,
             redirects: 0,

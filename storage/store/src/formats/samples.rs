@@ -186,6 +186,7 @@ pub(crate) fn target() -> Target {
         routes: vec!["<sip:p;lr>".to_owned()],
         fields: vec!["X-A: b".to_owned()],
         removed_fields: vec!["X-B*".to_owned()],
+        device: Some(3),
         from: Some("<sip:c@h>".to_owned()),
         to: Some("<sip:d@h>".to_owned()),
         redirects: 2,
