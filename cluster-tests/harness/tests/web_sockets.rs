@@ -13,6 +13,7 @@ use holdline_cluster_tests::ua::{
     CalleeScript, CallerPlan, Draft, Order, UaMessage, UaMethod, UaStartLine,
 };
 use md5::{Digest as _, Md5};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{Instant, timeout};
 use tokio_tungstenite::WebSocketStream;
@@ -36,6 +37,7 @@ struct Client {
     name: String,
     /// The instance ID.
     device: String,
+    reg_id: u64,
     cseq: u32,
     call: u32,
     /// Makes Call-IDs and branches unique per connection. CSeq restarts at 1, and a registrar
@@ -71,7 +73,7 @@ impl Client {
         let (user, domain) = (user.to_owned(), domain.to_owned());
         let (device, name) = (device.to_owned(), name.to_owned());
         let start = STARTS.fetch_add(1, Ordering::Relaxed);
-        Self { socket, user, domain, name, device, cseq: 0, call: 0, start }
+        Self { socket, user, domain, name, device, reg_id: 1, cseq: 0, call: 0, start }
     }
 
     async fn send(&mut self, bytes: Bytes) {
@@ -147,8 +149,9 @@ impl Client {
     async fn register(&mut self) {
         let uri = format!("sip:{}", self.domain);
         let to = format!("<sip:{}@{}>", self.user, self.domain);
+        let (device, reg_id) = (&self.device, self.reg_id);
         let contact =
-            format!("{};+sip.instance=\"<urn:uuid:{}>\";reg-id=1", self.contact(), self.device);
+            format!("{};+sip.instance=\"<urn:uuid:{device}>\";reg-id={reg_id}", self.contact());
         let mut credentials: Option<String> = None;
         for _ in 0..3 {
             let mut draft = self
@@ -161,7 +164,7 @@ impl Client {
             }
             self.send(draft.end(None)).await;
             match self.reply().await {
-                (200, _) => return,
+                (200, ok) => return assert_eq!(ok.header("require"), Some("outbound")),
                 (401, challenge) => {
                     credentials = Some(self.credentials(&challenge, UaMethod::Register, &uri));
                 }
@@ -291,6 +294,40 @@ async fn client_registers_calls_and_reconnects_when_its_node_dies() {
     }
     stage.cluster.restart(1).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
+    stage.cluster.pass().unwrap();
+}
+
+/// The calls belong to node 1, and the devices' connections to nodes 2 and 3.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn call_uses_the_flow_that_is_left_and_fails_at_once_if_there_is_none() {
+    let options =
+        ClusterOptions { registrar: true, web_sockets: true, ..ClusterOptions::default() };
+    let stage = Stage::open(&options, 1).await.unwrap();
+    let domain = stage.cluster.sip(1).ip().to_string();
+    let mut flows = Vec::new();
+    for user in ["8001", "8002"] {
+        add_user(&stage, &format!("{user}@{domain}"));
+        for node in [2, 3] {
+            let at = SocketAddr::new(stage.cluster.sip(node).ip(), WS_PORT);
+            let mut client = Client { reg_id: node, ..Client::connect(at, user, &domain).await };
+            client.register().await;
+            flows.push(client);
+        }
+    }
+    for mut flow in flows.drain(1..) {
+        // Wait until the node has closed its end too.
+        flow.socket.get_mut().shutdown().await.unwrap();
+        assert!(flow.next().await.is_none());
+    }
+    stage.cluster.settle().await.unwrap();
+    called(&stage, &mut flows[0], "8001").await;
+
+    let plan = CallerPlan::hold("8002", stage.cluster.sip(1));
+    stage.caller.order(vec![Order::Place(plan)]).await.unwrap();
+    // This waits for 5 s, and the INVITE would time out after 32 s.
+    let cdrs = stage.cdrs_of(&["8002".to_owned()]).await.unwrap();
+    let failed = cdrs.iter().find(|cdr| cdr.number() == "8002").expect("the call still rings");
+    assert_ne!(failed.disposition, "ANSWERED");
     stage.cluster.pass().unwrap();
 }
 

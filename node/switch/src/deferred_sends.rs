@@ -20,10 +20,19 @@ use tokio::sync::Notify;
 
 use crate::catch_up;
 
+/// A message whose connection is gone.
+#[derive(Debug)]
+pub(crate) struct Stranded {
+    pub(crate) flow: Flow,
+    pub(crate) message: Message,
+    /// The number of times that it has been forwarded between nodes.
+    pub(crate) hops: u8,
+}
+
 /// The queue of deferred messages. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct DeferredSends {
-    pub(crate) queue: Arc<Mutex<WaitQueue<(), (Flow, Message)>>>,
+    pub(crate) queue: Arc<Mutex<WaitQueue<(), Stranded>>>,
     pushed: Arc<Notify>,
 }
 
@@ -36,15 +45,16 @@ impl Default for DeferredSends {
 
 impl DeferredSends {
     /// Queues a message. Returns false if the queue is full.
-    pub(crate) fn defer(&self, flow: Flow, message: &Message) -> bool {
-        let is_queued = self.queue.lock().push((), (flow, message.clone())).is_ok();
+    pub(crate) fn defer(&self, flow: Flow, message: &Message, hops: u8) -> bool {
+        let stranded = Stranded { flow, message: message.clone(), hops };
+        let is_queued = self.queue.lock().push((), stranded).is_ok();
         self.pushed.notify_one();
         is_queued
     }
 
     /// Passes each message to `send` after a read barrier that began after it was queued. Runs until
     /// it is dropped.
-    pub(crate) async fn run(&self, raft: &RaftHandle, send: impl Fn(Flow, &Message)) {
+    pub(crate) async fn run(&self, raft: &RaftHandle, send: impl Fn(&Stranded)) {
         loop {
             self.pushed.notified().await;
             let count = self.queue.lock().len();
@@ -52,8 +62,8 @@ impl DeferredSends {
                 // Without a quorum, use the local state, because no other node would send them.
                 catch_up::caught_up(raft, MAX_DELAY).await;
             }
-            for (flow, message) in (0..count).map_while(|_| self.queue.lock().pop(&())) {
-                send(flow, &message);
+            for stranded in (0..count).map_while(|_| self.queue.lock().pop(&())) {
+                send(&stranded);
             }
         }
     }

@@ -166,16 +166,29 @@ impl Dispatcher {
                     self.arrived(&table, flow, bytes, 0);
                 }
             }
-            FromStream::Unsent(unsent) => self.unsent(&table, unsent),
+            FromStream::Unsent(unsent) => self.unsent(&table, unsent, 0),
         }
     }
 
-    /// Notifies a local call that its message could not be sent. If it was sent for another node,
-    /// that node's timers detect the loss.
-    fn unsent(&self, table: &SlotTable, unsent: UnsentMessage) {
-        let Ok(message) = Message::parse(unsent.bytes) else { return };
-        if let Some(shard) = message.top_via().branch.and_then(|it| self.shard_for(table, it)) {
-            self.to_shard(shard, Input::Unsent { message });
+    /// Notifies a call that its request could not be sent. The call may belong to another node: a
+    /// request to a phone leaves from the node that has the phone's connection.
+    fn unsent(&self, table: &SlotTable, UnsentMessage { flow, bytes }: UnsentMessage, hops: u8) {
+        let Ok(message) = Message::parse(bytes.clone()) else { return };
+        let branch = message.top_via().branch.filter(|_| message.is_request());
+        let Some(call) = branch.and_then(|it| CallIdentifier::from_branch(it.as_bytes())) else {
+            return;
+        };
+        let slot = call.call.slot;
+        match table.ownership(slot).map(|ownership| ownership.owner) {
+            Some(owner) if owner == self.me => {
+                self.to_shard(shard_of(slot, self.shards.len()), Input::Unsent { message });
+            }
+            Some(owner) if hops == 0 => {
+                // The forwarder counts its own failures.
+                let _outcome = self.forwarder.unsent(owner, flow, bytes);
+            }
+            // The slot has moved, and its new owner resends the request.
+            Some(_) | None => {}
         }
     }
 
@@ -201,6 +214,7 @@ impl Dispatcher {
             match direction {
                 Direction::Ingress => self.arrived(&table, flow, bytes, hops),
                 Direction::Egress => self.egress.send(flow, bytes, hops),
+                Direction::Unsent => self.unsent(&table, UnsentMessage { flow, bytes }, hops),
             }
         }
     }

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_cluster::forward::Forwarder;
+use holdline_cluster::forward::{Forwarder, MAX_HOPS};
 use holdline_model::{Flow, Millis, NodeId, Transport};
 use holdline_raft::RaftHandle;
 use holdline_sip::message::Message;
 use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 
-use crate::deferred_sends::DeferredSends;
+use crate::deferred_sends::{DeferredSends, Stranded};
 use crate::flows::{FlowLookup, KnownFlow};
 use crate::parked_sends::{Listener, ParkedSends};
 use crate::tls_peers::{TlsPeer, TlsPeers};
@@ -67,7 +67,7 @@ impl Egress {
         if is_here && flow.transport.is_reliable() {
             self.flush((flow.transport, flow.local));
         }
-        if !is_here || !self.send_from_here(flow, &bytes) {
+        if !is_here || !self.send_from_here(flow, &bytes, hops) {
             self.forward(flow, bytes, hops);
         }
     }
@@ -80,7 +80,7 @@ impl Egress {
     }
 
     fn flush(&self, listener: Listener) {
-        self.parked.flush(listener, |flow, bytes| self.send_from_here(flow, bytes));
+        self.parked.flush(listener, |flow, bytes| self.send_from_here(flow, bytes, 0));
     }
 
     /// Sends this node's own datagrams in order, with as few system calls as possible. Otherwise
@@ -93,7 +93,7 @@ impl Egress {
     }
 
     /// Returns false if this node no longer holds the address.
-    fn send_from_here(&self, flow: Flow, bytes: &Bytes) -> bool {
+    fn send_from_here(&self, flow: Flow, bytes: &Bytes, hops: u8) -> bool {
         if flow.transport == Transport::Udp {
             let sockets = self.ports.sockets();
             return sockets.send(flow.local, flow.peer, bytes) != SendOutcome::UnknownFrom;
@@ -105,46 +105,44 @@ impl Egress {
         }
         let is_here = streams.is_listening(flow.transport, flow.local);
         if is_here && let Ok(message) = Message::parse(bytes.clone()) {
-            self.without_connection(streams, flow, &message, false);
+            self.without_connection(streams, &Stranded { flow, message, hops }, false);
         }
         is_here
     }
 
     /// Sends the deferred messages, each after its read barrier. Runs until it is dropped.
     pub(crate) async fn run_deferred(self, raft: RaftHandle) {
-        self.deferred.run(&raft, |flow, message| self.send_deferred(flow, message)).await;
+        self.deferred.run(&raft, |stranded| self.send_deferred(stranded)).await;
     }
 
-    fn send_deferred(&self, flow: Flow, message: &Message) {
+    fn send_deferred(&self, stranded: &Stranded) {
+        let flow = stranded.flow;
         match self.ports.streams().filter(|_| self.ports.is_open(flow.transport, flow.local)) {
-            Some(streams) => self.without_connection(streams, flow, message, true),
-            None => self.forward(flow, message.bytes().clone(), 0),
+            Some(streams) => self.without_connection(streams, stranded, true),
+            None => self.forward(flow, stranded.message.bytes().clone(), 0),
         }
     }
 
-    /// Sends a message whose connection is gone: over the peer's new connection if there is one,
-    /// otherwise by connecting to the address in the message. `is_current` means that a read
-    /// barrier has already refreshed the bindings.
-    fn without_connection(
-        &self,
-        streams: &Streams,
-        flow: Flow,
-        message: &Message,
-        is_current: bool,
-    ) {
+    /// Sends a message whose connection is gone: over another connection of the peer if there is
+    /// one, otherwise by connecting to the address in the message. If that fails too, the transport
+    /// reports it as unsent. `is_current` means that a read barrier has already refreshed the
+    /// bindings.
+    fn without_connection(&self, streams: &Streams, stranded: &Stranded, is_current: bool) {
+        let (flow, message, hops) = (stranded.flow, &stranded.message, stranded.hops);
         let bytes = message.bytes();
-        let found = self.flows.find(message, flow);
+        let found = self.flows.find(message, flow, self.table.load().lost());
         if let KnownFlow::Flow(known) = found {
-            let is_here = self.ports.is_open(known.transport, known.local);
-            if !is_here {
-                self.forward(known, bytes.clone(), 0);
-                return;
-            }
-            if streams.send(known, bytes.clone()) != StreamOutcome::NoConnection {
-                return;
+            if self.ports.is_open(known.transport, known.local) {
+                if streams.send(known, bytes.clone()) != StreamOutcome::NoConnection {
+                    return;
+                }
+            } else if hops < MAX_HOPS {
+                // Bindings outlive their connections. Without the hop count, two nodes that each
+                // had one from this device would pass the message back and forth forever.
+                return self.forward(known, bytes.clone(), hops);
             }
         }
-        if found != KnownFlow::NoDevice && !is_current && self.deferred.defer(flow, message) {
+        if found != KnownFlow::NoDevice && !is_current && self.deferred.defer(flow, message, hops) {
             return;
         }
         let next = next_hop::find(message, flow);

@@ -9,6 +9,9 @@
 //! The lookup is repeated for every message, so it works after any number of takeovers. If it finds
 //! nothing, it is retried after a read barrier ([`super::deferred_sends`]).
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
 use holdline_model::{Aor, Binding, Flow, LocationRecord, Millis};
 use holdline_sip::message::{Message, Method, Uri};
 use holdline_storage::StateReader;
@@ -34,8 +37,14 @@ pub(crate) enum KnownFlow {
 }
 
 impl FlowLookup {
-    /// Looks for another flow to the device that a request is addressed to.
-    pub(crate) fn find(&self, message: &Message, flow: Flow) -> KnownFlow {
+    /// Looks for another flow to the device that a request is addressed to. Flows at the `lost`
+    /// addresses are skipped.
+    pub(crate) fn find(
+        &self,
+        message: &Message,
+        flow: Flow,
+        lost: &BTreeSet<SocketAddr>,
+    ) -> KnownFlow {
         if !is_to_a_device(message) || !flow.transport.is_reliable() {
             return KnownFlow::NoDevice;
         }
@@ -46,7 +55,7 @@ impl FlowLookup {
         };
         // A read error is treated as if the target were not a registered device.
         match self.state.location(&aor) {
-            Ok(Some(known)) => pick(&known, self.clock.now(), contact, flow)
+            Ok(Some(known)) => pick(&known, self.clock.now(), contact, flow, lost)
                 .map_or(KnownFlow::NotConnected, KnownFlow::Flow),
             Ok(None) if self.state.user(&aor).is_ok_and(|user| user.is_some()) => {
                 KnownFlow::NotConnected
@@ -65,7 +74,14 @@ fn is_to_a_device(message: &Message) -> bool {
     message.is_request() && message.routes().is_empty() && (is_within || begins)
 }
 
-fn pick(known: &LocationRecord, now: Millis, contact: &str, flow: Flow) -> Option<Flow> {
+fn pick(
+    known: &LocationRecord,
+    now: Millis,
+    contact: &str,
+    flow: Flow,
+    lost: &BTreeSet<SocketAddr>,
+) -> Option<Flow> {
+    let is_other = |found: &Flow| *found != flow && !lost.contains(&found.local);
     let is_usable = |binding: &&Binding| {
         let is_alike = binding.flow.transport == flow.transport && binding.path.is_empty();
         binding.until > now && is_alike
@@ -74,7 +90,7 @@ fn pick(known: &LocationRecord, now: Millis, contact: &str, flow: Flow) -> Optio
     let mut same_device = same_device.peekable();
     if same_device.peek().is_some() {
         // Use the device's newest flow, or none if it has not reconnected.
-        return same_device.filter(|found| *found != flow).last();
+        return same_device.filter(is_other).last();
     }
     let live = known.bindings.iter().filter(is_usable);
     let only = |mut found: Box<dyn Iterator<Item = &Binding> + '_>| {
@@ -82,7 +98,7 @@ fn pick(known: &LocationRecord, now: Millis, contact: &str, flow: Flow) -> Optio
     };
     let same_source = live.clone().filter(|binding| binding.flow.peer.ip() == flow.peer.ip());
     let found = only(Box::new(live)).or_else(|| only(Box::new(same_source)));
-    found.filter(|found| *found != flow)
+    found.filter(is_other)
 }
 
 #[cfg(test)]
@@ -160,7 +176,8 @@ mod tests {
         };
         let mut known = record(&[one, two]);
         let find = |known: &LocationRecord, contact: &str| {
-            pick(known, Millis(1), contact, gone).map(|flow| flow.peer.to_string())
+            pick(known, Millis(1), contact, gone, &BTreeSet::new())
+                .map(|flow| flow.peer.to_string())
         };
         assert_eq!(find(&known, "sip:u@old-1.invalid"), None, "the device is ambiguous");
         known.former = vec![was("one", "sip:u@old-1.invalid"), was("two", "sip:u@old-2.invalid")];
@@ -191,7 +208,8 @@ mod tests {
         let gone = flow("198.51.100.1:1000");
         let (a, b) = ("sip:u@a.invalid", "sip:u@b.invalid");
         let find = |bindings: &[Binding], contact: &str| {
-            pick(&record(bindings), Millis(1), contact, gone).map(|flow| flow.peer.to_string())
+            pick(&record(bindings), Millis(1), contact, gone, &BTreeSet::new())
+                .map(|flow| flow.peer.to_string())
         };
         let again = binding(a, "198.51.100.1:2000");
         let other = binding(b, "203.0.113.9:3000");
@@ -211,5 +229,17 @@ mod tests {
         assert_eq!(find(&[over], a), None);
         let udp = Binding { flow: Flow::udp(gone.local, gone.peer), ..again };
         assert_eq!(find(&[udp], a), None);
+    }
+
+    #[test]
+    fn skips_a_flow_at_a_lost_address_and_never_substitutes_another_device() {
+        let (contact, gone) = ("sip:u@a.invalid", flow("198.51.100.1:1000"));
+        let older = binding(contact, "198.51.100.1:2000");
+        let mut newer = binding(contact, "198.51.100.1:3000");
+        newer.flow.local = "192.0.2.2:5080".parse().unwrap();
+        let lost = BTreeSet::from([newer.flow.local]);
+        let find = |bindings: &[Binding]| pick(&record(bindings), Millis(1), contact, gone, &lost);
+        assert_eq!(find(&[older.clone(), newer.clone()]), Some(older.flow));
+        assert_eq!(find(&[binding("sip:u@b.invalid", "203.0.113.9:1"), newer]), None);
     }
 }

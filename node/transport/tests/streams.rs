@@ -279,6 +279,8 @@ async fn a_message_is_reported_as_unsent_if_the_connection_cannot_be_opened() {
     let web_socket = Flow { transport: Transport::Ws, ..flow };
     let outcome = bench.streams.dial(web_socket, None, Bytes::new());
     assert_eq!(outcome, StreamOutcome::Rejected, "only clients open WebSockets");
+    let unsent = timeout(LIMIT, bench.events.unsent.recv()).await.unwrap().unwrap();
+    assert_eq!(unsent.flow, web_socket, "its sender must not wait for a timeout");
 }
 
 /// Peers do not retransmit over reliable transports. A BYE left unread when its address moves would

@@ -130,6 +130,11 @@ impl Forwarder {
         self.forward(node, Direction::Egress, flow, bytes, hops)
     }
 
+    /// Returns a request that could not be sent to the node that owns its call.
+    pub fn unsent(&self, node: NodeId, flow: Flow, bytes: Bytes) -> ForwardOutcome {
+        self.forward(node, Direction::Unsent, flow, bytes, 0)
+    }
+
     fn forward(
         &self,
         node: NodeId,

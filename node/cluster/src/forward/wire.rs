@@ -13,6 +13,8 @@ pub enum Direction {
     Ingress,
     /// The receiving node must send the datagram from one of its addresses.
     Egress,
+    /// The sending node could not send this request of a call that the receiving node owns.
+    Unsent,
 }
 
 /// A datagram in transit between nodes.

@@ -17,7 +17,8 @@ use super::connection::{Connection, ConnectionEnd};
 use super::counters::StreamCounters;
 use super::{StreamOutcome, StreamsShared, Tls};
 
-/// Starts opening a connection and queues `first` on it.
+/// Starts opening a connection and queues `first` on it. If none can be opened, `first` is reported
+/// as unsent, unless the listener has closed: then the address's next holder resends it.
 pub(super) fn start(
     inner: &Arc<StreamsShared>,
     flow: Flow,
@@ -31,11 +32,12 @@ pub(super) fn start(
             Some((server_name(flow.peer, name), identity.unwrap_or_else(|| inner.tls.clone())))
         }
         Transport::Udp | Transport::Ws | Transport::Wss => {
-            StreamCounters::unsent("no_connection");
+            inner.report_unsent("no_connection", flow, first);
             return StreamOutcome::Rejected;
         }
     };
     let Ok(permit) = inner.quota.acquire_outbound(flow.peer.ip()) else {
+        inner.report_unsent("no_connection", flow, first);
         return StreamOutcome::Rejected;
     };
     let Some(listener) = inner.read().listeners.get(&(flow.transport, flow.local)).cloned() else {
