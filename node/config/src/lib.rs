@@ -33,7 +33,7 @@ pub use error::{ConfigError, InvalidValue, LocatedError};
 pub use history::{ConfigHistory, ConfigPlan, NewConfig, PlanError};
 pub use load::{is_node_file, read_cluster_file, validate_cluster_text};
 pub use node_file::admin::{AdminConfig, AdminEndpoint, AdminToken};
-pub use node_file::cluster::{ClusterConfig, ConfiguredMember, NameHash, name_hash};
+pub use node_file::cluster::{ClusterConfig, ConfiguredMember, DEFAULT_POP, NameHash, name_hash};
 pub use node_file::dns::DnsConfig;
 pub use node_file::oidc::{OidcConfig, OidcGrant, SecureUrl};
 pub use node_file::sip::{SipConfig, sip_address};

@@ -136,6 +136,13 @@ pub struct MemberChangeStatus {
 }
 
 impl ClusterStatus {
+    /// Replaces this node's view of which members are alive with the health verdict's.
+    #[must_use]
+    pub fn with_down(mut self, down: &[NodeId]) -> Self {
+        self.members.iter_mut().for_each(|member| member.alive = !down.contains(&member.node));
+        self
+    }
+
     /// Returns the longest known round trip between two voters.
     #[must_use]
     pub fn farthest(&self) -> Option<RoundTrip> {
@@ -231,6 +238,8 @@ pub struct MemberStatus {
     pub slots_preferred: usize,
     /// The number of active calls that it owns.
     pub calls: usize,
+    /// How many of `calls` are not answered yet.
+    pub ringing: usize,
     /// While it is draining, the number of active calls with a leg on an address that it holds.
     pub calls_at_address: usize,
     /// The kind of traffic from the member that does not arrive although the member is up.

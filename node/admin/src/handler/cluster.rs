@@ -9,7 +9,7 @@ use holdline_api::{
     ClusterHealthView, ClusterInitView, InitQuery, KeyView, NodeView, PageView, Problem, SlotView,
     time,
 };
-use holdline_control::health::{HealthVerdict, cdr_copies, readiness};
+use holdline_control::health::{HealthVerdict, cdr_copies, placement, pop_loss, readiness};
 use holdline_control::{ClusterApiError, ClusterStatus, LocalStatus, MemberStatus};
 use holdline_model::NodeId;
 
@@ -57,7 +57,8 @@ pub(crate) async fn cluster_health(
 ) -> Result<Json<ClusterHealthView>, Problem> {
     let api = &options.api;
     let verdict = api.health().await?;
-    Ok(Json(health_view(verdict, &api.cluster().await?, &api.local())))
+    let cluster = api.cluster().await?.with_down(&verdict.down);
+    Ok(Json(health_view(verdict, &cluster, &api.local())))
 }
 
 /// Combines the verdict with the responding node's details.
@@ -67,10 +68,6 @@ fn health_view(
     local: &LocalStatus,
 ) -> ClusterHealthView {
     let checks = readiness::checks(local).into_iter();
-    let mut members = node_views(cluster);
-    for member in &mut members {
-        member.alive = !verdict.down.contains(&holdline_model::NodeId(member.id));
-    }
     ClusterHealthView {
         status: verdict.status,
         reasons: verdict.reasons,
@@ -89,7 +86,9 @@ fn health_view(
         applied_index: cluster.applied_index,
         slots: cluster.slots,
         calls: cluster.members.iter().map(|member| member.calls).sum(),
-        members,
+        members: node_views(cluster),
+        pop_losses: pop_loss::predict(cluster),
+        layout_warnings: placement::layout(cluster).iter().map(ToString::to_string).collect(),
     }
 }
 

@@ -10,6 +10,7 @@ use holdline_api as api;
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{DoctorView, FindingView, NodeReportView, Problem};
 use holdline_control::Checkup;
+use holdline_control::health::{placement, pop_loss};
 
 use crate::AdminOptions;
 use crate::params::{NodePath, PathParams};
@@ -22,15 +23,17 @@ use crate::params::{NodePath, PathParams};
 pub(crate) async fn doctor(
     State(options): State<AdminOptions>,
 ) -> Result<Json<DoctorView>, Problem> {
-    let cluster = options.api.status_without_calls();
+    let cluster = options.api.cluster().await?;
     let checks = join_all(cluster.members.iter().map(|it| options.api.checkup(it.node)));
     let (health, responses) = join(options.api.health(), checks).await;
     let health = health?;
+    let cluster = cluster.with_down(&health.down);
     let mut view = DoctorView {
         status: health.status,
         responded: 0,
         members: responses.len(),
         items: Vec::new(),
+        pop_losses: pop_loss::predict(&cluster),
     };
     for it in &health.reasons {
         add(
@@ -38,6 +41,9 @@ pub(crate) async fn doctor(
             cluster.served_by.0,
             FindingView::new(&it.code, it.detail.clone(), &it.next_step),
         );
+    }
+    for it in placement::layout(&cluster) {
+        add(&mut view, cluster.served_by.0, FindingView::new("layout", it.detail, it.next_step));
     }
     let mut checkups = BTreeMap::new();
     for (member, response) in cluster.members.iter().zip(responses) {
@@ -131,6 +137,7 @@ mod tests {
                 responded: 3,
                 members: 3,
                 items: Vec::new(),
+                pop_losses: Vec::new(),
             };
             compare(&mut view, &[(1, one), (2, two), (3, Checkup::default())].into());
             view.items.iter().map(|it| format!("{} {:?}", it.check, it.nodes)).collect::<Vec<_>>()

@@ -7,6 +7,7 @@ use holdline_model::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::PopLossView;
 use crate::endpoint::{Raw, declare};
 use crate::page::PageView;
 use crate::time::Timestamp;
@@ -63,6 +64,11 @@ pub struct ClusterHealthView {
     pub calls: usize,
     /// The members, ordered by id.
     pub members: Vec<NodeView>,
+    /// What the loss of each PoP would do, ordered by name.
+    pub pop_losses: Vec<PopLossView>,
+    /// Signs that the layout does not do what was intended, each with a fix. They do not affect
+    /// `status`.
+    pub layout_warnings: Vec<String>,
 }
 
 /// A node's status.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::HealthStatus;
+use super::PopLossView;
 use crate::endpoint::declare;
 
 declare! {
@@ -28,6 +29,8 @@ pub struct DoctorView {
     pub members: usize,
     /// The problems found; empty if there are none.
     pub items: Vec<FindingView>,
+    /// What the loss of each PoP would do, ordered by name.
+    pub pop_losses: Vec<PopLossView>,
 }
 
 /// A problem found by the doctor.
@@ -35,7 +38,8 @@ pub struct DoctorView {
 pub struct FindingView {
     /// The nodes that report the problem.
     pub nodes: Vec<u64>,
-    /// The check: `ports`, `mtu`, `certificates`, `virtual_ip`, or the code of a health reason.
+    /// The check: `ports`, `mtu`, `certificates`, `virtual_ip`, `layout`, or the code of a
+    /// health reason.
     pub check: String,
     /// What is wrong.
     pub detail: String,

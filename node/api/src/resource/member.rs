@@ -212,6 +212,59 @@ pub struct PopView {
     pub round_trips_us: BTreeMap<String, u64>,
 }
 
+/// What the loss of a PoP would do, given the members that are up now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PopLossView {
+    /// The PoP's name.
+    pub pop: String,
+    /// The worst effect.
+    pub outcome: PopLossOutcome,
+    /// The effects in one line.
+    pub summary: String,
+    /// What they mean for carriers and phones.
+    pub notes: Vec<String>,
+    /// The number of live voters in other PoPs.
+    pub voters_left: usize,
+    /// The SIP addresses that another PoP would take over. In an outage, this and the following
+    /// fields are empty or 0.
+    #[schema(value_type = Vec<String>)]
+    pub moving_addresses: Vec<SocketAddr>,
+    /// The SIP addresses that would be out of service.
+    #[schema(value_type = Vec<String>)]
+    pub lost_addresses: Vec<SocketAddr>,
+    /// The number of calls that would continue at the same address.
+    pub calls_taken_over: usize,
+    /// The number of established calls that would be moved by re-INVITE.
+    pub calls_moved: usize,
+    /// The number of unanswered calls that might fail.
+    pub calls_at_risk: usize,
+}
+
+impl PopLossView {
+    /// Returns the distinct notes of several PoPs, in order.
+    pub fn notes_of(losses: &[Self]) -> impl Iterator<Item = &String> {
+        let mut seen = std::collections::BTreeSet::new();
+        losses.iter().flat_map(|loss| &loss.notes).filter(move |note| seen.insert(*note))
+    }
+}
+
+/// The worst effect of losing a PoP.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PopLossOutcome {
+    /// No quorum would be left, or no node that can take calls.
+    #[default]
+    Outage,
+    /// An address would be out of service, and its calls would be moved by re-INVITE.
+    DialogsMove,
+    /// Other PoPs would take over all of its addresses.
+    AddressesMove,
+    /// The PoP handles no calls.
+    NoCalls,
+    /// All of its nodes are down, and the cluster is in service without them.
+    AlreadyDown,
+}
+
 /// A round-trip time measured by one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 pub struct RoundTripView {

@@ -11,7 +11,7 @@ use crate::target::ClusterTarget;
 
 pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
     let response = target.client()?.send(api::doctor())?;
-    let DoctorView { status, responded, members, items } = response.read()?;
+    let DoctorView { status, responded, members, items, pop_losses } = response.read()?;
     if target.is_json() {
         output.line(&response.body)?;
     } else {
@@ -22,6 +22,8 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
             output.line(&format!("  → {}", found.next_step))?;
             output.line("")?;
         }
+        super::pop::show_losses(&pop_losses, output)?;
+        output.line("")?;
         output.status("the cluster is ", status, "")?;
         let summary = match items.len() {
             0 => "no problems".to_owned(),

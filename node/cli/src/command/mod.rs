@@ -30,6 +30,7 @@ mod member;
 mod options;
 mod paged;
 mod pop;
+mod pop_dns;
 mod protection;
 mod registration;
 mod resource;
@@ -147,7 +148,7 @@ pub(crate) enum CliCommand {
     /// Transfer Raft leadership
     #[command(subcommand)]
     Leader(member::LeaderCommand),
-    /// Show, drain or undrain points of presence (PoPs)
+    /// Show, drain or publish points of presence (PoPs)
     #[command(subcommand)]
     Pop(pop::PopCommand),
     /// Show SIP listeners
@@ -342,6 +343,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Initialize a cluster whose nodes have just started", "cluster init"),
     ("Prepare node 2 for a restart", "node drain 2 --wait"),
     ("Move all calls away from a site", "pop drain fra --wait"),
+    ("Print the DNS records to publish", "pop dns sip.example.com"),
     ("Replace node 3 with node 4", "member replace 3 4"),
     ("Save a backup", "snapshot save holdline.backup --key-file backup.key"),
     (

@@ -2,9 +2,9 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::PopView;
+use holdline_api::{PopLossView, PopView};
 
-use super::drain;
+use super::{drain, pop_dns};
 use crate::error::CliError;
 use crate::output::Console;
 use crate::repeat::WaitArgs;
@@ -14,6 +14,11 @@ use crate::target::ClusterTarget;
 pub(crate) enum PopCommand {
     /// List PoPs and the round-trip times between nodes
     List,
+    /// Print the DNS records that let peers fail over between PoPs
+    ///
+    /// Prints NAPTR, SRV, A and AAAA records in zone file format. DOMAIN lists all PoPs as equals,
+    /// and POP.DOMAIN prefers one PoP.
+    Dns(pop_dns::DnsArgs),
     /// Move the slots and calls of all nodes in a PoP to other PoPs
     ///
     /// With --wait, waits until the nodes can be stopped.
@@ -41,6 +46,7 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     match command {
         PopCommand::List => list(target, output),
+        PopCommand::Dns(args) => pop_dns::run(target, args, output),
         PopCommand::Drain { name, wait } => {
             drain::run(target, &nodes_in(target, name)?, true, *wait, output)
         }
@@ -74,6 +80,19 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     output.line(&format!(
         "This node's election and lease timeouts allow round-trip times of up to {fit} ms."
     ))?;
+    Ok(())
+}
+
+/// Prints what the loss of each PoP would do, followed by each distinct note.
+pub(super) fn show_losses(losses: &[PopLossView], output: &mut Console) -> Result<(), CliError> {
+    output.line("If a PoP is lost now:")?;
+    let width = losses.iter().map(|loss| loss.pop.len()).max().unwrap_or(0);
+    for loss in losses {
+        output.line(&format!("  {:width$}  {}", loss.pop, loss.summary))?;
+    }
+    for note in PopLossView::notes_of(losses) {
+        output.line(note)?;
+    }
     Ok(())
 }
 

@@ -92,6 +92,14 @@ fn show(
     output.line("")?;
     let header = ["NODE", "POP", "STATE", "SLOTS", "PREFERRED", "CALLS", "LAG", "VERSION", "SIP"];
     output.table(&header, &[0, 3, 4, 5, 6], health.members.iter().map(row).collect())?;
+    // Without a quorum the reasons above are what matters, and every loss would read as an outage.
+    if health.has_quorum() {
+        output.line("")?;
+        super::pop::show_losses(&health.pop_losses, output)?;
+        for warning in &health.layout_warnings {
+            output.line(&format!("warning: {warning}"))?;
+        }
+    }
     Ok(())
 }
 

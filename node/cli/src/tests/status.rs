@@ -13,6 +13,11 @@ fn status_shows_health_and_nodes() {
          cluster ID {id}\n\nNODE  POP  STATE   SLOTS  PREFERRED  CALLS  LAG  VERSION  SIP\n"
     );
     assert!(text.starts_with(&head), "{text}");
+    let loss = "\nIf a PoP is lost now:\n  fra  OUTAGE: every node is in this PoP\n";
+    assert!(text.ends_with(loss) && shown(&cluster, &["doctor"]).contains(&loss[1..]), "{text}");
+    let zone = shown(&cluster, &["pop", "dns", "sip.example.com"]);
+    has(&zone, &[&cluster.fill_in("_sip._udp.fra.sip.example.com. 300 IN SRV 10 10 PORT ip-")]);
+    has(&zone, &[&cluster.fill_in("fra.sip.example.com. 300 IN A NET.13")]);
     for node in 1..=3 {
         let state = if node == leader { "leader" } else { "up" };
         let end = cluster.fill_in(&format!("{} NET.1{node}:PORT", env!("CARGO_PKG_VERSION")));

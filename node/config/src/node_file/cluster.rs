@@ -14,7 +14,8 @@ use crate::error::{InvalidValue, invalid, is_not};
 use crate::reader::{Table, Type, keys, missing, ty};
 use crate::secret::read_secret_file;
 
-pub(super) const DEFAULT_POP: &str = "default";
+/// The PoP of a node that names none.
+pub const DEFAULT_POP: &str = "default";
 
 /// The `[cluster]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]

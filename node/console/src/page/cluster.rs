@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_api as api;
-use holdline_api::{ClusterHealthView, NodeView, PopsView, SlotView};
+use holdline_api::{ClusterHealthView, NodeView, PopLossOutcome, PopLossView, PopsView, SlotView};
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
@@ -35,6 +35,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                     span { i.slot.away {} "on another node" }
                 }
             }))
+            (card("If a PoP is lost now", "status", &losses(&health.pop_losses)))
             div.columns {
                 (card("Round-trip times", "pop list", &render(&pops, |it| round_trips(it, &health.members))))
                 (card("Slot moves", "", &render(&slots, |it| moves(user, &it.items))))
@@ -105,6 +106,24 @@ fn node(
             progress value=(moved) max=(moved + node.slots_owned) {}
         } }
     } }
+}
+
+fn losses(losses: &[PopLossView]) -> Markup {
+    let outcome = |loss: &PopLossView| match loss.outcome {
+        PopLossOutcome::Outage => badge(Tone::Bad, "outage"),
+        PopLossOutcome::AlreadyDown => badge(Tone::Bad, "down"),
+        PopLossOutcome::DialogsMove => badge(Tone::Good, "calls move"),
+        PopLossOutcome::AddressesMove => badge(Tone::Good, "addresses move"),
+        PopLossOutcome::NoCalls => badge(Tone::Good, "no calls"),
+    };
+    html! {
+        (table("PoP|Outcome|Effect", "No members.", &html! { @for loss in losses { tr {
+            th { (loss.pop) }
+            td { (outcome(loss)) }
+            td { (loss.summary) }
+        } } }))
+        @for note in PopLossView::notes_of(losses) { p.muted { (note) } }
+    }
 }
 
 fn round_trips(pops: &PopsView, nodes: &[NodeView]) -> Markup {

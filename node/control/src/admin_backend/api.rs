@@ -152,8 +152,10 @@ impl NodeApi {
         let (mut status, slots) = (self.status_without_calls(), self.state.slots());
         for member in &mut status.members {
             let owned = slots.iter().filter(|slot| slot.owner == member.node);
-            let up: u64 = owned.filter_map(|slot| Some(counts.get(&slot.slot)?.active())).sum();
-            member.calls = usize::try_from(up).unwrap_or(usize::MAX);
+            for count in owned.filter_map(|slot| counts.get(&slot.slot)) {
+                member.calls += usize::try_from(count.active()).unwrap_or(0);
+                member.ringing += usize::try_from(count.inviting).unwrap_or(0);
+            }
             if member.record.as_ref().is_some_and(|record| record.draining && !record.failed) {
                 let node = member.node;
                 member.calls_at_address =
@@ -401,6 +403,7 @@ impl NodeApi {
             slots_owned: slots.iter().filter(|slot| slot.owner == *node).count(),
             slots_preferred: slots.iter().filter(|slot| slot.preferred_owner == *node).count(),
             calls: 0,
+            ringing: 0,
             calls_at_address: 0,
         };
         let members = status.members.iter().map(member).collect();

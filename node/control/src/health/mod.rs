@@ -9,6 +9,7 @@ mod alarm_kind;
 pub mod cdr_copies;
 mod observation;
 pub mod placement;
+pub mod pop_loss;
 pub mod readiness;
 mod retention;
 #[cfg(test)]

@@ -1,12 +1,14 @@
 //! Checks whether the number and placement of voters survive the loss of any one PoP. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use holdline_api::{PopView, PopsView, RoundTripView};
+use holdline_config::DEFAULT_POP;
 use holdline_model::{Millis, Name, NodeRole};
 
 use super::quorum_of;
-use crate::status::{ClusterStatus, MemberStatus, RoundTrip};
+use crate::status::{ClusterStatus, MemberStatus, RoundTrip, farthest};
 
 /// Returns a warning, with its fix, for each weakness in the voters' number, placement or timers.
 pub fn warnings(cluster: &ClusterStatus) -> Vec<String> {
@@ -21,8 +23,69 @@ pub fn warnings(cluster: &ClusterStatus) -> Vec<String> {
         };
         format!("{voters} voters tolerate no more failures than {}: {remedy}", voters - 1)
     });
-    even.into_iter().chain(pops(cluster)).chain(times(cluster)).collect()
+    let layout = layout(cluster).into_iter().map(|warning| warning.to_string());
+    even.into_iter().chain(pops(cluster)).chain(layout).chain(times(cluster)).collect()
 }
+
+/// A sign that the layout does not do what its operator intended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LayoutWarning {
+    /// What is wrong.
+    pub detail: String,
+    /// How to fix it.
+    pub next_step: &'static str,
+}
+
+impl fmt::Display for LayoutWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.detail, self.next_step)
+    }
+}
+
+/// Returns the layout's weaknesses other than the spread of voters, which is a health reason.
+#[must_use]
+pub fn layout(cluster: &ClusterStatus) -> Vec<LayoutWarning> {
+    let pops_of = |is: fn(&MemberStatus) -> bool| -> Vec<&str> {
+        let pops = cluster.members.iter().filter(|it| is(it)).map(|it| &*it.pop);
+        pops.collect::<BTreeSet<_>>().into_iter().collect()
+    };
+    let mut found = Vec::new();
+    let mut warn = |detail, next_step| found.push(LayoutWarning { detail, next_step });
+    let all = pops_of(|_| true);
+    if let ([pop], 2..) = (&pops_of(|it| it.voter && it.role == NodeRole::Full)[..], all.len()) {
+        warn(
+            format!(
+                "only PoP {pop} can take calls, because the others have only witnesses or learners"
+            ),
+            "put a voting full node in a second PoP",
+        );
+    }
+    if all.len() > 1 && all.contains(&DEFAULT_POP) {
+        warn(
+            format!("some members name no PoP, so they count as one site called \"{DEFAULT_POP}\""),
+            "set pop for every member",
+        );
+    }
+    for pop in all {
+        // Nodes on loopback share a host, so their round trips show only its load.
+        let is_here = |node| {
+            let mut members = cluster.members.iter();
+            members.any(|it| it.node == node && &*it.pop == pop && !it.rpc.ip().is_loopback())
+        };
+        let apart = farthest(&cluster.round_trips, is_here).filter(|it| it.micros > ONE_SITE_US);
+        if let Some(RoundTrip { from, to, micros }) = apart {
+            let ms = micros / 1_000;
+            warn(
+                format!("nodes {from} and {to} are {ms} ms apart, but both are in PoP {pop}"),
+                "give each site its own pop, because addresses are assumed to move within one",
+            );
+        }
+    }
+    found
+}
+
+/// The longest plausible round trip within one site, or between the zones of a cloud region.
+const ONE_SITE_US: u64 = 5_000;
 
 /// Returns a warning if the election timers are too short for the distance between voters.
 fn times(cluster: &ClusterStatus) -> Option<String> {
@@ -51,9 +114,14 @@ pub(super) fn pops(cluster: &ClusterStatus) -> Vec<String> {
         pops.iter().filter(|(_, count)| voters - **count < needed).map(|(pop, _)| *pop).collect();
     match (pops.len(), fatal.as_slice()) {
         (0 | 1, _) | (_, []) => {}
-        (2, _) => warnings.push(
-            "two PoPs cannot survive the loss of either: add a witness in a third".to_owned(),
-        ),
+        (2, _) => {
+            let fatal: Vec<_> = fatal.iter().map(|pop| pop.as_str()).collect();
+            warnings.push(format!(
+                "losing PoP {} would lose the quorum, because only two PoPs have voters: add a \
+                 witness in a third, so that no PoP has half of the votes",
+                fatal.join(" or ")
+            ));
+        }
         (_, [pop]) => warnings.push(format!(
             "losing PoP {pop} would lose the quorum: it has {} of {voters} voters; move one \
              elsewhere, or add members in other PoPs",
@@ -115,14 +183,7 @@ mod tests {
 
     /// Returns the warnings for a cluster with one voter per letter, in the PoP of that name.
     fn advised(pops: &str) -> Vec<String> {
-        let mut cluster = samples::cluster_status();
-        let member = cluster.members[0].clone();
-        let members = pops.chars().zip(1_u64..).map(|(pop, id)| {
-            let (node, pop) = (NodeId(id), Name::from(pop.to_string()));
-            crate::status::MemberStatus { node, pop, ..member.clone() }
-        });
-        cluster.members = members.collect();
-        warnings(&cluster)
+        warnings(&samples::in_pops(pops))
     }
 
     #[test]
@@ -134,9 +195,11 @@ mod tests {
 
     #[test]
     fn two_pops_need_a_third() {
-        let expected = "two PoPs cannot survive the loss of either: add a witness in a third";
-        assert_eq!(advised("aab"), [expected]);
-        assert_eq!(advised("aabbb"), [expected]);
+        for (pops, fatal) in [("aab", "a"), ("aabbb", "b"), ("aabb", "a or b")] {
+            let found = advised(pops).pop().unwrap();
+            assert!(found.starts_with(&format!("losing PoP {fatal} would lose")), "{found}");
+            assert!(found.contains("add a witness in a third"), "{found}");
+        }
         assert_eq!(advised("aabb").len(), 2, "the even number of voters is reported too");
     }
 
@@ -163,6 +226,22 @@ mod tests {
         assert!(warnings(&cluster)[0].contains(": set cluster.round_trip_ms to 61, or remove it"));
         cluster.members[2].voter = false;
         assert!(!warnings(&cluster).iter().any(|it| it.contains("round trips")), "a learner");
+    }
+
+    #[test]
+    fn a_layout_that_only_looks_like_several_sites_or_like_one_is_reported() {
+        let found = |cluster: &ClusterStatus| -> Vec<_> {
+            layout(cluster).into_iter().map(|warning| warning.detail).collect()
+        };
+        assert!(found(&samples::in_pops("abC")).is_empty());
+        assert!(found(&samples::in_pops("aBC"))[0].starts_with("only PoP a can take calls"));
+        let mut cluster = samples::in_pops("aab");
+        cluster.members.iter_mut().for_each(|it| it.rpc.set_ip([192, 0, 2, 1].into()));
+        assert!(found(&cluster).is_empty());
+        cluster.round_trips[0].micros = 12_000;
+        assert_eq!(found(&cluster), ["nodes 1 and 2 are 12 ms apart, but both are in PoP a"]);
+        cluster.members[1].pop = Name::from(DEFAULT_POP);
+        assert!(matches!(&found(&cluster)[..], [it] if it.starts_with("some members name no PoP")));
     }
 
     #[test]

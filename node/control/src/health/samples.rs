@@ -106,6 +106,20 @@ pub(crate) fn cluster_status() -> ClusterStatus {
     }
 }
 
+/// Returns a healthy cluster with one voter per letter, in the PoP of that name. A capital letter is
+/// a witness.
+pub(crate) fn in_pops(pops: &str) -> ClusterStatus {
+    let members = pops.chars().zip(1..).map(|(letter, id)| {
+        let (member, pop) = (member(id), Name::from(letter.to_ascii_lowercase().to_string()));
+        let mut record = NodeRecord { pop: pop.clone(), ..member.record.clone().unwrap() };
+        if letter.is_uppercase() {
+            (record.role, record.sip) = (NodeRole::Witness, Vec::new());
+        }
+        MemberStatus { pop, role: record.role, record: Some(record), ..member }
+    });
+    ClusterStatus { members: members.collect(), ..cluster_status() }
+}
+
 fn member(id: u8) -> MemberStatus {
     let address = |port: u16| ([127, 0, 0, 10 + id], port).into();
     let record = NodeRecord {
@@ -144,6 +158,7 @@ fn member(id: u8) -> MemberStatus {
         slots_preferred: 2,
         calls: if id == 3 { 1 } else { 2 },
         calls_at_address: 0,
+        ringing: 0,
         lost: None,
         impairment: None,
     }

@@ -35,6 +35,11 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     if takes_calls {
         let addresses = movable_addresses(api);
         findings.extend(virtual_ips(&config.sip.virtual_ip, &addresses, config.cluster.rpc.ip()));
+        findings.extend(other_network(
+            &config.sip.virtual_ip,
+            &config.sip.addresses,
+            &foreign(api),
+        ));
         let trunks = api.trunks();
         let routing = Arc::clone(&api.config.borrow().routing);
         let enabled = trunks.iter().filter(|it| it.disabled_since.is_none());
@@ -55,6 +60,44 @@ fn movable_addresses(api: &NodeApi) -> BTreeSet<IpAddr> {
     nodes.retain(|home| home.address_scope.includes((home.node, &home.pop), me));
     let addresses = nodes.into_iter().flat_map(|home| home.sip);
     addresses.filter(|addr| !table.is_fixed(*addr)).map(|addr| addr.ip()).collect()
+}
+
+/// Returns the addresses that this node would take over from other PoPs.
+fn foreign(api: &NodeApi) -> Vec<SocketAddr> {
+    let me = (api.me, &api.node_config.node.pop);
+    let mut nodes = api.state.nodes();
+    nodes.retain(|it| it.removed.is_none() && it.pop != *me.1);
+    nodes.retain(|home| home.address_scope.includes((home.node, &home.pop), me));
+    nodes.into_iter().flat_map(|home| home.sip).collect()
+}
+
+/// Checks that netlink mode, which announces an address only on the local link, is not expected to
+/// bring one here from another PoP's subnet.
+fn other_network(
+    how: &VirtualIpConfig,
+    own: &[SocketAddr],
+    foreign: &[SocketAddr],
+) -> Option<FindingView> {
+    let VirtualIpConfig::Netlink { prefix, .. } = how else { return None };
+    // Without a prefix length, assume the usual size of a subnet.
+    let subnet = |address: &SocketAddr| {
+        let (bits, width, usual) = match address.ip() {
+            IpAddr::V4(ip) => (u128::from(ip.to_bits()), 32, 24),
+            IpAddr::V6(ip) => (ip.to_bits(), 128, 64),
+        };
+        let length = prefix.map(u32::from).filter(|it| *it < width).unwrap_or(usual);
+        (width, bits.checked_shr(width - length))
+    };
+    let far = foreign.iter().find(|it| own.iter().all(|own| subnet(own) != subnet(it)))?.ip();
+    Some(FindingView::new(
+        "layout",
+        format!(
+            "{far} has address_scope = \"cluster\", but netlink cannot move it to another PoP's \
+             subnet: its calls would be lost with its PoP"
+        ),
+        "set sip.address_scope = \"pop\", so that calls are moved by re-INVITE, or reroute the \
+         address with [sip.virtual_ip.command]",
+    ))
 }
 
 /// Checks that a listener responds to this host. Over UDP, any SIP response counts.
@@ -236,6 +279,17 @@ mod tests {
             first(VirtualIpConfig::Command { program, args, timeout }, here)
                 .contains("cannot execute")
         );
+    }
+
+    #[test]
+    fn netlink_cannot_take_an_address_from_another_subnet() {
+        let check = |prefix, foreign: [u8; 4]| {
+            let how = VirtualIpConfig::Netlink { interface: "eth0".into(), prefix };
+            other_network(&how, &[([10, 1, 0, 1], 5060).into()], &[(foreign, 5060).into()])
+        };
+        assert_eq!(check(None, [10, 1, 0, 2]), None, "a stretched layer 2 network");
+        assert_eq!(check(Some(16), [10, 1, 7, 1]), None);
+        assert!(check(None, [10, 1, 7, 1]).unwrap().detail.starts_with("10.1.7.1 has"));
     }
 
     #[tokio::test(start_paused = true)]
