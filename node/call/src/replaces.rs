@@ -9,10 +9,9 @@
 //!
 //! Invariant: one side's Call-ID and tags are never disclosed to another side.
 
-use std::net::SocketAddr;
-
 use holdline_leg::dialog::tag_of;
 use holdline_model::{CallId, CallIdentifier, CallRecord, Dialog, IdentifierKind, Phase, Side};
+use holdline_routing::OurContact;
 use holdline_sip::digest::fingerprint;
 use holdline_sip::message::{Address, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -140,7 +139,7 @@ pub(crate) fn target_dialog(dialog: &Dialog) -> Option<String> {
 /// Rewrites a Refer-To for the other side. A reference to one of our dialogs becomes a handed-over
 /// reference, and our address as the sender knows it (`there`) becomes the one that the recipient
 /// knows (`here`). References to foreign dialogs are unchanged.
-pub(crate) fn refer_to(value: &[u8], there: SocketAddr, here: SocketAddr) -> Vec<u8> {
+pub(crate) fn refer_to(value: &[u8], there: &OurContact, here: &OurContact) -> Vec<u8> {
     mapped(value, there, here).unwrap_or_else(|| value.to_vec())
 }
 
@@ -163,7 +162,7 @@ fn handed_over_in(field: &str) -> Option<String> {
     Some(format!("{name}={}", escaped(&name_of_it)))
 }
 
-fn mapped(value: &[u8], there: SocketAddr, here: SocketAddr) -> Option<Vec<u8>> {
+fn mapped(value: &[u8], there: &OurContact, here: &OurContact) -> Option<Vec<u8>> {
     let address = Address::parse(value).ok()?;
     let uri = Uri::parse(address.uri).ok()?;
     let text = std::str::from_utf8(value).ok()?;
@@ -174,7 +173,9 @@ fn mapped(value: &[u8], there: SocketAddr, here: SocketAddr) -> Option<Vec<u8>> 
             fields.map(|field| handed_over_in(field).unwrap_or_else(|| field.to_owned())).collect();
         new = format!("{}{}", new.strip_suffix(headers)?, fields.join("&"));
     }
-    if uri.host_ip() == Some(there.ip()) && uri.port.unwrap_or(DEFAULT_PORT) == there.port() {
+    let at = there.flow.local;
+    let is_at = uri.host_ip() == Some(at.ip()) && uri.port.unwrap_or(DEFAULT_PORT) == at.port();
+    if is_at || there.has_name_of(&uri) {
         let host = match uri.port {
             Some(port) => format!("{}:{port}", uri.host),
             None => uri.host.to_owned(),
@@ -182,7 +183,7 @@ fn mapped(value: &[u8], there: SocketAddr, here: SocketAddr) -> Option<Vec<u8>> 
         // Skip the user part, which could contain the same text as the host.
         let at = new.find('@').map_or(0, |at| at + 1);
         let (before, after) = new.split_at_checked(at)?;
-        new = format!("{before}{}", after.replacen(&host, &here.to_string(), 1));
+        new = format!("{before}{}", after.replacen(&host, &here.host_port().to_string(), 1));
     }
     Some(text.replacen(address.uri, &new, 1).into_bytes())
 }
@@ -228,7 +229,18 @@ mod tests {
     fn map(value: &str) -> String {
         let (there, here) =
             ("192.0.2.1:5060".parse().unwrap(), "203.0.113.1:5070".parse().unwrap());
-        String::from_utf8(refer_to(value.as_bytes(), there, here)).unwrap()
+        let contact = |local, host: Option<&str>| {
+            let flow = holdline_model::Flow::udp(local, local);
+            OurContact { flow, host: host.map(Into::into), secure: false }
+        };
+        let (there, here) = (contact(there, Some("ams.example.com")), contact(here, None));
+        String::from_utf8(refer_to(value.as_bytes(), &there, &here)).unwrap()
+    }
+
+    #[test]
+    fn our_host_name_is_mapped_like_our_address() {
+        assert_eq!(map("<sip:a@AMS.example.com;x>"), "<sip:a@203.0.113.1:5070;x>");
+        assert_eq!(map("<sip:a@ams.example.com:9>"), "<sip:a@ams.example.com:9>");
     }
 
     #[test]

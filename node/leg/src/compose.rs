@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use holdline_model::{AckBody, Dialog, Flow, Sdp, SessionTimer, Target};
-use holdline_routing::{OurContact, OurVia, is_sips};
+use holdline_routing::{OurVia, is_sips};
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
 use crate::header_policy::{self, MessageKind, TimerRewrite, copy_headers, with_allow};
@@ -87,10 +87,10 @@ impl LegView<'_> {
     #[must_use]
     pub fn invite(&self, content: &Message, is_parallel: bool) -> Option<Bytes> {
         let target = self.target?;
-        let flow = self.shown(target.flow);
+        let contact = self.contact_on(target.flow, is_sips(&target.uri));
         let mut builder = self
             .initial(target, &Method::Invite, None, next_max_forwards(content))
-            .header_display(HeaderName::Contact, OurContact { flow, secure: is_sips(&target.uri) });
+            .header_display(HeaderName::Contact, contact);
         for mark in &self.admission.permit.marks {
             builder = with_field(builder, Some(mark));
         }
@@ -195,8 +195,7 @@ impl LegView<'_> {
             .to_tag(tag);
         let Some(content) = content else { return builder.finish() };
         if status < 300 {
-            let flow = self.shown(self.admission.flow);
-            let contact = OurContact { flow, secure: is_sips(&self.admission.to) };
+            let contact = self.contact_on(self.admission.flow, is_sips(&self.admission.to));
             builder = builder.record_routes_of(invite).header_display(HeaderName::Contact, contact);
         }
         if status < 300 || status == header_policy::NOT_ALLOWED {
@@ -282,7 +281,8 @@ impl LegView<'_> {
     /// Starts a request with the headers that the initial INVITE, its CANCEL and its ACK share. The
     /// Via identifies the transaction, so it keeps even a dead address.
     fn initial(&self, target: &Target, method: &Method, to: Option<&[u8]>, hops: u32) -> Builder {
-        let via = OurVia(self.advertised(target.flow, false), &self.branch(RequestKind::Invite));
+        let via =
+            OurVia(self.advertised(target.flow, false).flow, &self.branch(RequestKind::Invite));
         let dialed = target.to.clone().unwrap_or_else(|| format!("<{}>", self.admission.to));
         let builder = Builder::request(method, &target.uri)
             .header_display(HeaderName::Via, via)

@@ -96,21 +96,28 @@ impl<'a> LegView<'a> {
 
     /// Returns a flow as the peer is to see it: with the advertised form of a working address.
     pub(crate) fn shown(&self, flow: Flow) -> Flow {
+        self.contact_on(flow, false).flow
+    }
+
+    /// Returns our Contact for a flow: the advertised form or the name of a working address.
+    pub(crate) fn contact_on(&self, flow: Flow, secure: bool) -> OurContact {
         let usable =
             self.local.and_then(|(addresses, listeners)| addresses.usable(listeners, flow));
         let has_moved = self.record.is_some_and(|leg| leg.relocation != Relocation::None);
-        self.advertised(usable.unwrap_or(flow), has_moved || usable != Some(flow))
+        let contact = self.advertised(usable.unwrap_or(flow), has_moved || usable != Some(flow));
+        OurContact { secure, ..contact }
     }
 
-    /// Returns a flow with our advertised address. The record has those of the call's first address
-    /// only, so the current configuration decides for a leg that is elsewhere.
-    pub(crate) fn advertised(&self, flow: Flow, has_moved: bool) -> Flow {
-        let recorded = self.admission.as_advertised(flow);
+    /// Returns our advertised address and name on a flow. The record has those of the call's first
+    /// address only, so the current configuration decides for a leg that is elsewhere.
+    pub(crate) fn advertised(&self, flow: Flow, has_moved: bool) -> OurContact {
+        let recorded = OurContact::new(&self.admission.advertised, flow, false);
         let is_elsewhere = has_moved || self.target.is_some_and(|it| it.party > Target::CALLEE);
-        match self.local.filter(|_| is_elsewhere && recorded == flow) {
-            Some((_, listeners)) => {
-                Flow { local: listeners.seen(flow.transport, flow.local), ..flow }
-            }
+        match self
+            .local
+            .filter(|_| is_elsewhere && recorded.flow == flow && recorded.host.is_none())
+        {
+            Some((_, listeners)) => OurContact::new(&listeners.advertised(flow.local), flow, false),
             None => recorded,
         }
     }
@@ -152,7 +159,7 @@ impl<'a> LegView<'a> {
     /// Returns our address as the peer of a dialog knows it.
     #[must_use]
     pub fn contact(&self, dialog: &Dialog) -> OurContact {
-        OurContact { flow: self.shown(dialog.flow), secure: is_sips(&self.admission.to) }
+        self.contact_on(dialog.flow, is_sips(&self.admission.to))
     }
 
     /// Builds the dialog in which we are the UAS (RFC 3261 section 12.1.1).

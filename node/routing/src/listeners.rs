@@ -61,10 +61,10 @@ impl Listeners {
         ours.map(|address| address.ip()).any(|ours| ours.to_canonical() == ip.to_canonical())
     }
 
-    /// Returns the listeners in the group of `local` that have an advertised address.
+    /// Returns the listeners in the group of `local` that peers know by another address or a name.
     pub fn advertised(&self, local: SocketAddr) -> Vec<Listener> {
         let group = self.group(local).into_iter().flatten();
-        let elsewhere = group.filter(|listener| listener.advertised.is_some()).copied();
+        let elsewhere = group.filter(|listener| listener.has_alias()).cloned();
         elsewhere.take(limits::MAX_ADVERTISED).collect()
     }
 
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn a_leg_prefers_the_same_address_then_the_same_ip_then_the_same_group() {
         let addr = |text: &str| text.parse::<SocketAddr>().unwrap();
-        let listener = |transport, text| Listener { transport, addr: addr(text), advertised: None };
+        let listener = |transport, text| Listener::new(transport, addr(text));
         let listeners = Listeners::new(vec![
             vec![listener(Transport::Tcp, "192.0.2.9:5060")],
             vec![

@@ -52,6 +52,8 @@ pub struct ListenerView {
     /// The address advertised to peers, if it differs.
     #[schema(value_type = Option<String>)]
     pub advertised: Option<SocketAddr>,
+    /// The host name in our Contact, if there is one.
+    pub contact_host: Option<String>,
     /// `udp`, `tcp`, `tls`, `ws` or `wss`.
     #[schema(value_type = enums::SipTransport)]
     pub transport: String,

@@ -26,11 +26,13 @@ use std::sync::Arc;
 use holdline_leg::dialog::as_request_uri;
 use holdline_leg::header_policy::{TrustBoundary, is_withheld, may_disclose};
 use holdline_model::{
-    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Millis, Name, Target, Transport,
-    limits,
+    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Listener, Millis, Name, Target,
+    Transport, limits,
 };
 use holdline_registrar::{LocatedUri, USERS, thousandths};
-use holdline_routing::{Routing, Rules, TrunkChoice, TrunkRequest, Trust, is_number, secured};
+use holdline_routing::{
+    OurContact, Routing, Rules, TrunkChoice, TrunkRequest, Trust, is_number, secured,
+};
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest, Uri};
 
 use super::rewrite::Rewriter;
@@ -215,8 +217,7 @@ impl Router<'_> {
             LocatedUri::Targets(_) => return Vec::new(),
             LocatedUri::Unknown if is_number(uri) => {}
             LocatedUri::Foreign if named.is_some() => {}
-            LocatedUri::Foreign
-                if is_ours(flow, uri) || is_ours(record.admission.as_advertised(flow), uri) => {}
+            LocatedUri::Foreign if is_ours(&record.admission.advertised, flow, uri) => {}
             LocatedUri::Foreign
             | LocatedUri::Unknown
             | LocatedUri::Absent
@@ -327,11 +328,13 @@ fn invite_to(uri: &str, invite: &Message) -> Option<Message> {
     Message::parse(builder.body(invite.body())).ok()
 }
 
-/// Returns whether a URI is ours to route: a `tel:` URI, or a SIP URI at our address.
-fn is_ours(flow: Flow, uri: &str) -> bool {
+/// Returns whether a URI is ours to route: a `tel:` URI, or a SIP URI at our address or name.
+fn is_ours(aliases: &[Listener], flow: Flow, uri: &str) -> bool {
     let Ok(parsed) = Uri::parse(uri) else { return false };
     let port = parsed.port.unwrap_or(flow.transport.default_port());
-    let is_here = parsed.host_ip() == Some(flow.local.ip()) && port == flow.local.port();
+    let contact = OurContact::new(aliases, flow, false);
+    let is_at = |at: Flow| parsed.host_ip() == Some(at.local.ip()) && port == at.local.port();
+    let is_here = is_at(flow) || is_at(contact.flow) || contact.has_name_of(&parsed);
     parsed.scheme.eq_ignore_ascii_case("tel") || (parsed.is_sip() && is_here)
 }
 

@@ -330,7 +330,7 @@ fn transmit(
     {
         let (there, here) = (cx.view(from).contact(&source), to.contact(dialog));
         let value = match cx.may_direct(from, to.id) {
-            true => replaces::refer_to(value, there.flow.local, here.flow.local),
+            true => replaces::refer_to(value, &there, &here),
             // The sender may refer only to one of our dialogs, which is then reached at our address.
             false => {
                 let named = replaces::dialog_in(value).unwrap_or_default();

@@ -17,7 +17,7 @@ fn world() -> World {
 }
 
 fn listeners(advertised: Option<SocketAddr>) -> Arc<Listeners> {
-    let listener = Listener { transport: Transport::Udp, addr: switch(), advertised };
+    let listener = Listener { advertised, ..Listener::new(Transport::Udp, switch()) };
     Arc::new(Listeners::new(vec![vec![listener]]))
 }
 
@@ -73,4 +73,26 @@ fn the_bound_address_is_used_when_none_is_advertised() {
     world.receive(caller(), invite("1"));
     let out = world.expect_sent("INVITE > target0").message();
     assert_eq!(out.contact_uri(), Some(format!("sip:{}", switch()).as_str()));
+}
+
+#[test]
+fn contact_has_the_listeners_host_name_on_both_legs_and_after_takeover() {
+    let mut world = World::new();
+    let contact_host = Some("fra.example.com".into());
+    let named = Listener { contact_host, ..Listener::new(Transport::Udp, switch()) };
+    world.engine.set_listeners(Arc::new(Listeners::new(vec![vec![named]])));
+    let find =
+        |sent: Vec<Sent>, what| sent.iter().find(|it| it.summary() == what).unwrap().message();
+    world.receive(caller(), invite("1"));
+    let out = find(world.sent(), "INVITE > target0");
+    assert_eq!(out.contact_uri(), Some("sip:fra.example.com"));
+    assert!(values(&out, "Via")[0].contains(&switch().to_string()), "responses need no DNS");
+    world.receive(target(0), response(&out, 200, SDP));
+    let ok = find(world.sent(), "200 INVITE > caller");
+    assert_eq!(ok.contact_uri(), Some("sip:fra.example.com"));
+
+    world.take_over();
+    world.engine.set_listeners(listeners(None));
+    world.pass(5);
+    assert_eq!(find(world.sent(), "200 INVITE > caller").bytes(), ok.bytes());
 }

@@ -32,8 +32,7 @@ impl ForkedCall {
         let mut world = World::of(
             |options| options.max_branches = at_once.try_into().unwrap(),
             |engine| {
-                let listener =
-                    |transport| Listener { transport, addr: addr(OURS), advertised: None };
+                let listener = |transport| Listener::new(transport, addr(OURS));
                 let home = vec![listener(Transport::Udp), listener(Transport::Tcp)];
                 engine.set_listeners(Arc::new(Listeners::new(vec![home])));
             },

@@ -15,7 +15,7 @@ fn world() -> World {
 }
 
 fn listen(engine: &mut CallEngine) {
-    let listener = |transport| Listener { transport, addr: switch(), advertised: None };
+    let listener = |transport| Listener::new(transport, switch());
     let home = vec![listener(Transport::Udp), listener(Transport::Tcp)];
     engine.set_listeners(Arc::new(Listeners::new(vec![home])));
 }
@@ -63,7 +63,7 @@ fn a_tcp_failure_falls_back_to_udp_and_is_remembered_for_the_next_call() {
 #[test]
 fn switching_to_tcp_can_be_disabled() {
     let mut world = World::with(|options| options.large_over_tcp = false);
-    let listener = |transport| Listener { transport, addr: switch(), advertised: None };
+    let listener = |transport| Listener::new(transport, switch());
     let home = vec![listener(Transport::Udp), listener(Transport::Tcp)];
     world.engine.set_listeners(Arc::new(Listeners::new(vec![home])));
     world.receive(caller(), invite_to("1", "+1", &large()));

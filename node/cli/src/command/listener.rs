@@ -19,8 +19,10 @@ pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), C
     let Some(page) = target.fetch(api::list_listeners(), output)? else { return Ok(()) };
     let row = |listener: &ListenerView| {
         let advertised = listener.advertised.map(|address| format!(" (advertised as {address})"));
+        let name = listener.contact_host.as_ref().map(|host| format!(" (Contact {host})"));
+        let aliases: String = advertised.into_iter().chain(name).collect();
         vec![
-            format!("{}{}", listener.address, advertised.unwrap_or_default()),
+            format!("{}{aliases}", listener.address),
             listener.transport.clone(),
             listener.preferred_owner.to_string(),
             human::dash(listener.owner),

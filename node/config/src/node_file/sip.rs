@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 
 use holdline_call::{CallOptions, CapacityOptions};
-use holdline_model::{AddressScope, Listener, NodeRole, Transport};
+use holdline_model::{AddressScope, Listener, Name, NodeRole, Transport};
+use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, StreamOptions, TlsFiles};
 
 use super::NodeConfig;
 use super::virtual_ip::{self, VirtualIpConfig};
-use crate::error::{InvalidValue, invalid};
+use crate::error::{InvalidValue, invalid, is_not};
 use crate::reader::{Table, duplicate, keys, ty};
 
 const MAX_CALLS: u64 = 1_000_000;
@@ -107,13 +108,13 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
 }
 
 /// Returns a UDP listener for each of `addresses`, followed by the explicit listeners. An explicit
-/// UDP listener may repeat one of `addresses` to give it an advertised address.
+/// UDP listener may repeat one of `addresses` to give it an advertised address or a name.
 fn merge_listeners(
     table: &Table<'_>,
     addresses: &[SocketAddr],
     explicit: Vec<Listener>,
 ) -> Vec<Listener> {
-    let udp = |addr| Listener { transport: Transport::Udp, addr, advertised: None };
+    let udp = |addr| Listener::new(Transport::Udp, addr);
     let implicit =
         addresses.iter().enumerate().map(|(i, addr)| (format!("addresses.{i}"), udp(*addr)));
     let explicit = explicit.into_iter().enumerate().map(|(i, it)| (format!("listener.{i}"), it));
@@ -127,7 +128,7 @@ fn merge_listeners(
         let socket = |it: &Listener| (it.addr, it.transport.is_reliable());
         match listeners.iter_mut().find(|other| socket(other) == socket(&listener)) {
             None => listeners.push(listener),
-            Some(other) if *other == udp(listener.addr) && listener.advertised.is_some() => {
+            Some(other) if *other == udp(listener.addr) && listener.has_alias() => {
                 *other = listener
             }
             Some(_) => table.error(&key, duplicate(listener.addr)),
@@ -146,13 +147,23 @@ fn read_listener(table: &Table<'_>) -> Option<Listener> {
         /// The public address to put in Via and Contact if the listener is behind NAT. The port
         /// has the same default as in `address`.
         advertise: ty::address_with_default(transport.default_port());
+        /// A host name to put in Contact instead of the address, such as `fra.sip.example.com`.
+        /// Unless you append a port, peers use its SRV records or the transport's default port.
+        contact_host: ty::text("host name", parse_contact_host);
     }
     let addr = address?;
     if let Some(public) = advertise.filter(|public| public.is_ipv4() != addr.is_ipv4()) {
         let problem = format!("{public} and {addr} are of different IP versions");
         table.error("advertise", invalid(problem, "add a separate listener for each IP version"));
     }
-    Some(Listener { transport, addr, advertised: advertise })
+    Some(Listener { transport, addr, advertised: advertise, contact_host })
+}
+
+fn parse_contact_host(text: &str) -> Result<Name, InvalidValue> {
+    let fix = "use a DNS name with an optional port; for an IP address, set advertise";
+    LocateRequest::name(text, None)
+        .map(|_| text.into())
+        .map_err(|_| is_not(text, "a host name", fix))
 }
 
 fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {

@@ -327,6 +327,20 @@ fn a_listener_can_advertise_a_public_address() {
 }
 
 #[test]
+fn a_listener_can_have_a_host_name_for_contact() {
+    let with = |host: &str| {
+        let listener = "[[sip.listener]]\naddress = '127.0.0.11:5060'";
+        load(&format!("{VALID}{listener}\ncontact_host = '{host}'\n"))
+    };
+    let listeners = with("fra.example.com:5070").unwrap().sip.listeners;
+    assert_eq!(listeners.len(), 1);
+    assert_eq!(listeners[0].contact_host.as_deref(), Some("fra.example.com:5070"));
+    for host in ["192.0.2.1", "a.example>;x", ""] {
+        assert!(with(host).unwrap_err().contains("a host name"), "{host}");
+    }
+}
+
+#[test]
 fn invalid_listeners_are_rejected() {
     for (keys, expected) in [
         (

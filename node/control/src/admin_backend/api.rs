@@ -329,7 +329,7 @@ impl NodeApi {
                 let count = Transport::ALL.iter().position(|each| *each == transport);
                 let count = count.and_then(|at| open.as_ref()?.get(at).copied());
                 ListenerStatus {
-                    listener: *listener,
+                    listener: listener.clone(),
                     preferred_owner,
                     owner: table.holder_of(addr).filter(|_| !table.lost().contains(&addr)),
                     is_open_here,

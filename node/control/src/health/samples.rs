@@ -132,11 +132,7 @@ fn member(id: u8) -> MemberStatus {
         version: "0.1.0".to_owned(),
         up_at: START,
         draining: false,
-        listeners: vec![Listener {
-            transport: Transport::Udp,
-            addr: address(5060),
-            advertised: None,
-        }],
+        listeners: vec![Listener::new(Transport::Udp, address(5060))],
         address_scope: holdline_model::AddressScope::Pop,
         failed: false,
         gossip: address(7060),

@@ -41,7 +41,7 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 use rand_xoshiro::SplitMix64;
 
-use crate::{Listeners, TrunkAddress};
+use crate::{Listeners, OurContact, TrunkAddress};
 
 pub use options::{BreakerOptions, ProbeOptions, TrunkOptions};
 pub use outcome::{CallOutcome, InviteOutcome};
@@ -324,9 +324,9 @@ impl Trunks {
             };
             if entry.probe.is_due(now) {
                 let id = ProbeId { node: self.me, number: self.id_rng.next_u64() };
-                let seen = self.listeners.seen(transport, local);
-                let flow = Flow { transport, local: seen, peer };
-                let message = probe_message::probe(id, flow, &entry.host);
+                let flow = Flow { transport, local, peer };
+                let contact = OurContact::new(&self.listeners.advertised(local), flow, false);
+                let message = probe_message::probe(id, &contact, &entry.host);
                 entry.probe.send(now, probe, *timers, transport.is_reliable(), id.number, message);
             }
             while let Some(bytes) = entry.probe.poll() {

@@ -1,16 +1,15 @@
 //! The OPTIONS request used to probe a trunk (RFC 3261 section 11).
 
 use bytes::Bytes;
-use holdline_model::Flow;
 use holdline_sip::message::{Builder, HeaderName, Method};
 
 use super::ProbeId;
 use crate::{OurContact, OurVia};
 
-/// Builds a probe for the trunk at host `trunk`. The local address must be our advertised one.
-pub(crate) fn probe(id: ProbeId, flow: Flow, trunk: &str) -> Bytes {
+/// Builds a probe for the trunk at host `trunk`.
+pub(crate) fn probe(id: ProbeId, contact: &OurContact, trunk: &str) -> Bytes {
     let number = id.number;
-    let local = flow.local;
+    let (flow, local) = (contact.flow, contact.host_port());
     Builder::request(&Method::Options, &format!("sip:{trunk}"))
         .header_display(HeaderName::Via, OurVia(flow, &id.to_string()))
         .header_display(HeaderName::MaxForwards, 70)
@@ -18,7 +17,7 @@ pub(crate) fn probe(id: ProbeId, flow: Flow, trunk: &str) -> Bytes {
         .header_display(HeaderName::To, format_args!("<sip:{trunk}>"))
         .header(HeaderName::CallId, id.call_id())
         .header(HeaderName::CSeq, "1 OPTIONS")
-        .header_display(HeaderName::Contact, OurContact { flow, secure: false })
+        .header_display(HeaderName::Contact, contact)
         .header(HeaderName::Accept, "application/sdp")
         .finish()
 }

@@ -189,7 +189,7 @@ pub struct Admit {
     pub demand: Demand,
     /// The session timer mode.
     pub timer: SessionTimer,
-    /// The listeners at the receiving address that have a different advertised address.
+    /// The listeners at the receiving address that peers know by another address or name.
     pub advertised: Vec<Listener>,
     /// The key that signs the call identifiers of this call.
     pub signing_key: CallKey,

@@ -241,7 +241,7 @@ pub struct Admission {
     pub permit: LimitPermit,
     /// The session timer mode.
     pub timer: SessionTimer,
-    /// The listeners at the receiving address that have a different advertised address. They are
+    /// The listeners at the receiving address that peers know by another address or name. They are
     /// stored with the call so that every owner builds identical messages, even after a
     /// configuration change.
     pub advertised: Vec<Listener>,
@@ -255,17 +255,6 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Returns a flow as the peer sees it, with our advertised address in place of the local one.
-    #[must_use]
-    pub fn as_advertised(&self, flow: Flow) -> Flow {
-        let is_it = |listener: &&Listener| {
-            listener.transport == flow.transport && listener.addr == flow.local
-        };
-        let listener = self.advertised.iter().find(is_it);
-        let local = listener.and_then(|listener| listener.advertised).unwrap_or(flow.local);
-        Flow { local, ..flow }
-    }
-
     /// Returns what all copies of the INVITE have in common: the authenticated sender, and the
     /// Call-ID, From tag and CSeq number (RFC 3261 section 8.2.2.2). The From URI as received
     /// identifies the sender if that is a user.

@@ -123,7 +123,7 @@ impl NodeRole {
 }
 
 /// A SIP listener at a virtual IP. The node that holds the address opens it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Listener {
     /// The transport protocol.
     pub transport: Transport,
@@ -131,4 +131,20 @@ pub struct Listener {
     pub addr: SocketAddr,
     /// The public address, if the listener is behind a NAT. It is used in Via and Contact.
     pub advertised: Option<SocketAddr>,
+    /// A host name, with an optional port, that replaces the address in Contact.
+    pub contact_host: Option<Name>,
+}
+
+impl Listener {
+    /// Returns a listener that peers know by its own address.
+    #[must_use]
+    pub const fn new(transport: Transport, addr: SocketAddr) -> Self {
+        Self { transport, addr, advertised: None, contact_host: None }
+    }
+
+    /// Returns whether peers know the listener by another address or by a name.
+    #[must_use]
+    pub const fn has_alias(&self) -> bool {
+        self.advertised.is_some() || self.contact_host.is_some()
+    }
 }

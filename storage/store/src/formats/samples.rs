@@ -38,6 +38,7 @@ pub(crate) fn node(node: u64) -> NodeRecord {
             transport: Transport::Wss,
             addr: addr(5061),
             advertised: Some(addr(443)),
+            contact_host: Some("sip.example.com".into()),
         }],
         address_scope: holdline_model::AddressScope::Cluster,
         failed: true,

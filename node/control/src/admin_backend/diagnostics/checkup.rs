@@ -102,7 +102,7 @@ fn other_network(
 
 /// Checks that a listener responds to this host. Over UDP, any SIP response counts.
 async fn port(status: &ListenerStatus) -> Option<FindingView> {
-    let (Listener { transport, addr, .. }, holder) = (status.listener, status.owner?);
+    let (&Listener { transport, addr, .. }, holder) = (&status.listener, status.owner?);
     let probe = async {
         match transport {
             Transport::Udp => ping(addr).await,
@@ -296,7 +296,7 @@ mod tests {
     async fn reports_a_port_that_drops_datagrams() {
         let filtered = UdpSocket::bind("127.0.0.1:0").unwrap();
         let (addr, preferred_owner) = (filtered.local_addr().unwrap(), NodeId(2));
-        let listener = Listener { transport: Transport::Udp, addr, advertised: None };
+        let listener = Listener::new(Transport::Udp, addr);
         let status = ListenerStatus {
             listener,
             preferred_owner,
