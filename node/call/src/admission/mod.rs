@@ -18,7 +18,8 @@ use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallRecord, Cause, Epoch, LegId, Millis, Name, SlotId, Step, Target, limits,
+    Admit, CallId, CallRecord, Cause, Epoch, Flow, LegId, Millis, Name, SlotId, Step, Target,
+    limits,
 };
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{
@@ -206,7 +207,11 @@ impl Router<'_> {
         let is_taken = |ip| {
             self.env.hosts().is_some_and(|it| it.is_a_trunk(ip)) || self.env.listeners.is_at(ip)
         };
-        self.registrar.locate(now, uri, &is_taken, &|flow| Some(flow.local))
+        let source = |flow: Flow| match self.env.addresses.lost.contains(&flow.local) {
+            true => self.env.addresses.moved(&self.env.listeners, flow).map(|moved| moved.local),
+            false => Some(flow.local),
+        };
+        self.registrar.locate(now, uri, &is_taken, &source)
     }
 
     /// Resolves the caller against the active configuration. Returns `None` if the trunk has been
