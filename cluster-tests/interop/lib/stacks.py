@@ -68,7 +68,7 @@ class Program:
 
 
 class Phone(Program):
-    """A phone for one call. `EVENTS` maps "incoming", "connected" and "ended" to patterns in its output."""
+    """A phone for one call at a time. `EVENTS` maps "incoming", "connected" and "ended" to patterns in its output."""
     COMMANDS = {"dial": "call", "answer": "answer", "hang up": "terminate"}
 
     def do(self, action, argument=""):
@@ -79,7 +79,11 @@ class Phone(Program):
         return Path(self.log).read_text(errors="replace")
 
     def saw(self, event):
-        return bool(re.search(self.EVENTS[event], self.output()))
+        """Returns how often an event has occurred."""
+        return len(re.findall(self.EVENTS[event], self.output()))
+
+    def is_in_call(self):
+        return self.saw("ended") < max(1, self.saw("incoming"))
 
     def contacts(self):
         """Returns the IP addresses in the Contact headers of its SIP trace."""
@@ -203,21 +207,28 @@ class Call:
             self.callee.do("answer")
             assert wait(lambda: self.both("connected"), 15), f"{self.transport}: the call does not connect"
 
+    def answer_again(self):
+        """Answers the second call if the successor has released the callee and dialed it again."""
+        if self.fate == "ringing" and self.callee.saw("incoming") > 1:
+            self.check(self.callee.saw("ended"), "the callee was dialed again, but its first call was not released")
+            self.callee.do("answer")
+            wait(lambda: self.caller.saw("connected"), 3)
+
     def finish(self):
         """Ends the call after its site is lost, and returns the party that the CDR must name, if it is billed."""
         if self.fate == "ringing" and not self.caller.saw("connected"):
-            self.check(self.callee.saw("ended"), "the caller is not connected, and the callee was not released")
+            self.check(not self.callee.is_in_call(), "the caller is not connected, and the callee was not released")
             self.t.note(f"{self.transport}, ringing: not connected; the caller " + ("was told" if self.caller.saw("ended") else "still waits"))
             return None
         if self.fate == "ringing":
             self.t.note(f"{self.transport}, ringing: connected")
-        self.check(not self.caller.saw("ended") and not self.callee.saw("ended"), "the call was dropped")
+        self.check(self.caller.is_in_call() and self.callee.is_in_call(), "the call was dropped")
         # On loopback, another node could bind the lost address and serve the call from there.
         for phone in (self.caller, self.callee):
             self.check(phone.contacts() - {HOST, self.t.node}, f"the {phone.name} got no Contact at another site")
         party, other = (self.callee, self.caller) if self.fate == "callee hangs up" else (self.caller, self.callee)
         party.do("hang up")
-        self.check(wait(lambda: other.saw("ended"), 5), f"the {party.name}'s BYE does not reach the {other.name}")
+        self.check(wait(lambda: not other.is_in_call(), 5), f"the {party.name}'s BYE does not reach the {other.name}")
         return party.name
 
 
@@ -242,6 +253,8 @@ def lose_site(t, stack, is_proxied=False):
             if call.fate == "ringing":
                 call.callee.do("answer")
         time.sleep(MOVE_SECONDS)
+        for call in calls:
+            call.answer_again()
         parties = [call.finish() for call in calls]
     finally:
         t.cluster.kill(SITE)

@@ -3,7 +3,7 @@
 use comfy_table::{CellAlignment, Table, presets};
 use holdline_cluster_tests::ua::UaRole;
 
-use crate::checker::sites::{Call, Observed, silences};
+use crate::checker::sites::{Call, Observed, released, silences};
 use crate::fact::{Aborted, Final, Run};
 use crate::history::History;
 
@@ -41,7 +41,9 @@ const SECTIONS: [(&str, &str, &[Row]); 4] = [
         &[
             ("connected", |_, calls| count(calls, |call| call.connected().is_some())),
             ("callee released instead", |_, calls| {
-                count(calls, |call| call.connected().is_none() && call.released().is_some())
+                count(calls, |call| {
+                    call.connected().is_none() && call.callee().and_then(released).is_some()
+                })
             }),
             ("billed without connecting", |_, calls| {
                 count(calls, |call| call.connected().is_none() && call.billed_ms() > 0)

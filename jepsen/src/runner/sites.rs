@@ -269,10 +269,10 @@ impl Parties {
         // A third of these calls is hung up by the caller, a third by the callee, and a third by both.
         self.calls.trigger_caller(&self.gap[..CAUGHT * 2 / 3], Trigger::HangUp).await?;
         self.calls.trigger_callee(&self.gap[CAUGHT / 3..], Trigger::HangUp).await?;
-        let (at_once, later) = self.ringing.split_at(CAUGHT / 2);
-        self.calls.trigger_callee(at_once, Trigger::Answer).await?;
+        self.calls.trigger_callee(&self.ringing[..CAUGHT / 2], Trigger::Answer).await?;
         sleep_until(began + LATER).await;
-        self.calls.trigger_callee(later, Trigger::Answer).await?;
+        // This includes the callees that were released and dialed again.
+        self.calls.trigger_callee(&self.ringing, Trigger::Answer).await?;
         self.hang_up(0).await
     }
 

@@ -12,7 +12,7 @@ use holdline_cluster_tests::ua::UaRole;
 use super::{CheckResult, Checker, Finding, ms};
 use crate::fact::{Foreign, Ping, Ready, Run, SiteState};
 use crate::history::History;
-pub use observed::{Call, Observed};
+pub use observed::{Call, Observed, released};
 use observed::{IN_FLIGHT_MS, MOVE_LIMIT_MS, moves};
 
 /// A BYE must reach the other party within this time, which includes an election.
@@ -140,19 +140,20 @@ fn gap(history: &History) -> CheckResult {
 
 fn ringing(history: &History) -> CheckResult {
     let seen = Observed::of(history);
-    let is_caught = |call: &&Call| {
-        call.fact.phase == "ringing" || (call.callee().is_some() && call.connected().is_none())
-    };
-    let summary = "ringing calls connected, or their callees were released";
+    let is_caught =
+        |call: &&Call| call.fact.phase == "ringing" || !call.unconnected_legs().is_empty();
+    let summary = "ringing calls left no callee ringing or talking to nobody";
     each("ringing", seen.calls.iter().filter(is_caught), summary, |call| {
-        if call.connected().is_some() {
-            return Ok(());
-        }
-        let rang = call.callee().and_then(|callee| callee.first(false, "INVITE")).map(ms);
         let failed = seen.troubles(call.fact.via).map(|(_, period)| *period.start()).next();
-        let since = rang.max(failed).max(call.answered()).unwrap_or_default();
-        let delay = call.released().map(|at| at.saturating_sub(since));
-        within("the callee was released", delay, END_LIMIT_MS)
+        call.unconnected_legs().iter().try_for_each(|leg| {
+            let active = leg.first(false, "INVITE").max(leg.first(true, "200 INVITE")).map(ms);
+            let since = active.max(failed).unwrap_or_default();
+            within(
+                "the callee was released",
+                released(leg).map(|at| at.saturating_sub(since)),
+                END_LIMIT_MS,
+            )
+        })
     })
 }
 
@@ -163,27 +164,27 @@ fn billed(history: &History) -> CheckResult {
         *charged.entry(&call.first_attempt).or_default() += 1;
     }
     each("billed", seen.calls.iter(), "attempts were billed correctly, and none twice", |call| {
-        let (cdrs, legs) = (call.cdrs.len(), call.callees.len());
-        if cdrs > 1 || legs > 1 {
-            return Err(format!("it has {cdrs} CDRs, and reached the callee {legs} times"));
+        let cdrs = call.cdrs.len();
+        if cdrs > 1 {
+            return Err(format!("it has {cdrs} CDRs"));
+        }
+        if call.callees.len() > 1 && seen.is_healthy(call.fact.via, 0, u64::MAX) {
+            return Err(
+                "it reached the callee more than once, although its site never failed".into()
+            );
         }
         if charged.get(call.first_attempt.as_str()).is_some_and(|count| *count > 1) {
             return Err(format!("several attempts of call {} are billed", call.first_attempt));
         }
-        // After a hang-up in the gap, the switch knows only that the call ended between its last
-        // activity and the failed re-INVITE.
-        let limit = BILL_LIMIT_MS.cast_signed();
-        let allowed = if seen.is_in_gap(call) {
-            i64::MIN..=END_LIMIT_MS.cast_signed()
-        } else {
-            -limit..=limit
-        };
+        // After a hang-up in the gap, the switch knows only that the call ended between the start
+        // of the outage and the failed re-INVITE.
+        let limit = if seen.is_in_gap(call) { END_LIMIT_MS } else { BILL_LIMIT_MS };
         match (call.connected(), call.overbilled_ms()) {
             (None, _) if call.billed_ms() > 0 => {
                 Err(format!("it never connected, but {} ms are billed", call.billed_ms()))
             }
             (Some(_), _) if cdrs == 0 => Err("it connected, but has no CDR".into()),
-            (Some(_), Some(error)) if !allowed.contains(&error) => {
+            (Some(_), Some(error)) if error.unsigned_abs() > limit => {
                 Err(format!("the billed duration is off by {error} ms"))
             }
             _ => Ok(()),
@@ -285,9 +286,16 @@ fn on_air(history: &History) -> CheckResult {
 }
 
 fn dialogs(history: &History) -> CheckResult {
-    /// What a party sees if its transaction went to a site that failed.
-    const INTERRUPTED: [&str; 4] =
-        ["unanswered", "does-not-exist", "wrong-source", "failure-not-acked"];
+    /// What a party sees if its transaction went to a site that failed. The successor cannot know
+    /// whether a callee has answered, so it sends an ACK and a BYE in any case.
+    const INTERRUPTED: [&str; 6] = [
+        "unanswered",
+        "does-not-exist",
+        "wrong-source",
+        "failure-not-acked",
+        "unexpected: ACK",
+        "unexpected: BYE",
+    ];
     let seen = Observed::of(history);
     each("dialogs", seen.calls.iter(), "attempts had no protocol violation", |call| {
         let answered = call.connected().unwrap_or(u64::MAX);

@@ -21,7 +21,7 @@ pub(super) const IN_FLIGHT_MS: u64 = 1000;
 pub struct Call {
     pub fact: CallFact,
     pub caller: EntryRecord,
-    /// Every INVITE that reached the callee.
+    /// Every INVITE that reached the callee. A successor cancels a ringing leg and dials again.
     pub callees: Vec<EntryRecord>,
     pub cdrs: Vec<CdrView>,
     /// When a node first listed a CDR for it.
@@ -43,10 +43,10 @@ fn first(entry: &EntryRecord, sent: bool, kind: &str) -> Option<u64> {
 }
 
 impl Call {
-    /// Returns the callee's record of the call.
+    /// Returns the callee's record of the last leg.
     #[must_use]
     pub fn callee(&self) -> Option<&EntryRecord> {
-        self.callees.first()
+        self.callees.last()
     }
 
     /// Returns the records of the caller and, if it was reached, the callee.
@@ -96,18 +96,11 @@ impl Call {
         Some(knew(&self.caller)?.max(knew(self.callee()?)?).saturating_sub(self.hung_up()?))
     }
 
-    /// Returns when the callee of an unconnected call received a CANCEL or BYE.
+    /// Returns the callee's legs that were not connected to the caller.
     #[must_use]
-    pub fn released(&self) -> Option<u64> {
-        let callee = self.callee()?;
-        // A CANCEL has no effect on a call that was answered.
-        first(callee, false, if self.answered().is_some() { "BYE" } else { "CANCEL" })
-    }
-
-    /// Returns when the callee answered.
-    #[must_use]
-    pub fn answered(&self) -> Option<u64> {
-        first(self.callee()?, true, "200 INVITE")
+    pub fn unconnected_legs(&self) -> &[EntryRecord] {
+        let connected = usize::from(self.connected().is_some());
+        &self.callees[..self.callees.len().saturating_sub(connected)]
     }
 
     /// Returns the billed duration.
@@ -122,6 +115,13 @@ impl Call {
         let truth = self.hung_up()?.saturating_sub(self.connected()?);
         Some(self.billed_ms().cast_signed() - truth.cast_signed())
     }
+}
+
+/// Returns when a callee received the request that ended its leg.
+#[must_use]
+pub fn released(callee: &EntryRecord) -> Option<u64> {
+    // A CANCEL has no effect on a call that was answered.
+    first(callee, false, if callee.first(true, "200 INVITE").is_some() { "BYE" } else { "CANCEL" })
 }
 
 /// Returns the times at which a party received the ACK for a re-INVITE that it had accepted.

@@ -87,6 +87,11 @@ fn a_callee_that_answers_in_vain_must_be_released_and_not_billed() {
     let released = "0<INVITE, 11000>200 INVITE, 13000<ACK, 13000<BYE";
     assert!(call(released).passes(ringing));
     assert!(!call("0<INVITE, 11000>200 INVITE, 13000<CANCEL").passes(ringing));
+    let redialed = |first| {
+        let call = fault(SiteState::Off).site_call(("1", "ringing", 1), CALLER, first);
+        call.fact("callee-call", &entry("1", CALLEE)).passes(ringing)
+    };
+    assert_eq!([redialed(released), redialed("0<INVITE")], [true, false]);
     assert!(call(released).cdr("5.0", "1", 0).passes(billed));
     assert!(!call(released).cdr("5.0", "1", 2000).passes(billed));
 }
