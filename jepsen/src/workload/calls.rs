@@ -37,7 +37,7 @@ pub struct Kind {
 }
 
 /// Accepts a re-INVITE from any address, and sends later requests to its Contact.
-const MOVABLE: InDialog = InDialog { requests: &[], status: 200, wait_ms: 0 };
+const MOVABLE: InDialog = InDialog { requests: &[], status: 200, wait_ms: 0, changes_port: false };
 
 const fn answer_movable(after_ms: u64) -> CalleeScript {
     CalleeScript { in_dialog: Some(MOVABLE), ..CalleeScript::answer_after_ms(after_ms) }
