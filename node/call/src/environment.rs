@@ -58,7 +58,8 @@ impl Environment {
 
     /// Reserves the time at which a leg of `trunk` may be moved.
     pub(crate) fn reserve_relocation(&self, now: Millis, trunk: &Name) -> Millis {
-        self.capacity.relocations.reserve(now, trunk, self.options.relocation_rate)
+        let own = self.routing.trunk(trunk).and_then(|it| it.policy.relocation_rate);
+        self.capacity.relocations.reserve(now, trunk, own.unwrap_or(self.options.relocation_rate))
     }
 
     /// Returns the trunk to which traffic on `flow` belongs.

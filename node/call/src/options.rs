@@ -59,7 +59,8 @@ pub struct CallOptions {
     /// The maximum number of calls per second and slot that retransmit after a takeover. The actual
     /// rate is usually lower: half the slot's recent message rate.
     pub recovery_rate: NonZeroU32,
-    /// The number of legs per second and trunk that a node moves away from a lost address.
+    /// The number of legs per second and trunk that a node moves away from a lost address, unless
+    /// the trunk has its own rate.
     pub relocation_rate: NonZeroU32,
 }
 

@@ -46,6 +46,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         /// After a takeover, the maximum number of calls per slot whose messages are retransmitted
         /// each second.
         recovery_calls_per_second: ty::int(1..=1_000_000) => calls.recovery_rate;
+        /// When a SIP address is lost, the maximum number of legs that each node moves each second
+        /// on one trunk, with one re-INVITE each. All users count as one trunk.
+        relocations_per_second: ty::int(1..=1_000_000) => calls.relocation_rate;
         /// Session timers (RFC 4028).
         session_timer: ty::table(|table| read_session_timer(table, calls.clone()));
     }

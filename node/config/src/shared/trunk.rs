@@ -112,6 +112,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         peer_credentials: ty::table(trunk_auth::read_peer_credentials);
         /// Sends in-dialog OPTIONS to the trunk during a call, to detect dead calls.
         dialog_keepalive: ty::table(read_keepalive), or_empty();
+        /// When a SIP address is lost, the maximum number of this trunk's legs that each node moves
+        /// each second. Set it if the carrier limits the rate of re-INVITEs.
+        relocations_per_second: ty::int(1..=1_000_000), defaults_to("`sip.relocations_per_second`");
         /// Rules for calls from the trunk, applied before routing. Use them to normalize numbers to
         /// E.164.
         inbound: rules::ty(RuleStage::Inbound), or_default();
@@ -159,6 +162,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             credentials,
             redirect,
             alive,
+            relocation_rate: relocations_per_second,
             trust,
             transit,
             inbound,

@@ -244,6 +244,8 @@ fn authentication_redirects_and_keepalives_of_a_trunk_are_read() {
     };
     assert_eq!((md5.unwrap()[15], sha256), (0x0f, None));
     assert_eq!(full.redirect, RedirectPolicy::Follow);
+    assert_eq!(full.relocation_rate, None);
+    assert_eq!(policy("relocations_per_second = 50").relocation_rate.map(u32::from), Some(50));
     let keepalive = full.alive.unwrap();
     assert_eq!((keepalive.interval, keepalive.failures.get()), (Duration::from_secs(90), 3));
     assert!(
@@ -270,6 +272,7 @@ fn invalid_trunk_settings_are_rejected() {
             "credentials = { username = 'u', ha1_sha256 = '0', password = 'p' }",
             "cannot both be set",
         ),
+        ("relocations_per_second = 0", "relocations_per_second: 0 is out of range"),
         ("redirect = 'bounce'", "\"bounce\" is not one of relay, follow"),
         ("transport = 'ws'", "\"ws\" is not one of udp, tcp, tls"),
         ("tls_key = '/k.pem'", "\"tls_key\" requires \"tls_certificate\""),

@@ -1,6 +1,7 @@
 //! Per-trunk settings other than addresses: authentication, trust, redirection and rules.
 
 use std::fmt;
+use std::num::NonZeroU32;
 
 use holdline_model::{DialogKeepalive, Ha1, Name, Trust};
 use holdline_sip::digest::{Algorithm, ha1};
@@ -19,6 +20,9 @@ pub struct TrunkPolicy {
     pub redirect: RedirectPolicy,
     /// In-dialog keepalive that checks whether the trunk's leg of an established call still exists.
     pub alive: Option<DialogKeepalive>,
+    /// The number of legs per second that a node moves away from a lost address. `None` stands for
+    /// the cluster's default.
+    pub relocation_rate: Option<NonZeroU32>,
     /// Whether caller identity is accepted from the trunk and disclosed to it.
     pub trust: Trust,
     /// Other tenants whose users and trunks this trunk may call. `*` means all.
