@@ -79,6 +79,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lost a call because of an internal error."
           description: "This is a bug. Please report it, and attach the node's log."
+      # A series starts at its first failure, which increase() does not see. Phones are often unreachable, and are left out.
+      - alert: HoldlineCallsNotMoved
+        expr: sum by (cluster, trunk) ((holdline_call_relocations_total{outcome!="moved",trunk!="users"} unless holdline_call_relocations_total offset 15m) or increase(holdline_call_relocations_total{outcome!="moved",trunk!="users"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Calls on trunk {{ $labels.trunk }} of cluster {{ $labels.cluster }} could not be moved away from a lost address."
+          description: "Ask the trunk's operator to accept re-INVITEs from every SIP address of the cluster. See docs/how-to/deploy-across-sites.md."
       - alert: HoldlineLeaderFlapping
         expr: max by (cluster) (increase(holdline_raft_leader_changes_total[15m])) > 5
         for: 5m

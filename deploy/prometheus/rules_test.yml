@@ -96,6 +96,10 @@ tests:
         values: 0x18 1x32
       - series: 'holdline_calls_lost_total{job="holdline",cluster="c",instance="1"}'
         values: 0x40 1x10
+      - series: 'holdline_call_relocations_total{job="holdline",cluster="c",instance="1",trunk="a",outcome="moved"}'
+        values: 0+1x50
+      - series: 'holdline_call_relocations_total{job="holdline",cluster="c",instance="1",trunk="a",outcome="rejected"}'
+        values: _x40 7x10
       - series: 'holdline_call_proposals_rejected_total{job="holdline",cluster="c",instance="1"}'
         values: 0x50
       - series: 'holdline_raft_leader_changes_total{job="holdline",cluster="c",instance="1"}'
@@ -126,6 +130,7 @@ tests:
           - {labels: '{alertname="HoldlineNotificationsStuck"}', value: 1}
           - {labels: '{alertname="HoldlinePathBroken"}', value: 1}
           - {labels: '{alertname="HoldlineCallsLost"}', value: 1}
+          - {labels: '{alertname="HoldlineCallsNotMoved"}', value: 1}
           - {labels: '{alertname="HoldlineLeaderFlapping"}', value: 1}
           - {labels: '{alertname="HoldlineCommitsSlow"}', value: 1}
           - {labels: '{alertname="HoldlineTrunkFailing"}', value: 1}

@@ -2,8 +2,8 @@
 
 use holdline_model::{
     Aor, Binding, CallId, Cause, Cdr, CdrId, Disposition, Epoch, Flow, Ha1, HangupBy,
-    LocationRecord, Millis, Name, NodeId, OwnerSpan, SlotId, TransferReason, TrunkAttempt,
-    UserRecord, UtcOffset,
+    LocationRecord, Millis, Name, NodeId, OwnerSpan, Relocation, SlotId, TransferReason,
+    TrunkAttempt, UserRecord, UtcOffset,
 };
 use holdline_server::Clock;
 
@@ -59,6 +59,7 @@ pub fn cdr_at(n: u32, started_at: Millis) -> Cdr {
             owner(2, 3, TransferReason::Failback),
         ],
         takeovers: 2,
+        relocation: if n == 2 { Relocation::Rejected } else { Relocation::None },
         pop: Name::from("fra"),
         decision: None,
         attempts: [TrunkAttempt {

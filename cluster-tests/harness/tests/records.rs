@@ -8,7 +8,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_model::{
-    CallId, Cause, Cdr, CdrId, Disposition, GroupId, HangupBy, Millis, SlotId, State as _,
+    CallId, Cause, Cdr, CdrId, Disposition, GroupId, HangupBy, Millis, Relocation, SlotId,
+    State as _,
 };
 use holdline_storage::{RocksEngine, RocksOptions, SnapshotStore, StateStore};
 use tokio::time::Instant;
@@ -50,6 +51,7 @@ fn record(id: CdrId) -> Cdr {
         hangup_by: HangupBy::Callee,
         owners: Vec::new(),
         takeovers: 0,
+        relocation: Relocation::None,
         pop: "fra".into(),
         decision: None,
         attempts: [].into(),

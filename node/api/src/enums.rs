@@ -5,7 +5,7 @@ use holdline_guard::{BanReason, SourceLimitCause, TopDimension};
 use holdline_model::access::{AccessRole, AuditKind};
 use holdline_model::alarm::Severity;
 use holdline_model::{
-    CancelCause, Disposition, HangupBy, NodeRole, Phase, TransferReason, Transport,
+    CancelCause, Disposition, HangupBy, NodeRole, Phase, Relocation, TransferReason, Transport,
 };
 use holdline_routing::Reachability;
 use utoipa::openapi::RefOr;
@@ -66,6 +66,7 @@ enums! {
         TransferReason::Failback,
         TransferReason::Restart,
     ].map(TransferReason::as_str);
+    RelocationState = Relocation::ALL.map(Relocation::as_str);
     SipTransport = Transport::ALL.map(Transport::param);
     TopDimensionName = TopDimension::ALL.map(TopDimension::as_str);
     TrunkReachability = [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable]

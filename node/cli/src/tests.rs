@@ -151,8 +151,8 @@ from       sip:alice@office.example
 to         sip:49691@NET.11
 started    20*
 answered   20*
-caller     carrier-a at NET.32:*, Call-ID 49691@office
-callee     a at NET.31:PORT, Call-ID hl{call}-*
+caller     carrier-a at NET.32:*, local NET.11:PORT, Call-ID 49691@office
+callee     a at NET.31:PORT, local NET.11:PORT, Call-ID hl{call}-*
 config     version 1
 route      any
 owner      node 1 since 20*
@@ -205,7 +205,7 @@ fn cdrs_are_listed() {
 ID   ENDED                TENANT   FROM   TO     DISPOSITION  DURATION  OWNERS
 1.0  2026-11-23 00:01:00  default  alice  49690  ANSWERED        57.5s  2>3>2
 1.1  2026-11-23 00:02:00  default  alice  49691  BUSY               0s  2>3>2
-1.2  2026-11-23 00:03:00  acme     alice  49692  ANSWERED        57.5s  2>3>2
+1.2  2026-11-23 00:03:00  acme     alice  49692  ANSWERED        57.5s  2>3>2 (not moved: rejected)
 "
     );
 }

@@ -3,24 +3,32 @@
 //! count every rejection.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::net::IpAddr;
 
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::Millis;
 
-/// The rejections that were logged recently.
-#[derive(Debug, Default)]
-pub(crate) struct RejectionLog {
+/// The rejections that were logged recently. `P` identifies a peer.
+#[derive(Debug)]
+pub(crate) struct RejectionLog<P = IpAddr> {
     /// When each sender and reason was last logged.
-    logged: HashMap<(IpAddr, &'static str), Millis>,
+    logged: HashMap<(P, &'static str), Millis>,
     all: Meter,
 }
 
-impl RejectionLog {
+impl<P> Default for RejectionLog<P> {
+    fn default() -> Self {
+        Self { logged: HashMap::new(), all: Meter::default() }
+    }
+}
+
+impl<P: Eq + Hash> RejectionLog<P> {
     /// Returns whether a rejection should be logged.
-    pub(crate) fn may_log(&mut self, now: Millis, from: IpAddr, reason: &'static str) -> bool {
+    pub(crate) fn may_log(&mut self, now: Millis, from: P, reason: &'static str) -> bool {
+        let key = (from, reason);
         let is_recent = |at: &Millis| now.since(*at) < REPEAT_INTERVAL_MS;
-        if self.logged.get(&(from, reason)).is_some_and(is_recent) {
+        if self.logged.get(&key).is_some_and(is_recent) {
             return false;
         }
         if self.logged.len() >= MAX_ENTRIES {
@@ -29,7 +37,7 @@ impl RejectionLog {
         let may = self.logged.len() < MAX_ENTRIES
             && self.all.take(now.0.saturating_mul(1_000_000), LINES);
         if may {
-            self.logged.insert((from, reason), now);
+            self.logged.insert(key, now);
         }
         may
     }
@@ -47,7 +55,7 @@ mod tests {
 
     #[test]
     fn logs_each_sender_and_reason_once_a_minute_and_limits_floods() {
-        let mut log = RejectionLog::default();
+        let mut log = RejectionLog::<IpAddr>::default();
         let at = |last: u8| IpAddr::from([192, 0, 2, last]);
         assert!(log.may_log(Millis(1), at(1), "unknown_source"));
         assert!(!log.may_log(Millis(59_000), at(1), "unknown_source"));

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use holdline_call::{DropReason, Event};
-use holdline_model::{Epoch, Name, SlotId, WaitReport};
+use holdline_model::{CallId, Epoch, Name, Relocation, SlotId, WaitReport};
 use holdline_routing::{InviteOutcome, Reachability, TrunkEvent, TrunkState, TrunksView};
 use tracing::{debug, error, info, warn};
 
@@ -73,7 +73,11 @@ pub(crate) fn event(event: &Event) {
                 "timed out waiting for the peer's acknowledgment"
             );
         }
-        Event::Relocated { call, trunk, outcome } => debug!(%call, %trunk, ?outcome, "leg moved"),
+        Event::Relocated { call, trunk, outcome } => {
+            let outcome = outcome.as_str();
+            holdline_metrics::call_relocations_total(trunk.to_string(), outcome).increment(1);
+            debug!(%call, %trunk, outcome, "relocation of a leg ended");
+        }
         Event::NotOriginated { call, cause } | Event::NotReplaced { call, cause } => {
             debug!(%call, status = cause.status, cause = %cause.text, "party not connected");
         }
@@ -91,6 +95,15 @@ pub(crate) fn rejected(trunk: Option<&Name>, from: IpAddr, method: &str, reason:
         ),
         None => info!(event = "sip.request_rejected", %from, method, reason, "request rejected"),
     }
+}
+
+/// Logs a leg that could not be moved away from a lost address.
+pub(crate) fn not_moved(call: CallId, trunk: &Name, outcome: Relocation) {
+    warn!(
+        event = "call.not_moved", %call, %trunk, outcome = outcome.as_str(),
+        "cannot move a leg away from a lost address; check that the peer accepts re-INVITEs from \
+         every SIP address of the cluster"
+    );
 }
 
 /// Counts and logs the progress of a call.

@@ -124,6 +124,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         }),
         originated: HashMap::new(),
         rejections: RejectionLog::default(),
+        failed_moves: RejectionLog::default(),
     };
     shard.run(stop).await;
 }
@@ -181,6 +182,8 @@ struct Shard {
     /// The replies for originated calls whose admission is not yet decided.
     originated: HashMap<CallId, oneshot::Sender<Result<CallId, Cause>>>,
     rejections: RejectionLog,
+    /// Limits the log lines for legs that could not be moved, by trunk.
+    failed_moves: RejectionLog<holdline_model::Name>,
 }
 
 impl Shard {
@@ -519,6 +522,12 @@ impl Shard {
                 if self.rejections.may_log(now, from, reason) {
                     report::rejected(None, from, "REGISTER or INVITE", reason);
                 }
+            }
+            Event::Relocated { call, trunk, outcome }
+                if outcome.has_failed()
+                    && self.failed_moves.may_log(now, trunk.clone(), outcome.as_str()) =>
+            {
+                report::not_moved(*call, trunk, *outcome);
             }
             Event::RequestRejected { reason, method, flow } => {
                 let (reason, from) = (reason.as_str(), flow.peer.ip());

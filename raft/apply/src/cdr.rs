@@ -46,6 +46,7 @@ pub(crate) fn compose(
         cause: ending.cause.clone(),
         hangup_by: ending.by,
         takeovers: takeovers(slot, record.admit_epoch),
+        relocation: record.relocation(),
         owners,
         decision: record.terms().map(|terms| terms.decision.clone()),
         pop: record.admission.demand.pop.clone(),

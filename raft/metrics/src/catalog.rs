@@ -40,6 +40,9 @@ declare_metrics! {
         calls_recovered_total(): Counter;
         /// Time from gaining a slot until this node serves all calls in that slot.
         call_recovery_duration_seconds(): Histogram(TAKEOVER_BUCKETS);
+        /// Legs that this node tried to move away from a lost SIP address. `outcome` is `moved`,
+        /// `rejected` (the peer rejected the re-INVITE) or `unreachable` (it did not respond).
+        call_relocations_total(trunk, outcome): Counter;
         /// Calls that were lost in a takeover because their record could not be restored. Any
         /// increase is a bug: please report it.
         calls_lost_total(): Counter;

@@ -13,7 +13,7 @@ use std::sync::mpsc::sync_channel;
 
 use bytes::Bytes;
 use holdline_model::{
-    CallId, Cause, Cdr, CdrId, Disposition, GroupId, HangupBy, Millis, SlotId, State,
+    CallId, Cause, Cdr, CdrId, Disposition, GroupId, HangupBy, Millis, Relocation, SlotId, State,
 };
 use holdline_storage::{
     CdrQuery, LogOptions, LogStore, RocksEngine, RocksOptions, SnapshotStore, StateStore,
@@ -60,6 +60,7 @@ fn cdr(index: u64) -> Cdr {
         hangup_by: HangupBy::Switch,
         owners: Vec::new(),
         takeovers: 0,
+        relocation: Relocation::None,
         pop: "fra".into(),
         decision: None,
         attempts: [].into(),

@@ -15,7 +15,7 @@ use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, Metrics, 
 use holdline_model::hash::mix;
 use holdline_model::{
     CallId, Cause, Cdr, CdrId, Disposition, Epoch, GroupId, HangupBy, Millis, NodeId, OwnerSpan,
-    SlotId, State as _, TransferReason,
+    Relocation, SlotId, State as _, TransferReason,
 };
 use holdline_raft::applied_index;
 use holdline_storage::{RocksEngine, RocksOptions, SnapshotStore, StateStore};
@@ -202,6 +202,7 @@ fn cdr(n: u64, count: u64, now: Millis) -> Cdr {
         hangup_by: HangupBy::Caller,
         owners: vec![owner],
         takeovers: 0,
+        relocation: Relocation::None,
         decision: None,
         pop: "fra".into(),
         attempts: [].into(),

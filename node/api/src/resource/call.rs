@@ -62,6 +62,9 @@ pub struct CallDetailView {
     pub epoch: Option<u64>,
     /// Every owner of the call, oldest first.
     pub owners: Vec<OwnerView>,
+    /// Whether the call had to leave a lost SIP address, and the worse state of its two legs.
+    #[schema(value_type = enums::RelocationState)]
+    pub relocation: String,
     /// The configuration version that routed the call.
     pub config_version: Option<u64>,
     /// The route's name or prefix; `null` if no route was used.
@@ -93,9 +96,12 @@ pub struct LegView {
     /// The peer's address.
     #[schema(value_type = Option<String>)]
     pub peer: Option<SocketAddr>,
-    /// The local address that the peer uses; `null` if only the CDR remains.
+    /// The leg's current local address; `null` if only the CDR remains.
     #[schema(value_type = Option<String>)]
     pub local: Option<SocketAddr>,
+    /// Whether the leg had to leave a lost SIP address; `null` if only the CDR remains.
+    #[schema(value_type = Option<enums::RelocationState>)]
+    pub relocation: Option<String>,
     /// The dialog; `null` until the call is answered.
     pub dialog: Option<DialogView>,
 }
@@ -184,6 +190,7 @@ impl CallDetailView {
             step: Some(record.step.0),
             epoch: Some(record.epoch.0),
             owners: owners(record, slot),
+            relocation: record.relocation().as_str().to_owned(),
             config_version: decision.map(|it| it.version),
             route: decision.and_then(|it| it.route.as_deref()).map(str::to_owned),
             caller: LegView::new(record, Side::Caller),
@@ -207,6 +214,7 @@ impl From<&Cdr> for CallDetailView {
             call_id: call_id.to_owned(),
             peer: None,
             local: None,
+            relocation: None,
             dialog: None,
         };
         Self {
@@ -229,6 +237,7 @@ impl From<&Cdr> for CallDetailView {
             config_version: cdr.decision.as_ref().map(|it| it.version),
             route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
+            relocation: cdr.relocation.as_str().to_owned(),
             caller: leg(&cdr.caller_call_id),
             callee: leg(&cdr.callee_call_id),
             targets: Vec::new(),
@@ -257,12 +266,16 @@ impl CallEndView {
 impl LegView {
     fn new(record: &CallRecord, side: Side) -> Self {
         let leg = record.end_leg(side);
-        let flow = leg.map(|leg| record.target(leg).map_or(record.admission.flow, |it| it.flow));
+        let dialog = leg.and_then(|leg| record.dialog(leg));
+        let first = leg.map(|leg| record.target(leg).map_or(record.admission.flow, |it| it.flow));
+        let flow = dialog.map(|it| it.flow).or(first);
+        let relocation = leg.map(|leg| record.relocation_of(leg)).unwrap_or_default();
         Self {
             call_id: record.call_id(side),
             peer: flow.map(|flow| flow.peer),
             local: Some(flow.unwrap_or(record.admission.flow).local),
-            dialog: leg.and_then(|leg| record.dialog(leg)).map(DialogView::from),
+            relocation: Some(relocation.as_str().to_owned()),
+            dialog: dialog.map(DialogView::from),
         }
     }
 }
@@ -300,6 +313,17 @@ fn targets(record: &CallRecord) -> Vec<TargetView> {
 pub fn number_of(uri: &str) -> &str {
     let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
     rest.split(['@', ';', '?']).next().unwrap_or(rest)
+}
+
+/// Returns a relocation state as a suffix for display, such as ` (moved)`. It is empty for `none`.
+#[must_use]
+pub fn relocation_note(state: &str) -> String {
+    match state {
+        "" | "none" => String::new(),
+        "moved" => " (moved)".to_owned(),
+        "pending" => " (move pending)".to_owned(),
+        failure => format!(" (not moved: {failure})"),
+    }
 }
 
 /// Returns the slot's owners from the call's admission to its end.

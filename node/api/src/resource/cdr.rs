@@ -66,6 +66,9 @@ pub struct CdrView {
     pub owners: Vec<OwnerView>,
     /// How many times the call changed owner.
     pub takeovers: u32,
+    /// Whether the call had to leave a lost SIP address, and the worse result of its two legs.
+    #[schema(value_type = enums::RelocationState)]
+    pub relocation: String,
     /// The configuration version that routed the call.
     pub config_version: Option<u64>,
     /// The route's name or prefix; `null` if no route was used.
@@ -135,6 +138,7 @@ impl From<&Cdr> for CdrView {
             hangup_by: cdr.hangup_by.as_str().to_owned(),
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
             takeovers: cdr.takeovers,
+            relocation: cdr.relocation.as_str().to_owned(),
             config_version: cdr.decision.as_ref().map(|it| it.version),
             route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
             emergency: cdr.decision.as_ref().is_some_and(|it| it.is_emergency),

@@ -5,7 +5,7 @@ use super::CdrView;
 /// The header line.
 pub const CSV_HEADER: &str = "id,call,tenant,trunk_in,trunk_out,from,to,caller_call_id,\
                               callee_call_id,started_at,admitted_at,answered_at,ended_at,duration_ms,\
-                              disposition,status,cause,hangup_by,owners,takeovers\n";
+                              disposition,status,cause,hangup_by,owners,takeovers,relocation\n";
 
 impl CdrView {
     /// Returns the CDR as one CSV line, without a line ending, with the columns of [`CSV_HEADER`].
@@ -35,6 +35,7 @@ impl CdrView {
             &self.hangup_by,
             &owners.join(">"),
             &self.takeovers.to_string(),
+            &self.relocation,
         ];
         columns.map(column).join(",")
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use holdline_call::{Addresses, Input};
 use holdline_model::{Flow, LegId, Relocation, Transport};
+use holdline_routing::Routing;
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -110,7 +111,7 @@ fn a_call_that_cannot_be_moved_stays_until_both_sides_are_silent() {
         assert_eq!(states(&world), [state, Relocation::Moved]);
         assert!(world.state.cdrs.is_empty(), "{status:?}");
         world.pass(200_000);
-        world.cdr();
+        assert_eq!(world.cdr().relocation, state, "the CDR has the worse of the two ends");
     }
 }
 
@@ -145,8 +146,8 @@ fn a_forged_reinvite_does_not_move_a_trunks_leg() {
     assert_eq!((after.flow, &after.remote_target), (before.flow, &before.remote_target));
 }
 
-#[test]
-fn reinvites_are_paced_per_trunk() {
+/// Returns three established calls, which are moved at 10 legs per second by default.
+fn three_calls() -> World {
     let mut world = World::with(|options| options.relocation_rate = NonZeroU32::new(10).unwrap());
     for id in ["1", "2", "3"] {
         world.receive(caller(), invite(id));
@@ -156,6 +157,27 @@ fn reinvites_are_paced_per_trunk() {
         world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     }
     world.pass(1_000);
+    world
+}
+
+#[test]
+fn a_trunks_own_rate_overrides_the_default() {
+    let (mut world, mut trunks) = (three_calls(), routing().trunks().to_vec());
+    let carrier = trunks.iter_mut().find(|it| &*it.name == "carrier-a").unwrap();
+    carrier.policy.relocation_rate = NonZeroU32::new(5);
+    world.engine.set_routing(Arc::new(Routing::new(trunks, routes()).unwrap()));
+    lose_address(&mut world, false);
+    for expected in [(1, 1), (1, 0), (1, 1), (0, 0), (0, 1)] {
+        let sent = world.summaries();
+        let count = |summary: &str| sent.iter().filter(|it| *it == summary).count();
+        assert_eq!((count("INVITE > caller"), count("INVITE > target0")), expected);
+        world.pass(100);
+    }
+}
+
+#[test]
+fn reinvites_are_paced_per_trunk() {
+    let mut world = three_calls();
     lose_address(&mut world, false);
     for _ in 0..3 {
         let mut sent = world.summaries();

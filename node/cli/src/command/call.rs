@@ -118,6 +118,9 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
             .map(|id| ("route", if id.is_empty() { "any" } else { id }.to_owned())),
     );
     fields.extend(owners.map(|owner| ("owner", owner)));
+    if detail.relocation != "none" {
+        fields.push(("relocation", detail.relocation.clone()));
+    }
     match &detail.end {
         Some(end) => {
             let at = human::time(&end.at);
@@ -140,7 +143,9 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
 }
 
 fn leg(trunk: &str, leg: &LegView) -> String {
-    format!("{trunk} at {}, Call-ID {}", human::dash(leg.peer), leg.call_id)
+    let note = api::relocation_note(leg.relocation.as_deref().unwrap_or_default());
+    let local = leg.local.map(|local| format!(", local {local}{note}")).unwrap_or_default();
+    format!("{trunk} at {}{local}, Call-ID {}", human::dash(leg.peer), leg.call_id)
 }
 
 fn hang_up(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(), CliError> {

@@ -127,6 +127,6 @@ fn row(cdr: &CdrView) -> Vec<String> {
         human::user(&cdr.to),
         cdr.disposition.clone(),
         human::duration(cdr.duration_ms),
-        owners.join(">"),
+        owners.join(">") + &api::relocation_note(&cdr.relocation),
     ]
 }

@@ -63,12 +63,17 @@ fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
             "node " (owner.node)
             @if place > 0 { " since " (timestamp(&owner.since, now)) " (" (owner.reason.replace('_', " ")) ")" }
         } } }
+        @if detail.relocation != "none" { dt { "Relocation" } dd #relocation { (detail.relocation) } }
         dt { "Tenant" } dd { (call.tenant) }
         dt { "Trunks" } dd { (call.trunk_in) " → " (dash(call.trunk_out.as_ref())) }
         dt { "Route" } dd { (dash(detail.route.as_ref().filter(|it| !it.is_empty()))) }
         @for (side, uri, leg) in [("Caller", &call.from, &detail.caller), ("Callee", &call.to, &detail.callee)] {
             dt { (side) } dd { code { (uri) } }
             dt { "Call-ID" } dd { code { (leg.call_id) } }
+            @if let Some(local) = leg.local {
+                dt { "Local address" }
+                dd { code { (local.to_string()) } (api::relocation_note(leg.relocation.as_deref().unwrap_or_default())) }
+            }
         }
     } }
 }

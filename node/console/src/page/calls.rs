@@ -136,7 +136,10 @@ fn ended(user: &ConsoleUser, page: &CdrPageView) -> Markup {
                 td.num { (dash(cdr.answered_at.as_ref().map(|_| duration(cdr.duration_ms)))) }
                 td { (cdr.trunk_in) " → " (dash(cdr.trunk_out.as_ref())) }
                 td { (cdr.tenant) }
-                td { (cdr.owners.iter().map(|it| it.node.to_string()).collect::<Vec<_>>().join(" → ")) }
+                td {
+                    (cdr.owners.iter().map(|it| it.node.to_string()).collect::<Vec<_>>().join(" → "))
+                    (api::relocation_note(&cdr.relocation))
+                }
             }
         } },
     )

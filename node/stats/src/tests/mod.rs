@@ -5,7 +5,7 @@ mod counting;
 mod folding;
 
 use holdline_model::{
-    CallId, Cause, Cdr, CdrId, Disposition, HangupBy, Millis, SlotId, TrunkAttempt,
+    CallId, Cause, Cdr, CdrId, Disposition, HangupBy, Millis, Relocation, SlotId, TrunkAttempt,
 };
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
@@ -51,6 +51,7 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
         hangup_by: if tried.is_empty() { HangupBy::Switch } else { HangupBy::Callee },
         owners: Vec::new(),
         takeovers: 0,
+        relocation: Relocation::None,
         decision: None,
         pop: "fra".into(),
         attempts: attempts.collect(),

@@ -9,7 +9,8 @@ use holdline_call::{
 };
 use holdline_model::limit::LimitRejection;
 use holdline_model::{
-    CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Reply, SlotId,
+    CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Relocation, Reply,
+    SlotId,
 };
 use holdline_sip::message::Method;
 use holdline_trace::{AdmittedCall, CallEnding, Handover, Observation, TraceEvent};
@@ -101,6 +102,9 @@ impl TraceTap {
             self.observe(now, || Observation::Began(Box::new(AdmittedCall::new(call, admit))));
             trunk = Some(admit.trunk.clone());
         }
+        if let Some(text) = describe_move(&command.change) {
+            self.remark(now, call, text);
+        }
         TappedProposal { call, change: command.change.name(), trunk }
     }
 
@@ -180,6 +184,10 @@ impl TraceTap {
                     self.ended(now, *call, Some(&record.admission.trunk), ending);
                 }
             }
+            // A failure was already recorded when it was proposed.
+            Event::Relocated { call, outcome: Relocation::Moved, .. } => {
+                self.remark(now, *call, "the peer accepted our new address".to_owned());
+            }
             Event::Undecided { call } => {
                 self.remark(now, *call, "the commit did not reach a quorum; retrying".to_owned());
             }
@@ -236,4 +244,17 @@ impl TraceTap {
             self.batch.push((now, observation()));
         }
     }
+}
+
+/// Explains a change that moves a call away from a lost address.
+fn describe_move(change: &CallChange) -> Option<String> {
+    let (Flow { local, peer, .. }, state) = match change {
+        CallChange::Relocated(it) => (it.flow, it.state),
+        CallChange::Redial(_) => return Some("our address is lost: dialing again".to_owned()),
+        _ => return None,
+    };
+    Some(match state.has_failed() {
+        true => format!("cannot move the dialog with {peer}: {}", state.as_str()),
+        false => format!("our address is lost: moving the dialog with {peer} to {local}"),
+    })
 }

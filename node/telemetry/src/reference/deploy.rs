@@ -32,8 +32,8 @@ fn scraped() -> SeriesLabels {
 /// Returns the labels of all series in a query, or the first word that is not a known series, label
 /// or PromQL keyword.
 fn labels(query: &str, known: &SeriesLabels) -> Result<BTreeSet<String>, String> {
-    const PROMQL: &str = "absent and by ceil count histogram_quantile increase label_values max min on or rate \
-        sum topk unless vector without";
+    const PROMQL: &str = "absent and by ceil count histogram_quantile increase label_values max min offset on or \
+        rate sum topk unless vector without";
     let unquoted = query.split('"').step_by(2);
     let words =
         unquoted.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"_:$".contains(c)));

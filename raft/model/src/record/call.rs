@@ -94,6 +94,13 @@ impl CallRecord {
         self.leg(id).map(|leg| leg.relocation).unwrap_or_default()
     }
 
+    /// Returns the worse relocation state of the call's two ends.
+    #[must_use]
+    pub fn relocation(&self) -> Relocation {
+        let ends = self.ends.into_iter().flatten();
+        ends.map(|leg| self.relocation_of(leg)).max().unwrap_or_default()
+    }
+
     /// Returns the leg at one end of the call.
     #[must_use]
     pub const fn end_leg(&self, side: Side) -> Option<LegId> {

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::{OwnerSpan, RouteDecision, TrunkAttempts};
+use crate::record::{OwnerSpan, Relocation, RouteDecision, TrunkAttempts};
 use crate::{CallId, CdrId, Millis, Name, UtcOffset};
 
 /// The billing record of one finished call.
@@ -53,6 +53,8 @@ pub struct Cdr {
     pub owners: Vec<OwnerSpan>,
     /// The number of times that the call changed owner.
     pub takeovers: u32,
+    /// Whether the call had to leave a lost address: the worse state of its two ends.
+    pub relocation: Relocation,
     /// The PoP at which the call arrived.
     pub pop: Name,
     /// The routing decision. `None` if the call had no [`crate::CallTerms`].

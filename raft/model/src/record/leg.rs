@@ -61,6 +61,22 @@ pub enum Relocation {
 }
 
 impl Relocation {
+    /// All states, from best to worst.
+    pub const ALL: [Self; 5] =
+        [Self::None, Self::Moved, Self::Pending, Self::Rejected, Self::Unreachable];
+
+    /// Returns the name used in the API and in metrics.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Moved => "moved",
+            Self::Pending => "pending",
+            Self::Rejected => "rejected",
+            Self::Unreachable => "unreachable",
+        }
+    }
+
     /// Returns whether the move was given up.
     #[must_use]
     pub const fn has_failed(self) -> bool {

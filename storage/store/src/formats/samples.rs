@@ -171,6 +171,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
         hangup_by: HangupBy::Callee,
         owners: vec![span()],
         takeovers: 1,
+        relocation: Relocation::Rejected,
         pop: "fra".into(),
         decision: None,
         attempts: attempts(),
@@ -229,7 +230,7 @@ fn leg(id: LegId, state: LegState, ack: fn(Bytes) -> AckBody) -> LegRecord {
         dialog: Some(Box::new(dialog())),
         ack: Some(Box::new(ack(Bytes::from_static(b"ACK")))),
         sdp: Sdp { local, remote, owns_origin: true },
-        relocation: holdline_model::Relocation::Moved,
+        relocation: Relocation::Moved,
         session: Some(Box::new(SessionState {
             reinvite: Some(reinvite(22)),
             previous: Some(reinvite(21)),
