@@ -1,9 +1,9 @@
 //! Receives messages from the sockets and from other nodes, parses each once, and passes it to the
 //! shard or node that owns its slot.
 //!
-//! The dispatcher keeps no call state, and responds only with 503 (see `cut_off`). A
-//! datagram is dropped and counted if its slot's owner is unreachable or its shard's queue is full,
-//! and the peer retransmits it.
+//! The dispatcher keeps no call state, and responds only for a node that cannot serve: with 503 (see
+//! `cut_off`), or with 200 to a trunk's OPTIONS ping during an election. A datagram is dropped and
+//! counted if its slot's owner is unreachable or its shard's queue is full, and the peer retransmits it.
 //!
 //! A message from a connection is not retransmitted, so it waits here if its shard's queue is full.
 //! Until it is delivered, nothing more is read from connections or other nodes, and TCP flow
@@ -19,10 +19,10 @@ use bytes::Bytes;
 use holdline_call::Input;
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder};
 use holdline_cluster::ownership::SlotTable;
-use holdline_leg::reply::reply_flow;
+use holdline_leg::reply::{self, reply_flow};
 use holdline_model::{CallIdentifier, Flow, NodeId};
 use holdline_raft::{Lease, RaftHandle};
-use holdline_routing::ProbeId;
+use holdline_routing::{NoNames, ProbeId};
 use holdline_sip::message::{
     HeaderName, Message, Method, ParseErrorKind, ReceivedRequest, quoted_invite,
 };
@@ -243,6 +243,9 @@ impl Dispatcher {
                     self.reject(flow, message, "no_quorum");
                 } else if is_ping && table.rejects_new_calls(flow.local) {
                     self.reject(flow, message, "out_of_service");
+                } else if is_ping && self.is_electing() && self.is_from_trunk(flow) {
+                    // The shards are suspended, and silence would make the trunk avoid a healthy node.
+                    self.egress.send(reply_flow(&message, flow), reply::options(&message, flow), 0);
                 } else {
                     self.stateless(table, flow, message, hops);
                 }
@@ -310,6 +313,17 @@ impl Dispatcher {
     /// node may be serving them.
     fn is_cut_off(&self, table: &SlotTable, flow: Flow) -> bool {
         table.is_fixed(flow.local) && self.raft.is_cut_off()
+    }
+
+    /// Returns whether the lease has expired only because the cluster is electing a leader.
+    fn is_electing(&self) -> bool {
+        let now = self.protection.clock.monotonic();
+        !self.lease.is_valid(now) && self.lease.may_hold_addresses(now)
+    }
+
+    /// Returns whether a flow's peer is in the configured `sources` of a trunk.
+    fn is_from_trunk(&self, flow: Flow) -> bool {
+        self.config.borrow().routing.source(&flow.peer.ip().into(), &NoNames).is_some()
     }
 
     /// Responds with 503. Retry-After is short, because peers avoid this node for that long.
