@@ -136,6 +136,7 @@ fn backend(
         config: switch.config.clone(),
         node_config: Arc::clone(config),
         locator: switch.locator.clone(),
+        readiness: Arc::default(),
         names_looked_up: Arc::clone(&switch.names_looked_up),
         protection: Arc::clone(&switch.protection),
         gossiped: gossip.broadcast().remote(),

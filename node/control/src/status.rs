@@ -42,6 +42,8 @@ pub struct LocalStatus {
     pub safe: bool,
     /// Whether the node holds its lease. Without it, it must not act for its calls.
     pub lease_held: bool,
+    /// The verdict of `/readyz`, which outlasts an election.
+    pub is_ready: bool,
     /// Why the node cannot serve calls, according to the leader.
     pub impairment: Option<Impairment>,
     /// The number of entries known to be committed but not yet applied here.
@@ -166,7 +168,9 @@ impl TimerTuning {
     #[must_use]
     pub fn exceeded_by(&self, farthest: RoundTrip) -> Option<u64> {
         let apart = Duration::from_micros(farthest.micros);
-        (apart > self.fit).then(|| farthest.micros.div_ceil(1_000))
+        // Timers are tuned to TCP connects, but this is the time of an RPC, which includes processing.
+        let margin = if self.adapt { self.fit / 10 } else { Duration::ZERO };
+        (apart > self.fit + margin).then(|| farthest.micros.div_ceil(1_000))
     }
 
     /// Returns the advice for when voters are `apart_ms` apart and the timers are too short. `who`

@@ -39,8 +39,8 @@ pub(crate) async fn readyz(
     State(options): State<AdminOptions>,
     QueryParams(query): QueryParams<ReadyQuery>,
 ) -> Response {
-    let checks = checks(&options.api.local());
-    let ready = checks.iter().all(|check| check.failure.is_none());
+    let local = options.api.local();
+    let (checks, ready) = (checks(&local), local.is_ready);
     if query.verbose.is_some() {
         let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         return (status, listing(&checks, ready)).into_response();

@@ -41,6 +41,7 @@ use super::presence::Presence;
 use crate::admin_backend::diagnostics::Diagnostics;
 use crate::audit_trail::AuditTrail;
 use crate::error::ClusterApiError;
+use crate::health::readiness::Readiness;
 use crate::health::{NodeReport, cdr_copies};
 use crate::key_rotation::KeyRotation;
 use crate::leader::{self, formats};
@@ -95,6 +96,7 @@ pub struct NodeApi {
     pub(crate) locator: Locator,
     /// Set once the host names of the trunks have been looked up.
     pub(crate) names_looked_up: Arc<AtomicBool>,
+    pub(crate) readiness: Arc<Readiness>,
     pub(crate) table: SharedTable,
     pub(crate) ports: Ports,
     /// This node's SIP certificate and the file that it was loaded from.
@@ -110,7 +112,8 @@ impl NodeApi {
         let slots = self.state.slots();
         let owned = slots.iter().filter(|slot| slot.owner == self.me).count();
         let away = slots.iter().filter(|it| it.preferred_owner == self.me && it.owner != self.me);
-        LocalStatus {
+        let now = self.clock.monotonic();
+        let local = LocalStatus {
             node: self.me,
             leader: status.leader,
             term: status.term,
@@ -121,7 +124,8 @@ impl NodeApi {
             takes_part: self.raft.participates(),
             votes: status.voters.contains(&self.me),
             safe: self.raft.lease().is_safe(),
-            lease_held: self.raft.lease().is_valid(self.clock.monotonic()),
+            lease_held: self.raft.lease().is_valid(now),
+            is_ready: false,
             impairment: self.raft.impairments().get(&self.me).copied(),
             applied_index: self.raft.applied_index().unwrap_or(0),
             apply_lag: committed.saturating_sub(status.applied.unwrap_or(0)),
@@ -143,7 +147,10 @@ impl NodeApi {
             addresses_elsewhere: progress.addresses_elsewhere,
             draining: self.state.node(self.me).is_some_and(|record| record.draining),
             stopping: *self.stopping.borrow(),
-        }
+        };
+        let is_ready =
+            self.readiness.update(now, &local, self.raft.lease().may_hold_addresses(now));
+        LocalStatus { is_ready, ..local }
     }
 
     /// Returns the status of the whole cluster.

@@ -2,7 +2,43 @@
 //!
 //! Invariant: if all checks pass, a call sent to the node's own SIP address is accepted.
 
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
 use crate::status::LocalStatus;
+
+/// The checks that fail on a healthy node while it elects a leader and takes over slots.
+const FAILOVER_CHECKS: [&str; 5] = ["leader", "lease", "failover", "slots", "sip"];
+/// How long a node that was ready stays so while only those checks fail.
+const FAILOVER_GRACE: Duration = Duration::from_secs(5);
+
+/// Keeps a node ready while it deals with another node's failure. Otherwise a load balancer would
+/// drop all survivors at once, although they accept each call on its retransmission.
+#[derive(Debug, Default)]
+pub(crate) struct Readiness {
+    /// When all checks last passed, unless the node has been unready since.
+    passed_at: Mutex<Option<Instant>>,
+}
+
+impl Readiness {
+    /// Returns whether the node is ready. `has_quorum` means that it has a lease, or that a quorum
+    /// confirms that there is no leader to grant one.
+    pub(crate) fn update(&self, now: Instant, status: &LocalStatus, has_quorum: bool) -> bool {
+        let failed: Vec<_> = checks(status).into_iter().filter(|it| it.failure.is_some()).collect();
+        let is_failover = has_quorum
+            && status.votes
+            && status.impairment.is_none()
+            && failed.iter().all(|check| FAILOVER_CHECKS.contains(&check.name));
+        let mut passed_at = self.passed_at.lock();
+        *passed_at = if failed.is_empty() {
+            Some(now)
+        } else {
+            passed_at.filter(|at| is_failover && now < *at + FAILOVER_GRACE)
+        };
+        passed_at.is_some()
+    }
+}
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +141,28 @@ mod tests {
         change(&mut status);
         let checks = checks(&status);
         checks.into_iter().filter(|check| check.failure.is_some()).map(|check| check.name).collect()
+    }
+
+    #[test]
+    fn a_ready_node_stays_ready_through_a_short_election_but_not_without_a_quorum() {
+        let (start, well) = (tokio::time::Instant::now().into_std(), samples::local_status());
+        let electing = LocalStatus { leader: None, lease_held: false, ..well.clone() };
+        let draining = LocalStatus { draining: true, ..electing.clone() };
+        let readiness = Readiness::default();
+        for (second, status, has_quorum, expected) in [
+            (0, &electing, true, false),
+            (1, &well, true, true),
+            (5, &electing, true, true),
+            (6, &electing, true, false),
+            (7, &well, true, true),
+            (8, &electing, false, false),
+            (9, &electing, true, false),
+            (10, &well, true, true),
+            (11, &draining, true, false),
+        ] {
+            let now = start + Duration::from_secs(second);
+            assert_eq!(readiness.update(now, status, has_quorum), expected, "second {second}");
+        }
     }
 
     #[test]

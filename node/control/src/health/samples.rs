@@ -53,6 +53,7 @@ pub(crate) fn local_status() -> LocalStatus {
         votes: true,
         safe: true,
         lease_held: true,
+        is_ready: true,
         impairment: None,
         apply_lag: 0,
         applied_index: 4711,
