@@ -265,10 +265,20 @@ impl FailureDetector {
         for (node, contact) in &mut state.nodes {
             let quiet = verdict(&self.rules, since, contact, now) != Liveness::Alive;
             let is_probed = contact.probe.is_some_and(|probe| {
-                probe.outcome == ProbeOutcome::Waiting || now < probe.sent + pause
+                matches!(probe.outcome, ProbeOutcome::Waiting | ProbeOutcome::Retrying)
+                    || now < probe.sent + pause
             });
             if quiet && !is_probed {
-                contact.probe = Some(LivenessProbe { sent: now, outcome: ProbeOutcome::Waiting });
+                // Probes of a host without power time out back to back. If each one erased the
+                // failure of the last, the node would be dead only in the moments between them.
+                let silent_since = contact.last_request.map_or(since, |at| at.max(since));
+                let has_failed = contact.probe.is_some_and(|probe| {
+                    probe.outcome == ProbeOutcome::Failed
+                        && probe.sent >= silent_since + self.rules.suspect_after()
+                });
+                let outcome =
+                    if has_failed { ProbeOutcome::Retrying } else { ProbeOutcome::Waiting };
+                contact.probe = Some(LivenessProbe { sent: now, outcome });
                 silent.push(*node);
             }
         }

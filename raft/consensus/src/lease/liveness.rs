@@ -62,6 +62,8 @@ pub enum ProbeOutcome {
     Responded,
     /// The probe failed or timed out.
     Failed,
+    /// The probe is still in flight, and the previous one failed during the same silence.
+    Retrying,
 }
 
 impl LeaseTimes {
@@ -114,7 +116,7 @@ pub fn verdict(
     }
     let timely = contact.probe.filter(|probe| probe.sent >= since + rules.suspect_after());
     match timely.map(|probe| probe.outcome) {
-        Some(ProbeOutcome::Failed) => Liveness::Dead,
+        Some(ProbeOutcome::Failed | ProbeOutcome::Retrying) => Liveness::Dead,
         Some(ProbeOutcome::Responded) if silent >= rules.lease_request_timeout => Liveness::Dead,
         Some(ProbeOutcome::Responded | ProbeOutcome::Waiting) | None => Liveness::Suspect,
     }

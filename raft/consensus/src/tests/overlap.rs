@@ -234,6 +234,27 @@ fn a_leader_that_a_quorum_could_not_reach_waits_a_whole_lease_again() {
 }
 
 #[test]
+fn a_node_whose_probes_time_out_is_dead_while_the_next_one_is_in_flight() {
+    let base = clock::now();
+    let at = |ms: u64| base + Duration::from_millis(ms);
+    let directory = tempfile::tempdir().unwrap();
+    let kept = NumberFile::new(directory.path(), "LEASE");
+    let detector =
+        FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap());
+    let classify = |ms| detector.contacts(at(ms)).nodes[&NODE].verdict;
+    detector.lead(3, at(0), None, [NODE].into_iter());
+    detector.nodes_to_probe(at(150));
+    detector.probed(NODE, at(150), ProbeOutcome::Failed);
+    assert_eq!(detector.nodes_to_probe(at(310)), [NODE]);
+    assert_eq!((classify(349), classify(350)), (Liveness::Suspect, Liveness::Dead));
+    // The failure is no evidence about a later silence.
+    detector.probed(NODE, at(310), ProbeOutcome::Failed);
+    detector.on_lease_request(NODE, None, SelfReport::default(), at(500));
+    assert_eq!(detector.nodes_to_probe(at(2_000)), [NODE]);
+    assert_eq!(classify(2_000), Liveness::Suspect);
+}
+
+#[test]
 fn a_new_leader_waits_a_whole_lease() {
     let base = clock::now();
     let at = |ms: u64| base + Duration::from_millis(ms);
