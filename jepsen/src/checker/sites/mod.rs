@@ -142,10 +142,17 @@ fn ringing(history: &History) -> CheckResult {
     let seen = Observed::of(history);
     let is_caught =
         |call: &&Call| call.fact.phase == "ringing" || !call.unconnected_legs().is_empty();
-    let summary = "ringing calls left no callee ringing or talking to nobody";
+    let is_excused =
+        |call: &&Call| call.unconnected_legs().iter().any(|leg| seen.is_beyond_reach(call, leg));
+    let summary = &format!(
+        "ringing calls left no callee hanging, except {} that answered as their site failed",
+        seen.calls.iter().filter(is_excused).count()
+    );
     each("ringing", seen.calls.iter().filter(is_caught), summary, |call| {
         let failed = seen.troubles(call.fact.via).map(|(_, period)| *period.start()).next();
-        call.unconnected_legs().iter().try_for_each(|leg| {
+        let mut legs =
+            call.unconnected_legs().iter().filter(|leg| !seen.is_beyond_reach(call, leg));
+        legs.try_for_each(|leg| {
             let active = leg.first(false, "INVITE").max(leg.first(true, "200 INVITE")).map(ms);
             let since = active.max(failed).unwrap_or_default();
             within(
@@ -287,8 +294,12 @@ fn on_air(history: &History) -> CheckResult {
 
 fn dialogs(history: &History) -> CheckResult {
     /// What a party sees if its transaction went to a site that failed. The successor cannot know
-    /// whether a callee has answered, so it sends an ACK and a BYE in any case.
-    const INTERRUPTED: [&str; 6] = [
+    /// whether a callee has answered, so it sends an ACK and a BYE in any case. To the caller, a
+    /// callee that is dialed again is a second early dialog. A retransmission from another site has
+    /// that site's Via or Contact.
+    const INTERRUPTED: [&str; 8] = [
+        "altered",
+        "tag-changed",
         "unanswered",
         "does-not-exist",
         "wrong-source",
@@ -304,6 +315,9 @@ fn dialogs(history: &History) -> CheckResult {
         let is_excused =
             |it: &str| is_interrupted && INTERRUPTED.iter().any(|kind| it.starts_with(kind));
         for (party, role) in call.parties().zip([UaRole::Caller, UaRole::Callee]) {
+            if seen.is_beyond_reach(call, party) {
+                continue;
+            }
             if let Some(anomaly) = party.anomalies.iter().find(|it| !is_excused(it)) {
                 return Err(format!("{role:?}: {anomaly}"));
             }

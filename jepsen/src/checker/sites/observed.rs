@@ -221,6 +221,23 @@ impl Observed {
         call.fact.phase == "gap" || call.hung_up().is_some_and(is_caught)
     }
 
+    /// Returns whether a callee was dialed just before its site was lost, and answered before it was
+    /// canceled. Its To tag was never committed, so no other site can send it a BYE. It hangs up when
+    /// its 200 times out (`docs/concepts/internals/relocation.md`).
+    #[must_use]
+    pub fn is_beyond_reach(&self, call: &Call, callee: &EntryRecord) -> bool {
+        let (Some(lost), Some(dialed), Some(answered)) = (
+            self.lost_at(call.fact.via),
+            first(callee, false, "INVITE"),
+            first(callee, true, "200 INVITE"),
+        ) else {
+            return false;
+        };
+        // A caller receives an INVITE only as a re-INVITE, seconds after the loss.
+        dialed.abs_diff(lost) <= IN_FLIGHT_MS
+            && first(callee, false, "CANCEL").is_none_or(|canceled| canceled >= answered)
+    }
+
     /// Returns the calls whose caller received 200.
     pub fn connected(&self) -> impl Iterator<Item = &Call> {
         self.calls.iter().filter(|call| call.connected().is_some())

@@ -87,6 +87,8 @@ fn a_callee_that_answers_in_vain_must_be_released_and_not_billed() {
     let released = "0<INVITE, 11000>200 INVITE, 13000<ACK, 13000<BYE";
     assert!(call(released).passes(ringing));
     assert!(!call("0<INVITE, 11000>200 INVITE, 13000<CANCEL").passes(ringing));
+    assert!(call("9500<INVITE, 11000>200 INVITE, 13000<CANCEL").passes(ringing));
+    assert!(!call("9500<INVITE").passes(ringing));
     let redialed = |first| {
         let call = fault(SiteState::Off).site_call(("1", "ringing", 1), CALLER, first);
         call.fact("callee-call", &entry("1", CALLEE)).passes(ringing)
