@@ -83,8 +83,9 @@ async fn the_only_copy_is_removed_only_by_force_and_its_loss_blocks_nothing() {
     cluster.restart(3).unwrap();
     until("one copy is left", async || has_reason(&admin, "cdr_copies_low").await).await;
     until("node 3 is ready", async || cluster.admin(3).ready().await).await;
-    let seen = admin.health().await.unwrap();
-    assert_eq!((seen.cdr_copies, seen.failure_tolerance), (Some(1), 0), "{seen:?}");
+    let has_counted = async || admin.health().await.is_ok_and(|it| it.cdr_copies == Some(1));
+    until("node 1 has heard from node 3", has_counted).await;
+    assert_eq!(admin.health().await.unwrap().failure_tolerance, 0);
     assert!(!admin.ready().await);
 
     let (code, _, errors) = run(&cluster, &["member", "remove", "3", "--force", "--yes"]);

@@ -77,6 +77,7 @@ async fn a_node_without_a_quorum_rejects_only_calls_that_it_never_admitted() {
     for id in [2, 3] {
         stage.cluster.node(id).unwrap().resume().unwrap();
     }
+    trunk.until("OPTIONS", "1", "200").await;
     trunk.until("INVITE", after, "180").await;
     assert_eq!(trunk.send("INVITE", during).await, Some(rejection), "it was retried elsewhere");
     stage.cluster.pass().unwrap();
