@@ -2,7 +2,7 @@
 //! shard or node that owns its slot.
 //!
 //! The dispatcher keeps no call state, and responds only for a node that cannot serve: with 503 (see
-//! `cut_off`), or with 200 to a trunk's OPTIONS ping during an election. A datagram is dropped and
+//! `cut_off`), or to a trunk's OPTIONS ping while it has no lease. A datagram is dropped and
 //! counted if its slot's owner is unreachable or its shard's queue is full, and the peer retransmits it.
 //!
 //! A message from a connection is not retransmitted, so it waits here if its shard's queue is full.
@@ -14,6 +14,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_call::Input;
@@ -243,9 +244,8 @@ impl Dispatcher {
                     self.reject(flow, message, "no_quorum");
                 } else if is_ping && table.rejects_new_calls(flow.local) {
                     self.reject(flow, message, "out_of_service");
-                } else if is_ping && self.is_electing() && self.is_from_trunk(flow) {
-                    // The shards are suspended, and silence would make the trunk avoid a healthy node.
-                    self.egress.send(reply_flow(&message, flow), reply::options(&message, flow), 0);
+                } else if is_ping && self.is_suspended(table, flow) && self.is_from_trunk(flow) {
+                    self.ping_while_suspended(flow, message);
                 } else {
                     self.stateless(table, flow, message, hops);
                 }
@@ -315,10 +315,24 @@ impl Dispatcher {
         table.is_fixed(flow.local) && self.raft.is_cut_off()
     }
 
-    /// Returns whether the lease has expired only because the cluster is electing a leader.
-    fn is_electing(&self) -> bool {
+    /// Returns whether this node still holds a flow's address, but its shards cannot respond.
+    fn is_suspended(&self, table: &SlotTable, flow: Flow) -> bool {
         let now = self.protection.clock.monotonic();
-        !self.lease.is_valid(now) && self.lease.may_hold_addresses(now)
+        !self.lease.is_valid(now)
+            && (table.is_fixed(flow.local) || self.lease.may_hold_addresses(now))
+            && table.owned_by(self.me).next().is_some()
+    }
+
+    /// Responds to a ping in place of a suspended shard, because a trunk takes silence for a dead
+    /// host. An election or a brief lapse of the lease is no reason to avoid this node.
+    fn ping_while_suspended(&self, flow: Flow, message: Message) {
+        let now = self.protection.clock.monotonic();
+        let is_brief = self.lease.valid_until().is_some_and(|end| now < end + BRIEF_LAPSE);
+        if is_brief || self.lease.may_hold_addresses(now) {
+            self.egress.send(reply_flow(&message, flow), reply::options(&message, flow), 0);
+        } else {
+            self.reject(flow, message, "no_quorum");
+        }
     }
 
     /// Returns whether a flow's peer is in the configured `sources` of a trunk.
@@ -378,6 +392,9 @@ impl Dispatcher {
         }
     }
 }
+
+/// For how long after the end of the lease a ping still gets 200.
+const BRIEF_LAPSE: Duration = Duration::from_millis(1_500);
 
 /// Returns whether a message is an out-of-dialog request with this method.
 fn is_initial(message: &Message, method: &Method) -> bool {
