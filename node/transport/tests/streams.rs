@@ -454,13 +454,16 @@ async fn a_connection_is_found_by_peer_ip_only_if_it_is_unique() {
     let mut bench = Bench::new(StreamOptions::default());
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
     let gone = Flow { transport: Transport::Tcp, local, peer: "127.0.0.1:1".parse().unwrap() };
+    let other_agent = tokio::net::TcpListener::bind(HERE).await.unwrap();
+    let dialed = gone.to(other_agent.local_addr().unwrap());
+    bench.streams.dial_as(dialed, None, None, Bytes::from_static(OPTIONS.as_bytes()));
     assert_eq!(bench.streams.only_one_from(gone), None);
     let mut one = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     one.send(OPTIONS).await;
     let (flow, _) = bench.packet().await;
     assert_eq!(bench.streams.only_one_from(gone), Some(flow));
     let _two = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
-    bench.until_connections(2).await;
+    bench.until_connections(3).await;
     assert_eq!(bench.streams.only_one_from(gone), None);
 }
 

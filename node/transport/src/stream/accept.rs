@@ -71,7 +71,7 @@ fn start(
     flow: Flow,
     socket: QuotaStream<TcpStream>,
 ) {
-    let (handle, mut queue) = inner.admit(flow, Arc::clone(socket.permit()), listener);
+    let (handle, mut queue) = inner.admit(flow, Arc::clone(socket.permit()), listener, true);
     StreamCounters::opened(flow.transport, "inbound");
     tune(socket.socket());
     let inner = Arc::clone(inner);

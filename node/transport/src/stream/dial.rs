@@ -44,7 +44,7 @@ pub(super) fn start(
         StreamCounters::rejected("no_listener");
         return StreamOutcome::Rejected;
     };
-    let (handle, mut queue) = inner.admit(flow, permit, &listener);
+    let (handle, mut queue) = inner.admit(flow, permit, &listener, false);
     StreamCounters::opened(flow.transport, "outbound");
     let outcome = inner.enqueue(flow, &handle, first);
     let inner = Arc::clone(inner);

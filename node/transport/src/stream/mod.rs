@@ -241,8 +241,9 @@ impl Streams {
         self.inner.read().len() == 0 && packets.capacity() == packets.max_capacity()
     }
 
-    /// Returns the connection with the same transport, listener and peer IP address, ignoring the
-    /// peer's port. Returns `None` unless there is exactly one.
+    /// Returns the inbound connection with the same transport, listener and peer IP address, ignoring
+    /// the peer's port. Returns `None` unless there is exactly one. A connection that we opened to
+    /// another port leads to another SIP agent on that host, which would respond with 481.
     #[must_use]
     pub fn only_one_from(&self, flow: Flow) -> Option<Flow> {
         self.inner.read().only_one_from(flow)
@@ -340,11 +341,12 @@ impl StreamsShared {
         flow: Flow,
         permit: Arc<ConnectionPermit>,
         listener: &ListenerHandle,
+        is_inbound: bool,
     ) -> (ConnectionHandle, mpsc::Receiver<Bytes>) {
         let mut table = self.write();
         let messages = self.options.write_queue_bytes / SMALL_MESSAGE_BYTES;
         let (queue, queued) = mpsc::channel(messages.max(1));
-        let handle = table.insert(flow, queue, listener.all.child_token(), permit);
+        let handle = table.insert(flow, queue, listener.all.child_token(), permit, is_inbound);
         self.counters.connections.set(u32::try_from(table.len()).unwrap_or(u32::MAX));
         (handle, queued)
     }

@@ -45,6 +45,8 @@ pub(super) struct ConnectionHandle {
     pub(super) queued_bytes: Arc<AtomicUsize>,
     pub(super) stop: CancellationToken,
     pub(super) permit: Arc<ConnectionPermit>,
+    /// Whether the peer opened the connection.
+    is_inbound: bool,
     /// The identities in the peer's certificate. Set when the handshake completes.
     pub(super) identities: Arc<OnceLock<Arc<[String]>>>,
 }
@@ -62,7 +64,8 @@ impl ConnectionTable {
                 && known.local == flow.local
                 && known.peer.ip() == flow.peer.ip()
         };
-        let mut alike = self.connections.keys().filter(is_alike);
+        let inbound = self.connections.iter().filter(|(_, handle)| handle.is_inbound);
+        let mut alike = inbound.map(|(known, _)| known).filter(is_alike);
         alike.next().copied().filter(|_| alike.next().is_none())
     }
 
@@ -83,12 +86,20 @@ impl ConnectionTable {
         queue: mpsc::Sender<Bytes>,
         stop: CancellationToken,
         permit: Arc<ConnectionPermit>,
+        is_inbound: bool,
     ) -> ConnectionHandle {
         self.last_id += 1;
         let queued_bytes = Arc::new(AtomicUsize::new(0));
         let identities = Arc::default();
-        let handle =
-            ConnectionHandle { id: self.last_id, queue, queued_bytes, stop, permit, identities };
+        let handle = ConnectionHandle {
+            id: self.last_id,
+            queue,
+            queued_bytes,
+            stop,
+            permit,
+            is_inbound,
+            identities,
+        };
         if let Some(old) = self.connections.insert(flow, handle.clone()) {
             old.stop.cancel();
         }
