@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use holdline_model::{CallRecord, Cause, Controller, HangupBy, Name, Side};
+use holdline_model::{CallRecord, CancelCause, Cause, Controller, HangupBy, Name, Side};
 use serde::{Deserialize, Serialize};
 
 /// How a call ended.
@@ -65,6 +65,7 @@ impl CallEnding {
             (_, HangupBy::Caller, _) => "canceled",
             (Routing, ..) if record.terms().is_some_and(|it| it.rejection.is_some()) => "barred",
             (Routing, ..) => "no_route",
+            _ if matches!(record.cancel, Some(CancelCause::AddressLost)) => "address_lost",
             (_, HangupBy::Timer, _) if record.cancel.is_some() => "no_answer",
             (_, HangupBy::Timer, _) => "no_response",
             (_, HangupBy::Switch, status)

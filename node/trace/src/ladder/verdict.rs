@@ -90,6 +90,10 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
             "the call was dropped ({detail}); find the side that stopped responding in the \
              ladder, and check its NAT",
         ),
+        "address_lost" => (
+            NoFault,
+            "the call's SIP address was lost before the answer, and its caller could not be reached from another",
+        ),
         "no_route" => (
             Configuration,
             "no route matches the dialed number (404); add a route, and check it with `holdline route test`",
