@@ -1,4 +1,4 @@
-"""A PJSIP phone for one call: pjsua.py PORT. It reads `call URI`, `answer` and `terminate`, and prints its events."""
+"""A PJSIP phone for one call: pjsua.py PORT TRANSPORT. It reads `call URI`, `answer` and `terminate`, and prints its events."""
 import select
 import sys
 
@@ -23,7 +23,7 @@ def with_status(status):
     return parameters
 
 
-def main(port):
+def main(port, transport_name):
     endpoint, config = pj.Endpoint(), pj.EpConfig()
     endpoint.libCreate()
     config.uaConfig.threadCnt, config.medConfig.ecTailLen = 0, 0
@@ -39,6 +39,8 @@ def main(port):
         endpoint.codecSetPriority(codec.codecId, 128 if codec.codecId.startswith("PCMA") else 0)
     account, settings = Account(), pj.AccountConfig()
     settings.idUri = f"sip:{port}@127.0.0.1"
+    # By default, the Contact of a call over TCP names the connection's source port, where nothing listens.
+    settings.sipConfig.contactForced = f"<sip:{port}@127.0.0.1:{port};transport={transport_name}>"
     settings.mediaConfig.transportConfig.boundAddress, settings.mediaConfig.transportConfig.port = "127.0.0.1", 0
     account.create(settings)
     while True:
@@ -54,4 +56,4 @@ def main(port):
                 account.call.hangup(with_status(0))
 
 
-main(int(sys.argv[1]))
+main(int(sys.argv[1]), sys.argv[2])

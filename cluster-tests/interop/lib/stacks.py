@@ -163,7 +163,8 @@ class Pjsip(Phone):
 
     def launch(self):
         """PJSUA_PYTHON names an interpreter that has the module pjsua2."""
-        return self.spawn(os.environ.get("PJSUA_PYTHON", sys.executable), "-u", f"{HERE}/pjsua.py", str(self.port))
+        return self.spawn(os.environ.get("PJSUA_PYTHON", sys.executable), "-u", f"{HERE}/pjsua.py", str(self.port),
+                          self.transport)
 
 
 class Kamailio(Program):
@@ -260,6 +261,7 @@ def lose_site(t, stack, is_proxied=False):
         t.cluster.kill(SITE)
     cdrs = t.cluster.cdrs(len(calls))
     for call, party in zip(calls, parties):
-        billed = [cdr["hangup_by"] for cdr in cdrs if f":{call.number}@" in cdr["to"] and cdr["duration_ms"] > 0]
-        call.check(billed == [party] * bool(party), f"billed calls ended by {billed}, but expected {party or 'none'}")
+        own = [cdr for cdr in cdrs if f":{call.number}@" in cdr["to"]]
+        billed, causes = [cdr["hangup_by"] for cdr in own if cdr["duration_ms"] > 0], [cdr["cause"] for cdr in own]
+        call.check(billed == [party] * bool(party), f"billed calls ended by {billed} ({causes}), but expected {party or 'none'}")
     t.check(len(cdrs) == len(calls), f"{len(cdrs)} CDRs for {len(calls)} calls")
