@@ -9,6 +9,7 @@ use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, RPC_PORT, Site};
 use holdline_cluster_tests::relay::Relay;
 use holdline_cluster_tests::stage::Stage;
+use holdline_cluster_tests::ua::InDialog;
 use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -96,7 +97,7 @@ async fn a_lost_address_is_left_alone_and_serves_calls_again_before_failback() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_of_one_node_pops_loses_no_established_call() {
     let mut stage = Stage::open(&fixed_addresses(), 1).await.unwrap();
-    let numbers = stage.bring_up(20, 1).await.unwrap();
+    let numbers = stage.bring_up_with(20, 1, Some(InDialog::ACCEPTS)).await.unwrap();
     for id in 1..=3 {
         let node = stage.cluster.node(id).unwrap();
         assert!(node.terminate(LIMIT).await.unwrap().success());

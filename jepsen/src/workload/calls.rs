@@ -36,11 +36,8 @@ pub struct Kind {
     in_dialog: Option<InDialog>,
 }
 
-/// Accepts a re-INVITE from any address, and sends later requests to its Contact.
-const MOVABLE: InDialog = InDialog { requests: &[], status: 200, wait_ms: 0, changes_port: false };
-
 const fn answer_movable(after_ms: u64) -> CalleeScript {
-    CalleeScript { in_dialog: Some(MOVABLE), ..CalleeScript::answer_after_ms(after_ms) }
+    CalleeScript { in_dialog: Some(InDialog::ACCEPTS), ..CalleeScript::answer_after_ms(after_ms) }
 }
 
 impl Kind {
@@ -100,7 +97,7 @@ impl Kind {
     pub const SITE_GAP: Self = Self::movable("gap", "31", || answer_movable(10));
     /// Between sites: rings until the runner answers it.
     pub const SITE_RINGING: Self = Self::movable("ringing", "32", || CalleeScript {
-        in_dialog: Some(MOVABLE),
+        in_dialog: Some(InDialog::ACCEPTS),
         ..CalleeScript::ring_only()
     });
     /// Between sites: background traffic.
@@ -113,7 +110,7 @@ impl Kind {
         prefix: &'static str,
         script: fn() -> CalleeScript,
     ) -> Self {
-        Self { in_dialog: Some(MOVABLE), ..Self::new(phase, prefix, script) }
+        Self { in_dialog: Some(InDialog::ACCEPTS), ..Self::new(phase, prefix, script) }
     }
 
     const ALL: [Self; 15] = [

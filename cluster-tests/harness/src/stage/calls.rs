@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::error::StageError;
 use super::setting::Stage;
 use crate::reconcile::{Batch, Expect, Verdict, reconcile};
-use crate::ua::{CalleeScript, CallerPlan, Entry, Ledger, Stray, Trigger};
+use crate::ua::{CalleeScript, CallerPlan, Entry, InDialog, Ledger, Stray, Trigger};
 
 /// Timeout for call setup when nothing fails.
 const CALL_LIMIT: Duration = Duration::from_secs(20);
@@ -25,9 +25,23 @@ const APART: Duration = Duration::from_millis(5);
 impl Stage {
     /// Establishes `count` calls through the address of `node`, and returns their numbers.
     pub async fn bring_up(&mut self, count: usize, node: u64) -> Result<Vec<String>, StageError> {
-        let numbers = self.numbers(count, CalleeScript::answer_after_ms(20)).await?;
+        self.bring_up_with(count, node, None).await
+    }
+
+    /// Like [`Stage::bring_up`], with peers that treat in-dialog requests as `in_dialog` says.
+    pub async fn bring_up_with(
+        &mut self,
+        count: usize,
+        node: u64,
+        in_dialog: Option<InDialog>,
+    ) -> Result<Vec<String>, StageError> {
+        let numbers = self
+            .numbers(count, CalleeScript { in_dialog, ..CalleeScript::answer_after_ms(20) })
+            .await?;
         let to = self.cluster.sip(node);
-        let plans = numbers.iter().map(|number| CallerPlan::hold(number.clone(), to));
+        let plans = numbers
+            .iter()
+            .map(|number| CallerPlan { in_dialog, ..CallerPlan::hold(number.clone(), to) });
         self.place(plans.collect()).await?;
         for agent in [&self.caller, &self.callee] {
             Self::all(agent, &numbers, CALL_LIMIT, "all calls established", Entry::up).await?;

@@ -116,6 +116,11 @@ pub struct InDialog {
     pub changes_port: bool,
 }
 
+impl InDialog {
+    /// Sends no requests, accepts a re-INVITE from any address, and follows its Contact.
+    pub const ACCEPTS: Self = Self { requests: &[], status: 200, wait_ms: 0, changes_port: false };
+}
+
 /// An in-dialog request to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedRequest {
