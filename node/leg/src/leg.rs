@@ -22,6 +22,10 @@ use crate::transaction::{Cancel, Client, ClientTransaction, Served, ServerTransa
 use crate::udp_mtu::LargeRequests;
 use crate::view::{LegView, RequestKind};
 
+/// When an ACK is repeated for a 2xx that we cannot receive, in multiples of T1. A peer waits for the
+/// ACK for 64 × T1, so these cover any 2xx that it sends before the last one.
+const BLIND_ACK_T1S: [u64; 3] = [4, 16, 48];
+
 /// The unreplicated state of a leg. `T` is the controller's note on a received request.
 ///
 /// A transaction exists only while it has work, so the legs of an idle call have none.
@@ -277,7 +281,12 @@ impl<T> ActiveLeg<'_, T> {
     /// Such a dialog is not replicated, so the BYE comes first (section 15 allows that) and the ACK
     /// only after its response. Until then the peer retransmits its 2xx, which is the only way that
     /// a successor could learn of the dialog.
-    pub fn hang_up_fork(&mut self, dialog: Dialog, may_start: bool) -> bool {
+    pub fn hang_up_fork(
+        &mut self,
+        dialog: Dialog,
+        may_start: bool,
+        resend_at: Option<Millis>,
+    ) -> bool {
         let tag = tag_of(&dialog.remote).unwrap_or_default();
         let kind = RequestKind::Fork(fnv1a(tag.as_bytes()));
         match self.leg.client(kind, &Method::Bye) {
@@ -285,7 +294,7 @@ impl<T> ActiveLeg<'_, T> {
             Some(_) => self.out.request(dialog.flow, self.view.success_ack(kind, &dialog, None)),
             None if !may_start => return false,
             None => {
-                self.send(&dialog, Request::new(kind, Method::Bye, Content::Empty), None);
+                self.send(&dialog, Request::new(kind, Method::Bye, Content::Empty), resend_at);
                 if let Some(bye) = self.leg.client(kind, &Method::Bye) {
                     bye.fork = Some(Box::new(dialog));
                 }
@@ -324,6 +333,16 @@ impl<T> ActiveLeg<'_, T> {
         let Some(dialog) = self.view.dialog() else { return };
         let bytes = self.view.success_ack(kind, dialog, body);
         self.send_ack(self.leg.peer.flow_for(dialog.flow), bytes, resend_at);
+    }
+
+    /// Acknowledges a 2xx that cannot reach us, now and again later in case the peer is slow to send it.
+    pub fn ack_blindly(&mut self, kind: RequestKind) {
+        let Some(dialog) = self.view.dialog() else { return };
+        let bytes = self.view.success_ack(kind, dialog, None);
+        self.send_ack(dialog.flow, bytes.clone(), None);
+        let t1_ms = u64::from(self.env.timers.t1_ms());
+        let later = BLIND_ACK_T1S.map(|t1s| self.env.now.plus_ms(t1s * t1_ms));
+        self.leg.acks.extend(later.map(|at| (at, dialog.flow, bytes.clone())));
     }
 
     /// Acknowledges a failure over the transport that the INVITE used (section 17.1.1.3).

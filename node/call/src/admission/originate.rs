@@ -108,8 +108,11 @@ impl Router<'_> {
             Side::Callee => shown.map_or(admission.from.as_str(), |it| it.uri),
         };
         let party = Party::Uri(uri.to_owned());
-        let (admit, _) =
-            self.party(now, (record.call, admission.flow), (caller, from), &party, None)?;
+        // The call may have had to leave its first address.
+        let (addresses, first) = (&self.env.addresses, admission.flow);
+        let moved = addresses.moved(&self.env.listeners, first);
+        let flow = moved.filter(|_| addresses.lost.contains(&first.local)).unwrap_or(first);
+        let (admit, _) = self.party(now, (record.call, flow), (caller, from), &party, None)?;
         Ok(Dial { side, invite: admit.invite, targets: admit.targets, answer_by: admit.answer_by })
     }
 

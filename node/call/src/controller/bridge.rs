@@ -11,7 +11,7 @@ use holdline_leg::reply::status_of;
 use holdline_leg::{InviteResponse, RequestKind, Served};
 use holdline_model::{
     Accepted, CallChange, CallRecord, CalleeAnswer, CancelCause, Early, Flow, LegId, LegState,
-    Millis, Phase, ReliableProvisional, Step, limits,
+    Millis, Phase, ReliableProvisional, Relocation, Step, limits,
 };
 use holdline_sip::message::{HeaderName, Message, Method, ParseError, ReceivedRequest};
 
@@ -30,8 +30,10 @@ pub(super) struct Bridge {
     is_successor: bool,
     /// The caller has shown that it has the 2xx, which awaits a lazy commit.
     has_ack: bool,
-    /// The caller has sent a request since the answer.
-    has_sent_request: bool,
+    /// The caller has used its dialog since the answer.
+    has_used_dialog: bool,
+    /// A previous owner sent the 2xx.
+    is_resumed: bool,
     /// The latest provisional response without SDP, with its target index. Its early dialog is
     /// committed when a request must be relayed in it.
     ringing: Option<Box<(u16, Message)>>,
@@ -61,6 +63,7 @@ impl Bridge {
         let record = cx.record;
         self.start(cx, invite, false);
         if let Some(answer) = &record.answer {
+            self.is_resumed = true;
             let success = Message::parse(answer.response.clone())?;
             if let Some(response) = compose(cx, record.attempt, &success) {
                 cx.leg(CALLER).resume_response(Served::Invite, response, answer.at, resend_at);
@@ -174,10 +177,10 @@ impl Bridge {
         relay_to_caller(cx, cx.record.attempt, success);
     }
 
-    /// Notes an in-dialog request. A PRACK refers to a provisional response, so it does not show
-    /// that the 2xx has arrived.
-    pub(super) fn on_request(&mut self, record: &CallRecord, from: LegId, method: &Method) {
-        self.has_sent_request |=
+    /// Notes an in-dialog request, or a response to one. A PRACK refers to a provisional response, so
+    /// it does not show that the 2xx has arrived.
+    pub(super) fn on_activity(&mut self, record: &CallRecord, from: LegId, method: &Method) {
+        self.has_used_dialog |=
             from == CALLER && record.phase == Phase::Answered && *method != Method::Prack;
     }
 
@@ -210,7 +213,9 @@ impl Bridge {
     /// Handles the timeout of the caller's ACK. Returns whether the call must end (section
     /// 13.3.1.4).
     pub(super) fn on_ack_missing(&mut self, cx: &mut Scope<'_>) -> bool {
-        if self.has_sent_request {
+        // The ACK for a 2xx from a lost address goes to that address, however often it is repeated.
+        let is_ack_lost = self.is_resumed && cx.record.relocation_of(CALLER) != Relocation::None;
+        if self.has_used_dialog || is_ack_lost {
             // The caller has the 2xx. Its ACKs were lost, or reached only a previous owner.
             self.mark_acked(cx);
         }

@@ -54,8 +54,8 @@ pub(super) struct Dialer {
     invite: Option<Box<Message>>,
     /// The targets that are being tried or canceled.
     branches: Vec<Branch>,
-    /// A provisional response that is not yet committed.
-    ringing: Option<Box<Early>>,
+    /// The first provisional response of each target, if it needed no immediate commit.
+    ringing: Vec<Early>,
     /// When to send the first INVITE, if a limit delays it.
     release_at: Option<Millis>,
     /// When a canceled or declined party is given up.
@@ -191,19 +191,18 @@ impl Dialer {
     /// Notes a provisional response that needs no commit. It is committed lazily, so that a
     /// successor may cancel the target at once.
     pub(super) fn ringing(&mut self, record: &CallRecord, attempt: u16, message: &Message) {
-        if self.lazy_change(record).is_none() {
+        self.ringing.retain(|early| is_uncommitted(record, early));
+        if self.ringing.iter().all(|early| early.attempt != attempt) {
             let (status, ringing) = (status_of(message), message.bytes().clone());
             let early = Early { attempt, status, response: Bytes::new(), rseq: None, ringing };
-            self.ringing = Some(Box::new(early));
+            self.ringing.reserve_exact(1);
+            self.ringing.push(early);
         }
     }
 
     pub(super) fn lazy_change(&self, record: &CallRecord) -> Option<CallChange> {
-        let early = self.ringing.as_deref()?;
-        let is_new = record.is_pending(early.attempt)
-            && record.early_of(early.attempt).is_none()
-            && record.cancel.is_none();
-        is_new.then(|| CallChange::Early(early.clone()))
+        let early = self.ringing.iter().find(|early| is_uncommitted(record, early));
+        early.cloned().map(CallChange::Early)
     }
 
     /// Handles a 2xx that is not in the record. Returns it if its target wins.
@@ -222,7 +221,7 @@ impl Dialer {
             let sent = cx.legs.iter().flat_map(|leg| leg.sent());
             let forks = sent.filter(|(kind, _)| matches!(kind, RequestKind::Fork(_))).count();
             let may_start = forks < cx.env.options.max_forks;
-            if !cx.leg(leg).hang_up_fork(dialog, may_start) {
+            if !cx.leg(leg).hang_up_fork(dialog, may_start, None) {
                 cx.out.dropped(DropReason::TooManyForks);
             }
             self.finish_loser(cx, leg);
@@ -343,7 +342,7 @@ impl Dialer {
     pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
         self.cancel_unwanted(cx, None);
         (self.invite, self.redirected, self.release_at, self.over_at) = (None, None, None, None);
-        self.ringing = None;
+        self.ringing = Vec::new();
     }
 
     /// Cancels the legs that are no longer wanted, and drops the INVITE transactions that are over.
@@ -458,6 +457,11 @@ impl Dialer {
     }
 }
 
+/// Returns whether a target's provisional response is still worth committing.
+fn is_uncommitted(record: &CallRecord, Early { attempt, .. }: &Early) -> bool {
+    record.is_pending(*attempt) && record.early_of(*attempt).is_none() && record.cancel.is_none()
+}
+
 /// Returns whether the responses to a leg's INVITE go to a dead address.
 fn is_cut(cx: &Scope<'_>, leg: LegId) -> bool {
     cx.env.addresses.is_dead(cx.view(leg).invite_flow().local)
@@ -485,7 +489,7 @@ fn release_blindly(
     leg.resume_proceeding();
     leg.cancel(RequestKind::Invite, reason, resend_at);
     if let Some(dialog) = dialog {
-        leg.hang_up_fork(dialog, true);
+        leg.hang_up_fork(dialog, true, resend_at);
     }
 }
 

@@ -181,7 +181,7 @@ impl Handlers {
 
     fn on_new_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         let method = request.message.method().clone();
-        self.bridge.on_request(cx.record, leg, &method);
+        self.bridge.on_activity(cx.record, leg, &method);
         if method != Method::Bye {
             self.liveness.mark_active(cx.record, leg);
             cx.prefetch(leg, &request.message);
@@ -378,7 +378,11 @@ impl Handlers {
                 let (is_fatal, reason) = match key {
                     Served::Invite => (self.bridge.on_ack_missing(cx), EndReason::AckTimeout),
                     Served::Reinvite | Served::Other(_) => {
-                        (self.reinvites.is_unacked(cx.record, leg), EndReason::ReinviteAckTimeout)
+                        // The ACK may have gone to a lost address, which matters only if it had SDP.
+                        let is_excused = relocation::is_unsettled(cx, leg)
+                            && reinvite::had_offer(cx.record, leg);
+                        let is_unacked = self.reinvites.is_unacked(cx.record, leg);
+                        (is_unacked && !is_excused, EndReason::ReinviteAckTimeout)
                     }
                 };
                 if is_fatal {
@@ -588,6 +592,7 @@ impl Handlers {
         let (record, leg, status) = (cx.record, change.leg, change.status);
         if !matches!(status, 481 | 408) {
             self.liveness.mark_active(record, leg);
+            self.bridge.on_activity(record, leg, &Method::Invite);
         }
         if !matches!(status, 481 | 408 | 491 | 500) {
             // The peer has the dialog, and no other INVITE in progress.

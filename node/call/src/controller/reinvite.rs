@@ -16,7 +16,7 @@ use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{CancelReason, RequestKind, Served, ServerTransaction};
 use holdline_model::{
     AckBody, CallChange, CallRecord, Exchange, LegId, LegRecord, LegState, Millis, Phase, Reinvite,
-    Reinvited, Reinviting,
+    Reinvited, Reinviting, Sdp,
 };
 use holdline_sip::message::{Message, ParseError, ReceivedRequest};
 
@@ -176,6 +176,12 @@ fn reinviting(from: LegId, served: &ServerTransaction<Relayed>) -> Option<Reinvi
 fn is_late_offer(cx: &Scope<'_>, from: LegId) -> bool {
     served(cx, from).is_some_and(|it| !it.request.message.has_sdp())
         && committed(cx, from).is_some_and(|known| known.is_success() && !known.acked)
+}
+
+/// Returns whether a leg's unacknowledged re-INVITE carried the SDP offer.
+pub(super) fn had_offer(record: &CallRecord, from: LegId) -> bool {
+    let known = record.leg(from).and_then(LegRecord::reinvite);
+    known.is_some_and(|it| !Sdp::in_message(&it.request).is_empty())
 }
 
 /// Returns whether either end owes us the SDP answer in the ACK of a re-INVITE.

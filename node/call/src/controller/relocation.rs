@@ -235,22 +235,26 @@ pub(super) fn follow_peer(cx: &mut Scope<'_>, leg: LegId, came: Flow) {
 
 /// Acknowledges the 2xx responses that a peer may still be sending to a dead address, and stops our
 /// requests from there. A peer ignores an ACK that it does not expect.
-pub(super) fn settle_invites(cx: &mut Scope<'_>, leg: LegId) {
-    let record = cx.record;
+pub(super) fn settle_invites(cx: &mut Scope<'_>, id: LegId) {
+    let (record, addresses) = (cx.record, &cx.env.addresses);
     let own =
-        record.dialog(leg).map(|it| it.own_cseq).filter(|cseq| *cseq > 0).map(RequestKind::Own);
-    let relayed = record.opposite(leg).and_then(|from| record.leg(from)?.reinvite());
-    let relayed = relayed.filter(|it| it.exchange.to == leg && it.is_pending());
+        record.dialog(id).map(|it| it.own_cseq).filter(|cseq| *cseq > 0).map(RequestKind::Own);
+    let relayed = record.opposite(id).and_then(|from| record.leg(from)?.reinvite());
+    let relayed = relayed.filter(|it| it.exchange.to == id && it.is_pending());
+    let is_any_dead = addresses.lost.iter().any(|it| addresses.is_dead(*it));
+    let has_offered = record.leg(id).is_some_and(|it| it.session.is_some());
+    let mut leg = cx.leg(id);
     if let Some(kind) = own {
-        cx.leg(leg).leg.finish(kind);
+        let is_pending = leg.leg.is_proceeding(kind).is_some();
+        leg.leg.finish(kind);
+        if is_pending {
+            leg.ack_blindly(kind);
+        } else if has_offered && is_any_dead {
+            leg.ack(kind, None, None);
+        }
     }
-    let has_offered = record.leg(leg).is_some_and(|it| it.session.is_some());
-    for kind in own
-        .filter(|_| has_offered)
-        .into_iter()
-        .chain(relayed.map(|it| RequestKind::Relayed(it.exchange.sent_cseq)))
-    {
-        cx.leg(leg).ack(kind, None, None);
+    if let Some(relayed) = relayed.filter(|_| is_any_dead) {
+        leg.ack_blindly(RequestKind::Relayed(relayed.exchange.sent_cseq));
     }
 }
 
