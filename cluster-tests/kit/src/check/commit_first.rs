@@ -68,6 +68,10 @@ struct Committed {
     abandoned: u16,
     /// Whether a party has been dialed to replace another, and its SDP was accepted.
     has_joined: bool,
+    /// The first target that was dialed from another address, or 0.
+    redialed: u16,
+    /// The legs that have been given another address. They may be sent an ACK unprompted.
+    relocated: BTreeSet<LegId>,
 }
 
 impl Committed {
@@ -76,6 +80,14 @@ impl Committed {
         let after = usize::from(self.attempt) + 1..=usize::from(target);
         target <= self.attempt
             || after.into_iter().all(|index| self.targets.get(index).is_some_and(|it| it.parallel))
+    }
+
+    /// Replaces the untried targets, and moves on to the first of the new ones.
+    fn start_party(&mut self, targets: &[Target]) {
+        let tried = (0..).take_while(|it| self.is_tried(*it)).count();
+        self.targets.truncate(tried);
+        self.targets.extend_from_slice(targets);
+        self.attempt = u16::try_from(tried).unwrap_or(u16::MAX);
     }
 
     /// Returns whether a response goes to the sender of a relayed request.
@@ -180,12 +192,17 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.targets.clone_from(&admit.targets);
         }
         CallChange::Dial(dial) => {
-            let tried = (0..).take_while(|it| call.is_tried(*it)).count();
-            call.targets.truncate(tried);
-            call.targets.extend(dial.targets.iter().cloned());
-            call.attempt = u16::try_from(tried).unwrap_or(u16::MAX);
+            call.start_party(&dial.targets);
             call.late_offer = dial.invite.ends_with(b"\r\n\r\n");
             (call.canceled, call.declined, call.has_joined) = (false, false, false);
+        }
+        CallChange::Redial(targets) => {
+            call.start_party(targets);
+            call.redialed = call.attempt;
+        }
+        CallChange::Relocated(it) => {
+            call.offers.remove(&it.leg);
+            call.relocated.insert(it.leg);
         }
         CallChange::Accepted(it) => _ = call.accepted.insert(it.attempt, call.late_offer),
         CallChange::DialFailed(_) => {
@@ -234,8 +251,6 @@ fn record(call: &mut Committed, change: &CallChange) {
         CallChange::Updated(it) => call.updated.push(it.exchange),
         CallChange::Pracked(_) => call.pracked = true,
         CallChange::Released
-        | CallChange::Redial(_)
-        | CallChange::Relocated(_)
         | CallChange::Retargeted { .. }
         | CallChange::CseqAdvanced(_)
         | CallChange::Verified(_) => {}
@@ -311,8 +326,9 @@ fn missing_for_request(call: &Committed, message: &UaMessage) -> Option<&'static
         || call.declined
         || call.over.contains(&target);
     // Once a parallel branch has answered, the others have lost.
-    let is_first_party =
-        call.targets.get(usize::from(target)).is_none_or(|it| it.party == Target::CALLEE);
+    let party = |index: u16| call.targets.get(usize::from(index)).map(|it| it.party);
+    let is_first_party = party(target).is_none_or(|it| it == Target::CALLEE)
+        || (call.redialed > 0 && party(target) == party(call.redialed));
     let has_winner =
         (call.answered && is_first_party) || call.accepted.keys().any(|it| *it >= call.attempt);
     let has_lost = has_winner && call.is_tried(target);
@@ -321,7 +337,7 @@ fn missing_for_request(call: &Committed, message: &UaMessage) -> Option<&'static
         ("CANCEL", 'i') => (call.canceled || given_up || has_lost, "the cancellation"),
         ("ACK", 'i') => (given_up || has_lost, "the outcome of the failed attempt"),
         ("ACK" | "BYE", 'a' | 'y') if is_fork => {
-            (given_up || has_winner, "the reason for ending the fork")
+            (given_up || has_winner || call.canceled, "the reason for ending the fork")
         }
         ("ACK", 'a') => match call.accepted.get(&target) {
             Some(needs_answer) => (!needs_answer || call.has_joined || given_up, "the SDP answer"),
@@ -348,8 +364,11 @@ fn missing_in_dialog(
     let is_own = call.local_requests.contains(&(to, cseq));
     let is_renumbered = call.local_requests.range((to, cseq)..=(to, u32::MAX)).next().is_some();
     let outcome = call.reinvited.iter().find(|(it, _)| (it.to, it.sent_cseq) == (to, cseq));
+    // The response to a relayed re-INVITE is unknown, or the switch has given that request up.
+    let is_unsettled = !is_own && outcome.is_none_or(|(_, status)| *status == 500);
     let (allowed, entry) = match (method.as_str(), kind, outcome) {
         ("ACK", ..) if call.ended || call.failed => (true, ""),
+        ("ACK", 'k', _) if call.relocated.contains(&to) && is_unsettled => (true, ""),
         ("ACK", _, Some((exchange, status))) => {
             let is_last = call.reinvited.iter().rfind(|it| it.0.from == exchange.from) == outcome;
             let is_waiting =

@@ -20,7 +20,7 @@ pub struct Relay {
     bodies: BTreeSet<Bytes>,
     /// The Call-IDs in which the switch has made an offer of its own.
     offered: BTreeSet<String>,
-    /// The branch of the initial INVITE, by target and credentials.
+    /// The branch of the initial INVITE, by target, Call-ID and credentials.
     branches: BTreeMap<(SocketAddr, String), String>,
 }
 
@@ -81,7 +81,8 @@ impl Relay {
         let method = request.cseq().1;
         if method == UaMethod::Invite && request.tag("to").is_none() {
             // A retry with credentials is a new transaction.
-            let first = self.branches.entry((to, request.get("authorization").to_owned()));
+            let key = [request.call_id(), request.get("authorization")].concat();
+            let first = self.branches.entry((to, key));
             if first.or_insert_with(|| request.branch().to_owned()) != request.branch() {
                 return Some("sent INVITEs with two different branches to one target");
             }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 
+use super::MARKER;
 use super::call::{Call, Cx, Role, Step};
 use super::dialog::{Flavor, UaDialog};
 use super::ledger::{Anomaly, Kind};
@@ -217,6 +218,7 @@ impl<T: Time> Call<T> {
     fn on_in_dialog(&mut self, cx: &mut Cx<'_, T>, index: usize) {
         let request = &self.servers[index].request;
         let (kind, method) = (Kind::of(request), request.cseq().1);
+        let is_relayed = request.header(MARKER).is_some();
         let is_glare = self.clients.iter().any(|it| it.method == method && it.is_pending());
         let (status, wait_ms) = match (method, self.in_dialog()) {
             (UaMethod::Bye, _) => {
@@ -240,7 +242,9 @@ impl<T: Time> Call<T> {
                 (if method == UaMethod::Invite { 488 } else { 501 }, 0)
             }
             // A dialog cannot be modified after its BYE (RFC 5407 section 3.2.2).
-            (UaMethod::Invite, Some(_)) if self.has_ended() && cx.path.flavor == Flavor::Plain => {
+            (UaMethod::Invite, Some(_))
+                if self.has_ended() && (cx.path.flavor == Flavor::Plain || !is_relayed) =>
+            {
                 (481, 0)
             }
             (UaMethod::Invite, Some(_)) if is_glare => (491, 0),

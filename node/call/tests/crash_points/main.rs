@@ -16,6 +16,7 @@
 //! | `limit` | limits that apply to the call |
 //! | `versions` | a configuration that changes with each takeover |
 //! | `verdict` | checks at the end of a run |
+//! | `relocation` | checks of a run in which addresses are lost |
 //! | `sweep` | systematic enumeration of points |
 //! | `random` | random combinations of faults |
 //! | `mutants` | injected bugs that the checkers must detect |
@@ -29,6 +30,7 @@ mod node;
 mod party;
 mod point;
 mod random;
+mod relocation;
 mod script;
 mod sweep;
 mod trace;

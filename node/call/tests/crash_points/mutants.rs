@@ -149,3 +149,18 @@ fn a_duplicate_cdr_is_detected() {
     let found = violations("busy", Mutant::DuplicateCdr, InFlight::Lost, after_each_send);
     assert_found(&found, "2 CDRs instead of one");
 }
+
+#[test]
+fn a_call_that_stays_at_a_lost_address_is_detected() {
+    let (name, mutant) = ("move_caller_hangs_up", Mutant::KeepsAddress);
+    let found = violations(name, mutant, InFlight::Lost, before_each_decision);
+    assert_found(&found, "sent from 10.1.0.1:5060");
+    assert_found(&found, "Callee 0 is left connected or ringing");
+    assert_found(&found, "Callee 0 got the BYE of");
+}
+
+#[test]
+fn a_move_without_an_ack_is_detected() {
+    let found = violations("move_caller_hangs_up", Mutant::NoAcks, InFlight::Lost, after_each_send);
+    assert_found(&found, "Caller 0: NoAck");
+}

@@ -28,6 +28,8 @@ const TARGET_TIMEOUT_MS: u64 = 6_000;
 const MAX_DURATION_MS: u64 = 40_000;
 /// Maximum duration in scripts where the switch sends keepalives or refreshes.
 const MAX_ALIVE_MS: u64 = 120_000;
+/// Maximum duration in scripts where the call moves. No correct run reaches it.
+const MAX_MOVED_MS: u64 = 240_000;
 /// Interval between keepalives or refreshes.
 const ALIVE_MS: u64 = 20_000;
 /// The domain of the registered user.
@@ -148,6 +150,7 @@ pub(crate) fn address(node: NodeId) -> SocketAddr {
 fn options(script: &Script) -> CallOptions {
     let sends_requests = script.originates != Originates::Nothing;
     let max_ms = if sends_requests { MAX_ALIVE_MS } else { MAX_DURATION_MS };
+    let max_ms = if script.moves.is_some() { MAX_MOVED_MS } else { max_ms };
     let refreshes = script.originates == Originates::Refresh;
     let expires = Duration::from_millis(2 * ALIVE_MS);
     let options = CallOptions {

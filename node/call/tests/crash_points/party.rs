@@ -4,11 +4,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_kit::peer::{
-    Anomaly, Endpoint, Entry, Exchange, Flavor, Kind, Ledger, Media, Order, Path, UaMethod, UaRole,
-    Way,
+    Anomaly, Endpoint, Entry, Exchange, Flavor, Kind, Ledger, Media, Order, Path, UaMessage,
+    UaMethod, UaRole, Way,
 };
+use holdline_model::NodeId;
 
-use super::script::{Script, is_dead};
+use super::node::address;
+use super::script::{Ignores, Script, is_dead};
 
 /// A peer that takes part in at most one call. Its clock starts with the run.
 #[derive(Debug)]
@@ -18,6 +20,7 @@ pub(crate) struct Party {
     pub(crate) endpoint: Endpoint<Duration>,
     pub(crate) ledger: Ledger<Duration>,
     pub(crate) is_dead: bool,
+    pub(crate) ignores: Option<Ignores>,
     /// Whether the current owner has received a response from this peer.
     pub(crate) reached_owner: bool,
 }
@@ -60,7 +63,9 @@ impl Party {
             party.endpoint.order(Duration::ZERO, &mut party.ledger, order);
             party
         });
-        callers.chain(callees).collect()
+        let mut all: Vec<Self> = callers.chain(callees).collect();
+        script.ignoring.iter().for_each(|(index, what)| all[*index].ignores = Some(*what));
+        all
     }
 
     fn new(role: UaRole, index: usize, flavor: Flavor) -> Self {
@@ -71,6 +76,7 @@ impl Party {
             endpoint: Endpoint::on(Path::new(flavor, source(role, index)), seed),
             ledger: Ledger::default(),
             is_dead: false,
+            ignores: None,
             reached_owner: false,
         }
     }
@@ -86,8 +92,21 @@ impl Party {
         self.calls().take(1).flat_map(|(index, _)| self.endpoint.exchanges(index))
     }
 
+    /// Returns whether a message from one of the switch's addresses reaches this peer.
+    pub(crate) fn receives(&self, from: SocketAddr, message: &UaMessage) -> bool {
+        let is_reinvite =
+            Kind::of(message) == Kind::Request(UaMethod::Invite) && message.tag("to").is_some();
+        let is_ignored = self.ignores.is_some_and(|it| it == Ignores::Everything || is_reinvite);
+        !self.is_dead && (from == address(NodeId(1)) || !is_ignored)
+    }
+
+    pub(crate) fn is_firewalled(&self) -> bool {
+        self.ignores == Some(Ignores::Everything)
+    }
+
     pub(crate) fn media(&self) -> Option<&Media> {
-        self.endpoint.media(self.calls().next()?.0)
+        // A callee that is dialed again has its session in the last call.
+        self.endpoint.media(self.calls().last()?.0)
     }
 
     pub(crate) fn invite(&self) -> Option<Exchange<'_>> {

@@ -66,6 +66,8 @@ pub(crate) enum Mutant {
     NoFence,
     /// The CDR is written twice.
     DuplicateCdr,
+    /// The new owner does not learn that an address is lost.
+    KeepsAddress,
 }
 
 /// All inputs of a run.
@@ -171,7 +173,7 @@ impl Point {
     }
 }
 
-const MUTANTS: [Mutant; 10] = [
+const MUTANTS: [Mutant; 11] = [
     Mutant::None,
     Mutant::SendsEarly,
     Mutant::DropsTombstones,
@@ -182,6 +184,7 @@ const MUTANTS: [Mutant; 10] = [
     Mutant::NoAcks,
     Mutant::NoFence,
     Mutant::DuplicateCdr,
+    Mutant::KeepsAddress,
 ];
 
 fn fault_text(fault: Fault) -> String {

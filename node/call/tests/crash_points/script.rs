@@ -9,7 +9,7 @@ use holdline_kit::consensus::Consensus;
 use holdline_kit::peer::{
     CalleeScript, CallerPlan, InDialog, Last, PlannedRequest, UaMethod, When,
 };
-use holdline_model::{NodeId, Side, SlotId, Target};
+use holdline_model::{NodeId, Side, SlotId};
 
 use super::limit::Limit;
 use super::node::{ANSWER_TIMEOUT_MS, DOMAIN, Stimulus, address};
@@ -40,6 +40,28 @@ pub(crate) struct Script {
     pub(crate) limit: Limit,
     /// Whether each owner has a different configuration version with different rules.
     pub(crate) reconfigured: bool,
+    /// If set, each node is in its own PoP, and no other node can take its address.
+    pub(crate) moves: Option<Moves>,
+    /// The peers, by index, that ignore messages from any address but the first node's.
+    pub(crate) ignoring: Vec<(usize, Ignores)>,
+}
+
+/// Whether the peers follow the call to another address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Moves {
+    Always,
+    /// One peer rejects or ignores the re-INVITE.
+    Partly,
+    /// Both peers were lost together with the address.
+    Never,
+}
+
+/// What a peer ignores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ignores {
+    Reinvites,
+    /// A firewall knows only the first address, or the peer is gone.
+    Everything,
 }
 
 /// An engine input that no peer causes, such as an API request. A crashed node may lose it, so it
@@ -65,7 +87,7 @@ pub(crate) const NUMBER: &str = "+4930123";
 
 /// Returns the script with this name.
 pub(crate) fn script(name: &str) -> &'static Script {
-    SCRIPTS.iter().find(|script| script.name == name).expect("no such script")
+    SCRIPTS.iter().chain(&*RELOCATIONS).find(|script| script.name == name).expect("no such script")
 }
 
 /// Returns whether the callee is [`DEAD`]. No datagram reaches it.
@@ -86,6 +108,8 @@ fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
         race: false,
         limit: Limit::Free,
         reconfigured: false,
+        moves: None,
+        ignoring: Vec::new(),
     }
 }
 
@@ -147,7 +171,7 @@ fn replaced(side: Side, script: Script) -> Script {
     fn order(state: &Consensus, side: Side) -> Option<Stimulus> {
         let call = state.calls.values().next();
         let is_dialed =
-            call.is_some_and(|it| it.targets.iter().any(|it| it.party > Target::CALLEE));
+            call.is_some_and(|it| it.targets.iter().any(|it| it.uri.starts_with("sip:+11@")));
         // Until the call exists, there is nothing to do but to try again.
         let order = call.map_or(Input::Tick.into(), |it| Stimulus::Replace(it.call, side, uri(1)));
         (!is_dialed && state.cdrs.is_empty()).then_some(order)
@@ -157,6 +181,23 @@ fn replaced(side: Side, script: Script) -> Script {
         Side::Callee => |state| order(state, Side::Callee),
     };
     Script { injections: vec![Injection { after_ms: 2_000, input }], invites_all: true, ..script }
+}
+
+/// A call whose peers accept a new address.
+fn moving(script: Script) -> Script {
+    Script { moves: Some(Moves::Always), ..script }
+}
+
+/// A call whose callee responds to every re-INVITE with `status`. Either peer may hang up.
+fn rejecting(status: u16, caller: CallerPlan, hang_up: When) -> Script {
+    let callee =
+        CalleeScript { in_dialog: Some(InDialog { status, ..ACCEPTS }), hang_up, ..RINGS_LONG };
+    Script { moves: Some(Moves::Partly), ..call(caller, &[callee]) }
+}
+
+fn ignoring(ignoring: &[(usize, Ignores)], script: Script) -> Script {
+    let moves = if ignoring.len() < 2 { Moves::Partly } else { Moves::Never };
+    Script { moves: Some(moves), ignoring: ignoring.to_vec(), ..script }
 }
 
 fn connects(ends: [usize; 2], script: Script) -> Script {
@@ -203,6 +244,8 @@ const fn answers_and_sends(requests: &'static [PlannedRequest]) -> CalleeScript 
 }
 
 const ANSWERS: CalleeScript = responds(200, 400);
+/// Rings for so long that its provisional response is committed.
+const RINGS_LONG: CalleeScript = responds(200, 1_500);
 const RINGS: CalleeScript = CalleeScript { last: Last::Answer(When::OnTrigger), ..ANSWERS };
 const EARLY_MEDIA: CalleeScript = CalleeScript { early_media: true, ..responds(200, 4_000) };
 const BUSY: CalleeScript = responds(486, 300);
@@ -231,17 +274,16 @@ const LATER_HOLD: PlannedRequest = PlannedRequest { after_ms: 15_000, ..HOLD };
 const CANCELED_HOLD: PlannedRequest = PlannedRequest { cancel: When::ms(700), ..HOLD };
 
 macro_rules! scripts {
-    ($($name:ident: $script:expr,)+) => {
-        pub(crate) static SCRIPTS: LazyLock<Vec<Script>> =
+    ($list:ident in $sweeps:tt; $($name:ident: $script:expr,)+) => {
+        pub(crate) static $list: LazyLock<Vec<Script>> =
             LazyLock::new(|| vec![$(Script { name: stringify!($name), ..$script }),+]);
 
-        scripts!(@tests every_point $($name)+);
-        scripts!(@tests lost_datagrams $($name)+);
-        scripts!(@tests reordered $($name)+);
-        scripts!(@tests slow_takeover $($name)+);
-        scripts!(@tests two_owners_die $($name)+);
+        scripts!(@sweeps $sweeps [$($name)+]);
     };
-    (@tests $sweep:ident $($name:ident)+) => {
+    (@sweeps [$($sweep:ident),+] $names:tt) => {
+        $(scripts!(@tests $sweep $names);)+
+    };
+    (@tests $sweep:ident [$($name:ident)+]) => {
         mod $sweep {
             $(#[test]
             fn $name() {
@@ -252,6 +294,7 @@ macro_rules! scripts {
 }
 
 scripts! {
+    SCRIPTS in [every_point, lost_datagrams, reordered, slow_takeover, two_owners_die];
     caller_hangs_up: plain(&[ANSWERS]),
     callee_hangs_up: call(waits(), &[answers_and_hangs_up(3_000)]),
     answered_at_once: plain(&[abrupt(200, 0)]),
@@ -432,4 +475,35 @@ scripts! {
         call(sends(&[PlannedRequest { after_ms: 1_995, ..HOLD }], 25_000), &[ANSWERS, ANSWERS]),
     )),
     race_replace_bye: race(replaced(Side::Callee, call(hangs_up(1_995), &[ANSWERS, ANSWERS]))),
+}
+
+scripts! {
+    RELOCATIONS in [address_lost, two_addresses_lost];
+    move_caller_hangs_up: moving(call(hangs_up(20_000), &[RINGS_LONG])),
+    move_callee_hangs_up: moving(call(waits(), &[CalleeScript { hang_up: When::ms(20_000), ..RINGS_LONG }])),
+    move_late_offer: moving(call(CallerPlan { late_offer: true, ..hangs_up(20_000) }, &[RINGS_LONG])),
+    move_busy: moving(call(waits(), &[responds(486, 1_500)])),
+    move_cancel: race(moving(call(cancels(1_000), &[RINGS]))),
+    move_fork: moving(fork(call(hangs_up(20_000), &[RINGS, RINGS_LONG]))),
+    move_reinvite: moving(call(
+        sends(&[PlannedRequest { after_ms: 1_000, ..HOLD }], 50_000),
+        &[CalleeScript { in_dialog: Some(SLOW), ..RINGS_LONG }],
+    )),
+    move_reinvite_by_callee: moving(call(
+        hangs_up(50_000),
+        &[CalleeScript { in_dialog: Some(InDialog { requests: &[LATER_HOLD], ..ACCEPTS }), ..RINGS_LONG }],
+    )),
+    move_changes_sdp: moving(call(
+        CallerPlan { in_dialog: Some(NEW_PORT), ..hangs_up(20_000) },
+        &[CalleeScript { in_dialog: Some(NEW_PORT), ..RINGS_LONG }],
+    )),
+    move_rejected_488: rejecting(488, waits(), When::ms(50_000)),
+    move_rejected_491: rejecting(491, hangs_up(50_000), When::OnTrigger),
+    move_rejected_501: rejecting(501, hangs_up(50_000), When::OnTrigger),
+    move_ignored: ignoring(&[(0, Ignores::Reinvites)], call(hangs_up(50_000), &[RINGS_LONG])),
+    move_firewalled: ignoring(&[(1, Ignores::Everything)], call(hangs_up(150_000), &[RINGS_LONG])),
+    move_both_gone: ignoring(
+        &[(0, Ignores::Everything), (1, Ignores::Everything)],
+        call(hangs_up(20_000), &[RINGS_LONG]),
+    ),
 }

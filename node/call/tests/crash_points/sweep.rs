@@ -2,6 +2,7 @@
 
 use holdline_kit::peer::Flavor;
 
+use super::node::Counts;
 use super::point::{FLAVORS, Fault, InFlight, Point, REPLAY};
 use super::script::{Script, script};
 use super::verdict::{Run, against, run};
@@ -90,9 +91,13 @@ pub(crate) fn slow_takeover(script: &'static Script) {
 
 /// Returns every point at which the first owner can crash.
 fn crashes(baseline: &Run) -> impl Iterator<Item = Fault> {
-    let sends = (1..=baseline.counts.sends).map(Fault::AfterSend);
-    let inputs = (1..=baseline.counts.inputs).map(Fault::BeforeInput);
-    sends.chain(inputs).chain((1..=baseline.counts.decisions).map(Fault::BeforeDecision))
+    crashes_within(baseline.counts)
+}
+
+fn crashes_within(counts: Counts) -> impl Iterator<Item = Fault> {
+    let sends = (1..=counts.sends).map(Fault::AfterSend);
+    let inputs = (1..=counts.inputs).map(Fault::BeforeInput);
+    sends.chain(inputs).chain((1..=counts.decisions).map(Fault::BeforeDecision))
 }
 
 /// Crashes the owner, and delivers the peers' pending retransmissions to the successor in every
@@ -137,6 +142,36 @@ pub(crate) fn two_owners_die(script: &'static Script) {
                 let twice = Point { faults: vec![first, second], ..point.clone() };
                 found.compare(&run(&twice), &baseline);
             }
+        }
+    }
+    found.report(script.name);
+}
+
+/// Loses the owner's address at every point: by a crash, by a partition that heals, or by a drain.
+pub(crate) fn address_lost(script: &'static Script) {
+    let mut found = SweepResults::default();
+    for (flavor, commit_ms) in [(Flavor::Rfc, 3), (Flavor::Proxied, 150)] {
+        let point = Point { commit_ms, ..Point::new(script, flavor) };
+        let baseline = run(&point);
+        found.compare(&baseline, &baseline);
+        let inputs = 1..=baseline.counts.inputs;
+        let others = inputs.flat_map(|k| [Fault::CutOff(k), Fault::Handover(k)]);
+        for fault in crashes(&baseline).chain(others) {
+            found.compare(&run(&Point { faults: vec![fault], ..point.clone() }), &baseline);
+        }
+    }
+    found.report(script.name);
+}
+
+/// Loses the first owner's address after each commit, and then the second owner's at every point.
+pub(crate) fn two_addresses_lost(script: &'static Script) {
+    let mut found = SweepResults::default();
+    let point = Point::new(script, Flavor::Rfc);
+    let baseline = run(&point);
+    for first in (1..=baseline.counts.decisions).map(Fault::BeforeDecision) {
+        let counts = run(&Point { faults: vec![first], ..point.clone() }).second_counts;
+        for second in crashes_within(counts) {
+            found.compare(&run(&Point { faults: vec![first, second], ..point.clone() }), &baseline);
         }
     }
     found.report(script.name);

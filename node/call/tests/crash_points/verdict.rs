@@ -7,6 +7,7 @@ use super::limit::Limit;
 use super::node::Counts;
 use super::party::PartyOutcome;
 use super::point::Point;
+use super::script::{Injection, Moves};
 use super::trace::TraceEntry;
 use super::world::{START, World};
 
@@ -65,19 +66,11 @@ pub(crate) fn run(point: &Point) -> Run {
     world.run();
     let outcome = outcome(&world);
     let mut violations = std::mem::take(&mut world.violations);
-    violations.extend(contradictions(&outcome, point.script.limit));
-    violations.extend(cdr_violations(&world, &outcome));
+    violations.extend(match point.script.moves {
+        Some(_) => super::relocation::violations(&world),
+        None => violations_at_one_address(&world, &outcome),
+    });
     violations.extend(media_violations(&world, &outcome));
-    if point.script.reconfigured {
-        violations.extend(super::versions::violations(&world));
-    }
-    let mut excused = Vec::new();
-    // If all of a peer's ACKs are lost before its BYE, the switch never gets its SDP answer.
-    excused.extend(world.is_lossy().then_some(NO_SDP_ANSWER));
-    // Each callee has its own early dialog with the caller.
-    excused.extend((point.script.callees.len() > 1).then_some(Anomaly::TagChanged));
-    let is_in_order = world.is_in_order();
-    violations.extend(world.parties.iter().flat_map(|it| it.violations(&excused, is_in_order)));
     if !world.consensus.expiry.is_empty() || !world.consensus.calls.is_empty() {
         violations.push("calls remain in the replicated tables".to_owned());
     }
@@ -94,6 +87,24 @@ pub(crate) fn run(point: &Point) -> Run {
     }
 }
 
+/// Checks a run in which the call's address moves with its slot.
+fn violations_at_one_address(world: &World, outcome: &Outcome) -> Vec<String> {
+    let script = world.script();
+    let mut violations = contradictions(outcome, script.limit);
+    violations.extend(cdr_violations(world, outcome));
+    if script.reconfigured {
+        violations.extend(super::versions::violations(world));
+    }
+    let mut excused = Vec::new();
+    // If all of a peer's ACKs are lost before its BYE, the switch never gets its SDP answer.
+    excused.extend(world.is_lossy().then_some(NO_SDP_ANSWER));
+    // Each callee has its own early dialog with the caller.
+    excused.extend((script.callees.len() > 1).then_some(Anomaly::TagChanged));
+    let is_in_order = world.is_in_order();
+    violations.extend(world.parties.iter().flat_map(|it| it.violations(&excused, is_in_order)));
+    violations
+}
+
 /// Returns the run's violations, including differences from the baseline. In a race script, any
 /// consistent result is valid.
 pub(crate) fn against(run: &Run, baseline: &Run) -> Vec<String> {
@@ -102,6 +113,12 @@ pub(crate) fn against(run: &Run, baseline: &Run) -> Vec<String> {
         return violations;
     }
     let (got, expected) = (&run.outcome, &baseline.outcome);
+    if let Some(moves) = run.point.script.moves {
+        // A call that was admitted goes on, and its callee responds as before.
+        let differs = got.cdrs.iter().zip(&expected.cdrs).any(|(one, other)| one.0 != other.0);
+        violations.extend((differs && moves == Moves::Always).then(|| format!("{:?}", got.cdrs)));
+        return violations;
+    }
     let lossy = run.point.loss > 0 || run.point.takeover_ms > 600;
     if !got.agrees_with(expected, lossy) {
         violations.push(format!("{got:?}\n      instead of {expected:?}"));
@@ -199,8 +216,17 @@ fn media_violations(world: &World, outcome: &Outcome) -> Option<String> {
     if let Some(media) = media.find(|media| !media.has_one_origin(is_in_order)) {
         return Some(format!("the origin of the SDP changed: {:?}", media.remote));
     }
-    if script.race || lacks_answer {
+    if script.race
+        || lacks_answer
+        || (script.moves.is_some() && !super::relocation::has_settled(world))
+    {
         return None;
+    }
+    // An order fails if its INVITE has been sent from an address that is then lost.
+    let is_cut =
+        |it: &Injection| world.losses.iter().any(|at| at.as_millis() >= it.after_ms.into());
+    if script.injections.iter().any(is_cut) {
+        return outcome.ends.is_empty().then(|| "no two peers have each other's SDP".to_owned());
     }
     if script.invites_all && outcome.parties.iter().any(|party| !party.has_call) {
         return Some("a callee was not invited".to_owned());

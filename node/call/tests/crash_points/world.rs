@@ -1,6 +1,7 @@
 //! Three nodes, the peers and a network on virtual time. A run is fully determined by its
 //! [`Point`].
 
+mod addresses;
 mod faults;
 
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_call::{Event as EngineEvent, Input, Output, Undecided};
+use holdline_call::{Addresses, Event as EngineEvent, Input, Output, Undecided};
 use holdline_kit::check::{CommitFirst, Relay, Topology};
 use holdline_kit::consensus::Consensus;
 use holdline_kit::peer::{Order, UaMessage, UaRole};
@@ -58,6 +59,9 @@ enum Due {
     Inject(Injection),
     Sweep,
     LimitTick,
+    InService,
+    /// A partitioned node's address works again.
+    Returns(NodeId),
 }
 
 /// The state of the simulation.
@@ -71,6 +75,9 @@ pub(crate) struct World {
     pub(crate) consensus: Consensus,
     /// The node that holds the call's address, or `None` between a crash and the takeover.
     holder: Option<NodeId>,
+    /// The addresses that calls must leave, and when each of them stopped working.
+    addresses: Addresses,
+    pub(crate) losses: Vec<Duration>,
     network: LossyNetwork,
     pub(crate) parties: Vec<Party>,
     pub(crate) trace: Vec<TraceEntry>,
@@ -79,6 +86,8 @@ pub(crate) struct World {
     commit_first: CommitFirst,
     relay: Relay,
     pub(crate) takeovers: u32,
+    /// When the last owner took over.
+    pub(crate) taken_over_at: Duration,
     /// The most retransmissions that were reordered at one takeover.
     pub(crate) retransmissions: usize,
 }
@@ -109,6 +118,8 @@ impl World {
             nodes,
             consensus,
             holder: Some(NodeId(1)),
+            addresses: Addresses::default(),
+            losses: Vec::new(),
             network: LossyNetwork::new(point.seed, point.loss),
             parties: Party::all(script, point.flavor),
             trace: Vec::new(),
@@ -117,6 +128,7 @@ impl World {
             commit_first: CommitFirst::strict(),
             relay: Relay::default(),
             takeovers: 0,
+            taken_over_at: Duration::ZERO,
             retransmissions: 0,
         }
     }
@@ -133,6 +145,9 @@ impl World {
             self.at(LIMIT_TICK_MS, Due::LimitTick);
         }
         let script = self.point.script;
+        if script.moves.is_some() {
+            self.separate_pops();
+        }
         script.injections.iter().for_each(|it| self.at(it.after_ms, Due::Inject(*it)));
         for (index, (after_ms, _)) in script.callers.iter().enumerate() {
             self.at(*after_ms, Due::Call(index));
@@ -147,6 +162,14 @@ impl World {
 
     pub(crate) const fn script(&self) -> &'static Script {
         self.point.script
+    }
+
+    pub(crate) const fn commit_delay(&self) -> Duration {
+        Duration::from_millis(self.point.commit_ms)
+    }
+
+    pub(crate) const fn takeover_delay(&self) -> Duration {
+        Duration::from_millis(self.point.takeover_ms)
     }
 
     /// Returns whether the run drops datagrams.
@@ -170,10 +193,17 @@ impl World {
     }
 
     fn is_over(&self) -> bool {
-        let is_periodic = |due: &Due| matches!(due, Due::Sweep | Due::LimitTick | Due::Inject(_));
-        (self.point.script.limit.may_reject() || !self.consensus.cdrs.is_empty())
+        let is_periodic = |due: &Due| {
+            matches!(due, Due::Sweep | Due::LimitTick | Due::InService | Due::Inject(_))
+        };
+        (self.point.script.limit.may_reject()
+            || !self.losses.is_empty()
+            || !self.consensus.cdrs.is_empty())
             && self.consensus.calls.is_empty()
-            && self.parties.iter().all(|party| party.endpoint.is_idle())
+            && self
+                .parties
+                .iter()
+                .all(|it| it.endpoint.is_idle() || (it.is_firewalled() && self.has_lost_address()))
             && self.nodes.iter().all(ModelNode::is_empty)
             && self.due.values().all(is_periodic)
     }
@@ -236,7 +266,9 @@ impl World {
             Due::Takeover(dead) => self.take_over(dead),
             Due::Gained(node, gained) => {
                 self.holder = Some(node);
+                self.taken_over_at = Duration::from_millis(self.now - START);
                 self.parties.iter_mut().for_each(|party| party.reached_owner = false);
+                self.publish_addresses();
                 self.feed(node, *gained);
             }
             Due::Reorder(order) => self.reorder(order),
@@ -255,6 +287,8 @@ impl World {
                 self.consensus.apply(&Command::LimitTick(tick));
                 self.at(LIMIT_TICK_MS, Due::LimitTick);
             }
+            Due::InService => self.in_service(),
+            Due::Returns(node) => self.restore_address(node),
             Due::Sweep => {
                 self.consensus.apply(&Command::Sweep(Sweep { up_to: Millis(self.now) }));
                 self.at(SWEEP_EVERY_MS, Due::Sweep);
@@ -263,11 +297,11 @@ impl World {
     }
 
     fn arrive_at_switch(&mut self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
-        let (Some(party), true) = (self.party(from), to == address(NodeId(1))) else {
+        let (Some(party), true) = (self.party(from), self.is_ours(to)) else {
             return self.flag(format!("a peer sent a message to the unknown address {to}"));
         };
         self.topology.record_received(&self.parties[party].name, &to.ip().to_string(), &bytes);
-        let Some(node) = self.holder else { return };
+        let Some(node) = self.holder.filter(|_| !self.addresses.is_dead(to)) else { return };
         let message = Message::parse(bytes).expect("the switch can parse a peer's message");
         let (slot, is_response) = (slot_of(&message), !message.is_request());
         self.stimulate(node, Input::Sip { flow: Flow::udp(to, from), message, slot });
@@ -277,7 +311,8 @@ impl World {
     }
 
     fn arrive_at_peer(&mut self, from: SocketAddr, to: SocketAddr, message: UaMessage) {
-        if let Some(index) = self.party(to).filter(|index| !self.parties[*index].is_dead) {
+        let receives = |index: &usize| self.parties[*index].receives(from, &message);
+        if let Some(index) = self.party(to).filter(receives) {
             self.with_party(index, |party, now| {
                 party.endpoint.receive_at(now, &mut party.ledger, (from, to), message);
             });
@@ -335,8 +370,12 @@ impl World {
         };
         let found = [
             self.topology.find_leak(&self.parties[party].name, &bytes),
-            self.commit_first.sent(&message),
-            self.relay.node_sent(id, to, &message),
+            self.commit_first.sent(&self.at_first_address(&message)),
+            (!self.may_send_from(from)).then(|| format!("sent from {from}: {}", message.brief())),
+            // The response to a relayed request may have gone to the lost address.
+            self.relay
+                .node_sent(id, to, &message)
+                .filter(|_| self.losses.is_empty() || message.status() != Some(500)),
             (message.status() == Some(481)).then(|| message.brief()),
         ];
         self.violations.extend(found.into_iter().flatten().map(|it| format!("node {id}: {it}")));
@@ -346,7 +385,9 @@ impl World {
         if fault == Some(Fault::LostSend(k)) {
             return self.at(BEFORE_RESEND_MS, Due::Kill(id));
         }
-        self.transmit(|| Due::ToPeer(from, to, Box::new(message.clone())));
+        if !self.addresses.is_dead(from) {
+            self.transmit(|| Due::ToPeer(from, to, Box::new(message.clone())));
+        }
         if fault == Some(Fault::AfterSend(k)) {
             self.kill(id);
         }

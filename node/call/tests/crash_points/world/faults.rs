@@ -40,7 +40,9 @@ impl World {
                 self.feed(id, Input::Suspended(true));
                 self.feed(id, input);
                 self.holder = None;
+                self.lose_address(id, false);
                 self.at(self.point.takeover_ms, Due::Takeover(id));
+                self.at(self.point.takeover_ms + CUT_OFF_MS, Due::Returns(id));
                 self.at(self.point.takeover_ms + CUT_OFF_MS, Due::Lease(id));
             }
             Some(_) | None => self.feed(id, input),
@@ -52,6 +54,7 @@ impl World {
             node.alive = false;
         }
         self.note(format!("node {id} crashes"));
+        self.lose_address(id, false);
         if self.point.in_flight == InFlight::Lost {
             self.due.retain(|_, due| !matches!(due, Due::Apply(node, ..) if *node == id));
         }
@@ -67,6 +70,7 @@ impl World {
 
     /// Moves the slots of a live owner. Both nodes are notified after a short delay.
     fn hand_over(&mut self, from: NodeId) {
+        self.lose_address(from, true);
         self.transfer(from, TransferReason::Drain, NOTIFY_DELAY_MS, NOTIFY_DELAY_MS);
     }
 

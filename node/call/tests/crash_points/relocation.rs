@@ -1,0 +1,211 @@
+//! Checks a run in which an owner's address is lost with it, so that the call must move.
+//!
+//! Messages to the lost address are gone for good, so such a run cannot end exactly like its baseline.
+//! The peers' own ledgers must show instead that the call stayed up until one of them hung up, that the
+//! other learned of it, and that the bill agrees.
+
+use std::time::Duration;
+
+use holdline_kit::peer::{Anomaly, Entry, Kind, UaMethod, UaRole};
+use holdline_model::{Cdr, Disposition, EndReason};
+
+use super::party::Party;
+use super::script::Moves;
+use super::world::{START, World};
+
+const ACK: Kind = Kind::Request(UaMethod::Ack);
+const BYE: Kind = Kind::Request(UaMethod::Bye);
+
+/// How soon a peer learns that the other has hung up, if both accept the move.
+const PROMPTLY: Duration = Duration::from_secs(10);
+/// The same otherwise: the BYE times out after 32 s, and the next probes find that out.
+const EVENTUALLY: Duration = Duration::from_secs(100);
+/// The tolerance of the billed duration.
+const BILLING_ERROR: Duration = Duration::from_secs(3);
+/// How long a provisional response may remain uncommitted, apart from the commit itself.
+const LAZY_COMMIT: Duration = Duration::from_millis(550);
+
+/// One call in one peer's ledger. A callee that is dialed again has two.
+struct Dialog<'a> {
+    party: &'a Party,
+    entry: &'a Entry<Duration>,
+}
+
+impl Dialog<'_> {
+    fn is_answered(&self) -> bool {
+        self.entry.final_status() == Some(200)
+    }
+
+    /// Returns whether the 2xx was acknowledged before the dialog ended.
+    fn was_established(&self) -> bool {
+        let acked = self.entry.sent(ACK).filter(|_| self.party.role == UaRole::Caller);
+        let acked = acked.or(self.entry.received(ACK));
+        self.is_answered() && acked.is_some_and(|at| self.ended_at().is_none_or(|end| at < end))
+    }
+
+    fn ended_at(&self) -> Option<Duration> {
+        self.entry.sent(BYE).into_iter().chain(self.entry.received(BYE)).min()
+    }
+
+    fn is_reachable(&self) -> bool {
+        !self.party.is_firewalled()
+    }
+
+    fn has_timed_out(&self, method: UaMethod) -> bool {
+        self.entry.anomalies.contains(&Anomaly::Unanswered(method))
+    }
+
+    /// Returns whether an INVITE was rejected, by either side.
+    fn has_rejection(&self) -> bool {
+        self.entry
+            .events
+            .iter()
+            .any(|it| matches!(it.kind, Kind::Response(300.., UaMethod::Invite)))
+    }
+}
+
+/// Returns the violations of a finished run.
+pub(crate) fn violations(world: &World) -> Vec<String> {
+    let dialogs = world
+        .parties
+        .iter()
+        .flat_map(|party| party.ledger.entries().iter().map(move |entry| Dialog { party, entry }));
+    let dialogs: Vec<Dialog<'_>> = dialogs.collect();
+    // A re-INVITE that was sent to the lost address blocks its dialog until it times out.
+    let is_stuck =
+        dialogs.iter().any(|it| it.has_timed_out(UaMethod::Invite)) || lacks_sdp_answer(world);
+    let mut found = Vec::new();
+    for dialog in dialogs.iter().filter(|it| it.is_reachable()) {
+        let name = &dialog.party.name;
+        let anomalies = dialog.entry.anomalies.iter();
+        let anomalies = anomalies.filter(|it| !is_excused(world, dialog, it, is_stuck));
+        found.extend(anomalies.map(|it| format!("{name}: {it:?}")));
+        if dialog.entry.final_status().is_none_or(|it| it == 200) && !dialog.entry.over {
+            found.push(format!("{name} is left connected or ringing"));
+        }
+    }
+    match world.consensus.cdrs.as_slice() {
+        // The owner crashed before it had admitted the call.
+        [] if dialogs.len() == 1
+            && dialogs[0]
+                .entry
+                .events
+                .iter()
+                .all(|it| it.kind == Kind::Request(UaMethod::Invite)) => {}
+        [cdr] if cdr.disposition == Disposition::Answered => {
+            found.extend(ending_violation(world, &dialogs, cdr, is_stuck));
+        }
+        [_] if dialogs[0].is_answered() => found.push("answered, but not billed".to_owned()),
+        [_] => {}
+        cdrs => found.push(format!("{} CDRs instead of one", cdrs.len())),
+    }
+    found
+}
+
+/// Returns whether the call has failed because an SDP answer was in an ACK to the lost address. If that
+/// was the first ACK, nothing is billed.
+fn lacks_sdp_answer(world: &World) -> bool {
+    let Some(((_, plan), cdr)) = world.script().callers.first().zip(world.consensus.cdrs.first())
+    else {
+        return false;
+    };
+    let has_cause = |reason: EndReason| cdr.cause.text.contains(reason.text());
+    let mut requests = plan.in_dialog.iter().flat_map(|it| it.requests);
+    !world.losses.is_empty()
+        && ((plan.late_offer && has_cause(EndReason::AckTimeout) && cdr.duration_ms == 0)
+            || (requests.any(|it| !it.has_offer) && has_cause(EndReason::ReinviteAckTimeout)))
+}
+
+/// Returns whether both peers accepted the move, and had time to exchange SDP before the call ended.
+pub(crate) fn has_settled(world: &World) -> bool {
+    let settled_at = world.taken_over_at + PROMPTLY;
+    let mut entries = world.parties.iter().flat_map(|party| party.ledger.entries());
+    world.script().moves == Some(Moves::Always)
+        && !lacks_sdp_answer(world)
+        && (world.takeovers == 0 || entries.all(|it| it.sent(BYE).is_none_or(|at| at > settled_at)))
+}
+
+/// Returns whether the switch gave up a relayed re-INVITE, which it then acknowledges as a failure too.
+fn was_told_to_retry(world: &World) -> bool {
+    let mut entries = world.parties.iter().flat_map(|party| party.ledger.entries());
+    entries.any(|it| it.received(Kind::Response(500, UaMethod::Invite)).is_some())
+}
+
+/// Returns whether an anomaly is the unavoidable result of losing an address.
+fn is_excused(world: &World, dialog: &Dialog<'_>, anomaly: &Anomaly, is_stuck: bool) -> bool {
+    let entry = dialog.entry;
+    match anomaly {
+        // These went to the lost address.
+        Anomaly::Unanswered(UaMethod::Invite | UaMethod::Cancel | UaMethod::Bye)
+        | Anomaly::FailureNotAcked => !world.losses.is_empty(),
+        // Responses come from the new address, name it, and may be those of a second INVITE. The
+        // world checks that nothing else differs.
+        Anomaly::WrongSource(_) | Anomaly::Altered(_) => world.takeovers > 0,
+        Anomaly::TagChanged => !world.losses.is_empty() || world.script().callees.len() > 1,
+        // The caller has already given up.
+        Anomaly::Unexpected(Kind::Response(300.., UaMethod::Invite)) => {
+            [UaMethod::Invite, UaMethod::Cancel].into_iter().any(|it| dialog.has_timed_out(it))
+        }
+        // The successor cannot know whether a 2xx went to the lost address.
+        Anomaly::Unexpected(ACK) => !world.losses.is_empty(),
+        Anomaly::Misaddressed(ACK) => {
+            !world.losses.is_empty() && (dialog.has_rejection() || was_told_to_retry(world))
+        }
+        Anomaly::Unexpected(BYE) => !world.losses.is_empty() && !dialog.is_answered(),
+        // The 2xx to our re-INVITE went to the second lost address, after the call had ended.
+        Anomaly::NoAck
+            if world.losses.len() > 1
+                && entry.received(BYE).is_some_and(|at| at <= world.taken_over_at) =>
+        {
+            true
+        }
+        // The successor knows nothing of a re-INVITE or an early dialog that was not committed.
+        Anomaly::NoAck if dialog.was_established() || lacks_sdp_answer(world) => is_stuck,
+        Anomaly::NoAck => entry.events.first().is_some_and(|invite| {
+            let committed_at = invite.at + LAZY_COMMIT + world.commit_delay();
+            world
+                .losses
+                .iter()
+                .any(|at| invite.at - Duration::from_millis(5) <= *at && *at < committed_at)
+        }),
+        _ => false,
+    }
+}
+
+/// Checks who ended an answered call, how soon the other peer learned of it, and the bill.
+fn ending_violation(
+    world: &World,
+    dialogs: &[Dialog<'_>],
+    cdr: &Cdr,
+    is_stuck: bool,
+) -> Option<String> {
+    let since_start = |at: u64| Duration::from_millis(at - START);
+    let answered_at = since_start(cdr.answered_at?.0);
+    let billed_until = answered_at + Duration::from_millis(cdr.duration_ms);
+    let ends: Vec<_> = dialogs.iter().filter(|it| it.was_established()).collect();
+    let outage = world.takeover_delay() * world.takeovers;
+    let last_loss = world.losses.last().copied().unwrap_or_default();
+    if world.script().moves == Some(Moves::Never) && world.has_lost_address() {
+        let is_late = billed_until > last_loss.max(answered_at) + outage + BILLING_ERROR;
+        return is_late
+            .then(|| format!("billed until {billed_until:?}, although both ends were gone"));
+    }
+    // A party that is replaced leaves early, but two must stay.
+    let hung_up_at = ends.iter().filter_map(|it| it.entry.sent(BYE)).min();
+    let stayed = |at| ends.iter().filter(|it| it.ended_at().is_none_or(|end| end >= at)).count();
+    let Some(hung_up_at) = hung_up_at.filter(|at| stayed(*at) >= ends.len().min(2)) else {
+        // The 2xx may never have reached a caller behind a firewall.
+        let is_dropped = ends.len() > 1 && !lacks_sdp_answer(world);
+        return is_dropped.then(|| format!("the switch ended the call: {:?}", cdr.cause));
+    };
+    let is_prompt = world.script().moves == Some(Moves::Always) && !is_stuck;
+    let deadline =
+        hung_up_at.max(world.taken_over_at) + if is_prompt { PROMPTLY } else { EVENTUALLY };
+    let mut reachable = ends.iter().filter(|it| it.is_reachable());
+    if let Some(late) = reachable.find(|it| it.ended_at().is_none_or(|at| at > deadline)) {
+        let (name, at) = (&late.party.name, late.ended_at());
+        return Some(format!("{name} got the BYE of {hung_up_at:?} at {at:?}"));
+    }
+    (is_prompt && billed_until.abs_diff(hung_up_at) > BILLING_ERROR + outage)
+        .then(|| format!("billed until {billed_until:?} instead of {hung_up_at:?}"))
+}
