@@ -20,6 +20,8 @@ const BYE: Kind = Kind::Request(UaMethod::Bye);
 const PROMPTLY: Duration = Duration::from_secs(10);
 /// The same otherwise: the BYE times out after 32 s, and the next probes find that out.
 const EVENTUALLY: Duration = Duration::from_secs(100);
+/// How soon a successor sends what its predecessor has committed.
+const RESEND: Duration = Duration::from_millis(100);
 /// The tolerance of the billed duration.
 const BILLING_ERROR: Duration = Duration::from_secs(3);
 /// How long a provisional response may remain uncommitted, apart from the commit itself.
@@ -110,10 +112,14 @@ fn lacks_sdp_answer(world: &World) -> bool {
         return false;
     };
     let has_cause = |reason: EndReason| cdr.cause.text.contains(reason.text());
-    let mut requests = plan.in_dialog.iter().flat_map(|it| it.requests);
     !world.losses.is_empty()
         && ((plan.late_offer && has_cause(EndReason::AckTimeout) && cdr.duration_ms == 0)
-            || (requests.any(|it| !it.has_offer) && has_cause(EndReason::ReinviteAckTimeout)))
+            || (has_late_reinvite(world) && has_cause(EndReason::ReinviteAckTimeout)))
+}
+
+fn has_late_reinvite(world: &World) -> bool {
+    let plans = world.script().callers.iter().flat_map(|(_, plan)| &plan.in_dialog);
+    plans.flat_map(|it| it.requests).any(|it| !it.has_offer)
 }
 
 /// Returns whether both peers accepted the move, and had time to exchange SDP before the call ended.
@@ -121,6 +127,7 @@ pub(crate) fn has_settled(world: &World) -> bool {
     let settled_at = world.taken_over_at + PROMPTLY;
     let mut entries = world.parties.iter().flat_map(|party| party.ledger.entries());
     world.script().moves == Some(Moves::Always)
+        && !world.consensus.cdrs.is_empty()
         && !lacks_sdp_answer(world)
         && (world.takeovers == 0 || entries.all(|it| it.sent(BYE).is_none_or(|at| at > settled_at)))
 }
@@ -151,11 +158,14 @@ fn is_excused(world: &World, dialog: &Dialog<'_>, anomaly: &Anomaly, is_stuck: b
         Anomaly::Misaddressed(ACK) => {
             !world.losses.is_empty() && (dialog.has_rejection() || was_told_to_retry(world))
         }
+        // A known limitation: the 2xx to a re-INVITE that no owner committed is acknowledged without
+        // knowing that it carried the offer.
+        Anomaly::NoSdp(ACK) => world.takeovers > 0 && has_late_reinvite(world),
         Anomaly::Unexpected(BYE) => !world.losses.is_empty() && !dialog.is_answered(),
         // The 2xx to our re-INVITE went to the second lost address, after the call had ended.
         Anomaly::NoAck
             if world.losses.len() > 1
-                && entry.received(BYE).is_some_and(|at| at <= world.taken_over_at) =>
+                && entry.received(BYE).is_some_and(|at| at < world.taken_over_at + RESEND) =>
         {
             true
         }

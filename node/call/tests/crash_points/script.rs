@@ -481,6 +481,8 @@ scripts! {
     RELOCATIONS in [address_lost, two_addresses_lost];
     move_caller_hangs_up: moving(call(hangs_up(20_000), &[RINGS_LONG])),
     move_callee_hangs_up: moving(call(waits(), &[CalleeScript { hang_up: When::ms(20_000), ..RINGS_LONG }])),
+    // The BYE is sent while the address is lost, or while the call is being moved.
+    move_hang_up_at_once: moving(call(hangs_up(600), &[RINGS_LONG])),
     move_late_offer: moving(call(CallerPlan { late_offer: true, ..hangs_up(20_000) }, &[RINGS_LONG])),
     move_busy: moving(call(waits(), &[responds(486, 1_500)])),
     move_cancel: race(moving(call(cancels(1_000), &[RINGS]))),
@@ -493,6 +495,8 @@ scripts! {
         hangs_up(50_000),
         &[CalleeScript { in_dialog: Some(InDialog { requests: &[LATER_HOLD], ..ACCEPTS }), ..RINGS_LONG }],
     )),
+    move_reinvite_late_offer: moving(call(sends(&[LATE_HOLD], 50_000), &[RINGS_LONG])),
+    move_replace: connects([0, 2], moving(replaced(Side::Callee, call(hangs_up(20_000), &[RINGS_LONG; 2])))),
     move_changes_sdp: moving(call(
         CallerPlan { in_dialog: Some(NEW_PORT), ..hangs_up(20_000) },
         &[CalleeScript { in_dialog: Some(NEW_PORT), ..RINGS_LONG }],

@@ -47,7 +47,11 @@ impl LegRecord {
         let Some(dialog) = &mut self.dialog else { return };
         (dialog.flow, self.relocation) = (change.flow, change.state);
         if let Some(session) = &mut self.session {
-            session.offer = None;
+            // The peer may have accepted it, and must not be sent an older version (RFC 3264 section 8).
+            if let Some(offer) = session.offer.take() {
+                self.sdp.owns_origin |= offer.sdp != self.sdp.local;
+                self.sdp.local = offer.sdp;
+            }
             session.offers = if change.state.has_failed() { limits::MAX_OFFERS } else { 0 };
         }
     }
