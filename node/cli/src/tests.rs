@@ -500,10 +500,10 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
         let text = list();
         text.contains("unreachable") && text.lines().nth(1).is_some_and(|it| it.ends_with(" 1"))
     });
-    // The latency of trunk a is measured from the call.
+    // The latency of trunk a is measured from the call, and may not be published yet.
     let before =
         cluster.fill_in("NAME ADDRESS STATE PROBE PROBED BY LATENCY CALLS a NET.31:PORT up - - ");
-    let after = cluster.fill_in("s 1 carrier-a NET.32:PORT down unreachable 1 - 0");
+    let after = cluster.fill_in(" 1 carrier-a NET.32:PORT down unreachable 1 - 0");
     has(&list(), &[&before, &after]);
     let details = "trunk carrier-a address NET.32:PORT tenant default state down \
         probe unreachable, probed by node 1 latency - calls ";

@@ -12,6 +12,7 @@ use holdline_api::ListenerView;
 use serde::Serialize;
 
 use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -20,15 +21,15 @@ pub(crate) struct DnsArgs {
     /// Domain under which the records are published, such as sip.example.com
     #[arg(value_parser = domain)]
     domain: String,
-    /// Time to live of the records, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
-    ttl: u32,
+    /// Time to live of the records
+    #[arg(long, value_name = "DURATION", default_value = "5min", value_parser = human::lifetime)]
+    ttl: u64,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 struct Record {
     name: String,
-    ttl: u32,
+    ttl: u64,
     #[serde(rename = "type")]
     kind: &'static str,
     data: String,
