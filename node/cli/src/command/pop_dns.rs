@@ -22,7 +22,7 @@ pub(crate) struct DnsArgs {
     #[arg(value_parser = domain)]
     domain: String,
     /// Time to live of the records
-    #[arg(long, value_name = "DURATION", default_value = "5min", value_parser = human::lifetime)]
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = human::seconds)]
     ttl: u64,
 }
 
