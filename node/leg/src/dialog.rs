@@ -110,12 +110,25 @@ pub fn request_flow(
     if is_translated || is_connected || !reach.allows(next, flow) { flow } else { flow.to(next) }
 }
 
+/// Returns the flow for a new connection to a peer that opened the dialog's connection itself: to the
+/// same host, at the port of the next hop.
+pub fn listening_flow(dialog: &Dialog, names: &dyn Names) -> Flow {
+    let Dialog { route_set, remote_target, flow, .. } = dialog;
+    let resolved = located(route_set, remote_target, *flow, names).map(|next| next.port());
+    let port = resolved.or_else(|| next_hop_uri(route_set, remote_target)?.port);
+    flow.to(SocketAddr::new(flow.peer.ip(), port.unwrap_or(flow.transport.default_port())))
+}
+
+fn next_hop_uri<'a>(route_set: &'a [String], remote_target: &'a str) -> Option<Uri<'a>> {
+    match route_set.first() {
+        Some(route) => route_uri(route),
+        None => Uri::parse(remote_target).ok(),
+    }
+}
+
 /// Returns the next hop if it is an IP address.
 fn next_hop(route_set: &[String], remote_target: &str, flow: Flow) -> Option<SocketAddr> {
-    let uri = match route_set.first() {
-        Some(route) => route_uri(route)?,
-        None => Uri::parse(remote_target).ok()?,
-    };
+    let uri = next_hop_uri(route_set, remote_target)?;
     Some(SocketAddr::new(uri.host_ip()?, uri.port.unwrap_or(flow.transport.default_port())))
 }
 
@@ -158,10 +171,7 @@ fn lookup(
     if matches!(transport, Transport::Ws | Transport::Wss) {
         return None;
     }
-    let uri = match route_set.first() {
-        Some(route) => route_uri(route)?,
-        None => Uri::parse(remote_target).ok()?,
-    };
+    let uri = next_hop_uri(route_set, remote_target)?;
     let lookup = LocateRequest::of(&uri)?;
     let is_name = lookup.ip().is_none() && lookup.is_resolvable();
     // The leg keeps its transport, so that an open connection is reused.

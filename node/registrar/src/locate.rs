@@ -63,6 +63,24 @@ impl Registrar {
         }
     }
 
+    /// Returns the flows on which a device of the user at `uri` is registered now, the newest last.
+    /// The device had this contact and was reached over `flow`. If the contact is unknown, it is the
+    /// user's only device at that host.
+    #[must_use]
+    pub fn flows_of(&self, now: Millis, uri: &str, contact: &str, flow: Flow) -> Vec<Flow> {
+        let location = self.local_aor(uri).and_then(|aor| self.directory.location(&aor).ok()?);
+        let Some(location) = location else { return Vec::new() };
+        let mut device: Vec<_> = location.device_of(contact).collect();
+        if device.is_empty() {
+            device.extend(location.live(now).filter(|it| it.flow.peer.ip() == flow.peer.ip()));
+            if device.len() > 1 {
+                return Vec::new();
+            }
+        }
+        device.retain(|it| it.until > now && it.path.is_empty());
+        device.iter().map(|it| it.flow).filter(|it| it.transport == flow.transport).collect()
+    }
+
     /// Returns the target for a binding.
     ///
     /// A trusted Path is used if present. Otherwise the Contact is used if it names the REGISTER's

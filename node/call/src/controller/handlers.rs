@@ -604,6 +604,10 @@ impl Handlers {
         match (commit.moving.contains(&Some(leg)), status) {
             (true, ..300) => relocated(cx, leg, Relocation::Moved),
             (true, 300..=480 | 482..) => self.relocator.on_failure(cx, leg, status),
+            // The caller gave up before the answer, and its CANCEL went to the lost address.
+            (true, _) if leg == LegId::Inbound && self.bridge.on_ack_missing(cx) => {
+                cx.push(CallEvent::AckMissing(leg, Served::Invite));
+            }
             _ => self.join.on_failure(cx, leg, status),
         }
         let is_joined = |id: &LegId| !commit.acked.contains(&Some(*id)) && status < 300;
@@ -620,6 +624,7 @@ impl Handlers {
     fn on_relocated(&mut self, cx: &mut Scope<'_>, &Relocated { leg, state, .. }: &Relocated) {
         let record = cx.record;
         self.relocator.on_relocated(record, leg);
+        self.liveness.resume(cx);
         if !state.has_failed() {
             return relocation::settle_invites(cx, leg);
         }

@@ -122,6 +122,15 @@ impl Liveness {
         }
     }
 
+    /// Schedules the probes that a step of a move has interrupted or made necessary.
+    pub(super) fn resume(&mut self, cx: &Scope<'_>) {
+        for side in Side::BOTH {
+            if self.watch(side).is_some_and(|it| it.probe_at.is_none()) {
+                self.schedule_next(cx, side);
+            }
+        }
+    }
+
     /// Stops all probes.
     pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
         Side::BOTH.into_iter().for_each(|side| self.unwatch(cx, side));

@@ -7,13 +7,13 @@
 //! Invariant: a peer that rejects or ignores the re-INVITE does not end the call. Only a 481 does,
 //! or silence on both ends.
 
-use holdline_leg::dialog::request_flow;
+use holdline_leg::dialog::{listening_flow, request_flow};
 use holdline_leg::{RequestKind, Served};
 use holdline_model::{
     CallChange, CallRecord, CancelCause, Flow, LegId, LegRecord, Millis, Offer, Phase, Relocated,
     Relocation, Side, Target, Transport, limits,
 };
-use holdline_sip::message::{Message, Uri};
+use holdline_sip::message::{Identity, Message, Uri};
 
 use super::bridge::Bridge;
 use super::scope::{Scope, is_bridging};
@@ -23,7 +23,12 @@ use super::{dialer, join, reinvite};
 /// WebSocket can be reached only after it has reconnected. A trunk is tried for one such period.
 const USER_PERIODS: u64 = 4;
 
-/// The unreplicated state of moving both ends. It exists only while one of them moves.
+/// How many other flows are tried for a silent peer. The limit keeps a device from delaying the
+/// verification of its call, and so its bill, by registering again and again.
+const MAX_DETOURS: u8 = 4;
+
+/// The unreplicated state of moving both ends. It exists only while one of them moves or is
+/// unreachable.
 #[derive(Debug, Default)]
 pub(super) struct Relocator(Option<Box<[Move; 2]>>);
 
@@ -38,6 +43,10 @@ struct Move {
     retry_at: Option<Millis>,
     /// The peer has responded with a failure.
     is_rejected: bool,
+    /// When to look for another flow to a silent peer.
+    search_at: Option<Millis>,
+    /// How many other flows have been tried.
+    detours: u8,
     /// When the leg next needs attention.
     wake_at: Option<Millis>,
 }
@@ -53,7 +62,9 @@ impl Relocator {
         if record.is_dialing() && redial(cx) {
             return true;
         }
-        let ends = record.ends.map(|end| record.leg(end?).filter(|leg| is_moving(cx, leg.id)));
+        let is_open =
+            |leg: &&LegRecord| is_moving(cx, leg.id) || leg.relocation == Relocation::Unreachable;
+        let ends = record.ends.map(|end| record.leg(end?).filter(is_open));
         if record.answer.is_none() || ends.iter().all(Option::is_none) {
             self.0 = None;
             return false;
@@ -63,7 +74,11 @@ impl Relocator {
             state.wake_at = None;
             match leg {
                 Some(leg) if is_at_lost_address(cx, leg.id) => state.leave(cx, bridge, leg),
-                Some(leg) => state.announce(cx, bridge, leg),
+                Some(leg) => {
+                    state.search(cx, leg)
+                        || (leg.relocation == Relocation::Pending
+                            && state.announce(cx, bridge, leg))
+                }
                 None => false,
             }
         })
@@ -72,7 +87,7 @@ impl Relocator {
     /// Starts afresh with a leg whose new flow or outcome is committed.
     pub(super) fn on_relocated(&mut self, record: &CallRecord, leg: LegId) {
         if let Some(state) = self.state(record, leg) {
-            *state = Move::default();
+            *state = Move { detours: state.detours, ..Move::default() };
         }
     }
 
@@ -96,9 +111,8 @@ impl Relocator {
 impl Move {
     /// Proposes a new local address when it is the leg's turn.
     fn leave(&mut self, cx: &mut Scope<'_>, bridge: &Bridge, leg: &LegRecord) -> bool {
-        let (env, view) = (cx.env, cx.view(leg.id));
-        let Some(flow) = view.dialog().map(|it| it.flow).filter(|_| env.addresses.home.is_some())
-        else {
+        let env = cx.env;
+        let Some(flow) = flow_to_peer(cx, leg.id).filter(|_| env.addresses.home.is_some()) else {
             return false;
         };
         // At an address that still works, a transaction is left to complete.
@@ -106,14 +120,38 @@ impl Move {
         if is_busy && !env.addresses.is_dead(flow.local) {
             return false;
         }
-        let turn = *self.turn.get_or_insert_with(|| env.reserve_relocation(cx.now, view.trunk()));
-        if !self.has_come(cx, turn) {
+        if !self.has_turn(cx, leg.id) {
             return false;
         }
         match env.addresses.moved(&env.listeners, flow) {
             Some(flow) => propose(cx, leg.id, flow, Relocation::Pending),
             None => propose(cx, leg.id, flow, Relocation::Unreachable),
         }
+        true
+    }
+
+    /// Looks for another flow to a silent peer every T2, and proposes it.
+    fn search(&mut self, cx: &mut Scope<'_>, leg: &LegRecord) -> bool {
+        if self.is_rejected || self.detours >= MAX_DETOURS {
+            return false;
+        }
+        let next = cx.now.plus_ms(cx.env.options.timers.t2_ms().into());
+        let at = *self.search_at.get_or_insert(next);
+        if !self.has_come(cx, at) {
+            return false;
+        }
+        let has_responded = leg.offer().zip(cx.state(leg.id)).is_some_and(|(offer, state)| {
+            state.is_proceeding(RequestKind::Own(offer.request.cseq)) == Some(true)
+        });
+        let Some(flow) = other_flow(cx, leg.id).filter(|_| !has_responded) else {
+            (self.search_at, self.wake_at) = (Some(next), Some(next));
+            return false;
+        };
+        if !self.has_turn(cx, leg.id) {
+            return false;
+        }
+        self.detours += 1;
+        propose(cx, leg.id, flow, Relocation::Pending);
         true
     }
 
@@ -167,6 +205,13 @@ impl Move {
         true
     }
 
+    /// Returns whether the leg's turn among those of its trunk has come.
+    fn has_turn(&mut self, cx: &Scope<'_>, leg: LegId) -> bool {
+        let reserve = || cx.env.reserve_relocation(cx.now, cx.view(leg).trunk());
+        let turn = *self.turn.get_or_insert_with(reserve);
+        self.has_come(cx, turn)
+    }
+
     /// Returns whether a time has come. If not, the leg is woken then.
     fn has_come(&mut self, cx: &Scope<'_>, at: Millis) -> bool {
         if at > cx.now {
@@ -178,6 +223,40 @@ impl Move {
 
 fn propose(cx: &mut Scope<'_>, leg: LegId, flow: Flow, state: Relocation) {
     cx.propose(CallChange::Relocated(Box::new(Relocated { leg, flow, state })), None);
+}
+
+/// Returns a leg's flow with an address at which its peer can be reached from elsewhere. That is not
+/// the source port of a connection that a trunk has opened.
+fn flow_to_peer(cx: &Scope<'_>, leg: LegId) -> Option<Flow> {
+    let view = cx.view(leg);
+    let dialog = view.dialog()?;
+    let is_accepted = leg == LegId::Inbound
+        && matches!(dialog.flow.transport, Transport::Tcp | Transport::Tls)
+        && dialog.flow.peer.ip() == view.invite_flow().peer.ip()
+        && view.trunk().as_str() != Target::USERS;
+    Some(if is_accepted { listening_flow(dialog, &*cx.env.names) } else { dialog.flow })
+}
+
+/// Returns a flow that is more likely to reach a silent peer than the leg's own. A NAT admits only the
+/// flow on which its device has registered, and a firewall may know only the leg's first address.
+fn other_flow(cx: &Scope<'_>, leg: LegId) -> Option<Flow> {
+    let (view, lost) = (cx.view(leg), &cx.env.addresses.lost);
+    let dialog = view.dialog()?;
+    let is_device = view.trunk().as_str() == Target::USERS && dialog.route_set.is_empty();
+    let mut flows = match Identity::parse(dialog.remote.as_bytes()) {
+        Ok(user) if is_device => {
+            let contact = view.target.map_or(&dialog.remote_target, |target| &target.uri);
+            cx.users.flows_of(cx.now, user.uri, contact, dialog.flow)
+        }
+        Ok(_) | Err(_) => Vec::new(),
+    };
+    if flows.is_empty() {
+        let Flow { transport, peer, .. } = dialog.flow;
+        let first = cx.env.listeners.address_for(view.invite_flow().local, transport, peer);
+        flows.extend(first.map(|local| Flow { local, ..dialog.flow }));
+    }
+    flows.retain(|flow| !lost.contains(&flow.local));
+    flows.last().copied().filter(|_| !flows.contains(&dialog.flow))
 }
 
 /// Returns whether a relayed request awaits its response.

@@ -1,15 +1,17 @@
 //! Moving calls away from a lost address.
 
 use std::net::SocketAddr;
-use std::num::NonZeroU32;
+use std::num::{NonZeroU16, NonZeroU32};
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdline_call::{Addresses, Input};
 use holdline_model::{Flow, LegId, Relocation, Transport};
-use holdline_routing::Routing;
+use holdline_routing::{DialogKeepalive, Routing};
 use holdline_sip::message::Message;
 
 use super::driver::*;
+use super::registrar_world::{self, CARRIER, addr, aor, from_carrier};
 
 const FORGER: &str = "198.51.100.66:5060";
 const LEGS: [LegId; 2] = [LegId::Inbound, LegId::Outbound(0)];
@@ -243,4 +245,116 @@ fn a_request_that_cannot_be_delivered_gets_a_retryable_error_and_the_call_stays(
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
     world.pass(100_000);
     assert!(world.state.cdrs.is_empty());
+}
+
+#[test]
+fn a_silent_leg_returns_to_its_first_address_once_that_is_back() {
+    // Before and after the re-INVITE is given up.
+    for away_ms in [2_000, 40_000] {
+        let mut world = World::new();
+        let [_, to_callee] = moving(&mut world);
+        respond(&mut world, 1, &to_callee, 200, SDP);
+        world.pass(away_ms);
+        let home = Some(second_address());
+        world.input(Input::Addresses(Arc::new(Addresses { home, ..Addresses::default() })));
+        world.pass(4_000);
+        let is_back = |it: &Sent| it.summary() == "INVITE > caller" && it.flow.local == switch();
+        let invite = world.sent().into_iter().find(is_back).expect("a re-INVITE");
+        world.respond(&invite, 200, SDP);
+        assert_eq!(states(&world), [Relocation::Moved; 2]);
+        assert_eq!(world.dialogs().map(|it| it.flow.local), [switch(), second_address()]);
+    }
+}
+
+#[test]
+fn a_phone_behind_a_nat_is_moved_when_it_registers_again() {
+    let mut world = registrar_world::World::new();
+    let [phone, other, mapped] =
+        ["203.0.113.5:1000", "203.0.113.5:2000", "203.0.113.5:3000"].map(addr);
+    world.state.bind(aor("bob"), switch(), &[(phone, 1_000), (other, 500)]);
+    let world: &mut World = &mut world;
+    world.receive(addr(CARRIER), from_carrier("INVITE", "bob", "1"));
+    let invite = world.sent().pop().unwrap();
+    world.respond(&invite, 200, SDP);
+    let ok = world.sent().remove(0).message();
+    let ack = from_carrier("ACK", "bob", "1")
+        .replace("To: <sip:bob@example.com>", &format!("To: {}", values(&ok, "To")[0]));
+    world.receive(addr(CARRIER), ack);
+    lose_address(world, false);
+    let mut register = |index: usize, flow: Flow| {
+        world.state.locations.get_mut(&aor("bob")).unwrap().bindings[index].flow = flow;
+        world.in_service();
+        world.pass(4_000);
+        let sent = world.sent();
+        sent.iter().any(|it| it.flow == flow && it.summary().starts_with("INVITE"))
+    };
+    assert!(!register(1, Flow::udp(second_address(), other)), "that is another device");
+    assert!(register(0, Flow::udp(second_address(), mapped)));
+}
+
+#[test]
+fn a_trunk_that_called_over_tcp_is_reconnected_at_its_listening_port() {
+    for (route, port) in [("pbx.example.com:5070", 5070), ("pbx.example.com", 5060)] {
+        let mut world = World::new();
+        let source = SocketAddr::new(caller().ip(), 49_152);
+        let flow = Flow { transport: Transport::Tcp, ..Flow::udp(switch(), source) };
+        world.receive_over(flow, invite("1").replace("192.0.2.10;lr", &format!("{route};lr")));
+        let ours = world.sent().pop().unwrap().message();
+        world.receive(target(0), response(&ours, 200, SDP));
+        let ok = world.sent().remove(0).message();
+        world.receive_over(flow, request_from_caller("ACK", 1, &ok, ""));
+        lose_address(&mut world, false);
+        let sent = world.sent().remove(0);
+        assert_eq!(sent.to, SocketAddr::new(caller().ip(), port));
+    }
+}
+
+#[test]
+fn a_keepalive_continues_after_a_move_has_interrupted_its_probe() {
+    let mut world = World::new();
+    let alive = DialogKeepalive { interval: Duration::from_secs(60), failures: NonZeroU16::MIN };
+    world.engine.set_routing(super::keepalive::routing_with_keepalive(alive));
+    world.up();
+    world.pass(60_000);
+    world.expect(["OPTIONS > target0"]);
+    lose_address(&mut world, false);
+    for (side, invite) in world.expect(["INVITE > caller", "INVITE > target0"]).iter().enumerate() {
+        respond(&mut world, side, &invite.message(), 200, SDP);
+    }
+    world.pass(60_000);
+    world.expect_sent("OPTIONS > target0");
+}
+
+#[test]
+fn after_an_outage_both_sides_of_a_call_that_cannot_be_moved_are_probed() {
+    let mut world = World::new();
+    world.up();
+    world.skip(60_000);
+    world.in_service();
+    lose_address(&mut world, false);
+    for _ in 0..100 {
+        for sent in world.sent().iter().filter(|it| it.to == target(0)) {
+            if !sent.summary().starts_with("ACK") {
+                respond(&mut world, 1, &sent.message(), 200, SDP);
+            }
+        }
+        world.pass(1_000);
+    }
+    assert_eq!(states(&world), [Relocation::Unreachable, Relocation::Moved]);
+    world.pass(200_000);
+    world.cdr();
+}
+
+#[test]
+fn a_caller_that_gave_up_while_ringing_is_not_billed_for_the_second_call() {
+    let mut world = World::new();
+    world.ringing();
+    lose_address(&mut world, false);
+    let again = world.expect_sent("INVITE > target0").message();
+    respond(&mut world, 1, &again, 200, SDP);
+    world.pass(1_000);
+    let invite = world.expect_sent("INVITE > caller").message();
+    respond(&mut world, 0, &invite, 481, "");
+    world.expect_sent("BYE > target0");
+    assert_eq!(world.cdr().duration_ms, 0);
 }
