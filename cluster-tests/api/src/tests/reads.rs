@@ -18,8 +18,9 @@ async fn probes_report_failed_checks() {
         verbose.starts_with("[+] formed: ok\n[+] leader: ok\n") && verbose.ends_with("\nready\n")
     );
     let ill = TestCluster::without_quorum();
+    // A node stays ready for a moment, in case the cause is an election.
+    eventually(async || get(&ill, "/readyz").await, |it| it.status == 503).await;
     let response = get(&ill, "/readyz").await;
-    assert_eq!(response.status, 503);
     assert!(response.problem().detail.contains("no lease is held"), "{}", response.body);
     let verbose = get(&ill, "/readyz?verbose").await;
     assert_eq!(verbose.status, 503);
