@@ -9,6 +9,7 @@ use std::sync::Arc;
 use holdline_apply::testing::MapState;
 use holdline_apply::{Action, LogPosition, apply};
 use holdline_call::{Directory, Input, Unreadable};
+use holdline_model::limit::{Borrow, ClassConfig, LimitAction, Match, Rate, Tokens};
 use holdline_model::{
     Aor, Binding, CallId, CallRecord, ClusterId, Command, Flow, FormCluster, IdentifierKey,
     Incarnation, LocationRecord, Millis, NodeId, NodeRole, NodeUp, PutUser, Reply, SlotId,
@@ -210,5 +211,27 @@ impl Directory for View {
 
     fn identifier_key(&self) -> Option<IdentifierKey> {
         Some(self.1)
+    }
+}
+
+/// Returns a limit class that allows 1 CPS with a burst of 1, and rejects the rest.
+#[must_use]
+pub fn one_cps_class() -> ClassConfig {
+    ClassConfig {
+        name: "all".into(),
+        parent: None,
+        matches: Match::default(),
+        assured: Rate::per_second(1),
+        burst: Tokens::ONE,
+        ceiling: None,
+        ceiling_burst: None,
+        debt: Tokens(0),
+        borrow: Borrow::Parent,
+        priority: 0,
+        weight: 1,
+        action: LimitAction::Reject,
+        status: None,
+        max_wait_ms: 0,
+        mark: None,
     }
 }

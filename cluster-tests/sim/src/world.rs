@@ -403,7 +403,7 @@ impl World {
         host.spawn(async move {
             // Both requests may fail without quorum, which the run tolerates.
             let _result = started.api.set_draining(id, draining).await;
-            let _result = crate::access::audit_drain(&*started.api, id, draining).await;
+            let _result = crate::access::audit_drain(&started.api, id, draining).await;
         });
     }
 

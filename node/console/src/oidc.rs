@@ -99,7 +99,7 @@ pub(crate) async fn sign_out(
 ) -> Result<StatusCode, Problem> {
     let authorization = client.authorization.to_str().unwrap_or_default();
     let sessions =
-        Sessions { api: &*client.console.options.cluster, connection: &client.connection };
+        Sessions { api: &client.console.options.cluster, connection: &client.connection };
     sessions.close(authorization.rsplit(' ').next().unwrap_or_default()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

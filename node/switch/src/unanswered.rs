@@ -164,7 +164,7 @@ mod tests {
         let read = call_ended.plus_ms(5_000);
         requests.track(read, flow(Transport::Tcp), &message("INVITE sip:h SIP/2.0", "INVITE"));
         let moments = (0..400).map(|tenths| read.plus_ms(tenths * 100));
-        let last = moments.filter(|at| !requests.due(*at).is_empty()).last().unwrap();
+        let last = moments.filter(|at| !requests.due(*at).is_empty()).max().unwrap();
         assert!(last.since(call_ended) < holdline_model::limits::TOMBSTONE_MS, "{last:?}");
         assert!(requests.is_empty());
     }

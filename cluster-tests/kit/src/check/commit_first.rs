@@ -188,12 +188,12 @@ fn record(call: &mut Committed, change: &CallChange) {
         CallChange::Admit(admit) => {
             call.caller_call_id.clone_from(&admit.call_id);
             call.cseq = admit.cseq;
-            call.late_offer = admit.invite.ends_with(b"\r\n\r\n");
+            call.late_offer = has_no_body(&admit.invite);
             call.targets.clone_from(&admit.targets);
         }
         CallChange::Dial(dial) => {
             call.start_party(&dial.targets);
-            call.late_offer = dial.invite.ends_with(b"\r\n\r\n");
+            call.late_offer = has_no_body(&dial.invite);
             (call.canceled, call.declined, call.has_joined) = (false, false, false);
         }
         CallChange::Redial(targets) => {
@@ -244,8 +244,7 @@ fn record(call: &mut Committed, change: &CallChange) {
             let exchange = it.reinvite.exchange;
             call.reinvited.push((exchange, it.status));
             call.late_reinvites.remove(&exchange.from);
-            call.late_reinvites
-                .extend(it.reinvite.request.ends_with(b"\r\n\r\n").then_some(exchange.from));
+            call.late_reinvites.extend(has_no_body(&it.reinvite.request).then_some(exchange.from));
         }
         CallChange::ReinviteAcked { from, .. } => _ = call.late_reinvites.remove(from),
         CallChange::Updated(it) => call.updated.push(it.exchange),
@@ -255,6 +254,10 @@ fn record(call: &mut Committed, change: &CallChange) {
         | CallChange::CseqAdvanced(_)
         | CallChange::Verified(_) => {}
     }
+}
+
+fn has_no_body(message: &[u8]) -> bool {
+    message.ends_with(b"\r\n\r\n")
 }
 
 fn missing_for_response(

@@ -48,7 +48,7 @@ pub(crate) async fn list(
     let _best_effort = tokio::time::timeout(auth::CATCH_UP, caught_up).await;
     let mut items = Vec::new();
     for _ in 0..CHUNKS {
-        let entries = chunk(&*options.api, &query, cursor).await?;
+        let entries = chunk(&options.api, &query, cursor).await?;
         let is_last = entries.len() < CHUNK;
         for entry in entries {
             if items.len() == limit {

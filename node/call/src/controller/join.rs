@@ -127,9 +127,9 @@ pub(super) fn replace(cx: &mut Scope<'_>, party: Dial) {
 /// Proposes dialing a party, under the next party number and within the limit of targets.
 fn dial(cx: &mut Scope<'_>, mut party: Dial) {
     let record = cx.record;
-    let number = record.targets.iter().map(|target| target.party.saturating_add(1)).max();
-    party.targets.truncate(limits::MAX_TARGETS.saturating_sub(record.round().end.into()));
-    party.targets.iter_mut().for_each(|target| target.party = number.unwrap_or_default());
+    let number = record.next_party();
+    party.targets.truncate(record.spare_targets());
+    party.targets.iter_mut().for_each(|target| target.party = number);
     if !party.targets.is_empty() {
         return cx.propose(CallChange::Dial(Box::new(party)), None);
     }

@@ -11,7 +11,7 @@ use holdline_leg::dialog::{listening_flow, request_flow};
 use holdline_leg::{RequestKind, Served};
 use holdline_model::{
     CallChange, CallRecord, CancelCause, Flow, LegId, LegRecord, Millis, Offer, Phase, Relocated,
-    Relocation, Side, Target, Transport, limits,
+    Relocation, Side, Target, Transport,
 };
 use holdline_sip::message::{Identity, Message, Uri};
 
@@ -25,7 +25,7 @@ const USER_PERIODS: u64 = 4;
 
 /// How many other flows are tried for a silent peer. The limit keeps a device from delaying the
 /// verification of its call, and so its bill, by registering again and again.
-const MAX_DETOURS: u8 = 4;
+const MAX_FLOWS_TRIED: u8 = 4;
 
 /// The unreplicated state of moving both ends. It exists only while one of them moves or is
 /// unreachable.
@@ -46,7 +46,7 @@ struct Move {
     /// When to look for another flow to a silent peer.
     search_at: Option<Millis>,
     /// How many other flows have been tried.
-    detours: u8,
+    flows_tried: u8,
     /// When the leg next needs attention.
     wake_at: Option<Millis>,
 }
@@ -87,7 +87,7 @@ impl Relocator {
     /// Starts afresh with a leg whose new flow or outcome is committed.
     pub(super) fn on_relocated(&mut self, record: &CallRecord, leg: LegId) {
         if let Some(state) = self.state(record, leg) {
-            *state = Move { detours: state.detours, ..Move::default() };
+            *state = Move { flows_tried: state.flows_tried, ..Move::default() };
         }
     }
 
@@ -132,7 +132,7 @@ impl Move {
 
     /// Looks for another flow to a silent peer every T2, and proposes it.
     fn search(&mut self, cx: &mut Scope<'_>, leg: &LegRecord) -> bool {
-        if self.is_rejected || self.detours >= MAX_DETOURS {
+        if self.is_rejected || self.flows_tried >= MAX_FLOWS_TRIED {
             return false;
         }
         let next = cx.now.plus_ms(cx.env.options.timers.t2_ms().into());
@@ -150,7 +150,7 @@ impl Move {
         if !self.has_turn(cx, leg.id) {
             return false;
         }
-        self.detours += 1;
+        self.flows_tried += 1;
         propose(cx, leg.id, flow, Relocation::Pending);
         true
     }
@@ -302,8 +302,9 @@ pub(super) fn follow_peer(cx: &mut Scope<'_>, leg: LegId, came: Flow) {
     };
     let reach = cx.view(leg).reach(cx.env.hosts());
     let flow = request_flow(&dialog.route_set, &dialog.remote_target, came, reach);
-    let is_news = flow != dialog.flow || cx.record.relocation_of(leg) == Relocation::Unreachable;
-    if is_news
+    let has_changed =
+        flow != dialog.flow || cx.record.relocation_of(leg) == Relocation::Unreachable;
+    if has_changed
         && is_unsettled(cx, leg)
         && !cx.env.addresses.lost.contains(&came.local)
         && cx.may_change(leg)
@@ -384,9 +385,7 @@ fn is_caller_reachable(cx: &Scope<'_>) -> bool {
 /// Call-ID keeps a callee from taking the INVITE for a copy of the first (RFC 3261 section 8.2.2.2).
 fn moved_targets(cx: &Scope<'_>) -> Vec<Target> {
     let (record, env) = (cx.record, cx.env);
-    let round = record.round();
-    let party =
-        record.targets.iter().map(|it| it.party.saturating_add(1)).max().unwrap_or_default();
+    let (round, party) = (record.round(), record.next_party());
     let remaining = (0..)
         .zip(&record.targets)
         .filter(|(index, _)| *index >= round.end || record.is_pending(*index));
@@ -401,7 +400,7 @@ fn moved_targets(cx: &Scope<'_>) -> Vec<Target> {
         let parallel = std::mem::replace(&mut is_round_open, true);
         Some(Target { flow, party, parallel, ..target.clone() })
     });
-    moved.take(limits::MAX_TARGETS.saturating_sub(round.end.into())).collect()
+    moved.take(record.spare_targets()).collect()
 }
 
 /// Returns whether a URI names the peer of a flow, which shows that there is no NAT.

@@ -1,12 +1,11 @@
 //! The limits that apply to a script's call.
 
 use holdline_model::limit::{
-    Borrow, ClassConfig, ConcurrentConfig, LimitAction, LimitConfig, LimitRequest, Match,
-    Operation, Rate, Tokens,
+    ClassConfig, ConcurrentConfig, LimitAction, LimitConfig, LimitRequest, Match, Operation,
 };
 use holdline_model::{Millis, NodeId};
 
-use holdline_kit::consensus::Consensus;
+use holdline_kit::consensus::{Consensus, one_cps_class};
 
 /// The configured limit and its state when the call arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,21 +72,5 @@ fn concurrent_limit(target: Option<u8>) -> ConcurrentConfig {
 }
 
 fn class(action: LimitAction) -> ClassConfig {
-    ClassConfig {
-        name: "all".into(),
-        parent: None,
-        matches: Match::default(),
-        assured: Rate::per_second(1),
-        burst: Tokens::ONE,
-        ceiling: None,
-        ceiling_burst: None,
-        debt: Tokens(0),
-        borrow: Borrow::Parent,
-        priority: 0,
-        weight: 1,
-        action,
-        status: None,
-        max_wait_ms: 10_000,
-        mark: None,
-    }
+    ClassConfig { action, max_wait_ms: 10_000, ..one_cps_class() }
 }

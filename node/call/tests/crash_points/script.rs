@@ -257,7 +257,7 @@ const MOVED: CalleeScript =
     CalleeScript { headers: &[("Contact", "<sip:+49771@10.3.0.2:5060>")], ..responds(302, 200) };
 const ANSWERS_SLOWLY: CalleeScript = CalleeScript { in_dialog: Some(SLOW), ..ANSWERS };
 
-const ACCEPTS: InDialog = InDialog { requests: &[], status: 200, wait_ms: 0, changes_port: false };
+const ACCEPTS: InDialog = InDialog::ACCEPTS;
 const REJECTS: InDialog = InDialog { status: 488, ..ACCEPTS };
 const NEW_PORT: InDialog = InDialog { changes_port: true, ..ACCEPTS };
 const SLOW: InDialog = InDialog { wait_ms: 1_500, ..ACCEPTS };

@@ -1,37 +1,16 @@
 //! Calls that replicated limits reject, delay, mark or route around a full trunk. The driver uses
 //! the real `apply`, so these tests cover the engine and the limits together.
 
+use holdline_kit::consensus::one_cps_class;
 use holdline_limit::LimitTable;
 use holdline_model::limit::{
-    Borrow, ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, LimitReason, Match,
-    Rate, Tokens,
+    ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, LimitReason, Match,
 };
 use holdline_model::{HangupBy, Phase};
 
 use super::driver::*;
 use super::was_rejected;
 use holdline_call::{Event, RejectReason};
-
-/// Returns a class that allows 1 CPS with a burst of 1.
-fn class() -> ClassConfig {
-    ClassConfig {
-        name: "all".into(),
-        parent: None,
-        matches: Match::default(),
-        assured: Rate::per_second(1),
-        burst: Tokens::ONE,
-        ceiling: None,
-        ceiling_burst: None,
-        debt: Tokens(0),
-        borrow: Borrow::Parent,
-        priority: 0,
-        weight: 1,
-        action: LimitAction::Reject,
-        status: None,
-        max_wait_ms: 0,
-        mark: None,
-    }
-}
 
 pub(super) fn concurrent_limit(by: Dimension, calls: u32) -> ConcurrentConfig {
     let name = "lines".into();
@@ -63,7 +42,7 @@ fn active_calls(table: &LimitTable) -> u64 {
 #[test]
 fn a_call_over_the_rate_limit_is_rejected_with_retry_after_and_leaves_no_record() {
     for (status, text) in [(None, "503 INVITE > caller"), (Some(429), "429 INVITE > caller")] {
-        let mut world = spent(ClassConfig { status, ..class() });
+        let mut world = spent(ClassConfig { status, ..one_cps_class() });
         world.receive(caller(), invite("1"));
         let rejection = world.expect_sent(text).message();
         assert_eq!(values(&rejection, "Retry-After"), ["1"]);
@@ -81,7 +60,7 @@ fn a_call_over_the_rate_limit_is_rejected_with_retry_after_and_leaves_no_record(
 
 #[test]
 fn nothing_is_sent_before_the_rejection_is_committed() {
-    let mut world = spent(class());
+    let mut world = spent(one_cps_class());
     world.decide = Decide::Withhold;
     world.receive(caller(), invite("1"));
     assert_eq!(world.summaries(), Vec::<String>::new());
@@ -91,7 +70,7 @@ fn nothing_is_sent_before_the_rejection_is_committed() {
 
 #[test]
 fn a_retransmission_of_a_rejected_invite_is_rejected_even_when_tokens_are_available() {
-    let mut world = spent(class());
+    let mut world = spent(one_cps_class());
     world.receive(caller(), invite("1"));
     let first = world.expect_sent("503 INVITE > caller");
     world.pass(3_000);
@@ -108,7 +87,7 @@ fn a_retransmission_of_a_rejected_invite_is_rejected_even_when_tokens_are_availa
 
 #[test]
 fn the_ack_for_a_rejection_is_absorbed() {
-    let mut world = spent(class());
+    let mut world = spent(one_cps_class());
     world.receive(caller(), invite("1"));
     let rejection = world.expect_sent("503 INVITE > caller").message();
     let ack = request_from_caller("ACK", 1, &rejection, "");
@@ -119,7 +98,7 @@ fn the_ack_for_a_rejection_is_absorbed() {
 #[test]
 fn an_emergency_call_bypasses_rate_and_concurrent_call_limits() {
     let config = LimitConfig {
-        class: vec![class()],
+        class: vec![one_cps_class()],
         concurrent: vec![concurrent_limit(Dimension::Trunk, 1)],
         ..LimitConfig::default()
     };
@@ -190,7 +169,7 @@ fn emergency_calls_have_a_bounded_reserve_above_max_calls() {
 }
 
 fn delaying() -> ClassConfig {
-    ClassConfig { action: LimitAction::Delay, max_wait_ms: 2_500, ..class() }
+    ClassConfig { action: LimitAction::Delay, max_wait_ms: 2_500, ..one_cps_class() }
 }
 
 #[test]
@@ -276,7 +255,7 @@ fn a_delayed_call_that_is_canceled_never_reaches_its_target() {
 #[test]
 fn a_marked_call_keeps_its_header_after_takeover() {
     let mark = Some("X-Load: over".into());
-    let mut world = spent(ClassConfig { action: LimitAction::Mark, mark, ..class() });
+    let mut world = spent(ClassConfig { action: LimitAction::Mark, mark, ..one_cps_class() });
     world.receive(caller(), invite("1"));
     let sent = world.expect_sent("INVITE > target0").message();
     assert_eq!(values(&sent, "X-Load"), ["over"]);

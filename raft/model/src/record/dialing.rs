@@ -55,6 +55,18 @@ impl CallRecord {
         first..first.saturating_add(u16::try_from(count).unwrap_or(u16::MAX))
     }
 
+    /// Returns the [`Target::party`] for the next party that is dialed.
+    #[must_use]
+    pub fn next_party(&self) -> u8 {
+        self.targets.iter().map(|it| it.party.saturating_add(1)).max().unwrap_or_default()
+    }
+
+    /// Returns how many targets a further party may have. It replaces the untried ones.
+    #[must_use]
+    pub fn spare_targets(&self) -> usize {
+        crate::limits::MAX_TARGETS.saturating_sub(self.round().end.into())
+    }
+
     /// Returns whether a target is part of a parallel fork.
     #[must_use]
     pub fn is_branch(&self, attempt: u16) -> bool {
