@@ -54,7 +54,8 @@ impl TestNode {
         let cluster_clock = ClusterClock::new(clock.clone(), &config.node.data_dir);
         let metrics = PrometheusBuilder::new().build_recorder().handle();
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        let context = NodeContext { config, clock, tasks, stop, metrics };
+        let context =
+            NodeContext { config, clock, tasks, stop, metrics, phase: Default::default() };
         let (started, handles) = sync_channel(1);
         let node = Node::on(TestMachine { engine: engine.clone(), started });
         drop(runtime.spawn(async move { node.run(context).await.unwrap() }));

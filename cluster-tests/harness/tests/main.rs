@@ -16,6 +16,7 @@ mod clocks;
 mod configuration;
 mod connections_at_scale;
 mod console;
+mod containers;
 mod cut_off;
 mod decks;
 mod diagnostics;

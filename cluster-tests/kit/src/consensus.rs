@@ -53,7 +53,7 @@ impl Consensus {
                 incarnation: Incarnation(node.0),
                 pop: "pop".into(),
                 sip: vec![address],
-                rpc: address,
+                rpc: address.into(),
                 admin: address,
                 version: "test".to_owned(),
                 at,

@@ -142,6 +142,7 @@ impl Host {
             tasks: TaskTracker::new(),
             stop: stop.clone(),
             metrics: self.metrics.clone(),
+            phase: Default::default(),
         };
         let node = runtime.spawn(async move {
             let ran = Node::on(machine).run(context).await;

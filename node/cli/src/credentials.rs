@@ -5,7 +5,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use holdline_config::read_secret;
+use holdline_config::{ClusterKey, read_secret};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -68,6 +68,15 @@ impl CredentialsError {
 
 pub(super) fn text_of(path: &Path) -> Result<String, CredentialsError> {
     std::fs::read_to_string(path).map_err(|error| CredentialsError::file(path, error))
+}
+
+/// Returns the CA certificate that nodes derive from the cluster key in a file, in PEM.
+pub(super) fn derived_ca(path: &Path) -> Result<String, CredentialsError> {
+    let derive = || -> Result<String, Box<dyn std::error::Error>> {
+        let key = ClusterKey::read(&read_secret(path)?)?;
+        Ok(holdline_trust::admin_identity(&key, vec!["localhost".to_owned()])?.1)
+    };
+    derive().map_err(|cause| CredentialsError::file(path, cause))
 }
 
 pub(super) fn certificates(pem: &str) -> Vec<Certificate<'static>> {

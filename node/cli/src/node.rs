@@ -1,18 +1,22 @@
-//! `holdline node --config FILE`: sets up the process and runs the node until it receives a signal.
+//! `holdline node`: sets up the process and runs the node until it receives a signal.
+
+mod service;
 
 use std::num::NonZeroU64;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use holdline_config::Config;
+use holdline_config::{Config, ConfigError, Environment};
 use holdline_server::open_files::{self, TooFewFiles};
-use holdline_server::{Clock, NodeContext, NodeRunner};
+use holdline_server::{Clock, NodeContext, NodePhase, NodeRunner};
 use holdline_telemetry::{self as telemetry, panic_hook};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::service::Service;
 use crate::error::CliError;
 
 /// A failure to start or run a node.
@@ -45,9 +49,20 @@ impl From<RunError> for CliError {
     }
 }
 
+/// The options that say where a node's settings come from, besides the environment.
+pub(super) struct ConfigSource {
+    pub(super) file: Option<PathBuf>,
+    pub(super) join: Option<String>,
+}
+
+impl ConfigSource {
+    fn load(&self) -> Result<Config, ConfigError> {
+        Config::load_from(self.file.as_deref(), &Environment::of_process(), self.join.as_deref())
+    }
+}
+
 pub(super) fn run(
-    path: &Path,
-    join: Option<&str>,
+    source: ConfigSource,
     exit_with_parent: bool,
     runner: &dyn NodeRunner,
 ) -> Result<(), CliError> {
@@ -56,15 +71,16 @@ pub(super) fn run(
         rustix::process::set_parent_process_death_signal(term)
             .map_err(|error| RunError::Runtime(error.into()))?;
     }
-    let config = match join {
-        Some(seed) => Config::load_joining(path, seed)?,
-        None => Config::load(path)?,
-    };
-    run_configured(config, runner).map_err(CliError::from)
+    run_configured(source.load()?, source, runner).map_err(CliError::from)
 }
 
-fn run_configured(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError> {
-    telemetry::init_log(&config.log, config.cluster.name.as_str(), config.cluster.rpc)?;
+fn run_configured(
+    mut config: Config,
+    source: ConfigSource,
+    runner: &dyn NodeRunner,
+) -> Result<(), RunError> {
+    let address = config.cluster.advertise.to_string();
+    let log = telemetry::init_log(&config.log, &config.cluster.name, &address)?;
     panic_hook::install();
     let metrics = telemetry::install_metrics()?;
     for warning in &config.warnings {
@@ -86,11 +102,13 @@ fn run_configured(mut config: Config, runner: &dyn NodeRunner) -> Result<(), Run
         let ended = CancellationToken::new();
         let signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
         tasks.spawn(stop_on_signal(signals, stop.clone(), ended.clone()));
-        tasks.spawn(ignore_sighup(signal(SignalKind::hangup())?, ended.clone()));
+        let (phase, progress) = watch::channel(NodePhase::default());
+        let service = Service::new(source, log, progress);
+        tasks.spawn(service.run(signal(SignalKind::hangup())?, stop.clone()));
         tasks.spawn(telemetry::upkeep(metrics.clone(), stop.clone()));
         let clock = Clock::start();
         let (all, end) = (tasks.clone(), stop.clone());
-        let ran = runner.run(NodeContext { config, clock, tasks, stop, metrics }).await;
+        let ran = runner.run(NodeContext { config, clock, tasks, stop, metrics, phase }).await;
         end.cancel();
         ended.cancel();
         all.close();
@@ -133,21 +151,6 @@ async fn stop_on_signal(
         "second signal received, aborting; other nodes will take over this node's slots"
     );
     std::process::abort();
-}
-
-/// Ignores SIGHUP, which would otherwise kill the node when an operator expects a reload or closes
-/// the terminal.
-async fn ignore_sighup(mut hangup: Signal, ended: CancellationToken) {
-    loop {
-        tokio::select! {
-            _ = hangup.recv() => tracing::info!(
-                event = "node.sighup_ignored",
-                "ignoring SIGHUP: certificates are reloaded automatically, and the node \
-                 configuration file is read only at startup"
-            ),
-            () = ended.cancelled() => return,
-        }
-    }
 }
 
 /// Formats an error with its causes, omitting those that the text already contains.

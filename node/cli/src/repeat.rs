@@ -26,6 +26,11 @@ impl WaitArgs {
         self.wait.is_some()
     }
 
+    /// Returns the option for a command that waits even without it.
+    pub(crate) const fn or_default(self) -> Self {
+        if self.is_set() { self } else { Self::DEFAULT }
+    }
+
     /// Polls `missing` until it returns `None`, retrying after transient errors. Returns
     /// immediately if `--wait` was not given.
     #[expect(clippy::disallowed_methods, reason = "a CLI command has no node clock")]

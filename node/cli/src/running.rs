@@ -1,7 +1,7 @@
 //! Discovers the nodes running on this host, their admin API addresses and their tokens, so that
 //! the CLI needs no options there.
 //!
-//! Nodes are found by scanning `/proc` for command lines that name a configuration file. Unlike a
+//! Nodes are found by scanning `/proc` for the command line of `holdline node`. Unlike a
 //! PID file, this cannot go stale. Without `/proc`, the client uses the default address.
 
 use std::fs::{self, DirEntry};
@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use holdline_admin::token::TOKEN_FILE;
-use holdline_config::{AdminEndpoint, read_secret};
+use holdline_config::{AdminEndpoint, Environment, read_secret};
 use ureq::http::Uri;
 
 /// A node running on this host.
@@ -34,10 +34,15 @@ impl RunningNode {
         let dir = process.path();
         let words = fs::read(dir.join("cmdline")).ok()?;
         let config = config_in(&String::from_utf8(words).ok()?)?;
-        // The working directory of another user's process is unreadable. It is not needed if the
-        // path is absolute.
+        // The working directory and the environment of another user's process are unreadable. They
+        // are not needed if the settings are in a file with an absolute path.
         let started_in = fs::read_link(dir.join("cwd")).unwrap_or_default();
-        let place = AdminEndpoint::read(&started_in.join(config))?;
+        let variables = fs::read(dir.join("environ")).unwrap_or_default();
+        let variables = String::from_utf8_lossy(&variables);
+        let variables = variables.split('\0').filter_map(|it| it.split_once('='));
+        let environment: Environment =
+            variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let place = AdminEndpoint::read(&started_in, config.as_deref(), &environment)?;
         Some(Self { place, user: process.metadata().ok()?.uid() })
     }
 
@@ -69,12 +74,17 @@ impl RunningNode {
     }
 }
 
-/// Extracts the `--config` path from the NUL-separated command line of `holdline node`.
-fn config_in(words: &str) -> Option<PathBuf> {
-    let mut words = words.split('\0').skip(1).skip_while(|word| *word != "node").skip(1);
-    let named = words.find(|word| word.starts_with("--config"))?;
+/// Extracts the `--config` path from the NUL-separated command line of `holdline node`. Returns
+/// `None` for other commands, and `Some(None)` for a node without a file.
+fn config_in(words: &str) -> Option<Option<PathBuf>> {
+    let mut words = words.split('\0').skip(1).skip_while(|word| *word != "node");
+    words.next()?;
+    if words.clone().next().is_some_and(|word| !word.is_empty() && !word.starts_with('-')) {
+        return None;
+    }
+    let Some(named) = words.find(|word| word.starts_with("--config")) else { return Some(None) };
     let path = named.strip_prefix("--config=").or_else(|| words.next())?;
-    (!path.is_empty()).then(|| Path::new(path).to_owned())
+    (!path.is_empty()).then(|| Some(Path::new(path).to_owned()))
 }
 
 /// Maps a wildcard listen address to loopback.
@@ -96,15 +106,17 @@ mod tests {
         for (words, config) in [
             (
                 "/usr/local/bin/holdline node --config /etc/holdline/node.toml ",
-                Some("/etc/holdline/node.toml"),
+                Some(Some("/etc/holdline/node.toml")),
             ),
-            ("./holdline -y node --exit-with-parent --config=n1.toml ", Some("n1.toml")),
+            ("./holdline -y node --exit-with-parent --config=n1.toml ", Some(Some("n1.toml"))),
+            ("holdline node ", Some(None)),
+            ("holdline node --join seed:7060 ", Some(None)),
             ("holdline node drain 3 ", None),
             ("vim node --config ", None),
             ("node", None),
         ] {
             let found = config_in(&words.replace(' ', "\0"));
-            assert_eq!(found.as_deref(), config.map(Path::new), "{words}");
+            assert_eq!(found, config.map(|path| path.map(PathBuf::from)), "{words}");
         }
     }
 

@@ -61,6 +61,10 @@ pub(crate) struct TrustArgs {
     /// Defaults to the public web CAs
     #[arg(long, value_name = "FILE", env = "HOLDLINE_CA_FILE", global = true)]
     pub(crate) ca_file: Option<PathBuf>,
+    /// Cluster key, from which to derive the CA of the nodes' own HTTPS certificates. Ignored if
+    /// there is a CA certificate
+    #[arg(long, value_name = "FILE", env = "HOLDLINE_CLUSTER_KEY_FILE", global = true)]
+    pub(crate) cluster_key_file: Option<PathBuf>,
     /// Client certificate (PEM) to authenticate with instead of a token
     #[arg(long, value_name = "FILE", env = "HOLDLINE_CLIENT_CERT", global = true)]
     pub(crate) client_cert: Option<PathBuf>,
@@ -203,6 +207,10 @@ impl ClusterContext {
                 return Err(CredentialsError::file(path, "no PEM certificate found"));
             }
             self.ca = Some(pem);
+        }
+        let needs_ca = self.ca.is_none() && self.urls.iter().any(|url| url.starts_with("https:"));
+        if let Some(path) = trust.cluster_key_file.as_ref().filter(|_| needs_ca) {
+            self.ca = Some(credentials::derived_ca(path)?);
         }
         if trust.client_cert.is_some() {
             let absolute = |path: &Option<PathBuf>| std::path::absolute(path.as_ref()?).ok();

@@ -454,7 +454,8 @@ fn the_node_command_takes_a_configuration_or_a_subcommand() {
     assert_eq!(node.config.as_deref(), Some(std::path::Path::new("n.toml")));
     let CliCommand::Node(node) = parse(&["drain", "2"]).unwrap() else { panic!() };
     assert!(matches!(node.command, Some(NodeCommand::Drain { id: 2, .. })));
-    assert!(parse(&[]).is_err(), "--config is required");
+    let CliCommand::Node(node) = parse(&[]).unwrap() else { panic!() };
+    assert!(node.config.is_none() && node.command.is_none());
 }
 
 #[test]

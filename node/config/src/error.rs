@@ -21,6 +21,12 @@ pub enum ConfigError {
         .path.display()
     )]
     TooLarge { path: PathBuf, limit: usize },
+    /// There is neither a node file nor a setting in the environment.
+    #[error(
+        "the node has no settings; pass --config FILE, or set HOLDLINE_NODE_DATA_DIR and the other \
+         environment variables (see {REFERENCE})"
+    )]
+    NoSettings,
     /// The file has one or more errors, sorted by line.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Invalid(Vec<LocatedError>),
@@ -45,7 +51,10 @@ fn fix_for(error: &std::io::Error) -> &'static str {
 /// An error and its position in the file.
 #[derive(Debug)]
 pub struct LocatedError {
+    /// Empty if there is no file, and all values come from the environment.
     pub path: PathBuf,
+    /// The environment variable that has the error, if it is not in the file.
+    pub variable: Option<String>,
     /// The line number, starting at 1.
     pub line: usize,
     /// The column in characters, starting at 1.
@@ -57,9 +66,14 @@ pub struct LocatedError {
 
 impl fmt::Display for LocatedError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { path, line, column, key, error } = self;
+        let Self { path, variable, line, column, key, error } = self;
         let separator = if key.is_empty() { "" } else { ": " };
-        write!(f, "{}:{line}:{column}: {key}{separator}{error}", path.display())
+        match variable {
+            Some(variable) => write!(f, "{variable}: ")?,
+            None if path.as_os_str().is_empty() => write!(f, "environment: ")?,
+            None => write!(f, "{}:{line}:{column}: ", path.display())?,
+        }
+        write!(f, "{key}{separator}{error}")
     }
 }
 

@@ -1,6 +1,6 @@
 //! Parses, validates and edits Holdline's two kinds of configuration, both written in TOML.
 //!
-//! - [`Config`] is the node file: the settings of one node, read once at startup.
+//! - [`Config`] holds the settings of one node, from its node file and its [`Environment`].
 //! - [`SharedConfig`] is the cluster configuration: a replicated, versioned document.
 //!   [`ConfigHistory`] plans changes to it.
 //!
@@ -14,6 +14,7 @@ mod cipher;
 mod cluster_key;
 mod diff;
 mod edit;
+mod environment;
 mod error;
 pub mod files;
 mod history;
@@ -29,6 +30,7 @@ mod tests;
 pub use cipher::{SecretCipher, UndecryptableSecret};
 pub use cluster_key::ClusterKey;
 pub use edit::{ConfigEdit, ConfigSection, EditError, ResourceChange};
+pub use environment::Environment;
 pub use error::{ConfigError, InvalidValue, LocatedError};
 pub use history::{ConfigHistory, ConfigPlan, NewConfig, PlanError};
 pub use load::{is_node_file, read_cluster_file, validate_cluster_text};

@@ -8,9 +8,10 @@ use std::sync::LazyLock;
 use holdline_model::limits::MAX_CONFIG_BYTES;
 use toml::de::DeTable;
 
+use crate::environment::Environment;
 use crate::error::ConfigError;
 use crate::node_file::{self, Config};
-use crate::reader::{ConfigKey, Reader, Schema, describe};
+use crate::reader::{ConfigKey, Reader, Schema, describe, place};
 use crate::references::NameKind;
 use crate::secret;
 use crate::shared::{self, SharedConfig};
@@ -24,31 +25,42 @@ pub(crate) static NODE_KEYS: LazyLock<Vec<ConfigKey>> =
 pub(crate) static CLUSTER_KEYS: LazyLock<Vec<ConfigKey>> = LazyLock::new(|| describe(shared::read));
 
 impl Config {
-    /// Reads and validates a node file. Relative paths in it are relative to its directory.
+    /// Reads and validates a node file, with the overrides in this process's environment. Relative
+    /// paths are relative to the file's directory.
     ///
     /// # Errors
-    /// The file, or a key or token file that it names, is unreadable or invalid. All errors in the
-    /// file are reported at once.
+    /// The file, a variable, or a key or token file that they name, is unreadable or invalid. All
+    /// errors are reported at once.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        load_node_file(path, None)
+        Self::load_from(Some(path), &Environment::of_process(), None)
     }
 
-    /// Like [`Config::load`], but the node joins a cluster through `seed` and ignores
-    /// `cluster.members`.
+    /// Like [`Config::load`], but the file is optional. With `join`, the node joins a cluster through
+    /// that address and ignores `cluster.members`.
     ///
     /// # Errors
     /// See [`Config::load`].
-    pub fn load_joining(path: &Path, seed: &str) -> Result<Self, ConfigError> {
-        load_node_file(path, Some(seed))
+    pub fn load_from(
+        path: Option<&Path>,
+        environment: &Environment,
+        join: Option<&str>,
+    ) -> Result<Self, ConfigError> {
+        let (text, warning) = path.map(read_file).transpose()?.unwrap_or_default();
+        if path.is_none() && environment.overrides(&NODE_KEYS, &text).is_empty() {
+            return Err(ConfigError::NoSettings);
+        }
+        let mut config = parse_node_file(&text, path.unwrap_or(Path::new("")), environment, join)?;
+        config.warnings.extend(warning);
+        Ok(config)
     }
 
-    /// Validates the text of a node file. `path` names it in errors and is the base of relative
-    /// paths.
+    /// Validates the text of a node file, and ignores the environment. `path` names it in errors and
+    /// is the base of relative paths.
     ///
     /// # Errors
     /// See [`Config::load`].
     pub fn from_toml(text: &str, path: &Path) -> Result<Self, ConfigError> {
-        parse_node_file(text, path, None)
+        parse_node_file(text, path, &Environment::default(), None)
     }
 }
 
@@ -145,23 +157,18 @@ pub fn is_node_file(text: &str) -> bool {
     ["node", "cluster"].iter().any(|section| table.get_ref().contains_key(*section))
 }
 
-fn load_node_file(path: &Path, join: Option<&str>) -> Result<Config, ConfigError> {
-    let (text, warning) = read_file(path)?;
-    let mut config = parse_node_file(&text, path, join)?;
-    config.warnings.extend(warning);
-    Ok(config)
-}
-
 pub(crate) fn parse_node_file(
     text: &str,
     path: &Path,
+    environment: &Environment,
     join: Option<&str>,
 ) -> Result<Config, ConfigError> {
     let other_name =
         "the cluster configuration (cluster.initial_config or `holdline config apply`)";
     let schema = Schema { keys: &NODE_KEYS, other_keys: &CLUSTER_KEYS, other_name };
-    let (config, warnings) =
-        Reader::new(text, path, schema).read(|root| node_file::read(root, join))?;
+    let overrides = place(environment.overrides(&NODE_KEYS, text), text);
+    let reader = Reader::new(text, path, schema).overridden_by(&overrides);
+    let (config, warnings) = reader.read(|root| node_file::read(root, join))?;
     Ok(Config { warnings, ..config })
 }
 

@@ -1,4 +1,4 @@
-//! The node file: the settings of one node, read once at startup.
+//! The node file: the settings of one node.
 
 pub(crate) mod admin;
 pub(crate) mod cluster;
@@ -67,7 +67,7 @@ impl Config {
     #[must_use]
     pub fn this_member(&self) -> ConfiguredMember {
         let NodeConfig { id, ref pop, role, .. } = self.node;
-        ConfiguredMember { id, rpc: self.cluster.advertise, pop: pop.clone(), role }
+        ConfiguredMember { id, rpc: self.cluster.advertise.clone(), pop: pop.clone(), role }
     }
 }
 
@@ -82,7 +82,7 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
     }
     let mut node = node;
     if let (Some(node), Some(cluster)) = (&mut node, &cluster) {
-        apply_member_entry(root, node, &cluster.members);
+        apply_member_entry(root, node, cluster);
     }
     keys! { root:
         /// The SIP addresses and call capacity of this node. SIP timers are part of the cluster
@@ -119,7 +119,7 @@ fn read_node(table: &Table<'_>) -> Option<NodeConfig> {
     keys! { table:
         /// The node's ID. It must match an entry of `cluster.members` and must never be reused for
         /// another node.
-        id: ty::int(1..=ty::MAX), defaults_to("assigned on joining");
+        id: ty::int(1..=ty::MAX), defaults_to("from `cluster.advertise` and `cluster.members`, or assigned on joining");
         /// The point of presence (site) of the node.
         pop: ty::name(), defaults_to("from `cluster.members`, or `\"default\"`");
         /// A `full` node votes and handles calls. A `witness` votes and stores the Raft log, but
@@ -146,10 +146,15 @@ fn default_threads() -> NonZeroUsize {
     NonZeroUsize::new(cpus / 2).unwrap_or(NonZeroUsize::MIN)
 }
 
-/// Takes the node's PoP and role from its member entry, which is the same in all node files.
-fn apply_member_entry(root: &Table<'_>, node: &mut NodeConfig, members: &[ConfiguredMember]) {
+/// Takes the node's ID, PoP and role from its member entry, which is the same in all node files.
+fn apply_member_entry(root: &Table<'_>, node: &mut NodeConfig, cluster: &ClusterConfig) {
+    let members = &cluster.members;
     if members.is_empty() {
         return;
+    }
+    if !root.has("node.id") {
+        let listed = members.iter().find(|member| member.rpc == cluster.advertise);
+        node.id = listed.map_or(node.id, |member| member.id);
     }
     let Some(member) = members.iter().find(|member| member.id == node.id) else {
         if !root.has("node.id") {

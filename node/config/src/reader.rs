@@ -8,6 +8,7 @@
 //! serde is not used for tables because it stops at the first error. This reader records an error,
 //! continues with the key's default, and reports all errors at once.
 
+mod overrides;
 pub(crate) mod ty;
 
 use std::cell::{Cell, RefCell};
@@ -19,6 +20,8 @@ use std::path::Path;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use self::overrides::PlacedOverride;
+pub(crate) use self::overrides::{Override, place};
 use crate::error::{
     ConfigError, InvalidValue, LocatedError, REFERENCE, invalid, nearest, see_reference,
 };
@@ -127,6 +130,7 @@ pub(crate) struct Reader<'a> {
     text: &'a str,
     path: &'a Path,
     schema: Schema<'a>,
+    overrides: &'a [PlacedOverride],
     errors: RefCell<Vec<LocatedError>>,
     /// Counts suppressed errors too.
     error_count: Cell<usize>,
@@ -144,6 +148,7 @@ impl<'a> Reader<'a> {
             text,
             path,
             schema,
+            overrides: &[],
             errors: RefCell::default(),
             error_count: Cell::new(0),
             warnings: RefCell::default(),
@@ -152,18 +157,28 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Makes `overrides` replace the values of the document.
+    pub(crate) fn overridden_by(self, overrides: &'a [PlacedOverride]) -> Self {
+        Self { overrides, ..self }
+    }
+
     /// Parses the document and passes its top-level table to `read`. Returns the result and the
     /// warnings.
     pub(crate) fn read<T>(
         mut self,
         read: impl FnOnce(&Table<'_>) -> Option<T>,
     ) -> Result<(T, Vec<String>), ConfigError> {
-        let (root, syntax_errors) = DeTable::parse_recoverable(self.text);
+        let (mut root, syntax_errors) = DeTable::parse_recoverable(self.text);
         for error in syntax_errors.iter().take(MAX_ERRORS) {
             let offset = error.span().unwrap_or_default().start.min(self.text.len());
             if !self.is_malformed(offset) {
                 self.error("", offset, see_reference(format!("invalid TOML: {}", error.message())));
                 self.malformed_lines.push(line_around(self.text, offset));
+            }
+        }
+        for placed in self.overrides {
+            if let Err(error) = placed.apply(root.get_mut()) {
+                self.error("", placed.offsets.start, error);
             }
         }
         // After a broken table header, the keys below it would be attributed to the wrong table.
@@ -192,7 +207,9 @@ impl<'a> Reader<'a> {
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         let (path, key) = (self.path.to_owned(), key.to_owned());
-        errors.push(LocatedError { path, line, column, key, error });
+        let placed = self.overrides.iter().find(|it| it.offsets.contains(&offset));
+        let variable = placed.map(|it| it.source.variable.clone());
+        errors.push(LocatedError { path, variable, line, column, key, error });
     }
 
     /// Returns the recorded errors, sorted by line.

@@ -28,7 +28,7 @@ const MAX_FILE_BYTES: u64 = 4096;
 /// Reads a secret from a file and trims the surrounding whitespace.
 ///
 /// # Errors
-/// The file is unreadable, empty or world-readable.
+/// The file is unreadable or empty, or it is world-readable and not below `/run/secrets`.
 pub fn read_secret(path: &Path) -> Result<String, String> {
     read_secret_file(path).map_err(|error| error.to_string())
 }
@@ -36,7 +36,7 @@ pub fn read_secret(path: &Path) -> Result<String, String> {
 pub(crate) fn read_secret_file(path: &Path) -> Result<String, InvalidValue> {
     let file = std::fs::File::open(path).map_err(|error| unreadable(path, error))?;
     let mode = file.metadata().map_err(|error| unreadable(path, error))?.permissions().mode();
-    if mode & WORLD_ACCESS != 0 {
+    if mode & WORLD_ACCESS != 0 && !is_container_secret(path) {
         let problem = format!("{} is world-readable (mode {:04o})", path.display(), mode & 0o7777);
         return Err(invalid(problem, format!("run: chmod 600 {}", path.display())));
     }
@@ -46,6 +46,12 @@ pub(crate) fn read_secret_file(path: &Path) -> Result<String, InvalidValue> {
         "" => Err(unreadable(path, "the file is empty")),
         secret => Ok(secret.to_owned()),
     }
+}
+
+/// Returns whether a container runtime provides the file. Docker makes these files world-readable,
+/// but only inside the container.
+fn is_container_secret(path: &Path) -> bool {
+    path.canonicalize().is_ok_and(|path| path.starts_with("/run/secrets"))
 }
 
 pub(crate) fn unreadable(path: &Path, cause: impl Display) -> InvalidValue {

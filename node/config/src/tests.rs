@@ -1,6 +1,7 @@
 //! Tests of loading, from the text of a file to its values or its complete error messages.
 
 mod cluster_config;
+mod environment;
 mod node_file;
 mod reference;
 mod rules;

@@ -10,6 +10,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdline_admin::{ClientConnection, is_address_or_localhost};
 use holdline_config::SecureUrl;
+use holdline_model::NodeAddress;
 
 use crate::problem::problem;
 use crate::state::WebConsole;
@@ -33,17 +34,15 @@ impl WebConsole {
         }
         let members = self.options.cluster.status_without_calls().members;
         let records = members.iter().filter_map(|member| member.record.as_ref());
-        records.flat_map(|record| of_member(record.admin, record.rpc)).collect()
+        records.flat_map(|record| of_member(record.admin, &record.rpc)).collect()
     }
 }
 
 /// Returns a member's origins. There are none for an IPv6 address, which a CSP cannot express, or
 /// for the loopback address of a remote host.
-pub(crate) fn of_member(mut admin: SocketAddr, rpc: SocketAddr) -> Vec<String> {
-    if admin.ip().is_unspecified() {
-        admin.set_ip(rpc.ip());
-    }
-    if admin.is_ipv6() || admin.ip().is_loopback() && !rpc.ip().is_loopback() {
+pub(crate) fn of_member(admin: SocketAddr, rpc: &NodeAddress) -> Vec<String> {
+    let admin = rpc.of_service(admin);
+    if admin.socket().is_some_and(|it| it.is_ipv6()) || admin.is_loopback() && !rpc.is_loopback() {
         return Vec::new();
     }
     let urls = ["https", "http"].map(|scheme| SecureUrl::try_from(format!("{scheme}://{admin}")));
@@ -138,7 +137,7 @@ mod tests {
 
     #[test]
     fn no_token_is_sent_in_plaintext_or_to_the_browsers_own_host() {
-        let of = |admin: &str| of_member(admin.parse().unwrap(), "10.0.0.2:7060".parse().unwrap());
+        let of = |admin: &str| of_member(admin.parse().unwrap(), &"10.0.0.2:7060".parse().unwrap());
         assert_eq!(of("0.0.0.0:8060"), ["https://10.0.0.2:8060"]);
         assert!(of("127.0.0.1:8060").is_empty());
         for url in [

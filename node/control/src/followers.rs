@@ -10,8 +10,18 @@ use holdline_storage::StateReader;
 use holdline_switch::Switch;
 use holdline_switch::clock::Clock;
 use holdline_switch::protect::disk::DiskFill;
+use holdline_switch::pulse::Pulse;
 use holdline_trust::Revocations;
 use tokio::sync::watch;
+
+/// Beats for as long as Raft's main loop responds.
+pub(crate) async fn raft_pulse(raft: RaftHandle, pulse: Pulse) {
+    loop {
+        raft.ping().await;
+        pulse.beat();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
 
 /// Keeps the forwarder's peer list in sync with the Raft membership and the working paths.
 pub(crate) async fn forwarding_peers(

@@ -251,7 +251,12 @@ fn of_init(error: &InitError) -> Problem {
         InitError::InProgress { .. } => "retry in a few seconds",
         InitError::Storage(_) => "check this node's disk and log, then retry",
     };
-    InitRejected::problem(error.to_string(), next_step)
+    match error {
+        InitError::Unreachable { .. } | InitError::InProgress { .. } => {
+            Unavailable::problem(error.to_string(), next_step)
+        }
+        _ => InitRejected::problem(error.to_string(), next_step),
+    }
 }
 
 impl From<DiagnosticsError> for Problem {

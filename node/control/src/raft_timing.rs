@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use holdline_config::Config;
-use holdline_model::Millis;
+use holdline_model::{Millis, NodeAddress};
 use holdline_raft::RaftTuning;
 use holdline_storage::NumberFile;
 use tokio::net::TcpStream;
@@ -45,8 +45,8 @@ impl RaftTiming {
     /// and `measure` returns the round-trip time to the farthest of the given nodes.
     pub async fn new<F: Future<Output = Option<Duration>>>(
         config: &mut Config,
-        seeds: &[SocketAddr],
-        measure: impl FnOnce(Vec<SocketAddr>) -> F,
+        seeds: &[NodeAddress],
+        measure: impl FnOnce(Vec<NodeAddress>) -> F,
     ) -> io::Result<Self> {
         let raft = &mut config.cluster.raft;
         let configured = raft.longest_round_trip();
@@ -62,7 +62,7 @@ impl RaftTiming {
                 let me = config.node.id;
                 let others = config.cluster.members.iter().filter(|member| member.id != me);
                 let others: Vec<_> =
-                    others.map(|member| member.rpc).chain(seeds.iter().copied()).collect();
+                    others.map(|member| &member.rpc).chain(seeds).cloned().collect();
                 let measured = measure(others).await.unwrap_or_default();
                 needed(measured, configured)
             }

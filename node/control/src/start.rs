@@ -60,6 +60,7 @@ pub fn start(
     runtime.spawn(active_config::run(tasks.clone(), raft.clone(), switch.clone(), loader, active));
     runtime.spawn(followers::load(Arc::clone(gossip), raft.clone(), switch.clone()));
     runtime.spawn(followers::revocations(parts.revocations.clone(), raft.state(), clock.clone()));
+    runtime.spawn(followers::raft_pulse(raft.clone(), switch.pulses.add("Raft")));
     let forwarder = parts.forwarder.clone();
     runtime.spawn(followers::forwarding_peers(forwarder, raft.leadership(), raft.detours()));
     let (data_dir, protection) = (Arc::clone(&parts.data_dir), Arc::clone(&switch.protection));
@@ -137,6 +138,7 @@ fn backend(
         node_config: Arc::clone(config),
         locator: switch.locator.clone(),
         readiness: Arc::default(),
+        pulses: switch.pulses.clone(),
         names_looked_up: Arc::clone(&switch.names_looked_up),
         protection: Arc::clone(&switch.protection),
         gossiped: gossip.broadcast().remote(),

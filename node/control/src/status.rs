@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use holdline_api::{ListenerView, TrunkServerView, TrunkView, time};
 use holdline_model::{
-    CdrRange, ClusterId, Format, Listener, LostCdrs, Millis, Name, NodeId, NodeRecord, NodeRole,
-    Roster,
+    CdrRange, ClusterId, Format, Listener, LostCdrs, Millis, Name, NodeAddress, NodeId, NodeRecord,
+    NodeRole, Roster,
 };
 use holdline_raft::{CdrCopies, FoundingProblem, Impairment};
 use holdline_routing::{TrunkHealth, TrunkState};
@@ -222,7 +222,7 @@ pub struct MemberStatus {
     /// Full node or witness.
     pub role: NodeRole,
     /// The address for inter-node RPC.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     /// Whether calls can fail over to the member: it is a voter and is caught up.
     pub safe: bool,
     /// Whether the member is alive, according to the leader's heartbeats or, on other nodes, to

@@ -9,6 +9,7 @@ use holdline_config::{Config, files};
 use holdline_console::ConsoleOptions;
 use holdline_control::NodeApi;
 use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
+use holdline_model::NodeAddress;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::Tls;
 use holdline_trust::{ClusterKeyring, admin_identity};
@@ -61,6 +62,9 @@ fn follow_key(config: &Config, keyring: &ClusterKeyring, tls: Tls) {
     let addresses = [config.admin.listen.ip(), config.cluster.rpc.ip()];
     let mut names = config.admin.tls_names.clone();
     names.extend(addresses.iter().filter(|ip| !ip.is_unspecified()).map(ToString::to_string));
+    if let NodeAddress::Name { host, .. } = &config.cluster.advertise {
+        names.push(host.trim_end_matches('.').to_owned());
+    }
     names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
     let path = config.node.data_dir.join(token::CA_FILE);
     keyring.subscribe(move |ring| {

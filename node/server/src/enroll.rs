@@ -1,10 +1,8 @@
 //! Determines the identity of a joining node: from its data directory if it has joined before,
 //! otherwise from the cluster, which admits it and assigns its node ID.
 
-use std::net::SocketAddr;
-
 use holdline_config::Config;
-use holdline_model::{ClusterId, NodeId};
+use holdline_model::{ClusterId, NodeAddress, NodeId};
 use holdline_raft::{JoinClient, Joining};
 use holdline_rpc::ClusterIdCell;
 use holdline_storage::DataDir;
@@ -19,7 +17,7 @@ use crate::{NodeError, keys};
 #[derive(Debug, Default)]
 pub(crate) struct JoinState {
     /// Nodes to contact in addition to the members.
-    pub(crate) seeds: Vec<SocketAddr>,
+    pub(crate) seeds: Vec<NodeAddress>,
     /// The ID of the cluster, if it has just admitted this node.
     pub(crate) admitted_to: Option<ClusterId>,
 }
@@ -34,6 +32,7 @@ pub(crate) async fn enroll<M: Machine>(
     if config.cluster.join.is_empty() {
         return Ok(JoinState::default());
     }
+    let seeds = config.cluster.join.clone();
     if let Some(identity) = DataDir::identity(&config.node.data_dir)? {
         if config.node.id == NodeId(0) {
             config.node.id = identity.node;
@@ -41,11 +40,8 @@ pub(crate) async fn enroll<M: Machine>(
         if config.cluster.name.is_empty() {
             config.cluster.name = identity.cluster;
         }
-        // An existing member must be able to start even if a seed does not resolve.
-        let seeds = resolve(&config.cluster.join).await.unwrap_or_default();
         return Ok(JoinState { seeds, admitted_to: None });
     }
-    let seeds = resolve(&config.cluster.join).await?;
     if let Some(files) = &config.cluster.tls {
         // The certificate supplies the node ID. The cluster name must be configured, because it is
         // needed to verify the peer's certificate.
@@ -67,7 +63,7 @@ pub(crate) async fn enroll<M: Machine>(
         node: (config.node.id != NodeId(0)).then_some(config.node.id),
         is_rejoin: false,
         had_store: false,
-        rpc: config.cluster.advertise,
+        rpc: config.cluster.advertise.clone(),
         pop: config.node.pop.clone(),
         role: config.node.role,
     };
@@ -78,16 +74,6 @@ pub(crate) async fn enroll<M: Machine>(
     };
     config.node.id = joined.node;
     config.cluster.name = joined.cluster;
-    config.cluster.seeds.extend(joined.gossip);
+    config.cluster.seeds.extend(joined.gossip.into_iter().map(NodeAddress::from));
     Ok(JoinState { seeds, admitted_to: Some(joined.id) })
-}
-
-async fn resolve(names: &[String]) -> Result<Vec<SocketAddr>, NodeError> {
-    let mut all = Vec::new();
-    for name in names {
-        let found = tokio::net::lookup_host(name.as_str()).await;
-        let found = found.map_err(|source| NodeError::Seed { name: name.clone(), source })?;
-        all.extend(found);
-    }
-    Ok(all)
 }

@@ -107,11 +107,6 @@ pub enum NodeError {
     /// A node that joins with configured certificates must know the cluster's name.
     #[error("cluster.name is required to join with cluster.tls: set it to the name of the cluster")]
     ClusterNameRequired,
-    /// The host name of a seed does not resolve.
-    #[error(
-        "cluster.join: cannot resolve \"{name}\": {source}; correct the name, or use an IP address"
-    )]
-    Seed { name: String, source: std::io::Error },
     /// The request to join failed.
     #[error("cluster.join: {0}")]
     Join(#[from] JoinError),

@@ -13,7 +13,7 @@ use tonic::service::Routes;
 use tracing::error;
 
 use crate::machine::Machine;
-use crate::{NodeError, rpc};
+use crate::{NodeError, names, rpc};
 
 /// The keys and certificates for connections to and from other nodes.
 #[derive(Debug)]
@@ -32,6 +32,7 @@ impl PeerLinks {
         if let Some(connect) = machine.simulated_links() {
             return Ok(Self { keyring, connect, trust: None });
         }
+        let names = names::resolver(machine, config)?;
         let cluster = name_hash(&config.cluster.name);
         let Some(files) = &config.cluster.tls else {
             let trust = NodeTls::new(None, Tls::for_port("cluster"));
@@ -44,7 +45,11 @@ impl PeerLinks {
                     );
                 }
             });
-            return Ok(Self { keyring, connect: trust.connect(), trust: Some((trust, None)) });
+            return Ok(Self {
+                keyring,
+                connect: trust.connect().with_names(names),
+                trust: Some((trust, None)),
+            });
         };
         let trust = NodeTls::new(Some(cluster), Tls::for_port("cluster"));
         trust.tls.load(files).map_err(NodeError::ClusterTls)?;
@@ -56,7 +61,11 @@ impl PeerLinks {
                 cluster: config.cluster.name.clone(),
             });
         }
-        Ok(Self { keyring, connect: trust.connect(), trust: Some((trust, Some(files.clone()))) })
+        Ok(Self {
+            keyring,
+            connect: trust.connect().with_names(names),
+            trust: Some((trust, Some(files.clone()))),
+        })
     }
 
     /// Returns the configured cluster certificate and its path, if any.

@@ -2,11 +2,16 @@
 //! the composition root runs a node in it.
 
 use std::error::Error;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use holdline_config::Config;
+use holdline_control::NodeApi;
+use holdline_control::health::readiness::checks;
 use holdline_switch::clock::Clock;
+use holdline_transport::{Tls, TlsFiles};
 use metrics_exporter_prometheus::PrometheusHandle;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -23,6 +28,54 @@ pub struct NodeContext {
     pub stop: CancellationToken,
     /// Renders the metrics for the admin API.
     pub metrics: PrometheusHandle,
+    /// Receives the progress of the startup.
+    pub phase: watch::Sender<NodePhase>,
+}
+
+/// How far a node has started.
+#[derive(Clone, Debug, Default)]
+pub enum NodePhase {
+    #[default]
+    Starting,
+    /// The node is waiting for a cluster to admit it, which can take any time.
+    Joining,
+    /// All ports are open. The node may still lack a quorum.
+    Running(NodeHandle),
+}
+
+/// The operations that a process performs on its running node.
+#[derive(Clone, Debug)]
+pub struct NodeHandle {
+    pub(crate) api: Arc<NodeApi>,
+    /// The certificates that the node file names.
+    pub(crate) certificates: Vec<(Tls, TlsFiles)>,
+}
+
+impl NodeHandle {
+    /// Returns the name of a loop that has stopped running, if there is one.
+    #[must_use]
+    pub fn stalled(&self) -> Option<&'static str> {
+        self.api.stalled()
+    }
+
+    /// Returns one line that says whether the node is ready, and if not, why.
+    #[must_use]
+    pub fn status(&self) -> String {
+        let local = self.api.local();
+        let failed = checks(&local).into_iter().filter_map(|it| Some((it.name, it.failure?)));
+        // That check names the next step for a node that is not part of a cluster.
+        match failed.min_by_key(|(name, _)| *name != "admitted") {
+            Some((_, why)) => format!("node {} is not ready: {why}", local.node),
+            None => format!("node {} is ready", local.node),
+        }
+    }
+
+    /// Loads the certificates again, whether or not their files seem changed. Blocks on the disk.
+    pub fn reload_certificates(&self) {
+        for (tls, files) in &self.certificates {
+            tls.reload(files);
+        }
+    }
 }
 
 /// Runs a node.

@@ -25,7 +25,8 @@ pub(crate) fn raft(
     connect: Connect,
 ) -> RaftOptions {
     let config = &runtime.config;
-    let member = |it: &ConfiguredMember| Member { rpc: it.rpc, pop: it.pop.clone(), role: it.role };
+    let member =
+        |it: &ConfiguredMember| Member { rpc: it.rpc.clone(), pop: it.pop.clone(), role: it.role };
     RaftOptions {
         node: config.node.id,
         cluster: join_state.admitted_to.map(Into::into).unwrap_or_default(),
@@ -74,7 +75,7 @@ pub(crate) fn announcement(config: &Config) -> Result<NodeUp, NodeError> {
         pop: config.node.pop.clone(),
         sip: config.sip.addresses.clone(),
         address_scope: config.sip.address_scope,
-        rpc: config.cluster.advertise,
+        rpc: config.cluster.advertise.clone(),
         admin: config.admin.listen,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         at: Millis(0),

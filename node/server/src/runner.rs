@@ -12,11 +12,11 @@ use holdline_switch::runtime::NodeRuntime;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::NodeError;
 use crate::enroll::enroll;
 use crate::machine::{Machine, RealMachine};
-use crate::node_runner::{NodeContext, NodeRunner};
+use crate::node_runner::{NodeContext, NodePhase, NodeRunner};
 use crate::start::{RunningNode, start};
+use crate::{NodeError, names};
 
 /// A node on a [`Machine`], by default the real one.
 #[derive(Clone, Debug, Default)]
@@ -43,13 +43,18 @@ impl<M> Node<M> {
 #[async_trait]
 impl<M: Machine> NodeRunner for Node<M> {
     async fn run(&self, context: NodeContext) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let NodeContext { mut config, clock, tasks, stop, metrics } = context;
+        let NodeContext { mut config, clock, tasks, stop, metrics, phase } = context;
+        phase.send_replace(NodePhase::Joining);
         let join_state = tokio::select! {
             () = stop.cancelled() => return Ok(()),
             enrolled = enroll(&self.machine, &mut config, &clock) => enrolled?,
         };
+        phase.send_replace(NodePhase::Starting);
         let (me, data_dir) = (config.node.id, config.node.data_dir.clone());
-        let measure = |nodes: Vec<_>| async move { self.machine.round_trip(&nodes).await };
+        let names = names::resolver(&self.machine, &config)?;
+        let measure = |nodes: Vec<_>| async move {
+            self.machine.round_trip(&names.resolve_all(&nodes).await).await
+        };
         let timing = RaftTiming::new(&mut config, &join_state.seeds, measure)
             .await
             .map_err(|cause| NodeError::Write { path: data_dir.clone(), cause })?;
@@ -59,8 +64,9 @@ impl<M: Machine> NodeRunner for Node<M> {
         // Stop all tasks however this function returns.
         let _halt = halt.clone().drop_guard();
         let runtime = NodeRuntime { config: Arc::new(config), clock, tasks, halt, failed };
-        let RunningNode { raft, switch, revocations, stopping } =
+        let RunningNode { raft, switch, revocations, stopping, handle } =
             start(&self.machine, &runtime, join_state, timing, &metrics).await?;
+        phase.send_replace(NodePhase::Running(handle));
         let outcome = tokio::select! {
             () = stop.cancelled() => Ok(()),
             stopped = raft.fatal() => Err(NodeError::Stopped(stopped)),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdline_cluster::forward::{self, Forwarder};
 use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
-use holdline_control::{ControlParts, alarms};
+use holdline_control::{ControlParts, NodeApi, alarms};
 use holdline_raft::{RaftHandle, RaftNode};
 use holdline_switch::runtime::NodeRuntime;
 use holdline_switch::{Sources, Switch, SwitchParts};
@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use crate::enroll::JoinState;
 use crate::links::PeerLinks;
 use crate::machine::Machine;
+use crate::node_runner::NodeHandle;
 use crate::options::{self, GROUP};
 use crate::sip::{self, SipTransports};
 use crate::{NodeError, admin, gossip, keys};
@@ -27,6 +28,7 @@ pub(crate) struct RunningNode {
     pub(crate) switch: Switch,
     pub(crate) revocations: Revocations,
     pub(crate) stopping: watch::Sender<bool>,
+    pub(crate) handle: NodeHandle,
 }
 
 /// Creates and starts all components. Their tasks end when `runtime.halt` is cancelled.
@@ -90,11 +92,28 @@ pub(crate) async fn start<M: Machine>(
     switch.receive(runtime, Sources { sockets: datagrams, undelivered, streams, nodes });
     links.serve::<M>(runtime, incoming, routes.add_service(service));
 
-    let mut certificates = Vec::from_iter(links.certificate());
-    if machine.started(&raft, &api) {
-        certificates
-            .extend(admin::start(runtime, Arc::clone(&api), &links.keyring, metrics).await?);
-    }
-    alarms::start(runtime, &api, machine.alarm_sender(), certificates);
-    Ok(RunningNode { raft, switch, revocations, stopping })
+    let handle = open_admin(machine, runtime, (api, &parts), &links).await?;
+    Ok(RunningNode { raft, switch, revocations, stopping, handle })
+}
+
+/// Starts the admin server, and the alarms, which watch its certificate.
+async fn open_admin(
+    machine: &impl Machine,
+    runtime: &NodeRuntime,
+    (api, parts): (Arc<NodeApi>, &ControlParts),
+    links: &PeerLinks,
+) -> Result<NodeHandle, NodeError> {
+    let (config, of_cluster) = (&runtime.config, links.certificate());
+    let of_admin = match machine.started(&parts.raft, &api) {
+        true => admin::start(runtime, Arc::clone(&api), &links.keyring, &parts.metrics).await?,
+        false => None,
+    };
+    let watched = [of_cluster.clone(), of_admin.clone()].into_iter().flatten().collect();
+    alarms::start(runtime, &api, machine.alarm_sender(), watched);
+    let certificates = [
+        of_cluster.map(|(_, tls)| tls).zip(config.cluster.tls.clone()),
+        of_admin.map(|(_, tls)| tls).zip(config.admin.tls.clone()),
+        config.sip.tls.clone().map(|files| (parts.sip_tls.clone(), files)),
+    ];
+    Ok(NodeHandle { api, certificates: certificates.into_iter().flatten().collect() })
 }

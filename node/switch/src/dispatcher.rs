@@ -40,6 +40,7 @@ use crate::destination::{self, Destination};
 use crate::egress::Egress;
 use crate::protect::Protection;
 use crate::protect::pressure::{Pressure, QueueWatch};
+use crate::pulse::Pulse;
 use crate::report::dropped;
 use crate::shard::ToShard;
 use crate::trunks::{ToTrunks, TrunkSender};
@@ -59,6 +60,7 @@ pub(crate) struct Dispatcher {
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// Inputs that are waiting for capacity in a shard's queue.
     pub(crate) backlog: BackpressureQueue,
+    pub(crate) pulse: Pulse,
     pub(crate) raft: RaftHandle,
     pub(crate) lease: Lease,
     pub(crate) invites: Mutex<RecentInvites>,
@@ -88,7 +90,10 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
         tokio::select! {
             biased;
             () = &mut stopped => return,
-            _ = redelivery.tick() => dispatcher.redeliver(),
+            _ = redelivery.tick() => {
+                dispatcher.pulse.beat();
+                dispatcher.redeliver();
+            }
             Some(mut batch) = sources.sockets.recv() => {
                 dispatcher.screen_batch(&mut batch, &mut watch, !sources.sockets.is_empty());
                 let table = dispatcher.table.load();

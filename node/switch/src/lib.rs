@@ -19,6 +19,7 @@
 //! | [`active_config`], [`rate_cache`] | the parsed configuration and its rate tables | none |
 //! | [`traces`] | records call traces and sends them to collectors | several |
 //! | [`stats`] | aggregates CDRs into call statistics | one |
+//! | [`pulse`] | detects a loop that has stopped running | none |
 //! | [`runtime`], [`clock`] | the environment of every component of the node | none |
 //!
 //! Call logic is in `node/call`, slot ownership in `raft/apply`, and failure detection in `raft`.
@@ -46,6 +47,7 @@ mod owned_slots;
 pub mod ownership;
 mod parked_sends;
 pub mod protect;
+pub mod pulse;
 pub mod rate_cache;
 mod recovering_slots;
 mod rejections;

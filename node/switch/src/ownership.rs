@@ -36,6 +36,7 @@ use tracing::{error, info, warn};
 
 use crate::clock::Clock;
 use crate::owned_slots::{OwnedSlots, SlotChange};
+use crate::pulse::Pulse;
 use crate::shard::ToShard;
 use crate::{SharedTable, shard_of};
 
@@ -57,6 +58,7 @@ pub(crate) struct SlotReconciler {
     pub(crate) progress: watch::Sender<OwnershipProgress>,
     /// Stops the node with an error message.
     pub(crate) failed: mpsc::Sender<String>,
+    pub(crate) pulse: Pulse,
 }
 
 /// The reconciler's status.
@@ -132,6 +134,7 @@ pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
         reconciler.follow_interface(&mut checked_at);
         reconciler.follow_lease();
         reconciler.announce(&mut announced);
+        reconciler.pulse.beat();
     }
     reconciler.virtual_ips.hold(BTreeSet::new());
 }
@@ -296,16 +299,20 @@ impl SlotReconciler {
             return;
         }
         let lost = &found.lost;
-        for addr in lost.difference(&known.lost) {
+        // A former address stays lost, and would be logged again at every start.
+        let is_announced = |addr: &&SocketAddr| table.preferred_owner_of(**addr).is_some();
+        for addr in lost.difference(&known.lost).filter(is_announced) {
             warn!(
                 event = "address.lost", %addr,
                 "no node can take this address over; its calls move to other addresses"
             );
         }
-        for addr in known.lost.difference(lost) {
+        for addr in known.lost.difference(lost).filter(is_announced) {
             info!(event = "address.restored", %addr, "the address is in service again");
         }
-        holdline_metrics::sip_addresses_lost().set(u32::try_from(lost.len()).unwrap_or(u32::MAX));
+        // An address that no member has is retired, and its loss needs no attention.
+        let of_members = lost.iter().filter(|addr| table.holder_of(**addr).is_some()).count();
+        holdline_metrics::sip_addresses_lost().set(u32::try_from(of_members).unwrap_or(u32::MAX));
         *known = Arc::new(found);
         self.broadcast(|| ToShard::Engine(Input::Addresses(Arc::clone(known)))).await;
     }

@@ -36,6 +36,7 @@ use crate::egress::Egress;
 use crate::lookups::PendingLookups;
 use crate::protect::Protection;
 use crate::protect::pressure::{QueueWatch, nanos};
+use crate::pulse::Pulse;
 use crate::recovering_slots::RecoveringSlots;
 use crate::rejections::RejectionLog;
 use crate::report;
@@ -81,6 +82,7 @@ pub(crate) struct ShardParts {
     pub(crate) protection: Arc<Protection>,
     /// Measures how long inputs wait.
     pub(crate) watch: QueueWatch,
+    pub(crate) pulse: Pulse,
     /// Publishes the number of active calls.
     pub(crate) calls: Arc<AtomicUsize>,
     /// The active configuration.
@@ -310,13 +312,14 @@ impl Shard {
         }
     }
 
-    /// Publishes call counts and queue depths, at most ten times a second.
+    /// Publishes the pulse, call counts and queue depths, at most ten times a second.
     fn publish_counts(&mut self) {
         let now = self.parts.clock.monotonic();
         if now < self.publish_counts_at {
             return;
         }
         self.publish_counts_at = now + PUBLISH_COUNTS_INTERVAL;
+        self.parts.pulse.beat();
         if let Some(calls) = self.parts.engine.take_trunk_calls() {
             self.parts.trunk_calls.send_replace(calls.clone());
         }

@@ -34,6 +34,7 @@ use crate::protect::disk::{DiskFill, DiskGuard};
 use crate::protect::pressure::Pressure;
 use crate::protect::token_leases::{self, LeaseRenewer};
 use crate::protect::{Protection, ban_sync, overload};
+use crate::pulse::Pulses;
 use crate::runtime::NodeRuntime;
 use crate::shard::{self, ShardParts, ToShard};
 use crate::stats::StatsService;
@@ -76,6 +77,7 @@ pub struct Switch {
     pub fill: Option<watch::Receiver<DiskFill>>,
     pub progress: watch::Receiver<OwnershipProgress>,
     pub trunks: watch::Receiver<Arc<TrunksView>>,
+    pub pulses: Pulses,
     raft: RaftHandle,
     /// Whether this node has run in the cluster before.
     is_restart: bool,
@@ -117,6 +119,7 @@ impl Switch {
             stats: StatsService::start(runtime, parts.raft.state()),
             locator: parts.locator.clone(),
             names_looked_up: Arc::default(),
+            pulses: Pulses::default(),
             fill,
             progress,
             trunks: channels.view.clone(),
@@ -143,6 +146,7 @@ impl Switch {
             to_trunks: self.to_trunks.clone(),
             config: self.config.clone(),
             backlog: BackpressureQueue::default(),
+            pulse: self.pulses.add("the dispatcher"),
             raft: self.raft.clone(),
             lease: self.raft.lease(),
             invites: RecentInvites::new(self.egress.uptime(), self.is_restart).into(),
@@ -208,6 +212,7 @@ impl Switch {
                 clock: runtime.clock.clone(),
                 protection: Arc::clone(&self.protection),
                 watch: Pressure::shard(index),
+                pulse: self.pulses.add("a shard"),
                 calls: Arc::clone(calls),
                 config: self.config.clone(),
                 trunks: self.trunks.clone(),
@@ -280,6 +285,7 @@ impl Switch {
             tasks: runtime.tasks.clone(),
             progress,
             failed: runtime.failed.clone(),
+            pulse: self.pulses.add("the slot reconciler"),
         };
         runtime.tasks.spawn(ownership::run(reconciler, runtime.halt.clone()));
     }

@@ -16,5 +16,5 @@ mod reference;
 
 pub use escape::escape;
 pub use events::recent_events;
-pub use log::{LogConfig, LogFormat, LogSetupError, init as init_log};
+pub use log::{LogConfig, LogFilter, LogFormat, LogSetupError, init as init_log};
 pub use metrics::{MetricsError, install as install_metrics, upkeep};

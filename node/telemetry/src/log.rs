@@ -3,14 +3,13 @@
 //! Invariant: an event is one line, and its fields contain no control characters.
 
 use std::io::{self, IsTerminal, Write};
-use std::net::SocketAddr;
 
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
-use tracing_subscriber::{EnvFilter, fmt};
+use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
 use crate::escape;
 use crate::events::EventLayer;
@@ -49,6 +48,22 @@ pub enum LogSetupError {
     Exporter(#[from] std::io::Error),
     #[error("logging is already initialized: {0}")]
     AlreadyInitialized(#[from] TryInitError),
+    #[error("cannot change the log level: {0}")]
+    Reload(#[from] reload::Error),
+}
+
+/// The handle that changes the log level of the running process.
+#[derive(Clone, Debug)]
+pub struct LogFilter(reload::Handle<EnvFilter, Registry>);
+
+impl LogFilter {
+    /// Replaces the level or filter.
+    ///
+    /// # Errors
+    /// Fails if the level is invalid. The previous one then stays active.
+    pub fn set(&self, level: &str) -> Result<(), LogSetupError> {
+        Ok(self.0.reload(filter(level)?)?)
+    }
 }
 
 /// Installs the global `tracing` subscriber. Call it once per process. The cluster's name and the
@@ -57,13 +72,13 @@ pub enum LogSetupError {
 /// # Errors
 /// Fails if the level is invalid, the OTLP thread cannot start, or a subscriber is already
 /// installed.
-pub fn init(config: &LogConfig, cluster: &str, rpc: SocketAddr) -> Result<(), LogSetupError> {
+pub fn init(config: &LogConfig, cluster: &str, rpc: &str) -> Result<LogFilter, LogSetupError> {
     let resource = [
         ("service.name", "holdline".into()),
         ("service.version", env!("CARGO_PKG_VERSION").into()),
         ("service.namespace", cluster.into()),
         // The RPC address identifies the instance, because a joining node has no ID yet.
-        ("service.instance.id", rpc.to_string().into()),
+        ("service.instance.id", rpc.into()),
     ];
     let exporter = config.otlp.clone().map(|url| OtlpExporter::start(url, &resource));
     let exporter = exporter.transpose()?;
@@ -72,21 +87,24 @@ pub fn init(config: &LogConfig, cluster: &str, rpc: SocketAddr) -> Result<(), Lo
             exporter.offer(level, fields);
         }
     });
-    let filter = EnvFilter::builder()
-        .parse(directives(&config.level))
-        .map_err(|source| LogSetupError::Level { level: config.level.clone(), source })?;
-    let lines = fmt().with_env_filter(filter);
+    let (filter, handle) = reload::Layer::new(filter(&config.level)?);
+    let filtered = Registry::default().with(filter);
     match config.format {
         LogFormat::Json => {
-            let lines = lines.with_writer(|| EscapedLine(io::stderr()));
-            lines.json().flatten_event(true).finish().with(events).try_init()?
+            let lines = fmt::layer().with_writer(|| EscapedLine(io::stderr()));
+            filtered.with(lines.json().flatten_event(true)).with(events).try_init()?
         }
         LogFormat::Text => {
-            let lines = lines.with_writer(io::stderr).with_ansi(io::stderr().is_terminal());
-            lines.fmt_fields(EscapedFields).finish().with(events).try_init()?
+            let lines = fmt::layer().with_writer(io::stderr).with_ansi(io::stderr().is_terminal());
+            filtered.with(lines.fmt_fields(EscapedFields)).with(events).try_init()?
         }
     }
-    Ok(())
+    Ok(LogFilter(handle))
+}
+
+fn filter(level: &str) -> Result<EnvFilter, LogSetupError> {
+    let parsed = EnvFilter::builder().parse(directives(level));
+    parsed.map_err(|source| LogSetupError::Level { level: level.to_owned(), source })
 }
 
 /// Escapes the fields of events and spans. The rest of a text line keeps its colors.

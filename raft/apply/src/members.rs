@@ -2,8 +2,9 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    AdmitNode, MemberState, NodeId, NodeRecord, NodeUp, Rejection, Removal, RemoveNode, Reply,
-    Roster, RosterEntry, SetDraining, SetFailed, SetManualPromotion, State, TransferReason, limits,
+    AdmitNode, MemberState, NodeAddress, NodeId, NodeRecord, NodeUp, Rejection, Removal,
+    RemoveNode, Reply, Roster, RosterEntry, SetDraining, SetFailed, SetManualPromotion, State,
+    TransferReason, limits,
 };
 
 use crate::outcome::out_of_bounds;
@@ -27,12 +28,12 @@ pub(crate) fn admit_node<S: State>(
         Ok(node) => node,
         Err(rejection) => return Ok(Err(rejection)),
     };
-    let AdmitNode { expected, rpc, ref pop, role, manual_promotion, at, .. } = *admit;
+    let AdmitNode { expected, ref rpc, ref pop, role, manual_promotion, at, .. } = *admit;
     let member_state = if expected { MemberState::Expected } else { MemberState::Admitted };
     let entry = RosterEntry {
         node,
         state: member_state,
-        rpc,
+        rpc: rpc.clone(),
         pop: pop.clone(),
         role,
         manual_promotion,
@@ -48,15 +49,15 @@ pub(crate) fn admit_node<S: State>(
 /// Chooses the ID. `present` lists the nodes that have announced themselves and are not removed.
 fn number(
     roster: &Roster,
-    present: &[(NodeId, std::net::SocketAddr)],
+    present: &[(NodeId, NodeAddress)],
     admit: &AdmitNode,
 ) -> Result<NodeId, Rejection> {
     if let Some((node, rpc)) = present.iter().find(|(_, rpc)| *rpc == admit.rpc) {
-        return Err(Rejection::AddressTaken { rpc: *rpc, node: *node });
+        return Err(Rejection::AddressTaken { rpc: rpc.clone(), node: *node });
     }
     let highest = roster.highest;
     // The address is in the roster, but its node never started: it was expected, or it is retrying.
-    if let Some(known) = roster.at_address(admit.rpc) {
+    if let Some(known) = roster.at_address(&admit.rpc) {
         return match admit.node {
             Some(node) if node != known.node => Err(Rejection::NodeUsed { node, highest }),
             Some(_) | None => Ok(known.node),
@@ -80,9 +81,11 @@ pub(crate) fn node_up<S: LimitState>(
     if known.as_ref().is_some_and(|known| known.removed.is_some()) {
         return Ok(Err(Rejection::NodeRemoved { node: up.node }));
     }
-    if known.is_some_and(|known| known.incarnation == up.incarnation) {
+    if known.as_ref().is_some_and(|known| known.incarnation == up.incarnation) {
         return Ok(Ok(Reply::Done));
     }
+    let earlier = known.into_iter().flat_map(|known| known.sip.into_iter().chain(known.former_sip));
+    let former_sip = earlier.filter(|it| !up.sip.contains(it)).take(limits::MAX_FORMER_ADDRESSES);
     if let Some(mut cluster) = state.cluster()?
         && cluster.roster.highest < up.node
     {
@@ -94,8 +97,9 @@ pub(crate) fn node_up<S: LimitState>(
         incarnation: up.incarnation,
         pop: up.pop.clone(),
         sip: up.sip.clone(),
+        former_sip: former_sip.collect(),
         address_scope: up.address_scope,
-        rpc: up.rpc,
+        rpc: up.rpc.clone(),
         admin: up.admin,
         version: up.version.clone(),
         up_at: up.at,
@@ -238,7 +242,7 @@ fn roster_entry(roster: &Roster, node: NodeId, record: Option<&NodeRecord>) -> O
         record.map(|record| RosterEntry {
             node,
             state: MemberState::Admitted,
-            rpc: record.rpc,
+            rpc: record.rpc.clone(),
             pop: record.pop.clone(),
             role: record.role,
             manual_promotion: false,

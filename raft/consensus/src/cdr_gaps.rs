@@ -5,10 +5,9 @@
 //! A batch is small enough to be written between two commits, and the sender reads it on a
 //! low-priority thread.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_model::{CdrCommand, Command, Millis, NodeId, Reply};
+use holdline_model::{CdrCommand, Command, Millis, NodeAddress, NodeId, Reply};
 use holdline_storage::{CdrBatch, CdrBatchError, CdrRange, StateReader};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -79,7 +78,7 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
 
 impl GapFiller {
     /// Returns each missing range with each member that has it, in the order in which to try them.
-    fn sources(&self, previous: Option<NodeId>) -> Vec<(CdrRange, NodeId, SocketAddr)> {
+    fn sources(&self, previous: Option<NodeId>) -> Vec<(CdrRange, NodeId, NodeAddress)> {
         let Leadership { leader, members, .. } = self.leadership.borrow().clone();
         let leader = leader.map(|(leader, _)| leader);
         let mut sources = Vec::new();
@@ -87,7 +86,8 @@ impl GapFiller {
             if copies.missing.contains(&self.peers.node()) {
                 let holders = members.iter().filter(|(node, _)| copies.holders.contains(node));
                 let count = copies.holders.len();
-                sources.extend(holders.map(|(node, at)| (count, (copies.range, *node, *at))));
+                sources
+                    .extend(holders.map(|(node, at)| (count, (copies.range, *node, at.clone()))));
             }
         }
         // The range with the fewest copies is the most urgent. The leader is the busiest node.
@@ -150,14 +150,14 @@ impl GapFiller {
 pub(crate) async fn fetch(
     peers: &Peers,
     node: NodeId,
-    address: SocketAddr,
+    address: NodeAddress,
     gap: CdrRange,
 ) -> Result<Option<CdrBatch>, Status> {
     if peers.is_cut(node) {
         return Err(Status::unavailable("the link is cut"));
     }
     let request = peers.envelope(node, gap);
-    let pending = timeout(TIMEOUT, peers.client(address, Lane::Bulk).cdrs(request)).await;
+    let pending = timeout(TIMEOUT, peers.client(&address, Lane::Bulk).cdrs(request)).await;
     pending
         .map_err(|_| Status::deadline_exceeded("the request timed out"))?
         .map(Response::into_inner)

@@ -2,13 +2,12 @@
 //! extends the hold on this node's addresses, and moves leadership off a broken path.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use holdline_model::NodeId;
+use holdline_model::{NodeAddress, NodeId};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -83,9 +82,9 @@ pub(crate) async fn probe_members(handle: RaftHandle) {
 }
 
 /// Probes one member, and returns `node` when the next probe is due.
-async fn probe(handle: &RaftHandle, node: NodeId, address: SocketAddr) -> NodeId {
+async fn probe(handle: &RaftHandle, node: NodeId, address: NodeAddress) -> NodeId {
     let RaftShared { peers, lease, .. } = &*handle.shared;
-    let (mut client, sent) = (peers.client(address, Lane::Control), clock::now());
+    let (mut client, sent) = (peers.client(&address, Lane::Control), clock::now());
     let response = timeout(PROBE_TIMEOUT, client.path_probe(peers.envelope(node, Bytes::new())));
     if !peers.is_cut(node)
         && let Ok(Ok(report)) = response.await

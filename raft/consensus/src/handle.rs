@@ -128,6 +128,18 @@ impl RaftHandle {
         self.shared.lease.clone()
     }
 
+    /// Returns the resolver for the host names of the members.
+    #[must_use]
+    pub fn names(&self) -> &holdline_rpc::NodeNames {
+        self.shared.peers.names()
+    }
+
+    /// Returns when Raft's main loop has handled a request. That needs no quorum.
+    pub async fn ping(&self) {
+        // An error means that Raft has stopped, which `fatal` reports.
+        let _stopped = self.shared.raft.with_raft_state(|_| ()).await;
+    }
+
     /// Returns a watch of the current leadership.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
@@ -349,7 +361,8 @@ impl RaftHandle {
         let trigger = self.shared.raft.trigger();
         trigger.transfer_leader(node).await.map_err(|_| TransferError::Stopped)?;
         let after = tuning.election_max * 5;
-        let leads = leadership.wait_for(|now| now.leader.is_some_and(|(id, _)| id == node));
+        let leads =
+            leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(id, _)| *id == node));
         match tokio::time::timeout(after, leads).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(TransferError::Stopped),

@@ -1,12 +1,11 @@
 //! Publishes the current leadership, derived from openraft's metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use holdline_model::NodeId;
+use holdline_model::{NodeAddress, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::vote::RaftLeaderId;
@@ -23,11 +22,11 @@ pub struct Leadership {
     /// The highest term that this node has seen.
     pub term: u64,
     /// The leader and its RPC address, or `None` during an election.
-    pub leader: Option<(NodeId, SocketAddr)>,
+    pub leader: Option<(NodeId, NodeAddress)>,
     /// Whether this node is the leader.
     pub is_me: bool,
     /// The RPC addresses of all members, including this node.
-    pub members: BTreeMap<NodeId, SocketAddr>,
+    pub members: BTreeMap<NodeId, NodeAddress>,
     pub voters: BTreeSet<NodeId>,
 }
 
@@ -51,12 +50,12 @@ impl RaftObserver {
         let server = self.server.borrow_watched();
         let membership = server.membership_config.membership();
         let known = server.current_leader;
-        let leader = known.and_then(|id| Some((id, membership.get_node(&id)?.rpc)));
+        let leader = known.and_then(|id| Some((id, membership.get_node(&id)?.rpc.clone())));
         Leadership {
             term: server.vote.leader_id.term,
             leader,
             is_me: leads(self.node, server.state, &server.vote),
-            members: membership.nodes().map(|(id, member)| (*id, member.rpc)).collect(),
+            members: membership.nodes().map(|(id, member)| (*id, member.rpc.clone())).collect(),
             voters: membership.voter_ids().collect(),
         }
     }

@@ -339,7 +339,7 @@ impl JoinTasks {
                 node: Some(options.node),
                 is_rejoin: true,
                 had_store: false,
-                rpc: options.member.rpc,
+                rpc: options.member.rpc.clone(),
                 pop: options.member.pop.clone(),
                 role: options.member.role,
             },

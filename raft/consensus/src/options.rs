@@ -1,13 +1,12 @@
 //! The options of a Raft node: its identity, the initial members, and all timeouts and limits.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_codec as codec;
-use holdline_model::{ClockReading, GroupId, Millis, NodeId, UtcOffset, limits};
+use holdline_model::{ClockReading, GroupId, Millis, NodeAddress, NodeId, UtcOffset, limits};
 use holdline_rpc::{ClusterIdCell, ClusterSecret, Connect};
 use openraft::{Config, SnapshotPolicy};
 
@@ -33,7 +32,7 @@ pub struct RaftOptions {
     /// This node's own membership entry.
     pub member: Member,
     /// The addresses at which a node that joined later finds the others.
-    pub seeds: Vec<SocketAddr>,
+    pub seeds: Vec<NodeAddress>,
     /// This node's store was corrupt and has been quarantined. The node has forgotten its votes and
     /// entries, so it never helps to found a cluster, and waits for a member that has a log.
     pub quarantined: bool,

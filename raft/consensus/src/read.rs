@@ -76,7 +76,7 @@ impl RaftHandle {
             return None;
         }
         let request = peers.envelope(leader, ReadIndexRequest { on_lease });
-        let mut client = peers.client(address, Lane::Control);
+        let mut client = peers.client(&address, Lane::Control);
         let response = timeout(within, client.read_index(request)).await.ok()?.ok()?.into_inner();
         match response {
             ReadIndexResponse::At(index) => Some(index),

@@ -94,7 +94,7 @@ pub(crate) async fn measure(
         round_trips.retain(|node| seen.members.contains_key(&node));
         let others = seen.members.iter().filter(|(node, _)| **node != peers.node());
         let pending = others.map(|(node, address)| {
-            let (peers, node, address) = (&peers, *node, *address);
+            let (peers, node) = (&peers, *node);
             // Ignore an unresponsive member here. The failure detector deals with it.
             async move { Some((node, timeout(TIMEOUT, peers.probe(node, address)).await.ok()??)) }
         });

@@ -4,10 +4,9 @@
 //! Invariant: the order of fields defines the log and wire formats.
 
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::Bytes;
-use holdline_model::{Name, NodeId, NodeRole, Reply};
+use holdline_model::{Name, NodeAddress, NodeId, NodeRole, Reply};
 use holdline_storage::SnapshotFile;
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +59,7 @@ pub struct Replies(pub Option<Vec<Reply>>);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// The node's RPC address.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     pub pop: Name,
     pub role: NodeRole,
 }
@@ -68,11 +67,7 @@ pub struct Member {
 impl Default for Member {
     /// Returns an unreachable placeholder, which openraft requires for unknown nodes.
     fn default() -> Self {
-        Self {
-            rpc: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
-            pop: Name::default(),
-            role: NodeRole::Full,
-        }
+        Self { rpc: ([0, 0, 0, 0], 0).into(), pop: Name::default(), role: NodeRole::Full }
     }
 }
 

@@ -287,7 +287,7 @@ declare_metrics! {
     "Virtual IPs" {
         /// Virtual IPs that this node holds.
         virtual_ips_held(): Gauge;
-        /// SIP addresses of the cluster that calls must leave: their node is down or drained, and no
+        /// SIP addresses of members that calls must leave: their node is down or drained, and no
         /// other node within their scope can take them over.
         sip_addresses_lost(): Gauge;
         /// Operations on virtual IPs. `action` is `acquire`, `renew` or `release`. `outcome` is

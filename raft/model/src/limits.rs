@@ -21,6 +21,9 @@ pub const IN_SERVICE_MS: u64 = 1_000;
 /// [`IN_SERVICE_MS`] plus an election and a takeover.
 pub const OUTAGE_MS: u64 = 3_000;
 
+/// The number of SIP addresses that are remembered from a node's earlier runs.
+pub const MAX_FORMER_ADDRESSES: usize = 64;
+
 /// The number of outages that are remembered.
 pub const MAX_OUTAGES: usize = 16;
 

@@ -2,23 +2,31 @@
 //! own.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::{fmt, io};
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Fuse, select_ok};
 use futures::{FutureExt, TryFutureExt};
+use holdline_model::NodeAddress;
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
+
+use crate::NodeNames;
 
 /// The error text of a [`Connect`] failure when the peer has a different cluster key.
 pub const OTHER_KEY: &str = "the cluster key does not match";
 
 /// Opens connections to other nodes.
 #[derive(Clone)]
-pub struct Connect(Arc<dyn Fn(SocketAddr) -> Dialling + Send + Sync>);
+pub struct Connect {
+    dial: Arc<dyn Fn(SocketAddr) -> Dialling + Send + Sync>,
+    names: NodeNames,
+}
 
 type Dialling = BoxFuture<'static, io::Result<Box<dyn ByteStream>>>;
 
@@ -35,24 +43,87 @@ impl Connect {
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let erased = |stream: S| -> Box<dyn ByteStream> { Box::new(stream) };
-        Self(Arc::new(move |address| dial(address).map_ok(erased).boxed()))
+        let dial = move |address| -> Dialling { dial(address).map_ok(erased).boxed() };
+        Self { dial: Arc::new(dial), names: NodeNames::default() }
     }
 
-    /// Returns a channel that connects on first use. The endpoint must name an IP address and a
-    /// port.
+    /// Replaces the system's resolver.
     #[must_use]
-    pub fn channel(&self, endpoint: Endpoint) -> Channel {
-        let connect = self.clone();
-        endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
-            let address = uri.authority().and_then(|it| it.as_str().parse().ok());
-            let dialling = address.map(|address| (connect.0)(address));
-            async move {
-                let dialling = dialling.ok_or_else(|| {
-                    io::Error::other("the endpoint is not an IP address and port")
-                })?;
-                dialling.await.map(TokioIo::new)
-            }
+    pub fn with_names(self, names: NodeNames) -> Self {
+        Self { names, ..self }
+    }
+
+    #[must_use]
+    pub const fn names(&self) -> &NodeNames {
+        &self.names
+    }
+
+    /// Returns the endpoint on which to set the options for [`Self::channel`]. Its URI is not used
+    /// for connecting.
+    pub fn endpoint() -> Endpoint {
+        Endpoint::from_static("http://member.holdline")
+    }
+
+    /// Returns a channel to `address` that connects on first use.
+    #[must_use]
+    pub fn channel(&self, address: &NodeAddress, endpoint: &Endpoint) -> Channel {
+        let (connect, address) = (self.clone(), address.clone());
+        endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+            connect.clone().open(address.clone()).map_ok(TokioIo::new).boxed()
         }))
+    }
+
+    /// Connects to the address, or to whichever address of the name responds first.
+    async fn open(self, address: NodeAddress) -> io::Result<Box<dyn ByteStream>> {
+        let host = match &address {
+            NodeAddress::Ip(address) => return (self.dial)(*address).await,
+            NodeAddress::Name { host, .. } => host.clone(),
+        };
+        let mut attempts = Vec::new();
+        for to in self.names.resolve(&address).await? {
+            attempts.push((self.dial)(to).map_ok(move |stream| (to.ip(), stream)).boxed());
+        }
+        let ((ip, stream), _) = select_ok(attempts).await?;
+        Ok(Box::new(NamedStream { stream, moved: self.names.moved(host, ip).boxed().fuse() }))
+    }
+}
+
+/// A connection that fails once its host name resolves to another address. The old address may now
+/// belong to another node, which would keep the connection open and reject every request.
+struct NamedStream {
+    stream: Box<dyn ByteStream>,
+    moved: Fuse<BoxFuture<'static, ()>>,
+}
+
+impl AsyncRead for NamedStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.moved.poll_unpin(context).is_ready() {
+            let why = "the host name now resolves to another address";
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, why)));
+        }
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for NamedStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 

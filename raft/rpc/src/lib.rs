@@ -7,6 +7,7 @@ mod auth;
 mod cluster_id;
 mod codec;
 mod connect;
+mod names;
 
 pub use auth::{
     ActiveFormat, ClusterSecret, FORMAT_MISMATCH, InvalidSecret, RpcAuthenticator, RpcCredentials,
@@ -14,6 +15,7 @@ pub use auth::{
 pub use cluster_id::ClusterIdCell;
 pub use codec::{WireCodec, WireDecoder, WireEncoder};
 pub use connect::{Connect, OTHER_KEY};
+pub use names::NodeNames;
 
 use holdline_model::CertifiedNode;
 use tonic::Request;

@@ -4,7 +4,9 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use holdline_api as api;
-use holdline_api::kind::{BadRequest, InitRejected, KeyRotationFailed, NoSuccessor, NotFound};
+use holdline_api::kind::{
+    BadRequest, InitRejected, KeyRotationFailed, NoSuccessor, NotFound, Unavailable,
+};
 use holdline_api::{
     ClusterHealthView, ClusterInitView, InitQuery, KeyView, NodeView, PageView, Problem, SlotView,
     time,
@@ -25,7 +27,7 @@ use crate::{AdminOptions, Caller};
     post, path = api::init_cluster::PATH, operation_id = "initCluster", tag = "cluster", params(InitQuery),
     responses(
         (status = 200, description = "The cluster exists, and elects a leader within moments", body = ClusterInitView),
-        BadRequest, InitRejected,
+        BadRequest, InitRejected, Unavailable,
     ),
 )]
 pub(crate) async fn init(
@@ -132,7 +134,7 @@ fn node_view(member: &MemberStatus, cluster: &ClusterStatus) -> NodeView {
         calls_at_address: member.calls_at_address,
         address_scope: record.map(|record| record.address_scope.as_str().to_owned()),
         sip: record.map(|record| record.sip.clone()).unwrap_or_default(),
-        rpc: record.map(|record| record.rpc),
+        rpc: record.map(|record| record.rpc.to_string()),
         admin: record.map(|record| record.admin),
     }
 }

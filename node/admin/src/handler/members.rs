@@ -1,8 +1,6 @@
 //! `/v1/members`, `/v1/leader/transfer` and `/v1/pops`: membership changes, leadership transfer, and
 //! the placement of the members.
 
-use std::net::SocketAddr;
-
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -14,7 +12,7 @@ use holdline_api::{
 };
 use holdline_control::health::{cdr_copies, evaluate, placement, quorum_of};
 use holdline_control::{ChangedMembership, ClusterStatus, MemberChange, MemberStatus, Tolerance};
-use holdline_model::{MemberState, Name, NodeId, NodeRole, RosterEntry, limits};
+use holdline_model::{MemberState, Name, NodeAddress, NodeId, NodeRole, RosterEntry, limits};
 
 use crate::params::{self, NodePath, PathParams, QueryParams};
 use crate::{AdminOptions, Caller};
@@ -45,7 +43,7 @@ pub(crate) async fn expect(
     caller: Caller,
     QueryParams(query): QueryParams<ExpectQuery>,
 ) -> Result<(StatusCode, Json<MembershipChangeView>), Problem> {
-    let rpc = params::parse::<SocketAddr>("rpc", &query.rpc, "192.0.2.14:7060")?;
+    let rpc = params::parse::<NodeAddress>("rpc", &query.rpc, "192.0.2.14:7060")?;
     let pop = query.pop.as_deref().unwrap_or("default");
     if pop.is_empty() || pop.len() > limits::MAX_NAME_BYTES {
         let detail = format!("invalid pop \"{}\"", params::shortened(pop));
@@ -229,7 +227,7 @@ fn member_view(member: &MemberStatus, cluster: &ClusterStatus) -> MemberView {
         state: if member.voter { "voter" } else { "learner" }.to_owned(),
         role: member.role.as_str().to_owned(),
         pop: member.pop.to_string(),
-        rpc: member.rpc,
+        rpc: member.rpc.to_string(),
         alive: member.alive,
         leader: cluster.leader == Some(member.node),
         failover_ready: member.safe,
@@ -260,7 +258,7 @@ fn absent_view(entry: &RosterEntry) -> MemberView {
         state: state.to_owned(),
         role: entry.role.as_str().to_owned(),
         pop: entry.pop.to_string(),
-        rpc: entry.rpc,
+        rpc: entry.rpc.to_string(),
         alive: false,
         leader: false,
         failover_ready: false,

@@ -20,10 +20,18 @@ use crate::params::QueryParams;
 /// Liveness probe
 #[utoipa::path(
     get, path = api::livez::PATH, operation_id = "livez", tag = "node", security(()),
-    responses((status = 200, description = "The process is alive", body = String)),
+    responses(
+        (status = 200, description = "The node's loops are running, with or without a quorum", body = String),
+        Unavailable,
+    ),
 )]
-pub(crate) async fn livez() -> &'static str {
-    "alive\n"
+pub(crate) async fn livez(State(options): State<AdminOptions>) -> Response {
+    match options.api.stalled() {
+        None => "alive\n".into_response(),
+        Some(task) => {
+            Unavailable::problem(format!("{task} has stalled"), "restart the node").into_response()
+        }
+    }
 }
 
 /// Readiness probe

@@ -69,7 +69,7 @@ problem_kinds! {
     AlreadyExists: CONFLICT "already-exists" "Already exists";
     /// The change conflicts with the current state, or exceeds a quota.
     ChangeRejected: CONFLICT "change-rejected" "Change rejected";
-    /// The cluster cannot be initialized, because a member is unreachable or already has data.
+    /// The cluster cannot be initialized, because a member already has data or other settings.
     InitRejected: CONFLICT "init-rejected" "Initialization rejected";
     /// A key rotation is already in progress, or the new key cannot be stored.
     KeyRotationFailed: CONFLICT "key-rotation-failed" "Key rotation failed";

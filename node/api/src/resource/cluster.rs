@@ -115,8 +115,7 @@ pub struct NodeView {
     #[schema(value_type = Vec<String>)]
     pub sip: Vec<SocketAddr>,
     /// The address for inter-node RPC.
-    #[schema(value_type = Option<String>)]
-    pub rpc: Option<SocketAddr>,
+    pub rpc: Option<String>,
     /// The address of the admin API.
     #[schema(value_type = Option<String>)]
     pub admin: Option<SocketAddr>,

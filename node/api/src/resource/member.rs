@@ -129,8 +129,7 @@ pub struct MemberView {
     /// The member's PoP.
     pub pop: String,
     /// The address for inter-node RPC.
-    #[schema(value_type = String)]
-    pub rpc: SocketAddr,
+    pub rpc: String,
     /// Whether the member is alive.
     pub alive: bool,
     /// Whether the member is the leader.

@@ -15,11 +15,14 @@ pub(crate) enum ClusterCommand {
     ///
     /// Run this once, against one node, after starting all members with empty data directories.
     /// After a restore, run it against the restored node. It never changes an existing cluster.
+    /// With --wait, it first waits until the node and all other members respond.
     Init {
         /// Proceed although a minority of the members is unreachable. Make sure that they hold no
         /// data
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        wait: WaitArgs,
     },
 }
 
@@ -28,12 +31,18 @@ pub(crate) fn run(
     command: &ClusterCommand,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let ClusterCommand::Init { force } = command;
+    let ClusterCommand::Init { force, wait } = command;
     let client = target.client()?;
-    let response = client.send(api::init_cluster(&InitQuery { force: *force }))?;
+    let init = || client.send(api::init_cluster(&InitQuery { force: *force }));
+    let mut awaited = None;
+    wait.until(|| {
+        awaited = Some(init()?);
+        Ok(None)
+    })?;
+    let response = awaited.map_or_else(init, Ok)?;
     // A node that has an initial configuration commits it within moments of being ready otherwise.
     let mut polls_without_config = 0;
-    WaitArgs::DEFAULT.until(|| {
+    wait.or_default().until(|| {
         let mut failed = client.fetch(api::cluster_health())?.failed_checks;
         let config = failed.remove("configuration");
         polls_without_config = match config {

@@ -12,7 +12,7 @@ use holdline_api::{
     DiffQuery, Request,
 };
 use holdline_config::{
-    CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_node_file, read_cluster_file,
+    CLUSTER_EXAMPLE, Config, EXAMPLE, Environment, SharedConfig, is_node_file, read_cluster_file,
     validate_cluster_text,
 };
 
@@ -27,8 +27,9 @@ pub(crate) enum ConfigCommand {
     ///
     /// Needs no cluster. Exits with code 2 if the file is invalid.
     Validate {
-        /// Node or cluster configuration file
-        file: PathBuf,
+        /// Node or cluster configuration file. Omit it to validate the node settings in the
+        /// environment alone
+        file: Option<PathBuf>,
     },
     /// Print a commented example of a node configuration file
     Example {
@@ -124,7 +125,7 @@ pub(crate) fn run(
     match command {
         ConfigCommand::Example { cluster: false } => output.document(EXAMPLE)?,
         ConfigCommand::Example { cluster: true } => output.document(CLUSTER_EXAMPLE)?,
-        ConfigCommand::Validate { file } => validate(file, output)?,
+        ConfigCommand::Validate { file } => validate(file.as_deref(), output)?,
         ConfigCommand::Show { version } => show(target, *version, output)?,
         ConfigCommand::History => history(target, output)?,
         ConfigCommand::Diff { from, to } => diff(target, *from, *to, output)?,
@@ -157,15 +158,17 @@ pub(crate) fn run(
     Ok(())
 }
 
-fn validate(file: &Path, output: &mut Console) -> Result<(), CliError> {
-    let name = file.display();
+fn validate(file: Option<&Path>, output: &mut Console) -> Result<(), CliError> {
+    let name = file.unwrap_or(Path::new("environment")).display();
     let warn = |output: &mut Console, warnings: &[String]| {
         for warning in warnings {
             output.error(&format!("{name}: warning: {warning}"));
         }
     };
-    // A read error is reported by `Config::load` below.
-    if let Some(text) = std::fs::read_to_string(file).ok().filter(|text| !is_node_file(text)) {
+    // A read error is reported by `Config::load_from` below.
+    if let Some(file) = file
+        && let Some(text) = std::fs::read_to_string(file).ok().filter(|text| !is_node_file(text))
+    {
         let (shared, warnings) = validate_cluster_text(&text, file)?;
         warn(output, &warnings);
         let SharedConfig { trunks, routes, .. } = &shared;
@@ -176,7 +179,7 @@ fn validate(file: &Path, output: &mut Console) -> Result<(), CliError> {
         ))?;
         return Ok(());
     }
-    let config = Config::load(file)?;
+    let config = Config::load_from(file, &Environment::of_process(), None)?;
     warn(output, &config.warnings);
     // Only a warning: a cluster that already has a configuration does not need the file.
     match config.cluster.initial_config.as_deref().map(read_cluster_file) {

@@ -1,17 +1,17 @@
 //! `holdline member` and `holdline leader transfer`.
 
-use std::net::SocketAddr;
-
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
     ExpectQuery, ExpectedRole, MemberChangeView, MemberView, ReplaceQuery, SuccessorQuery,
     ToleranceView, TransferQuery,
 };
+use holdline_model::NodeAddress;
 
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
+use crate::repeat::WaitArgs;
 use crate::target::ClusterTarget;
 
 #[derive(Debug, Subcommand)]
@@ -20,9 +20,9 @@ pub(crate) enum MemberCommand {
     List,
     /// Reserve a node ID for a node that will join the cluster
     Add {
-        /// RPC address of the new node (its cluster.rpc)
+        /// RPC address of the new node (its cluster.advertise or cluster.rpc)
         #[arg(value_name = "ADDRESS")]
-        rpc: SocketAddr,
+        rpc: NodeAddress,
         /// PoP of the new node
         #[arg(long, value_name = "NAME", default_value = "default")]
         pop: String,
@@ -53,6 +53,18 @@ pub(crate) enum MemberCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Drain and permanently remove all members except the given ones
+    ///
+    /// Run this before scaling down. The members are removed one at a time, after their calls have
+    /// moved. It stops at a removal that would lose the quorum or the only copy of a CDR, and can be
+    /// repeated.
+    Prune {
+        /// RPC addresses of the members to keep, comma-separated
+        #[arg(long, value_name = "ADDRESS", value_delimiter = ',', required = true)]
+        keep: Vec<NodeAddress>,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
     /// Replace a member, transferring its vote, preferred slots and SIP addresses
     Replace {
         /// ID of the node to remove
@@ -81,7 +93,10 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     let (request, outcome) = match *command {
         MemberCommand::List => return list(target, output),
-        MemberCommand::Add { rpc, ref pop, witness } => {
+        MemberCommand::Prune { ref keep, wait } => {
+            return super::member_prune::run(target, keep, wait, output);
+        }
+        MemberCommand::Add { ref rpc, ref pop, witness } => {
             let role = if witness { ExpectedRole::Witness } else { ExpectedRole::Full };
             let query = ExpectQuery { rpc: rpc.to_string(), pop: Some(pop.clone()), role };
             (api::add_member(&query), None)
@@ -191,6 +206,6 @@ fn row(member: &MemberView) -> Vec<String> {
         member.slots_owned.to_string(),
         member.calls.to_string(),
         member.round_trip_us.map_or_else(|| "-".to_owned(), super::pop::millis),
-        member.rpc.to_string(),
+        member.rpc.clone(),
     ]
 }

@@ -20,6 +20,7 @@ mod config;
 mod deck;
 mod doctor;
 mod drain;
+mod healthcheck;
 mod help;
 mod key;
 mod limit;
@@ -27,6 +28,7 @@ mod limit_simulate;
 mod listener;
 mod manual;
 mod member;
+mod member_prune;
 mod options;
 mod paged;
 mod pop;
@@ -72,6 +74,15 @@ pub(crate) enum CliCommand {
     ///
     /// Exits with code 5 if the cluster is red. With --wait, first waits until it is green.
     Status(WaitArgs),
+    /// Check whether the node on this host is ready
+    ///
+    /// Exits with code 0 if it is, and with code 1 otherwise. Use it as the health check of a
+    /// container.
+    Healthcheck {
+        /// Check only that the node is running, even if it has no quorum
+        #[arg(long)]
+        live: bool,
+    },
     /// Show a live dashboard of nodes, CPS, trunks and failures
     Monitor,
     /// List, acknowledge and silence alarms
@@ -187,10 +198,10 @@ pub(crate) enum CliCommand {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct NodeArgs {
-    /// Node configuration file
-    #[arg(long, value_name = "FILE", required = true)]
+    /// Node configuration file. Environment variables override its settings, and can replace it
+    #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// Join an existing cluster through the node at this RPC address. Overrides cluster.members
     #[arg(long, value_name = "ADDRESS")]
@@ -251,10 +262,11 @@ pub(super) fn run(
                 drain::run(target, &[id], false, wait, output)
             }
             None => {
-                let path = node.config.unwrap_or_default();
-                node::run(&path, node.join.as_deref(), node.exit_with_parent, runner)
+                let source = node::ConfigSource { file: node.config, join: node.join };
+                node::run(source, node.exit_with_parent, runner)
             }
         },
+        CliCommand::Healthcheck { live } => healthcheck::run(target, live, output),
         CliCommand::Dev(args) => dev::run(&args, output),
         CliCommand::Group(it) => resource::run(target, resource::GROUPS, &it, output),
         CliCommand::Tenant(it) => resource::run(target, resource::TENANTS, &it, output),
@@ -345,6 +357,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Move all calls away from a site", "pop drain fra --wait"),
     ("Print the DNS records to publish", "pop dns sip.example.com"),
     ("Replace node 3 with node 4", "member replace 3 4"),
+    ("Shrink the cluster to three nodes", "member prune --keep sip1:7060,sip2:7060,sip3:7060"),
     ("Save a backup", "snapshot save holdline.backup --key-file backup.key"),
     (
         "Restore one node from a backup",

@@ -118,11 +118,8 @@ impl MonitorFeed {
     fn learn_members(&mut self, current: &str) {
         let scheme = current.split_once("://").map_or("https", |(scheme, _)| scheme);
         let members = self.state.health.members.iter().filter_map(|node| {
-            let mut admin = node.admin?;
-            if admin.ip().is_unspecified() {
-                admin.set_ip(node.rpc?.ip());
-            }
-            Some(format!("{scheme}://{admin}"))
+            let rpc: holdline_model::NodeAddress = node.rpc.as_ref()?.parse().ok()?;
+            Some(format!("{scheme}://{}", rpc.of_service(node.admin?)))
         });
         let mut members: Vec<_> = members.collect();
         if scheme == "https" || members.iter().any(|url| url == current) {

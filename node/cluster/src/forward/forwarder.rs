@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use holdline_metrics::Counter;
-use holdline_model::{Flow, NodeId};
+use holdline_model::{Flow, NodeAddress, NodeId};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -41,10 +40,10 @@ pub(super) struct ForwarderShared {
 }
 
 /// A peer's address and presumed liveness.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForwardPeer {
     /// The peer's RPC address.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     /// Whether the peer responds to probes. Connections are attempted either way, but a change to
     /// `true` starts a new attempt at once.
     pub alive: bool,
@@ -104,10 +103,10 @@ impl Forwarder {
             if *node == self.inner.options.node {
                 continue;
             }
-            let link = old.get(node).cloned().unwrap_or_else(|| self.open(*node, *peer));
+            let link = old.get(node).cloned().unwrap_or_else(|| self.open(*node, peer.clone()));
             link.peer.send_if_modified(|known| {
                 let changed = known != peer;
-                *known = *peer;
+                known.clone_from(peer);
                 changed
             });
             links.insert(*node, PeerLink { relay: peer.relay, ..link });
@@ -177,11 +176,12 @@ impl Forwarder {
     }
 
     /// Returns a peer's address and a client for it.
-    pub(super) fn client(&self, node: NodeId) -> Option<(SocketAddr, PeerClient)> {
+    pub(super) fn client(&self, node: NodeId) -> Option<(NodeAddress, PeerClient)> {
         let links = self.inner.links.load();
         let link = links.get(&node)?;
-        let rpc = link.peer.borrow().rpc;
-        Some((rpc, link.channels.client(rpc)))
+        let rpc = link.peer.borrow().rpc.clone();
+        let client = link.channels.client(&rpc);
+        Some((rpc, client))
     }
 
     fn open(&self, node: NodeId, peer: ForwardPeer) -> PeerLink {

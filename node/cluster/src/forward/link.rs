@@ -4,18 +4,17 @@
 //!
 //! Datagrams that the stream had accepted when it failed are lost. They count as sent, as with UDP.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_metrics::Counter;
-use holdline_model::NodeId;
-use holdline_rpc::RpcCredentials;
+use holdline_model::{NodeAddress, NodeId};
+use holdline_rpc::{Connect, RpcCredentials};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use tracing::{debug, info, warn};
 
@@ -38,7 +37,7 @@ pub(super) struct QueuedDatagram {
 /// reconnects on the first use after a failure.
 pub(super) struct PeerChannels {
     options: ForwardOptions,
-    current: Mutex<Option<(SocketAddr, Channel)>>,
+    current: Mutex<Option<(NodeAddress, Channel)>>,
 }
 
 /// Runs the stream to one peer.
@@ -69,13 +68,13 @@ impl PeerChannels {
     }
 
     /// Returns a client for the peer at `rpc`, without connecting.
-    pub(super) fn client(&self, rpc: SocketAddr) -> PeerClient {
+    pub(super) fn client(&self, rpc: &NodeAddress) -> PeerClient {
         let mut current = self.current.lock();
         let channel = match &*current {
-            Some((addr, channel)) if *addr == rpc => channel.clone(),
+            Some((addr, channel)) if addr == rpc => channel.clone(),
             Some(_) | None => {
                 let channel = self.channel(rpc);
-                *current = Some((rpc, channel.clone()));
+                *current = Some((rpc.clone(), channel.clone()));
                 channel
             }
         };
@@ -90,15 +89,14 @@ impl PeerChannels {
         .max_decoding_message_size(MESSAGE_LIMIT_BYTES)
     }
 
-    fn channel(&self, rpc: SocketAddr) -> Channel {
-        let endpoint = Endpoint::from_shared(format!("http://{rpc}"))
-            .expect("a socket address is a valid URI authority")
+    fn channel(&self, rpc: &NodeAddress) -> Channel {
+        let endpoint = Connect::endpoint()
             .connect_timeout(self.options.connect_timeout)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(self.options.keepalive / 2)
             .keep_alive_timeout(self.options.keepalive)
             .keep_alive_while_idle(true);
-        self.options.connect.channel(endpoint)
+        self.options.connect.channel(rpc, &endpoint)
     }
 }
 
@@ -134,10 +132,10 @@ impl PeerStream {
 
     /// Opens a stream and sends on it until it ends.
     async fn stream(&mut self, peer: &mut watch::Receiver<ForwardPeer>) -> StreamEnd {
-        let rpc = peer.borrow_and_update().rpc;
+        let rpc = peer.borrow_and_update().rpc.clone();
         let (batches, outgoing) = mpsc::channel(BATCHES_IN_FLIGHT);
         let mut incoming = tokio::select! {
-            opened = self.open(rpc, outgoing) => match opened {
+            opened = self.open(&rpc, outgoing) => match opened {
                 Ok(incoming) => incoming,
                 Err(status) => return StreamEnd::Broken(status),
             },
@@ -153,7 +151,7 @@ impl PeerStream {
         tokio::select! {
             biased;
             ended = watch_stream(&mut incoming) => ended,
-            () = moved(peer, rpc) => StreamEnd::Moved,
+            () = moved(peer, &rpc) => StreamEnd::Moved,
             ended = self.send_all(&batches) => ended,
         }
     }
@@ -161,7 +159,7 @@ impl PeerStream {
     /// Opens a stream, and checks in the peer's hello that it is the intended node.
     async fn open(
         &self,
-        rpc: SocketAddr,
+        rpc: &NodeAddress,
         outgoing: mpsc::Receiver<DatagramBatch>,
     ) -> Result<Streaming<StreamHello>, Status> {
         let mut client = self.channels.client(rpc);
@@ -259,8 +257,8 @@ async fn watch_stream(incoming: &mut Streaming<StreamHello>) -> StreamEnd {
 }
 
 /// Waits until the peer's address changes.
-async fn moved(peer: &mut watch::Receiver<ForwardPeer>, rpc: SocketAddr) {
-    if peer.wait_for(|peer| peer.rpc != rpc).await.is_err() {
+async fn moved(peer: &mut watch::Receiver<ForwardPeer>, rpc: &NodeAddress) {
+    if peer.wait_for(|peer| peer.rpc != *rpc).await.is_err() {
         // The forwarder was dropped. Its stop token or the closed queue will end the task.
         std::future::pending::<()>().await;
     }

@@ -6,12 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
-use holdline_model::{CertifiedNode, NodeId};
+use holdline_model::{CertifiedNode, NodeAddress, NodeId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::{Code, Request, Status};
@@ -50,10 +49,10 @@ pub enum QueryError {
     UnknownNode { node: NodeId },
     /// The node is unreachable or timed out. The query may have been executed.
     #[error("node {node} at {rpc} did not respond: {reason}")]
-    Unreachable { node: NodeId, rpc: SocketAddr, reason: String },
+    Unreachable { node: NodeId, rpc: NodeAddress, reason: String },
     /// The node rejected this node's credentials, or is not the intended recipient.
     #[error("node {node} at {rpc} rejected the request: {reason}")]
-    Rejected { node: NodeId, rpc: SocketAddr, reason: String },
+    Rejected { node: NodeId, rpc: NodeAddress, reason: String },
     /// The node has no handler for the query, or the handler failed.
     #[error("node {node} cannot serve the request: {reason}")]
     Failed { node: NodeId, reason: String },

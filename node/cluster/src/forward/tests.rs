@@ -97,7 +97,8 @@ fn forwarder(options: ForwardOptions) -> (Forwarder, TaskTracker, CancellationTo
 }
 
 fn set_peer(forwarder: &Forwarder, node: u64, rpc: SocketAddr, alive: bool) {
-    forwarder.set_peers(&[(NodeId(node), ForwardPeer { rpc, alive, relay: None })].into());
+    forwarder
+        .set_peers(&[(NodeId(node), ForwardPeer { rpc: rpc.into(), alive, relay: None })].into());
 }
 
 fn local() -> SocketAddr {
@@ -118,7 +119,11 @@ fn ingress(forwarder: &Forwarder, payload: &str) -> ForwardOutcome {
 async fn a_relay_carries_datagrams_around_a_broken_path_without_using_up_a_hop() {
     let (mut two, mut three) = (serve(&options(2)).await, serve(&options(3)).await);
     let (one, ..) = forwarder(options(1));
-    let peer = |rpc, relay: Option<u64>| ForwardPeer { rpc, alive: true, relay: relay.map(NodeId) };
+    let peer = |rpc: SocketAddr, relay: Option<u64>| ForwardPeer {
+        rpc: rpc.into(),
+        alive: true,
+        relay: relay.map(NodeId),
+    };
     let broken = "127.0.0.1:1".parse().unwrap();
     one.set_peers(&[(NodeId(2), peer(broken, Some(3))), (NodeId(3), peer(three.rpc, None))].into());
     // The relay ignores its own detour, which would send the datagram back.
@@ -333,7 +338,9 @@ async fn a_query_to_all_nodes_includes_this_one_and_names_those_without_a_respon
     let peers = [(2, two.rpc), (3, silent.local_addr().unwrap()), (4, four.rpc)];
     one.set_peers(
         &peers
-            .map(|(node, rpc)| (NodeId(node), ForwardPeer { rpc, alive: true, relay: None }))
+            .map(|(node, rpc)| {
+                (NodeId(node), ForwardPeer { rpc: rpc.into(), alive: true, relay: None })
+            })
             .into(),
     );
     let deadline = |node| tokio::time::sleep(if node == NodeId(3) { LIMIT / 100 } else { LIMIT });

@@ -19,10 +19,10 @@ pub struct GossipOptions {
     pub keyring: GossipKeyring,
     pub listen: SocketAddr,
     /// The address at which other nodes reach this node's gossip. It differs from `listen` behind
-    /// NAT.
+    /// NAT. If it is a wildcard address, they must have this node among their
+    /// [contacts](super::Gossip::set_contacts).
     pub advertise: SocketAddr,
-    /// The nodes to contact first, as addresses or host names with ports. Names are resolved again
-    /// every minute.
+    /// The IP addresses and ports of the nodes to contact first.
     pub seeds: Vec<String>,
     /// The interval between gossip rounds. Each round contacts up to three nodes.
     pub interval: Duration,

@@ -1,6 +1,7 @@
 //! Runs gossip and publishes its state as a [`ClusterView`].
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use chitchat::{
@@ -29,6 +30,7 @@ pub struct Gossip {
     load: watch::Sender<NodeLoad>,
     broadcast: GossipBroadcast,
     trunks: watch::Sender<BTreeMap<Name, String>>,
+    contacts: watch::Sender<Vec<SocketAddr>>,
 }
 
 /// Gossip failed to start.
@@ -36,7 +38,7 @@ pub struct Gossip {
 pub enum GossipError {
     /// The socket cannot be bound.
     #[error("cannot listen for gossip on UDP {listen}: {reason}")]
-    Listen { listen: std::net::SocketAddr, reason: String },
+    Listen { listen: SocketAddr, reason: String },
 }
 
 impl Gossip {
@@ -65,9 +67,21 @@ impl Gossip {
         let (publish, view) = watch::channel(ClusterView::default());
         info!(event = "gossip.started", %listen, seeds = ?options.seeds, "gossip started");
         let (broadcast, inbox) = broadcast::channel();
-        let local = LocalData { load: local_load, inbox, trunks: local_trunks };
+        let contacts = watch::Sender::default();
+        let local = LocalData {
+            load: local_load,
+            inbox,
+            trunks: local_trunks,
+            contacts: contacts.subscribe(),
+        };
         tasks.spawn(run(chitchat, interval, publish, local, stop));
-        Ok(Self { view, load, broadcast, trunks })
+        Ok(Self { view, load, broadcast, trunks, contacts })
+    }
+
+    /// Sets the current addresses of the nodes that are known by host name. Each is contacted in
+    /// every round, unless a live node advertises it.
+    pub fn set_contacts(&self, contacts: Vec<SocketAddr>) {
+        self.contacts.send_replace(contacts);
     }
 
     /// Returns a watch of this node's view of the cluster.
@@ -132,13 +146,14 @@ struct LocalData {
     load: watch::Receiver<NodeLoad>,
     inbox: broadcast::BroadcastInbox,
     trunks: watch::Receiver<BTreeMap<Name, String>>,
+    contacts: watch::Receiver<Vec<SocketAddr>>,
 }
 
 async fn run(
     chitchat: ChitchatHandle,
     interval: std::time::Duration,
     publish: watch::Sender<ClusterView>,
-    LocalData { mut load, mut inbox, mut trunks }: LocalData,
+    LocalData { mut load, mut inbox, mut trunks, contacts }: LocalData,
     stop: CancellationToken,
 ) {
     let state = chitchat.chitchat();
@@ -191,26 +206,31 @@ async fn run(
                 local_trunks = current;
             }
             _ = tick.tick() => {
-                let chitchat = state.lock().await;
-                let (view, remote) = (view(&chitchat), remote(&chitchat));
-                drop(chitchat);
-                inbox.remote.send_if_modified(|known| {
-                    let changed = **known != remote;
-                    if changed {
-                        *known = Arc::new(remote);
-                    }
-                    changed
-                });
-                publish.send_if_modified(|published| {
-                    let changed = *published != view;
-                    *published = view;
-                    changed
-                });
+                let (view, remote) = {
+                    let state = state.lock().await;
+                    (view(&state), remote(&state))
+                };
+                greet(&chitchat, &contacts.borrow(), &view);
+                inbox.remote.send_if_modified(|known| replace(known, Arc::new(remote)));
+                publish.send_if_modified(|published| replace(published, view));
             }
         }
     }
     if let Err(error) = chitchat.shutdown().await {
         error!(event = "gossip.stop_failed", %error, "gossip did not shut down cleanly");
+    }
+}
+
+/// Stores `new`, and returns whether it differs from the previous value.
+fn replace<T: PartialEq>(value: &mut T, new: T) -> bool {
+    std::mem::replace(value, new) != *value
+}
+
+/// Starts an exchange with each contact that chitchat would not choose on its own.
+fn greet(chitchat: &ChitchatHandle, contacts: &[SocketAddr], view: &ClusterView) {
+    for contact in contacts.iter().filter(|it| view.live.values().all(|live| live.gossip != **it)) {
+        // This fails only if chitchat has ended, which `run` reports.
+        let _ended = chitchat.gossip(*contact);
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use holdline_model::{Format, Incarnation, Name};
+use holdline_model::{Format, Incarnation, Name, NodeAddress};
 
 /// The status that a node publishes about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct GossipStatus {
     /// The node's SIP virtual IPs.
     pub sip: Vec<SocketAddr>,
     /// The node's RPC address.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     /// The address of the node's admin API.
     pub admin: SocketAddr,
     /// The version of the node's binary.

@@ -24,7 +24,7 @@ fn status(node: u64) -> GossipStatus {
         incarnation: Incarnation(node * 100),
         pop: Name::from("fra1"),
         sip: vec![SocketAddr::from(([127, 0, 3, 1], 5060))],
-        rpc: SocketAddr::from(([127, 0, 0, 1], 7000)),
+        rpc: ([127, 0, 0, 1], 7000).into(),
         admin: SocketAddr::from(([127, 0, 0, 1], 8000)),
         version: "0.1.0".to_owned(),
         reads: holdline_model::Format(3),

@@ -66,7 +66,8 @@ impl Transport for EncryptedTransport {
 #[async_trait]
 impl Socket for EncryptedSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        if !self.keyring.has_cluster() {
+        // A node that advertises a wildcard address is reached as a contact instead.
+        if !self.keyring.has_cluster() || to.ip().is_unspecified() {
             return Ok(());
         }
         let Some(datagram) = self.keyring.encrypt(&message.serialize_to_vec()) else {

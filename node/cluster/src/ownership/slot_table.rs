@@ -10,6 +10,7 @@
 //! | outside it | in service | their own node, which forwards | no |
 //! | outside it | draining or failed | their own node, as long as it runs | yes |
 //! | outside it | removed | none | yes |
+//! | anywhere | restarted with other addresses | none | yes |
 //!
 //! Invariant: the holder of an address is within its scope.
 
@@ -17,7 +18,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdline_model::{Epoch, Listener, NodeId, NodeRecord, NodeRole, SlotId, SlotRecord};
+use holdline_model::{
+    AddressScope, Epoch, Listener, NodeId, NodeRecord, NodeRole, SlotId, SlotRecord,
+};
 
 use super::slot_of;
 
@@ -69,7 +72,8 @@ struct SlotTableState {
 impl SlotTable {
     /// Builds the table. If two nodes announce the same address, a member wins over a removed node,
     /// and otherwise the lower ID wins. A machine that was removed and has rejoined therefore gets
-    /// its address back once it has slots.
+    /// its address back once it has slots. A failed node also loses a host's own address to a running
+    /// one, because the address has then been reassigned.
     #[must_use]
     pub fn new(slots: &[SlotRecord], nodes: &[NodeRecord]) -> Self {
         let mut inner = SlotTableState::default();
@@ -88,11 +92,14 @@ impl SlotTable {
             inner.by_preferred_owner.entry(ownership.preferred_owner).or_default().push(*slot);
         }
         let mut nodes: Vec<_> = nodes.iter().collect();
-        nodes.sort_unstable_by_key(|record| (record.removed.is_some(), record.node));
+        let has_left_host = |it: &NodeRecord| it.failed && it.address_scope == AddressScope::Node;
+        nodes.sort_unstable_by_key(|it| (it.removed.is_some(), has_left_host(it), it.node));
         for record in &nodes {
             inner.listeners.insert(record.node, record.listeners.clone());
             inner.place_addresses(record, &nodes);
         }
+        let former = nodes.iter().flat_map(|record| &record.former_sip);
+        inner.lost.extend(former.filter(|addr| !inner.preferred_owners.contains_key(addr)));
         Self { inner: Arc::new(inner) }
     }
 
@@ -269,7 +276,7 @@ impl SlotTableState {
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::{AddressScope, Incarnation, Millis, Name, Removal};
+    use holdline_model::{Incarnation, Millis, Name, Removal};
 
     use super::*;
 
@@ -294,7 +301,8 @@ mod tests {
             incarnation: Incarnation(1),
             pop: Name::from("a"),
             sip: sip.iter().map(|text| addr(text)).collect(),
-            rpc: addr("127.0.0.1:1"),
+            former_sip: Vec::new(),
+            rpc: addr("127.0.0.1:1").into(),
             admin: addr("127.0.0.1:2"),
             version: String::new(),
             up_at: Millis(0),
@@ -460,6 +468,22 @@ mod tests {
         nodes[0].failed = true;
         let stopped = owned_by(2, &nodes);
         assert!(stopped.draining().is_empty() && stopped.lost() == after.lost());
+    }
+
+    #[test]
+    fn a_former_address_is_dead_unless_another_node_now_has_it() {
+        let mut nodes = sites("aaa", AddressScope::Node);
+        nodes[0].former_sip = vec![addr("127.0.0.9:5060"), nodes[1].sip[0]];
+        let table = owned_by(1, &nodes);
+        assert!(table.lost().iter().eq([&addr("127.0.0.9:5060")]) && table.draining().is_empty());
+    }
+
+    #[test]
+    fn a_host_address_that_was_reassigned_belongs_to_the_running_node() {
+        let mut nodes = sites("aaa", AddressScope::Node);
+        (nodes[0].failed, nodes[2].sip) = (true, vec![addr(FIRST)]);
+        let table = owned_by(2, &nodes);
+        assert!(table.holder_of(addr(FIRST)) == Some(NodeId(3)) && table.lost().is_empty());
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use holdline_transport::{ClientCertificates, TlsFiles};
 
 use super::oidc::{self, OidcConfig, SecureUrl};
+use crate::environment::Environment;
 use crate::error::{InvalidValue, invalid, is_not};
 use crate::reader::{Table, keys, ty};
 use crate::secret::{check_bearer_token, read_secret_file};
@@ -74,14 +75,21 @@ pub struct AdminEndpoint {
 }
 
 impl AdminEndpoint {
-    /// Reads a node file without validating the rest of it, because the client may not have access
-    /// to the key files. Returns `None` if the file is unreadable or is not a node file.
+    /// Reads a node's settings without validating the rest of them, because the client may not have
+    /// access to the key files. `directory` is the node's working directory. Returns `None` if the
+    /// file is unreadable or the settings are not those of a node.
     #[must_use]
-    pub fn read(path: &Path) -> Option<Self> {
-        let file: toml::Table = std::fs::read_to_string(path).ok()?.parse().ok()?;
-        let text = |section: &str, key: &str| file.get(section)?.get(key)?.as_str();
+    pub fn read(directory: &Path, path: Option<&Path>, environment: &Environment) -> Option<Self> {
+        let path = path.map(|path| directory.join(path));
+        let text = path.as_ref().map(std::fs::read_to_string).transpose().ok()?;
+        let file: toml::Table = text.unwrap_or_default().parse().ok()?;
+        let text = |section: &str, key: &str| {
+            let set = environment.get(&format!("{section}.{key}"));
+            set.or_else(|| file.get(section)?.get(key)?.as_str())
+        };
         let listen = text("admin", "listen").map_or(Some(DEFAULT_LISTEN), |it| it.parse().ok())?;
-        let data_dir = path.parent()?.join(text("node", "data_dir")?);
+        let base = path.as_deref().and_then(Path::parent).unwrap_or(directory);
+        let data_dir = base.join(text("node", "data_dir")?);
         let cluster = text("cluster", "name").map(str::to_owned);
         Some(Self { listen, data_dir, cluster })
     }

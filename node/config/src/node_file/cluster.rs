@@ -4,13 +4,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use holdline_model::{Format, Name, NodeId, NodeRole, limits};
+use holdline_model::{Format, Name, NodeAddress, NodeId, NodeRole, limits};
 use holdline_raft::RaftTuning;
 use holdline_transport::{ClientCertificates, TlsFiles};
 use sha2::{Digest, Sha256};
 
 use crate::cluster_key::ClusterKey;
-use crate::error::{InvalidValue, invalid, is_not};
+use crate::error::invalid;
 use crate::reader::{Table, Type, keys, missing, ty};
 use crate::secret::read_secret_file;
 
@@ -25,8 +25,8 @@ pub struct ClusterConfig {
     pub key: ClusterKey,
     /// The founding members, sorted by ID and including this node. Empty if the node joins.
     pub members: Vec<ConfiguredMember>,
-    /// The nodes through which to join, as `host:port`.
-    pub join: Vec<String>,
+    /// The nodes through which to join.
+    pub join: Vec<NodeAddress>,
     /// The file that becomes version 1 if the cluster has no configuration yet.
     pub initial_config: Option<PathBuf>,
     pub auto_promote: bool,
@@ -35,11 +35,11 @@ pub struct ClusterConfig {
     /// The number of slots of a new cluster. An existing cluster keeps its own number.
     pub slots: u16,
     /// The gossip seeds. They may include this node's own address.
-    pub seeds: Vec<SocketAddr>,
+    pub seeds: Vec<NodeAddress>,
     /// The TCP address on which this node listens for other nodes.
     pub rpc: SocketAddr,
     /// The address at which other nodes reach `rpc`.
-    pub advertise: SocketAddr,
+    pub advertise: NodeAddress,
     /// The UDP address for gossip.
     pub gossip: SocketAddr,
     /// Certificates that replace the ones derived from the cluster key.
@@ -57,7 +57,7 @@ pub struct ClusterConfig {
 pub struct ConfiguredMember {
     pub id: NodeId,
     /// The address at which other nodes reach the member.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     pub pop: Name,
     pub role: NodeRole,
 }
@@ -94,18 +94,19 @@ pub(super) fn read(
         /// number of members.
         members: ty::tables(read_member).length(1..=limits::MAX_MEMBERS), or_default();
         /// The RPC addresses of one or more nodes of a running cluster to join.
-        join: ty::list(ty::text("host:port", parse_seed)).length(1..=limits::MAX_MEMBERS).or_single(), or_default();
+        join: ty::list(ty::node_address()).length(1..=limits::MAX_MEMBERS).or_single(), or_default();
         /// A cluster configuration file that becomes version 1 if the cluster has no configuration
         /// yet. It is not read after that, or by a node that joins.
         initial_config: ty::path();
-        /// The TCP address on which this node listens for other nodes. Required with `join`.
-        rpc: ty::listen_address(), defaults_to("from `members`");
-        /// The address at which other nodes reach a node that joins, if it differs from `rpc`.
-        advertise: ty::address(), defaults_to("`rpc`");
+        /// The TCP address on which this node listens for other nodes.
+        rpc: ty::listen_address(), defaults_to("the advertised address; for a host name, its port on `0.0.0.0`");
+        /// The address at which other nodes reach this node. With `members` and without `node.id`, a
+        /// node whose address is listed is that member, and any other node joins through the members.
+        advertise: ty::node_address(), defaults_to("from `members`, or `rpc`");
         /// The UDP address for gossip.
-        gossip: ty::address(), defaults_to("the advertised RPC address");
+        gossip: ty::address(), defaults_to("the advertised address; for a host name, `rpc`");
         /// The gossip addresses to contact at startup.
-        seeds: ty::list(ty::address()), defaults_to("from `members`");
+        seeds: ty::list(ty::node_address()), defaults_to("from `members`");
         /// Promote a node that has joined to voter as soon as it has caught up.
         auto_promote: ty::boolean(), or(true);
         /// The preferred PoPs for the Raft leader, best first. Setting this disables
@@ -132,32 +133,37 @@ pub(super) fn read(
     table.exactly_one("key_file", "key");
     if let Some(seed) = seed {
         members.clear();
-        join = table.check("join", parse_seed(seed)).into_iter().collect();
+        join = table.check("join", ty::parse_node_address(seed)).into_iter().collect();
     } else {
         table.exactly_one("members", "join");
     }
     let required = if seed.is_some() || table.has("join") { "rpc" } else { "name" };
-    if !table.has(required) {
+    if !(table.has(required) || required == "rpc" && table.has("advertise")) {
         table.error("", missing(required));
     }
     check_size(table, members.len(), slots);
     members.sort_by_key(|member| member.id);
+    let is_unlisted = advertise.as_ref().is_some_and(|own| members.iter().all(|it| it.rpc != *own));
+    if is_unlisted && this == Some(NodeId(0)) {
+        join.extend(members.drain(..).map(|member| member.rpc));
+    }
     if let Some(round_trip) = round_trip_ms {
         raft = raft.scaled_to(round_trip);
     }
     raft.leader_affinity &= leader_pops.is_empty();
-    let listed = members.iter().find(|member| Some(member.id) == this).map(|member| member.rpc);
+    let listed = members.iter().find(|member| Some(member.id) == this).map(|it| it.rpc.clone());
     if let Some(rpc) = rpc.filter(|_| !join.is_empty() && !table.has("advertise")) {
         table.check("rpc", ty::unicast(rpc));
     }
     // The placeholders for a missing address or key let the checks of other sections run. A
     // configuration with errors is never returned.
-    let rpc = rpc.or(listed).unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
-    let advertise = listed.or(advertise).unwrap_or(rpc);
+    let any = |port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+    let advertise = listed.or(advertise).unwrap_or_else(|| rpc.unwrap_or(any(0)).into());
+    let rpc = rpc.or(advertise.socket()).unwrap_or(any(advertise.port()));
     Some(ClusterConfig {
         name: name.unwrap_or_default().to_string(),
         key: key_file.or(key).unwrap_or(ClusterKey::first([0; 32])),
-        seeds: seeds.unwrap_or_else(|| members.iter().map(|member| member.rpc).collect()),
+        seeds: seeds.unwrap_or_else(|| members.iter().map(|it| it.rpc.clone()).collect()),
         members,
         join,
         initial_config,
@@ -165,8 +171,8 @@ pub(super) fn read(
         leader_pops,
         slots,
         rpc,
+        gossip: gossip.or(advertise.socket()).unwrap_or(rpc),
         advertise,
-        gossip: gossip.unwrap_or(advertise),
         tls,
         raft,
         auto_tune: round_trip_ms.is_none(),
@@ -193,7 +199,8 @@ fn read_member(table: &Table<'_>) -> Option<ConfiguredMember> {
         /// The member's `node.id`.
         id: ty::int(1..=ty::MAX), required();
         /// The address at which other nodes reach the member, over TCP for RPC and UDP for gossip.
-        rpc: ty::address(), required();
+        /// Use a host name if the member's IP address can change.
+        rpc: ty::node_address(), required();
         /// The member's point of presence (site).
         pop: ty::name(), or(DEFAULT_POP.into());
         /// The member's role. See `node.role`.
@@ -223,12 +230,4 @@ fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {
 
 pub(super) fn role() -> impl Type<Output = NodeRole> {
     ty::choice([NodeRole::Full, NodeRole::Witness].map(|role| (role.as_str(), role)))
-}
-
-fn parse_seed(text: &str) -> Result<String, InvalidValue> {
-    let (host, port) = text.rsplit_once(':').unwrap_or_default();
-    match port.parse::<u16>() {
-        Ok(1..) if !host.is_empty() => Ok(text.to_owned()),
-        _ => Err(is_not(text, "a host and port", "use the form node1.example.com:7060")),
-    }
 }

@@ -15,7 +15,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<DnsConfig> {
     let DnsConfig { servers: mut resolver, mut locator } = DnsConfig::default();
     let cache = &mut locator.cache;
     keys! { table:
-        /// The name servers. The port defaults to 53.
+        /// The name servers, also for the host names of nodes. The port defaults to 53.
         servers: ty::list(ty::address_with_default(53)), defaults_to("from `/etc/resolv.conf`");
         /// The timeout for one attempt.
         timeout_ms: ty::timeout() => resolver.timeout;

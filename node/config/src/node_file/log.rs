@@ -12,7 +12,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<LogConfig> {
         /// Human-readable text, or one JSON object per line.
         format: ty::choice([("text", LogFormat::Text), ("json", LogFormat::Json)]) => log.format;
         /// `off`, `error`, `warn`, `info`, `debug` or `trace`, or a filter such as
-        /// `info,holdline_raft=debug`.
+        /// `info,holdline_raft=debug`. SIGHUP reloads it.
         level: ty::text("string", parse_filter) => log.level;
         /// Also send logs to this OpenTelemetry collector over OTLP/HTTP. The path defaults to
         /// `/v1/logs`.

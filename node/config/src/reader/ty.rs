@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use holdline_model::{Cidr, Name, Transport, limits};
+use holdline_model::{Cidr, Name, NodeAddress, Transport, limits};
 use serde::de::DeserializeOwned;
 use toml::de::{DeValue, ValueDeserializer};
 
@@ -171,6 +171,18 @@ pub(crate) fn listen_address() -> impl Type<Output = SocketAddr> {
 /// An address that other hosts send to.
 pub(crate) fn address() -> impl Type<Output = SocketAddr> {
     text("IP:port", |text| parse_address(text, None).and_then(unicast))
+}
+
+/// The address at which other nodes reach a node, which may be a host name.
+pub(crate) fn node_address() -> impl Type<Output = NodeAddress> {
+    text("host:port", parse_node_address)
+}
+
+pub(crate) fn parse_node_address(text: &str) -> Result<NodeAddress, InvalidValue> {
+    let fix = "use the form 192.0.2.10:7060 or node1.example.com:7060";
+    let address: NodeAddress = text.parse().map_err(|_| is_not(text, "a host and port", fix))?;
+    address.socket().map(unicast).transpose()?;
+    Ok(address)
 }
 
 /// An address that other hosts send to, with an optional port.

@@ -273,7 +273,7 @@ fn a_world_readable_file_with_secrets_causes_a_warning() {
 fn a_joining_node_needs_only_the_key_its_address_and_a_seed() {
     let config = load(&joining("join = \"seed.example.com:7060\"\n")).unwrap();
     assert_eq!((config.node.id, config.cluster.name.as_str()), (NodeId(0), ""));
-    assert_eq!(config.cluster.join, ["seed.example.com:7060"]);
+    assert_eq!(config.cluster.join, ["seed.example.com:7060".parse().unwrap()]);
     assert!(config.cluster.members.is_empty() && config.cluster.auto_promote);
     assert_eq!(config.this_member().rpc, "127.0.0.14:7060".parse().unwrap());
     let two = load(&joining("join = [\"192.0.2.1:7060\", \"192.0.2.2:7060\"]\n")).unwrap();
@@ -283,7 +283,9 @@ fn a_joining_node_needs_only_the_key_its_address_and_a_seed() {
 #[test]
 fn a_seed_on_the_command_line_overrides_the_members() {
     let text = VALID.replace("members", "rpc = \"127.0.0.14:7060\"\nmembers");
-    let config = parse_node_file(&text, Path::new(PATH), Some("192.0.2.1:7060")).unwrap();
+    let config =
+        parse_node_file(&text, Path::new(PATH), &Default::default(), Some("192.0.2.1:7060"))
+            .unwrap();
     assert!(config.cluster.members.is_empty() && config.cluster.join.len() == 1);
 }
 
@@ -376,7 +378,7 @@ fn an_address_without_a_port_gets_the_default_port_of_its_transport() {
     assert_eq!(servers.collect::<Vec<_>>(), [53, 5353]);
     assert_eq!(sip_address("192.0.2.1"), Ok("192.0.2.1:5060".parse().unwrap()));
     assert_eq!(sip_address("192.0.2.1:5080"), Ok("192.0.2.1:5080".parse().unwrap()));
-    assert!(error("127.0.0.12:7060", "127.0.0.12").contains("is not an IP address with a port"));
+    assert!(error("127.0.0.12:7060", "127.0.0.12").contains("is not a host and port"));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use crate::ConfigKey;
+use crate::environment::settings;
 use crate::load::{CLUSTER_KEYS, NODE_KEYS};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
@@ -15,6 +16,7 @@ const INTRODUCTION: &str = r#"# Configuration reference
 Holdline has two kinds of configuration, both in TOML:
 
 - The [node file](#node-file) holds the settings of one node. The node reads it at startup.
+  [Environment variables](#environment-variables) can override or replace it.
   `holdline config example` prints an example.
 - The [cluster configuration](#cluster-configuration) holds trunks, routes, limits and everything else that all nodes share.
   It is replicated and versioned, and `holdline config apply` changes it without a restart.
@@ -27,6 +29,7 @@ Holdline has two kinds of configuration, both in TOML:
 | name | 1 to 64 of the characters `a-z A-Z 0-9 . _ -`, starting with a letter or digit |
 | path | A relative path is relative to the directory of the node file. |
 | IP:port | `"192.0.2.10:7060"` or `"[2001:db8::1]:7060"` |
+| host:port | IP:port, or a [host name](process.md#host-names) with a port, such as `"node1.example.com:7060"` |
 | IP[:port] | The same with an optional port. SIP defaults to 5060, or 5061 for TLS. |
 | SIP address | IP[:port], or a host name with an optional port. A host name without a port is resolved through NAPTR and SRV records (RFC 3263). |
 | CIDR prefix | `"192.0.2.0/24"`, or a single address such as `"192.0.2.7"` |
@@ -38,6 +41,26 @@ Holdline has two kinds of configuration, both in TOML:
 
 Keys named `password`, `secret`, `token`, `ha1_md5` and `ha1_sha256` are secrets. In the cluster configuration they are stored
 encrypted and displayed as `<unchanged>`. Applying a document that contains `<unchanged>` keeps the current secret.
+"#;
+
+const ENVIRONMENT: &str = r#"
+## Environment variables
+
+Every key of the node file can be set by an environment variable, which takes precedence. Its name is `HOLDLINE_` and the key's
+path in capitals, with `_` for each dot. An empty variable counts as unset. Without a file, paths are relative to the working
+directory.
+
+| Type | Example |
+|---|---|
+| A single value, without quotes | `HOLDLINE_LOG_LEVEL=debug` |
+| A list, with commas or as a TOML array | `HOLDLINE_SIP_ADDRESSES=192.0.2.21,192.0.2.22` |
+| A table or a list of tables, as inline TOML | `HOLDLINE_SIP_LISTENER=[{transport="tcp",address="192.0.2.21"}]` |
+
+An unknown variable is an error if it starts with the name of a section, or resembles a known one. Other variables are
+ignored, including those that Kubernetes sets for a Service whose name starts with `holdline`.
+
+| Variable | Key |
+|---|---|
 "#;
 
 /// The unit of a number is part of its key.
@@ -104,6 +127,12 @@ fn configuration_reference_is_current() {
         let names: Vec<_> = keys.iter().map(|key| format!("`{}`", key.name)).collect();
         writeln!(page, "\n## {title}\n\nSections: {}.", names.join(", ")).unwrap();
         sections(&mut page, "", keys, &mut Vec::new());
+    }
+    page.push_str(ENVIRONMENT);
+    let mut all = settings(&NODE_KEYS);
+    all.sort_by(|a, b| a.variable.cmp(&b.variable));
+    for setting in all {
+        writeln!(page, "| `{}` | `{}` |", setting.variable, setting.path.join(".")).unwrap();
     }
     let path = std::path::Path::new(PAGE);
     if std::env::var_os("HOLDLINE_UPDATE_DOCS").is_some() {

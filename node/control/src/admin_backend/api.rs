@@ -25,6 +25,7 @@ use holdline_switch::clock::Clock;
 use holdline_switch::ownership::OwnershipProgress;
 use holdline_switch::protect::Protection;
 use holdline_switch::protect::disk::DiskFill;
+use holdline_switch::pulse::Pulses;
 use holdline_switch::shard::ToShard;
 use holdline_switch::stats::StatsService;
 use holdline_switch::traces::Traces;
@@ -97,6 +98,7 @@ pub struct NodeApi {
     /// Set once the host names of the trunks have been looked up.
     pub(crate) names_looked_up: Arc<AtomicBool>,
     pub(crate) readiness: Arc<Readiness>,
+    pub(crate) pulses: Pulses,
     pub(crate) table: SharedTable,
     pub(crate) ports: Ports,
     /// This node's SIP certificate and the file that it was loaded from.
@@ -104,6 +106,11 @@ pub struct NodeApi {
 }
 
 impl NodeApi {
+    /// Returns the name of a loop of this node that has stopped running, if there is one.
+    pub fn stalled(&self) -> Option<&'static str> {
+        self.pulses.stalled(self.clock.monotonic())
+    }
+
     /// Returns this node's status from memory, without disk or network I/O. Used by probes.
     pub fn local(&self) -> LocalStatus {
         let status = self.raft.status();
@@ -392,7 +399,7 @@ impl NodeApi {
             pop: member.pop.clone(),
             voter: status.voters.contains(node),
             role: member.role,
-            rpc: member.rpc,
+            rpc: member.rpc.clone(),
             safe: safe(*node),
             alive: presence.is_alive(*node),
             impairment: presence.impairments.get(node).copied(),

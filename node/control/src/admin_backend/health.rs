@@ -32,9 +32,9 @@ impl NodeApi {
 async fn request(api: &NodeApi) -> Option<HealthVerdict> {
     let (mut leadership, query) = (api.raft.leadership(), GetHealth());
     loop {
-        let leader = leadership.borrow().leader?;
+        let leader = leadership.borrow().leader.clone()?;
         let is_replaced =
-            async { leadership.wait_for(|it| it.leader != Some(leader)).await.is_ok() };
+            async { leadership.wait_for(|it| it.leader.as_ref() != Some(&leader)).await.is_ok() };
         tokio::select! {
             biased;
             verdict = api.forwarder.query(leader.0, &query) => return verdict.ok().flatten(),

@@ -91,13 +91,14 @@ mod tests {
     const OTHER: NodeId = NodeId(2);
 
     fn record(node: NodeId) -> NodeRecord {
-        let at = ([127, 0, 0, 1], 7060).into();
+        let at: std::net::SocketAddr = ([127, 0, 0, 1], 7060).into();
         NodeRecord {
             node,
             incarnation: Incarnation(1),
             pop: Name::default(),
             sip: Vec::new(),
-            rpc: at,
+            former_sip: Vec::new(),
+            rpc: at.into(),
             admin: at,
             version: String::new(),
             up_at: Millis(0),

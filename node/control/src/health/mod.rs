@@ -252,7 +252,7 @@ fn traffic_lost(here: NodeId, member: &MemberStatus, lost: LostMessages) -> Reas
         LostMessages::Gossip => ("gossip_unreachable", "gossip", "UDP", record.map(|it| it.gossip)),
         LostMessages::Rpc => ("rpc_unreachable", "traffic", "TCP", None),
     };
-    let port = address.unwrap_or(member.rpc).port();
+    let port = address.map_or(member.rpc.port(), |it| it.port());
     let detail =
         format!("node {node} is up, but its {what} ({way} port {port}) does not reach node {here}");
     let next_step = format!("allow {way} port {port} between all nodes, in both directions");

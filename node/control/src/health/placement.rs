@@ -70,7 +70,7 @@ pub fn layout(cluster: &ClusterStatus) -> Vec<LayoutWarning> {
         // Nodes on loopback share a host, so their round trips show only its load.
         let is_here = |node| {
             let mut members = cluster.members.iter();
-            members.any(|it| it.node == node && &*it.pop == pop && !it.rpc.ip().is_loopback())
+            members.any(|it| it.node == node && &*it.pop == pop && !it.rpc.is_loopback())
         };
         let apart = farthest(&cluster.round_trips, is_here).filter(|it| it.micros > ONE_SITE_US);
         if let Some(RoundTrip { from, to, micros }) = apart {
@@ -236,7 +236,7 @@ mod tests {
         assert!(found(&samples::in_pops("abC")).is_empty());
         assert!(found(&samples::in_pops("aBC"))[0].starts_with("only PoP a can take calls"));
         let mut cluster = samples::in_pops("aab");
-        cluster.members.iter_mut().for_each(|it| it.rpc.set_ip([192, 0, 2, 1].into()));
+        cluster.members.iter_mut().for_each(|it| it.rpc = ([192, 0, 2, 1], 7060).into());
         assert!(found(&cluster).is_empty());
         cluster.round_trips[0].micros = 12_000;
         assert_eq!(found(&cluster), ["nodes 1 and 2 are 12 ms apart, but both are in PoP a"]);

@@ -122,13 +122,14 @@ pub(crate) fn in_pops(pops: &str) -> ClusterStatus {
 }
 
 fn member(id: u8) -> MemberStatus {
-    let address = |port: u16| ([127, 0, 0, 10 + id], port).into();
+    let address = |port: u16| std::net::SocketAddr::from(([127, 0, 0, 10 + id], port));
     let record = NodeRecord {
         node: NodeId(id.into()),
         incarnation: Incarnation(7),
         pop: Name::from("fra"),
         sip: vec![address(5060)],
-        rpc: address(7060),
+        former_sip: Vec::new(),
+        rpc: address(7060).into(),
         admin: address(8060),
         version: "0.1.0".to_owned(),
         up_at: START,
@@ -145,7 +146,7 @@ fn member(id: u8) -> MemberStatus {
         pop: record.pop.clone(),
         voter: true,
         role: record.role,
-        rpc: record.rpc,
+        rpc: record.rpc.clone(),
         safe: true,
         alive: true,
         record: Some(record),

@@ -210,18 +210,23 @@ impl Tls {
                 continue;
             }
             known = found;
-            match self.load(&files) {
-                Ok(()) => {
-                    holdline_metrics::tls_reloads_total("ok").increment(1);
-                    info!(
-                        event = "certificate.reloaded", certificate = %files.certificate.display(),
-                        "certificate reloaded"
-                    );
-                }
-                Err(error) => {
-                    holdline_metrics::tls_reloads_total("failed").increment(1);
-                    warn!(event = "certificate.reload_failed", %error, "cannot reload the certificate; keeping the previous one");
-                }
+            self.reload(&files);
+        }
+    }
+
+    /// Loads the files again. A failure is counted and logged, and changes nothing.
+    pub fn reload(&self, files: &TlsFiles) {
+        match self.load(files) {
+            Ok(()) => {
+                holdline_metrics::tls_reloads_total("ok").increment(1);
+                info!(
+                    event = "certificate.reloaded", certificate = %files.certificate.display(),
+                    "certificate reloaded"
+                );
+            }
+            Err(error) => {
+                holdline_metrics::tls_reloads_total("failed").increment(1);
+                warn!(event = "certificate.reload_failed", %error, "cannot reload the certificate; keeping the previous one");
             }
         }
     }

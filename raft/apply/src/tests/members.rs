@@ -69,10 +69,10 @@ fn an_expected_node_gets_its_reserved_id_and_a_used_address_is_rejected() {
     assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)));
     assert_eq!(roster(&cluster).entry(NodeId(4)).unwrap().state, MemberState::Admitted);
     // All nodes of the test cluster have this RPC address.
-    let rpc = "127.0.0.1:7060".parse().unwrap();
+    let rpc: holdline_model::NodeAddress = "127.0.0.1:7060".parse().unwrap();
     let mut taken = admit(None, 3);
     if let Command::AdmitNode(admit) = &mut taken {
-        admit.rpc = rpc;
+        admit.rpc = rpc.clone();
     }
     let rejected = Rejection::AddressTaken { rpc, node: NodeId(1) };
     assert_eq!(cluster.run(&taken), Reply::Rejected(rejected));

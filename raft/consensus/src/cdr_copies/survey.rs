@@ -1,11 +1,10 @@
 //! Collects the members' reports of which CDRs they have.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use holdline_model::{CdrRange, Incarnation, NodeId};
+use holdline_model::{CdrRange, Incarnation, NodeAddress, NodeId};
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -116,13 +115,13 @@ impl CdrSurvey {
         Round { reports, horizon }
     }
 
-    async fn request_report(&self, node: NodeId, at: SocketAddr) -> Option<(NodeId, Received)> {
+    async fn request_report(&self, node: NodeId, at: NodeAddress) -> Option<(NodeId, Received)> {
         let peers = &self.peers;
         if peers.is_cut(node) {
             return None;
         }
         let (requested_at, incarnation) = (clock::now(), self.incarnation(node));
-        let mut client = peers.client(at, Lane::Control);
+        let mut client = peers.client(&at, Lane::Control);
         let response = timeout(TIMEOUT, client.cdr_gaps(peers.envelope(node, ()))).await;
         let report = response.ok()?.ok()?.into_inner()?;
         Some((node, Received { report, requested_at, incarnation }))

@@ -19,11 +19,10 @@ mod problem;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use holdline_model::{ClusterId, NodeId};
+use holdline_model::{ClusterId, NodeAddress, NodeId};
 use holdline_rpc::ClusterIdCell;
 use holdline_storage::NumberFile;
 use tokio::sync::{Mutex, Notify};
@@ -114,7 +113,7 @@ impl Founding {
         self.cluster.get().map_or(self.at_start, Holding::Cluster)
     }
 
-    pub(crate) async fn greet(&self, address: SocketAddr) -> Result<GreetingResponse, Status> {
+    pub(crate) async fn greet(&self, address: &NodeAddress) -> Result<GreetingResponse, Status> {
         self.client.greet(address, JoinGreeting { from: self.me }).await
     }
 
@@ -173,7 +172,7 @@ impl Founding {
     async fn survey(&self, force: bool) -> Result<Vec<NodeId>, InitError> {
         let others = self.members.iter().filter(|(node, _)| **node != self.me);
         let pending =
-            others.map(|(node, it)| async move { (*node, it.rpc, self.greet(it.rpc).await) });
+            others.map(|(node, it)| async move { (*node, &it.rpc, self.greet(&it.rpc).await) });
         let (mut absent, mut members) = (Vec::new(), Vec::new());
         for (node, address, response) in join_all(pending).await {
             match response {
@@ -205,8 +204,8 @@ impl Founding {
                 self.accept(invitation.clone()).await?;
                 continue;
             }
-            self.client.invite(member.rpc, invitation.clone()).await.map_err(|status| {
-                let members = vec![unreachable(*node, member.rpc, &status)];
+            self.client.invite(&member.rpc, invitation.clone()).await.map_err(|status| {
+                let members = vec![unreachable(*node, &member.rpc, &status)];
                 InitError::Unreachable { members, has_quorum: false }
             })??;
         }
@@ -311,7 +310,7 @@ fn check_vacant(node: NodeId, holding: Holding, founder: NodeId) -> Result<(), I
     }
 }
 
-fn unreachable(node: NodeId, address: SocketAddr, status: &Status) -> String {
+fn unreachable(node: NodeId, address: &NodeAddress, status: &Status) -> String {
     format!("node {node} at {address} ({})", status.message())
 }
 

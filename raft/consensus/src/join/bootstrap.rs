@@ -2,11 +2,10 @@
 //! the leader of an existing one admits it.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdline_model::{ClusterId, NodeId};
+use holdline_model::{ClusterId, NodeAddress, NodeId};
 use holdline_storage::LogStore;
 use tokio::sync::watch;
 
@@ -28,7 +27,7 @@ pub(crate) struct Bootstrap {
     /// The initial members. Empty for a node that joined later.
     pub(crate) members: BTreeMap<NodeId, Member>,
     /// Further addresses to contact.
-    pub(crate) seeds: Vec<SocketAddr>,
+    pub(crate) seeds: Vec<NodeAddress>,
     /// The identity that this node presents if it has to rejoin.
     pub(crate) joining: Joining,
     pub(crate) join_client: JoinClient,
@@ -98,9 +97,9 @@ impl Bootstrap {
 
     async fn greet_all(&self) -> Result<Vec<GreetingResponse>, String> {
         let founding = self.founding();
-        let greet = |address| async move { (address, founding.greet(address).await) };
+        let greet = |address: NodeAddress| async move { (founding.greet(&address).await, address) };
         let mut responses = Vec::new();
-        for (address, response) in join_all(self.others().into_keys().map(greet)).await {
+        for (response, address) in join_all(self.others().into_keys().map(greet)).await {
             match response.map_err(|status| rejection(&status)) {
                 Ok(response) if response.name != founding.name => {
                     return Err(format!(

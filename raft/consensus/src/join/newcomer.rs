@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_model::{ClusterId, Millis, Name, NodeId, NodeRole};
+use holdline_model::{ClusterId, Millis, Name, NodeAddress, NodeId, NodeRole};
 
 use crate::network::join_client::{JoinClient, rejection};
 use crate::wire::{JoinRejection, JoinRequest, JoinResponse};
@@ -20,7 +20,7 @@ pub struct Joining {
     /// The node knows that it once had a store, which was quarantined or rolled back.
     pub had_store: bool,
     /// The node's RPC address.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     pub pop: Name,
     pub role: NodeRole,
 }
@@ -43,7 +43,7 @@ pub struct Joined {
 #[error("the cluster at {seed} rejected this node: {rejection}")]
 pub struct JoinError {
     /// The address of the rejecting member.
-    pub seed: SocketAddr,
+    pub seed: NodeAddress,
     pub rejection: JoinRejection,
 }
 
@@ -54,7 +54,7 @@ pub struct JoinError {
 /// The cluster rejected the node.
 pub async fn join(
     join_client: &JoinClient,
-    seeds: &[SocketAddr],
+    seeds: &[NodeAddress],
     joining: &Joining,
     now: impl Fn() -> Millis + Send + Sync,
 ) -> Result<Joined, JoinError> {
@@ -71,13 +71,13 @@ pub async fn join(
 /// attempt may succeed.
 pub(super) async fn try_join(
     join_client: &JoinClient,
-    seeds: &[SocketAddr],
+    seeds: &[NodeAddress],
     joining: &Joining,
     now: &(impl Fn() -> Millis + Sync),
     attempts: &mut u32,
 ) -> Result<Option<Joined>, JoinError> {
-    let mut contacted: Vec<SocketAddr> = Vec::new();
-    let mut next: Vec<SocketAddr> = seeds.to_vec();
+    let mut contacted: Vec<NodeAddress> = Vec::new();
+    let mut next: Vec<NodeAddress> = seeds.to_vec();
     let mut why = "no seed address is configured".to_owned();
     // A reason from a member is more useful to log than a failure to reach another one.
     let mut member_reason = None;
@@ -85,9 +85,9 @@ pub(super) async fn try_join(
         if contacted.contains(&seed) {
             continue;
         }
-        contacted.push(seed);
-        let rejected_by = |rejection| JoinError { seed, rejection };
-        match join_client.join(seed, request(joining, now())).await {
+        contacted.push(seed.clone());
+        let rejected_by = |rejection| JoinError { seed: seed.clone(), rejection };
+        match join_client.join(&seed, request(joining, now())).await {
             Ok(JoinResponse::Admitted { cluster, id, node, gossip }) => {
                 tracing::info!(event = "join.accepted", %node, %cluster, "this node was admitted to the cluster");
                 return Ok(Some(Joined { cluster, id, node, gossip }));

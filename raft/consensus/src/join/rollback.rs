@@ -13,11 +13,10 @@
 //! count, and they continue with the data that they have.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdline_model::NodeId;
+use holdline_model::{NodeAddress, NodeId};
 use tokio::time::{sleep, timeout};
 
 use crate::handle::Eviction;
@@ -82,9 +81,10 @@ impl Bootstrap {
     }
 
     /// Returns the addresses of possible peers, with their node IDs where known.
-    pub(super) fn others(&self) -> BTreeMap<SocketAddr, Option<NodeId>> {
-        let mut others: BTreeMap<_, _> = self.seeds.iter().map(|seed| (*seed, None)).collect();
-        let first = self.members.iter().map(|(node, member)| (member.rpc, Some(*node)));
+    pub(super) fn others(&self) -> BTreeMap<NodeAddress, Option<NodeId>> {
+        let mut others: BTreeMap<_, _> =
+            self.seeds.iter().map(|seed| (seed.clone(), None)).collect();
+        let first = self.members.iter().map(|(node, member)| (member.rpc.clone(), Some(*node)));
         others.extend(first);
         let members = self.observer.leadership().members;
         others.extend(members.into_iter().map(|(node, address)| (address, Some(node))));
@@ -100,7 +100,7 @@ impl Bootstrap {
                 return None;
             }
             let request = RollbackCheck { from: self.me, synced };
-            let mut join_client = self.peers.join_client(address);
+            let mut join_client = self.peers.join_client(&address);
             Some(timeout(limit, join_client.check_rollback(request)).await.ok()?.ok()?.into_inner())
         });
         join_all(pending).await.into_iter().flatten().collect()

@@ -49,7 +49,7 @@ impl JoinService {
         }
         let status = self.handle.status();
         if status.role != Role::Leader {
-            let leader = self.handle.shared.leadership.borrow().leader.map(|(_, at)| at);
+            let leader = self.handle.shared.leadership.borrow().leader.clone().map(|(_, at)| at);
             return JoinResponse::Redirect(leader);
         }
         if !request.is_rejoin && self.handle.shared.reader.cluster().is_none() {
@@ -64,9 +64,10 @@ impl JoinService {
         let Ok(_guard) = lead.try_lock() else {
             return JoinResponse::Retry("another membership change is in progress".to_owned());
         };
-        let let_in = match request.is_rejoin {
-            true => self.readmit(&request).await,
-            false => self.admit_new(&request).await,
+        let let_in = match self.member_at(&request) {
+            _ if request.is_rejoin => self.readmit(request.node, &request).await,
+            Some(node) => self.readmit(Some(node), &request).await,
+            None => self.admit_new(&request).await,
         };
         match let_in {
             Ok(node) => {
@@ -84,6 +85,15 @@ impl JoinService {
         }
     }
 
+    /// Returns the member that has run at the address of an empty node. The cluster assigned its ID,
+    /// so the node lost that together with its data.
+    fn member_at(&self, request: &JoinRequest) -> Option<NodeId> {
+        let members = self.handle.status().members;
+        let (node, _) = members.into_iter().find(|(_, member)| member.rpc == request.rpc)?;
+        let has_run = self.handle.shared.reader.node(node).is_some();
+        (has_run && request.node.is_none_or(|wanted| wanted == node)).then_some(node)
+    }
+
     /// Admits a node that has never been a member.
     async fn admit_new(&self, request: &JoinRequest) -> Result<NodeId, JoinResponse> {
         if self.participation.is_admission_suspended() {
@@ -96,28 +106,33 @@ impl JoinService {
         let admit_node = AdmitNode {
             node: request.node,
             expected: false,
-            rpc: request.rpc,
+            rpc: request.rpc.clone(),
             pop: request.pop.clone(),
             role: request.role,
             manual_promotion: false,
             at: self.wall.utc(),
         };
         let node = admit(&self.handle, admit_node).await.map_err(|error| to_response(&error))?;
-        let member = Member { rpc: request.rpc, pop: request.pop.clone(), role: request.role };
+        let member =
+            Member { rpc: request.rpc.clone(), pop: request.pop.clone(), role: request.role };
         lead.add(node, member).await.map_err(|error| to_response(&error))?;
         Ok(node)
     }
 
     /// Readmits a member that lost its data.
-    async fn readmit(&self, request: &JoinRequest) -> Result<NodeId, JoinResponse> {
-        let Some(node) = request.node else {
+    async fn readmit(
+        &self,
+        node: Option<NodeId>,
+        request: &JoinRequest,
+    ) -> Result<NodeId, JoinResponse> {
+        let Some(node) = node else {
             return Err(JoinResponse::Retry("the request has no node ID".to_owned()));
         };
         let status = self.handle.status();
         let Some(member) = status.members.get(&node) else {
             return Err(JoinResponse::Rejected(JoinRejection::Unknown { node }));
         };
-        let rpc = member.rpc;
+        let rpc = member.rpc.clone();
         if rpc != request.rpc {
             return Err(JoinResponse::Rejected(JoinRejection::OtherAddress { node, rpc }));
         }
@@ -158,8 +173,8 @@ fn to_response(error: &ChangeError) -> JoinResponse {
         ChangeError::Rejected(Rejection::NodeUsed { node, highest }) => {
             JoinRejection::NodeTaken { node, highest }
         }
-        ChangeError::Rejected(Rejection::AddressTaken { rpc, node }) => {
-            JoinRejection::AddressTaken { rpc, node }
+        ChangeError::Rejected(Rejection::AddressTaken { ref rpc, node }) => {
+            JoinRejection::AddressTaken { rpc: rpc.clone(), node }
         }
         ChangeError::TooMany { limit } => JoinRejection::Full { limit },
         // The other nodes may come back soon.

@@ -44,11 +44,11 @@ impl Bootstrap {
         let members = self.observer.leadership().members;
         let others = members.iter().filter(|(node, _)| **node != self.me);
         let silent = others.filter(|(node, _)| !has_lease || is_silent(*node));
-        let mut addresses: Vec<_> = silent.map(|(_, address)| *address).collect();
-        addresses.extend(self.seeds.iter().filter(|_| !has_lease));
+        let mut addresses: Vec<_> = silent.map(|(_, address)| address.clone()).collect();
+        addresses.extend(self.seeds.iter().filter(|_| !has_lease).cloned());
         addresses.sort_unstable();
         addresses.dedup();
-        let responses = join_all(addresses.into_iter().map(|it| founding.greet(it))).await;
+        let responses = join_all(addresses.iter().map(|it| founding.greet(it))).await;
         let mut responses: Vec<_> = responses.into_iter().flatten().collect();
         let ours = responses.iter().filter(|it| it.holding == founding.holding());
         let removed_at = ours.filter_map(|it| it.removed_at).next();

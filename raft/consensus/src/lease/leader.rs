@@ -45,9 +45,9 @@ pub(crate) async fn watch_nodes(
                 let (me, report) = (peers.node(), self_report(&lease, &peers));
                 failure_detector.review(me, report, now, || roles(me, &observer));
                 for node in failure_detector.nodes_to_probe(now) {
-                    let address = leadership.borrow().members.get(&node).copied();
+                    let address = leadership.borrow().members.get(&node).cloned();
                     let Some(address) = address else { continue };
-                    let client = peers.client(address, Lane::Control);
+                    let client = peers.client(&address, Lane::Control);
                     probes.push(probe(&failure_detector, &peers, client, node, now));
                 }
             }

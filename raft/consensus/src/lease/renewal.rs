@@ -2,12 +2,11 @@
 //! its quorum acknowledgements.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use holdline_model::NodeId;
+use holdline_model::{NodeAddress, NodeId};
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -36,7 +35,7 @@ pub(crate) async fn renew(
     cancel: CancellationToken,
 ) {
     let tuning = peers.tuning().clone();
-    let mut streams: HashMap<SocketAddr, LeaseStream> = HashMap::new();
+    let mut streams: HashMap<NodeAddress, LeaseStream> = HashMap::new();
     let mut known_term = None;
     loop {
         let began = tokio::time::Instant::now();
@@ -63,7 +62,7 @@ pub(crate) async fn renew(
             }
         } else if let Some((node, address)) = leader.leader.filter(|(id, _)| *id != peers.node()) {
             let applied = observer.applied();
-            let stream = streams.entry(address).or_insert_with(LeaseStream::new);
+            let stream = streams.entry(address.clone()).or_insert_with(LeaseStream::new);
             let request = LeaseRenewal {
                 applied,
                 report: self_report(&lease, &peers),
@@ -118,7 +117,7 @@ async fn settle(lease: &Lease, peers: &Peers, leadership: &Leadership) -> bool {
     let (me, voters) = (peers.node(), &leadership.voters);
     let others =
         leadership.members.iter().filter(|(node, _)| **node != me && voters.contains(node));
-    let mut poll: FuturesUnordered<_> = others.map(|(node, at)| peers.probe(*node, *at)).collect();
+    let mut poll: FuturesUnordered<_> = others.map(|(node, at)| peers.probe(*node, at)).collect();
     let mut reports: Vec<TimeReport> = Vec::new();
     // One synchronized voter is enough, so stop at the first.
     let responses = async {
@@ -177,7 +176,7 @@ async fn request_lease(
     lease: &Lease,
     peers: &Peers,
     failure_detector: &FailureDetector,
-    (term, node, address): (u64, NodeId, SocketAddr),
+    (term, node, address): (u64, NodeId, NodeAddress),
     request: LeaseRenewal,
 ) -> Option<Duration> {
     if peers.is_cut(node) {
@@ -188,7 +187,7 @@ async fn request_lease(
     // Read the clocks before sending, so that the lease starts no later than the request.
     let (ahead, sent) = (ClockOffsets::read(), clock::now());
     let open =
-        |requests| async move { peers.client(address, Lane::Control).leases(requests).await };
+        |requests| async move { peers.client(&address, Lane::Control).leases(requests).await };
     let pending = stream.pool.call(request, open);
     let mut granted = None;
     let outcome = match timeout(limit, pending).await {

@@ -29,7 +29,7 @@ impl RaftHandle {
                 _ if seen.is_me => self.lead().change(change.clone(), abandoned).await,
                 Some((leader, address)) => {
                     let message = self.shared.peers.envelope(leader, change.clone());
-                    let mut client = self.shared.peers.client(address, Lane::Log);
+                    let mut client = self.shared.peers.client(&address, Lane::Log);
                     // Dropping the request tells the leader that the caller has gone. It still
                     // finishes a change that it has started.
                     let pending = tokio::time::timeout(left, client.members(message));

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::{
-    AdmitNode, Command, Name, NodeId, NodeRole, RemoveNode, Reply, SetDraining, SetManualPromotion,
-    limits,
+    AdmitNode, Command, Name, NodeAddress, NodeId, NodeRole, RemoveNode, Reply, SetDraining,
+    SetManualPromotion, limits,
 };
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -119,7 +119,7 @@ impl MembershipLeader {
 
     async fn expect(
         &self,
-        rpc: std::net::SocketAddr,
+        rpc: NodeAddress,
         pop: Name,
         role: NodeRole,
     ) -> Result<ChangedMembership, ChangeError> {

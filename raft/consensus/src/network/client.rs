@@ -6,12 +6,11 @@
 
 use std::future::Future;
 use std::iter;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream};
-use holdline_model::NodeId;
+use holdline_model::{NodeAddress, NodeId};
 use holdline_storage::SnapshotFile;
 use openraft::entry::RaftEntry;
 use openraft::errors::{
@@ -55,7 +54,7 @@ impl Network {
             peers,
             snapshots,
             target,
-            address: member.rpc,
+            address: member.rpc.clone(),
             lane,
             single: ExchangePool::new(),
             failed_at: None,
@@ -85,7 +84,7 @@ pub(crate) struct MemberNetwork {
     pub(super) peers: Peers,
     snapshots: Snapshots,
     pub(super) target: NodeId,
-    address: SocketAddr,
+    address: NodeAddress,
     lane: Lane,
     /// Carries single appends, which are heartbeats.
     single: ExchangePool<Append, AppendOutcome>,
@@ -95,7 +94,7 @@ pub(crate) struct MemberNetwork {
 
 impl MemberNetwork {
     pub(super) fn client(&self) -> MemberClient {
-        self.peers.client(self.address, self.lane)
+        self.peers.client(&self.address, self.lane)
     }
 
     /// Waits out the `reconnect` delay if the last attempt to open a stream failed.

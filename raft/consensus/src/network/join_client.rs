@@ -1,8 +1,8 @@
 //! The client of the join service, for nodes that are known only by address.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
+use holdline_model::NodeAddress;
 use holdline_rpc::{
     ActiveFormat, ClusterIdCell, ClusterSecret, Connect, FORMAT_MISMATCH, OTHER_KEY, RpcCredentials,
 };
@@ -45,10 +45,10 @@ impl JoinClient {
 
     fn client(
         &self,
-        address: SocketAddr,
+        address: &NodeAddress,
     ) -> JoinRpcClient<InterceptedService<Channel, RpcCredentials>> {
         // Join requests are rare, so each one uses a new connection.
-        let channel = self.connect.channel(endpoint(address, &self.tuning));
+        let channel = self.connect.channel(address, &endpoint(&self.tuning));
         JoinRpcClient::with_interceptor(channel, self.credentials.clone())
             .max_decoding_message_size(MESSAGE_BYTES)
             .max_encoding_message_size(MESSAGE_BYTES)
@@ -56,7 +56,7 @@ impl JoinClient {
 
     pub(crate) async fn greet(
         &self,
-        address: SocketAddr,
+        address: &NodeAddress,
         greeting: JoinGreeting,
     ) -> Result<GreetingResponse, Status> {
         within(TIMEOUT, self.client(address).greet(greeting)).await
@@ -64,7 +64,7 @@ impl JoinClient {
 
     pub(crate) async fn invite(
         &self,
-        address: SocketAddr,
+        address: &NodeAddress,
         invitation: Invitation,
     ) -> Result<InvitationResponse, Status> {
         within(TIMEOUT, self.client(address).invite(invitation)).await
@@ -72,7 +72,7 @@ impl JoinClient {
 
     pub(crate) async fn join(
         &self,
-        address: SocketAddr,
+        address: &NodeAddress,
         request: JoinRequest,
     ) -> Result<JoinResponse, Status> {
         within(TIMEOUT * 5, self.client(address).join(request)).await

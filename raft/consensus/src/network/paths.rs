@@ -8,13 +8,12 @@
 //! is down, partitioned or starved of CPU is left to the failure detector.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use holdline_model::NodeId;
+use holdline_model::{NodeAddress, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -115,11 +114,12 @@ pub(crate) async fn probe_paths(
 }
 
 /// Probes one path, and returns `node` when the next round is due.
-async fn round(peers: &Peers, node: NodeId, address: SocketAddr) -> NodeId {
+async fn round(peers: &Peers, node: NodeId, address: NodeAddress) -> NodeId {
     let paths = peers.paths();
     let is_failing = paths.failing.lock().contains_key(&node);
     let padding = Bytes::from_static(&FULL_SIZE);
     let padding = if is_failing { padding } else { padding.slice(..ROUTINE_BYTES) };
+    let address = &address;
     let arrives = |lane, padding| async move {
         let mut client = peers.client(address, lane);
         let probe = client.path_probe(peers.envelope(node, padding));

@@ -5,12 +5,11 @@
 //! after a failure, without backoff, so a restarted node is reached immediately.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::{GroupId, NodeId};
-use holdline_rpc::{ActiveFormat, Connect, RpcCredentials};
+use holdline_model::{GroupId, NodeAddress, NodeId};
+use holdline_rpc::{ActiveFormat, Connect, NodeNames, RpcCredentials};
 use parking_lot::{Mutex, MutexGuard};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -74,13 +73,13 @@ struct PeersShared {
     connect: Connect,
     time: ClusterTime,
     /// Bounded, because addresses come only from the membership and the configuration.
-    channels: Mutex<HashMap<(SocketAddr, Lane), Channel>>,
+    channels: Mutex<HashMap<(NodeAddress, Lane), Channel>>,
     followers: Followers,
     horizon: LocalHorizon,
     paths: Paths,
     reachability: Mutex<Reachability>,
     /// One pool for each member.
-    proposals: Mutex<HashMap<SocketAddr, ExchangePool<Propose, ProposeResponse>>>,
+    proposals: Mutex<HashMap<NodeAddress, ExchangePool<Propose, ProposeResponse>>>,
     #[cfg(test)]
     cut: Mutex<std::collections::HashSet<NodeId>>,
 }
@@ -130,6 +129,10 @@ impl Peers {
         &self.shared.tuning
     }
 
+    pub(crate) fn names(&self) -> &NodeNames {
+        self.shared.connect.names()
+    }
+
     pub(crate) fn max_lease(&self) -> &MaxLease {
         &self.shared.metadata.max_lease
     }
@@ -156,7 +159,7 @@ impl Peers {
     }
 
     /// Returns a client for the node at `address`, without connecting.
-    pub(crate) fn client(&self, address: SocketAddr, lane: Lane) -> MemberClient {
+    pub(crate) fn client(&self, address: &NodeAddress, lane: Lane) -> MemberClient {
         let limit = self.shared.tuning.message_bytes();
         RaftClient::with_interceptor(self.channel(address, lane), self.shared.metadata.clone())
             .max_decoding_message_size(limit)
@@ -164,7 +167,7 @@ impl Peers {
     }
 
     /// Returns a client for the join service at `address`.
-    pub(crate) fn join_client(&self, address: SocketAddr) -> MemberJoinClient {
+    pub(crate) fn join_client(&self, address: &NodeAddress) -> MemberJoinClient {
         JoinRpcClient::with_interceptor(
             self.channel(address, Lane::Control),
             self.shared.metadata.clone(),
@@ -174,12 +177,12 @@ impl Peers {
     /// Sends commands to the leader at `address`, and waits for what becomes of them.
     pub(crate) async fn propose(
         &self,
-        address: SocketAddr,
+        address: &NodeAddress,
         proposal: Propose,
     ) -> Result<ProposeResponse, Status> {
         let pool = {
             let mut all = self.shared.proposals.lock();
-            all.entry(address).or_insert_with(ExchangePool::new).clone()
+            all.entry(address.clone()).or_insert_with(ExchangePool::new).clone()
         };
         let open =
             |requests| async move { self.client(address, Lane::Log).proposals(requests).await };
@@ -190,7 +193,7 @@ impl Peers {
     pub(crate) async fn probe(
         &self,
         node: NodeId,
-        address: SocketAddr,
+        address: &NodeAddress,
     ) -> Option<(TimeReport, Duration)> {
         if self.is_cut(node) {
             return None;
@@ -243,21 +246,15 @@ impl Peers {
         false
     }
 
-    fn channel(&self, address: SocketAddr, lane: Lane) -> Channel {
+    fn channel(&self, address: &NodeAddress, lane: Lane) -> Channel {
         let mut channels = self.shared.channels.lock();
-        let make = || self.shared.connect.channel(endpoint(address, &self.shared.tuning));
-        channels.entry((address, lane)).or_insert_with(make).clone()
+        let make = || self.shared.connect.channel(address, &endpoint(&self.shared.tuning));
+        channels.entry((address.clone(), lane)).or_insert_with(make).clone()
     }
 }
 
-pub(crate) fn endpoint(address: SocketAddr, tuning: &RaftTuning) -> Endpoint {
-    // Omit the scope of an IPv6 address, which a URI cannot express.
-    let uri = match address {
-        SocketAddr::V4(address) => format!("http://{address}"),
-        SocketAddr::V6(address) => format!("http://[{}]:{}", address.ip(), address.port()),
-    };
-    Endpoint::from_shared(uri)
-        .expect("an IP address and a port form a valid URI")
+pub(crate) fn endpoint(tuning: &RaftTuning) -> Endpoint {
+    Connect::endpoint()
         .connect_timeout(tuning.connect_timeout)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(tuning.keepalive_interval)

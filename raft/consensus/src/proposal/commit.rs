@@ -99,7 +99,10 @@ impl Decider {
         let now = clock::now();
         let limit = batch.iter().map(|pending| pending.deadline).max();
         let limit = limit.map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
-        let Leadership { term, leader, is_me, .. } = *self.leadership.borrow_and_update();
+        let (term, leader, is_me) = {
+            let seen = self.leadership.borrow_and_update();
+            (seen.term, seen.leader.clone(), seen.is_me)
+        };
         let commands = batch.iter().map(|it| (it.id, it.command.clone())).collect();
         let batch = CommandBatch { seen, horizon: 0, commands };
         let mut watch = self.leadership.clone();
@@ -109,10 +112,10 @@ impl Decider {
             if leader.is_some() || is_me { CommitAttempt::Unknown } else { CommitAttempt::NoLeader }
         };
         let tried = async {
-            match leader {
+            match &leader {
                 _ if is_me => local::write(&self.raft, &self.peers, batch, limit).await,
                 Some((node, address)) => {
-                    to_leader::send(&self.peers, node, address, limit, batch).await
+                    to_leader::send(&self.peers, *node, address, limit, batch).await
                 }
                 None => {
                     tokio::time::sleep(limit).await;

@@ -1,9 +1,8 @@
 //! Forwards a batch to the leader.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_model::NodeId;
+use holdline_model::{NodeAddress, NodeId};
 use tokio::time::timeout;
 
 use crate::millis;
@@ -16,7 +15,7 @@ use crate::wire::{Proposal, ProposeResponse};
 pub(super) async fn send(
     peers: &Peers,
     leader: NodeId,
-    address: SocketAddr,
+    address: &NodeAddress,
     limit: Duration,
     batch: CommandBatch,
 ) -> CommitAttempt {

@@ -28,7 +28,7 @@ async fn probed(
     options.cluster = calls::CLUSTER.into();
     change(&mut options);
     let peers = Peers::new(&options, ActiveFormat::default(), max_lease(&options));
-    let mut client = peers.client(cluster.members[&NodeId(1)].rpc, Lane::Control);
+    let mut client = peers.client(&cluster.members[&NodeId(1)].rpc, Lane::Control);
     match client.probe(peers.envelope(to, ())).await {
         Ok(_) => Code::Ok,
         Err(status) => status.code(),

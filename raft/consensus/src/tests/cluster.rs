@@ -120,7 +120,7 @@ impl Cluster {
                 (
                     id,
                     Member {
-                        rpc: listener.local_addr().unwrap(),
+                        rpc: listener.local_addr().unwrap().into(),
                         pop: "test".into(),
                         role: NodeRole::Full,
                     },
@@ -195,7 +195,7 @@ impl Cluster {
         let storage = Storage { log, state, snapshots, lease, cluster_id };
         let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
         let options = self.options(id);
-        let address = self.members[&id].rpc;
+        let address = self.members[&id].rpc.socket().unwrap();
         let started = std::thread::scope(|scope| {
             let run = || {
                 runtime.block_on(RaftNode::start(options, storage, tasks.clone(), cancel.clone()))
@@ -287,8 +287,9 @@ impl Cluster {
         eventually("a leader", || {
             let seen: Vec<_> =
                 self.nodes.values().map(|node| node.handle.leadership().borrow().clone()).collect();
-            let leader = seen.first()?.leader?.0;
-            let agreed = seen.iter().all(|one| one.leader.map(|(id, _)| id) == Some(leader));
+            let leader = seen.first()?.leader.as_ref()?.0;
+            let agreed =
+                seen.iter().all(|one| one.leader.as_ref().map(|(id, _)| *id) == Some(leader));
             (agreed && self.nodes.get(&leader)?.handle.leadership().borrow().is_me)
                 .then_some(leader)
         })

@@ -16,7 +16,7 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 async fn empty_nodes() -> Cluster {
     let cluster = Cluster::start(Kind::Memory, 3, slow_tuning());
     for member in cluster.members.values() {
-        eventually("a listener", || std::net::TcpStream::connect(member.rpc).ok()).await;
+        eventually("a listener", || std::net::TcpStream::connect(member.rpc.socket()?).ok()).await;
     }
     cluster
 }
@@ -50,8 +50,8 @@ async fn force_accepts_only_an_unreachable_minority() {
     let error = founder.init(ClusterId(1), true).await.unwrap_err();
     assert!(matches!(error, InitError::Unreachable { has_quorum: false, .. }), "{error}");
     cluster.boot(NodeId(2));
-    let address = cluster.members[&NodeId(2)].rpc;
-    eventually("a listener", || std::net::TcpStream::connect(address).ok()).await;
+    let address = &cluster.members[&NodeId(2)].rpc;
+    eventually("a listener", || std::net::TcpStream::connect(address.socket()?).ok()).await;
     assert_eq!(founder.init(ClusterId(1), true).await.unwrap().absent, [NodeId(3)]);
     cluster.boot(NodeId(3));
     assert_eq!(common_id(&cluster).await, ClusterId(1));

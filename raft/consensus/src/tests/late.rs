@@ -19,7 +19,7 @@ async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
     let peers = &cluster.handle(old).shared.peers;
     let commands = vec![(1, holdline_codec::encode_command(&calls::admit(2)).unwrap().into())];
     let late = peers.envelope(leader, Proposal { budget_ms: 10_000, seen, commands });
-    let response = peers.propose(cluster.members[&leader].rpc, late).await.unwrap();
+    let response = peers.propose(&cluster.members[&leader].rpc, late).await.unwrap();
     assert!(matches!(response, ProposeResponse::Expired { .. }), "{response:?}");
     assert!(cluster.handle(leader).state().call(calls::call(2)).unwrap().is_none());
 }

@@ -29,8 +29,9 @@ async fn an_abandoned_change_is_not_started() {
     let lead = handle.lead();
     let guard = lead.try_lock().unwrap();
     let abandoned = CancellationToken::new();
-    let rpc = ([127, 0, 0, 1], 1).into();
-    let change = MemberChange::Expect { rpc, pop: "test".into(), role: NodeRole::Full };
+    let rpc = holdline_model::NodeAddress::from(([127, 0, 0, 1], 1));
+    let change =
+        MemberChange::Expect { rpc: rpc.clone(), pop: "test".into(), role: NodeRole::Full };
     let pending = handle.change_members(change, &abandoned);
     let given_up = async {
         tokio::task::yield_now().await;

@@ -56,7 +56,7 @@ async fn the_leader_rejects_a_malformed_proposal_from_a_peer() {
     let peers = &cluster.handle(follower).shared.peers;
     let commands = vec![(1, admit(1)), (2, Bytes::from_static(MALFORMED))];
     let proposal = peers.envelope(leader, Proposal { budget_ms: 10_000, seen: 0, commands });
-    let response = peers.propose(cluster.members[&leader].rpc, proposal).await.unwrap();
+    let response = peers.propose(&cluster.members[&leader].rpc, proposal).await.unwrap();
     let ProposeResponse::Decided(replies) = response else { panic!("{response:?}") };
     let what = "the encoding of a command".to_owned();
     assert_eq!(replies, [None, Some(Reply::Rejected(Rejection::OutOfBounds { what }))]);

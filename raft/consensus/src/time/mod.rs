@@ -172,7 +172,8 @@ impl ClusterTime {
             }
             return;
         }
-        let Some((report, took)) = leadership.leader.and_then(|(leader, _)| reports.get(&leader))
+        let Some((report, took)) =
+            leadership.leader.as_ref().and_then(|(leader, _)| reports.get(leader))
         else {
             return;
         };

@@ -1,9 +1,8 @@
 //! Membership changes, and the reasons why they fail.
 
 use std::fmt;
-use std::net::SocketAddr;
 
-use holdline_model::{Name, NodeId, NodeRole, Rejection};
+use holdline_model::{Name, NodeAddress, NodeId, NodeRole, Rejection};
 use holdline_storage::CdrRange;
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +14,7 @@ pub enum MemberChange {
     /// Reserves a node ID for a node that will join from this address.
     Expect {
         /// The node's RPC address.
-        rpc: SocketAddr,
+        rpc: NodeAddress,
         pop: Name,
         role: NodeRole,
     },

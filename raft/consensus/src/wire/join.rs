@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use holdline_model::{ClusterId, Millis, Name, NodeId, NodeRole};
+use holdline_model::{ClusterId, Millis, Name, NodeAddress, NodeId, NodeRole};
 use holdline_storage::SyncedWrites;
 use serde::{Deserialize, Serialize};
 
@@ -71,7 +71,7 @@ pub(crate) struct JoinRequest {
     /// The node knows that it once had a store. A newly started leader may have no record of that.
     pub(crate) had_store: bool,
     /// The sender's RPC address.
-    pub(crate) rpc: SocketAddr,
+    pub(crate) rpc: NodeAddress,
     pub(crate) pop: Name,
     pub(crate) role: NodeRole,
     /// The sender's wall clock.
@@ -93,7 +93,7 @@ pub(crate) enum JoinResponse {
         gossip: Vec<SocketAddr>,
     },
     /// This node is not the leader. Retry at the given address.
-    Redirect(Option<SocketAddr>),
+    Redirect(Option<NodeAddress>),
     /// A temporary failure. Retry later.
     Retry(String),
     /// A permanent failure.

@@ -1,9 +1,8 @@
 //! The reasons for rejecting a join request.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_model::{Millis, NodeId};
+use holdline_model::{Millis, NodeAddress, NodeId};
 use holdline_rpc::OTHER_KEY;
 use serde::{Deserialize, Serialize};
 
@@ -43,13 +42,13 @@ pub enum JoinRejection {
     },
     /// A node with this ID is running.
     #[error("node {node} is already running at {rpc}: correct node.id, or stop the other process")]
-    NodeAlive { node: NodeId, rpc: SocketAddr },
+    NodeAlive { node: NodeId, rpc: NodeAddress },
     /// The address belongs to an existing member.
     #[error(
         "{rpc} is the address of node {node}: start that node with its data, or remove it \
          first with: holdline member remove {node}"
     )]
-    AddressTaken { rpc: SocketAddr, node: NodeId },
+    AddressTaken { rpc: NodeAddress, node: NodeId },
     /// The member is registered at another address.
     #[error(
         "node {node} is registered at {rpc}, not at this node's address: join as a new node \
@@ -58,7 +57,7 @@ pub enum JoinRejection {
     OtherAddress {
         node: NodeId,
         /// The registered address.
-        rpc: SocketAddr,
+        rpc: NodeAddress,
     },
     /// The node was removed.
     #[error(

@@ -27,8 +27,8 @@ use crate::deck::DeckCommand;
 use crate::limit::{LeaseTokens, LimitConfig};
 use crate::{
     AddressScope, Aor, Binding, CdrId, CdrRange, ClusterId, ConfigVersion, Epoch, Format,
-    IdentifierKey, Incarnation, Listener, Millis, Name, NodeId, NodeRole, SlotId, TransferReason,
-    TrunkIdentity, UserRecord,
+    IdentifierKey, Incarnation, Listener, Millis, Name, NodeAddress, NodeId, NodeRole, SlotId,
+    TransferReason, TrunkIdentity, UserRecord,
 };
 
 /// A command in the Raft log.
@@ -126,7 +126,7 @@ pub struct NodeUp {
     /// How far the addresses in `sip` can move.
     pub address_scope: AddressScope,
     /// The address for RPCs from other nodes.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     /// The address of the admin API.
     pub admin: SocketAddr,
     /// The software version.
@@ -214,7 +214,7 @@ pub struct AdmitNode {
     /// Whether an administrator announces the node in advance. Otherwise the node itself is joining.
     pub expected: bool,
     /// The address for RPCs from other nodes.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     /// The node's PoP.
     pub pop: Name,
     /// The node's role.

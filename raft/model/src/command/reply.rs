@@ -1,14 +1,12 @@
 //! The reply that apply returns to the proposer of a command.
 
-use std::net::SocketAddr;
-
 use serde::{Deserialize, Serialize};
 
 use crate::access::ApiTokenError;
 use crate::deck::RatesId;
 use crate::limit::{LimitConfigError, LimitPermit, LimitRejection, TokenGrant};
 use crate::record::Phase;
-use crate::{CallId, CdrId, Epoch, Name, NodeId, SlotId, Step};
+use crate::{CallId, CdrId, Epoch, Name, NodeAddress, NodeId, SlotId, Step};
 
 /// The outcome of a command. It is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -179,7 +177,7 @@ pub enum Rejection {
     #[error("address {rpc} is already used by node {node}")]
     AddressTaken {
         /// The RPC address.
-        rpc: SocketAddr,
+        rpc: NodeAddress,
         /// The node that uses it.
         node: NodeId,
     },

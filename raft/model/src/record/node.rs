@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Incarnation, Millis, Name, NodeId, Transport};
+use crate::{Incarnation, Millis, Name, NodeAddress, NodeId, Transport};
 
 /// The replicated information about a node. Gossip carries the rest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,10 +18,13 @@ pub struct NodeRecord {
     /// The node's IP addresses for SIP. Within `address_scope`, they move with the slots of which
     /// it is the preferred owner.
     pub sip: Vec<SocketAddr>,
+    /// The SIP addresses of earlier runs that the node no longer has, newest first. Calls that still
+    /// use one must move. At most [`crate::limits::MAX_FORMER_ADDRESSES`] are kept.
+    pub former_sip: Vec<SocketAddr>,
     /// How far the addresses in `sip` can move.
     pub address_scope: AddressScope,
     /// The address for RPCs from other nodes.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     /// The address of the admin API.
     pub admin: SocketAddr,
     /// The software version.
@@ -34,7 +37,7 @@ pub struct NodeRecord {
     pub failed: bool,
     /// The listeners at the addresses in `sip`. An address without an entry has only UDP.
     pub listeners: Vec<Listener>,
-    /// The gossip address, which nodes that start later use as a seed.
+    /// The gossip address, which other nodes use as a seed. A wildcard stands for the host of `rpc`.
     pub gossip: SocketAddr,
     /// The node's role.
     pub role: NodeRole,

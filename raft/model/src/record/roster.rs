@@ -1,11 +1,9 @@
 //! The roster: the node IDs assigned so far, and administrators' decisions about them. It is part
 //! of the cluster record. Only the Raft membership determines which nodes vote.
 
-use std::net::SocketAddr;
-
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, Name, NodeId, NodeRole, limits};
+use crate::{Millis, Name, NodeAddress, NodeId, NodeRole, limits};
 
 /// The node IDs that have been assigned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +23,7 @@ pub struct RosterEntry {
     /// The membership state.
     pub state: MemberState,
     /// The address for RPCs from other nodes.
-    pub rpc: SocketAddr,
+    pub rpc: NodeAddress,
     /// The node's PoP.
     pub pop: Name,
     /// The node's role.
@@ -56,9 +54,9 @@ impl Roster {
 
     /// Returns the entry with this RPC address, ignoring removed nodes.
     #[must_use]
-    pub fn at_address(&self, rpc: SocketAddr) -> Option<&RosterEntry> {
+    pub fn at_address(&self, rpc: &NodeAddress) -> Option<&RosterEntry> {
         let present = self.entries.iter().filter(|entry| entry.state != MemberState::Removed);
-        present.into_iter().find(|entry| entry.rpc == rpc)
+        present.into_iter().find(|entry| entry.rpc == *rpc)
     }
 
     /// Returns whether a node needs manual promotion to become a voter.

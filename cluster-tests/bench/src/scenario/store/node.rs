@@ -33,11 +33,13 @@ const GROUP: GroupId = GroupId(1);
 const CLUSTER_SECRET: &str = "00112233445566778899aabbccddeeff";
 
 pub(crate) async fn run(args: &NodeArgs) -> Result<()> {
-    let member = |rpc: &SocketAddr| Member { rpc: *rpc, pop: "bench".into(), role: NodeRole::Full };
+    let member =
+        |rpc: &SocketAddr| Member { rpc: (*rpc).into(), pop: "bench".into(), role: NodeRole::Full };
     let members: BTreeMap<_, _> = (1..).map(NodeId).zip(args.members.iter().map(member)).collect();
     let me = NodeId(args.id);
     let member = members.get(&me).cloned().context("--id is not among the members")?;
-    let incoming = TcpIncoming::from(TcpListener::bind(member.rpc).await?).with_nodelay(Some(true));
+    let incoming = TcpIncoming::from(TcpListener::bind(member.rpc.to_string()).await?)
+        .with_nodelay(Some(true));
     let options = RaftOptions {
         node: me,
         cluster: ClusterIdCell::default(),
@@ -90,18 +92,19 @@ fn storage(args: &NodeArgs) -> Result<Storage> {
 /// Registers the nodes and forms the cluster, with one slot per node.
 async fn form(raft: &RaftHandle, members: &BTreeMap<NodeId, Member>) -> Result<()> {
     for (node, member) in members {
+        let address = member.rpc.socket().context("a member has no IP address")?;
         let up = NodeUp {
             node: *node,
             incarnation: Incarnation(1),
             pop: member.pop.clone(),
             sip: Vec::new(),
-            rpc: member.rpc,
-            admin: member.rpc,
+            rpc: address.into(),
+            admin: address,
             version: String::new(),
             at: Millis(1),
             listeners: Vec::new(),
             address_scope: holdline_model::AddressScope::Pop,
-            gossip: member.rpc,
+            gossip: address,
             role: NodeRole::Full,
         };
         raft.propose(&Command::NodeUp(Box::new(up))).await?;

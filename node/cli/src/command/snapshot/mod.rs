@@ -50,9 +50,9 @@ pub(crate) enum SnapshotCommand {
     Restore {
         /// Backup file
         file: PathBuf,
-        /// Node configuration file
+        /// Node configuration file. Omit it if the settings are in the environment
         #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        config: Option<PathBuf>,
         #[command(flatten)]
         key: KeyArgs,
         /// Cluster key of the backed-up cluster, if the new cluster has a different key. Needed to
@@ -104,7 +104,14 @@ pub(crate) fn run(
         } => {
             let secrets =
                 restore::SavedSecrets::new(old_cluster_key_file.as_deref(), *without_secrets)?;
-            restore::run(file, config, &required_key(key)?, &secrets, *trust_clock, output)?;
+            restore::run(
+                file,
+                config.as_deref(),
+                &required_key(key)?,
+                &secrets,
+                *trust_clock,
+                output,
+            )?;
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdline_api::time;
-use holdline_config::{ClusterKey, Config, SecretCipher, read_secret};
+use holdline_config::{ClusterKey, Config, Environment, SecretCipher, read_secret};
 use holdline_model::{ClusterId, ConfigVersion, Format, GroupId};
 use holdline_raft::{Member, Restore, Restored};
 use holdline_server::Clock;
@@ -56,13 +56,13 @@ impl SavedSecrets {
 
 pub(super) fn run(
     file: &Path,
-    config: &Path,
+    config: Option<&Path>,
     key: &EncryptionKey,
     secrets: &SavedSecrets,
     trust_clock: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let config = Config::load(config)?;
+    let config = Config::load_from(config, &Environment::of_process(), None)?;
     // Verify the whole file before touching the data directory.
     let mut reader = open(file)?;
     reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;

@@ -46,11 +46,15 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
         findings.extend(enabled.filter_map(|it| trunk(it, routing.trunk(&it.name)?.transport)));
     }
     let members = api.raft.status().members;
-    let mtu = members.iter().filter_map(|(node, it)| Some((node.0, path_mtu(it.rpc).ok()?)));
+    let mut mtu = Vec::new();
+    for (node, member) in &members {
+        let to = api.raft.names().resolve_all(std::slice::from_ref(&member.rpc)).await;
+        mtu.extend(to.into_iter().find_map(|to| Some((node.0, path_mtu(to).ok()?))));
+    }
     let ours = api.certificates().into_iter().find(|it| it.trunk.is_none());
     let names = ours.map(|it| [it.contents.names, it.contents.sip_domains].concat());
     let certified = takes_calls.then(|| names.unwrap_or_default());
-    Checkup { findings, mtu: mtu.collect(), certified }
+    Checkup { findings, mtu: mtu.into_iter().collect(), certified }
 }
 
 /// Returns the addresses that can move between this node and another.

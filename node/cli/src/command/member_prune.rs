@@ -1,0 +1,55 @@
+//! `holdline member prune`: shrinks the cluster to a list of members, before their hosts go away.
+
+use std::time::Duration;
+
+use holdline_api as api;
+use holdline_api::{MemberView, SuccessorQuery};
+use holdline_model::NodeAddress;
+
+use super::drain;
+use crate::error::CliError;
+use crate::output::Console;
+use crate::repeat::{WaitArgs, pause};
+use crate::target::ClusterTarget;
+
+pub(super) fn run(
+    target: &ClusterTarget,
+    keep: &[NodeAddress],
+    wait: WaitArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let client = target.client()?;
+    let mut members = client.fetch(api::list_members())?.members;
+    members.retain(|member| member.state != "removed");
+    let keep: Vec<_> = keep.iter().map(ToString::to_string).collect();
+    let surplus: Vec<_> = members.iter().rev().filter(|it| !keep.contains(&it.rpc)).collect();
+    if surplus.is_empty() {
+        return Ok(output.line("there is no member to remove; nothing was changed")?);
+    }
+    // A misspelled address would otherwise remove the member that it was meant to keep.
+    if let Some(unknown) = keep.iter().find(|rpc| members.iter().all(|it| it.rpc != **rpc)) {
+        return Err(CliError::failed(format!(
+            "no member has the address {unknown}, so nothing was changed; see: holdline member list"
+        )));
+    }
+    let names: Vec<_> = surplus.iter().map(|it| format!("node {} ({})", it.id, it.rpc)).collect();
+    target.confirm(&format!("Permanently remove {}?", names.join(", ")), output)?;
+
+    let serves_calls = |it: &&&MemberView| it.alive && it.role == "full";
+    let running: Vec<_> = surplus.iter().filter(serves_calls).map(|it| it.id).collect();
+    if !running.is_empty() {
+        drain::run(target, &running, true, wait.or_default(), output)?;
+        pause(LINGER);
+    }
+    for member in surplus {
+        let query = SuccessorQuery { successor: None, force: false };
+        if target.fetch(api::remove_member(member.id, &query), output)?.is_some() {
+            output.line(&format!("node {} removed", member.id))?;
+        }
+    }
+    Ok(())
+}
+
+/// A leg's new address is committed before the re-INVITE announces it, so the peer uses the old one
+/// for a little longer.
+const LINGER: Duration = Duration::from_secs(1);
