@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use holdline_kit::check::follows_from_lost_address;
 use holdline_kit::peer::{Anomaly, Entry, Kind, UaMethod, UaRole};
 use holdline_model::{Cdr, Disposition, EndReason};
 
@@ -55,14 +56,6 @@ impl Dialog<'_> {
 
     fn has_timed_out(&self, method: UaMethod) -> bool {
         self.entry.anomalies.contains(&Anomaly::Unanswered(method))
-    }
-
-    /// Returns whether an INVITE was rejected, by either side.
-    fn has_rejection(&self) -> bool {
-        self.entry
-            .events
-            .iter()
-            .any(|it| matches!(it.kind, Kind::Response(300.., UaMethod::Invite)))
     }
 }
 
@@ -142,26 +135,15 @@ fn was_told_to_retry(world: &World) -> bool {
 fn is_excused(world: &World, dialog: &Dialog<'_>, anomaly: &Anomaly, is_stuck: bool) -> bool {
     let entry = dialog.entry;
     match anomaly {
-        // These went to the lost address.
-        Anomaly::Unanswered(UaMethod::Invite | UaMethod::Cancel | UaMethod::Bye)
-        | Anomaly::FailureNotAcked => !world.losses.is_empty(),
-        // Responses come from the new address, name it, and may be those of a second INVITE. The
-        // world checks that nothing else differs.
+        _ if !world.losses.is_empty() && follows_from_lost_address(entry, anomaly) => true,
+        // After a drain, too, responses come from the new address. The world checks that nothing else
+        // differs.
         Anomaly::WrongSource(_) | Anomaly::Altered(_) => world.takeovers > 0,
-        Anomaly::TagChanged => !world.losses.is_empty() || world.script().callees.len() > 1,
-        // The caller has already given up.
-        Anomaly::Unexpected(Kind::Response(300.., UaMethod::Invite)) => {
-            [UaMethod::Invite, UaMethod::Cancel].into_iter().any(|it| dialog.has_timed_out(it))
-        }
-        // The successor cannot know whether a 2xx went to the lost address.
-        Anomaly::Unexpected(ACK) => !world.losses.is_empty(),
-        Anomaly::Misaddressed(ACK) => {
-            !world.losses.is_empty() && (dialog.has_rejection() || was_told_to_retry(world))
-        }
+        Anomaly::TagChanged => world.script().callees.len() > 1,
+        Anomaly::Misaddressed(ACK) => !world.losses.is_empty() && was_told_to_retry(world),
         // A known limitation: the 2xx to a re-INVITE that no owner committed is acknowledged without
         // knowing that it carried the offer.
         Anomaly::NoSdp(ACK) => world.takeovers > 0 && has_late_reinvite(world),
-        Anomaly::Unexpected(BYE) => !world.losses.is_empty() && !dialog.is_answered(),
         // The 2xx to our re-INVITE went to the second lost address, after the call had ended.
         Anomaly::NoAck
             if world.losses.len() > 1

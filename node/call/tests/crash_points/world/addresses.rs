@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::{Addresses, Input};
+use holdline_kit::check::at_first_address;
 use holdline_kit::peer::UaMessage;
 use holdline_model::{Command, Millis, NodeId, ServiceHistory, State as _};
 
@@ -80,9 +81,6 @@ impl World {
         if self.script().moves.is_none() {
             return Cow::Borrowed(message);
         }
-        let host = |node| address(NodeId(node)).ip().to_string();
-        let text = String::from_utf8_lossy(&message.raw);
-        let text = text.replace(&host(2), &host(1)).replace(&host(3), &host(1));
-        Cow::Owned(UaMessage::parse(&text.into()).expect("the hosts have the same length"))
+        Cow::Owned(at_first_address(message, &[1, 2, 3].map(|node| address(NodeId(node)))))
     }
 }
