@@ -5,11 +5,16 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use holdline_config::Config;
+use holdline_model::{AddressScope, NodeId};
+
+use crate::sites::Layout;
 
 /// The settings that all nodes of a run share.
 #[derive(Clone, Copy, Debug)]
 pub struct Cluster {
-    pub nodes: usize,
+    pub layout: Layout,
+    /// The nodes' `sip.address_scope`. Only a mutant differs from the layout.
+    pub scope: AddressScope,
     pub slots: u16,
     /// Log entries between snapshots.
     pub snapshot_threshold: u64,
@@ -35,6 +40,18 @@ pub fn sip_address(node: usize) -> SocketAddr {
     address(1, node, 5060)
 }
 
+/// Returns the node whose SIP address this is.
+#[must_use]
+pub fn sip_node(address: SocketAddr) -> Option<usize> {
+    (0..usize::from(u8::MAX)).find(|node| sip_address(*node) == address)
+}
+
+/// Returns a node's ID.
+#[must_use]
+pub const fn node_id(node: usize) -> NodeId {
+    NodeId(node as u64 + 1)
+}
+
 /// Returns a node's RPC address.
 #[must_use]
 pub fn rpc(node: usize) -> SocketAddr {
@@ -55,7 +72,7 @@ impl Cluster {
     pub fn config(&self, node: usize, dir: &Path) -> anyhow::Result<Config> {
         let (mut text, mut initial) = (String::new(), String::new());
         self.write(&mut text, node, dir)?;
-        write_cluster_config(&mut initial)?;
+        write_cluster_config(&mut initial, self.layout)?;
         std::fs::write(dir.with_file_name(CLUSTER_FILE), initial)?;
         Ok(Config::from_toml(&text, &dir.join("node.toml"))?)
     }
@@ -64,11 +81,15 @@ impl Cluster {
         let gossip = |node| address(0, node, 7421);
         writeln!(text, "[node]\nid = {}\ndata_dir = \"{}\"", node + 1, dir.display())?;
         writeln!(text, "[cluster]\nname = \"sim\"\nkey = \"{}\"\nmembers = [", "5e".repeat(32))?;
-        for member in 0..self.nodes {
-            writeln!(text, "  {{ id = {}, rpc = \"{}\" }},", member + 1, rpc(member))?;
+        for member in 0..self.layout.nodes {
+            write!(text, "  {{ id = {}, rpc = \"{}\"", member + 1, rpc(member))?;
+            if self.layout.sites > 1 {
+                write!(text, ", pop = \"site-{}\"", self.layout.site_of(member))?;
+            }
+            writeln!(text, " }},")?;
         }
         writeln!(text, "]\nrpc = \"{}\"\ngossip = \"{}\"", rpc(node), gossip(node))?;
-        let seeds: Vec<_> = (0..self.nodes).map(|node| gossip(node).to_string()).collect();
+        let seeds: Vec<_> = (0..self.layout.nodes).map(|node| gossip(node).to_string()).collect();
         writeln!(text, "seeds = {seeds:?}\nslots = {}", self.slots)?;
         writeln!(text, "failback_delay_ms = {}", self.failback_delay_ms)?;
         writeln!(text, "initial_config = \"{}\"", dir.with_file_name(CLUSTER_FILE).display())?;
@@ -79,14 +100,17 @@ impl Cluster {
             text,
             "[sip]\naddresses = [\"{}\"]\nvirtual_ip = \"bind\"\nshards = 2",
             sip_address(node)
-        )
+        )?;
+        writeln!(text, "address_scope = \"{}\"", self.scope.as_str())
     }
 }
 
 const CLUSTER_FILE: &str = "cluster.toml";
 
-fn write_cluster_config(text: &mut String) -> std::fmt::Result {
-    writeln!(text, "[sip]\nno_answer_timeout_ms = 4000\nmax_call_duration_ms = 15000")?;
+fn write_cluster_config(text: &mut String, layout: Layout) -> std::fmt::Result {
+    // Between sites, these timers must not end a call that the switch has lost track of.
+    let (ring, talk) = if layout.sites > 1 { (12_000, 3_600_000) } else { (4_000, 15_000) };
+    writeln!(text, "[sip]\nno_answer_timeout_ms = {ring}\nmax_call_duration_ms = {talk}")?;
     for (name, at) in [("caller", CALLER), ("callee", CALLEE), ("backup", BACKUP)] {
         let ip = at.ip();
         writeln!(text, "[[trunk]]\nname = \"{name}\"\ntenant = \"{name}\"")?;

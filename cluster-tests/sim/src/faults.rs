@@ -141,7 +141,7 @@ fn one(rng: &mut SimRng, nodes: usize) -> Fault {
 }
 
 /// A known bug in the nodes' environment, which a run must detect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mutant {
     /// Disks acknowledge syncs without performing them. Detected by `committed`.
     LyingDisks,
@@ -151,27 +151,9 @@ pub enum Mutant {
     /// Commits are hidden from the checker, so messages appear to precede them. Detected by
     /// `commit_first`.
     SendBeforeCommit,
-}
-
-impl fmt::Display for Mutant {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::LyingDisks => "lying-disks",
-            Self::SlowClock => "slow-clock",
-            Self::SendBeforeCommit => "send-before-commit",
-        })
-    }
-}
-
-impl std::str::FromStr for Mutant {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "lying-disks" => Ok(Self::LyingDisks),
-            "slow-clock" => Ok(Self::SlowClock),
-            "send-before-commit" => Ok(Self::SendBeforeCommit),
-            _ => Err("expected lying-disks, slow-clock or send-before-commit".to_owned()),
-        }
-    }
+    /// The nodes assume that any of them can use any address, but the network does not allow it.
+    /// Detected by `scope`, when a site is lost.
+    ForeignAddress,
+    /// No user agent acts on a re-INVITE, as if calls were never moved. Detected by `sites`.
+    NoMove,
 }

@@ -6,6 +6,7 @@
 //! | [`os`] | virtual time and seeded randomness below the standard library |
 //! | [`rng`], [`trace`] | the seeded RNG; the event trace |
 //! | [`net`] | links, datagrams and streams |
+//! | [`sites`] | the placement of nodes in sites; the faults of a site |
 //! | [`disk`] | the simulated disk |
 //! | [`machine`], [`host`] | a node's storage and network; its process and clocks |
 //! | [`user_agent`], [`workload`] | callers and callees; call scenarios |
@@ -33,6 +34,7 @@ pub mod net;
 pub mod os;
 pub mod rng;
 pub mod run;
+pub mod sites;
 pub mod trace;
 pub mod user_agent;
 pub mod workload;

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::{Parser, ValueEnum as _};
+use clap::{Parser, ValueEnum};
 use holdline_sim::faults::Mutant;
 use holdline_sim::invariants::SKIPPED;
 use holdline_sim::os;
 use holdline_sim::run::{self, Plan, Scenario};
+use holdline_sim::sites::SiteFault;
 use parking_lot::Mutex;
 
 /// Simulates Holdline clusters under faults on virtual time. A seed determines each run.
@@ -36,6 +37,12 @@ struct Args {
     /// Inject one scripted fault instead of random ones, and require that no call suffers.
     #[arg(long, conflicts_with_all = ["seeds", "seconds"])]
     scenario: Option<Scenario>,
+    /// Spread the nodes over distant sites, and inject this fault instead of random ones.
+    #[arg(long, conflicts_with_all = ["calm", "scenario", "wild_clocks", "work_ms"])]
+    sites: Option<SiteFault>,
+    /// Run each seed of a batch twice: on a LAN, and with `--sites any`.
+    #[arg(long, conflicts_with_all = ["sites", "calm", "wild_clocks", "work_ms"])]
+    also_sites: bool,
     /// Step wall clocks by up to a minute instead of up to a second.
     #[arg(long)]
     wild_clocks: bool,
@@ -45,8 +52,7 @@ struct Args {
     /// Print the event trace.
     #[arg(long)]
     trace: bool,
-    /// Inject a known bug that the run must detect: `lying-disks`, `slow-clock` or
-    /// `send-before-commit`.
+    /// Inject a known bug that the run must detect.
     #[arg(long)]
     mutant: Option<Mutant>,
     /// Print the nodes' logs to standard error, with this level or `RUST_LOG` filter.
@@ -79,8 +85,9 @@ fn one(args: Args) -> anyhow::Result<ExitCode> {
     let plan = Plan {
         seed: args.seed,
         nodes: args.nodes,
-        faults: !args.calm && args.scenario.is_none(),
+        faults: !args.calm && args.scenario.is_none() && args.sites.is_none(),
         scenario: args.scenario,
+        sites: args.sites,
         work_ms: args.work_ms,
         trace: args.trace,
         wild_clocks: args.wild_clocks,
@@ -102,24 +109,36 @@ fn one(args: Args) -> anyhow::Result<ExitCode> {
     for planned in &outcome.planned {
         println!("  planned: {planned}");
     }
+    for incident in &outcome.incidents {
+        println!("  {incident:?}");
+    }
     for violation in outcome.violations.iter().take(SHOWN) {
         println!("  VIOLATION: {violation}");
     }
-    println!("  {} violations; replay with: {}", outcome.violations.len(), replay(&args));
+    let replay = options(&args, args.seed, args.sites).join(" ");
+    println!(
+        "  {} violations; replay with: cargo run --profile test -p holdline-sim -- {replay} --trace",
+        outcome.violations.len()
+    );
     Ok(ExitCode::FAILURE)
 }
 
-fn replay(args: &Args) -> String {
-    let nodes = args.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
-    let calm = if args.calm { " --calm" } else { "" };
-    let wild = if args.wild_clocks { " --wild-clocks" } else { "" };
-    let mutant = args.mutant.map(|mutant| format!(" --mutant {mutant}")).unwrap_or_default();
-    let scenario = args.scenario.and_then(|scenario| scenario.to_possible_value());
-    let scenario = scenario.map(|it| format!(" --scenario {}", it.get_name())).unwrap_or_default();
-    let Args { seed, work_ms, .. } = args;
-    format!(
-        "cargo run --profile test -p holdline-sim -- --seed {seed}{nodes}{calm}{wild} --work-ms {work_ms}{mutant}{scenario} --trace"
-    )
+/// Returns the command-line options of a single run.
+fn options(args: &Args, seed: u64, sites: Option<SiteFault>) -> Vec<String> {
+    fn name(value: Option<impl ValueEnum>) -> Option<String> {
+        Some(value?.to_possible_value()?.get_name().to_owned())
+    }
+    let values = [
+        ("--seed", Some(seed.to_string())),
+        ("--nodes", args.nodes.map(|nodes| nodes.to_string())),
+        ("--work-ms", sites.is_none().then(|| args.work_ms.to_string())),
+        ("--mutant", name(args.mutant)),
+        ("--scenario", name(args.scenario)),
+        ("--sites", name(sites)),
+    ];
+    let values = values.into_iter().filter_map(|(option, it)| Some([option.to_owned(), it?]));
+    let flags = [args.calm.then_some("--calm"), args.wild_clocks.then_some("--wild-clocks")];
+    values.flatten().chain(flags.into_iter().flatten().map(str::to_owned)).collect()
 }
 
 /// Runs a batch of seeds in parallel child processes.
@@ -143,24 +162,18 @@ fn many(args: &Args) -> anyhow::Result<ExitCode> {
                 *next += 1;
                 seed
             };
-            let mut command = Command::new(&binary);
-            command.args(["--seed", &seed.to_string(), "--work-ms", &args.work_ms.to_string()]);
-            if let Some(nodes) = args.nodes {
-                command.args(["--nodes", &nodes.to_string()]);
-            }
-            if args.calm {
-                command.arg("--calm");
-            }
-            if args.wild_clocks {
-                command.arg("--wild-clocks");
-            }
-            let output = command.stdin(Stdio::null()).output().context("a run")?;
-            let mut counts = counts.lock();
-            counts.0 += 1;
-            print!("{}", String::from_utf8_lossy(&output.stdout));
-            if !output.status.success() {
-                eprint!("{}", String::from_utf8_lossy(&output.stderr));
-                counts.1.push(seed);
+            let again = args.also_sites.then_some(Some(SiteFault::Any));
+            for sites in std::iter::once(args.sites).chain(again) {
+                let mut command = Command::new(&binary);
+                command.args(options(args, seed, sites)).stdin(Stdio::null());
+                let output = command.output().context("a run")?;
+                let mut counts = counts.lock();
+                counts.0 += 1;
+                print!("{}", String::from_utf8_lossy(&output.stdout));
+                if !output.status.success() {
+                    eprint!("{}", String::from_utf8_lossy(&output.stderr));
+                    counts.1.push(seed);
+                }
             }
         }
     };

@@ -2,18 +2,21 @@
 //! check the result.
 
 mod scenario;
+mod sites;
 
 use std::fmt;
 
+use holdline_model::AddressScope;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::administrator::Administrator;
 use crate::config::{self, Cluster};
 use crate::faults::{self, Mutant, Planned};
-use crate::invariants::{convergence, ledgers};
+use crate::invariants::{self, convergence, ledgers};
 use crate::net::Counts;
 use crate::os::{self, Reading};
 use crate::rng::SimRng;
+use crate::sites::{Incident, Layout, SiteFault};
 use crate::trace::Trace;
 use crate::workload::{self, Workload};
 use crate::world::{SLOW, World};
@@ -38,6 +41,8 @@ pub struct Plan {
     pub mutant: Option<Mutant>,
     /// A scripted fault that precedes the other work.
     pub scenario: Option<Scenario>,
+    /// Spreads the nodes over sites, and replaces the other work with this fault.
+    pub sites: Option<SiteFault>,
 }
 
 /// The result of a run.
@@ -47,7 +52,11 @@ pub struct Outcome {
     pub violations: Vec<String>,
     /// The fault schedule.
     pub planned: Vec<Planned>,
-    pub nodes: usize,
+    pub layout: Layout,
+    /// What happened to the sites.
+    pub incidents: Vec<Incident>,
+    /// The number of calls that had to leave a lost address.
+    pub moved: usize,
     /// The number of calls placed.
     pub calls: u64,
     /// The number of calls answered.
@@ -82,8 +91,13 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     let _frozen = os::freeze(Reading::default());
     let mut rng = SimRng::new(plan.seed);
     let nodes = plan.nodes.unwrap_or(if rng.chance(300) { 5 } else { 3 });
+    let sites = plan.sites.map(|fault| fault.plan(plan.seed, nodes, &mut rng));
+    let layout = sites.map_or(Layout::lan(nodes), |(_, layout)| layout);
+    let (plan, nodes) = (&Plan { sites: sites.map(|(fault, _)| fault), ..*plan }, layout.nodes);
+    let is_scope_wrong = plan.mutant == Some(Mutant::ForeignAddress);
     let cluster = Cluster {
-        nodes,
+        layout,
+        scope: if is_scope_wrong { AddressScope::Cluster } else { layout.scope },
         slots: rng.pick(&[8, 16, 64]).unwrap_or(16),
         snapshot_threshold: rng.pick(&[120, 400, 200_000]).unwrap_or(400),
         cdr_fetch_bytes_per_s: if plan.wipes() { 8_000 } else { 6 << 20 },
@@ -94,7 +108,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     let skew = if plan.faults && rng.chance(250) { 30_000 } else { 200 };
     let mut world = World::new(cluster, skew, &mut rng, Trace::new(plan.trace), &metrics)?;
     let sip_addresses = (0..nodes).map(config::sip_address).collect();
-    let workload = Workload::new(rng.fork(), sip_addresses, rng.between(40, 300));
+    let workload = Workload::new(rng.fork(), sip_addresses, rng.between(40, 300), sites.is_some());
     let end = FORMED_MS + plan.work_ms;
     let planned = match plan.mutant {
         Some(Mutant::SlowClock) => repeated_partitions(end),
@@ -110,11 +124,12 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         workload,
         rng,
         planned,
+        incidents: Vec::new(),
         fresh: Vec::new(),
         administrator: Administrator::default(),
     };
     run.run_phases(plan)?;
-    run.outcome(plan, nodes)
+    run.outcome(plan)
 }
 
 /// Partitions the node with the slow clock for one second in every two.
@@ -129,15 +144,16 @@ struct Run {
     workload: Workload,
     rng: SimRng,
     planned: Vec<Planned>,
+    incidents: Vec<Incident>,
     fresh: Vec<String>,
     administrator: Administrator,
 }
 
 impl Run {
     fn run_phases(&mut self, plan: &Plan) -> anyhow::Result<()> {
-        let [callee, _] = &mut self.world.callees;
-        for order in workload::scripts(&mut self.rng) {
-            callee.order(0, order);
+        let scripts = workload::scripts(&mut self.rng, plan.sites.is_some());
+        for (callee, orders) in self.world.callees.iter_mut().zip(scripts) {
+            orders.into_iter().for_each(|order| callee.order(0, order));
         }
         for node in 0..self.world.hosts.len() {
             self.world.boot(node)?;
@@ -150,7 +166,10 @@ impl Run {
         if let Some(scenario) = plan.scenario {
             self.play(scenario)?;
         }
-        self.work(plan.work_ms)?;
+        match plan.sites {
+            Some(fault) => self.play_between_sites(fault)?,
+            None => self.work(plan.work_ms)?,
+        }
         self.world.heal()?;
         self.converge("heal")?;
         self.fresh_calls()?;
@@ -241,8 +260,12 @@ impl Run {
             for Planned { fault, .. } in planned.iter().filter(|it| it.to_ms == now) {
                 self.world.end(*fault)?;
             }
-            crate::decks::apply(&self.world.hosts, now);
-            self.administrator.work(now, &self.world.hosts);
+            if self.world.layout.sites == 1 {
+                crate::decks::apply(&self.world.hosts, now);
+                self.administrator.work(now, &self.world.hosts);
+            } else if now.is_multiple_of(PROBE_MS) {
+                self.world.probe();
+            }
             if let Some(order) = self.workload.due(now) {
                 self.world.order(order);
             }
@@ -264,7 +287,9 @@ impl Run {
 
     /// Waits until every call has ended for all parties, or [`SETTLE_MS`] has passed.
     fn settle(&mut self) -> anyhow::Result<()> {
-        let deadline = self.world.now_ms() + SETTLE_MS;
+        // A call that could not be moved is ended by probes, which take two more timeouts.
+        let periods = if self.world.layout.sites == 1 { 1 } else { 3 };
+        let deadline = self.world.now_ms() + periods * SETTLE_MS;
         while self.world.now_ms() < deadline && !self.failed() && !self.settled() {
             for _ in 0..50 {
                 self.world.step()?;
@@ -284,21 +309,25 @@ impl Run {
         over && up.is_ok_and(|up| up == 0)
     }
 
-    fn outcome(self, plan: &Plan, nodes: usize) -> anyhow::Result<Outcome> {
-        let Self { world, workload, planned, fresh, administrator, .. } = self;
+    fn outcome(self, plan: &Plan) -> anyhow::Result<Outcome> {
+        let Self { world, workload, planned, incidents, fresh, administrator, .. } = self;
         let mut violations = world.checker.violations();
-        let [callee, backup] = &world.callees;
+        let state = world.checker.state();
+        let records = ledgers::records(&state)?;
         if violations.is_empty() {
-            let callees = [&callee.ledger, &backup.ledger];
-            let state = world.checker.state();
-            violations.extend(ledgers::violations(
-                &world.caller.ledger,
-                &callees,
-                &state,
-                plan.faults || plan.scenario == Some(Scenario::EmptyMajority),
-            )?);
+            violations.extend(ledgers::violations(&world.caller.ledger, &state, &records)?);
+            if plan.sites.is_some() {
+                violations.extend(invariants::sites::violations(&world, &incidents, &records));
+            } else {
+                let had_faults = plan.faults || plan.scenario == Some(Scenario::EmptyMajority);
+                let user_agents = std::iter::once(&world.caller).chain(&world.callees);
+                for entry in user_agents.flat_map(|it| it.ledger.entries()) {
+                    let is_excused = |it: &_| had_faults && ledgers::is_timeout(it);
+                    violations.extend(ledgers::ended(entry, is_excused));
+                }
+            }
             for started in world.hosts.iter().filter_map(crate::host::Host::started) {
-                let is_calm = !plan.faults && plan.scenario.is_none();
+                let is_calm = !plan.faults && plan.scenario.is_none() && plan.sites.is_none();
                 violations.extend(administrator.violations(&started.raft.state(), is_calm)?);
             }
             violations.extend(convergence::fresh(&fresh, &world.caller.ledger));
@@ -307,7 +336,9 @@ impl Run {
         Ok(Outcome {
             violations,
             planned,
-            nodes,
+            layout: world.layout,
+            incidents,
+            moved: invariants::sites::moved_calls(&records),
             calls: workload.placed(),
             answered: answered.filter(|entry| entry.final_status() == Some(200)).count(),
             leaders: world.leaders.elections(),
@@ -322,15 +353,20 @@ impl Run {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { nodes, calls, answered, leaders, green, entries, simulated_ms, counts, .. } =
-            self;
+        let Self { calls, answered, leaders, green, entries, simulated_ms, counts, .. } = self;
+        let Layout { nodes, sites, scope } = self.layout;
+        write!(f, "{nodes} nodes")?;
+        if let Some(Incident { condition, .. }) = self.incidents.first() {
+            let (scope, moved) = (scope.as_str(), self.moved);
+            write!(f, " in {sites} sites with scope {scope}, {condition:?}, {moved} calls moved")?;
+        }
         let (hash, lines) = self.trace;
         write!(
             f,
-            "{nodes} nodes, {simulated_ms} ms, {} faults, {calls} calls ({answered} \
+            ", {simulated_ms} ms, {} faults, {calls} calls ({answered} \
              answered), {entries} entries, {leaders} leaders, {green} green verdicts, {} \
              datagrams ({} lost, {} duplicated), trace {hash:016x} of {lines} lines",
-            self.planned.len(),
+            self.planned.len() + self.incidents.len(),
             counts.sent,
             counts.lost,
             counts.duplicated
@@ -343,6 +379,9 @@ const FORMED_MS: u64 = 3_000;
 
 /// Time limit for forming the cluster and for recovering after healing.
 const CONVERGE_MS: u64 = 30_000;
+
+/// The interval between the health checks of the sites.
+const PROBE_MS: u64 = 250;
 
 /// The number of calls placed after healing.
 const FRESH_CALLS: usize = 10;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Last, Order, When};
+use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, InDialog, Last, Order, UaRole, When};
 
 use crate::rng::SimRng;
 
@@ -19,6 +19,38 @@ const KINDS: [(&str, &str); 9] = [
     ("20", "fails at the first trunk, answered at the second"),
 ];
 
+/// The further scenarios of a run between sites. All other parties accept a re-INVITE.
+const MOVE_KINDS: [(&str, &str); 2] = [
+    ("18", "answered; the caller rejects a re-INVITE, and hangs up"),
+    (IGNORES_MOVES, "answered; the callee ignores a re-INVITE, and may hang up first"),
+];
+
+/// The prefix of the numbers whose callee ignores a re-INVITE.
+pub const IGNORES_MOVES: &str = "19";
+
+/// Returns the final status that a call gets without faults.
+#[must_use]
+pub fn status(number: &str) -> u16 {
+    match number.get(..2) {
+        Some("12") => 486,
+        Some("13") => 487,
+        Some("16") => 408,
+        _ => 200,
+    }
+}
+
+/// Returns whether a party of a call accepts a re-INVITE.
+#[must_use]
+pub fn accepts_moves(number: &str, role: UaRole) -> bool {
+    !number.starts_with(if role == UaRole::Caller { "18" } else { IGNORES_MOVES })
+}
+
+/// Returns whether the caller's SDP is in its ACK.
+#[must_use]
+pub fn is_late_offer(number: &str) -> bool {
+    number.starts_with("17")
+}
+
 /// Generates calls.
 #[derive(Debug)]
 pub struct Workload {
@@ -27,14 +59,25 @@ pub struct Workload {
     placed: u64,
     next_ms: u64,
     every_ms: u64,
+    has_sites: bool,
 }
 
 impl Workload {
     /// Creates a workload that calls one of the nodes' SIP addresses every `every_ms` milliseconds
-    /// on average.
+    /// on average. Between sites, calls last longer, so that they have to move.
     #[must_use]
-    pub fn new(rng: SimRng, sip_addresses: Vec<SocketAddr>, every_ms: u64) -> Self {
-        Self { rng, sip_addresses, placed: 0, next_ms: 0, every_ms }
+    pub fn new(
+        rng: SimRng,
+        sip_addresses: Vec<SocketAddr>,
+        every_ms: u64,
+        has_sites: bool,
+    ) -> Self {
+        Self { rng, sip_addresses, placed: 0, next_ms: 0, every_ms, has_sites }
+    }
+
+    /// Sends more than half of the calls to one address.
+    pub fn favor(&mut self, address: SocketAddr) {
+        self.sip_addresses.extend(vec![address; self.sip_addresses.len()]);
     }
 
     /// Returns the next call if it is due.
@@ -43,7 +86,8 @@ impl Workload {
             return None;
         }
         self.next_ms = now_ms + self.rng.between(1, self.every_ms * 2);
-        let kind = self.rng.pick(&KINDS).map_or("10", |(prefix, _)| prefix);
+        let kinds = [&KINDS[..], if self.has_sites { &MOVE_KINDS } else { &[] }].concat();
+        let kind = self.rng.pick(&kinds).map_or("10", |(prefix, _)| prefix);
         self.call(kind)
     }
 
@@ -66,16 +110,20 @@ impl Workload {
         let number = format!("{kind}{:06}", self.placed);
         let talk = match self.rng.below(4) {
             0 => self.rng.between(0, 300),
+            2 | 3 if self.has_sites => self.rng.between(6_000, 14_000),
             3 => self.rng.between(3_000, 9_000),
             _ => self.rng.between(300, 3_000),
         };
         let mut plan = CallerPlan::hold(number, to).hang_up_after_ms(talk);
+        plan.in_dialog = self.has_sites.then_some(InDialog::ACCEPTS);
         match kind {
             "13" => plan.cancel = When::ms(self.rng.between(0, 1_500)),
             "15" => plan.hang_up = When::OnTrigger,
             "17" => plan.late_offer = true,
-            // The INVITE also reaches the next node.
-            "11" => {
+            "18" => plan.in_dialog = Some(InDialog { status: 488, ..InDialog::ACCEPTS }),
+            // The INVITE also reaches the next node. Between sites, that would excuse the call
+            // whenever either node has an incident.
+            "11" if !self.has_sites => {
                 let mut from_here = self.sip_addresses.iter().cycle().skip_while(|it| **it != to);
                 plan.duplicate_to = from_here.nth(1).copied();
             }
@@ -85,12 +133,13 @@ impl Workload {
     }
 }
 
-/// Returns the scripts of the first callee.
+/// Returns the scripts of the callee and of the failover trunk.
 #[must_use]
-pub fn scripts(rng: &mut SimRng) -> Vec<Order> {
+pub fn scripts(rng: &mut SimRng, has_sites: bool) -> [Vec<Order>; 2] {
     let answer = CalleeScript::answer_after_ms;
     let early = CalleeScript { early_media: true, ..answer(rng.between(100, 800)) };
-    let hangs_up = CalleeScript { hang_up: When::ms(rng.between(100, 3_000)), ..answer(100) };
+    let talk = rng.between(100, if has_sites { 12_000 } else { 3_000 });
+    let hangs_up = CalleeScript { hang_up: When::ms(talk), ..answer(100) };
     let fails_over =
         CalleeScript { last: Last::Reject(503, When::AT_ONCE), ..CalleeScript::reject(503) };
     let all = [
@@ -102,7 +151,13 @@ pub fn scripts(rng: &mut SimRng) -> Vec<Order> {
         ("15", hangs_up),
         ("16", CalleeScript::ring_only()),
         ("17", answer(rng.between(0, 200))),
+        ("18", answer(0)),
+        (IGNORES_MOVES, hangs_up),
         ("20", fails_over),
     ];
-    all.map(|(prefix, script)| Order::Script(prefix.to_owned(), script)).into()
+    let in_dialog = has_sites.then_some(InDialog::ACCEPTS);
+    let order = |(prefix, script): (&str, CalleeScript)| {
+        Order::Script(prefix.to_owned(), CalleeScript { in_dialog, ..script })
+    };
+    [all.map(order).into(), vec![order(("", answer(0)))]]
 }

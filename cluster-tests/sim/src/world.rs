@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster_tests::ua::Order;
-use holdline_model::NodeId;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tempfile::TempDir;
 use tokio::time::Instant;
@@ -22,12 +21,15 @@ use crate::invariants::owner::{self, Acting};
 use crate::invariants::tolerance::Tolerance;
 use crate::net::{HostId, Link, Net};
 use crate::rng::SimRng;
+use crate::sites::Layout;
 use crate::trace::Trace;
 use crate::user_agent::UserAgent;
+use crate::workload::IGNORES_MOVES;
 
 /// The complete state of a simulation.
 #[derive(Debug)]
 pub struct World {
+    pub layout: Layout,
     pub net: Net,
     pub checker: Checker,
     /// The receiver of alarms.
@@ -40,6 +42,8 @@ pub struct World {
     pub tolerance: Tolerance,
     /// Whether clock drift may make leases overlap, which disables the `owner` invariant.
     pub lease_unsafe: bool,
+    /// The times at which [`World::probe`] found a node not ready, each with that node.
+    pub unready: Vec<(u64, usize)>,
     now_ms: u64,
     /// The restart time of each node that has exited.
     restart_at: BTreeMap<usize, u64>,
@@ -48,6 +52,9 @@ pub struct World {
 
 /// The node with the slow clock. It is rarely the leader, because openraft favors higher ids.
 pub const SLOW: usize = 0;
+
+/// The number of hosts that follow the nodes: the caller, the callee and the failover trunk.
+pub const USER_AGENTS: usize = 3;
 
 /// The simulation's start time, 2026-01-01, in Unix seconds.
 const TRUE_START_S: u64 = 1_767_225_600;
@@ -69,9 +76,16 @@ impl World {
     ) -> anyhow::Result<Self> {
         let dir = tempfile::Builder::new().prefix("holdline-sim-").tempdir_in(scratch())?;
         let net = Net::new(rng.fork(), trace);
-        let checker = Checker::new(cluster.nodes)?;
-        net.tap(Box::new(WireTap(checker.clone())));
-        let nodes = 0..cluster.nodes;
+        let layout = cluster.layout;
+        let checker = Checker::new(layout.nodes)?;
+        net.tap(Box::new(WireTap { checker: checker.clone(), layout }));
+        let all_hosts = || 0..layout.nodes + USER_AGENTS;
+        for (from, to) in all_hosts().flat_map(|from| all_hosts().map(move |to| (from, to))) {
+            if let Some(ms) = layout.delay_ms(from, to) {
+                net.set_link(HostId(from), HostId(to), |link| link.delay_us = ms * 1_000);
+            }
+        }
+        let nodes = 0..layout.nodes;
         let hosts_by_rpc: Arc<BTreeMap<SocketAddr, HostId>> =
             Arc::new(nodes.clone().map(|node| (config::rpc(node), HostId(node))).collect());
         let mut hosts = Vec::new();
@@ -86,12 +100,14 @@ impl World {
         }
         let base = Instant::now();
         let mut user_agent = |at: SocketAddr, number: usize| {
-            let interface = net.boot(HostId(cluster.nodes + number));
+            let interface = net.boot(HostId(layout.nodes + number));
             UserAgent::new(at, interface, rng.number(), base)
         };
-        let (caller, callees) =
+        let (caller, mut callees) =
             (user_agent(CALLER, 0), [user_agent(CALLEE, 1), user_agent(BACKUP, 2)]);
+        callees[0].ignores_moves = Some(format!("sip:{IGNORES_MOVES}"));
         Ok(Self {
+            layout,
             net,
             pager: Arc::new(Pager::new(checker.clone())),
             checker,
@@ -101,6 +117,7 @@ impl World {
             leaders: Leaders::default(),
             tolerance: Tolerance::default(),
             lease_unsafe: false,
+            unready: Vec::new(),
             now_ms: 0,
             restart_at: BTreeMap::new(),
             _dir: dir,
@@ -113,7 +130,30 @@ impl World {
             Some(Mutant::LyingDisks) => self.hosts.iter().for_each(|host| host.disk.lie()),
             Some(Mutant::SlowClock) => self.with(SLOW, |host| host.clocks.rate /= 2),
             Some(Mutant::SendBeforeCommit) => self.checker.hide_commits(),
-            None => {}
+            Some(Mutant::NoMove) => {
+                for user_agent in self.callees.iter_mut().chain([&mut self.caller]) {
+                    user_agent.ignores_moves = Some(String::new());
+                }
+            }
+            Some(Mutant::ForeignAddress) | None => {}
+        }
+    }
+
+    /// Returns a node that considers itself the leader.
+    #[must_use]
+    pub fn leader(&self) -> Option<usize> {
+        let leads =
+            |host: &Host| host.started().is_some_and(|it| it.raft.leadership().borrow().is_me);
+        self.hosts.iter().position(leads)
+    }
+
+    /// Checks each node as a carrier and a load balancer do, by OPTIONS and by its readiness.
+    pub fn probe(&mut self) {
+        for (node, host) in self.hosts.iter().enumerate() {
+            self.caller.ping(self.now_ms, config::sip_address(node));
+            if host.within(|started, _| started.api.local().is_ready) != Some(true) {
+                self.unready.push((self.now_ms, node));
+            }
         }
     }
 
@@ -206,7 +246,7 @@ impl World {
                 self.checker.report(violation);
             }
             acting.extend(host.within(|started, now| {
-                let me = NodeId(u64::try_from(host.id.0).unwrap_or(u64::MAX) + 1);
+                let me = config::node_id(host.id.0);
                 let may = started.raft.lease().is_valid(now) && started.api.local().slots_owned > 0;
                 let slots = if may { started.raft.state().slots() } else { Vec::new() };
                 let mine = slots.into_iter().filter(|slot| slot.owner == me);
@@ -331,7 +371,7 @@ impl World {
     /// Fails if a node cannot be started.
     pub fn heal(&mut self) -> anyhow::Result<()> {
         self.net.note(format_args!("all faults healed"));
-        self.net.set_links(|link| *link = Link::default());
+        self.net.set_links(|link| *link = Link { delay_us: link.delay_us, ..Link::default() });
         self.mount_volumes()?;
         for node in 0..self.hosts.len() {
             self.with(node, |host| {
@@ -362,7 +402,7 @@ impl World {
     /// Cuts a node's outbound links, inbound links or both, optionally including those to the user
     /// agents.
     fn cut_all(&self, node: usize, (outbound, inbound): (bool, bool), user_agents: bool) {
-        let others = if user_agents { self.hosts.len() + 3 } else { self.hosts.len() };
+        let others = if user_agents { self.hosts.len() + USER_AGENTS } else { self.hosts.len() };
         for other in (0..others).filter(|other| *other != node) {
             if outbound {
                 self.cut(node, other, true);
@@ -389,7 +429,7 @@ impl World {
     }
 
     fn reconnect(&self, node: usize) {
-        for other in (0..self.hosts.len() + 3).filter(|other| *other != node) {
+        for other in (0..self.hosts.len() + USER_AGENTS).filter(|other| *other != node) {
             self.cut(node, other, false);
             self.cut(other, node, false);
         }
@@ -399,7 +439,7 @@ impl World {
     fn drain(&self, node: usize, draining: bool) {
         let running = self.hosts.iter().find_map(|host| Some((host, host.started()?)));
         let Some((host, started)) = running else { return };
-        let id = NodeId(u64::try_from(node).unwrap_or(u64::MAX) + 1);
+        let id = config::node_id(node);
         host.spawn(async move {
             // Both requests may fail without quorum, which the run tolerates.
             let _result = started.api.set_draining(id, draining).await;

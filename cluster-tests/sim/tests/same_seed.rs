@@ -27,8 +27,8 @@ fn the_seed_determines_the_trace() {
 }
 
 /// Asserts that a run with the mutant fails, and that only the expected invariant reports it.
-fn finds(seed: &str, mutant: &str, checker: &str) {
-    let (ok, text) = sim(&["--seed", seed, "--nodes", "3", "--calm", "--mutant", mutant]);
+fn finds(seed: &str, faults: &str, mutant: &str, checker: &str) {
+    let (ok, text) = sim(&["--seed", seed, "--nodes", "3", faults, "--mutant", mutant]);
     let found = text.lines().filter(|line| line.contains("VIOLATION: "));
     let found: Vec<&str> = found.collect();
     assert!(!ok && !found.is_empty(), "{mutant}: {text}");
@@ -43,15 +43,20 @@ fn finds(seed: &str, mutant: &str, checker: &str) {
 
 #[test]
 fn detects_disks_that_do_not_sync() {
-    finds("3", "lying-disks", "VIOLATION: committed: ");
+    finds("3", "--calm", "lying-disks", "VIOLATION: committed: ");
 }
 
 #[test]
 fn detects_messages_sent_before_their_commit() {
-    finds("3", "send-before-commit", ": commit first: sent before committing ");
+    finds("3", "--calm", "send-before-commit", ": commit first: sent before committing ");
 }
 
 #[test]
 fn detects_a_lease_that_lasts_too_long() {
-    finds("1", "slow-clock", " ms: owner: ");
+    finds("1", "--calm", "slow-clock", " ms: owner: ");
+}
+
+#[test]
+fn detects_a_node_that_uses_the_address_of_a_lost_site() {
+    finds("1", "--sites=power", "foreign-address", ": scope: ");
 }

@@ -5,16 +5,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_kit::check::CommitFirst;
+use holdline_kit::check::{CommitFirst, at_first_address};
 use holdline_kit::peer::UaMessage;
 use holdline_model::Command;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 
+use crate::config;
 use crate::disk::{DiskObserver, StateHash};
 use crate::invariants::committed::Committed;
 use crate::invariants::sequence::Sequence;
 use crate::net::{HostId, Tap};
+use crate::sites::Layout;
 
 /// A handle to the checker. Clones share its state.
 #[derive(Clone, Debug)]
@@ -112,18 +114,39 @@ impl DiskObserver for Checker {
 
 /// Attaches the checker to the network.
 #[derive(Debug)]
-pub struct WireTap(pub Checker);
+pub struct WireTap {
+    pub checker: Checker,
+    pub layout: Layout,
+}
+
+impl WireTap {
+    fn out_of_scope(&self, host: HostId, what: &str, address: SocketAddr) -> Option<String> {
+        let can_hold = config::sip_node(address).is_some_and(|it| self.layout.can_hold(host.0, it));
+        (!can_hold).then(|| format!("scope: {what} {address}, which it cannot hold"))
+    }
+}
 
 impl Tap for WireTap {
-    fn sent(&mut self, at_us: u64, host: HostId, _from: SocketAddr, to: SocketAddr, bytes: &Bytes) {
-        let mut state = self.0.0.lock();
+    fn bound(&mut self, at_us: u64, host: HostId, address: SocketAddr) {
+        if let Some(violation) = self.out_of_scope(host, "bound", address) {
+            self.checker.report(format!("{} ms: {host}: {violation}", at_us / 1000));
+        }
+    }
+
+    fn sent(&mut self, at_us: u64, host: HostId, from: SocketAddr, to: SocketAddr, bytes: &Bytes) {
+        let foreign = self.out_of_scope(host, "sent from", from);
+        let mut state = self.checker.0.lock();
         let found = match UaMessage::parse(bytes) {
-            Ok(message) => {
+            Ok(mut message) => {
+                if !self.layout.is_one_scope() {
+                    let all: Vec<_> = (0..self.layout.nodes).map(config::sip_address).collect();
+                    message = at_first_address(&message, &all);
+                }
                 let early =
                     state.commit_first.sent(&message).map(|it| format!("commit first: {it}"));
-                [early, state.sequence.sent(to, &message)]
+                [foreign, early, state.sequence.sent(to, &message)]
             }
-            Err(error) => [Some(format!("sent a malformed message: {error}")), None],
+            Err(error) => [foreign, Some(format!("sent a malformed message: {error}")), None],
         };
         let found = found.into_iter().flatten();
         let ms = at_us / 1000;

@@ -11,16 +11,17 @@ use holdline_cluster_tests::ua::{Anomaly, Entry, Kind, Ledger, UaMethod, Way};
 use holdline_model::{Cdr, Disposition};
 use holdline_storage::{CdrQuery, StateReader};
 
-/// Compares the ledgers and CDRs at the end of a run. `had_faults` means that the run had faults, during
-/// which a user agent's transaction may have timed out.
+/// All CDRs, by the caller's Call-ID.
+pub type Records = BTreeMap<String, Vec<Cdr>>;
+
+/// Compares the caller's ledger with the state and its CDRs at the end of a run.
 ///
 /// # Errors
 /// Fails if the state cannot be read.
 pub fn violations(
     caller: &Ledger,
-    callees: &[&Ledger],
     state: &StateReader,
-    had_faults: bool,
+    records: &Records,
 ) -> anyhow::Result<Vec<String>> {
     let mut violations = Vec::new();
     for (slot, counts) in state.count_calls()? {
@@ -29,8 +30,7 @@ pub fn violations(
                 .push(format!("leak: slot {slot} still has {} active calls", counts.active()));
         }
     }
-    let records = records(state)?;
-    for (call_id, cdrs) in &records {
+    for (call_id, cdrs) in records {
         if cdrs.len() > 1 {
             violations.push(format!("CDRs: {} records for call {call_id}", cdrs.len()));
         }
@@ -38,17 +38,16 @@ pub fn violations(
     for entry in caller.entries() {
         let record = records.get(&entry.call_id).and_then(|cdrs| cdrs.first());
         violations.extend(against_record(entry, record));
-        violations.extend(ended(entry, had_faults));
-    }
-    for entry in callees.iter().flat_map(|ledger| ledger.entries()) {
-        violations.extend(ended(entry, had_faults));
     }
     Ok(violations)
 }
 
-/// Returns all CDRs by the caller's Call-ID.
-fn records(state: &StateReader) -> anyhow::Result<BTreeMap<String, Vec<Cdr>>> {
-    let mut records: BTreeMap<String, Vec<Cdr>> = BTreeMap::new();
+/// Reads all CDRs.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn records(state: &StateReader) -> anyhow::Result<Records> {
+    let mut records = Records::new();
     let mut query = CdrQuery { limit: 1000, ..CdrQuery::default() };
     loop {
         let page = state.cdrs(&query)?;
@@ -86,13 +85,16 @@ fn was_admitted(entry: &Entry) -> bool {
     entry.events.iter().any(|event| event.way == Way::Received && provisional(event.kind))
 }
 
+/// Returns whether a user agent's transaction timed out.
+#[must_use]
+pub const fn is_timeout(anomaly: &Anomaly) -> bool {
+    matches!(anomaly, Anomaly::Unanswered(_) | Anomaly::NoAck | Anomaly::FailureNotAcked)
+}
+
 /// Returns the violations in one party's view of a call.
-fn ended(entry: &Entry, had_faults: bool) -> Vec<String> {
+pub fn ended(entry: &Entry, is_excused: impl Fn(&Anomaly) -> bool) -> Vec<String> {
     let mut violations = Vec::new();
     let role = entry.role;
-    let gave_up = |anomaly: &&Anomaly| {
-        matches!(anomaly, Anomaly::Unanswered(_) | Anomaly::NoAck | Anomaly::FailureNotAcked)
-    };
     // If a call with a late offer is hung up before the caller's ACK, the switch still acknowledges
     // the callee's 2xx, without SDP.
     let unoffered = |anomaly: &&Anomaly| {
@@ -100,12 +102,11 @@ fn ended(entry: &Entry, had_faults: bool) -> Vec<String> {
         **anomaly == Anomaly::NoSdp(ack) && entry.received(Kind::Request(UaMethod::Bye)).is_some()
     };
     let anomalies = entry.anomalies.iter().filter(|it| !unoffered(it));
-    for anomaly in anomalies.filter(|it| !(had_faults && gave_up(it))) {
+    for anomaly in anomalies.filter(|it| !is_excused(it)) {
         violations.push(format!("ledgers: {role:?} of {}: {anomaly:?}", entry.number));
     }
-    let gave_up = entry.anomalies.iter().any(|it| gave_up(&it));
-    let excused = had_faults && gave_up;
-    if !entry.over && !excused {
+    let gave_up = entry.anomalies.iter().any(|it| is_timeout(it) && is_excused(it));
+    if !entry.over && !gave_up {
         let status = entry.final_status();
         violations.push(format!(
             "leak: {role:?} of {}: the call never ended (final response {status:?})",

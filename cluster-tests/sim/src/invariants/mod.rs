@@ -7,9 +7,11 @@
 //! | `committed` | applied entries are durable on a majority; equal applied index, equal state | every write |
 //! | `CommitFirst` (kit) | no message precedes its commit; retransmissions are identical | every datagram |
 //! | `sequence` | CSeq and SDP versions never decrease | every datagram |
+//! | `scope` | no node binds or sends from a SIP address outside its scope | every datagram |
 //! | `alarms` | exactly the committed events are delivered, in order | every notification |
 //! | `tolerance` | a green status claims no more failure tolerance than there is | four times a second |
 //! | `ledgers` | every call ends; one CDR per admitted call; nothing acknowledged is lost | at the end |
+//! | `sites` | calls move, last and are billed as promised; healthy sites lose nothing | at the end |
 //! | `convergence` | after healing: one leader, all nodes caught up, new calls succeed | at the end |
 //!
 //! [`SKIPPED`] lists what is not checked.
@@ -22,6 +24,7 @@ pub mod leader;
 pub mod ledgers;
 pub mod owner;
 pub mod sequence;
+pub mod sites;
 pub mod tolerance;
 
 /// What the simulation does not check. It is printed after a batch of seeds.

@@ -22,8 +22,10 @@ pub enum SimInbox {
     UserAgent,
 }
 
-/// Observes the SIP datagrams that nodes send.
+/// Observes the nodes' SIP sockets.
 pub trait Tap: std::fmt::Debug + Send {
+    /// Called when a node binds a SIP address.
+    fn bound(&mut self, at_us: u64, host: HostId, address: SocketAddr);
     /// Called before a datagram enters the network.
     fn sent(&mut self, at_us: u64, host: HostId, from: SocketAddr, to: SocketAddr, bytes: &Bytes);
 }
@@ -54,6 +56,9 @@ impl Net {
         let mut state = self.lock();
         let now = state.now_us;
         state.trace.note(now, format_args!("{host} binds {addr}"));
+        if let (SimInbox::Sip(_), Some(tap)) = (&inbox, &mut state.tap) {
+            tap.bound(now, host, addr);
+        }
         let bindings = state.bindings.entry(addr).or_default();
         bindings.retain(|binding| binding.host != host);
         bindings.push(SimBinding { host, inbox });

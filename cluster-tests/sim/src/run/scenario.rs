@@ -32,12 +32,8 @@ pub enum Scenario {
 
 impl Run {
     pub(super) fn play(&mut self, scenario: Scenario) -> anyhow::Result<()> {
-        let leads = |node: &usize| {
-            let started = self.world.hosts[*node].started();
-            started.is_some_and(|started| started.raft.leadership().borrow().is_me)
-        };
-        let (leaders, followers): (Vec<_>, Vec<_>) = (0..self.world.hosts.len()).partition(leads);
-        let leader = *leaders.first().context("the cluster has no leader")?;
+        let leader = self.world.leader().context("the cluster has no leader")?;
+        let followers: Vec<_> = (0..self.world.hosts.len()).filter(|it| *it != leader).collect();
         let &[other, .., follower] = followers.as_slice() else {
             anyhow::bail!("a scenario needs at least three nodes");
         };
