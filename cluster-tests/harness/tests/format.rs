@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::ops::ControlFlow;
+use std::process::Stdio;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
@@ -13,6 +14,7 @@ use holdline_storage::{RocksEngine, RocksOptions};
 use tokio::time::{Instant, sleep};
 
 const NEXT: &str = env!("CARGO_BIN_EXE_holdline-next");
+const OLD: &str = env!("CARGO_PKG_VERSION");
 const PASSWORD: &str = "correct horse battery";
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -129,6 +131,99 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
     let verdict = stage.verify_answered(calls).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
+}
+
+/// Runs `holdline upgrade` with a hook that has this test restart each node, with `holdline` for the
+/// old version and with `holdline-next` for any other. Returns the output and the restarted nodes.
+async fn upgrade(cluster: &mut Cluster, args: &[&str], status: i32) -> (String, Vec<u64>) {
+    let (order, log) = (cluster.dir().join("order"), cluster.dir().join("upgrade.log"));
+    let hook = "echo $UPGRADE_NODE $UPGRADE_VERSION > order.tmp && mv order.tmp order";
+    let mut command = cluster.unconfirmed(&[&["upgrade", "--timeout", "60s"], args].concat());
+    if !args.contains(&"--exec") {
+        command.args(["--exec", hook]);
+    }
+    let file = fs::File::create(&log).unwrap();
+    command.current_dir(cluster.dir()).stdout(file.try_clone().unwrap()).stderr(file);
+    let (mut child, mut restarted) = (command.stdin(Stdio::null()).spawn().unwrap(), Vec::new());
+    while child.try_wait().unwrap().is_none() {
+        if let Ok(text) = fs::read_to_string(&order) {
+            fs::remove_file(&order).unwrap();
+            let (id, version) = text.trim().split_once(' ').unwrap();
+            let id = id.parse().unwrap();
+            let health = cluster.any_admin().unwrap().health().await.unwrap();
+            let node = health.members.iter().find(|it| it.id == id).unwrap();
+            assert!(node.draining && node.slots_owned == 0, "{health:#?}");
+            cluster.node(id).unwrap().terminate(LIMIT).await.unwrap();
+            cluster.node(id).unwrap().program = (version != OLD).then(|| NEXT.into());
+            cluster.restart(id).unwrap();
+            restarted.push(id);
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+    let output = fs::read_to_string(log).unwrap();
+    assert_eq!(child.wait().unwrap().code(), Some(status), "{output}");
+    (output, restarted)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_upgrade_command_goes_back_resumes_and_keeps_all_calls() {
+    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
+    let mut calls = Vec::new();
+    for id in 1..=3 {
+        calls.extend(stage.bring_up(2, id).await.unwrap());
+    }
+    let (cluster, new) = (&mut stage.cluster, format!("{OLD}+next"));
+
+    let (output, _) = upgrade(cluster, &[&new, "--exec", "exit 9"], 1).await;
+    assert!(output.contains("failed (exit status: 9); it is back in service"), "{output}");
+    cluster.wait_healthy(LIMIT).await.unwrap();
+
+    let (output, restarted) = upgrade(cluster, &["9.9.9"], 1).await;
+    assert!(
+        output.contains(&format!("version {new}; it is back in service with {OLD}")),
+        "{output}"
+    );
+    assert!(matches!(restarted[..], [there, back] if there == back), "{restarted:?}");
+
+    // An interrupted run has left the leader drained. It goes first, although it would be last.
+    let leader = cluster.leader().await.unwrap();
+    cluster.admin(leader).send(holdline_api::drain_node(leader)).await.unwrap();
+    let (output, first) = upgrade(cluster, &[&new], 1).await;
+    assert!(output.contains("switches to format 2") && output.contains("add --yes"), "{output}");
+    assert_eq!((first.len(), first[0], format_of(cluster, 1).await), (2, leader, 1));
+
+    let (output, last) = upgrade(cluster, &[&new, "--yes"], 0).await;
+    assert!(matches!(last[..], [id] if !first.contains(&id)), "{first:?} {last:?}");
+    assert_eq!(output.matches("passed a test call").count(), 3, "{output}");
+    assert!(output.ends_with(&format!("all 3 nodes run {new}\nformat 2\n")), "{output}");
+
+    stage.hang_up(&calls).await.unwrap();
+    let verdict = stage.verify_answered(calls).await.unwrap();
+    assert!(verdict.clean(), "{verdict:#?}");
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_upgrade_command_touches_no_node_while_another_is_down() {
+    let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
+    cluster.node(3).unwrap().program = Some(NEXT.into());
+    cluster.start_all().await.unwrap();
+    cluster.kill(3).unwrap();
+    let (admin, new) = (cluster.admin(1), format!("{OLD}+next"));
+    crate::until("node 3 is down", async || {
+        admin.health().await.is_ok_and(|it| it.has_quorum() && it.voters_alive == 2)
+    })
+    .await;
+    let output = cluster.operator(&["upgrade", &new, "--timeout", "1s"]).output().unwrap();
+    assert_eq!((output.status.code(), &output.stdout[..]), (Some(7), &b""[..]), "{output:?}");
+    assert!(admin.health().await.unwrap().members.iter().all(|it| !it.draining));
+
+    // The node that is down can itself be rolled back.
+    let output = cluster.operator(&["upgrade", OLD, "--timeout", "3s"]).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains(&format!("node 3: upgrading from {new} to {OLD}")), "{output:?}");
+    assert!(printed.contains("run: systemctl restart holdline"), "{output:?}");
+    cluster.set_quiet(true);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

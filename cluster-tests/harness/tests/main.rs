@@ -27,6 +27,7 @@ mod encryption;
 mod format;
 mod founding;
 mod health;
+mod init;
 mod interop;
 mod ipv6;
 mod keys;

@@ -63,12 +63,18 @@ impl Console {
     /// # Errors
     /// The prompt cannot be written or the reply cannot be read.
     pub fn confirm(&mut self, question: &str) -> io::Result<bool> {
-        let Some(input) = &mut self.input else { return Ok(false) };
-        write!(self.err, "{} [y/N] ", indented(question))?;
+        let reply = self.prompt(&format!("{question} [y/N]"))?;
+        Ok(reply.is_some_and(|reply| ["y", "yes"].contains(&reply.to_lowercase().as_str())))
+    }
+
+    /// Asks a question. Returns `None` for an empty reply, and without a terminal.
+    pub(crate) fn prompt(&mut self, question: &str) -> io::Result<Option<String>> {
+        let Some(input) = &mut self.input else { return Ok(None) };
+        write!(self.err, "{} ", indented(question))?;
         self.err.flush()?;
         let mut reply = String::new();
         input.read_line(&mut reply)?;
-        Ok(["y", "yes"].contains(&reply.trim().to_lowercase().as_str()))
+        Ok(Some(reply.trim().to_owned()).filter(|reply| !reply.is_empty()))
     }
 
     /// Writes one line to standard output.

@@ -22,6 +22,10 @@ impl WaitArgs {
     /// Waits for as long as `--wait` without a value does.
     pub(crate) const DEFAULT: Self = Self { wait: Some(120) };
 
+    pub(crate) const fn seconds(seconds: u64) -> Self {
+        Self { wait: Some(seconds) }
+    }
+
     pub(crate) const fn is_set(self) -> bool {
         self.wait.is_some()
     }

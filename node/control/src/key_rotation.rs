@@ -59,6 +59,10 @@ impl KeyRotation {
         rotation
     }
 
+    pub(crate) fn ring(&self) -> ClusterKeys {
+        self.keyring.ring()
+    }
+
     /// Returns this node's keys, and the members that have not completed the rotation.
     pub fn status(&self) -> KeyView {
         let KeyringStatus { active, accepted } = self.keyring.ring().status();

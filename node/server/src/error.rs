@@ -18,10 +18,12 @@ pub enum NodeError {
     /// The data directory is unusable.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The store is corrupt, and no other node has a copy.
+    /// The store is corrupt, and this node knows no other node that has a copy.
     #[error(
-        "the store in {} is corrupt ({what}), and no other node has a copy: restore a backup \
-         into a new directory with `holdline snapshot restore`",
+        "the store in {} is corrupt ({what}), and the node file names no other node: if the \
+         cluster has other nodes, rebuild this one (docs/how-to/replace-a-node.md); otherwise no \
+         other node has a copy: restore a backup into a new directory with `holdline snapshot \
+         restore`",
         path.display()
     )]
     Corrupt { path: PathBuf, what: String },

@@ -10,6 +10,7 @@
 mod admin;
 mod enroll;
 mod error;
+mod found;
 mod gossip;
 mod keys;
 mod links;
@@ -26,6 +27,7 @@ mod start;
 mod store;
 
 pub use error::NodeError;
+pub use found::found;
 pub use holdline_control::alarms::AlarmSender;
 pub use holdline_switch::clock::Clock;
 pub use machine::{Machine, RealMachine};

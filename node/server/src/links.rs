@@ -2,13 +2,18 @@
 //! cluster key.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::{Config, name_hash};
+use holdline_control::NodeApi;
 use holdline_rpc::Connect;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::{Tls, TlsFiles};
-use holdline_trust::{ClusterKeyring, ConnectionInspector, NodeTls, Revocations, name, secure};
+use holdline_trust::{
+    ClusterKeyring, ConnectionInspector, JoinEndpoint, JoinHandler, NodeTls, Revocations, name,
+    secure,
+};
 use tonic::service::Routes;
 use tracing::error;
 
@@ -79,20 +84,27 @@ impl PeerLinks {
         self.trust.as_ref().map(|(trust, _)| trust.revocations.clone()).unwrap_or_default()
     }
 
-    /// Serves RPCs to peers that present a certificate of this cluster.
+    /// Serves RPCs to peers that present a certificate of this cluster, and the cluster key to
+    /// those that present a join token.
     pub(crate) fn serve<M: Machine>(
         &self,
         runtime: &NodeRuntime,
         incoming: M::Incoming,
         routes: Routes,
+        api: Arc<NodeApi>,
     ) {
         let NodeRuntime { tasks, halt, .. } = runtime;
-        let Some((trust, files)) = self.trust.clone() else {
+        let Some((mut trust, files)) = self.trust.clone() else {
             return rpc::serve(incoming, routes, tasks, halt.clone());
         };
         if let Some(files) = files {
             tasks.spawn(trust.tls.clone().watch(files, CERTIFICATE_POLL_INTERVAL, halt.clone()));
         }
+        let respond: Arc<JoinHandler> = Arc::new(move |request, peer| {
+            let api = Arc::clone(&api);
+            Box::pin(async move { api.respond_to_key_request(&request, peer).await })
+        });
+        trust.joins = Some(JoinEndpoint { keys: self.keyring.watch(), respond });
         let inspector = ConnectionInspector { peer_of: M::peer_of, permit_of: M::permit_of };
         rpc::serve(Box::pin(secure(incoming, trust, inspector)), routes, tasks, halt.clone());
     }

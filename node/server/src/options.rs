@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdline_cluster::forward::ForwardOptions;
 use holdline_config::{Config, ConfiguredMember, VirtualIpConfig};
-use holdline_model::{GroupId, Incarnation, Millis, NodeUp};
+use holdline_model::{Format, GroupId, Incarnation, Millis, NodeUp};
 use holdline_raft::{Member, RaftHandle, RaftOptions, WallClock};
 use holdline_rpc::{ActiveFormat, Connect};
 use holdline_storage::DataDir;
@@ -77,12 +77,19 @@ pub(crate) fn announcement(config: &Config) -> Result<NodeUp, NodeError> {
         address_scope: config.sip.address_scope,
         rpc: config.cluster.advertise.clone(),
         admin: config.admin.listen,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: version(),
         at: Millis(0),
         listeners: config.sip.listeners.clone(),
         gossip: config.cluster.gossip,
         role: config.node.role,
     })
+}
+
+/// Returns the version that this node reports. `holdline-next`, which stands in for a future release
+/// in tests, is recognized by its format.
+fn version() -> String {
+    let suffix = if Format::newest() == Format::TEST { "+next" } else { "" };
+    format!("{}{suffix}", env!("CARGO_PKG_VERSION"))
 }
 
 /// The only Raft group so far. Its ID is part of every storage key and every RPC.

@@ -90,7 +90,7 @@ pub(crate) async fn start<M: Machine>(
 
     let (service, nodes) = forward::service(&parts.forwarder);
     switch.receive(runtime, Sources { sockets: datagrams, undelivered, streams, nodes });
-    links.serve::<M>(runtime, incoming, routes.add_service(service));
+    links.serve::<M>(runtime, incoming, routes.add_service(service), Arc::clone(&api));
 
     let handle = open_admin(machine, runtime, (api, &parts), &links).await?;
     Ok(RunningNode { raft, switch, revocations, stopping, handle })

@@ -1,5 +1,5 @@
 //! Accepts connections from other nodes. Every connection must complete a mutual TLS handshake
-//! before any request is read from it.
+//! before any request is read from it, unless it selects the join protocol.
 
 use std::future::ready;
 use std::io;
@@ -10,12 +10,14 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use holdline_transport::ConnectionPermit;
 use rustls::CertificateError;
+use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsAcceptor;
+use tokio::time::Instant;
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::guarded::{GuardedConnection, is_tls_error};
-use super::{NodeTls, PeerRejection};
+use super::{JoinEndpoint, NodeTls, PeerRejection};
 
 /// Returns the connections whose peers authenticate as cluster members. Other connections are
 /// counted, logged and closed.
@@ -38,7 +40,7 @@ where
                 };
                 let peer = (inspector.peer_of)(&connection);
                 match trust.accept(connection, &inspector).await {
-                    Ok(secured) => Some(Ok(secured)),
+                    Ok(secured) => secured.map(Ok),
                     Err(PeerRejection::Silent) => None,
                     Err(rejection) => {
                         trust.report_rejection(&rejection, peer);
@@ -64,35 +66,52 @@ pub struct ConnectionInspector<C> {
 }
 
 impl NodeTls {
+    /// Returns `None` for a connection of the join protocol, after serving it.
     async fn accept<C>(
         &self,
         connection: C,
         inspector: &ConnectionInspector<C>,
-    ) -> Result<Accepted<C>, PeerRejection>
+    ) -> Result<Option<Accepted<C>>, PeerRejection>
     where
         C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let failed = |text: &str| PeerRejection::Handshake(text.to_owned());
         let generation = self.revocations.generation();
         let server = self.tls.server().ok_or_else(|| failed("this node has no certificate"))?;
-        let handshake = TlsAcceptor::from(server).accept(connection);
-        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) if is_tls_error(&error, &CertificateError::Revoked.into()) => {
-                return Err(PeerRejection::Revoked);
-            }
-            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(PeerRejection::Silent);
-            }
-            Ok(Err(error)) => return Err(PeerRejection::Handshake(error.to_string())),
-            Err(_) => return Err(failed("the TLS handshake timed out")),
-        };
+        let (began, address) = (Instant::now(), (inspector.peer_of)(&connection));
+        let hello = LazyConfigAcceptor::new(Acceptor::default(), connection);
+        let handshake = before(began + HANDSHAKE_TIMEOUT, hello).await?;
+        if let Some(joins) = &self.joins
+            && JoinEndpoint::is_selected_by(&handshake.client_hello())
+        {
+            before(began + JOIN_TIMEOUT, Box::pin(joins.serve(handshake, address))).await?;
+            return Ok(None);
+        }
+        let stream = before(began + HANDSHAKE_TIMEOUT, handshake.into_stream(server)).await?;
         let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let peer = self.authorize(presented.map(AsRef::as_ref))?;
         if let Some(permit) = (inspector.permit_of)(stream.get_ref().0) {
             permit.mark_trusted();
         }
-        Ok(GuardedConnection::new(stream, peer, self.revocations.clone(), generation))
+        Ok(Some(GuardedConnection::new(stream, peer, self.revocations.clone(), generation)))
+    }
+}
+
+/// Runs a step of a handshake until a deadline.
+async fn before<T>(
+    deadline: Instant,
+    step: impl Future<Output = io::Result<T>>,
+) -> Result<T, PeerRejection> {
+    match tokio::time::timeout_at(deadline, step).await {
+        Ok(Ok(value)) => Ok(value),
+        Ok(Err(error)) if is_tls_error(&error, &CertificateError::Revoked.into()) => {
+            Err(PeerRejection::Revoked)
+        }
+        Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+            Err(PeerRejection::Silent)
+        }
+        Ok(Err(error)) => Err(PeerRejection::Handshake(error.to_string())),
+        Err(_) => Err(PeerRejection::Handshake("the TLS handshake timed out".to_owned())),
     }
 }
 
@@ -100,3 +119,6 @@ impl NodeTls {
 const MAX_HANDSHAKES: usize = 1_024;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Allows for the handshake, a linearizable read and two commits.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);

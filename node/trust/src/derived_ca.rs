@@ -78,8 +78,7 @@ fn authority(
     key: &ClusterKey,
     (label, common_name): (&str, &str),
 ) -> Result<(CertificateParams, KeyPair), rcgen::Error> {
-    let seed = derive_secret(key.link(), label);
-    let der = PrivatePkcs8KeyDer::from([ED25519_PKCS8, seed.as_slice()].concat());
+    let der = derive_private_key(key, label);
     let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?;
     let mut params = CertificateParams::default();
     // The key ID in the name distinguishes the CAs of the old and the new key.
@@ -87,6 +86,11 @@ fn authority(
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     Ok((params, pair))
+}
+
+/// Derives an Ed25519 key that changes with each key rotation.
+pub(crate) fn derive_private_key(key: &ClusterKey, label: &str) -> PrivatePkcs8KeyDer<'static> {
+    [ED25519_PKCS8, derive_secret(key.link(), label).as_slice()].concat().into()
 }
 
 /// The derivation label and the common name of each of the two CAs.

@@ -12,6 +12,7 @@
 //! | `accept` | incoming connections |
 //! | `dial` | outgoing connections |
 //! | `guarded` | a connection that closes when its peer is revoked |
+//! | `join` | join tokens, and the connection over which a new node gets the cluster key |
 //!
 //! A certificate names the cluster and the node. Both sides present one, signed by the operator's
 //! CA if certificates are configured, and otherwise by a CA derived from the cluster key.
@@ -22,13 +23,14 @@
 //! Gossip does not use TLS. Its datagrams are encrypted and authenticated with the cluster key.
 //!
 //! Invariant: nothing but the TLS handshake is read from a peer without a certificate of this
-//! cluster.
+//! cluster, except for one request with a join token.
 
 mod accept;
 pub mod authority;
 mod derived_ca;
 mod dial;
 mod guarded;
+mod join;
 mod keyring;
 pub mod name;
 mod revocations;
@@ -48,6 +50,7 @@ use tokio::time::Instant;
 
 pub use accept::{ConnectionInspector, secure};
 pub use derived_ca::admin_identity;
+pub use join::{JoinEndpoint, JoinHandler, JoinToken, MalformedJoinToken};
 pub use keyring::{ClusterKeyring, ClusterKeyringError};
 pub use revocations::Revocations;
 pub use ring::{ClusterKeys, KeyringStatus};
@@ -61,6 +64,8 @@ pub struct NodeTls {
     cluster: Option<NameHash>,
     pub tls: Tls,
     pub revocations: Revocations,
+    /// Serves new nodes, which have no certificate yet.
+    pub joins: Option<JoinEndpoint>,
     /// When a rejected peer was last logged.
     last_logged: Arc<Mutex<Option<Instant>>>,
 }
@@ -114,6 +119,7 @@ impl NodeTls {
             cluster,
             tls: tls.with_revocation(Arc::new(is_revoked)),
             revocations,
+            joins: None,
             last_logged: Arc::default(),
         }
     }

@@ -262,10 +262,11 @@ impl Admin {
 }
 
 /// Returns the first problem with the nodes themselves. Alarms that are about to clear do not
-/// count, nor do trunks, traffic and the condition of the test machine.
+/// count, nor do versions, trunks, traffic and the condition of the test machine.
 #[must_use]
 pub fn unsettled(health: &ClusterHealthView) -> Option<&Reason> {
-    const UNRELATED: [&str; 9] = [
+    const UNRELATED: [&str; 10] = [
+        "version_mismatch",
         "trunk_",
         "anomaly",
         "flood",

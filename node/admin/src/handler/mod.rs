@@ -128,6 +128,7 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(alarms::unsilence))
         .routes(routes!(protection::bans))
         .routes(routes!(tokens::list, tokens::create))
+        .routes(routes!(tokens::create_for_join))
         .routes(routes!(tokens::renew))
         .routes(routes!(tokens::revoke))
         .routes(routes!(audit::list))

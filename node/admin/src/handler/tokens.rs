@@ -1,12 +1,17 @@
-//! `/v1/tokens` and `GET /v1/whoami`: API tokens. A secret is returned once, and only its hash is
-//! stored.
+//! `/v1/tokens`, `/v1/join-tokens` and `GET /v1/whoami`: API tokens and join tokens. A secret is
+//! returned once, and only its hash is stored.
+
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderName, StatusCode, header};
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, ChangeRejected, NotFound, Unavailable};
-use holdline_api::{IdentityView, PageView, Problem, RenewQuery, TokenBody, TokenView, time};
+use holdline_api::{
+    IdentityView, JoinTokenQuery, JoinTokenView, PageView, Problem, RenewQuery, TokenBody,
+    TokenView, time,
+};
 use holdline_model::access::{AccessCommand, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
 use holdline_transport::CertificateInfo;
@@ -29,7 +34,7 @@ pub(crate) struct TokenPath {
 
 /// A response with `Cache-Control: no-store`, because it may contain a secret (RFC 6749, section
 /// 5.1).
-type Uncached = ([(HeaderName, &'static str); 1], Json<TokenView>);
+type Uncached<T = TokenView> = ([(HeaderName, &'static str); 1], Json<T>);
 
 /// Show the caller's identity and role
 #[utoipa::path(
@@ -101,6 +106,28 @@ pub(crate) async fn create(
     Ok((StatusCode::CREATED, put(&options, &caller, None, token, secret).await?))
 }
 
+/// Create a single-use token with which `holdline init --join` obtains the cluster key
+#[utoipa::path(
+    post, path = api::create_join_token::PATH, operation_id = "createJoinToken", tag = "access",
+    params(JoinTokenQuery),
+    responses((status = 201, description = "Created", body = JoinTokenView), BadRequest, ChangeRejected),
+)]
+pub(crate) async fn create_for_join(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    QueryParams(query): QueryParams<JoinTokenQuery>,
+) -> Result<(StatusCode, Uncached<JoinTokenView>), Problem> {
+    let ttl_s = query.ttl_s.unwrap_or(DEFAULT_JOIN_TTL_S);
+    if !(1..=MAX_JOIN_TTL_S).contains(&ttl_s) {
+        let detail = format!("a join token cannot have a lifetime of {ttl_s} s");
+        return Err(BadRequest::problem(detail, "choose between one second and one day"));
+    }
+    let ttl = Duration::from_secs(ttl_s);
+    let view = options.api.create_join_token(caller.name.clone(), ttl).await?;
+    caller.audit([format!("token {} issued, valid until {}", view.name, view.expires_at)]);
+    Ok((StatusCode::CREATED, ([(header::CACHE_CONTROL, "no-store")], Json(view))))
+}
+
 /// Extend a token's lifetime, even after it has expired, and optionally rotate its secret
 #[utoipa::path(
     post, path = api::renew_token::PATH, operation_id = "renewToken", tag = "access",
@@ -119,6 +146,10 @@ pub(crate) async fn renew(
         let detail =
             format!("token \"{}\" is a single sign-on session and cannot be renewed", old.name);
         return Err(ChangeRejected::problem(detail, "sign in again"));
+    }
+    if holdline_control::is_join_token(&old) {
+        let detail = format!("token \"{}\" is a join token and cannot be renewed", old.name);
+        return Err(ChangeRejected::problem(detail, "create a new one"));
     }
     if query.rotate && old.is_certificate {
         let detail = format!("token \"{}\" is a certificate and has no secret", old.name);
@@ -258,3 +289,5 @@ const MAX_OF_TENANT: usize = 64;
 
 const DEFAULT_TTL_S: u64 = 90 * 86_400;
 const MAX_TTL_S: u64 = 3_650 * 86_400;
+const DEFAULT_JOIN_TTL_S: u64 = 900;
+const MAX_JOIN_TTL_S: u64 = 86_400;

@@ -16,6 +16,33 @@ declare! {
     renew_token(name: &str) ?RenewQuery -> TokenView:
         POST "/v1/tokens/{name}/renew", ADMIN, OwnTenant, Change;
     revoke_token(name: &str) -> (): DELETE "/v1/tokens/{name}", ADMIN, OwnTenant, Change;
+    create_join_token() ?JoinTokenQuery -> JoinTokenView:
+        POST "/v1/join-tokens", ADMIN, AllTenants, Change;
+}
+
+/// The start of the name under which a join token is listed. No other token's name has a colon.
+pub const JOIN_TOKEN_NAME_PREFIX: &str = "join:";
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct JoinTokenQuery {
+    /// The lifetime in seconds
+    #[param(minimum = 1, maximum = 86_400, default = 900)]
+    pub ttl_s: Option<u64>,
+}
+
+/// A token with which one new node can obtain the cluster key, once.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct JoinTokenView {
+    /// The name under which it is listed, audited and revoked.
+    pub name: String,
+    /// The value for `holdline init --join-token`. It is returned only in this response.
+    pub token: String,
+    /// When the token expires.
+    pub expires_at: Timestamp,
+    /// The value for `holdline init --join`: the responding node's address. Any member's works.
+    pub address: String,
 }
 
 /// A token's name and permissions.

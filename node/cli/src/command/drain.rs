@@ -42,7 +42,7 @@ pub(crate) fn run(
 }
 
 /// Describes what remains to be moved, if anything.
-fn pending(node: &NodeView, draining: bool) -> Option<String> {
+pub(super) fn pending(node: &NodeView, draining: bool) -> Option<String> {
     let NodeView { id, slots_owned: owned, calls_at_address: calls, .. } = *node;
     let has_moved = if draining { owned == 0 } else { owned >= node.slots_preferred };
     if !has_moved {

@@ -3,8 +3,8 @@
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    ExpectQuery, ExpectedRole, MemberChangeView, MemberView, ReplaceQuery, SuccessorQuery,
-    ToleranceView, TransferQuery,
+    ExpectQuery, ExpectedRole, JoinTokenQuery, MemberChangeView, MemberView, ReplaceQuery,
+    SuccessorQuery, ToleranceView, TransferQuery,
 };
 use holdline_model::NodeAddress;
 
@@ -18,6 +18,15 @@ use crate::target::ClusterTarget;
 pub(crate) enum MemberCommand {
     /// List members with their roles, state and replication lag
     List,
+    /// Print a `holdline init` command with which one new host can join
+    ///
+    /// Its token can be used once. Until then, `holdline token list` shows it and `holdline token
+    /// revoke` revokes it.
+    JoinToken {
+        /// Lifetime, at most 1d
+        #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = human::seconds)]
+        ttl: u64,
+    },
     /// Reserve a node ID for a node that will join the cluster
     Add {
         /// RPC address of the new node (its cluster.advertise or cluster.rpc)
@@ -93,6 +102,7 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     let (request, outcome) = match *command {
         MemberCommand::List => return list(target, output),
+        MemberCommand::JoinToken { ttl } => return join_token(target, ttl, output),
         MemberCommand::Prune { ref keep, wait } => {
             return super::member_prune::run(target, keep, wait, output);
         }
@@ -127,6 +137,15 @@ pub(crate) fn run(
     output.line(&outcome.unwrap_or_else(|| format!("reserved node ID {}; {start}", done.node)))?;
     output.line(&format!("before: {}", votes(&done.before)))?;
     Ok(output.line(&format!("after:  {}", votes(&done.after)))?)
+}
+
+fn join_token(target: &ClusterTarget, ttl: u64, output: &mut Console) -> Result<(), CliError> {
+    let request = api::create_join_token(&JoinTokenQuery { ttl_s: Some(ttl) });
+    let Some(view) = target.fetch(request, output)? else { return Ok(()) };
+    let (name, until) = (view.name, human::time(&view.expires_at));
+    output.note(&format!("Run this on the new host. Token {name} works once, until {until} UTC."));
+    Ok(output
+        .line(&format!("holdline init --join {} --join-token {}", view.address, view.token))?)
 }
 
 const fn warning(force: bool) -> &'static str {

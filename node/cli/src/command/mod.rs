@@ -22,6 +22,7 @@ mod doctor;
 mod drain;
 mod healthcheck;
 mod help;
+mod init;
 mod key;
 mod limit;
 mod limit_simulate;
@@ -44,6 +45,7 @@ mod status;
 mod support_bundle;
 mod top;
 mod trunk;
+mod upgrade;
 mod user;
 
 use std::path::PathBuf;
@@ -148,6 +150,16 @@ pub(crate) enum CliCommand {
     Protection,
     /// Run a development cluster on loopback addresses until Ctrl-C
     Dev(dev::DevArgs),
+    /// Set up this host as the first node of a new cluster, or as a node that joins one
+    ///
+    /// Checks the host, creates the node's files, and prints the firewall rules and the next
+    /// commands. It never overwrites files or data, and leaves nothing behind if it fails.
+    Init(Box<init::InitArgs>),
+    /// Upgrade or roll back the nodes one at a time, without dropping calls
+    ///
+    /// For each node: waits until the cluster can spare it, drains it, has it restarted with the
+    /// version, and places a test call. It stops at the first failure. Repeat it to resume.
+    Upgrade(upgrade::UpgradeArgs),
     /// Run, drain or undrain a node
     Node(NodeArgs),
     /// Initialize a new cluster
@@ -289,6 +301,7 @@ pub(super) fn run(
         CliCommand::Cluster(it) => cluster::run(target, &it, output),
         CliCommand::Config(it) => config::run(target, &it, output),
         CliCommand::Deck(it) => deck::run(target, &it, output),
+        CliCommand::Init(it) => init::run(target, &it, output),
         CliCommand::Key(it) => key::run(target, &it, output),
         CliCommand::Limit(it) => limit::run(target, &it, output),
         CliCommand::Member(it) => member::run(target, &it, output),
@@ -297,6 +310,7 @@ pub(super) fn run(
         CliCommand::Snapshot(it) => snapshot::run(target, &it, output),
         CliCommand::Top(it) => top::run(target, &it, output),
         CliCommand::Trunk(it) => trunk::run(target, &it, output),
+        CliCommand::Upgrade(it) => upgrade::run(target, &it, output),
         CliCommand::User(it) => user::run(target, &it, output),
     };
     done.map(|()| ExitCode::SUCCESS)
@@ -351,6 +365,13 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ),
     ("Ban a network for a day", "ban add 192.0.2.0/24 --for 1d"),
     ("Route calls to a SIP server on this host", "dev --carrier 127.0.0.1:5070"),
+    (
+        "Set up the first node, with a virtual IP",
+        "init --cluster production --virtual-ip 192.0.2.21",
+    ),
+    ("Set up a further node", "init --join 192.0.2.11 --join-token TOKEN --virtual-ip 192.0.2.22"),
+    ("Print the command that adds a node", "member join-token"),
+    ("Upgrade all nodes with a script", "upgrade 1.1.0 --exec ./upgrade-node"),
     ("Run a node", "node --config /etc/holdline/node.toml"),
     ("Initialize a cluster whose nodes have just started", "cluster init"),
     ("Prepare node 2 for a restart", "node drain 2 --wait"),

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::{Client, TestCallBody, TestCallView};
+use holdline_api::{Client, ClusterHealthView, TestCallBody, TestCallView};
 use serde_json::json;
 
 use crate::error::{CliError, UNHEALTHY};
@@ -31,7 +31,7 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let client = target.client()?;
-    let health = client.fetch(api::cluster_health())?;
+    let health = health_after_startup(&client)?;
     let groups = routed_groups(&client.fetch(api::get_config())?.text);
     let calls = args.calls(&groups);
     let (nodes, idle): (Vec<_>, Vec<_>) =
@@ -99,6 +99,23 @@ impl SelftestArgs {
     }
 }
 
+/// Returns the cluster's health, after giving a node that has just started time to open its
+/// addresses.
+fn health_after_startup(client: &Client) -> Result<ClusterHealthView, CliError> {
+    const STARTING: [&str; 6] = ["formed", "leader", "configuration", "lease", "slots", "sip"];
+    for _ in 0..STARTUP_POLLS {
+        let health = client.fetch(api::cluster_health())?;
+        if !STARTING.iter().any(|check| health.failed_checks.contains_key(*check)) {
+            return Ok(health);
+        }
+        repeat::pause(Duration::from_millis(250));
+    }
+    Ok(client.fetch(api::cluster_health())?)
+}
+
+/// About ten seconds.
+const STARTUP_POLLS: u32 = 40;
+
 fn routed_groups(config: &str) -> BTreeSet<String> {
     let config: toml::Table = config.parse().unwrap_or_default();
     let routes = config.get("route").and_then(toml::Value::as_array).into_iter().flatten();
@@ -107,7 +124,11 @@ fn routed_groups(config: &str) -> BTreeSet<String> {
 
 /// Places one test call and waits for its result. An unreachable node counts as a failed call, but
 /// a rejected request aborts the test.
-fn place(client: &Client, node: u64, call: &TestCallBody) -> Result<TestCallView, CliError> {
+pub(super) fn place(
+    client: &Client,
+    node: u64,
+    call: &TestCallBody,
+) -> Result<TestCallView, CliError> {
     let name = getrandom::u64().map_err(|error| std::io::Error::other(error.to_string()))?;
     let name = format!("{name:016x}");
     let mut response = client.fetch(api::place_test_call(node, &name, call));

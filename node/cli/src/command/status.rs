@@ -39,7 +39,7 @@ pub(crate) fn run(
 }
 
 /// Returns the best-informed response, and an error message for each node that did not respond.
-fn best(
+pub(super) fn best(
     client: &Client,
 ) -> Result<(Response<ClusterHealthView>, ClusterHealthView, Vec<String>), ClientError> {
     let (mut views, mut failures, mut rejection) = (Vec::new(), Vec::new(), None);
@@ -104,7 +104,7 @@ fn show(
 }
 
 /// Returns a line that names the nodes blocking a format upgrade, if there are any.
-fn format_line(health: &ClusterHealthView) -> Option<String> {
+pub(super) fn format_line(health: &ClusterHealthView) -> Option<String> {
     let newest = health.members.iter().filter_map(|node| node.max_format).max()?;
     let behind = health.members.iter().filter(|node| node.max_format.is_none_or(|it| it < newest));
     let behind: Vec<_> = behind.map(|node| node.id.to_string()).collect();

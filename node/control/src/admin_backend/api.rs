@@ -505,7 +505,7 @@ impl NodeApi {
         cdr_copies::to_fetch(&gaps, &self.raft.cdr_copies(), |node| presence.is_alive(node))
     }
 
-    fn presence(&self) -> Presence {
+    pub(super) fn presence(&self) -> Presence {
         Presence {
             me: self.me,
             contacts: self.raft.contacts(),

@@ -13,6 +13,7 @@
 //! | `deck_api` | rate decks |
 //! | `diagnostics` | host checks, support reports and test calls |
 //! | `health` | the health verdict |
+//! | `join_tokens` | join tokens, and their exchange for the cluster key |
 //! | `limits_api` | limits and their current usage |
 //! | `member_changes` | outcomes of recent membership changes |
 //! | `pages` | queries for calls, and pages of results |
@@ -34,6 +35,7 @@ mod config_api;
 mod deck_api;
 pub(crate) mod diagnostics;
 pub(crate) mod health;
+mod join_tokens;
 mod limits_api;
 pub(crate) mod member_changes;
 mod pages;
@@ -46,4 +48,5 @@ mod validation;
 
 pub use api::NodeApi;
 pub use deck_api::{ActiveDeck, DeckUpload, ImportedRates};
+pub use join_tokens::{GrantedMember, KeyGrant, KeyRequest, is_join_token};
 pub use pages::{CallFilter, CallQuery, Page};

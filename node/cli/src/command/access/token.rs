@@ -110,9 +110,10 @@ fn first_certificate(path: &Path) -> Result<String, CredentialsError> {
 fn row(token: &TokenView) -> Vec<String> {
     let identity = &token.identity;
     let expires = identity.expires_at.as_deref().map_or_else(|| "never".to_owned(), human::time);
+    let is_for_join = identity.name.starts_with(api::JOIN_TOKEN_NAME_PREFIX);
     vec![
         identity.name.clone(),
-        identity.role.as_str().to_owned(),
+        if is_for_join { "(joins a node)" } else { identity.role.as_str() }.to_owned(),
         identity.tenant.clone().unwrap_or_else(|| "(all)".to_owned()),
         if token.certificate.is_some() { "certificate" } else { "secret" }.to_owned(),
         if token.expired { format!("{expires} (expired)") } else { expires },

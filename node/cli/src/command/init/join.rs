@@ -1,0 +1,92 @@
+//! Exchanges a join token for the cluster key. `holdline_trust::JoinToken` describes the protocol.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::time::Duration;
+
+use holdline_config::ClusterKey;
+use holdline_control::{KeyGrant, KeyRequest};
+use holdline_trust::JoinToken;
+
+use super::error::InitError;
+use super::host::RPC_PORT;
+use super::layout::{Layout, Membership};
+use crate::human;
+
+/// A member that accepts connections.
+#[derive(Debug)]
+pub(super) struct Peer {
+    pub(super) address: SocketAddr,
+    /// The address from which this host reaches it.
+    pub(super) local_ip: IpAddr,
+}
+
+impl Peer {
+    /// Returns the first reachable address of a host, whose port may be omitted.
+    pub(super) fn find(host: &str) -> Result<Self, InitError> {
+        let unreachable = |cause| InitError::Unreachable { peer: host.to_owned(), cause };
+        let addresses = match super::host::rpc_address(host) {
+            Ok(address) => Ok(vec![address].into_iter()),
+            Err(_) if host.contains(':') => host.to_socket_addrs(),
+            Err(_) => (host, RPC_PORT).to_socket_addrs(),
+        };
+        let mut cause = io::ErrorKind::NotFound.into();
+        for address in addresses.map_err(unreachable)? {
+            match TcpStream::connect_timeout(&address, TIMEOUT).and_then(|it| it.local_addr()) {
+                Ok(local) => return Ok(Self { address, local_ip: local.ip() }),
+                Err(error) => cause = error,
+            }
+        }
+        Err(unreachable(cause))
+    }
+
+    /// Uses up the token, and completes `layout` with the cluster's name and members.
+    pub(super) fn request_key(
+        &self,
+        token: JoinToken,
+        has_pop: bool,
+        layout: &mut Layout,
+    ) -> Result<ClusterKey, InitError> {
+        let (peer, rpc, role) = (self.address, layout.rpc, layout.role);
+        let request = KeyRequest { token: token.to_text(), rpc, role, at: human::now() };
+        let response = self.exchange(token, &request).map_err(|cause| match cause.kind() {
+            io::ErrorKind::PermissionDenied => InitError::OtherCluster(peer),
+            _ => InitError::Unreachable { peer: peer.to_string(), cause },
+        })?;
+        let rejected = |reason| InitError::Rejected { peer, reason };
+        let KeyGrant { cluster, key, members, rebuilds } = response.map_err(rejected)?;
+        let pops: BTreeSet<_> = members.iter().map(|it| it.pop.as_str()).collect();
+        let rebuilt = members.iter().find(|it| Some(it.id) == rebuilds);
+        if let Some(member) = rebuilt {
+            layout.pop = member.pop.to_string();
+        } else if let Some(only) = pops.first().filter(|_| !has_pop && pops.len() == 1) {
+            layout.pop = (*only).to_owned();
+        }
+        layout.cluster = cluster;
+        layout.membership = match rebuilds {
+            Some(id) => Membership::Rebuilds(id, members),
+            None => Membership::Joins(members.into_iter().map(|it| it.rpc).collect()),
+        };
+        ClusterKey::read(&key).map_err(|error| rejected(error.to_string()))
+    }
+
+    fn exchange(
+        &self,
+        token: JoinToken,
+        request: &KeyRequest,
+    ) -> io::Result<Result<KeyGrant, String>> {
+        let request = serde_json::to_vec(request)?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let exchange = async {
+            let stream = tokio::net::TcpStream::connect(self.address).await?;
+            token.exchange(stream, &request).await
+        };
+        let response =
+            runtime.block_on(async { tokio::time::timeout(TIMEOUT, exchange).await })??;
+        Ok(serde_json::from_slice(&response)?)
+    }
+}
+
+/// Exceeds the time for which a member keeps an unauthenticated connection.
+const TIMEOUT: Duration = Duration::from_secs(6);

@@ -1,0 +1,255 @@
+//! Issues join tokens, and exchanges them for the cluster key (`holdline init --join`).
+//!
+//! A join token is stored as an API token, so it is valid on every node, is listed, and can be
+//! revoked. The API accepts only secrets with another prefix, so it grants no access there.
+//!
+//! Invariants:
+//! - The key is sent only after the request is in the audit log and the token's revocation is
+//!   committed. Of several requests with one token, at most one gets the key.
+//! - A request that is rejected for its clock or address leaves the token valid.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use holdline_api::kind::{ChangeRejected, Unavailable};
+use holdline_api::{JOIN_TOKEN_NAME_PREFIX, JoinTokenView, Problem, time};
+use holdline_config::ClusterKey;
+use holdline_model::access::{
+    AccessCommand, AccessRole, ApiToken, ApiTokenError, AuditEvent, AuditKind,
+};
+use holdline_model::{Millis, Name, NodeId, NodeRole, Rejection};
+use holdline_raft::JoinRejection;
+use holdline_trust::JoinToken;
+use serde::{Deserialize, Serialize};
+use tracing::info;
+
+use super::api::NodeApi;
+use crate::error::ClusterApiError;
+
+/// A new node's request for the cluster key, in JSON. The response is a
+/// `Result<KeyGrant, String>`.
+#[derive(Serialize, Deserialize)]
+#[expect(missing_debug_implementations, reason = "it contains a secret")]
+pub struct KeyRequest {
+    pub token: String,
+    /// The address at which the members will reach the new node.
+    pub rpc: SocketAddr,
+    pub role: NodeRole,
+    /// The new node's wall clock.
+    pub at: Millis,
+}
+
+/// What a new node needs for its node file.
+#[derive(Serialize, Deserialize)]
+#[expect(missing_debug_implementations, reason = "it contains a secret")]
+pub struct KeyGrant {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The cluster key, in its text form.
+    pub key: String,
+    pub members: Vec<GrantedMember>,
+    /// The member that has the new node's address. The new node rebuilds it.
+    pub rebuilds: Option<NodeId>,
+}
+
+/// A current member, as in `cluster.members`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GrantedMember {
+    pub id: NodeId,
+    pub rpc: String,
+    pub pop: Name,
+    pub role: NodeRole,
+}
+
+/// Why a node gets no key. The text is sent to that node.
+#[derive(Debug, thiserror::Error)]
+enum KeyDenied {
+    #[error("the request is malformed: use the same Holdline version as the cluster")]
+    Malformed,
+    #[error("the join token is wrong, or was already used or revoked: {NEW_TOKEN}")]
+    UnknownToken,
+    #[error("the join token expired at {}: {NEW_TOKEN}", time::format(*.0))]
+    Expired(Millis),
+    #[error(
+        "this host's clock is {off_ms} ms {} the cluster's: synchronize it (NTP), then repeat the \
+         command",
+        if *ahead { "ahead of" } else { "behind" }
+    )]
+    Clock { off_ms: u64, ahead: bool },
+    #[error(
+        "node {0} is running at this address: choose another --address, or stop that node and retry \
+         when `holdline status` shows it as down"
+    )]
+    AddressInUse(NodeId),
+    #[error(
+        "this is the address of node {0}, which has another role: correct --witness, or first run \
+         `holdline member remove {0}`"
+    )]
+    OtherRole(NodeId),
+    #[error("the cluster key is being rotated: when that has finished, {NEW_TOKEN}")]
+    Rotating,
+    #[error("it cannot validate the join token ({0}): check `holdline status` there, and retry")]
+    Cluster(#[source] ClusterApiError),
+}
+
+impl From<ClusterApiError> for KeyDenied {
+    fn from(error: ClusterApiError) -> Self {
+        match error {
+            ClusterApiError::Rejected(Rejection::Token(ApiTokenError::Gone)) => Self::UnknownToken,
+            other => Self::Cluster(other),
+        }
+    }
+}
+
+/// Returns whether a stored token is a join token.
+#[must_use]
+pub fn is_join_token(token: &ApiToken) -> bool {
+    token.name.starts_with(JOIN_TOKEN_NAME_PREFIX)
+}
+
+impl NodeApi {
+    /// Issues a join token, and deletes a few expired ones.
+    pub async fn create_join_token(
+        &self,
+        created_by: Name,
+        ttl: Duration,
+    ) -> Result<JoinTokenView, Problem> {
+        if self.node_config.cluster.tls.is_some() {
+            return Err(ChangeRejected::problem(
+                "this cluster uses your own CA (cluster.tls), whose certificates a join token \
+                 cannot provide",
+                "add the node by hand: see docs/how-to/replace-a-node.md",
+            ));
+        }
+        let key = self.settled_key().map_err(|_| {
+            ChangeRejected::problem("the cluster key is being rotated", "retry when that has ended")
+        })?;
+        let secret = JoinToken::generate(&key).map_err(|error| {
+            Unavailable::problem(format!("cannot generate a secret: {error}"), "try another node")
+        })?;
+        let (now, digest) = (self.now(), secret.digest());
+        let mut expired = self.tokens().await?;
+        expired.retain(|it| is_join_token(it) && it.has_expired(now));
+        for token in expired.into_iter().take(PURGED_AT_ONCE) {
+            // Another node may have deleted it already.
+            let _outcome = self.change_access(AccessCommand::RevokeToken(token.digest)).await;
+        }
+        let [a, b, c, d, ..] = digest;
+        let name = format!("{JOIN_TOKEN_NAME_PREFIX}{:08x}", u32::from_be_bytes([a, b, c, d]));
+        let expires_at = now.plus_ms(Millis::from(ttl).0);
+        let token = ApiToken {
+            name: name.as_str().into(),
+            role: AccessRole::Viewer,
+            tenant: None,
+            digest,
+            is_certificate: false,
+            created_at: now,
+            created_by,
+            expires_at: Some(expires_at),
+        };
+        self.change_access(AccessCommand::PutToken { token, replaces: None }).await?;
+        Ok(JoinTokenView {
+            name,
+            token: secret.to_text(),
+            expires_at: time::format(expires_at),
+            address: self.node_config.cluster.advertise.to_string(),
+        })
+    }
+
+    /// Responds to a [`KeyRequest`] from an unauthenticated peer, and audits the outcome.
+    pub async fn respond_to_key_request(
+        &self,
+        request: &[u8],
+        peer: Option<SocketAddr>,
+    ) -> Vec<u8> {
+        let mut event = AuditEvent {
+            at: self.now(),
+            request: getrandom::u64().unwrap_or_else(|_| self.now().0),
+            source: peer.map(|it| it.ip().to_canonical().to_string()).unwrap_or_default(),
+            action: "join".to_owned(),
+            count: 1,
+            ..AuditEvent::default()
+        };
+        let outcome = self.grant_key(request, &mut event).await.map_err(|it| it.to_string());
+        event.status = Some(if outcome.is_ok() { 200 } else { 403 });
+        if let Err(reason) = &outcome {
+            holdline_metrics::join_requests_total("token").increment(1);
+            event.details = vec![reason.clone()];
+        }
+        // The intent of a grant is logged already, so failing to log the result changes nothing.
+        let _counted = self.audit(event).await;
+        serde_json::to_vec(&outcome).expect("all map keys are strings")
+    }
+
+    /// Validates a request and uses up its token. `event` is completed as far as the request gets.
+    async fn grant_key(
+        &self,
+        request: &[u8],
+        event: &mut AuditEvent,
+    ) -> Result<KeyGrant, KeyDenied> {
+        event.kind = AuditKind::Rejection;
+        let request: KeyRequest =
+            serde_json::from_slice(request).map_err(|_| KeyDenied::Malformed)?;
+        let digest = request.token.parse::<JoinToken>().map_err(|_| KeyDenied::Malformed)?.digest();
+        self.linearize().await?;
+        let token =
+            self.token(digest).await?.filter(is_join_token).ok_or(KeyDenied::UnknownToken)?;
+        event.actor = token.name.to_string();
+        if let Some(at) = token.expires_at.filter(|_| token.has_expired(self.now())) {
+            return Err(KeyDenied::Expired(at));
+        }
+        if let Some(JoinRejection::ClockOff { off_ms, ahead }) =
+            JoinRejection::of_clock(request.at, event.at)
+        {
+            return Err(KeyDenied::Clock { off_ms, ahead });
+        }
+        let grant = self.grant_for(&request)?;
+        event.kind = AuditKind::Change;
+        self.audit(event.clone()).await?;
+        self.commit_audit().await?;
+        self.change_access(AccessCommand::RevokeToken(digest)).await?;
+        event.details = vec![format!("cluster key sent to the node at {}", request.rpc)];
+        info!(
+            event = "join.token_used", token = %token.name, rpc = %request.rpc,
+            "sent the cluster key to a node that presented a join token"
+        );
+        Ok(grant)
+    }
+
+    fn grant_for(&self, request: &KeyRequest) -> Result<KeyGrant, KeyDenied> {
+        let members = self.raft.status().members.into_iter();
+        let members: Vec<_> = members
+            .map(|(id, it)| GrantedMember {
+                id,
+                rpc: it.rpc.to_string(),
+                pop: it.pop,
+                role: it.role,
+            })
+            .collect();
+        let address = request.rpc.to_string();
+        let known = members.iter().find(|it| it.rpc == address);
+        if let Some(known) = known {
+            if self.presence().is_alive(known.id) {
+                return Err(KeyDenied::AddressInUse(known.id));
+            } else if known.role != request.role {
+                return Err(KeyDenied::OtherRole(known.id));
+            }
+        }
+        Ok(KeyGrant {
+            cluster: self.cluster.to_string(),
+            key: self.settled_key()?.to_text(),
+            rebuilds: known.map(|it| it.id),
+            members,
+        })
+    }
+
+    /// Returns the cluster key, unless it is being rotated: the old key might have leaked, and the
+    /// new one must reach only members.
+    fn settled_key(&self) -> Result<ClusterKey, KeyDenied> {
+        let ring = self.keys.ring();
+        if ring.is_rotating() { Err(KeyDenied::Rotating) } else { Ok(*ring.active()) }
+    }
+}
+
+const NEW_TOKEN: &str = "run `holdline member join-token` on a member for a new one";
+const PURGED_AT_ONCE: usize = 4;
