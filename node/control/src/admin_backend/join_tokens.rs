@@ -6,8 +6,9 @@
 //! Invariants:
 //! - The key is sent only after the request is in the audit log and the token's revocation is
 //!   committed. Of several requests with one token, at most one gets the key.
-//! - A request that is rejected for its clock or address leaves the token valid.
+//! - A request that is rejected for its clock, address or PoP leaves the token valid.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -34,6 +35,8 @@ pub struct KeyRequest {
     pub token: String,
     /// The address at which the members will reach the new node.
     pub rpc: SocketAddr,
+    /// `None` leaves the choice to the cluster.
+    pub pop: Option<Name>,
     pub role: NodeRole,
     /// The new node's wall clock.
     pub at: Millis,
@@ -47,18 +50,11 @@ pub struct KeyGrant {
     pub cluster: String,
     /// The cluster key, in its text form.
     pub key: String,
-    pub members: Vec<GrantedMember>,
+    pub pop: Name,
+    /// The RPC addresses of the other members.
+    pub peers: Vec<String>,
     /// The member that has the new node's address. The new node rebuilds it.
     pub rebuilds: Option<NodeId>,
-}
-
-/// A current member, as in `cluster.members`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct GrantedMember {
-    pub id: NodeId,
-    pub rpc: String,
-    pub pop: Name,
-    pub role: NodeRole,
 }
 
 /// Why a node gets no key. The text is sent to that node.
@@ -82,10 +78,12 @@ enum KeyDenied {
     )]
     AddressInUse(NodeId),
     #[error(
-        "this is the address of node {0}, which has another role: correct --witness, or first run \
-         `holdline member remove {0}`"
+        "this is the address of node {0}, which has another PoP or role: correct --pop or \
+         --witness, or first run `holdline member remove {0}`"
     )]
-    OtherRole(NodeId),
+    OtherMember(NodeId),
+    #[error("the cluster has several PoPs ({0}): name this node's with --pop")]
+    SeveralPops(String),
     #[error("the cluster key is being rotated: when that has finished, {NEW_TOKEN}")]
     Rotating,
     #[error("it cannot validate the join token ({0}): check `holdline status` there, and retry")]
@@ -217,29 +215,34 @@ impl NodeApi {
     }
 
     fn grant_for(&self, request: &KeyRequest) -> Result<KeyGrant, KeyDenied> {
-        let members = self.raft.status().members.into_iter();
-        let members: Vec<_> = members
-            .map(|(id, it)| GrantedMember {
-                id,
-                rpc: it.rpc.to_string(),
-                pop: it.pop,
-                role: it.role,
-            })
-            .collect();
-        let address = request.rpc.to_string();
-        let known = members.iter().find(|it| it.rpc == address);
-        if let Some(known) = known {
-            if self.presence().is_alive(known.id) {
-                return Err(KeyDenied::AddressInUse(known.id));
-            } else if known.role != request.role {
-                return Err(KeyDenied::OtherRole(known.id));
+        let members = self.raft.status().members;
+        let known = members.iter().find(|(_, it)| it.rpc.socket() == Some(request.rpc));
+        let pops: BTreeSet<&str> = members.values().map(|it| it.pop.as_str()).collect();
+        let pop = match (known, &request.pop) {
+            (Some((id, _)), _) if self.presence().is_alive(*id) => {
+                return Err(KeyDenied::AddressInUse(*id));
             }
-        }
+            (Some((id, member)), wanted) => {
+                let is_other_pop = wanted.as_ref().is_some_and(|pop| *pop != member.pop);
+                if is_other_pop || member.role != request.role {
+                    return Err(KeyDenied::OtherMember(*id));
+                }
+                member.pop.clone()
+            }
+            (None, Some(pop)) => pop.clone(),
+            (None, None) => match Vec::from_iter(pops).as_slice() {
+                [only] => Name::from(*only),
+                several => return Err(KeyDenied::SeveralPops(several.join(", "))),
+            },
+        };
+        let rebuilds = known.map(|(id, _)| *id);
+        let others = members.iter().filter(|(id, _)| Some(**id) != rebuilds);
         Ok(KeyGrant {
             cluster: self.cluster.to_string(),
             key: self.settled_key()?.to_text(),
-            rebuilds: known.map(|it| it.id),
-            members,
+            pop,
+            peers: others.map(|(_, it)| it.rpc.to_string()).collect(),
+            rebuilds,
         })
     }
 

@@ -48,5 +48,5 @@ mod validation;
 
 pub use api::NodeApi;
 pub use deck_api::{ActiveDeck, DeckUpload, ImportedRates};
-pub use join_tokens::{GrantedMember, KeyGrant, KeyRequest, is_join_token};
+pub use join_tokens::{KeyGrant, KeyRequest, is_join_token};
 pub use pages::{CallFilter, CallQuery, Page};

@@ -1,12 +1,12 @@
 //! Exchanges a join token for the cluster key. `holdline_trust::JoinToken` describes the protocol.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
 use holdline_config::ClusterKey;
 use holdline_control::{KeyGrant, KeyRequest};
+use holdline_model::Name;
 use holdline_trust::JoinToken;
 
 use super::error::InitError;
@@ -45,29 +45,20 @@ impl Peer {
     pub(super) fn request_key(
         &self,
         token: JoinToken,
-        has_pop: bool,
+        pop: Option<&str>,
         layout: &mut Layout,
     ) -> Result<ClusterKey, InitError> {
         let (peer, rpc, role) = (self.address, layout.rpc, layout.role);
-        let request = KeyRequest { token: token.to_text(), rpc, role, at: human::now() };
+        let pop = pop.map(Name::from);
+        let request = KeyRequest { token: token.to_text(), rpc, pop, role, at: human::now() };
         let response = self.exchange(token, &request).map_err(|cause| match cause.kind() {
             io::ErrorKind::PermissionDenied => InitError::OtherCluster(peer),
             _ => InitError::Unreachable { peer: peer.to_string(), cause },
         })?;
         let rejected = |reason| InitError::Rejected { peer, reason };
-        let KeyGrant { cluster, key, members, rebuilds } = response.map_err(rejected)?;
-        let pops: BTreeSet<_> = members.iter().map(|it| it.pop.as_str()).collect();
-        let rebuilt = members.iter().find(|it| Some(it.id) == rebuilds);
-        if let Some(member) = rebuilt {
-            layout.pop = member.pop.to_string();
-        } else if let Some(only) = pops.first().filter(|_| !has_pop && pops.len() == 1) {
-            layout.pop = (*only).to_owned();
-        }
-        layout.cluster = cluster;
-        layout.membership = match rebuilds {
-            Some(id) => Membership::Rebuilds(id, members),
-            None => Membership::Joins(members.into_iter().map(|it| it.rpc).collect()),
-        };
+        let KeyGrant { cluster, key, pop, peers, rebuilds } = response.map_err(rejected)?;
+        (layout.cluster, layout.pop) = (cluster, pop.to_string());
+        layout.membership = Membership::Joins { peers, rebuilds };
         ClusterKey::read(&key).map_err(|error| rejected(error.to_string()))
     }
 

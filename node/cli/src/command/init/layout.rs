@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use holdline_config::{ClusterKey, Config};
-use holdline_control::GrantedMember;
 use holdline_model::{NodeId, NodeRole};
 use serde_json::{Value, json};
 
@@ -43,10 +42,12 @@ pub(super) struct Layout {
 #[derive(Debug)]
 pub(super) enum Membership {
     Founder,
-    /// It joins through these addresses, and gets a new ID.
-    Joins(Vec<String>),
-    /// It takes the place of one of these members, whose data is gone.
-    Rebuilds(NodeId, Vec<GrantedMember>),
+    Joins {
+        /// The RPC addresses of the members.
+        peers: Vec<String>,
+        /// The member whose place the node takes, because it has its address.
+        rebuilds: Option<NodeId>,
+    },
 }
 
 #[derive(Debug)]
@@ -81,25 +82,16 @@ impl Layout {
     }
 
     fn render(&self, key: &str) -> String {
-        let Self { pop, role, rpc, .. } = self;
-        let listed = |id: NodeId, members: &[GrantedMember]| {
-            let entries = members.iter().map(|GrantedMember { id, rpc, pop, role }| {
-                let (rpc, pop, role) = (quoted(rpc), quoted(pop), role.as_str());
-                format!("  {{ id = {id}, rpc = {rpc}, pop = {pop}, role = \"{role}\" }},\n")
-            });
-            (format!("id = {id}"), format!("members = [\n{}]", entries.collect::<String>()))
-        };
+        let (rpc, pop, role) = (self.rpc, quoted(&self.pop), self.role.as_str());
         let (identity, peers) = match &self.membership {
             Membership::Founder => {
-                let (id, rpc, pop) = (NodeId(1), rpc.to_string(), pop.as_str().into());
-                let (id, members) = listed(id, &[GrantedMember { id, rpc, pop, role: *role }]);
                 let initial = quoted(&self.cluster_file().display());
-                (id, format!("initial_config = {initial}\n{members}"))
+                let member = format!("{{ id = 1, rpc = \"{rpc}\", pop = {pop} }}");
+                ("id = 1".to_owned(), format!("initial_config = {initial}\nmembers = [{member}]"))
             }
-            Membership::Rebuilds(id, members) => listed(*id, members),
-            Membership::Joins(seeds) => (
-                format!("pop = {}\nrole = \"{}\"", quoted(pop), role.as_str()),
-                format!("rpc = \"{rpc}\"\njoin = {}", toml::Value::from(seeds.clone())),
+            Membership::Joins { peers, .. } => (
+                format!("pop = {pop}\nrole = \"{role}\""),
+                format!("rpc = \"{rpc}\"\njoin = {}", toml::Value::from(peers.clone())),
             ),
         };
         let mut sections = vec![
@@ -124,8 +116,10 @@ impl Layout {
         let (config, port) = (self.config.display(), rpc.port());
         let mut lines = vec![match &self.membership {
             Membership::Founder => format!("Founded cluster {cluster}, with this host as node 1."),
-            Membership::Joins(_) => format!("This host joins cluster {cluster} when it starts."),
-            Membership::Rebuilds(id, _) => {
+            Membership::Joins { rebuilds: None, .. } => {
+                format!("This host joins cluster {cluster} when it starts.")
+            }
+            Membership::Joins { rebuilds: Some(id), .. } => {
                 format!("This host rebuilds node {id} of cluster {cluster} when it starts.")
             }
         }];
@@ -160,7 +154,7 @@ impl Layout {
             Membership::Founder => "  holdline selftest\n  \
                  holdline member join-token  # prints the command that adds a node"
                 .to_owned(),
-            Membership::Joins(_) | Membership::Rebuilds(..) => "  holdline status".to_owned(),
+            Membership::Joins { .. } => "  holdline status".to_owned(),
         });
         lines.join("\n")
     }
@@ -170,8 +164,7 @@ impl Layout {
         let own = self.rpc.to_string();
         let addresses = match &self.membership {
             Membership::Founder => vec![&own],
-            Membership::Joins(seeds) => seeds.iter().chain([&own]).collect(),
-            Membership::Rebuilds(_, members) => members.iter().map(|it| &it.rpc).collect(),
+            Membership::Joins { peers, .. } => peers.iter().chain([&own]).collect(),
         };
         let hosts = addresses.into_iter().filter_map(|it| it.rsplit_once(':'));
         hosts.map(|(host, _)| host.trim_matches(['[', ']']).to_owned()).collect()
@@ -235,7 +228,8 @@ mod tests {
             config: "/etc/holdline/node.toml".into(),
             data_dir: "/var/lib/\"odd\" \\name".into(),
         };
-        let joins = || Membership::Joins(vec!["[2001:db8::12]:7060".to_owned()]);
+        let peers = || vec!["[2001:db8::12]:7060".to_owned()];
+        let joins = || Membership::Joins { peers: peers(), rebuilds: None };
         layout(Membership::Founder, Some(sip(Some("eth0")))).validate().unwrap();
         layout(joins(), Some(sip(None))).validate().unwrap();
         let witness = layout(joins(), None);

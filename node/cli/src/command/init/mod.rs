@@ -117,7 +117,7 @@ pub(crate) fn run(
     let mut files = NewFiles::new(user);
     let draft = files.begin(&layout.config, &layout.data_dir)?;
     let key = match peer.zip(token) {
-        Some((peer, token)) => peer.request_key(token, args.pop.is_some(), &mut layout)?,
+        Some((peer, token)) => peer.request_key(token, args.pop.as_deref(), &mut layout)?,
         None => new_key()?,
     };
     files.write(&layout.key_file(), &format!("{}\n", key.to_text()), Access::Secret)?;
@@ -165,8 +165,10 @@ fn detect(
     };
     Ok(Layout {
         cluster: args.cluster.clone(),
-        membership: peer
-            .map_or(Membership::Founder, |peer| Membership::Joins(vec![peer.address.to_string()])),
+        membership: peer.map_or(Membership::Founder, |peer| Membership::Joins {
+            peers: vec![peer.address.to_string()],
+            rebuilds: None,
+        }),
         pop: args.pop.clone().unwrap_or_else(|| DEFAULT_POP.to_owned()),
         role: if args.witness { NodeRole::Witness } else { NodeRole::Full },
         rpc,
