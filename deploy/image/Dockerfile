@@ -1,0 +1,21 @@
+# Holdline's container image: the binary, its shared libraries and CA certificates. It has no shell.
+# `make image` assembles the build context (see ./build), so the build needs no base image and no registry.
+FROM scratch
+COPY root /
+# A new named volume inherits the owner of this directory.
+COPY --chown=65532:65532 data /var/lib
+
+ARG VERSION
+LABEL org.opencontainers.image.title="Holdline" \
+      org.opencontainers.image.description="A Raft-replicated SIP switch" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.licenses="Apache-2.0"
+
+USER 65532:65532
+ENV PATH=/usr/bin
+# The node writes only here, so the root file system can be read-only.
+VOLUME /var/lib/holdline
+# SIP, SIP over TLS, the cluster port, and the admin port.
+EXPOSE 5060/udp 5060/tcp 5061/tcp 7060/tcp 7060/udp 8060/tcp
+ENTRYPOINT ["/usr/bin/holdline"]
+CMD ["node"]
