@@ -6,6 +6,7 @@ mod deck;
 mod docs;
 mod escaping;
 mod grammar;
+mod import;
 mod reference;
 mod repeat;
 mod stats;

@@ -16,6 +16,7 @@ use holdline_config::{
     validate_cluster_text,
 };
 
+use super::config_import;
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
@@ -59,6 +60,12 @@ pub(crate) enum ConfigCommand {
         #[command(flatten)]
         options: ApplyArgs,
     },
+    /// Import dispatcher and address lists from Kamailio or OpenSIPS
+    ///
+    /// Adds a trunk for each destination, a trunk group for each set, and a trunk for each address
+    /// group and tag. It adds no routes and changes nothing that exists. Whatever cannot be
+    /// translated exactly is reported by line, and must be confirmed.
+    Import(config_import::ImportArgs),
     /// Edit the cluster configuration in $VISUAL or $EDITOR
     Edit {
         #[command(flatten)]
@@ -133,6 +140,7 @@ pub(crate) fn run(
             apply(target, file, &ApplyArgs { dry_run: true, ..ApplyArgs::default() }, output)?
         }
         ConfigCommand::Apply { file, options } => apply(target, file, options, output)?,
+        ConfigCommand::Import(args) => config_import::run(target, args, output)?,
         ConfigCommand::Rollback { version, options } => {
             let active = current(target)?.version;
             let rollback_to = version.or((active > 1).then(|| active - 1));

@@ -17,6 +17,7 @@ mod cdr_retention;
 mod certificate;
 mod cluster;
 mod config;
+mod config_import;
 mod deck;
 mod doctor;
 mod drain;
@@ -339,6 +340,10 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Silence a trunk's alarms during maintenance", "alarm silence --subject carrier-a --for 2h"),
     ("Start a cluster configuration from the example", "config example --cluster"),
     ("Apply a file, and roll back unless confirmed", "config apply cluster.toml --confirm 5m"),
+    (
+        "Preview the import of a Kamailio dispatcher list with round robin",
+        "config import --dispatcher dispatcher.list --algorithm 4 --dry-run",
+    ),
     ("Return to the previous version", "config rollback"),
     ("Add a carrier", "trunk add carrier-a address=198.51.100.10"),
     (
