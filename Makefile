@@ -10,10 +10,11 @@
 # make bench        Run the benchmarks and write a JSON report (ARGS='--only load,ramp', ARGS=--help)
 # make build-times  Measure the build times of a new clone, without and with caches (ARGS=demo)
 # make chaos        Run the long tests: interoperability, simulation and random faults (MINUTES=20, ONLY='sim|mutants')
-# make image        Build the container image holdline:VERSION
+# make package      Build a Debian package, a tarball, an SBOM and their checksums in dist/
+# make image        Build the container image holdline:VERSION, and holdline-sipp for deploy/compose.yaml
 # make deploy-test  Test the package, the image and the other files in deploy/ (root; ONLY='debian|compose')
 #
-# HOLDLINE_BIN=PATH makes these use an existing binary instead of building the release binary.
+# HOLDLINE_BIN=PATH makes the last three use an existing binary instead of building the release binary.
 
 CARGO ?= cargo
 ARGS ?=
@@ -23,7 +24,7 @@ TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 RELEASE := $(or $(HOLDLINE_BIN),$(TARGET)/release/holdline)
 
 .PHONY: help setup setup-test build demo regions dev test verify fix reference bench build-times chaos
-.PHONY: release-binary image deploy-test
+.PHONY: release-binary package image deploy-test
 
 help:
 	@sed -n '/^$$/q; s/^# \{0,1\}//p' Makefile
@@ -100,9 +101,13 @@ ifeq ($(HOLDLINE_BIN),)
 	@$(CARGO) build --release --locked -p holdline --bin holdline
 endif
 
+package: release-binary
+	@deploy/package $(RELEASE) dist
+
 image: release-binary
-	@.ci/setup docker=docker.io strip=binutils /etc/ssl/certs/ca-certificates.crt=ca-certificates
+	@.ci/setup docker=docker.io strip=binutils sipp=sip-tester /etc/ssl/certs/ca-certificates.crt=ca-certificates
 	@deploy/image/build $(RELEASE)
+	@deploy/image/build-sipp
 
 deploy-test: release-binary
 	@HOLDLINE_BIN=$(RELEASE) deploy/tests/run

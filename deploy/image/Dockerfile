@@ -17,5 +17,6 @@ ENV PATH=/usr/bin
 VOLUME /var/lib/holdline
 # SIP, SIP over TLS, the cluster port, and the admin port.
 EXPOSE 5060/udp 5060/tcp 5061/tcp 7060/tcp 7060/udp 8060/tcp
+HEALTHCHECK --interval=5s --start-period=60s CMD ["/usr/bin/holdline", "healthcheck"]
 ENTRYPOINT ["/usr/bin/holdline"]
 CMD ["node"]

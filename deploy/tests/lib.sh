@@ -8,7 +8,7 @@ cache=${HOLDLINE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/holdline}
 mkdir -p "$cache"
 work=$(mktemp -d)
 
-cleanups=('rm -rf --one-file-system "$work"')
+cleanups=("rm -rf --one-file-system '$work'")
 # Registers a command to run on exit. The last one registered runs first.
 on_exit() { cleanups=("$*" "${cleanups[@]}"); }
 clean_up() {
