@@ -1,0 +1,46 @@
+{{- /* Rejects values that are unsafe together. values.schema.json checks each value alone. */}}
+{{- $replicas := int .Values.replicas }}
+{{- $tolerance := div (sub $replicas 1) 2 }}
+{{- $sip := .Values.sip }}
+
+{{- if lt $replicas 3 }}
+{{- fail (printf "replicas is %d, so restarting one pod would lose the quorum: use at least 3" $replicas) }}
+{{- end }}
+{{- if eq (mod $replicas 2) 0 }}
+{{- fail (printf "replicas is %d, which tolerates no more failures than %d: use an odd number" $replicas (sub $replicas 1)) }}
+{{- end }}
+{{- if gt (int .Values.maxUnavailable) $tolerance }}
+{{- fail (printf "maxUnavailable is %v, so evictions could lose the quorum of %d replicas: use at most %d" .Values.maxUnavailable $replicas $tolerance) }}
+{{- end }}
+{{- range .Values.extraEnv }}
+{{- if regexMatch "^HOLDLINE_(NODE_(ID|ROLE|DATA_DIR)|CLUSTER_(MEMBERS|JOIN|ADVERTISE|RPC|KEY|KEY_FILE|AUTO_PROMOTE))$" .name }}
+{{- fail (printf "extraEnv sets %s, but the chart manages the cluster's members and their data: remove it" .name) }}
+{{- end }}
+{{- end }}
+
+{{- if and (eq $sip.mode "virtualIP") (lt (len $sip.virtualIP.addresses) $replicas) }}
+{{- fail (printf "sip.virtualIP.addresses has %d addresses for %d replicas: list one for each" (len $sip.virtualIP.addresses) $replicas) }}
+{{- end }}
+{{- if and (eq $sip.mode "loadBalancer") (not $sip.loadBalancer.address) }}
+{{- fail "sip.loadBalancer.address is empty, but the nodes must put it in their SIP messages: reserve an address, and set it" }}
+{{- end }}
+{{- range $sip.listeners }}
+{{- if and (has .transport (list "tls" "wss")) (not $sip.tlsSecret) }}
+{{- fail (printf "a %s listener needs a certificate: set sip.tlsSecret" .transport) }}
+{{- end }}
+{{- end }}
+{{- if and .Values.monitoring.serviceMonitor.enabled (not .Values.monitoring.serviceMonitor.tokenSecret) }}
+{{- fail "Prometheus needs an API token to scrape the nodes: set monitoring.serviceMonitor.tokenSecret" }}
+{{- end }}
+
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- if ne (toString (first .spec.template.spec.containers).securityContext.runAsUser) (include "holdline.user" $) }}
+{{- fail "sip.mode cannot change to or from virtualIP, because the data would belong to another user: install a new release" }}
+{{- end }}
+{{- range untilStep (int (get .metadata.annotations "holdline/members")) $replicas 1 }}
+{{- $claim := printf "data-%s-%d" $.Release.Name . }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
+{{- fail (printf "the volume %s belongs to a removed node, which cannot rejoin; run: kubectl delete pvc --namespace %s %s" $claim $.Release.Namespace $claim) }}
+{{- end }}
+{{- end }}
+{{- end }}

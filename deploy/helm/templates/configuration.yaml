@@ -1,0 +1,40 @@
+{{- $name := .Release.Name -}}
+# A Secret, because the configuration contains the passwords of trunks.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-configuration
+  labels: {{- include "holdline.labels" . | nindent 4 }}
+data:
+  initial.toml: {{ b64enc .Values.configuration | quote }}
+  # A Job mounts this key, so that it cannot apply an older copy from the kubelet's cache.
+  {{ sha256sum .Values.configuration }}.toml: {{ b64enc .Values.configuration | quote }}
+{{- if not (or .Values.existingSecret (lookup "v1" "Secret" .Release.Namespace (print $name "-keys"))) }}
+---
+# A hook, so that no upgrade, rollback or uninstall changes or deletes the keys.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-keys
+  labels: {{- include "holdline.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install
+stringData:
+  cluster.key: {{ randBytes 32 | sha256sum | quote }}
+  admin.token: {{ randBytes 32 | sha256sum | quote }}
+{{- end }}
+{{- if eq .Values.sip.mode "virtualIP" }}
+---
+# An environment variable cannot select an address by the pod's ordinal, but a file name can.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-nodes
+  labels: {{- include "holdline.labels" . | nindent 4 }}
+data:
+  {{- range $ordinal, $address := .Values.sip.virtualIP.addresses }}
+  {{ $name }}-{{ $ordinal }}.toml: |
+    [sip]
+    listener = {{ include "holdline.listeners" (list $.Values.sip $address) }}
+  {{- end }}
+{{- end }}

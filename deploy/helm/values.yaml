@@ -1,0 +1,87 @@
+# See docs/how-to/deploy-on-kubernetes.md.
+
+image:
+  repository: holdline
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# An odd number from 3 to 15. Change it with `helm upgrade`, never with `kubectl scale`.
+replicas: 3
+# How many pods may be evicted at once. It must leave a quorum.
+maxUnavailable: 1
+
+# Founds the cluster during `helm install`, and never during an upgrade. Set it to false to install over existing volumes.
+initialize: true
+
+# The cluster configuration in TOML: --set-file configuration=cluster.toml. Every upgrade and rollback applies it, which
+# replaces changes made with the CLI. If it is empty, the chart leaves the configuration to you.
+configuration: ""
+# Allows a configuration that removes trunks, routes or other resources.
+confirmDestructiveChanges: false
+
+sip:
+  # How SIP reaches the pods, and what an established call survives:
+  #   host          At each host's address. When a pod stops or fails, its calls move to another host by re-INVITE.
+  #   virtualIP     At one virtual IP per pod. Another pod takes the address over, and peers on UDP notice nothing.
+  #   loadBalancer  At one address for all pods. Calls move by re-INVITE once the load balancer has dropped the pod.
+  #   pod           At each pod's address, which peers must be able to reach. Calls move by re-INVITE.
+  mode: host
+  # The transports are udp, tcp, tls, ws and wss.
+  listeners:
+    - {transport: udp, port: 5060}
+  # A Secret of type kubernetes.io/tls, for tls and wss listeners.
+  tlsSecret: ""
+  virtualIP:
+    # The hosts' interface, which must have the same name and layer 2 network on all of them.
+    interface: eth0
+    # One unused IPv4 address per pod.
+    addresses: []
+  loadBalancer:
+    # A reserved IPv4 address. The nodes put it in Via and Contact.
+    address: ""
+    annotations: {}
+    sourceRanges: []
+    # How long a pod that is being stopped keeps serving, so that the load balancer can drop it first.
+    deregistrationSeconds: 15
+
+# A Secret with the keys cluster.key and admin.token. By default, `helm install` creates RELEASE-keys unless it exists.
+existingSecret: ""
+
+storage:
+  # Use SSDs: call setup waits for the disk. Empty selects the default class.
+  className: ""
+  size: 20Gi
+
+# Set no CPU limit: a node that is throttled for 300 ms loses its lease.
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+
+# With `required`, pods stay pending unless they can be spread evenly over at least three zones.
+zoneSpread: preferred
+# With `preferred`, pods may share a host, whose failure can then cost the quorum.
+hostSpread: required
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+
+# Any node setting, such as {name: HOLDLINE_LOG_LEVEL, value: debug}. See docs/reference/configuration.md.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# These need the Prometheus Operator.
+monitoring:
+  # The labels by which your Prometheus selects the two resources.
+  labels: {}
+  serviceMonitor:
+    enabled: false
+    # A Secret with the key `token`: holdline token create prometheus --role viewer --ttl forever
+    tokenSecret: ""
+    # The endpoint's tlsConfig. If it is empty, Prometheus does not verify the nodes' certificates.
+    tlsConfig: {}
+  # The rules cover every Holdline cluster that a Prometheus scrapes, so enable them in one release only.
+  prometheusRule:
+    enabled: false
