@@ -17,7 +17,8 @@ mkdir local && tar -xf dist/*.tar.gz -C local --strip-components=1
 for prefix in deb/usr local; do
     for file in lib/systemd/system/holdline.service lib/sysusers.d/holdline.conf share/man/man1/holdline.1.gz \
         share/man/man1/holdline-config-apply.1.gz share/bash-completion/completions/holdline \
-        share/fish/vendor_completions.d/holdline.fish share/doc/holdline/docs/README.md; do
+        share/fish/vendor_completions.d/holdline.fish share/doc/holdline/docs/README.md \
+        share/doc/holdline/deploy/virtual-ip/move-vip-{aws,bird}; do
         [ -s "$prefix/$file" ] || fail "$prefix/$file is missing"
     done
     [ "$("$prefix/bin/holdline" --version)" = "$("$HOLDLINE_BIN" --version)" ] || fail "$prefix has another binary"
