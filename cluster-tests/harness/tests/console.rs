@@ -57,7 +57,7 @@ async fn authorized(admin: &Admin, provider: &Provider, overrides: Value) -> Str
 
 /// Returns options with long timeouts, because a browser on the same host starves the nodes of CPU.
 fn slow_timers() -> ClusterOptions {
-    ClusterOptions { round_trip_ms: Some(250), ..ClusterOptions::default() }
+    ClusterOptions { round_trip_ms: Some(420), ..ClusterOptions::default() }
 }
 
 /// Runs a CLI command and returns its output.

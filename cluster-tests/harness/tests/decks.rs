@@ -89,7 +89,7 @@ async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<CdrView> 
 #[tokio::test]
 async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     // No leader is killed here, so use long timers to avoid elections on a busy host.
-    let options = ClusterOptions { round_trip_ms: Some(125), ..ClusterOptions::default() };
+    let options = ClusterOptions { round_trip_ms: Some(170), ..ClusterOptions::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     let carriers = [("a", 61), ("b", 62)].map(|(name, host)| {
         let address = cluster.site().address(host, 5060);

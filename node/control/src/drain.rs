@@ -31,6 +31,8 @@ pub async fn drain(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
             "drain timed out; the other nodes will move the remaining calls off this node's addresses"
         );
     }
+    // Keep forwarding until the network has followed the virtual IPs.
+    sleep(runtime.config.sip.virtual_ip.overlap()).await;
     // No other node can redeliver requests that arrived on this node's connections.
     let _late = timeout(RESPONSE_TIMEOUT, switch.connections_drained()).await;
 }

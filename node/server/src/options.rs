@@ -60,7 +60,7 @@ pub(crate) fn mover(mode: &VirtualIpConfig) -> Arc<dyn AddressMover> {
             options.prefix = *prefix;
             Arc::new(Netlink::new(options))
         }
-        VirtualIpConfig::Command { program, args, timeout } => {
+        VirtualIpConfig::Command { program, args, timeout, .. } => {
             let (program, args, timeout) = (program.clone(), args.clone(), *timeout);
             Arc::new(CommandMover::new(CommandOptions { program, args, timeout }))
         }

@@ -51,6 +51,8 @@ pub(crate) struct SlotReconciler {
     pub(crate) table: SharedTable,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
     pub(crate) virtual_ips: VirtualIps,
+    /// How long a virtual IP stays on this host after a planned move.
+    pub(crate) overlap: Duration,
     pub(crate) ports: Ports,
     pub(crate) config: watch::Receiver<Arc<crate::active_config::ActiveConfig>>,
     pub(crate) clock: Clock,
@@ -378,7 +380,9 @@ impl SlotReconciler {
         let may = is_live && self.lease.may_hold_addresses(now);
         let wanted =
             if may { self.table.load().addresses_of(self.me) } else { self.fixed_addresses() };
-        if may || !wanted.is_empty() || !self.is_lease_recent() {
+        if may {
+            self.virtual_ips.hand_over(wanted.clone(), self.overlap);
+        } else if !wanted.is_empty() || !self.is_lease_recent() {
             self.virtual_ips.hold(wanted.clone());
         } else {
             self.virtual_ips.suspend();

@@ -279,6 +279,7 @@ impl Switch {
             table: self.egress.table.clone(),
             shards: self.shards.clone(),
             virtual_ips,
+            overlap: runtime.config.sip.virtual_ip.overlap(),
             ports: parts.ports.clone(),
             config: self.config.clone(),
             clock: runtime.clock.clone(),

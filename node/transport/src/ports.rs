@@ -65,7 +65,13 @@ impl Ports {
 
     /// Closes all sockets and connections on `addr`. Returns false if none was open.
     pub fn unbind(&self, addr: SocketAddr) -> bool {
-        let mut was_open = self.sockets.unbind(addr);
+        self.sockets.unbind(addr) | self.close_connections(addr)
+    }
+
+    /// Closes the listeners and connections on `addr`, but not its UDP socket. Returns false if none
+    /// was open.
+    pub(crate) fn close_connections(&self, addr: SocketAddr) -> bool {
+        let mut was_open = false;
         if let Some(streams) = &self.streams {
             for transport in Transport::ALL.into_iter().filter(|each| each.is_reliable()) {
                 was_open |= streams.close(transport, addr);

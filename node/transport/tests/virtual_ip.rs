@@ -279,3 +279,27 @@ async fn shutdown_releases_all_addresses() {
     let ended = tokio::time::timeout(Duration::from_secs(5), rig.tasks.wait()).await;
     ended.expect("all tasks have ended");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_address_that_is_handed_over_stays_for_the_overlap_unless_the_lease_ends() {
+    const OVERLAP: Duration = Duration::from_secs(2);
+    let mover = Arc::new(Scripted::default());
+    let mut rig = rig(Arc::clone(&mover) as Arc<dyn AddressMover>, VirtualIpOptions::default());
+    let wanted = addresses(&["127.0.2.41"]);
+    let addr = *wanted.first().unwrap();
+    let releases = || mover.actions().into_iter().filter(|it| *it == "release").count();
+    for (round, has_lease) in [true, false].into_iter().enumerate() {
+        rig.virtual_ips.hold(wanted.clone());
+        rig.holds(&wanted).await;
+        rig.virtual_ips.hand_over(none(), OVERLAP);
+        tokio::time::sleep(OVERLAP / 2).await;
+        assert!(rig.sockets.is_bound(addr) && releases() == round);
+        if has_lease {
+            tokio::time::sleep(OVERLAP / 2).await;
+        } else {
+            rig.virtual_ips.hold(none());
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        assert!(!rig.sockets.is_bound(addr) && releases() == round + 1);
+    }
+}

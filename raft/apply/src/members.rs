@@ -84,6 +84,8 @@ pub(crate) fn node_up<S: LimitState>(
     if known.as_ref().is_some_and(|known| known.incarnation == up.incarnation) {
         return Ok(Ok(Reply::Done));
     }
+    let last_sip = known.iter().flat_map(|known| &known.sip);
+    let abandoned = last_sip.copied().filter(|it| !up.sip.contains(it)).collect();
     let earlier = known.into_iter().flat_map(|known| known.sip.into_iter().chain(known.former_sip));
     let former_sip = earlier.filter(|it| !up.sip.contains(it)).take(limits::MAX_FORMER_ADDRESSES);
     if let Some(mut cluster) = state.cluster()?
@@ -120,9 +122,7 @@ pub(crate) fn node_up<S: LimitState>(
             owned.push(slot.slot);
         }
     }
-    if !owned.is_empty() {
-        outage::interrupted(state, owned, up.at, actions)?;
-    }
+    outage::interrupted(state, (owned, abandoned), up.at, actions)?;
     assert_slots(state)?;
     Ok(Ok(Reply::Done))
 }
@@ -146,7 +146,7 @@ pub(crate) fn set_draining<S: State>(
 }
 
 /// Sets or clears a node's failure flag, unless the node has restarted since the leader observed it.
-pub(crate) fn set_failed<S: State>(
+pub(crate) fn set_failed<S: LimitState>(
     state: &mut S,
     set: SetFailed,
     actions: &mut Vec<Action>,
@@ -158,6 +158,12 @@ pub(crate) fn set_failed<S: State>(
         node.failed = set.failed;
         state.put_node(&node)?;
         actions.push(Action::NodeChanged(set.node));
+        // A node without slots may still have forwarded the calls at its own addresses.
+        let is_peer = |it: &NodeRecord| it.node != node.node && it.removed.is_none() && !it.failed;
+        let nodes = state.nodes()?;
+        if set.failed && !nodes.iter().any(|it| is_peer(it) && node.shares_addresses_with(it)) {
+            outage::interrupted(state, (Vec::new(), node.sip), set.at, actions)?;
+        }
     }
     Ok(Ok(Reply::Done))
 }

@@ -3,6 +3,8 @@
 //! There are three kinds: a gap between two `InService` commands, the restart of a node whose slots
 //! no other node took over, and a takeover by a node that cannot hold the dead owner's addresses.
 
+use std::net::SocketAddr;
+
 use holdline_limit::LimitState;
 use holdline_model::{
     CallRecord, Millis, NodeId, Outage, Reply, ServiceHistory, SlotId, SlotRecord, limits,
@@ -24,26 +26,30 @@ pub(crate) fn in_service<S: LimitState>(
         && state
             .limits(|table| table.calls_after(None).any(|(_, call)| is_long(call.started_at)))?
     {
-        add(&mut history, Outage { since, until: at, slots: None }, actions);
+        let outage = Outage { since, until: at, slots: None, addresses: Vec::new() };
+        add(&mut history, outage, actions);
     }
     state.put_keyed(&[], &history)?;
     Ok(Ok(Reply::Done))
 }
 
-/// Records an outage of `slots` since the last `InService`, however short it seems. After a restart,
-/// the cluster clock may not have counted the time in which all nodes were down.
+/// Records an outage of `slots` and `addresses` since the last `InService`, however short it seems.
+/// After a restart, the cluster clock may not have counted the time in which all nodes were down.
 pub(crate) fn interrupted<S: LimitState>(
     state: &mut S,
-    slots: Vec<SlotId>,
+    (slots, addresses): (Vec<SlotId>, Vec<SocketAddr>),
     at: Millis,
     actions: &mut Vec<Action>,
 ) -> Result<(), S::Error> {
-    if state.limits(|table| table.calls_after(None).next().is_none())? {
+    if (slots.is_empty() && addresses.is_empty())
+        || state.limits(|table| table.calls_after(None).next().is_none())?
+    {
         return Ok(());
     }
     let mut history = history(state)?;
     let since = history.in_service_at;
-    add(&mut history, Outage { since, until: at.max(since), slots: Some(slots) }, actions);
+    let outage = Outage { since, until: at.max(since), slots: Some(slots), addresses };
+    add(&mut history, outage, actions);
     state.put_keyed(&[], &history)
 }
 
@@ -58,18 +64,16 @@ pub(crate) fn taken_over<S: LimitState>(
 ) -> Result<(), S::Error> {
     let nodes = state.nodes()?;
     let record = |node| nodes.iter().find(|record| record.node == node);
-    let is_left_behind = |node| {
-        let pair = record(node).zip(record(slot.owner));
-        pair.is_some_and(|(home, successor)| !home.shares_addresses_with(successor))
-    };
+    // The calls arrived at the preferred owner's address, but may since have moved to that of `from`.
+    let homes = [slot.preferred_owner, from].into_iter().filter_map(record);
+    let left_behind: Vec<_> = homes
+        .filter(|home| record(slot.owner).is_some_and(|it| !home.shares_addresses_with(it)))
+        .collect();
     let history = history(state)?;
     let is_ongoing = |it: &Outage| it.slots.is_some() && it.since == history.in_service_at;
-    // The calls arrived at the preferred owner's address, but may since have moved to that of `from`.
-    if is_left_behind(slot.preferred_owner)
-        || is_left_behind(from)
-        || history.outages.last().is_some_and(is_ongoing)
-    {
-        interrupted(state, vec![slot.slot], at, actions)?;
+    if !left_behind.is_empty() || history.outages.last().is_some_and(is_ongoing) {
+        let dead = left_behind.iter().filter(|home| home.failed).flat_map(|home| home.sip.clone());
+        interrupted(state, (vec![slot.slot], dead.collect()), at, actions)?;
     }
     Ok(())
 }
@@ -105,10 +109,9 @@ fn add(history: &mut ServiceHistory, outage: Outage, actions: &mut Vec<Action>) 
         let before = last.clone();
         last.until = last.until.max(outage.until);
         if let Some((slots, more)) = last.slots.as_mut().zip(outage.slots) {
-            slots.extend(more);
-            slots.sort_unstable();
-            slots.dedup();
+            merge(slots, more);
         }
+        merge(&mut last.addresses, outage.addresses);
         if *last != before {
             actions.push(Action::OutageRecorded);
         }
@@ -119,4 +122,10 @@ fn add(history: &mut ServiceHistory, outage: Outage, actions: &mut Vec<Action>) 
     }
     history.outages.push(outage);
     actions.push(Action::OutageRecorded);
+}
+
+fn merge<T: Ord>(known: &mut Vec<T>, more: Vec<T>) {
+    known.extend(more);
+    known.sort_unstable();
+    known.dedup();
 }

@@ -99,6 +99,11 @@ impl RaftObserver {
         self.metrics.borrow_watched().last_log_index
     }
 
+    /// Returns whether a change of the voters is in its joint phase.
+    pub(crate) fn is_joint(&self) -> bool {
+        self.metrics.borrow_watched().membership_config.membership().get_joint_config().len() > 1
+    }
+
     /// Waits for a change of leadership or membership. Returns `false` when openraft has stopped.
     pub(crate) async fn changed(&mut self) -> bool {
         self.server.changed().await.is_ok()

@@ -253,7 +253,11 @@ fn leader_affinity(
 
 fn failure_detector(tuning: &RaftTuning, max_lease: MaxLease) -> FailureDetector {
     let RaftTuning { lease, lease_margin: margin, lease_request_timeout, .. } = *tuning;
-    FailureDetector::new(LeaseTimes { lease, margin, lease_request_timeout }, max_lease)
+    FailureDetector::new(
+        LeaseTimes { lease, margin, lease_request_timeout },
+        max_lease,
+        clock::now(),
+    )
 }
 
 /// Starts the tasks that measure round trips, count and fetch CDRs, detect impairments, make an

@@ -286,7 +286,7 @@ impl RaftTuning {
     /// must outlast a round trip covers several.
     #[must_use]
     pub fn scaled_to(&self, round_trip: Duration) -> Self {
-        let heartbeat = self.heartbeat.max(round_trip * 2);
+        let heartbeat = self.heartbeat.max(round_trip + round_trip.min(MAX_JITTER));
         let factor = heartbeat.as_secs_f64() / self.heartbeat.as_secs_f64().max(f64::MIN_POSITIVE);
         let scale = |time: Duration| Duration::from_millis(millis::whole(time.mul_f64(factor)));
         Self {
@@ -307,7 +307,7 @@ impl RaftTuning {
     /// [`RaftTuning::scaled_to`].
     #[must_use]
     pub fn longest_round_trip(&self) -> Duration {
-        self.heartbeat / 2
+        self.heartbeat - (self.heartbeat / 2).min(MAX_JITTER)
     }
 
     /// Checks that the values are consistent.
@@ -401,6 +401,10 @@ impl RaftTuning {
     }
 }
 
+/// A heartbeat times out after twice the round-trip time, but at most this much after it. Jitter does
+/// not grow with distance, and every timeout adds to the time in which a lost site's calls are not served.
+const MAX_JITTER: Duration = Duration::from_millis(80);
+
 /// Entries are purged in batches of this size, because each purge is a separate write.
 const PURGE_BATCH: u64 = 1_024;
 
@@ -426,7 +430,7 @@ mod tests {
         for round_trip in [MS, MS * 20, MS * 80, MS * 300] {
             let tuning = RaftTuning::default().scaled_to(round_trip);
             assert_eq!(tuning.validate(), Ok(()), "{round_trip:?}");
-            assert!(tuning.election_min >= round_trip * 3, "{round_trip:?}");
+            assert!(tuning.election_min > round_trip * 2, "{round_trip:?}");
             assert!(tuning.longest_round_trip() >= round_trip, "{round_trip:?}");
             let again = tuning.scaled_to(tuning.longest_round_trip());
             assert_eq!((again.lease, again.heartbeat), (tuning.lease, tuning.heartbeat));
@@ -440,7 +444,7 @@ mod tests {
         let least =
             |tuning: &RaftTuning| tuning.config("test", GroupId(1)).unwrap().heartbeat_min_interval;
         assert_eq!(least(&RaftTuning::default()), Some(30));
-        assert_eq!(least(&RaftTuning::default().scaled_to(MS * 100)), Some(120));
+        assert_eq!(least(&RaftTuning::default().scaled_to(MS * 120)), Some(120));
         let near = RaftTuning { heartbeat: MS * 80, ..RaftTuning::default() };
         assert_eq!(least(&near), Some(3));
         let nearer = RaftTuning { heartbeat: MS * 99, ..RaftTuning::default() };

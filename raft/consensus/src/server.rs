@@ -133,6 +133,9 @@ impl RaftService {
         // clock shows.
         let acked = acked.filter(|acked| *acked >= self.peers.time().awake_since());
         let now = clock::now();
+        if !request.unsupported.is_empty() && !self.observer.is_joint() {
+            self.failure_detector.on_unsupported((request.term, from), &request.unsupported, now);
+        }
         // Record the request before granting it, so that no lease outlasts what the failure
         // detector assumes.
         if !self.failure_detector.on_lease_request(from, request.applied, request.report, now) {
@@ -204,8 +207,10 @@ impl Raft for RaftService {
         let (peers, participation, identity) =
             (self.peers.clone(), self.participation.clone(), certified(&request));
         let leases = peers.max_lease().record_header(request.metadata())?;
+        let failure_detector = self.failure_detector.clone();
         let open = move |append: Append| {
-            let append = open(&peers, &participation, identity, append)?;
+            let (leader, append) = (append.from, open(&peers, &participation, identity, append)?);
+            failure_detector.on_leader_message(leader, clock::now());
             leases.record().map(|()| append)
         };
         Ok(Response::new(append_stream::serve(&self.raft, open, request.into_inner())))
@@ -236,10 +241,12 @@ impl Raft for RaftService {
         let identity = certified(&request);
         let leases = self.peers.max_lease().record_header(request.metadata())?;
         let mut frames = request.into_inner();
-        let head = self.open(identity, snapshot_stream::head(&mut frames).await?)?;
+        let head = snapshot_stream::head(&mut frames).await?;
+        let (leader, head) = (head.from, self.open(identity, head)?);
         let file = snapshot_stream::file(&mut frames, &self.snapshots, &head).await?;
         let snapshot = Snapshot { meta: head.meta, snapshot: SnapshotData { file: Some(file) } };
         leases.record()?;
+        self.failure_detector.on_leader_message(leader, clock::now());
         let response: raft::SnapshotResponse<TypeConfig> =
             self.raft.install_full_snapshot(head.vote, snapshot).await.map_err(stopped)?;
         Ok(Response::new(response))
@@ -291,7 +298,9 @@ impl Raft for RaftService {
         &self,
         request: Request<wire::PathProbe>,
     ) -> Result<Response<wire::PeerReport>, Status> {
-        self.take(request).map(|_padding| Response::new(self.handle.peer_report(clock::now())))
+        let (member, _padding) = (request.get_ref().from, self.take(request)?);
+        self.failure_detector.on_path_probe(member, clock::now());
+        Ok(Response::new(self.handle.peer_report(clock::now())))
     }
 
     async fn members(

@@ -103,7 +103,8 @@ impl LeaseGaps {
         self.last_end = until;
         if self.total_ms >= MAX_LEASE_GAPS_MS {
             self.total_ms = 0;
-            self.outage = Some(Outage { since: until, until, slots: Some(slots.collect()) });
+            let (slots, addresses) = (Some(slots.collect()), Vec::new());
+            self.outage = Some(Outage { since: until, until, slots, addresses });
         }
     }
 }

@@ -19,8 +19,10 @@
 //! 4. It is not the preferred owner, which may be flapping.
 //! 5. It already owns other slots of this preferred owner.
 //! 6. It is in the preferred owner's PoP, close to its peers.
-//! 7. It owns the fewest slots.
-//! 8. It has the lowest ID.
+//! 7. It is the leader, if the owner has failed and the addresses cannot follow. Moving a call takes
+//!    several commits, and each takes the leader one round trip instead of two.
+//! 8. It owns the fewest slots.
+//! 9. It has the lowest ID.
 //!
 //! Invariants:
 //! - Nothing moves unless a majority of the voters is alive.
@@ -204,13 +206,15 @@ impl<'a> Planner<'a> {
         let rank = |state: &&&NodeState| {
             let holds_part =
                 self.owned.get(&(preferred_owner, state.node)).is_some_and(|count| *count > 0);
+            let must_move_calls = !self.is_in_scope(preferred_owner, state);
             (
                 state.draining,
                 !state.caught_up,
-                !self.is_in_scope(preferred_owner, state),
+                must_move_calls,
                 state.node == preferred_owner,
                 Reverse(holds_part),
                 Reverse(pop == Some(&state.pop)),
+                Reverse(state.is_leader && must_move_calls && cause == MoveCause::Failure),
                 self.load(state.node),
                 state.node,
             )

@@ -20,7 +20,19 @@ pub enum VirtualIpConfig {
         prefix: Option<u8>,
     },
     /// An external command moves the address, for example through BGP or a cloud API.
-    Command { program: String, args: Vec<String>, timeout: Duration },
+    Command { program: String, args: Vec<String>, timeout: Duration, overlap: Duration },
+}
+
+impl VirtualIpConfig {
+    /// Returns how long both nodes have an address in a planned move. Only a command needs that: the
+    /// other mechanisms move an address at once, and cannot have it on two hosts.
+    #[must_use]
+    pub const fn overlap(&self) -> Duration {
+        match self {
+            Self::Command { overlap, .. } => *overlap,
+            Self::Bind | Self::Netlink { .. } => Duration::ZERO,
+        }
+    }
 }
 
 pub(super) fn ty() -> impl Type<Output = VirtualIpConfig> {
@@ -58,8 +70,17 @@ fn read_command(table: &Table<'_>) -> Option<VirtualIpConfig> {
         args: ty::list(ty::string()), or_default();
         /// The timeout for one run. A takeover waits for the command, so keep it short.
         timeout_ms: ty::timeout(), or(Duration::from_secs(5));
+        /// In a failback or drain, how long the previous holder keeps the address and forwards its UDP
+        /// traffic before it runs `release`. It should cover the successor's `acquire` and the
+        /// convergence of the network. A shutdown takes this much longer.
+        overlap_ms: ty::timeout(), or(Duration::from_secs(2));
     }
-    Some(VirtualIpConfig::Command { program: program?, args, timeout: timeout_ms })
+    Some(VirtualIpConfig::Command {
+        program: program?,
+        args,
+        timeout: timeout_ms,
+        overlap: overlap_ms,
+    })
 }
 
 fn parse_interface(name: &str) -> Result<String, InvalidValue> {

@@ -216,6 +216,7 @@ impl LeaderLoop {
                 caught_up: node == self.me || lag.is_some_and(|entries| entries <= CAUGHT_UP),
                 up_for_ms: up.follow(node, verdict, record, now),
                 draining: record.is_some_and(|record| record.draining) || is_full(node),
+                is_leader: node == self.me,
                 voter: status.voters.contains(&node),
                 may_own: may_own(&status, node),
             });
@@ -240,8 +241,8 @@ impl LeaderLoop {
                 }
             };
             if is_due {
-                let set =
-                    SetFailed { node, incarnation: record.incarnation, failed: !record.failed };
+                let (at, incarnation) = (self.clock.now(), record.incarnation);
+                let set = SetFailed { at, node, incarnation, failed: !record.failed };
                 self.propose(Command::SetFailed(set), "record whether a node has failed").await;
             }
         }

@@ -30,7 +30,7 @@ mod netlink;
 mod options;
 mod reconcile;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -39,6 +39,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -104,6 +105,8 @@ pub struct VirtualIps {
 #[derive(Debug, Default)]
 struct DesiredAddresses {
     addresses: Mutex<BTreeSet<SocketAddr>>,
+    /// The addresses that are being handed over, and when each is released. Locked after `addresses`.
+    leaving: Mutex<BTreeMap<SocketAddr, Instant>>,
     changed: Notify,
 }
 
@@ -140,23 +143,46 @@ impl VirtualIps {
     /// this returns. All other work happens in the background and is retried with exponential
     /// backoff.
     pub fn hold(&self, addresses: BTreeSet<SocketAddr>) {
+        self.hand_over(addresses, Duration::ZERO);
+        self.end_handovers();
+    }
+
+    /// Like [`VirtualIps::hold`], but makes before it breaks: an address that is removed from the set
+    /// stays on this host for `overlap`, with only its UDP socket. Its connections close at once, while
+    /// the network still delivers their FINs, because only the new holder can send on that address's
+    /// connections.
+    pub fn hand_over(&self, addresses: BTreeSet<SocketAddr>, overlap: Duration) {
         self.ports.close_suspended(&addresses);
         let mut wanted = self.desired.addresses.lock();
         if *wanted == addresses {
             return;
         }
+        let mut leaving = self.desired.leaving.lock();
+        leaving.retain(|addr, _| !addresses.contains(addr));
         for gone in wanted.difference(&addresses) {
-            self.ports.unbind(*gone);
+            if overlap.is_zero() {
+                self.ports.unbind(*gone);
+            } else {
+                self.ports.close_connections(*gone);
+                leaving.insert(*gone, Instant::now() + overlap);
+            }
         }
         *wanted = addresses;
-        drop(wanted);
         self.desired.changed.notify_one();
+    }
+
+    fn end_handovers(&self) {
+        for addr in std::mem::take(&mut *self.desired.leaving.lock()).into_keys() {
+            self.ports.unbind(addr);
+            self.desired.changed.notify_one();
+        }
     }
 
     /// Releases all addresses, like [`VirtualIps::hold`] with an empty set, but keeps connections
     /// open. The next call to `hold` resumes the connections whose address it includes and closes
     /// the others.
     pub fn suspend(&self) {
+        self.end_handovers();
         let mut wanted = self.desired.addresses.lock();
         for addr in std::mem::take(&mut *wanted) {
             self.ports.suspend(addr);

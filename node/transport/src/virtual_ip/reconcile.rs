@@ -109,7 +109,7 @@ impl Reconciler {
     /// Performs all work that is due.
     fn step(&mut self) {
         let now = Instant::now();
-        let wanted = self.wanted();
+        let (wanted, leaving) = self.desired_at(now);
         for addr in wanted.iter().map(SocketAddr::ip) {
             self.addresses
                 .entry(addr)
@@ -118,7 +118,9 @@ impl Reconciler {
         let addrs: Vec<IpAddr> = self.addresses.keys().copied().collect();
         for addr in addrs {
             let is_wanted = wanted.iter().any(|socket| socket.ip() == addr);
-            self.step_address(addr, is_wanted, now);
+            if is_wanted || !leaving.contains(&addr) {
+                self.step_address(addr, is_wanted, now);
+            }
         }
         self.addresses.retain(|addr, address| {
             address.moving
@@ -304,7 +306,7 @@ impl Reconciler {
         }
     }
 
-    /// Returns the time of the next retry, announcement or renewal.
+    /// Returns the time of the next retry, announcement, renewal or end of a handover.
     fn next_wake(&self) -> Option<Instant> {
         let now = Instant::now();
         let idle = self.addresses.values().filter(|address| !address.moving);
@@ -312,12 +314,14 @@ impl Reconciler {
             idle.clone().filter_map(|address| (address.next_try > now).then_some(address.next_try));
         let announcement = idle.filter_map(|address| address.announcements.last().copied());
         let renewal = idle_renewals(self.addresses.values());
-        retry.chain(announcement).chain(renewal).min()
+        let handover = self.desired.leaving.lock().values().min().copied();
+        retry.chain(announcement).chain(renewal).chain(handover).min()
     }
 
     async fn release_all(&mut self) {
         let wanted = std::mem::take(&mut *self.desired.addresses.lock());
-        for socket in &wanted {
+        let leaving = std::mem::take(&mut *self.desired.leaving.lock());
+        for socket in wanted.iter().chain(leaving.keys()) {
             self.ports.unbind(*socket);
         }
         self.publish.send_replace(BTreeSet::new());
@@ -345,8 +349,14 @@ impl Reconciler {
         }
     }
 
-    fn wanted(&self) -> BTreeSet<SocketAddr> {
-        self.desired.addresses.lock().clone()
+    /// Ends the handovers that are due, and returns the wanted and the leaving addresses.
+    fn desired_at(&self, now: Instant) -> (BTreeSet<SocketAddr>, BTreeSet<IpAddr>) {
+        let wanted = self.desired.addresses.lock();
+        let mut leaving = self.desired.leaving.lock();
+        for (addr, _) in leaving.extract_if(.., |_, until| *until <= now) {
+            self.ports.unbind(addr);
+        }
+        (wanted.clone(), leaving.keys().map(SocketAddr::ip).collect())
     }
 
     fn publish_held(&self, wanted: &BTreeSet<SocketAddr>) {

@@ -38,7 +38,7 @@ fn a_gap_in_service_is_an_outage_unless_the_cluster_was_idle() {
     cluster.run(&Command::InService(Millis(10_001)));
     assert_eq!(
         cluster.outages(),
-        [Outage { since: Millis(7_000), until: Millis(10_001), slots: None }]
+        [Outage { since: Millis(7_000), until: Millis(10_001), slots: None, addresses: vec![] }]
     );
 }
 
@@ -83,8 +83,9 @@ fn a_takeover_outside_the_scope_of_the_address_is_an_outage_since_the_last_known
         cluster.state.nodes.get_mut(&NodeId(1)).unwrap().address_scope = scope;
         cluster.state.nodes.get_mut(&NodeId(2)).unwrap().pop = pop.into();
         cluster.move_call(2, TransferReason::Failure, 5_000);
-        let outage =
-            Outage { since: Millis(4_000), until: Millis(5_000), slots: Some(vec![CALL.slot]) };
+        let (slots, addresses) =
+            (Some(vec![CALL.slot]), cluster.state.nodes[&NodeId(1)].sip.clone());
+        let outage = Outage { since: Millis(4_000), until: Millis(5_000), slots, addresses };
         assert_eq!(cluster.outages(), vec![outage.clone(); count], "{scope:?} {pop}");
         cluster.move_call(1, TransferReason::Failback, 65_000);
         assert_eq!(cluster.outages(), vec![outage; count], "the return adds nothing");
@@ -103,11 +104,29 @@ fn a_drain_is_no_outage_but_the_loss_of_the_node_that_the_calls_moved_to_is() {
 }
 
 #[test]
+fn the_loss_of_an_address_is_an_outage_for_its_calls_in_the_slots_of_other_nodes() {
+    for has_leg_there in [true, false] {
+        let mut cluster = Cluster::with_call();
+        let call = cluster.state.calls[&CALL].clone();
+        let dead = cluster.state.nodes.get_mut(&NodeId(2)).unwrap();
+        let used = call.legs.iter().find_map(|leg| Some(leg.dialog.as_ref()?.flow.local)).unwrap();
+        dead.sip = vec![if has_leg_there { used } else { "127.0.0.99:5060".parse().unwrap() }];
+        dead.address_scope = AddressScope::Node;
+        let (node, incarnation) = (dead.node, dead.incarnation);
+        let set = SetFailed { at: Millis(5_000), node, incarnation, failed: true };
+        cluster.run(&Command::SetFailed(set));
+        let outages = cluster.outages();
+        assert_eq!((outages.len(), outages[0].affects(&call)), (1, has_leg_there));
+    }
+}
+
+#[test]
 fn a_node_counts_as_failed_from_its_takeover_until_it_is_back() {
     let mut cluster = Cluster::with_call();
     let is_failed = |cluster: &Cluster| cluster.state.nodes[&NodeId(1)].failed;
     let incarnation = cluster.state.nodes[&NodeId(1)].incarnation;
-    let set = |failed| Command::SetFailed(SetFailed { node: NodeId(1), incarnation, failed });
+    let (at, node) = (Millis(6_000), NodeId(1));
+    let set = |failed| Command::SetFailed(SetFailed { at, node, incarnation, failed });
     cluster.move_call(2, TransferReason::Failure, 5_000);
     assert!(is_failed(&cluster));
     cluster.run(&set(false));

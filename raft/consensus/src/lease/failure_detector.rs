@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use holdline_model::NodeId;
 use parking_lot::Mutex;
 
 use crate::committed::CommitMarks;
 use crate::lease::exclusion::{Exclusion, Roles, Topology};
+use crate::lease::support::Support;
 use crate::lease::{Contact, LeaseTimes, Liveness, LivenessProbe, ProbeOutcome, verdict};
 use crate::max_lease::MaxLease;
 use crate::wire::{Impairment, SelfReport};
@@ -21,6 +22,8 @@ pub(crate) struct FailureDetector {
     rules: LeaseTimes,
     max_lease: MaxLease,
     state: Arc<Mutex<DetectorState>>,
+    /// Locked after `state`, if both are needed.
+    support: Arc<Mutex<Support>>,
 }
 
 #[derive(Debug, Default)]
@@ -28,8 +31,12 @@ struct DetectorState {
     /// The term in which this node leads, and since when, or `None` if it is not the leader. The
     /// time is shifted later by as much as an earlier leader's leases may exceed ours.
     leading: Option<(u64, Instant)>,
+    /// When this node last stopped leading a term.
+    led_until: Option<Instant>,
     /// One entry for each other member.
     nodes: BTreeMap<NodeId, Contact>,
+    /// When each voter last supported each silent member, as reported in this term.
+    supported_at: BTreeMap<NodeId, BTreeMap<NodeId, Instant>>,
     /// The voters, possibly including this node.
     voters: BTreeSet<NodeId>,
     /// The last time at which a quorum of voters may have regarded this leader as absent. Nodes
@@ -79,8 +86,62 @@ pub struct NodeContact {
 }
 
 impl FailureDetector {
-    pub(crate) fn new(rules: LeaseTimes, max_lease: MaxLease) -> Self {
-        Self { rules, max_lease, state: Arc::default() }
+    pub(crate) fn new(rules: LeaseTimes, max_lease: MaxLease, now: Instant) -> Self {
+        // An earlier run of this node may have led until now.
+        let state = DetectorState { led_until: Some(now), ..DetectorState::default() };
+        let support = Arc::new(Mutex::new(Support::new(now)));
+        Self { rules, max_lease, state: Arc::new(Mutex::new(state)), support }
+    }
+
+    /// Records a message from a leader. Must be called before the message is acknowledged.
+    pub(crate) fn on_leader_message(&self, leader: NodeId, now: Instant) {
+        self.support.lock().acknowledged(leader, now);
+    }
+
+    /// Records a path probe. Must be called before the response is sent.
+    pub(crate) fn on_path_probe(&self, member: NodeId, now: Instant) {
+        self.support.lock().probed_by(member, now);
+    }
+
+    /// Returns the members that this node has not supported for half a lease, other than through
+    /// `leader`, and for how long. The result is empty while all members are running.
+    pub(crate) fn unsupported(
+        &self,
+        members: impl Iterator<Item = NodeId>,
+        leader: NodeId,
+        now: Instant,
+    ) -> BTreeMap<NodeId, Duration> {
+        let support = self.support.lock();
+        let all = members.map(|member| (member, support.withheld_for(member, leader, now)));
+        all.filter(|(_, time)| *time >= self.rules.suspect_after()).collect()
+    }
+
+    /// Records the result of [`Self::unsupported`] on `voter`, which may be the leader itself.
+    pub(crate) fn on_unsupported(
+        &self,
+        (term, voter): (u64, NodeId),
+        members: &BTreeMap<NodeId, Duration>,
+        now: Instant,
+    ) {
+        let state = &mut *self.state.lock();
+        if state.leading.is_none_or(|(led, _)| led != term) {
+            return;
+        }
+        for (member, time) in members.iter().filter(|_| state.voters.contains(&voter)) {
+            let Some((contact, at)) = state.nodes.get_mut(member).zip(now.checked_sub(*time))
+            else {
+                continue;
+            };
+            let reports = state.supported_at.entry(*member).or_default();
+            reports.insert(voter, at);
+            reports.retain(|voter, _| state.voters.contains(voter));
+            let mut times: Vec<Instant> = reports.values().copied().collect();
+            times.sort_unstable();
+            let of_majority = times.get(state.voters.len() / 2);
+            contact.unsupported_since = of_majority.map(|at| {
+                state.led_until.map_or(*at, |led| led.max(*at)) + self.max_lease.excess(now)
+            });
+        }
     }
 
     pub(crate) fn rules(&self) -> &LeaseTimes {
@@ -100,6 +161,8 @@ impl FailureDetector {
         let same = state.leading.is_some_and(|(led, _)| led == term);
         let known = if same { std::mem::take(&mut state.nodes) } else { BTreeMap::new() };
         if !same {
+            state.led_until = state.leading.map(|_| now).or(state.led_until);
+            state.supported_at = BTreeMap::new();
             state.leading = Some((term, now + self.max_lease.excess(now)));
             state.floor = last_log;
             state.committed = CommitMarks::default();
@@ -115,9 +178,9 @@ impl FailureDetector {
     }
 
     /// Records that this node is not the leader.
-    pub(crate) fn follow(&self) {
+    pub(crate) fn follow(&self, now: Instant) {
         let mut state = self.state.lock();
-        state.leading = None;
+        state.led_until = state.leading.take().map(|_| now).or(state.led_until);
         state.nodes = BTreeMap::new();
     }
 

@@ -44,6 +44,11 @@ pub(crate) async fn watch_nodes(
                 failure_detector.committed(observer.committed(), now);
                 let (me, report) = (peers.node(), self_report(&lease, &peers));
                 failure_detector.review(me, report, now, || roles(me, &observer));
+                if !observer.is_joint() {
+                    let seen = leadership.borrow();
+                    let own = failure_detector.unsupported(seen.members.keys().copied(), me, now);
+                    failure_detector.on_unsupported((seen.term, me), &own, now);
+                }
                 for node in failure_detector.nodes_to_probe(now) {
                     let address = leadership.borrow().members.get(&node).cloned();
                     let Some(address) = address else { continue };
@@ -78,7 +83,7 @@ fn record(
         failure_detector.set_voters(&leadership.voters);
         peers.followers().lead(me, &leadership.voters);
     } else {
-        failure_detector.follow();
+        failure_detector.follow(clock::now());
         peers.followers().follow();
     }
     leadership.is_me

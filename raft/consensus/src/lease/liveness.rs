@@ -44,6 +44,9 @@ pub struct Contact {
     pub probe: Option<LivenessProbe>,
     /// Since when every request has been denied because the node is impaired.
     pub behind: Option<Instant>,
+    /// Since when a majority of the voters has done nothing that could extend a lease which the node
+    /// has from an earlier term.
+    pub unsupported_since: Option<Instant>,
 }
 
 /// A liveness probe.
@@ -89,7 +92,8 @@ impl LeaseTimes {
 /// Classifies a node at `now`, for a leader that has led since `leader_since`.
 ///
 /// Invariant: the result is `Dead` or `Stuck` no earlier than `lease + margin` after both the last
-/// request that may have been granted and `leader_since`.
+/// request that may have been granted and `leader_since`. [`Contact::unsupported_since`] stands in for
+/// `leader_since` until the node's first request.
 ///
 /// A leader that was itself paused finds every node silent. A node is therefore declared dead only
 /// after a probe that was sent after half a lease of silence has completed.
@@ -100,6 +104,10 @@ pub fn verdict(
     contact: &Contact,
     now: Instant,
 ) -> Liveness {
+    let unsupported_since = contact.unsupported_since.filter(|_| contact.last_request.is_none());
+    if unsupported_since.is_some_and(|at| now >= at + rules.dead_after()) {
+        return Liveness::Dead;
+    }
     if let Some(behind) = contact.behind.filter(|_| requested_recently(rules, contact, now)) {
         let denied_for = now.saturating_duration_since(behind.max(leader_since));
         let stuck = denied_for >= rules.dead_after();

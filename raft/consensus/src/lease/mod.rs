@@ -37,6 +37,20 @@
 //! then kept for an unshortened `lease` from the last granted request. A node that is cut off gets
 //! neither confirmation, and releases its addresses within `lease` of that request.
 //!
+//! # A member that fell silent before the election
+//!
+//! Waiting from `e` would add a whole lease to every election, although the failed leader has long
+//! been silent. Each voter therefore reports to the new leader when it last *supported* a member:
+//! when it acknowledged any other leader, or responded to that member's probe (`support`). Let `t` be
+//! a time after which a majority has given no support, and the new leader has not led an earlier term.
+//! - That majority shares a node with every acknowledging quorum, so `q <= t`, and every earlier
+//!   grant expires before `t + lease`. The reporters know the new term, and acknowledge no earlier one.
+//! - It also shares a node with every quorum that confirms a hold, so `s <= t`. A reporter has a
+//!   leader, and confirms no further hold.
+//!
+//! A member that has sent this leader no request is therefore dead at `t + lease + margin`. The rule
+//! is not used during a joint membership change, in which a majority of all voters proves nothing.
+//!
 //! # Other conditions
 //!
 //! A node with an [`Impairment`] gets no lease, and becomes [`Liveness::Stuck`] when its last one
@@ -51,6 +65,7 @@ mod failure_detector;
 mod leader;
 mod liveness;
 mod renewal;
+mod support;
 
 pub use cell::Lease;
 pub(crate) use failure_detector::FailureDetector;

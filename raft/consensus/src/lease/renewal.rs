@@ -63,7 +63,10 @@ pub(crate) async fn renew(
         } else if let Some((node, address)) = leader.leader.filter(|(id, _)| *id != peers.node()) {
             let applied = observer.applied();
             let stream = streams.entry(address.clone()).or_insert_with(LeaseStream::new);
+            let others = leader.members.keys().copied().filter(|it| *it != peers.node());
             let request = LeaseRenewal {
+                term: leader.term,
+                unsupported: failure_detector.unsupported(others, node, clock::now()),
                 applied,
                 report: self_report(&lease, &peers),
                 proposed: proposed.take(),

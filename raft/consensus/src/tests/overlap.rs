@@ -101,8 +101,8 @@ fn worst(rules: &LeaseTimes, last_request: Option<Instant>, since: Instant) -> C
         last_request.map_or(since, |last_request| last_request.max(since)) + rules.suspect_after();
     Contact {
         last_request,
-        behind: None,
         probe: Some(LivenessProbe { sent, outcome: ProbeOutcome::Failed }),
+        ..Contact::default()
     }
 }
 
@@ -171,7 +171,7 @@ proptest! {
         let at = |ms: u64| base + Duration::from_millis(ms);
         let directory = tempfile::tempdir().unwrap();
         let kept = NumberFile::new(directory.path(), "LEASE");
-        let failure_detector = FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap());
+        let failure_detector = FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap(), base);
         failure_detector.lead(3, at(0), Some(10), [NODE].into_iter());
         prop_assert!(!failure_detector.on_lease_request(NODE, Some(9), SelfReport::default(), at(1)), "it has not applied the entries of earlier terms");
         prop_assert!(failure_detector.on_lease_request(NODE, Some(10), SelfReport::default(), at(2)));
@@ -195,7 +195,7 @@ fn verdicts_follow_silence_and_probes() {
     let at = |ms: u64| base + Duration::from_millis(ms);
     let probe = |sent, outcome| Some(LivenessProbe { sent: at(sent), outcome });
     let classify = |probe, now| {
-        let contact = Contact { last_request: Some(at(100)), behind: None, probe };
+        let contact = Contact { last_request: Some(at(100)), probe, ..Contact::default() };
         verdict(&rules(), at(0), &contact, at(now))
     };
     assert_eq!(classify(None, 249), Liveness::Alive);
@@ -220,7 +220,7 @@ fn a_leader_that_a_quorum_could_not_reach_waits_a_whole_lease_again() {
     let directory = tempfile::tempdir().unwrap();
     let kept = NumberFile::new(directory.path(), "LEASE");
     let detector =
-        FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap());
+        FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap(), base);
     let (me, other) = (NodeId(NODE.0 + 1), NodeId(NODE.0 + 2));
     detector.lead(3, at(0), None, [NODE, other].into_iter());
     detector.set_voters(&[me, NODE, other].into());
@@ -240,7 +240,7 @@ fn a_node_whose_probes_time_out_is_dead_while_the_next_one_is_in_flight() {
     let directory = tempfile::tempdir().unwrap();
     let kept = NumberFile::new(directory.path(), "LEASE");
     let detector =
-        FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap());
+        FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap(), base);
     let classify = |ms| detector.contacts(at(ms)).nodes[&NODE].verdict;
     detector.lead(3, at(0), None, [NODE].into_iter());
     detector.nodes_to_probe(at(150));
@@ -261,4 +261,48 @@ fn a_new_leader_waits_a_whole_lease() {
     let contact = worst(&rules(), None, at(1_000));
     assert_eq!(verdict(&rules(), at(1_000), &contact, at(1_349)), Liveness::Suspect);
     assert_eq!(verdict(&rules(), at(1_000), &contact, at(1_350)), Liveness::Dead);
+}
+
+/// `NODE` led until 1,000. The third voter received its heartbeats a little longer than the new leader.
+#[test]
+fn a_member_that_was_silent_before_the_election_is_dead_a_lease_after_its_last_support() {
+    let base = clock::now();
+    let at = |ms: u64| base + Duration::from_millis(ms);
+    let directory = tempfile::tempdir().unwrap();
+    let detector = |name| {
+        let kept = NumberFile::new(directory.path(), name);
+        FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap(), base)
+    };
+    let (me, other) = (NodeId(NODE.0 + 1), NodeId(NODE.0 + 2));
+    let (leader, voter) = (detector("LEADER"), detector("VOTER"));
+    let elect = |term, ms| {
+        leader.lead(term, at(ms), None, [NODE, other].into_iter());
+        leader.set_voters(&[me, NODE, other].into());
+    };
+    let report = |from: &FailureDetector, sender, ms| {
+        leader.on_unsupported(sender, &from.unsupported([NODE].into_iter(), me, at(ms)), at(ms));
+    };
+    let is_dead = |ms| leader.contacts(at(ms)).nodes[&NODE].verdict == Liveness::Dead;
+    leader.on_leader_message(NODE, at(950));
+    voter.on_leader_message(NODE, at(1_000));
+    elect(3, 1_300);
+    voter.on_leader_message(me, at(1_301));
+    report(&leader, (3, me), 1_302);
+    report(&voter, (2, other), 1_302);
+    assert!(!is_dead(1_600), "only a minority has reported in this term");
+    report(&voter, (3, other), 1_303);
+    assert_eq!((is_dead(1_349), is_dead(1_350)), (false, true));
+
+    // A response to its probe may have let it hold its addresses.
+    voter.on_path_probe(NODE, at(1_100));
+    report(&voter, (3, other), 1_304);
+    assert_eq!((is_dead(1_449), is_dead(1_450)), (false, true));
+
+    // The voters do not count the new leader's own earlier term.
+    elect(4, 1_500);
+    report(&leader, (4, me), 1_501);
+    report(&voter, (4, other), 1_501);
+    assert_eq!((is_dead(1_849), is_dead(1_850)), (false, true));
+    leader.on_lease_request(NODE, None, SelfReport::default(), at(1_840));
+    assert!(!is_dead(1_850));
 }

@@ -123,6 +123,10 @@ pub(crate) enum ProposeResponse {
 /// A request to renew the sender's lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LeaseRenewal {
+    /// The term in which the sender follows the recipient.
+    pub(crate) term: u64,
+    /// The members that the sender has not supported recently, and for how long (`lease::support`).
+    pub(crate) unsupported: BTreeMap<NodeId, Duration>,
     /// The sender's applied index, or `None` if it has applied nothing.
     pub(crate) applied: Option<u64>,
     pub(crate) report: SelfReport,

@@ -156,6 +156,8 @@ pub struct SetDraining {
 /// transfer that takes them away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetFailed {
+    /// The time of the proposal, on the cluster clock.
+    pub at: Millis,
     /// The node that has failed or is back.
     pub node: NodeId,
     /// The run that the leader observed. The command has no effect on a later one.

@@ -1,8 +1,10 @@
 //! Outages: periods in which the switch may have missed a BYE.
 
+use std::net::SocketAddr;
+
 use serde::{Deserialize, Serialize};
 
-use crate::{CallRecord, Keyed, Keyspace, Millis, SlotId};
+use crate::{CallRecord, Keyed, Keyspace, LegRecord, Millis, Relocation, SlotId};
 
 /// When the cluster was last known to serve its calls, and its recent outages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +28,8 @@ pub struct Outage {
     pub until: Millis,
     /// The slots whose owner or address was out of service, or `None` if the whole cluster was out.
     pub slots: Option<Vec<SlotId>>,
+    /// The addresses that no node took over. Calls of any slot can have legs there.
+    pub addresses: Vec<SocketAddr>,
 }
 
 impl Outage {
@@ -36,7 +40,13 @@ impl Outage {
         let Some(answer) = record.answer.as_ref().filter(|_| record.end.is_none()) else {
             return false;
         };
-        let is_covered = self.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot));
+        // A leg gets its new address before the peer has accepted it.
+        let is_cut = |leg: &LegRecord| {
+            leg.dialog.as_ref().is_some_and(|it| self.addresses.contains(&it.flow.local))
+                || (leg.relocation >= Relocation::Pending && !self.addresses.is_empty())
+        };
+        let is_covered = self.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot))
+            || record.legs.iter().any(is_cut);
         is_covered && answer.verified_at < self.until
     }
 }

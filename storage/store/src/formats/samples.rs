@@ -540,7 +540,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend([
         ("transfer_slots", Command::TransferSlots(TransferSlots { moves, reason, at })),
         ("node_up", Command::NodeUp(Box::new(node_up(at)))),
-        ("set_failed", Command::SetFailed(SetFailed { node, incarnation, failed: true })),
+        ("set_failed", Command::SetFailed(SetFailed { at, node, incarnation, failed: true })),
         ("set_draining", Command::SetDraining(SetDraining { node, draining: true, at })),
         ("form_cluster", Command::FormCluster(form)),
         ("sweep", Command::Sweep(Sweep { up_to: at })),

@@ -34,6 +34,7 @@ fn up(node: u64) -> NodeState {
         caught_up: true,
         up_for_ms: 60_000,
         draining: false,
+        is_leader: false,
         voter: true,
         may_own: true,
     }
@@ -97,6 +98,16 @@ fn a_survivor_in_the_same_pop_is_preferred_to_one_with_fewer_slots() {
     let elsewhere = NodeState { pop: Name::from("b"), ..up(3) };
     let got = moves(&slots, &[up(1), dead(2), elsewhere]);
     assert_eq!(got, [(TransferReason::Failure, vec![(2, 1)])]);
+}
+
+#[test]
+fn the_leader_succeeds_a_failed_node_only_if_the_calls_must_move() {
+    let slots = [slot(0, 1, 1), slot(1, 2, 2), slot(2, 3, 3)];
+    for (address_scope, successor) in [(AddressScope::Node, 3), (AddressScope::Pop, 2)] {
+        let nodes =
+            [NodeState { address_scope, ..dead(1) }, up(2), NodeState { is_leader: true, ..up(3) }];
+        assert_eq!(moves(&slots, &nodes), [(TransferReason::Failure, vec![(0, successor)])]);
+    }
 }
 
 #[test]
@@ -244,6 +255,7 @@ fn any_node(node: u64) -> impl Strategy<Value = NodeState> {
             caught_up,
             up_for_ms,
             draining,
+            is_leader: node == 1,
             voter: true,
             may_own: true,
         },

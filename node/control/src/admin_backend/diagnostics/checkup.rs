@@ -280,7 +280,7 @@ mod tests {
         assert!(first(netlink, here).contains("interface none7"));
         let (program, args, timeout) = ("/none".into(), Vec::new(), Duration::ZERO);
         assert!(
-            first(VirtualIpConfig::Command { program, args, timeout }, here)
+            first(VirtualIpConfig::Command { program, args, timeout, overlap: timeout }, here)
                 .contains("cannot execute")
         );
     }
