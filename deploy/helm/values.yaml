@@ -11,6 +11,8 @@ image:
 replicas: 3
 # How many pods may be evicted at once. It must leave a quorum.
 maxUnavailable: 1
+# Allows an upgrade to restart pods while the cluster cannot tolerate another failure.
+allowQuorumLoss: false
 
 # Founds the cluster during `helm install`, and never during an upgrade. Set it to false to install over existing volumes.
 initialize: true

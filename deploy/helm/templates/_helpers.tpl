@@ -31,6 +31,12 @@ app.kubernetes.io/component: node
 {{ eq .Values.sip.mode "virtualIP" | ternary 0 65532 }}
 {{- end }}
 
+{{/* Changes whenever an upgrade may restart the pods. */}}
+{{- define "holdline.podValues" -}}
+{{- $values := omit .Values "replicas" "maxUnavailable" "allowQuorumLoss" "initialize" "configuration" "confirmDestructiveChanges" "monitoring" -}}
+{{ list .Chart.Version .Chart.AppVersion $values | toJson | sha256sum }}
+{{- end }}
+
 {{/* The fields that the pods of the nodes and of the Jobs share. */}}
 {{- define "holdline.pod" -}}
 automountServiceAccountToken: false

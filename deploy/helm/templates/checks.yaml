@@ -37,10 +37,24 @@
 {{- if ne (toString (first .spec.template.spec.containers).securityContext.runAsUser) (include "holdline.user" $) }}
 {{- fail "sip.mode cannot change to or from virtualIP, because the data would belong to another user: install a new release" }}
 {{- end }}
-{{- range untilStep (int (get .metadata.annotations "holdline/members")) $replicas 1 }}
-{{- $claim := printf "data-%s-%d" $.Release.Name . }}
-{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
-{{- fail (printf "the volume %s belongs to a removed node, which cannot rejoin; run: kubectl delete pvc --namespace %s %s" $claim $.Release.Namespace $claim) }}
+{{- $members := int (get .metadata.annotations "holdline/members") }}
+{{- $ready := int .status.readyReplicas }}
+{{- $restarts := ne (get .metadata.annotations "holdline/pod-values") (include "holdline.podValues" $) }}
+{{- /* A rolling update begins with the last pod, whatever the state of the others, and ignores the disruption budget. */}}
+{{- if and $restarts (eq $ready (add1 (div $members 2))) (not $.Values.allowQuorumLoss) }}
+{{- range lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $.Release.Name (sub $members 1)) | dig "status" "conditions" list }}
+{{- if and (eq .type "Ready") (eq .status "True") }}
+{{- fail (printf "only %d of %d pods are ready, so restarting another would lose the quorum: fix them first, or set allowQuorumLoss" $ready $members) }}
 {{- end }}
+{{- end }}
+{{- end }}
+{{- $stale := list }}
+{{- range untilStep $members $replicas 1 }}
+{{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $.Release.Name .) }}
+{{- $stale = append $stale .metadata.name }}
+{{- end }}
+{{- end }}
+{{- if $stale }}
+{{- fail (printf "the new pods would get the volumes of removed nodes, which cannot rejoin; run: kubectl delete pvc --namespace %s %s" $.Release.Namespace (join " " $stale)) }}
 {{- end }}
 {{- end }}

@@ -10,6 +10,7 @@ metadata:
   annotations:
     # `kubectl scale` changes spec.replicas, but not the members.
     holdline/members: {{ quote .Values.replicas }}
+    holdline/pod-values: {{ include "holdline.podValues" . | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}
