@@ -317,7 +317,10 @@ impl Run {
         if violations.is_empty() {
             violations.extend(ledgers::violations(&world.caller.ledger, &state, &records)?);
             if plan.sites.is_some() {
-                violations.extend(invariants::sites::violations(&world, &incidents, &records));
+                let World { layout, caller, callees, unready, .. } = &world;
+                let seen = invariants::sites::Observed { caller, callees, unready };
+                violations
+                    .extend(invariants::sites::violations(*layout, &incidents, &seen, &records));
             } else {
                 let had_faults = plan.faults || plan.scenario == Some(Scenario::EmptyMajority);
                 let user_agents = std::iter::once(&world.caller).chain(&world.callees);

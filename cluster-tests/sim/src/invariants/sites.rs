@@ -15,7 +15,6 @@ use crate::config;
 use crate::sites::{Condition, Incident, Layout};
 use crate::user_agent::{Seen, UserAgent};
 use crate::workload;
-use crate::world::World;
 
 const INVITE: Kind = Kind::Request(UaMethod::Invite);
 const ANSWER: Kind = Kind::Response(200, UaMethod::Invite);
@@ -127,16 +126,30 @@ struct Checks<'a> {
     incidents: &'a [Incident],
 }
 
+/// What was observed from outside the nodes during a run.
+#[derive(Debug)]
+pub struct Observed<'a> {
+    pub caller: &'a UserAgent,
+    pub callees: &'a [UserAgent],
+    /// The times at which a node was not ready, each with that node.
+    pub unready: &'a [(u64, usize)],
+}
+
 /// Returns the violations of a finished run, including those of [`ledgers::ended`].
 #[must_use]
-pub fn violations(world: &World, incidents: &[Incident], records: &Records) -> Vec<String> {
-    let checks = Checks { layout: world.layout, incidents };
+pub fn violations(
+    layout: Layout,
+    incidents: &[Incident],
+    observed: &Observed<'_>,
+    records: &Records,
+) -> Vec<String> {
+    let checks = Checks { layout, incidents };
     let mut legs = BTreeMap::<&str, Vec<Party<'_>>>::new();
-    for leg in world.callees.iter().flat_map(Party::all) {
+    for leg in observed.callees.iter().flat_map(Party::all) {
         legs.entry(&leg.entry.number).or_default().push(leg);
     }
     let mut violations = Vec::new();
-    for caller in Party::all(&world.caller) {
+    for caller in Party::all(observed.caller) {
         let number = caller.entry.number.as_str();
         let cdr = records.get(&caller.entry.call_id).and_then(|cdrs| cdrs.first());
         let call = Call { caller, legs: legs.remove(number).unwrap_or_default(), cdr };
@@ -156,8 +169,8 @@ pub fn violations(world: &World, incidents: &[Incident], records: &Records) -> V
             violations.push(format!("sites: {number}: {}{}", found.join("; "), call.history()));
         }
     }
-    violations.extend(world.caller.pings().filter_map(|ping| checks.on_air(ping)));
-    let unready = world.unready.iter().find(|(at, node)| checks.is_healthy(*node, *at, *at));
+    violations.extend(observed.caller.pings().filter_map(|ping| checks.on_air(ping)));
+    let unready = observed.unready.iter().find(|(at, node)| checks.is_healthy(*node, *at, *at));
     violations.extend(unready.map(|(at, node)| format!("sites: h{node} was not ready at {at} ms")));
     violations
 }
