@@ -64,7 +64,7 @@ start_node() {
         >>"$work/pop$1.log" 2>&1 &
     node_pids[$1]=$!
 }
-holdline() { inside pop2 "$work/holdline" "$@"; }
+holdline() { inside pop2 "$work/holdline" --url http://127.0.0.1:8060 --token-file "$work/pop2/data/admin.token" "$@"; }
 cat >"$work/router.bird" <<END
 router id 198.18.0.1;
 protocol device {}
@@ -140,6 +140,7 @@ cut_power() {
 }
 
 for n in "${pops[@]}"; do start_node "$n"; done
+wait_for 30 "the admin token" test -s "$work/pop2/data/admin.token"
 holdline cluster init --wait=1m
 add_trunks holdline
 survives "crash of the node" crash_node

@@ -26,9 +26,10 @@ caller=198.18.0.2 callee=198.18.1.2
 add_host caller $caller 198.18.0.1
 add_host callee $callee 198.18.1.1
 add_trunks() { # command that runs holdline...
-    "$@" trunk add pbx address=$caller
-    "$@" trunk add carrier address=$callee
-    "$@" route add any trunks=carrier
+    "$@" config apply --yes - <<END
+trunk = [{ name = "pbx", address = "$caller" }, { name = "carrier", address = "$callee" }]
+route = [{ prefix = "", trunks = ["carrier"] }]
+END
 }
 # Starts a call that the caller ends. Either side fails on any other request, such as a re-INVITE.
 start_call() { # address, milliseconds
