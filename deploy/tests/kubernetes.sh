@@ -9,8 +9,18 @@ needs sipp=sip-tester python3=python3 curl=curl
 on_exit "kubectl get events | tail -n 15; kubectl logs --prefix --tail 6 -l app.kubernetes.io/name=holdline; kubectl get pods -o wide"
 
 calls=12
-batch=0
-sed 's/172\.30\.60\./10.77.0./' deploy/compose/cluster.toml >"$work/cluster.toml"
+batch=10
+# Each batch of calls has its own carrier. A takeover retransmits the BYEs of recent calls, which a later SIPp at the
+# same port would count as failed calls.
+{
+    printf '[[trunk]]\nname = "caller"\naddress = "10.77.0.21"\n'
+    for n in {11..29}; do
+        printf '[[trunk]]\nname = "carrier%s"\naddress = "10.77.0.22:51%s"\nsources = []\n' "$n" "$n"
+        printf '[[route]]\nprefix = "49%s"\ntrunks = ["carrier%s"]\n' "$n" "$n"
+    done
+} >"$work/cluster.toml"
+# SIPp aborts a call if a message arrives while it counts the call's seconds, and this test needs no such count.
+sed 's/ timeout="1000" ontimeout="tick"//' deploy/compose/caller.xml >"$work/caller.xml"
 for peer in 21 22; do "${lan[@]}" ip address add 10.77.0.$peer/24 dev lan; done
 
 holdline() { kubectl exec --stdin holdline-0 -- holdline "$@"; }
@@ -52,11 +62,12 @@ has_calls() { [ "$(holdline call list --state confirmed --output json | grep -o 
 place_calls() {
     batch=$((batch + 1))
     { echo SEQUENTIAL && for target; do echo "$target;$target"; done; } >"$work/nodes.csv"
-    local sipp=("${lan[@]}" sipp -p 5060 -nostdin -m "$calls" -trace_err)
-    "${sipp[@]}" -sf deploy/compose/carrier.xml -i 10.77.0.22 -error_file "$work/carrier.errors" >"$work/carrier.log" 2>&1 &
+    local sipp=("${lan[@]}" sipp -nostdin -m "$calls" -trace_err)
+    "${sipp[@]}" -sf deploy/compose/carrier.xml -i 10.77.0.22 -p "51$batch" -error_file "$work/carrier.errors" \
+        >"$work/carrier.log" 2>&1 &
     carrier=$!
-    "${sipp[@]}" -sf deploy/compose/caller.xml -i 10.77.0.21 -error_file "$work/caller.errors" "$1" -inf "$work/nodes.csv" \
-        -s 4930123456 -r 10 -l $calls -cid_str "%u@batch$batch" -set hold_s 900 >"$work/caller.log" 2>&1 &
+    "${sipp[@]}" -sf "$work/caller.xml" -i 10.77.0.21 -p 5060 -error_file "$work/caller.errors" "$1" -inf "$work/nodes.csv" \
+        -s "49${batch}123456" -r 10 -l $calls -cid_str "%u@batch$batch" >"$work/caller.log" 2>&1 &
     caller=$!
     wait_for 30 "$calls established calls" has_calls
     started=$SECONDS
@@ -123,7 +134,7 @@ kubectl uncordon node{1,2,3}
 settle 3
 ok "an upgrade that would restart a second pod is rejected"
 
-printf '\n[[route]]\nprefix = "+33"\ntrunks = ["carrier"]\n' >>"$work/cluster.toml"
+printf '\n[[route]]\nprefix = "+33"\ntrunks = ["carrier11"]\n' >>"$work/cluster.toml"
 place_calls "$(address 0)" "$(address 1)" "$(address 2)"
 upgrade --set-string image.tag=2 --set-file configuration="$work/cluster.toml"
 settle 3
@@ -152,7 +163,7 @@ settle 3
 hang_up moved "helm rollback from 5 to 3, after scaling up again with new volumes"
 
 rejects 'holdline-apply' upgrade --set-file configuration=<(head -n -4 "$work/cluster.toml")
-kubectl logs job/holdline-apply --container apply | grep 'removes 1 of 2 routes'
+kubectl logs job/holdline-apply --container apply | grep 'removes 1 of 20 routes'
 upgrade --set confirmDestructiveChanges=true --set-file configuration=<(head -n -4 "$work/cluster.toml")
 if holdline config show | grep -F '"+33"'; then fail "the route has not been removed"; fi
 ok "a configuration that removes a route needs confirmDestructiveChanges"

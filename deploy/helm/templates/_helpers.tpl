@@ -42,6 +42,7 @@ app.kubernetes.io/component: node
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
+  runAsUser: 65532
   runAsGroup: 65532
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch

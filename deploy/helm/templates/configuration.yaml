@@ -34,6 +34,8 @@ metadata:
 data:
   {{- range $ordinal, $address := .Values.sip.virtualIP.addresses }}
   {{ $name }}-{{ $ordinal }}.toml: |
+    # This section marks the file as a node file.
+    [node]
     [sip]
     listener = {{ include "holdline.listeners" (list $.Values.sip $address) }}
   {{- end }}
