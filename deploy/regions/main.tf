@@ -68,7 +68,8 @@ resource "aws_instance" "node" {
         public=${local.public[each.key]}
         tunnel=${each.value.tunnel}
         wireguard_port=${local.wireguard_port}
-        peers=(${join(" ", [for name, pop in local.pops : "${name},${pop.tunnel},${local.public[name]}" if name != each.key])})
+        peers=(${join(" ", [for name, pop in local.pops : "${name},${pop.tunnel},${pop.private},${local.public[name]}" if name != each.key])})
+        round_trip_ms=${var.round_trip_ms}
         parameter_region=${local.parameter_region}
         package_url='${replace(var.package_url, "'", "%27")}'
         package_sha256=${var.package_sha256}

@@ -28,6 +28,12 @@ variable "pops" {
   }
 }
 
+variable "round_trip_ms" {
+  description = "The longest round-trip time between the PoPs. New hosts scale their Raft timeouts to it."
+  type        = number
+  default     = 25
+}
+
 variable "package_url" {
   description = "The URL from which new hosts download the .deb of `make package`."
   type        = string

@@ -40,6 +40,7 @@ package_sha256 = "$(sha256sum <"$work/dist/$deb" | cut -d ' ' -f 1)"
 domain = "sip.example.com"
 dns_zone_id = "$zone"
 sip_cidrs = ["$caller/32", "$callee/32"]
+round_trip_ms = 250 # The containers and wireguard-go share this machine's CPUs.
 ssh_cidrs = []
 ssh_public_keys = ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA test"]
 END
@@ -112,21 +113,24 @@ boot() { # PoP
     (
         for cgroup in "${hierarchies[@]}"; do mkdir "$cgroup/${disk##*.}" && echo 0 >"$cgroup/${disk##*.}/cgroup.procs"; done
         SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 exec systemd-nspawn --directory "$root" --boot --register=no --keep-unit \
-            --network-namespace-path "/run/netns/$(ns "$1")" --machine "holdline-$$-$1" >"$disk/console.log" 2>&1
+            --network-namespace-path "/run/netns/$(ns "$1")" --capability CAP_NET_ADMIN \
+            --machine "holdline-$$-$1" >"$disk/console.log" 2>&1
     ) &
     nspawn[$1]=$!
     on_exit "kill $! 2>/dev/null; wait $!"
     wait_for 30 "the host of $1 to boot" find_init "$1"
-    on_exit "on $1 journalctl --unit holdline-pop --unit holdline --lines 15 --no-pager"
+    on_exit "on $1 journalctl --unit '*holdline*' --lines 15 --no-pager"
 }
 is_complete() {
-    on par holdline member list -o json | jq -e '[.items[] | select(.voter)] | length == 3' && on par holdline status
+    on par holdline member list -o json | jq -e '.votes.voters == 3' && on par holdline status
 }
 
 for pop in "${pops[@]}"; do boot "$pop"; done
 wait_for 240 "three voters" is_complete
+on fra holdline status
 on fra cloud-init schema --system
-on fra holdline doctor
+wait_for 60 "doctor to find no problem" on fra holdline doctor
+on fra holdline pop list | grep 'up to 250 ms' || fail "the founder does not use round_trip_ms"
 on fra holdline selftest
 ok "cloud-init installed the package, and the three nodes formed a cluster over WireGuard"
 

@@ -115,13 +115,14 @@ is_routed_to() { # pattern of the PoP's number
 }
 has_answered_call() { holdline call list | grep -iE 'established|answered|confirmed'; }
 # Runs a command that makes PoP 1 fail during a call to its address.
-survives() { # description, command...
+survives() { # description, leader, command
     wait_for 60 "the route to PoP 1" is_routed_to 1
     holdline status --wait
+    holdline leader transfer "$2"
     start_call $vip 12000
     wait_for 10 "the call to be answered" has_answered_call
     local started=${EPOCHREALTIME/./}
-    "${@:2}"
+    "$3"
     wait_for 8 "the route to move" is_routed_to '[23]'
     local milliseconds=$(((${EPOCHREALTIME/./} - started) / 1000))
     kill -0 "$caller_pid" || fail "the call ended before the route moved"
@@ -143,9 +144,9 @@ for n in "${pops[@]}"; do start_node "$n"; done
 wait_for 30 "the admin token" test -s "$work/pop2/data/admin.token"
 holdline cluster init --wait=1m
 add_trunks holdline
-survives "crash of the node" crash_node
+survives "crash of the node" 2 crash_node
 start_node 1
-survives "loss of the site" cut_power
+survives "loss of the leader's site" 1 cut_power
 start_call $vip 100
 finish_call
 has_cdrs() { [ "$(holdline cdr export | grep -c '"disposition":"ANSWERED"')" = 3 ]; }
