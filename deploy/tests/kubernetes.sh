@@ -152,6 +152,7 @@ upgrade --set replicas=3
 settle 3
 hang_up moved "scaling from 5 to 3"
 [ "$(pods metadata.uid)" = "$founders" ] || fail "scaling has restarted a pod"
+holdline status --wait=90s
 
 rejects 'kubectl delete pvc --namespace default data-holdline-3 data-holdline-4' upgrade --set replicas=5
 kubectl delete pvc data-holdline-{3,4}
@@ -219,3 +220,7 @@ for action in evict crash; do
     settle 3
     hang_up none "mode virtualIP: $action"
 done
+
+place_calls 10.77.0.32
+"${lan[@]}" ip link set "$(pod 1 spec.nodeName)" down
+hang_up none "mode virtualIP: hanging up while the host is disconnected"

@@ -86,7 +86,7 @@ metadata:
   {{- with .hooks }}
   annotations:
     helm.sh/hook: {{ . }}
-    helm.sh/hook-delete-policy: before-hook-creation
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
   {{- end }}
 spec:
   backoffLimit: 1

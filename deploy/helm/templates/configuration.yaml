@@ -1,4 +1,6 @@
-{{- $name := .Release.Name -}}
+{{- $name := .Release.Name }}
+{{- /* No node is ready without a configuration, and an empty document is invalid. */}}
+{{- $configuration := .Values.configuration | default "[sip]\n" | b64enc | quote -}}
 # A Secret, because the configuration contains the passwords of trunks.
 apiVersion: v1
 kind: Secret
@@ -6,9 +8,9 @@ metadata:
   name: {{ $name }}-configuration
   labels: {{- include "holdline.labels" . | nindent 4 }}
 data:
-  initial.toml: {{ b64enc .Values.configuration | quote }}
+  initial.toml: {{ $configuration }}
   # A Job mounts this key, so that it cannot apply an older copy from the kubelet's cache.
-  {{ sha256sum .Values.configuration }}.toml: {{ b64enc .Values.configuration | quote }}
+  {{ sha256sum .Values.configuration }}.toml: {{ $configuration }}
 {{- if not (or .Values.existingSecret (lookup "v1" "Secret" .Release.Namespace (print $name "-keys"))) }}
 ---
 # A hook, so that no upgrade, rollback or uninstall changes or deletes the keys.
