@@ -142,6 +142,11 @@ impl<T> Leg<T> {
         invite.map(ClientTransaction::is_proceeding)
     }
 
+    /// Returns whether our INVITE is running and its CANCEL has been sent.
+    pub fn is_canceled(&self, kind: RequestKind) -> bool {
+        self.clients.iter().any(|it| it.kind == kind && matches!(it.cancel, Cancel::Sent))
+    }
+
     /// Returns the surplus dialog whose BYE has this kind.
     pub fn fork(&self, kind: RequestKind) -> Option<&Dialog> {
         self.clients.iter().find(|client| client.kind == kind)?.fork.as_deref()
@@ -365,7 +370,15 @@ impl<T> ActiveLeg<'_, T> {
         let was_pending = client.is_pending();
         client.on_response(self.env.now, ResponseClass::of(status_of(response)));
         if let Some(dialog) = client.fork.as_deref().filter(|_| !client.is_pending()) {
-            self.out.request(dialog.flow, self.view.success_ack(kind, dialog, None));
+            // A callee whose responses cannot reach us has sent 487 if it has no dialog.
+            let ack = if status_of(response) == 481 && self.view.is_cut() {
+                self.view.failure_ack(RequestKind::Invite, dialog.flow, response)
+            } else {
+                Some(self.view.success_ack(kind, dialog, None))
+            };
+            if let Some(ack) = ack {
+                self.out.request(dialog.flow, ack);
+            }
         }
         if let Cancel::Wanted(reason) = &client.cancel {
             let reason = reason.clone();

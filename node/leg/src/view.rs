@@ -140,6 +140,12 @@ impl<'a> LegView<'a> {
         self.target.map_or(self.admission.flow, |target| target.flow)
     }
 
+    /// Returns whether the responses to the initial INVITE go to a dead address.
+    #[must_use]
+    pub fn is_cut(&self) -> bool {
+        self.local.is_some_and(|(addresses, _)| addresses.is_dead(self.invite_flow().local))
+    }
+
     /// Returns the CSeq number of the initial INVITE. It increases from target to target, so that a
     /// retry with credentials is in order.
     #[must_use]

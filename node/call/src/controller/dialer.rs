@@ -138,7 +138,7 @@ impl Dialer {
         let has_next = usize::from(record.round().end) < record.targets.len();
         for attempt in record.pending() {
             let (leg, mut silent_at) = (LegId::Outbound(attempt), None);
-            if record.early_of(attempt).is_some() || is_cut(cx, leg) {
+            if record.early_of(attempt).is_some() || cx.view(leg).is_cut() {
                 cx.leg(leg).resume_proceeding();
             } else {
                 cx.leg(leg).invite(invite, record.is_branch(attempt), resend_at);
@@ -358,7 +358,7 @@ impl Dialer {
                 | LegState::Releasing
                 | LegState::Closed => false,
             };
-            if is_cut(cx, id) && record.leg(id).is_some_and(is_unwanted) {
+            if cx.view(id).is_cut() && record.leg(id).is_some_and(is_unwanted) {
                 release_blindly(cx, attempt, (self.reason_for(record, id), resend_at));
                 continue;
             }
@@ -462,13 +462,8 @@ fn is_uncommitted(record: &CallRecord, Early { attempt, .. }: &Early) -> bool {
     record.is_pending(*attempt) && record.early_of(*attempt).is_none() && record.cancel.is_none()
 }
 
-/// Returns whether the responses to a leg's INVITE go to a dead address.
-fn is_cut(cx: &Scope<'_>, leg: LegId) -> bool {
-    cx.env.addresses.is_dead(cx.view(leg).invite_flow().local)
-}
-
-/// Ends a leg for which [`is_cut`] holds. Its target may be ringing or may have answered, so it gets
-/// both a CANCEL and, if its early dialog is known, a BYE.
+/// Ends a leg whose responses go to a dead address. Its target may be ringing or may have answered,
+/// so it gets both a CANCEL and, if its early dialog is known, a BYE.
 fn release_blindly(
     cx: &mut Scope<'_>,
     attempt: u16,
@@ -482,7 +477,8 @@ fn release_blindly(
         early.and_then(|it| Message::parse(it.clone()).ok()).filter(|it| it.to().tag.is_some());
     let dialog = early.and_then(|early| callee_dialog(record, attempt, &early, cx.env.hosts()));
     let mut leg = cx.leg(id);
-    if leg.leg.sent().any(|(_, method)| *method != Method::Invite) {
+    let is_running = leg.leg.sent().any(|(_, method)| *method != Method::Invite);
+    if is_running || leg.leg.is_canceled(RequestKind::Invite) {
         return;
     }
     leg.leg.finish(RequestKind::Invite);

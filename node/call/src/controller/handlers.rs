@@ -602,7 +602,10 @@ impl Handlers {
             }
         }
         match (commit.moving.contains(&Some(leg)), status) {
-            (true, ..300) => relocated(cx, leg, Relocation::Moved),
+            (true, ..300) => {
+                self.join.on_moved(cx, leg);
+                relocated(cx, leg, Relocation::Moved);
+            }
             (true, 300..=480 | 482..) => self.relocator.on_failure(cx, leg, status),
             // The caller gave up before the answer, and its CANCEL went to the lost address.
             (true, _) if leg == LegId::Inbound && self.bridge.on_ack_missing(cx) => {

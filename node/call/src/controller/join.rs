@@ -18,6 +18,7 @@
 //! An answer to our re-INVITE may differ from the SDP that the other end has. It is then offered to
 //! that end in turn, at most [`limits::MAX_OFFERS`] times.
 
+use bytes::Bytes;
 use holdline_leg::dialog::address;
 use holdline_leg::header_policy::TimerRewrite;
 use holdline_leg::reply::status_of;
@@ -38,6 +39,8 @@ use crate::{Event, session_timer};
 pub(super) struct Join {
     /// No re-INVITE is sent before this time, because the last one crossed the peer's.
     retry_at: Option<Millis>,
+    /// The leg that lacks the session interval which the other end got with its move.
+    untimed: Option<LegId>,
 }
 
 impl Join {
@@ -60,32 +63,44 @@ impl Join {
             return has_caller;
         }
         let Some((to, of)) = next_offer(record).filter(|(to, _)| to.offer().is_none()) else {
-            return false;
+            return self.share_interval(cx);
         };
         if of.sdp.remote.is_empty() || to.offers() >= limits::MAX_OFFERS {
             let cause = EndReason::OfferRejected.cause(488);
             dialer::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), None);
             return true;
         }
-        // Only one INVITE may be in progress in a dialog (RFC 3261 section 14.1).
-        let is_busy = cx.is_relaying_to(to.id)
-            || cx.legs.iter().any(|leg| leg.served(Served::Reinvite).is_some());
-        if is_busy || relocation::is_moving(cx, to.id) || self.retry_at.is_some() {
+        if is_busy(cx, to.id) || self.retry_at.is_some() {
             return false;
         }
-        let session_s = session_interval(cx).filter(|_| !record.is_dialing());
-        let (request, sdp) = (cx.next_request(to.id), to.sdp.continued(&of.sdp.remote));
-        cx.propose(
-            CallChange::Offer(Box::new(Offer {
-                request,
-                sdp,
-                of: of.id,
-                session_s,
-                authorization: None,
-            })),
-            None,
-        );
+        self.untimed.take_if(|leg| *leg == to.id);
+        propose_offer(cx, to.id, of.id, to.sdp.continued(&of.sdp.remote));
         true
+    }
+
+    /// Notes that a leg's peer has accepted its move, and with it our session interval.
+    pub(super) fn on_moved(&mut self, cx: &Scope<'_>, leg: LegId) {
+        let is_first = self.untimed != Some(leg) && session_interval(cx).is_some();
+        self.untimed = cx.record.opposite(leg).filter(|_| is_first);
+    }
+
+    /// Proposes a re-INVITE for an end that stays while the other has moved. Its session would
+    /// otherwise expire before the moved peer's next refresh.
+    fn share_interval(&mut self, cx: &mut Scope<'_>) -> bool {
+        let record = cx.record;
+        let Some((to, of)) = self.untimed.and_then(|to| record.leg(to).zip(record.opposite(to)))
+        else {
+            return false;
+        };
+        if to.offer().is_some() || is_busy(cx, to.id) {
+            return false;
+        }
+        self.untimed = None;
+        let is_due = !to.relocation.has_failed() && session_interval(cx).is_some();
+        if is_due {
+            propose_offer(cx, to.id, of, to.sdp.local.clone());
+        }
+        is_due
     }
 
     /// Acts on the committed failure of our re-INVITE.
@@ -96,6 +111,22 @@ impl Join {
             _ => {}
         }
     }
+}
+
+/// Returns whether our re-INVITE must wait. Only one INVITE may be in progress in a dialog (RFC 3261
+/// section 14.1).
+fn is_busy(cx: &Scope<'_>, to: LegId) -> bool {
+    cx.is_relaying_to(to)
+        || cx.legs.iter().any(|leg| leg.served(Served::Reinvite).is_some())
+        || relocation::is_moving(cx, to)
+}
+
+/// Proposes a re-INVITE of our own, whose SDP describes the peer of the leg `of`.
+pub(super) fn propose_offer(cx: &mut Scope<'_>, to: LegId, of: LegId, sdp: Bytes) {
+    // The timer was negotiated between the current ends, so it does not apply to one that joins.
+    let session_s = session_interval(cx).filter(|_| cx.record.opposite(to) == Some(of));
+    let offer = Offer { request: cx.next_request(to), sdp, of, session_s, authorization: None };
+    cx.propose(CallChange::Offer(Box::new(offer)), None);
 }
 
 /// Returns when to retry a re-INVITE that crossed the peer's. The party that chose the Call-ID waits

@@ -22,11 +22,13 @@ use std::time::Duration;
 use holdline_leg::reply::status_of;
 use holdline_leg::{Content, Request, RequestKind};
 use holdline_model::hash::mix;
-use holdline_model::{CallChange, CallRecord, LegId, LocalRequest, Millis, Phase, Side};
+use holdline_model::{
+    CallChange, CallRecord, LegId, LocalRequest, Millis, Phase, Relocation, Side,
+};
 use holdline_sip::message::{HeaderName, Message, Method};
 
-use super::relocation;
 use super::scope::{CallEvent, Scope};
+use super::{join, relocation};
 use crate::session_timer;
 
 /// The least number of timeouts on both sides that ends a call after an outage. The first probes
@@ -95,11 +97,17 @@ fn schedule(cx: &Scope<'_>, side: Side) -> Option<Schedule> {
     let usual = alive.map(|it| it.interval).into_iter().chain(expires.map(|it| it / 2)).min();
     let stranded = relocation::has_failed(record).then_some(STRANDED_INTERVAL);
     let interval = usual.into_iter().chain(stranded).min()?;
+    // The other peer refreshes at the interval of its move, which this one has not accepted.
+    let is_rejected = |leg| record.relocation_of(leg) == Relocation::Rejected;
+    let refresh_s = expires.map(|it| it.as_secs()).or_else(|| {
+        record.end_leg(side).filter(|leg| is_rejected(*leg))?;
+        join::session_interval(cx).map(u64::from)
+    });
     let is_excused = usual.is_none()
         || record.end_leg(side).is_some_and(|leg| relocation::is_unsettled(cx, leg));
     let failures = alive.map_or(1, |it| it.failures.get());
     let failures = if is_excused { failures.max(MIN_SILENT_ROUNDS) } else { failures };
-    Some(Schedule { interval, failures, refresh_s: expires.map(|it| it.as_secs()), is_excused })
+    Some(Schedule { interval, failures, refresh_s, is_excused })
 }
 
 impl Liveness {
@@ -124,8 +132,10 @@ impl Liveness {
 
     /// Schedules the probes that a step of a move has interrupted or made necessary.
     pub(super) fn resume(&mut self, cx: &Scope<'_>) {
+        let latest = relocation::has_failed(cx.record).then(|| cx.now + STRANDED_INTERVAL);
+        let is_late = |at: Millis| latest.is_some_and(|latest| at > latest);
         for side in Side::BOTH {
-            if self.watch(side).is_some_and(|it| it.probe_at.is_none()) {
+            if self.watch(side).is_some_and(|it| it.probe_at.is_none_or(is_late)) {
                 self.schedule_next(cx, side);
             }
         }

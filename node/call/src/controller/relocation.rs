@@ -10,7 +10,7 @@
 use holdline_leg::dialog::{listening_flow, request_flow};
 use holdline_leg::{RequestKind, Served};
 use holdline_model::{
-    CallChange, CallRecord, CancelCause, Flow, LegId, LegRecord, Millis, Offer, Phase, Relocated,
+    CallChange, CallRecord, CancelCause, Flow, LegId, LegRecord, Millis, Phase, Relocated,
     Relocation, Side, Target, Transport,
 };
 use holdline_sip::message::{Identity, Message, Uri};
@@ -198,10 +198,7 @@ impl Move {
         }
         (self.due_since, self.retry_at) = (None, None);
         self.give_up_at.get_or_insert(give_up_at);
-        let (request, session_s) = (cx.next_request(leg.id), join::session_interval(cx));
-        let offer =
-            Offer { request, sdp: leg.sdp.local.clone(), of, session_s, authorization: None };
-        cx.propose(CallChange::Offer(Box::new(offer)), None);
+        join::propose_offer(cx, leg.id, of, leg.sdp.local.clone());
         true
     }
 
@@ -345,7 +342,7 @@ fn redial(cx: &mut Scope<'_>) -> bool {
     if env.addresses.lost.is_empty() || record.cancel.is_some() {
         return false;
     }
-    let is_dead = |leg: &LegRecord| env.addresses.is_dead(cx.view(leg.id).invite_flow().local);
+    let is_dead = |leg: &LegRecord| cx.view(leg.id).is_cut();
     let is_cut = record.legs.iter().any(|leg| leg.pending_target().is_some() && is_dead(leg));
     let is_caller_cut = record.phase == Phase::Inviting
         && record

@@ -92,6 +92,7 @@ fn a_call_that_cannot_be_moved_stays_until_both_sides_are_silent() {
     for (status, state) in [
         (Some(488), Relocation::Rejected),
         (Some(491), Relocation::Rejected),
+        (Some(501), Relocation::Rejected),
         (None, Relocation::Unreachable),
     ] {
         let mut world = World::new();
@@ -357,4 +358,135 @@ fn a_caller_that_gave_up_while_ringing_is_not_billed_for_the_second_call() {
     respond(&mut world, 0, &invite, 481, "");
     world.expect_sent("BYE > target0");
     assert_eq!(world.cdr().duration_ms, 0);
+}
+
+#[test]
+fn a_forged_request_moves_no_leg_that_is_moving_or_unreachable() {
+    for (wait_ms, state) in [(0, Relocation::Pending), (33_000, Relocation::Unreachable)] {
+        for method in ["OPTIONS", "INFO", "UPDATE", "INVITE"] {
+            let mut world = World::new();
+            let (_, ok) = world.up();
+            lose_address(&mut world, false);
+            let to_callee = world.expect_sent("INVITE > target0").message();
+            respond(&mut world, 1, &to_callee, 200, SDP);
+            world.pass(wait_ms);
+            world.sent();
+            let before = world.dialogs()[0].clone();
+            let contact = format!("Contact: <sip:{FORGER}>\r\nMax-Forwards");
+            let forged = request_from_caller(method, 2, &ok, "").replace("Max-Forwards", &contact);
+            world.receive_over(Flow::udp(second_address(), FORGER.parse().unwrap()), forged);
+            for relayed in world.sent().iter().filter(|it| it.to == target(0)) {
+                respond(&mut world, 1, &relayed.message(), 200, SDP);
+            }
+            let after = world.dialogs()[0];
+            assert_eq!((after.flow, &after.remote_target), (before.flow, &before.remote_target));
+            assert_eq!(states(&world)[0], state, "{method}");
+        }
+    }
+}
+
+#[test]
+fn the_ack_for_a_released_callee_matches_the_response_that_it_must_have_sent() {
+    // Without a dialog, the callee has sent 487. Otherwise it had answered.
+    for (to_bye, is_in_transaction) in [(481, true), (200, false)] {
+        let mut world = World::new();
+        let first = world.ringing();
+        lose_address(&mut world, false);
+        let bye = world.expect_sent("BYE > target0").message();
+        respond(&mut world, 1, &bye, to_bye, "");
+        let ack = world.expect_sent("ACK > target0").message();
+        assert_eq!(values(&ack, "Via") == values(&first, "Via"), is_in_transaction);
+        assert_eq!((ack.cseq().number, ack.to().tag), (first.cseq().number, Some("callee")));
+    }
+}
+
+/// Returns a call with a session timer of 90 s that the caller refreshes. The callee's leg is at `local`.
+fn timed_call(local: SocketAddr) -> World {
+    let mut world = World::new();
+    let (invite, _) = world.up();
+    let fields = format!("Contact: <sip:{}>\r\nSupported: timer\r\nMax-Forwards", target(0));
+    let update = request_from_callee("UPDATE", 5, &invite).replace("Max-Forwards", &fields);
+    world.receive_over(Flow::udp(local, target(0)), update);
+    let relayed = world.expect_sent("UPDATE > caller");
+    accept_with_timer(&mut world, &relayed, 90);
+    world.expect_sent("200 UPDATE > target0");
+    assert_eq!(world.dialogs().map(|it| it.flow.local), [switch(), local]);
+    world
+}
+
+fn accept_with_timer(world: &mut World, request: &Sent, seconds: u32) {
+    let message = request.message();
+    let sdp = if message.has_sdp() { SDP } else { "" };
+    let text = String::from_utf8(response(&message, 200, sdp).to_vec()).unwrap();
+    let text = text.replace(&format!("bob@{}", target(0)), &request.to.to_string());
+    let timer = format!("Session-Expires: {seconds};refresher=uas\r\nX-Callee");
+    world.receive_over(request.flow, text.replace("X-Callee", &timer));
+}
+
+#[test]
+fn both_peers_get_the_new_session_interval_once_even_if_only_one_leg_moves() {
+    for callee_at in [second_address(), switch()] {
+        let mut world = timed_call(callee_at);
+        lose_address(&mut world, false);
+        let mut refreshed = Vec::new();
+        for _ in 0..10 {
+            for sent in world.sent().iter().filter(|it| it.summary().starts_with("INVITE")) {
+                assert_eq!(values(&sent.message(), "Session-Expires"), ["1800;refresher=uas"]);
+                assert_eq!(sent.message().body(), SDP.as_bytes());
+                refreshed.push(sent.to);
+                accept_with_timer(&mut world, sent, 1_800);
+            }
+            world.pass(400);
+        }
+        assert_eq!(refreshed, [caller(), target(0)]);
+        world.pass(100_000);
+        assert!(world.state.cdrs.is_empty());
+    }
+}
+
+#[test]
+fn the_switch_refreshes_the_session_of_a_peer_that_rejected_the_move() {
+    let mut world = timed_call(switch());
+    lose_address(&mut world, true);
+    let [to_caller, to_callee] = world.expect(["INVITE > caller", "INVITE > target0"]);
+    accept_with_timer(&mut world, &to_caller, 1_800);
+    respond(&mut world, 1, &to_callee.message(), 488, "");
+    for _ in 0..2 {
+        world.sent();
+        world.pass(30_000);
+        let update = world.expect_sent("UPDATE > target0").message();
+        assert_eq!(values(&update, "Session-Expires"), ["1800;refresher=uac"]);
+        respond(&mut world, 1, &update, 200, "");
+    }
+}
+
+#[test]
+fn a_rejected_move_brings_a_slow_keepalive_forward() {
+    let mut world = World::new();
+    let alive = DialogKeepalive { interval: Duration::from_secs(900), failures: NonZeroU16::MIN };
+    world.engine.set_routing(super::keepalive::routing_with_keepalive(alive));
+    world.up();
+    lose_address(&mut world, true);
+    let [to_caller, to_callee] = world.expect(["INVITE > caller", "INVITE > target0"]);
+    respond(&mut world, 0, &to_caller.message(), 200, SDP);
+    respond(&mut world, 1, &to_callee.message(), 488, "");
+    world.pass(30_000);
+    world.expect_sent("OPTIONS > target0");
+}
+
+#[test]
+fn a_released_callee_is_not_released_again_when_the_second_call_ends() {
+    let mut world = World::new();
+    world.ringing();
+    lose_address(&mut world, false);
+    let sent = world.expect(["CANCEL > target0", "BYE > target0", "INVITE > target0"]);
+    for (request, status) in sent.iter().zip([200, 200, 180]) {
+        respond(&mut world, 1, &request.message(), status, "");
+    }
+    world.pass(10_000);
+    world.sent();
+    respond(&mut world, 1, &sent[2].message(), 486, "");
+    let mut summaries = world.summaries();
+    summaries.sort();
+    assert_eq!(summaries, ["486 INVITE > caller", "ACK > target0"]);
 }
