@@ -258,9 +258,9 @@ impl RaftHandle {
         attempt.await.map_err(|error| InitError::Storage(error.to_string()))?
     }
 
-    /// Allows this node to vote, accept entries and become leader.
+    /// Allows this node to vote and accept entries. `join::enable_elections` lets it become leader.
     pub(crate) fn participate(&self) {
-        self.shared.participation.enter(&self.shared.raft);
+        self.shared.participation.open();
     }
 
     /// Returns which members have which CDRs, according to their latest reports. No I/O.

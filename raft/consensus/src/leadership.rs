@@ -109,6 +109,11 @@ impl RaftObserver {
         self.server.changed().await.is_ok()
     }
 
+    /// Waits for any change, such as a new entry. Returns `false` when openraft has stopped.
+    pub(crate) async fn progressed(&mut self) -> bool {
+        self.metrics.changed().await.is_ok()
+    }
+
     pub(crate) fn metrics(&self) -> RaftMetrics<TypeConfig> {
         self.metrics.borrow_watched().clone()
     }
@@ -207,7 +212,7 @@ impl Participation {
         self.opened.notify_waiters();
     }
 
-    /// Allows this node to vote, accept entries and become leader.
+    /// Allows a member of a new cluster to vote, accept entries and become leader.
     pub(crate) fn enter(&self, raft: &RaftInstance) {
         raft.runtime_config().elect(true);
         self.open();

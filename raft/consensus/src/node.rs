@@ -324,8 +324,10 @@ impl JoinTasks {
                 bootstrap.participation.opened().await;
                 join::report_sync_count(&bootstrap).await;
             };
-            let both = futures::future::join(attended, join::watch(&bootstrap));
-            cancel.run_until_cancelled(both).await;
+            // This is polled first, so that it sees the log before any entry is accepted.
+            let elections = join::enable_elections(&bootstrap);
+            let all = futures::future::join3(elections, attended, join::watch(&bootstrap));
+            cancel.run_until_cancelled(all).await;
         });
     }
 

@@ -1,7 +1,7 @@
 //! A history between sites, arranged by call and by site. Times are in milliseconds since the start
 //! of the run.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 
 use holdline_api::CdrView;
@@ -196,12 +196,17 @@ impl Observed {
         self.troubles(site).find(is_lost).map(|(_, period)| *period.start())
     }
 
+    /// Returns when each lost site was lost.
+    pub fn losses(&self) -> impl Iterator<Item = u64> {
+        let sites: BTreeSet<u64> = self.changes.iter().map(|(_, change)| change.node).collect();
+        sites.into_iter().filter_map(|site| self.lost_at(site))
+    }
+
     /// Returns how long after the last loss of a site a party's leg had moved. If no site was lost,
     /// it measures from the start of the fault.
     #[must_use]
     pub fn move_delay(&self, party: &EntryRecord, role: UaRole) -> Option<u64> {
-        let lost = self.changes.iter().filter_map(|(_, change)| self.lost_at(change.node)).max();
-        let lost = lost.or(self.changes.first().map(|(at, _)| *at))?;
+        let lost = self.losses().max().or(self.changes.first().map(|(at, _)| *at))?;
         let moves = moves(party, role);
         // A leg that moved before a second loss needs to move again only if it went to that site.
         let at = moves.iter().find(|at| **at >= lost).or(moves.last())?;

@@ -65,13 +65,16 @@ struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant)>);
 
 /// Runs the loop. `rejection` receives the reason why slot moves keep being rejected.
 pub(crate) async fn run(leader_loop: LeaderLoop, rejection: watch::Sender<Option<String>>) {
+    // Each chore waits for a commit, which takes long between sites. None may delay a takeover.
+    tokio::join!(manage_slots(&leader_loop, rejection), do_chores(&leader_loop));
+}
+
+async fn manage_slots(leader_loop: &LeaderLoop, rejection: watch::Sender<Option<String>>) {
     let mut rejected_moves = RejectedMoves::new(rejection);
     let mut up = UpSince::default();
     let mut deferred = DeferredMoves::default();
     let mut deferred_promotion = None;
-    let mut swept_at = leader_loop.clock.monotonic();
-    let mut collected_at = swept_at;
-    let mut in_service_at = None;
+    let mut reconciled_at = leader_loop.clock.monotonic();
     let mut leadership = leader_loop.raft.leadership();
     loop {
         tokio::time::sleep(LOOP_INTERVAL).await;
@@ -95,24 +98,45 @@ pub(crate) async fn run(leader_loop: LeaderLoop, rejection: watch::Sender<Option
         let rejection = leader_loop.move_slots(&mut up, &mut deferred).await;
         rejected_moves.follow(leader_loop.clock.monotonic(), rejection.as_ref());
         leader_loop.record_failures(&mut up).await;
-        leader_loop.record_service(&mut up, &mut in_service_at).await;
-        let now = leader_loop.clock.monotonic();
-        if now.saturating_duration_since(collected_at) >= COLLECT_EVERY {
-            collected_at = now;
-            leader_loop.collect_rates().await;
-        }
-        if now.saturating_duration_since(swept_at) >= SWEEP_EVERY {
-            swept_at = now;
-            leader_loop.sweep().await;
-            leader_loop.tick().await;
+        if leader_loop.is_due(&mut reconciled_at, SWEEP_EVERY) {
             leader_loop.reconcile_members(&mut up, &mut deferred_promotion).await;
-            leader_loop.upgrade_format().await;
-            leader_loop.roll_back_unconfirmed_config().await;
         }
     }
 }
 
+async fn do_chores(leader_loop: &LeaderLoop) {
+    let mut swept_at = leader_loop.clock.monotonic();
+    let mut collected_at = swept_at;
+    let mut in_service_at = None;
+    let mut leadership = leader_loop.raft.leadership();
+    while leadership.wait_for(|seen| seen.is_me).await.is_ok() {
+        if leader_loop.raft.knows_time() && leader_loop.state.cluster().is_some() {
+            leader_loop.record_service(&mut in_service_at).await;
+            if leader_loop.is_due(&mut collected_at, COLLECT_EVERY) {
+                leader_loop.collect_rates().await;
+            }
+            if leader_loop.is_due(&mut swept_at, SWEEP_EVERY) {
+                leader_loop.sweep().await;
+                leader_loop.tick().await;
+                leader_loop.upgrade_format().await;
+                leader_loop.roll_back_unconfirmed_config().await;
+            }
+        }
+        tokio::time::sleep(CHORE_INTERVAL).await;
+    }
+}
+
 impl LeaderLoop {
+    /// Returns whether `interval` has passed since `last`, and if so starts the next one.
+    fn is_due(&self, last: &mut Instant, interval: Duration) -> bool {
+        let now = self.clock.monotonic();
+        let is_due = now.saturating_duration_since(*last) >= interval;
+        if is_due {
+            *last = now;
+        }
+        is_due
+    }
+
     async fn form(&self) {
         let Some(cluster) = self.raft.cluster_id().get() else { return };
         let mut key = [0; 16];
@@ -250,14 +274,14 @@ impl LeaderLoop {
 
     /// Records once a second that the active calls are being served, so that a gap reveals an outage
     /// and its start.
-    async fn record_service(&self, up: &mut UpSince, last: &mut Option<Instant>) {
+    async fn record_service(&self, last: &mut Option<Instant>) {
         let now = self.clock.monotonic();
         if last.is_some_and(|at| now.saturating_duration_since(at) < IN_SERVICE_EVERY)
             || self.state.limits(|table| table.calls_after(None).next().is_none()).unwrap_or(true)
         {
             return;
         }
-        let nodes = self.nodes(up);
+        let nodes = self.nodes(&mut UpSince::default());
         let is_alive =
             |owner| nodes.iter().any(|it| it.node == owner && it.verdict == Presence::Alive);
         if self.state.slots().iter().all(|slot| is_alive(slot.owner)) {
@@ -336,17 +360,16 @@ fn may_own(status: &RaftStatus, node: NodeId) -> bool {
 }
 
 /// Classifies a node. One that has never announced itself cannot own slots, so it is at best
-/// suspect.
+/// suspect. So is one that has yet to contact this leader, because it may have failed long ago.
 fn presence_of(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Presence {
     let verdict = match contact.map(|contact| contact.verdict) {
         None | Some(Liveness::Alive) => Presence::Alive,
         Some(Liveness::Suspect) => Presence::Suspect,
         Some(Liveness::Stuck | Liveness::Dead) => Presence::Dead,
     };
-    match (verdict, record) {
-        (Presence::Alive, None) => Presence::Suspect,
-        (Presence::Alive | Presence::Suspect | Presence::Dead, _) => verdict,
-    }
+    let is_unknown =
+        record.is_none() || contact.is_some_and(|it| it.contact.last_request.is_none());
+    if verdict == Presence::Alive && is_unknown { Presence::Suspect } else { verdict }
 }
 
 /// Returns the command that sets or clears a node's draining flag.
@@ -356,6 +379,9 @@ pub(crate) const fn drain(node: NodeId, draining: bool, clock: holdline_model::M
 
 /// The pause between iterations of the loop.
 const LOOP_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The pause between checks for chores that are due.
+const CHORE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How often tombstones are swept and the clock of the rate limits is advanced.
 const SWEEP_EVERY: Duration = Duration::from_millis(holdline_model::limits::LIMIT_TICK_MS);

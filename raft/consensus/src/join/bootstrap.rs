@@ -80,7 +80,7 @@ impl Bootstrap {
             (Holding::Nothing, Some(cluster)) if is_held(cluster) => {
                 let is_adopted = self.adopt(cluster).await?;
                 if is_adopted {
-                    self.handle.participate();
+                    self.participation.enter(&self.handle.shared.raft);
                 }
             }
             (Holding::Nothing | Holding::Quarantined, _) if exists => {

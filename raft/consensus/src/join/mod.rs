@@ -6,6 +6,7 @@
 //! | `server` | the service, which runs on every member |
 //! | `newcomer` | a new node requests an ID and membership |
 //! | `bootstrap` | a node with an empty log enters a new cluster or rejoins its own |
+//! | `elections` | a node that is catching up starts no election |
 //! | `rollback` | a node with a log checks that its disk was not rolled back |
 //! | `watch` | a member finds out why others are silent, or that it was removed |
 //!
@@ -20,12 +21,14 @@
 //! - A rejected join request changes nothing.
 
 mod bootstrap;
+mod elections;
 mod newcomer;
 mod rollback;
 mod server;
 mod watch;
 
 pub(crate) use bootstrap::{Bootstrap, enter};
+pub(crate) use elections::enable_elections;
 pub use newcomer::{JoinError, Joined, Joining, join};
 pub(crate) use rollback::{detect_rollback, report_sync_count};
 pub(crate) use server::JoinService;

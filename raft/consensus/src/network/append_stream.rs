@@ -12,8 +12,8 @@
 //! The `reconnect` delay after a failed connection is applied here. openraft backs off only when
 //! the first append is pulled from it, and that happens only once a connection exists.
 //!
-//! Invariant: a response is passed on only for an append that was sent. A withheld append that is
-//! superseded gets none.
+//! Invariant: apart from the answers of `log_search`, a response is passed on only for an append that
+//! was sent. A withheld append that is superseded gets none.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -59,8 +59,16 @@ where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
     Box::pin(async move {
+        let searches = link.peers.log_searches();
+        let mut input = input.fuse();
+        let first = if searches.is_open(link.target) { input.next().await } else { None };
+        if let Some(AppendRequest { vote, prev_log_id, leader_commit, .. }) = &first
+            && searches.confirms((link.target, vote.leader_id.term), *prev_log_id, *leader_commit)
+        {
+            return Ok(stream::iter([Ok(Ok(*prev_log_id))]).boxed());
+        }
         link.back_off().await;
-        let opened = connect(link, input).await;
+        let opened = connect(link, stream::iter(first).chain(input)).await;
         link.failed_at = opened.as_ref().err().map(|_| clock::now());
         let (responses, pending) = opened?;
         let limit = link.peers.tuning().append_timeout;
@@ -132,6 +140,8 @@ where
         let request = state.next().await?;
         let (now, count) = (clock::now(), request.entries.len());
         pending.push(now, count > 0);
+        #[cfg(test)]
+        peers.entries_sent().fetch_add(count, std::sync::atomic::Ordering::Relaxed);
         state.delay_until = (1..=CATCH_UP_ENTRIES).contains(&count).then(|| now + delay.hold);
         Some((peers.envelope(target, request), all))
     })

@@ -173,12 +173,16 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let term = rpc.vote.leader_id.term;
         let message = self.peers.envelope(self.target, rpc);
         let mut client = self.client();
         let voted = async {
             let response = client.vote(message).await?;
             // Record the voter's longest lease before its vote counts (see `lease::max_lease`).
             self.peers.max_lease().record_header(response.metadata())?;
+            if let Some(last) = response.get_ref().last_log_id {
+                self.peers.log_searches().voted(self.target, term, last);
+            }
             Ok(response)
         };
         self.within(RPCTypes::Vote, option.soft_ttl(), voted).await

@@ -21,6 +21,7 @@ use crate::horizon::LocalHorizon;
 use crate::max_lease::MaxLease;
 use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
+use crate::network::log_search::LogSearches;
 use crate::network::paths::Paths;
 use crate::options::{RaftOptions, RaftTuning};
 use crate::reachability::Reachability;
@@ -75,6 +76,7 @@ struct PeersShared {
     /// Bounded, because addresses come only from the membership and the configuration.
     channels: Mutex<HashMap<(NodeAddress, Lane), Channel>>,
     followers: Followers,
+    log_searches: LogSearches,
     horizon: LocalHorizon,
     paths: Paths,
     reachability: Mutex<Reachability>,
@@ -82,6 +84,8 @@ struct PeersShared {
     proposals: Mutex<HashMap<NodeAddress, ExchangePool<Propose, ProposeResponse>>>,
     #[cfg(test)]
     cut: Mutex<std::collections::HashSet<NodeId>>,
+    #[cfg(test)]
+    entries_sent: std::sync::atomic::AtomicUsize,
 }
 
 impl Peers {
@@ -106,6 +110,7 @@ impl Peers {
             time: ClusterTime::new(options.wall.clone()),
             channels: Mutex::default(),
             followers: Followers::default(),
+            log_searches: LogSearches::default(),
             horizon: LocalHorizon::default(),
             paths: Paths::new(options.tuning.lease_request_timeout / 2),
             reachability: Mutex::new(Reachability::new(
@@ -116,6 +121,8 @@ impl Peers {
             proposals: Mutex::default(),
             #[cfg(test)]
             cut: Mutex::default(),
+            #[cfg(test)]
+            entries_sent: 0.into(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -131,6 +138,16 @@ impl Peers {
 
     pub(crate) fn names(&self) -> &NodeNames {
         self.shared.connect.names()
+    }
+
+    pub(super) fn log_searches(&self) -> &LogSearches {
+        &self.shared.log_searches
+    }
+
+    /// Returns the number of log entries that this node has sent as a leader.
+    #[cfg(test)]
+    pub(crate) fn entries_sent(&self) -> &std::sync::atomic::AtomicUsize {
+        &self.shared.entries_sent
     }
 
     pub(crate) fn max_lease(&self) -> &MaxLease {

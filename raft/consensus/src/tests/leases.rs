@@ -149,3 +149,20 @@ async fn a_fenced_live_node_gets_a_lease_again_when_the_fence_is_lifted() {
     }
     assert!(cluster.handle(cluster.follower().await).fence_alive(leader).is_none());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_does_not_resend_the_log_to_find_its_end() {
+    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let old = cluster.leader().await;
+    for number in 0..400 {
+        cluster.handle(old).propose(&calls::admit(number)).await.unwrap();
+    }
+    for node in cluster.running() {
+        cluster.has_call(node, 399).await;
+    }
+    cluster.kill(old);
+    let new = cluster.handle(cluster.leader_of_the_others(old).await);
+    new.propose(&calls::admit(400)).await.unwrap();
+    let sent = new.shared.peers.entries_sent().load(std::sync::atomic::Ordering::Relaxed);
+    assert!(sent < 100, "{sent} entries were sent");
+}
