@@ -6,7 +6,7 @@
 needs sipp=sip-tester python3=python3 curl=curl
 # shellcheck source=deploy/tests/kubernetes/cluster.sh
 . deploy/tests/kubernetes/cluster.sh
-on_exit "kubectl get events | tail -n 15; kubectl logs --prefix --tail 6 -l app.kubernetes.io/name=holdline; kubectl get pods -o wide"
+on_exit "kubectl get events | tail -n 8; kubectl logs --prefix --tail 4 -l app.kubernetes.io/name=holdline; kubectl get pods -o wide"
 
 calls=12
 batch=10
@@ -31,7 +31,7 @@ install() {
     helm install holdline deploy/helm --wait --timeout 3m --values deploy/tests/kubernetes/values.yaml \
         --set "image.repository=$image" --set-string image.tag=1 "$@"
 }
-upgrade() { helm upgrade holdline deploy/helm --wait --timeout 5m --reuse-values "$@"; }
+upgrade() { helm upgrade holdline deploy/helm --wait --timeout 5m --reuse-values --hide-notes "$@"; }
 evict() {
     kubectl create --raw "/api/v1/namespaces/default/pods/holdline-$1/eviction" --filename - \
         <<<"{\"apiVersion\": \"policy/v1\", \"kind\": \"Eviction\", \"metadata\": {\"name\": \"holdline-$1\"}}"
@@ -66,8 +66,9 @@ place_calls() {
     "${sipp[@]}" -sf deploy/compose/carrier.xml -i 10.77.0.22 -p "51$batch" -error_file "$work/carrier.errors" \
         >"$work/carrier.log" 2>&1 &
     carrier=$!
-    "${sipp[@]}" -sf "$work/caller.xml" -i 10.77.0.21 -p 5060 -error_file "$work/caller.errors" "$1" -inf "$work/nodes.csv" \
-        -s "49${batch}123456" -r 10 -l $calls -cid_str "%u@batch$batch" >"$work/caller.log" 2>&1 &
+    # After a takeover, an OPTIONS may cross the caller's BYE. With -aa, SIPp responds to it.
+    "${sipp[@]}" -sf "$work/caller.xml" -aa -i 10.77.0.21 -p 5060 -error_file "$work/caller.errors" "$1" \
+        -inf "$work/nodes.csv" -s "49${batch}123456" -r 10 -l $calls -cid_str "%u@batch$batch" >"$work/caller.log" 2>&1 &
     caller=$!
     wait_for 30 "$calls established calls" has_calls
     started=$SECONDS

@@ -9,7 +9,7 @@ conda_tools kubernetes kubernetes-{server,node,client}=1.34 kubernetes-helm=4 et
 
 image=local.test/holdline-$$
 export PAUSE_IMAGE=$image:pause KUBECONFIG=$work/kubeconfig KUBECACHEDIR=$work/kubectl
-on_exit "docker rmi $image:{1,2,pause}"
+on_exit "docker rmi $image:{1,2,pause} >/dev/null"
 deploy/image/build "$HOLDLINE_BIN" "$image:1"
 docker tag "$image:1" "$image:2"
 echo 'int pause(void); int main(void) { for (;;) pause(); }' | gcc -static -Os -xc - -o "$work/pause"
