@@ -34,14 +34,15 @@ END
 # Starts a call that the caller ends. Either side fails on any other request, such as a re-INVITE.
 start_call() { # address, milliseconds
     local options=(-p 5060 -m 1 -nostdin -timeout 90 -timeout_error)
-    inside callee sipp -sn uas -i $callee "${options[@]}" >"$work/callee.log" 2>&1 &
+    inside callee sipp -sn uas -i $callee "${options[@]}" -trace_msg -message_file "$work/callee.messages" \
+        >"$work/callee.log" 2>&1 &
     callee_pid=$!
     inside caller sipp -sn uac -i $caller "${options[@]}" -s 4930123456 -d "$2" "$1" >"$work/caller.log" 2>&1 &
     caller_pid=$!
 }
 finish_call() {
     wait $caller_pid || { cat "$work/caller.log" && fail "the caller's call failed"; }
-    wait $callee_pid || { cat "$work/callee.log" && fail "the callee did not receive the BYE"; }
+    wait $callee_pid || { cat "$work"/callee.{log,messages} && fail "the callee's call failed"; }
 }
 
 # Runs Python with the boto3 clients ec2, iam and route53.
