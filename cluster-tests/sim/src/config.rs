@@ -91,6 +91,10 @@ impl Cluster {
         writeln!(text, "]\nrpc = \"{}\"\ngossip = \"{}\"", rpc(node), gossip(node))?;
         let seeds: Vec<_> = (0..self.layout.nodes).map(|node| gossip(node).to_string()).collect();
         writeln!(text, "seeds = {seeds:?}\nslots = {}", self.slots)?;
+        if self.layout.sites > 1 {
+            // The value that auto-tuning finds on real hosts. It needs real sockets.
+            writeln!(text, "round_trip_ms = 155")?;
+        }
         writeln!(text, "failback_delay_ms = {}", self.failback_delay_ms)?;
         writeln!(text, "initial_config = \"{}\"", dir.with_file_name(CLUSTER_FILE).display())?;
         let (every, keep) = (self.snapshot_threshold, self.snapshot_threshold / 4);
