@@ -13,6 +13,7 @@ use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 
 use crate::deferred_sends::{DeferredSends, Stranded};
 use crate::flows::{FlowLookup, KnownFlow};
+use crate::names::KnownNames;
 use crate::parked_sends::{Listener, ParkedSends};
 use crate::tls_peers::{TlsPeer, TlsPeers};
 use crate::unanswered::UnansweredRequests;
@@ -26,6 +27,7 @@ pub(crate) struct Egress {
     pub(crate) forwarder: Forwarder,
     pub(crate) table: SharedTable,
     pub(crate) tls_peers: Arc<TlsPeers>,
+    pub(crate) names: KnownNames,
     pub(crate) flows: FlowLookup,
     pub(crate) deferred: DeferredSends,
     /// Requests from this node's connections that have no response yet.
@@ -152,7 +154,7 @@ impl Egress {
         {
             return;
         }
-        let TlsPeer { name, identity } = self.tls_peers.find(message, next.ip());
+        let TlsPeer { name, identity } = self.tls_peers.find(message, next.ip(), &self.names);
         // The transport counts the outcome.
         let _outcome = streams.dial_as(flow.to(next), name.as_deref(), identity, bytes.clone());
     }

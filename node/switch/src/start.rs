@@ -326,6 +326,7 @@ fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
         forwarder: parts.forwarder.clone(),
         table: SharedTable::default(),
         tls_peers: Arc::default(),
+        names: KnownNames(parts.locator.clone()),
         flows: FlowLookup { state: parts.raft.state(), clock: runtime.clock.clone() },
         deferred: DeferredSends::default(),
         unanswered: UnansweredRequests::default(),

@@ -2,8 +2,9 @@
 //! connections, and the certificates that peers have presented.
 //!
 //! A trunk is matched by the host in the request's Route or Request-URI, and otherwise by its
-//! address. Any other peer must have the name that the request is addressed to (RFC 5922 section
-//! 4).
+//! address. If the request names no host, the trunk's sources and DNS results count too, because
+//! many carriers put an IP address in their Contact. Any other peer must have the name that the
+//! request is addressed to (RFC 5922 section 4).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use holdline_config::TrunkConfig;
 use holdline_model::{Flow, Name};
-use holdline_routing::{Certificates, TrunkAddress};
+use holdline_routing::{Certificates, Cidr, Names, TrunkAddress};
 use holdline_sip::message::Message;
 use holdline_transport::{Ports, Tls};
 
@@ -37,6 +38,8 @@ pub struct TlsPeers(ArcSwap<TrunkCertificates>);
 #[derive(Debug, Default)]
 pub(crate) struct TrunkCertificates {
     by_host: BTreeMap<String, TlsPeer>,
+    /// The secure trunks of `by_host`, each with its next hop and its sources.
+    by_address: Vec<(TrunkAddress, Vec<Cidr>, TlsPeer)>,
 }
 
 /// The TLS settings of one peer.
@@ -62,7 +65,12 @@ impl TrunkCertificates {
             let identity = loaded.get(&trunk.name).map(|(_, tls)| tls.clone());
             let name = trunk.tls.name.clone().or_else(|| is_name.then(|| host.clone()));
             if name.is_some() || identity.is_some() {
-                all.add(&host, TlsPeer { name, identity });
+                let (peer, (next, transport)) = (TlsPeer { name, identity }, trunk.next());
+                if transport.is_secure() {
+                    let sources = trunk.sources.clone().unwrap_or_default();
+                    all.by_address.push((next.clone(), sources, peer.clone()));
+                }
+                all.add(&host, peer);
             }
         }
         all
@@ -71,6 +79,18 @@ impl TrunkCertificates {
     /// Adds a trunk. `host` is a host name or an IP address.
     fn add(&mut self, host: &str, peer: TlsPeer) {
         self.by_host.insert(host.to_ascii_lowercase(), peer);
+    }
+
+    /// Returns the trunk whose host name resolves to `ip`, or else one that has it among its sources.
+    fn at(&self, ip: IpAddr, names: &dyn Names) -> Option<&TlsPeer> {
+        let resolved = self.by_address.iter().find(|(next, ..)| match next {
+            TrunkAddress::Name(host) => names.location(host).is_some_and(|found| found.has(ip)),
+            TrunkAddress::Socket(_) => false,
+        });
+        let mut trunks = self.by_address.iter();
+        let found = resolved
+            .or_else(|| trunks.find(|(_, sources, _)| sources.iter().any(|it| it.contains(ip))));
+        found.map(|(.., peer)| peer)
     }
 }
 
@@ -81,17 +101,15 @@ impl TlsPeers {
     }
 
     /// Returns the TLS settings for sending a message to `ip`.
-    pub(crate) fn find(&self, message: &Message, ip: IpAddr) -> TlsPeer {
+    pub(crate) fn find(&self, message: &Message, ip: IpAddr, names: &dyn Names) -> TlsPeer {
         let host = next_hop::host(message);
         let all = self.0.load();
         let known = host.as_ref().and_then(|host| all.by_host.get(&host.to_ascii_lowercase()));
         let known = known.or_else(|| all.by_host.get(&ip.to_canonical().to_string()));
-        match known {
-            Some(peer) => peer.clone(),
-            None => {
-                let name = host.filter(|host| host.parse::<IpAddr>().is_err());
-                TlsPeer { name, identity: None }
-            }
+        match (known, host.filter(|host| host.parse::<IpAddr>().is_err())) {
+            (Some(peer), _) => peer.clone(),
+            (None, None) => all.at(ip, names).cloned().unwrap_or_default(),
+            (None, name) => TlsPeer { name, identity: None },
         }
     }
 }
@@ -107,7 +125,7 @@ mod tests {
              Max-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
         );
         let message = Message::parse(text.into_bytes().into()).unwrap();
-        peers.find(&message, [192, 0, 2, 9].into()).name
+        peers.find(&message, [192, 0, 2, 9].into(), &holdline_routing::NoNames).name
     }
 
     #[test]
