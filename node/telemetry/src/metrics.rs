@@ -35,6 +35,8 @@ pub(super) fn describe_all() {
 /// Returns when `stop` is canceled.
 pub async fn upkeep(handle: PrometheusHandle, stop: CancellationToken) {
     let mut ticks = tokio::time::interval(UPKEEP);
+    // Catching up after a long pause would keep a worker thread busy for seconds.
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             _ = ticks.tick() => handle.run_upkeep(),
