@@ -12,7 +12,7 @@ use holdline_cluster_tests::cluster::{
 };
 use holdline_cluster_tests::peers::NameServer;
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::InDialog;
+use holdline_cluster_tests::ua::{Anomaly, InDialog, Kind, UaMethod};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::UnixDatagram;
 
@@ -95,6 +95,11 @@ async fn nodes_with_host_names_keep_their_calls_when_their_addresses_change() {
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let mut calls = stage.bring_up_with(4, 1, Some(InDialog::ACCEPTS)).await.unwrap();
     calls.extend(stage.bring_up_with(4, 3, Some(InDialog::ACCEPTS)).await.unwrap());
+    // An ACK is committed lazily. Without it, the 200 would be retransmitted from a new address.
+    until("all ACKs are committed", async || {
+        stage.cluster.admin(1).calls().await.unwrap().iter().all(|call| call.state == "confirmed")
+    })
+    .await;
 
     // All nodes restart at once. Nodes 1 and 2 get the former addresses of nodes 2 and 3, so DNS at
     // first leads to the wrong nodes. The first address of node 1 is gone, although the node never
@@ -121,7 +126,11 @@ async fn nodes_with_host_names_keep_their_calls_when_their_addresses_change() {
     dns.drop_queries(true);
     assert_gossip(&stage.cluster, 3, 2).await;
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.verify_answered(calls).await.unwrap();
+    let mut verdict = stage.verify_answered(calls).await.unwrap();
+    // While the nodes swap addresses, a call may move twice. The second move sends an unprompted ACK,
+    // in case a 2xx went to the lost address (docs/concepts/internals/relocation.md).
+    let unprompted = Anomaly::Unexpected(Kind::Request(UaMethod::Ack));
+    verdict.anomalies.retain(|(_, anomaly)| *anomaly != unprompted);
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }

@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use holdline_api::ClusterHealthView;
-use holdline_cluster_tests::cluster::{
-    ADMIN_PORT, FakeClocks, RPC_PORT, SIP_PORT, Site, holdline_binary,
-};
+use holdline_cluster_tests::cluster::{ADMIN_PORT, FakeClocks, SIP_PORT, Site, holdline_binary};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::until;
+
+/// The default of `init`. The harness gives its own nodes another port.
+const RPC_PORT: u16 = 7060;
 
 /// Hosts 1 to 3, each with its own address and directory.
 struct Hosts {
@@ -79,6 +80,9 @@ impl Hosts {
         let log = self.root.path().join(format!("{host}.log"));
         let mut command = self.holdline();
         command.args(["node", "--config"]).arg(self.path(host, "etc/node.toml"));
+        // As in `ClusterOptions`: debug builds that share a machine need longer timeouts.
+        command.env("HOLDLINE_CLUSTER_ROUND_TRIP_MS", "60");
+        command.env("HOLDLINE_CLUSTER_FAILBACK_DELAY_MS", "500");
         let running = Running(command.stderr(File::create(&log).unwrap()).spawn().unwrap(), log);
         until("the node responds", async || self.run(host, "whoami").status.success()).await;
         running
