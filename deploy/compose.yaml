@@ -89,7 +89,7 @@ services:
     <<: *sipp
     command: >-
       172.30.60.11 -sf caller.xml -inf nodes.csv -s 4930123456 -i 172.30.60.21 -p 5060 -nostdin -f 10
-      -r ${CPS:-2} -l 10000 -m ${CALLS:-1000000000} -set hold_s ${CALL_SECONDS:-30}
+      -r ${CPS:-2} -l 10000 -m ${CALLS:-1000000000} -recv_timeout ${CALL_SECONDS:-30}s -aa
     networks: {default: {ipv4_address: 172.30.60.21}}
     depends_on:
       carrier: {condition: service_started}

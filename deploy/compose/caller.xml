@@ -1,8 +1,8 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- A caller that fails over to a second node, follows a re-INVITE to a new address, and hangs up after hold_s seconds.
-     A BYE from the switch, or a BYE of its own without a 200, counts as a failed call. -->
+<!-- A caller that fails over to a second node, follows a re-INVITE to a new address, and hangs up once it has received
+     nothing for the time given by recv_timeout. A BYE from the switch, or a BYE of its own without a 200, counts as a
+     failed call. -->
 <scenario name="caller">
-  <Global variables="hold_s"/>
   <nop><action><setdest host="[field0]" port="5060" protocol="udp"/></action></nop>
   <send retrans="500"><![CDATA[
 
@@ -49,17 +49,17 @@
   ]]></send>
 
   <label id="hold"/>
-  <recv response="200" optional="true" next="ack" timeout="1000" ontimeout="tick"/>
-  <recv request="ACK" optional="true" next="hold" timeout="1000" ontimeout="tick"/>
+  <recv response="200" optional="true" next="ack" ontimeout="bye"/>
+  <recv request="ACK" optional="true" next="hold" ontimeout="bye"/>
   <!-- The tests end a call early with an INFO. -->
-  <recv request="INFO" optional="true" next="bye" timeout="1000" ontimeout="tick"/>
-  <recv request="OPTIONS" optional="true" next="options" timeout="1000" ontimeout="tick">
+  <recv request="INFO" optional="true" next="bye" ontimeout="bye"/>
+  <recv request="OPTIONS" optional="true" next="options" ontimeout="bye">
     <action>
       <ereg search_in="hdr" header="Via:" regexp="UDP ([0-9.]+)" check_it="true" assign_to="via,node"/>
       <setdest host="[$node]" port="5060" protocol="udp"/>
     </action>
   </recv>
-  <recv request="INVITE" timeout="1000" ontimeout="tick">
+  <recv request="INVITE" ontimeout="bye">
     <action>
       <ereg search_in="hdr" header="Contact:" regexp="sip:[^>]+" check_it="true" assign_to="target"/>
       <ereg search_in="hdr" header="Via:" regexp="UDP ([0-9.]+)" check_it="true" assign_to="via,node"/>
@@ -105,14 +105,6 @@
   <label id="failover"/>
   <nop next="trying"><action><setdest host="[field1]" port="5060" protocol="udp"/></action></nop>
 
-  <label id="tick"/>
-  <nop test="is_early" next="hold">
-    <action>
-      <add assign_to="elapsed" value="1"/>
-      <todouble assign_to="limit" variable="hold_s"/>
-      <test assign_to="is_early" variable="elapsed" compare="less_than" variable2="limit"/>
-    </action>
-  </nop>
   <label id="bye"/>
   <send retrans="500"><![CDATA[
 

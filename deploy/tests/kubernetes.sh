@@ -19,8 +19,6 @@ batch=10
         printf '[[route]]\nprefix = "49%s"\ntrunks = ["carrier%s"]\n' "$n" "$n"
     done
 } >"$work/cluster.toml"
-# SIPp aborts a call if a message arrives while it counts the call's seconds, and this test needs no such count.
-sed 's/ timeout="1000" ontimeout="tick"//' deploy/compose/caller.xml >"$work/caller.xml"
 for peer in 21 22; do "${lan[@]}" ip address add 10.77.0.$peer/24 dev lan; done
 
 holdline() { kubectl exec --stdin holdline-0 -- holdline "$@"; }
@@ -67,7 +65,7 @@ place_calls() {
         >"$work/carrier.log" 2>&1 &
     carrier=$!
     # After a takeover, an OPTIONS may cross the caller's BYE. With -aa, SIPp responds to it.
-    "${sipp[@]}" -sf "$work/caller.xml" -aa -i 10.77.0.21 -p 5060 -error_file "$work/caller.errors" "$1" \
+    "${sipp[@]}" -sf deploy/compose/caller.xml -aa -i 10.77.0.21 -p 5060 -error_file "$work/caller.errors" "$1" \
         -inf "$work/nodes.csv" -s "49${batch}123456" -r 10 -l $calls -cid_str "%u@batch$batch" >"$work/caller.log" 2>&1 &
     caller=$!
     wait_for 30 "$calls established calls" has_calls
