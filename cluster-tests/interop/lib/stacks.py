@@ -186,6 +186,7 @@ class Call:
 
     def __init__(self, t, stack, is_proxied, port, transport, fate):
         self.t, self.transport, self.fate, self.number = t, transport, fate, str(port + 4)
+        self.is_ringing = fate in ("ringing", "answered in the outage")
         self.caller, self.callee = stack(t, "caller", port, transport), stack(t, "callee", port + 4, transport)
         self.first_hop, trunk = f"{t.node}:5060", f"{HOST}:{self.callee.port}"
         if is_proxied:
@@ -204,25 +205,25 @@ class Call:
     def set_up(self):
         self.caller.do("dial", f"sip:{self.number}@{self.first_hop};transport={self.transport}")
         assert wait(lambda: self.callee.saw("incoming"), 15), f"{self.transport}: the callee does not ring"
-        if self.fate != "ringing":
+        if not self.is_ringing:
             self.callee.do("answer")
             assert wait(lambda: self.both("connected"), 15), f"{self.transport}: the call does not connect"
 
     def answer_again(self):
         """Answers the second call if the successor has released the callee and dialed it again."""
-        if self.fate == "ringing" and self.callee.saw("incoming") > 1:
+        if self.is_ringing and self.callee.saw("incoming") > 1:
             self.check(self.callee.saw("ended"), "the callee was dialed again, but its first call was not released")
             self.callee.do("answer")
             wait(lambda: self.caller.saw("connected"), 3)
 
     def finish(self):
         """Ends the call after its site is lost, and returns the party that the CDR must name, if it is billed."""
-        if self.fate == "ringing" and not self.caller.saw("connected"):
+        if self.is_ringing and not self.caller.saw("connected"):
             self.check(not self.callee.is_in_call(), "the caller is not connected, and the callee was not released")
-            self.t.note(f"{self.transport}, ringing: not connected; the caller " + ("was told" if self.caller.saw("ended") else "still waits"))
+            self.t.note(f"{self.transport}, {self.fate}: not connected; the caller " + ("was told" if self.caller.saw("ended") else "still waits"))
             return None
-        if self.fate == "ringing":
-            self.t.note(f"{self.transport}, ringing: connected")
+        if self.is_ringing:
+            self.t.note(f"{self.transport}, {self.fate}: connected")
         self.check(self.caller.is_in_call() and self.callee.is_in_call(), "the call was dropped")
         # On loopback, another node could bind the lost address and serve the call from there.
         for phone in (self.caller, self.callee):
@@ -234,12 +235,13 @@ class Call:
 
 
 def lose_site(t, stack, is_proxied=False):
-    """Places three calls over UDP and three over TCP at one of three sites, and then freezes its node.
+    """Places four calls over UDP and four over TCP at one of three sites, and then freezes its node.
 
     Like a host without power, a frozen node sends neither a TCP reset nor an ICMP error. A BYE reaches the other party
     only if its sender has taken the new Contact from the re-INVITE.
     """
-    kinds = [(transport, fate) for transport in ("udp", "tcp") for fate in ("caller hangs up", "callee hangs up", "ringing")]
+    fates = ("caller hangs up", "callee hangs up", "ringing", "answered in the outage")
+    kinds = [(transport, fate) for transport in ("udp", "tcp") for fate in fates]
     calls = [Call(t, stack, is_proxied, t.number * 100 + index * 10, *kind) for index, kind in enumerate(kinds)]
     callers = f'[[trunk]]\nname = "callers"\naddress = "{HOST}:5060"\n\n'
     t.start_cluster(callers + "".join(call.config for call in calls), nodes=3, is_sites=True)
@@ -251,7 +253,7 @@ def lose_site(t, stack, is_proxied=False):
     t.cluster.processes[SITE].send_signal(signal.SIGSTOP)
     try:
         for call in calls:
-            if call.fate == "ringing":
+            if call.fate == "answered in the outage":
                 call.callee.do("answer")
         time.sleep(MOVE_SECONDS)
         for call in calls:
