@@ -72,6 +72,9 @@ struct Committed {
     redialed: u16,
     /// The legs that have been given another address. They may be sent an ACK unprompted.
     relocated: BTreeSet<LegId>,
+    /// The canceled targets whose early dialog got a BYE, because their responses go to a lost
+    /// address. No owner waits for their 487, so it may be acknowledged unprompted.
+    released: BTreeSet<u16>,
 }
 
 impl Committed {
@@ -305,7 +308,7 @@ fn missing_for_response(
     (!allowed).then_some(entry)
 }
 
-fn missing_for_request(call: &Committed, message: &UaMessage) -> Option<&'static str> {
+fn missing_for_request(call: &mut Committed, message: &UaMessage) -> Option<&'static str> {
     let suffix = message.branch().split_once('.').map_or("", |(_, suffix)| suffix);
     let kind = suffix.chars().next().unwrap_or(' ');
     let target: u16 = suffix
@@ -323,6 +326,9 @@ fn missing_for_request(call: &Committed, message: &UaMessage) -> Option<&'static
         );
     }
     let is_fork = suffix.contains('.');
+    if is_fork && kind == 'y' && call.canceled {
+        call.released.insert(target);
+    }
     let given_up = call.attempt.max(call.abandoned) > target
         || call.failed
         || call.ended
@@ -338,7 +344,10 @@ fn missing_for_request(call: &Committed, message: &UaMessage) -> Option<&'static
     let (allowed, entry) = match (message.cseq().1.as_str(), kind) {
         ("INVITE", 'i') => (call.is_tried(target), "the attempt"),
         ("CANCEL", 'i') => (call.canceled || given_up || has_lost, "the cancellation"),
-        ("ACK", 'i') => (given_up || has_lost, "the outcome of the failed attempt"),
+        ("ACK", 'i') => (
+            given_up || has_lost || call.released.contains(&target),
+            "the outcome of the failed attempt",
+        ),
         ("ACK" | "BYE", 'a' | 'y') if is_fork => {
             (given_up || has_winner || call.canceled, "the reason for ending the fork")
         }
