@@ -121,8 +121,11 @@ boot() { # PoP
     wait_for 30 "the host of $1 to boot" find_init "$1"
     on_exit "on $1 journalctl --unit '*holdline*' --lines 15 --no-pager"
 }
+# Also waits for the slots to settle: a slot's new owner retransmits recent BYEs, which fails SIPp's callee.
 is_complete() {
-    on par holdline member list -o json | jq -e '.votes.voters == 3' && on par holdline status
+    on par holdline member list -o json |
+        jq -e '.votes.voters == 3 and all(.members[]; .slots_owned >= 21 and .slots_owned == .slots_preferred)' &&
+        on par holdline status
 }
 
 for pop in "${pops[@]}"; do boot "$pop"; done
