@@ -109,11 +109,6 @@ impl RaftObserver {
         self.server.changed().await.is_ok()
     }
 
-    /// Waits for any change, such as a new entry. Returns `false` when openraft has stopped.
-    pub(crate) async fn progressed(&mut self) -> bool {
-        self.metrics.changed().await.is_ok()
-    }
-
     pub(crate) fn metrics(&self) -> RaftMetrics<TypeConfig> {
         self.metrics.borrow_watched().clone()
     }

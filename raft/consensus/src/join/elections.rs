@@ -4,6 +4,8 @@
 //! membership. If it was once the only voter, as the first node of `holdline init` is, it would
 //! elect itself there without asking anybody, and start a second history.
 
+use std::time::Duration;
+
 use openraft::vote::RaftLeaderId as _;
 
 use crate::join::Bootstrap;
@@ -12,16 +14,16 @@ use crate::join::Bootstrap;
 pub(crate) async fn enable_elections(bootstrap: &Bootstrap) {
     let Some(at_start) = LogPosition::read(bootstrap).await else { return };
     bootstrap.participation.opened().await;
-    let mut observer = bootstrap.observer.clone();
     while let Some(position) = LogPosition::read(bootstrap).await {
         if position.may_campaign(at_start.last_term.is_none()) {
             return bootstrap.handle.shared.raft.runtime_config().elect(true);
         }
-        if !observer.progressed().await {
-            return;
-        }
+        // Each read makes openraft publish its metrics, so waiting for those would spin.
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How a node's log relates to its vote.
 #[derive(Clone, Copy, Debug)]
