@@ -108,6 +108,8 @@ pub struct OverloadController {
     base_ns: u64,
     /// Commit latency that was found to be independent of the admitted rate, or 0.
     usual_ns: u64,
+    /// See [`Self::set_round_trip`].
+    distance_ns: u64,
     /// The rate that last caused overload.
     overload_rate: u64,
     /// Whether the rate has increased since the last decrease.
@@ -140,6 +142,7 @@ impl OverloadController {
             decided: [0; MEMORY],
             base_ns: 0,
             usual_ns: 0,
+            distance_ns: 0,
             overload_rate: 0,
             has_risen: true,
             waited_ns: 0,
@@ -151,6 +154,13 @@ impl OverloadController {
             settled_at_ns: 0,
             rejected_at_ns: 0,
         }
+    }
+
+    /// Sets the round-trip time to the farthest member. When a site is lost or another node leads,
+    /// commits take a different path, which is no sign of load. That path goes to the leader and on to
+    /// another voter, so it is at most three times as long.
+    pub const fn set_round_trip(&mut self, farthest_ns: u64) {
+        self.distance_ns = farthest_ns.saturating_mul(3);
     }
 
     /// Returns the current output.
@@ -170,7 +180,7 @@ impl OverloadController {
 
     /// Returns the commit latency above the baseline.
     fn excess_ns(&self, load: MinDelays) -> u64 {
-        load.commit_ns.saturating_sub(self.base_ns.max(self.usual_ns))
+        load.commit_ns.saturating_sub(self.base_ns.max(self.usual_ns).max(self.distance_ns))
     }
 
     /// Processes the sample of one interval, with the gate's `counts`, and returns the new output.

@@ -314,7 +314,8 @@ fn start_protection(
     };
     let broadcast = parts.gossip.broadcast();
     tasks.spawn(ban_sync::run(Arc::clone(&protection), ban_events, broadcast, halt.clone()));
-    tasks.spawn(overload::run(Arc::clone(&protection), parts.ports.clone(), halt.clone()));
+    let (ports, raft) = (parts.ports.clone(), parts.raft.clone());
+    tasks.spawn(overload::run(Arc::clone(&protection), ports, raft, halt.clone()));
     tasks.spawn(token_leases::run(renewer, halt.clone()));
     Ok(protection)
 }

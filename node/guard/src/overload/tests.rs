@@ -383,3 +383,18 @@ fn slow_disks_cause_rejections_for_a_few_seconds_only() {
         assert!(many <= 4, "{many} of 200 times with syncs of {sync_ms} ms: {shares:?}");
     }
 }
+
+#[test]
+fn a_longer_commit_path_between_sites_is_not_overload() {
+    for (round_trip_ms, is_limited) in [(150, false), (0, true)] {
+        let mut control = OverloadController::new(OverloadOptions::default());
+        control.set_round_trip(round_trip_ms * 1_000_000);
+        // This node stops leading after one second.
+        let states = (0..20).map(|interval| {
+            let commit_ns = if interval < 10 { 70_000_000 } else { 300_000_000 };
+            let load = MinDelays { commit_ns, decided: 10, ..MinDelays::default() };
+            control.interval(interval * 100_000_000, load, crate::GateCounts::default())
+        });
+        assert_eq!(states.filter(|it| *it != OverloadState::Open).count() > 0, is_limited);
+    }
+}

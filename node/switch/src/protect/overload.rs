@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_guard::{MinDelays, OverloadController, OverloadOptions, OverloadState};
+use holdline_raft::RaftHandle;
 use holdline_transport::{KernelQueues, Ports};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -13,11 +14,16 @@ use super::Protection;
 use super::pressure::nanos;
 
 /// Runs until `stop` is cancelled.
-pub(crate) async fn run(protection: Arc<Protection>, ports: Ports, stop: CancellationToken) {
+pub(crate) async fn run(
+    protection: Arc<Protection>,
+    ports: Ports,
+    raft: RaftHandle,
+    stop: CancellationToken,
+) {
     while !stop.is_cancelled() {
         let options = protection.config.load().overload;
         match options {
-            Some(options) => control(&protection, &ports, options, &stop).await,
+            Some(options) => control(&protection, &ports, &raft, options, &stop).await,
             None => _ = stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await,
         }
     }
@@ -27,6 +33,7 @@ pub(crate) async fn run(protection: Arc<Protection>, ports: Ports, stop: Cancell
 async fn control(
     protection: &Protection,
     ports: &Ports,
+    raft: &RaftHandle,
     options: OverloadOptions,
     stop: &CancellationToken,
 ) {
@@ -48,6 +55,8 @@ async fn control(
             least_lag_ns = Some(least_lag_ns.map_or(lag_ns, |least: u64| least.min(lag_ns)));
         }
         let load = load(protection, ports.kernel_queues(), least_lag_ns.unwrap_or(0));
+        let farthest = raft.round_trips().into_values().max().unwrap_or_default();
+        control.set_round_trip(u64::try_from(farthest.as_nanos()).unwrap_or(u64::MAX));
         let before = control.state();
         let after = control.interval(protection.clock.elapsed_ns(), load, protection.gate.counts());
         apply(protection, load, before, after);
