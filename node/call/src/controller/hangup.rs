@@ -34,12 +34,13 @@ impl Hangup {
     }
 
     /// Sends the BYE of a leg that needs one. A caller must have our 2xx first, so its BYE waits
-    /// until the ACK arrives or times out.
+    /// until the ACK arrives or times out, unless that ACK may have gone to a lost address.
     pub(super) fn release(&self, cx: &mut Scope<'_>, id: LegId, resend_at: Option<Millis>) {
         let is_due = cx.record.leg(id).is_some_and(|leg| leg.state == LegState::Releasing);
         let content = self.content(cx);
+        let is_cut = cx.view(id).is_cut();
         let mut leg = cx.leg(id);
-        if is_due && !leg.leg.served(Served::Invite).is_some_and(|it| it.awaits_ack()) {
+        if is_due && (is_cut || !leg.leg.served(Served::Invite).is_some_and(|it| it.awaits_ack())) {
             leg.leg.forget(Served::Invite);
             leg.bye(content, resend_at);
         }

@@ -490,3 +490,16 @@ fn a_released_callee_is_not_released_again_when_the_second_call_ends() {
     summaries.sort();
     assert_eq!(summaries, ["486 INVITE > caller", "ACK > target0"]);
 }
+
+#[test]
+fn the_bye_to_a_caller_does_not_wait_for_an_ack_that_went_to_the_lost_address() {
+    let mut world = World::new();
+    let (invite, _) = world.answered();
+    world.take_over();
+    lose_address(&mut world, false);
+    world.sent();
+    let flow = Flow::udp(second_address(), target(0));
+    world.receive_over(flow, request_from_callee("BYE", 1, &invite));
+    let sent = world.summaries();
+    assert!(sent.contains(&"BYE > caller".to_owned()), "{sent:?}");
+}
