@@ -289,6 +289,8 @@ pub enum SiteState {
     Isolated,
     /// It reaches all but one of the other sites.
     PathDown,
+    /// It is running, but two other sites fail in quick succession, each with the leader.
+    Leaderless,
     /// Its network works again.
     Reconnected,
     /// Its node is stopping or starting.

@@ -23,6 +23,9 @@ const BACK_LIMIT: Duration = Duration::from_secs(60);
 /// Time limit for the first re-INVITE after a site is lost.
 const MOVE_LIMIT: Duration = Duration::from_secs(8);
 
+/// The other sites must be back to normal this long after a second loss.
+const ELECTION_LIMIT: Duration = Duration::from_secs(5);
+
 /// All faults between sites.
 pub const SPECS: [FaultSpec; 9] = [
     spec(("power", "a site loses power, and returns"), &[Needs::Disk], LONG_MS, || {
@@ -93,8 +96,15 @@ struct PowerLoss {
 }
 
 impl PowerLoss {
+    fn survivors(&self, world: &World, but: u64) -> impl Iterator<Item = u64> {
+        world.ids().filter(move |id| *id != but && !self.off.contains(id))
+    }
+
     async fn switch_off(&mut self, world: &mut World, node: u64) -> anyhow::Result<()> {
         enter(world, node, SiteState::Off);
+        if self.is_twice {
+            self.survivors(world, node).for_each(|id| enter(world, id, SiteState::Leaderless));
+        }
         world.hosts()?.separate(&Lan::host_name(node), &others(world, node, true))?;
         let tools = world.tools.as_ref().context("the C helpers were not built")?;
         world.disk(node)?.cut_power(tools)?;
@@ -131,7 +141,11 @@ impl Fault for PowerLoss {
         let taken = before.iter().zip(&after).filter(|(old, _)| old.owner == target.node);
         let successor = taken.map(|(_, new)| new.owner).find(|owner| *owner != target.node);
         self.moved = reinvited(&caller.ledger());
-        self.switch_off(world, successor.context("no slot of the lost site was taken over")?).await
+        let successor = successor.context("no slot of the lost site was taken over")?;
+        self.switch_off(world, successor).await?;
+        tokio::time::sleep(ELECTION_LIMIT).await;
+        self.survivors(world, successor).for_each(|id| enter(world, id, SiteState::Healthy));
+        Ok(())
     }
 
     async fn evidence(&mut self, world: &mut World, _: FaultTarget) -> anyhow::Result<Evidence> {

@@ -378,6 +378,8 @@ impl Checks<'_> {
             Anomaly::WrongSource(_) | Anomaly::Altered(_) => is_hit,
             // A re-INVITE that gets no response is acknowledged unprompted.
             Anomaly::Unexpected(ACK) if !party.accepts_moves() && is_hit => true,
+            // So is the last one before a second loss, whose 200 may have gone to that address.
+            Anomaly::Unexpected(ACK) if self.incidents.len() > 1 && is_hit => true,
             // Such a callee hangs up, perhaps after the address has returned.
             Anomaly::NoAck | Anomaly::DoesNotExist(UaMethod::Bye) if is_unacked => true,
             _ => is_interrupted && follows_from_lost_address(party.entry, anomaly),

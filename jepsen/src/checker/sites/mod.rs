@@ -180,7 +180,9 @@ fn billed(history: &History) -> CheckResult {
                 "it reached the callee more than once, although its site never failed".into()
             );
         }
-        if charged.get(call.first_attempt.as_str()).is_some_and(|count| *count > 1) {
+        // Two elections outlast a caller's timeout, and it cannot cancel an attempt at a lost site.
+        let is_doubled = charged.get(call.first_attempt.as_str()).is_some_and(|count| *count > 1);
+        if is_doubled && seen.losses().count() < 2 {
             return Err(format!("several attempts of call {} are billed", call.first_attempt));
         }
         // After a hang-up in the gap, the switch knows only that the call ended between the start
@@ -297,7 +299,8 @@ fn dialogs(history: &History) -> CheckResult {
     /// whether a callee has answered, so it sends an ACK and a BYE in any case. To the caller, a
     /// callee that is dialed again is a second early dialog. A retransmission from another site has
     /// that site's Via or Contact.
-    const INTERRUPTED: [&str; 8] = [
+    const INTERRUPTED: [&str; 9] = [
+        "misaddressed: ACK",
         "altered",
         "tag-changed",
         "unanswered",

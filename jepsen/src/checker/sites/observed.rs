@@ -231,7 +231,7 @@ impl Observed {
     /// its 200 times out (`docs/concepts/internals/relocation.md`).
     #[must_use]
     pub fn is_beyond_reach(&self, call: &Call, callee: &EntryRecord) -> bool {
-        let (Some(lost), Some(dialed), Some(answered)) = (
+        let (Some(_), Some(dialed), Some(answered)) = (
             self.lost_at(call.fact.via),
             first(callee, false, "INVITE"),
             first(callee, true, "200 INVITE"),
@@ -239,7 +239,7 @@ impl Observed {
             return false;
         };
         // A caller receives an INVITE only as a re-INVITE, seconds after the loss.
-        dialed.abs_diff(lost) <= IN_FLIGHT_MS
+        self.losses().any(|lost| dialed.abs_diff(lost) <= IN_FLIGHT_MS)
             && first(callee, false, "CANCEL").is_none_or(|canceled| canceled >= answered)
     }
 
