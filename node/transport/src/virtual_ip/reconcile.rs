@@ -120,6 +120,9 @@ impl Reconciler {
             let is_wanted = wanted.iter().any(|socket| socket.ip() == addr);
             if is_wanted || !leaving.contains(&addr) {
                 self.step_address(addr, is_wanted, now);
+            } else if let Some(address) = self.addresses.get_mut(&addr) {
+                // Only its successor announces the address from now on.
+                (address.announcements, address.renew_at) = (Vec::new(), None);
             }
         }
         self.addresses.retain(|addr, address| {
