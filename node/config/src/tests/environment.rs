@@ -18,7 +18,8 @@ SIP_ADDRESSES=[2001:db8::1]:5060, 192.0.2.1"#;
 /// Parses lines of `NAME=value`, without the prefix. A later line replaces an earlier one.
 fn environment(lines: &str) -> Environment {
     let pairs = lines.lines().filter_map(|line| line.split_once('='));
-    pairs.map(|(name, value)| (format!("HOLDLINE_{name}"), value.to_owned())).collect()
+    let pairs: std::collections::BTreeMap<_, _> = pairs.collect();
+    pairs.into_iter().map(|(name, value)| (format!("HOLDLINE_{name}"), value.to_owned())).collect()
 }
 
 fn pod(more: &str) -> Result<Config, String> {
