@@ -112,11 +112,18 @@ impl Upgrade<'_> {
         self.output.line(&format!("node {id}: upgrading from {old} to {version}"))?;
         let upgraded = self.drain(id).and_then(|drained| self.replace(&drained, version));
         let Err(cause) = upgraded else { return Ok(()) };
+        // The usual advice after a timeout does not apply, because the step is about to be undone.
+        let cause = match cause {
+            CliError::WaitTimeout { seconds, missing } => {
+                format!("timed out after {seconds} s: {missing}")
+            }
+            other => other.to_string(),
+        };
         self.output.line(&format!("node {id}: {cause}"))?;
         let outcome = self.go_back(id, &old, format).unwrap_or_else(|error| {
             format!("going back failed too ({error}): see its log, and holdline status")
         });
-        Err(UpgradeError::Stopped { node: id, cause: cause.to_string(), outcome }.into())
+        Err(UpgradeError::Stopped { node: id, cause, outcome }.into())
     }
 
     /// Waits until a node can be stopped, and returns its status at that time.
