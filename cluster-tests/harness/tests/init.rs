@@ -146,7 +146,21 @@ async fn three_hosts_form_a_cluster_and_the_first_is_rebuilt() {
     let _third = hosts.start(3).await;
     hosts.wait_for_members(3, 3).await;
 
+    // A rejected drain of the only PoP leaves no node drained.
+    assert!(!hosts.run(1, "pop drain fra --yes").status.success());
+    let health: ClusterHealthView =
+        serde_json::from_slice(&hosts.run(1, "status -o json").stdout).unwrap();
+    assert!(health.members.iter().all(|it| !it.draining), "{health:?}");
+
+    // Its node file lists no other member, but an empty first node must not found a second cluster.
     drop(first);
+    fs::remove_dir_all(hosts.path(1, "data")).unwrap();
+    let empty = hosts.start(1).await;
+    let log = || fs::read_to_string(&empty.1).unwrap();
+    until("it learns of its cluster", async || log().contains("init --join")).await;
+    assert!(!hosts.run(1, "cluster init --yes").status.success());
+
+    drop(empty);
     fs::remove_dir_all(hosts.path(1, "")).unwrap();
     until("node 1 is down", async || {
         let members = serde_json::from_slice::<Value>(&hosts.run(2, "member list -o json").stdout);
@@ -164,6 +178,37 @@ async fn three_hosts_form_a_cluster_and_the_first_is_rebuilt() {
         hosts.run(1, "selftest").stdout.ends_with(b"3 of 3 calls passed\n")
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_node_that_could_not_take_over_its_neighbors_address_is_rejected() {
+    let hosts = Hosts::new();
+    succeed(hosts.init(1, "--pop fra"));
+    let file = hosts.path(1, "etc/node.toml");
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(file, text.replace("address_scope = \"node\"", "address_scope = \"pop\"")).unwrap();
+    let _first = hosts.start(1).await;
+    hosts.wait_for_members(1, 1).await;
+    let join = hosts.print(1, "member join-token");
+    hosts.assert_rejected(2, &mut hosts.init(2, &join), 1, "with --virtual-ip");
+    succeed(hosts.init(2, &format!("{join} --pop ams")));
+}
+
+#[tokio::test]
+async fn a_witness_is_no_successor_for_a_drain() {
+    let hosts = Hosts::new();
+    succeed(hosts.init(1, ""));
+    let _first = hosts.start(1).await;
+    hosts.wait_for_members(1, 1).await;
+    succeed(hosts.init(2, &format!("{} --witness", hosts.print(1, "member join-token"))));
+    let _witness = hosts.start(2).await;
+    until("the witness votes", async || {
+        let health = serde_json::from_slice(&hosts.run(1, "status -o json").stdout);
+        health.is_ok_and(|it: ClusterHealthView| it.voters_alive == 2)
+    })
+    .await;
+    let drain = hosts.run(1, "node drain 1");
+    assert!(String::from_utf8_lossy(&drain.stderr).contains("cannot drain node 1"), "{drain:?}");
 }
 
 #[tokio::test]

@@ -216,3 +216,9 @@ fn pipe(written: io::Result<()>) -> io::Result<()> {
 
 /// Spaces between columns.
 const PADDING: u16 = 2;
+
+/// Returns the destination for the output of an operator's own command. It is not escaped, because it
+/// is not ours, and goes to standard error, so that it does not mix with JSON.
+pub(crate) fn for_child() -> std::process::Stdio {
+    std::io::stderr().into()
+}

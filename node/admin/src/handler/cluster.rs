@@ -13,7 +13,7 @@ use holdline_api::{
 };
 use holdline_control::health::{HealthVerdict, cdr_copies, placement, pop_loss, readiness};
 use holdline_control::{ClusterApiError, ClusterStatus, LocalStatus, MemberStatus};
-use holdline_model::NodeId;
+use holdline_model::{NodeId, NodeRecord, NodeRole};
 
 use super::{LOG_INDEX, LoggedChange};
 use crate::params::{NodePath, PathParams, QueryParams};
@@ -189,7 +189,7 @@ async fn set_draining(
     if draining && !has_successor(&cluster, node) {
         return Err(NoSuccessor::problem(
             format!(
-                "cannot drain node {node}: all other nodes are down or drained, so none can take over its calls"
+                "cannot drain node {node}: all other nodes are down, drained or witnesses, so none can take over its calls"
             ),
             "start or undrain another node first",
         ));
@@ -208,7 +208,8 @@ fn find_node(cluster: &ClusterStatus, node: NodeId) -> Option<NodeView> {
 
 fn has_successor(cluster: &ClusterStatus, node: NodeId) -> bool {
     let mut others = cluster.members.iter().filter(|member| member.node != node && member.alive);
-    others.any(|member| member.record.as_ref().is_some_and(|record| !record.draining))
+    let takes_calls = |record: &NodeRecord| record.role == NodeRole::Full && !record.draining;
+    others.any(|member| member.voter && member.record.as_ref().is_some_and(takes_calls))
 }
 
 /// List slots and their owners

@@ -19,8 +19,24 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     let client = target.client()?;
     let request = if draining { api::drain_node } else { api::undrain_node };
-    let nodes = ids.iter().map(|id| client.fetch(request(*id)));
-    let mut nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+    let mut in_service = Vec::new();
+    if draining && ids.len() > 1 {
+        let members = client.fetch(api::cluster_health())?.members;
+        in_service.extend(members.iter().filter(|it| !it.draining).map(|it| it.id));
+    }
+    let mut nodes: Vec<NodeView> = Vec::new();
+    for id in ids {
+        match client.fetch(request(*id)) {
+            Ok(node) => nodes.push(node),
+            Err(rejection) => {
+                // Drain all of the nodes, or none.
+                for node in nodes.iter().filter(|it| in_service.contains(&it.id)) {
+                    client.send(api::undrain_node(node.id))?;
+                }
+                return Err(rejection.into());
+            }
+        }
+    }
     wait.until(|| {
         let members = client.fetch(api::cluster_health())?.members;
         for node in &mut nodes {

@@ -22,7 +22,9 @@ pub(super) fn run(
     let mut members = client.fetch(api::list_members())?.members;
     members.retain(|member| member.state != "removed");
     let keep: Vec<_> = keep.iter().map(ToString::to_string).collect();
-    let surplus: Vec<_> = members.iter().rev().filter(|it| !keep.contains(&it.rpc)).collect();
+    let mut surplus: Vec<_> = members.iter().rev().filter(|it| !keep.contains(&it.rpc)).collect();
+    // Dead members go first, because the quorum may need all of the others until then.
+    surplus.sort_by_key(|it| it.alive);
     if surplus.is_empty() {
         return Ok(output.line("there is no member to remove; nothing was changed")?);
     }

@@ -251,7 +251,7 @@ impl Upgrade<'_> {
 
 fn run_hook(command: &str, node: u64, host: &str, version: &str) -> Result<(), UpgradeError> {
     let mut shell = Command::new("sh");
-    shell.args(["-c", command]).stdout(std::io::stderr());
+    shell.args(["-c", command]).stdout(crate::output::for_child());
     shell.env("UPGRADE_NODE", node.to_string());
     match shell.env("UPGRADE_HOST", host).env("UPGRADE_VERSION", version).status() {
         Ok(status) if status.success() => Ok(()),

@@ -6,7 +6,7 @@
 //! Invariants:
 //! - The key is sent only after the request is in the audit log and the token's revocation is
 //!   committed. Of several requests with one token, at most one gets the key.
-//! - A request that is rejected for its clock, address or PoP leaves the token valid.
+//! - A request that is rejected for its clock, addresses or PoP leaves the token valid.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use holdline_config::ClusterKey;
 use holdline_model::access::{
     AccessCommand, AccessRole, ApiToken, ApiTokenError, AuditEvent, AuditKind,
 };
-use holdline_model::{Millis, Name, NodeId, NodeRole, Rejection};
+use holdline_model::{Millis, Name, NodeId, NodeRecord, NodeRole, Rejection};
 use holdline_raft::JoinRejection;
 use holdline_trust::JoinToken;
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,8 @@ pub struct KeyRequest {
     /// `None` leaves the choice to the cluster.
     pub pop: Option<Name>,
     pub role: NodeRole,
+    /// Whether the new node is able to take over virtual IPs.
+    pub has_virtual_ip: bool,
     /// The new node's wall clock.
     pub at: Millis,
 }
@@ -84,6 +86,11 @@ enum KeyDenied {
     OtherMember(NodeId),
     #[error("the cluster has several PoPs ({0}): name this node's with --pop")]
     SeveralPops(String),
+    #[error(
+        "node {0} has a virtual IP, and its calls would be lost if this node could not take that \
+         over: repeat the command with --virtual-ip and an unused address for this node"
+    )]
+    NeedsVirtualIp(NodeId),
     #[error("the cluster key is being rotated: when that has finished, {NEW_TOKEN}")]
     Rotating,
     #[error("it cannot validate the join token ({0}): check `holdline status` there, and retry")]
@@ -237,6 +244,17 @@ impl NodeApi {
         };
         let rebuilds = known.map(|(id, _)| *id);
         let others = members.iter().filter(|(id, _)| Some(**id) != rebuilds);
+        let needs_successor = |it: &NodeRecord| {
+            others.clone().any(|(id, _)| *id == it.node)
+                && !it.sip.is_empty()
+                && it.address_scope.includes((it.node, &it.pop), (NodeId(0), &pop))
+        };
+        if request.role == NodeRole::Full
+            && !request.has_virtual_ip
+            && let Some(holder) = self.raft.state().nodes().into_iter().find(needs_successor)
+        {
+            return Err(KeyDenied::NeedsVirtualIp(holder.node));
+        }
         Ok(KeyGrant {
             cluster: self.cluster.to_string(),
             key: self.settled_key()?.to_text(),

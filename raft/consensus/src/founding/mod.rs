@@ -69,6 +69,8 @@ pub(crate) struct Founding {
     initializing: Mutex<()>,
     /// What the nodes that responded to the latest greetings hold.
     peers: parking_lot::Mutex<BTreeMap<NodeId, Holding>>,
+    /// The latest greeting from a cluster's member that is not among `members`, and when it arrived.
+    unlisted: parking_lot::Mutex<Option<(NodeId, ClusterId, Instant)>>,
 }
 
 impl Founding {
@@ -106,6 +108,7 @@ impl Founding {
             invited: Notify::new(),
             initializing: Mutex::default(),
             peers: parking_lot::Mutex::default(),
+            unlisted: parking_lot::Mutex::default(),
         })
     }
 
@@ -114,7 +117,25 @@ impl Founding {
     }
 
     pub(crate) async fn greet(&self, address: &NodeAddress) -> Result<GreetingResponse, Status> {
-        self.client.greet(address, JoinGreeting { from: self.me }).await
+        self.client.greet(address, JoinGreeting { from: self.me, holding: self.holding() }).await
+    }
+
+    /// Records a greeting. The first node of `holdline init` lists only itself, so after the loss of
+    /// its data, that is the only sign of its cluster.
+    pub(crate) fn greeted(&self, &JoinGreeting { from, holding }: &JoinGreeting) {
+        if let Holding::Cluster(cluster) = holding
+            && !self.members.is_empty()
+            && !self.members.contains_key(&from)
+        {
+            *self.unlisted.lock() = Some((from, cluster, clock::now()));
+        }
+    }
+
+    /// Returns a member of an existing cluster that is looking for this empty node.
+    fn unlisted_member(&self) -> Option<(NodeId, ClusterId)> {
+        let (node, cluster, at) = (*self.unlisted.lock())?;
+        let is_current = self.cluster.get().is_none() && clock::now() < at + GREETED_FOR;
+        is_current.then_some((node, cluster))
     }
 
     /// Records the responses to a round of greetings, for [`Self::problems`].
@@ -170,6 +191,9 @@ impl Founding {
 
     /// Checks that the other members are empty, and returns those that do not respond.
     async fn survey(&self, force: bool) -> Result<Vec<NodeId>, InitError> {
+        if let Some((node, cluster)) = self.unlisted_member() {
+            return Err(InitError::Exists { node, cluster });
+        }
         let others = self.members.iter().filter(|(node, _)| **node != self.me);
         let pending =
             others.map(|(node, it)| async move { (*node, &it.rpc, self.greet(&it.rpc).await) });
@@ -219,6 +243,9 @@ impl Founding {
         has_lease: bool,
     ) -> Vec<FoundingProblem> {
         let (me, holding, peers) = (self.me, self.holding(), self.peers.lock().clone());
+        if let Some((holder, _)) = self.unlisted_member().filter(|_| peers.is_empty()) {
+            return vec![FoundingProblem::Unlisted { node: me, holder }];
+        }
         let present = voters.iter().filter(|it| **it == me || peers.get(*it) == Some(&holding));
         problems(me, holding, &peers, present.count() * 2 > voters.len() || has_lease)
     }
@@ -322,3 +349,6 @@ fn storage(error: impl std::fmt::Display) -> InitError {
 /// adopts only one ID, so at most one cluster gets a quorum.
 pub(crate) const RESERVED_FOR: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long a greeting counts. Members greet a silent member every second.
+const GREETED_FOR: Duration = Duration::from_secs(5);

@@ -19,6 +19,10 @@ pub enum FoundingProblem {
     #[error("node {node} has no data, but node {holder} holds an existing cluster (ID {cluster})")]
     NotAdmitted { node: NodeId, holder: NodeId, cluster: ClusterId },
     #[error(
+        "node {node} has no data, but node {holder} knows it as a member of an existing cluster"
+    )]
+    Unlisted { node: NodeId, holder: NodeId },
+    #[error(
         "there is no quorum, and these members have no data: {}",
         nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ")
     )]
@@ -36,7 +40,9 @@ impl FoundingProblem {
     pub const fn code(&self) -> &'static str {
         match self {
             Self::NotInitialized { .. } | Self::Restored { .. } => "not_initialized",
-            Self::Quarantined { .. } | Self::NotAdmitted { .. } => "not_admitted",
+            Self::Quarantined { .. } | Self::NotAdmitted { .. } | Self::Unlisted { .. } => {
+                "not_admitted"
+            }
             Self::MembersEmpty { .. } => "members_empty",
             Self::OtherCluster { .. } => "cluster_mismatch",
         }
@@ -50,6 +56,7 @@ impl FoundingProblem {
             | Self::Quarantined { node }
             | Self::Restored { node }
             | Self::NotAdmitted { node, .. }
+            | Self::Unlisted { node, .. }
             | Self::OtherCluster { node, .. } => Some(*node),
             Self::MembersEmpty { .. } => None,
         }
@@ -75,6 +82,10 @@ impl FoundingProblem {
             Self::NotAdmitted { .. } => {
                 "it joins as soon as that cluster has a quorum; if it had data, check that its \
                  volume is mounted (docs/how-to/recover-from-data-loss.md)"
+            }
+            Self::Unlisted { .. } => {
+                "check that its volume is mounted; if the data is lost, rebuild it with holdline \
+                 init --join (docs/how-to/replace-a-node.md)"
             }
             Self::MembersEmpty { .. } => {
                 "mount their data volumes and restart them, and start any member that is down; \

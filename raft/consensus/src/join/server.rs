@@ -199,6 +199,7 @@ impl join_rpc_server::JoinRpc for JoinService {
         request: Request<JoinGreeting>,
     ) -> Result<Response<GreetingResponse>, Status> {
         let shared = &self.handle.shared;
+        shared.founding.greeted(request.get_ref());
         Ok(Response::new(GreetingResponse {
             node: shared.peers.node(),
             name: self.name().to_owned(),

@@ -2,7 +2,8 @@
 //!
 //! Timeouts come from openraft's `RPCOption`, except that appends with entries use
 //! `append_timeout`. openraft would allow them three quarters of a heartbeat, which is less than
-//! one slow disk sync on the follower, and would then resend everything.
+//! one slow disk sync on the follower, and would then resend everything. A heartbeat may take its
+//! whole interval, which between distant sites is little more than a round trip.
 
 use std::future::Future;
 use std::iter;
@@ -136,7 +137,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let limit = match rpc.entries.is_empty() {
-            true => option.soft_ttl(),
+            true => option.hard_ttl(),
             false => option.soft_ttl().max(self.peers.tuning().append_timeout),
         };
         let last = rpc.entries.last().map_or(rpc.prev_log_id, |entry| Some(entry.log_id()));

@@ -15,6 +15,8 @@ use crate::wire::JoinRejection;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JoinGreeting {
     pub(crate) from: NodeId,
+    /// What the sender holds.
+    pub(crate) holding: Holding,
 }
 
 /// A node's view of the cluster.

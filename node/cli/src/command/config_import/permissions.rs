@@ -75,7 +75,7 @@ fn source(row: &mut Row, dialect: Dialect) -> Result<Cidr, String> {
         }
         (Some(mask), _) => Cidr::around(ip, mask),
     };
-    if source.network().is_unspecified() || source.network().is_multicast() {
+    if source.prefix() < 8 || source.network().is_unspecified() || source.network().is_multicast() {
         return Err(format!("{source} does not identify a peer; authenticate it by digest"));
     }
     Ok(source)

@@ -50,7 +50,9 @@ impl Peer {
     ) -> Result<ClusterKey, InitError> {
         let (peer, rpc, role) = (self.address, layout.rpc, layout.role);
         let pop = pop.map(Name::from);
-        let request = KeyRequest { token: token.to_text(), rpc, pop, role, at: human::now() };
+        let has_virtual_ip = layout.sip.as_ref().is_some_and(|sip| sip.interface.is_some());
+        let request =
+            KeyRequest { token: token.to_text(), rpc, pop, role, has_virtual_ip, at: human::now() };
         let response = self.exchange(token, &request).map_err(|cause| match cause.kind() {
             io::ErrorKind::PermissionDenied => InitError::OtherCluster(peer),
             _ => InitError::Unreachable { peer: peer.to_string(), cause },
