@@ -61,9 +61,9 @@ where
     Box::pin(async move {
         let searches = link.peers.log_searches();
         let mut input = input.fuse();
-        let first = if searches.is_open(link.target) { input.next().await } else { None };
-        if let Some(AppendRequest { vote, prev_log_id, leader_commit, .. }) = &first
-            && searches.confirms((link.target, vote.leader_id.term), *prev_log_id, *leader_commit)
+        let first = if searches.is_open(link.target).await { input.next().await } else { None };
+        if let Some(AppendRequest { vote, prev_log_id, .. }) = &first
+            && searches.confirms((link.target, vote.leader_id.term), *prev_log_id)
         {
             return Ok(stream::iter([Ok(Ok(*prev_log_id))]).boxed());
         }

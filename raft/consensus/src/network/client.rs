@@ -174,19 +174,20 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let term = rpc.vote.leader_id.term;
+        let (term, own_last) = (rpc.vote.leader_id.term, rpc.last_log_id);
+        self.peers.log_searches().requested(self.target, option.soft_ttl());
         let message = self.peers.envelope(self.target, rpc);
         let mut client = self.client();
         let voted = async {
             let response = client.vote(message).await?;
             // Record the voter's longest lease before its vote counts (see `lease::max_lease`).
             self.peers.max_lease().record_header(response.metadata())?;
-            if let Some(last) = response.get_ref().last_log_id {
-                self.peers.log_searches().voted(self.target, term, last);
-            }
             Ok(response)
         };
-        self.within(RPCTypes::Vote, option.soft_ttl(), voted).await
+        let outcome = self.within(RPCTypes::Vote, option.soft_ttl(), voted).await;
+        let last = own_last.zip(outcome.as_ref().ok().and_then(|it| it.last_log_id));
+        self.peers.log_searches().voted(self.target, term, last);
+        outcome
     }
 
     async fn pre_vote(

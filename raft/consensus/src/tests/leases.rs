@@ -151,7 +151,7 @@ async fn a_fenced_live_node_gets_a_lease_again_when_the_fence_is_lifted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_does_not_resend_the_log_to_find_its_end() {
+async fn a_new_leader_does_not_search_the_log_of_a_voter() {
     let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let old = cluster.leader().await;
     for number in 0..400 {
@@ -164,5 +164,6 @@ async fn a_new_leader_does_not_resend_the_log_to_find_its_end() {
     let new = cluster.handle(cluster.leader_of_the_others(old).await);
     new.propose(&calls::admit(400)).await.unwrap();
     let sent = new.shared.peers.entries_sent().load(std::sync::atomic::Ordering::Relaxed);
-    assert!(sent < 100, "{sent} entries were sent");
+    // Each step of a search sends eight entries, and the last 16 are not searched.
+    assert!(sent < 24, "{sent} entries were sent");
 }
