@@ -3,6 +3,7 @@
 //! There are three kinds: a gap between two `InService` commands, the restart of a node whose slots
 //! no other node took over, and a takeover by a node that cannot hold the dead owner's addresses.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use holdline_limit::LimitState;
@@ -65,7 +66,7 @@ pub(crate) fn taken_over<S: LimitState>(
     let nodes = state.nodes()?;
     let record = |node| nodes.iter().find(|record| record.node == node);
     // The calls arrived at the preferred owner's address, but may since have moved to that of `from`.
-    let homes = [slot.preferred_owner, from].into_iter().filter_map(record);
+    let homes = BTreeSet::from([slot.preferred_owner, from]).into_iter().filter_map(record);
     let left_behind: Vec<_> = homes
         .filter(|home| record(slot.owner).is_some_and(|it| !home.shares_addresses_with(it)))
         .collect();
