@@ -63,6 +63,7 @@ pub fn cdr_at(n: u32, started_at: Millis) -> Cdr {
         pop: Name::from("fra"),
         decision: None,
         attempts: [TrunkAttempt {
+            is_slow: false,
             target: 0,
             trunk: Name::from("carrier-a"),
             sent_ms: 0,
@@ -95,7 +96,14 @@ pub(crate) fn alice() -> (UserRecord, LocationRecord) {
     let ha1 = Ha1 { md5: [1; 16], sha256: [2; 32] };
     let (tenant, bindings) = (Name::from("acme"), [8, 9].map(binding).into());
     (
-        UserRecord { aor: aor.clone(), tenant, ha1, max_bindings: Some(3), changed_at: at },
+        UserRecord {
+            aor: aor.clone(),
+            tenant,
+            ha1,
+            login_ha1: Vec::new(),
+            max_bindings: Some(3),
+            changed_at: at,
+        },
         LocationRecord { aor, bindings, requests: Vec::new(), former: Vec::new() },
     )
 }

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- A caller that expects 503. -->
+<!-- A caller that expects 500, which is how the 503 of a callee is relayed. -->
 <scenario name="uac unavailable">
   <send retrans="500" start_rtd="invite"><![CDATA[
 
@@ -26,7 +26,7 @@
   <recv response="100" optional="true"/>
   <recv response="180" optional="true"/>
   <recv response="183" optional="true"/>
-  <recv response="503" rtd="invite"/>
+  <recv response="500" rtd="invite"/>
   <send><![CDATA[
 
       ACK sip:[service]@[remote_ip]:[remote_port] SIP/2.0

@@ -70,7 +70,8 @@ fn start_sipp(cluster: &Cluster, to: u64) -> [Vec<Sipp>; 2] {
     [callees.collect(), callers.collect()]
 }
 
-/// Checks statistics against the expected numbers of calls with status 200, 486 and 503.
+/// Checks statistics against the expected numbers of calls with status 200, 486 and 503. A caller
+/// receives that 503 as 500.
 #[track_caller]
 fn assert_stats((name, stats): &(String, CallStatsView), counted: [u64; 3]) {
     let [answered, busy, unavailable] = counted;
@@ -78,7 +79,9 @@ fn assert_stats((name, stats): &(String, CallStatsView), counted: [u64; 3]) {
     let percent =
         |part: u64| format!("{:.2}", 100.0 * part as f64 / all as f64).parse::<f64>().unwrap();
     let statuses = TRUNKS.iter().zip(counted).filter(|(_, count)| *count > 0);
-    let statuses = statuses.map(|((_, status), count)| json!({"status": status, "count": count}));
+    let seen = |status| if status == 503 && name != "down" { 500 } else { status };
+    let statuses =
+        statuses.map(|((_, status), count)| json!({"status": seen(*status), "count": count}));
     let expected = json!({
         "attempts": all, "pending": 0, "answered": answered, "sdc": answered,
         "asr_percent": percent(answered), "ner_percent": percent(answered + busy),

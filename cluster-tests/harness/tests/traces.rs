@@ -303,22 +303,22 @@ async fn follow_streams_a_call_and_trace_settings_apply_immediately() {
     stage.hang_up(&numbers).await.unwrap();
     shown.read_to_string(&mut text).unwrap();
     assert!(follow.wait().unwrap().success());
-    assert_contains(
-        &text,
-        &["waiting", "X-Redacted-Body-Length", " BYE ", "Answered: the caller hung up."],
-    );
-    assert!(text.matches("Admit committed").count() == 1 && !text.contains("m=audio"), "{text}");
+    assert_contains(&text, &["waiting", "m=audio", " BYE ", "Answered: the caller hung up."]);
+    assert!(text.matches("Admit committed").count() == 1, "{text}");
     let of_callee = stage.callee.ledger().call(&numbers[0]).unwrap().call_id.clone();
     assert_eq!(ladder(&stage.cluster, &of_callee)["call"]["to"], numbers[0]);
 
-    stage.cluster.seed("[trace]\nfailures_only = true\nbodies = true\n").unwrap();
+    stage.cluster.seed("[trace]\nfailures_only = true\nbodies = false\n").unwrap();
     run_ok(
         stage.cluster.operator(&["config", "apply"]).arg(stage.cluster.dir().join("cluster.toml")),
     );
     let good = stage.bring_up(1, 1).await.unwrap();
     stage.hang_up(&good).await.unwrap();
     call(&stage.caller, stage.cluster.sip(1), "500077705").await;
-    assert_contains(&trace(&stage.cluster, &["500077705", "--messages"]), &["m=audio"]);
+    assert_contains(
+        &trace(&stage.cluster, &["500077705", "--messages"]),
+        &["X-Redacted-Body-Length"],
+    );
     assert!(!trace(&stage.cluster, &[]).contains(&good[0]));
     stage.cluster.pass().unwrap();
 }

@@ -8,7 +8,7 @@ SEVERITY = 5
 
 
 def run(t):
-    t.start_cluster(a="", b="", c="", route="bc", config="[sip]\ntarget_timeout_ms = 2000\n#? progress_timeout_ms = 3000")
+    t.start_cluster(a="", b="", c="", route="bc", config="[sip]\ntarget_timeout_ms = 2000\nprogress_timeout_ms = 3000")
     a, b, c = t.ua("a"), t.ua("b"), t.ua("c")
     a.invite(t.uri("+49305550117"))
     b.reply(b.expect("INVITE"), 100)

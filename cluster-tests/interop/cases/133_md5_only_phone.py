@@ -1,6 +1,6 @@
 """A phone that supports only MD5 reads only the first challenge and gives up if it is for SHA-256.
 
-Expected: A domain or user can be configured to offer MD5 first or alone.
+Expected: MD5 is offered first or alone by default.
 """
 from sip import Registration
 
@@ -10,7 +10,7 @@ SEVERITY = 5
 
 
 def run(t):
-    t.start_cluster(config='#? [registrar]\n#? algorithms = ["MD5"]')
+    t.start_cluster()
     b = t.ua("b")
     b.send(Registration(b, t.user("b")).text([b.own_contact()]))
     first = b.expect(401).get("www-authenticate")

@@ -17,6 +17,7 @@ def run(t):
     bad = out.expect(lambda m: m.status > 200)
     t.check(bad.status == 420 and "100rel" in bad.list("unsupported"), f"the caller gets {bad.start}, Unsupported: {bad.get('unsupported')}")
     out.ack_failure(bad)
+    # Preconditions need 100rel (RFC 3312 section 11). See case 137 for a call that has both.
     out = a.invite(t.uri(), headers=["Require: precondition"])
     bad = out.expect(lambda m: m.status > 200)
     t.check(bad.status == 420 and "precondition" in bad.list("unsupported"), f"precondition: {bad.start}, {bad.get('unsupported')}")

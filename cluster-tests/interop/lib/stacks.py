@@ -95,9 +95,12 @@ class Baresip(Phone):
     COMMANDS = {"dial": "dial", "answer": "accept", "hang up": "hangup"}
     EVENTS = {"incoming": "CALL_INCOMING", "connected": "CALL_ESTABLISHED", "ended": "CALL_CLOSED"}
 
+    def account(self):
+        return f"<sip:{self.port}@{HOST};transport={self.transport}>;regint=0;audio_codecs=PCMA"
+
     def launch(self):
         self.control, self.events = None, ""
-        self.write("accounts", f"<sip:{self.port}@{HOST};transport={self.transport}>;regint=0;audio_codecs=PCMA\n")
+        self.write("accounts", self.account() + "\n")
         self.write("config", f"""sip_listen {HOST}:{self.port}
 net_interface {HOST}
 module_path /usr/lib/baresip/modules

@@ -15,7 +15,7 @@ use holdline_model::{
     Incarnation, LocationRecord, Millis, NodeId, NodeRole, NodeUp, PutUser, Reply, SlotId,
     SlotMove, TransferReason, TransferSlots, UserRecord,
 };
-use holdline_sip::digest::ha1;
+use holdline_sip::digest::{ha1, qualified_logins};
 use parking_lot::Mutex;
 
 /// The key with which the cluster is formed.
@@ -124,10 +124,12 @@ impl Consensus {
 
     /// Adds or replaces a user.
     pub fn put_user(&mut self, aor: Aor, tenant: &str, password: &str) {
+        let logins = qualified_logins(aor.user(), aor.domain());
+        let login_ha1 = logins.map(|login| ha1(&login, aor.domain(), password)).into();
         let ha1 = ha1(aor.user(), aor.domain(), password);
         let replace = self.users.contains_key(&aor);
         let (tenant, changed_at) = (tenant.into(), Millis(0));
-        let record = UserRecord { aor, tenant, ha1, max_bindings: None, changed_at };
+        let record = UserRecord { aor, tenant, ha1, login_ha1, max_bindings: None, changed_at };
         self.apply(&Command::PutUser(Box::new(PutUser { record, replace })));
     }
 

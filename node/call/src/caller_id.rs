@@ -1,4 +1,4 @@
-//! The caller's identity as the callee sees it in From.
+//! The identities in From and To as the callee sees them.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use holdline_leg::dialog::name_addr;
 use holdline_leg::header_policy::is_withheld;
 use holdline_model::{Admit, Target};
+use holdline_routing::{Author, Routing, relayed_parameters};
 use holdline_sip::message::{Address, Identity, Message, Uri};
 
 /// Returns the default From, without a tag: the caller's identity, or anonymous if it is withheld
@@ -18,15 +19,43 @@ pub(crate) fn of(admit: &Admit, invite: &Message, ours: IpAddr) -> String {
     let uri = at_ours(ours, shown.uri);
     let shown = Identity { uri: &uri, ..shown };
     if admit.trunk.as_str() != Target::USERS {
-        return name_addr(&shown);
+        return name_addr(&shown) + &header_parameters(shown.raw, Author::Network);
     }
     // Parameters such as `cpc` and `isup-oli` are asserted by networks. A phone must not set them.
-    let is_phone = Uri::parse(shown.uri).is_ok_and(|uri| uri.param("user") == Some("phone"));
-    let user = if is_phone { ";user=phone" } else { "" };
-    let uri = without_parameters(shown.uri) + user;
+    let parameters = Uri::parse(shown.uri).map(|uri| uri.params).unwrap_or_default();
+    let uri = without_parameters(shown.uri) + &relayed_parameters(parameters, Author::Subscriber);
     // A numeric display name could be mistaken for the calling number.
     let raw = if is_number_named(shown.raw) { &[][..] } else { shown.raw };
     name_addr(&Identity { raw, uri: &uri, ..shown })
+        + &header_parameters(shown.raw, Author::Subscriber)
+}
+
+/// Returns the To for a call to `dialled`, with the parameters of the caller's To, and with its
+/// display name if it names the number that the caller dialed. Returns `None` if there is nothing to
+/// add to the plain URI.
+pub(crate) fn callee(dialled: &str, invite: &Message, author: Author) -> Option<String> {
+    let (to, ours) = (invite.to(), Uri::parse(dialled).ok()?);
+    let mut uri = dialled.to_owned();
+    let theirs = Uri::parse(to.uri).ok().filter(|it| it.is_sip() == ours.is_sip());
+    let parameters = relayed_parameters(theirs.map_or("", |it| it.params), author);
+    for parameter in parameters.split(';').skip(1).filter(|_| ours.headers.is_none()) {
+        if ours.param(parameter.split('=').next().unwrap_or_default()).is_none() {
+            uri.extend([";", parameter]);
+        }
+    }
+    let is_dialed = invite.request_uri().map(Routing::number) == Some(Routing::number(to.uri));
+    let raw = if is_dialed && !is_number_named(to.raw) { to.raw } else { &[][..] };
+    let text = name_addr(&Identity { raw, uri: &uri, ..to }) + &header_parameters(to.raw, author);
+    (text.len() > dialled.len() + "<>".len() && text.len() <= MAX_TO_BYTES).then_some(text)
+}
+
+/// A longer To is reduced to its URI, because each target stores a copy.
+const MAX_TO_BYTES: usize = 512;
+
+/// Returns the relayed header parameters of a From or To.
+fn header_parameters(identity: &[u8], author: Author) -> String {
+    let is_kept = |name: &str| !name.eq_ignore_ascii_case("tag") && author.may_set(name);
+    Address::parse(identity).map(|address| address.params_where(is_kept)).unwrap_or_default()
 }
 
 /// Replaces an IP address in a URI with our own, to hide the caller's topology. A domain is part of

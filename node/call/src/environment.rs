@@ -67,12 +67,17 @@ impl Environment {
         self.routing.source(&self.sender(flow), &*self.names)
     }
 
+    /// Returns the trunks to which traffic on `flow` may belong.
+    pub(crate) fn sources(&self, flow: Flow) -> Vec<&Trunk> {
+        self.routing.sources(&self.sender(flow), &*self.names)
+    }
+
     /// Describes the sender on `flow`, for matching against trunks.
     pub(crate) fn sender(&self, flow: Flow) -> Sender {
         let secure = flow.transport.is_secure();
         let identities = if secure { self.certificates.identities(flow) } else { None };
         let is_browser = matches!(flow.transport, Transport::Ws | Transport::Wss);
-        Sender { address: flow.peer.ip(), identities, is_browser }
+        Sender { address: flow.peer.ip(), port: Some(flow.peer.port()), identities, is_browser }
     }
 
     /// Assigns a local address to each target, and drops targets that no listener can reach.

@@ -1,10 +1,11 @@
 //! Events that the engine emits for logs, metrics and tests. They contain no phone numbers and no
-//! peer Call-IDs.
+//! peer Call-IDs, except for [`Event::RegisterFailed`].
 
 use std::fmt;
 
+use bytes::Bytes;
 use holdline_model::limit::{LimitReason, Operation};
-use holdline_model::{CallId, Cause, CdrId, Disposition, Flow, HangupBy, Name, Relocation};
+use holdline_model::{Aor, CallId, Cause, CdrId, Disposition, Flow, HangupBy, Name, Relocation};
 
 pub use holdline_registrar::{Authentication, Registration};
 use holdline_routing::CallOutcome;
@@ -91,6 +92,17 @@ pub enum Event {
     Authenticated { outcome: Authentication },
     /// An authenticated REGISTER was handled.
     Registered { outcome: Registration },
+    /// A REGISTER was rejected, or was challenged again because its password is wrong.
+    RegisterFailed {
+        /// The address of record in To, if it is valid.
+        user: Option<Aor>,
+        flow: Flow,
+        /// The REGISTER with its credentials, for the trace.
+        request: Bytes,
+        status: u16,
+        /// `wrong_password`, or the label of a [`RejectReason`].
+        cause: &'static str,
+    },
     /// The switch rejected a request.
     RequestRejected {
         reason: RejectReason,

@@ -40,6 +40,9 @@ pub struct CallOptions {
     /// How long to wait for a target's first response before failing over. The last target is given
     /// until Timer B (64 × T1).
     pub target_timeout: Duration,
+    /// How long a trunk may take to ring before failover, unless it has its own limit. Zero for no
+    /// limit.
+    pub progress_timeout: Duration,
     /// The final statuses that trigger failover to the next target. A 6xx never does.
     pub failover_statuses: Vec<u16>,
     /// The session timer mode for new calls.
@@ -79,6 +82,7 @@ impl Default for CallOptions {
             answer_timeout: Duration::from_secs(180),
             max_call_duration: Some(Duration::from_secs(4 * 3600)),
             target_timeout: Duration::from_secs(4),
+            progress_timeout: Duration::from_secs(10),
             failover_statuses: vec![408, 500, 503],
             session_timer: SessionTimer::Pass,
             session_expires: Duration::from_secs(1_800),

@@ -122,7 +122,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         /// are set.
         trace: ty::table(|table| trace::read(table, &origins)), or_default();
     }
-    trunk::check_sources(root, &trunk);
+    let trunk = trunk::with_distinct_sources(root, trunk);
     deck::check_conflicts(root, &deck, &trunk_group);
     let (calls, mut protection, mut breaker) = (sip?, protection?, circuit_breaker);
     breaker.trial_timeout =
@@ -138,6 +138,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         tenants: tenant,
         registrar: RegistrarOptions {
             domains: domain.iter().map(|it| it.name.clone()).collect(),
+            domain_algorithms: (domain.iter())
+                .filter_map(|it| Some((it.name.clone(), it.algorithms.clone()?)))
+                .collect(),
             ..registrar
         },
         domains: domain,

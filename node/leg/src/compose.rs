@@ -61,21 +61,27 @@ pub struct InviteResponse<'a> {
     pub timer: TimerRewrite,
 }
 
-/// The Reason headers of a CANCEL (RFC 3326).
+/// The Reason headers of a CANCEL (RFC 3326) and its extension headers, by name.
 #[derive(Clone, Debug, Default)]
-pub struct CancelReason(Vec<Vec<u8>>);
+pub struct CancelReason(Vec<(String, Vec<u8>)>);
 
 impl CancelReason {
     /// Another target has answered, so the phone should show no missed call.
     #[must_use]
     pub fn completed_elsewhere() -> Self {
-        Self(vec![b"SIP;cause=200;text=\"Call completed elsewhere\"".to_vec()])
+        Self(vec![(
+            "Reason".to_owned(),
+            b"SIP;cause=200;text=\"Call completed elsewhere\"".to_vec(),
+        )])
     }
 
     /// Copies the reasons of a CANCEL or BYE.
     #[must_use]
     pub fn of(request: &Message) -> Self {
-        Self(request.header_values(HeaderName::Reason).map(<[u8]>::to_vec).collect())
+        let headers = request.headers();
+        let kept =
+            headers.filter(|it| it.name == HeaderName::Reason || header_policy::is_extension(it));
+        Self(kept.map(|it| (it.raw_name.to_owned(), it.value.to_vec())).collect())
     }
 }
 
@@ -90,7 +96,7 @@ impl LegView<'_> {
         let contact = self.contact_on(target.flow, is_sips(&target.uri));
         let mut builder = self
             .initial(target, &Method::Invite, None, next_max_forwards(content))
-            .header_display(HeaderName::Contact, contact);
+            .header(HeaderName::Contact, with_features(contact, content));
         for mark in &self.admission.permit.marks {
             builder = with_field(builder, Some(mark));
         }
@@ -98,7 +104,7 @@ impl LegView<'_> {
         for field in &target.fields {
             builder = with_field(builder, Some(field));
         }
-        let kind = if is_parallel { MessageKind::Within } else { MessageKind::Initial };
+        let kind = if is_parallel { MessageKind::Parallel } else { MessageKind::Initial };
         let is_removed = |name: &str| header_policy::is_removed(target, name);
         let builder =
             header_policy::copy_headers_except(builder, content, kind, self.timer(), is_removed);
@@ -113,7 +119,9 @@ impl LegView<'_> {
         reason: &CancelReason,
     ) -> Option<Bytes> {
         let builder = self.same_transaction(kind, flow, &Method::Cancel, None)?;
-        Some(reason.0.iter().fold(builder, |all, it| all.header(HeaderName::Reason, it)).finish())
+        let is_removed = |name| self.target.is_some_and(|it| header_policy::is_removed(it, name));
+        let kept = reason.0.iter().filter(|(name, _)| !is_removed(name.as_str()));
+        Some(kept.fold(builder, |all, (name, value)| all.header_named(name, value)).finish())
     }
 
     /// Composes the ACK of a failure, with the To of that response (section 17.1.1.3).
@@ -148,9 +156,8 @@ impl LegView<'_> {
             None => None,
         };
         let Some(ack) = ack else { return builder.finish() };
-        let names = [HeaderName::ContentType, HeaderName::ContentDisposition];
-        let fields = names.into_iter().filter_map(|name| Some((name, ack.header(name)?)));
-        fields.fold(builder, |all, (name, value)| all.header(name, value)).body(&self.body_of(&ack))
+        copy_headers(builder, &ack, MessageKind::Within, TimerRewrite::Strip)
+            .body(&self.body_of(&ack))
     }
 
     /// Composes an in-dialog request that is sent on `flow`.
@@ -196,7 +203,9 @@ impl LegView<'_> {
         let Some(content) = content else { return builder.finish() };
         if status < 300 {
             let contact = self.contact_on(self.admission.flow, is_sips(&self.admission.to));
-            builder = builder.record_routes_of(invite).header_display(HeaderName::Contact, contact);
+            builder = builder
+                .record_routes_of(invite)
+                .header(HeaderName::Contact, with_features(contact, content));
         }
         if status < 300 || status == header_policy::NOT_ALLOWED {
             builder = with_allow(builder, content);
@@ -223,11 +232,8 @@ impl LegView<'_> {
         content: &Message,
         timer: TimerRewrite,
     ) -> Bytes {
-        // A challenge concerns our credentials with another peer. This one cannot satisfy it.
-        let (status, reason) = match status_of(content) {
-            401 | 407 => (500, ""),
-            status => (status, reason_of(content)),
-        };
+        let status = header_policy::relayed_status(status_of(content));
+        let reason = if status == status_of(content) { reason_of(content) } else { "" };
         let builder = Builder::response_to(&request.message, status, reason);
         let builder = self.with_contact(builder.with_source(request.flow.peer), dialog, content);
         copy_headers(builder, content, MessageKind::Within, timer).body(&self.body_of(content))
@@ -254,7 +260,8 @@ impl LegView<'_> {
     /// Adds our Contact if the relayed message has one, and Allow where it applies.
     fn with_contact(&self, mut builder: Builder, dialog: &Dialog, content: &Message) -> Builder {
         if content.contact_uri().is_some() {
-            builder = builder.header_display(HeaderName::Contact, self.contact(dialog));
+            builder =
+                builder.header(HeaderName::Contact, with_features(self.contact(dialog), content));
         }
         let needs_allow = content.status() == Some(header_policy::NOT_ALLOWED)
             || matches!(content.method(), Method::Invite | Method::Update);
@@ -312,6 +319,11 @@ impl LegView<'_> {
             .header(HeaderName::CallId, &dialog.call_id)
             .header_display(HeaderName::CSeq, format_args!("{cseq} {method}"))
     }
+}
+
+/// Returns our Contact with the feature tags of the Contact that it replaces.
+fn with_features(contact: impl std::fmt::Display, content: &Message) -> String {
+    format!("{contact}{}", header_policy::feature_tags(content))
 }
 
 fn next_max_forwards(request: &Message) -> u32 {

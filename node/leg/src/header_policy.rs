@@ -5,14 +5,14 @@
 //!
 //! - headers specific to one leg: Via, routes, From, To, Contact, CSeq and credentials;
 //! - headers that reveal the other side's software: User-Agent, Server and the agent of a Warning;
-//! - option tags for extensions that the switch would have to implement and does not.
+//! - the option tags that [`is_transparent`] rejects. Any other is left to the endpoints.
 //!
 //! Headers restricted by trust are removed when a message arrives ([`filter_headers`]). One
 //! table classifies headers for both steps.
 
 use holdline_model::Target;
 use holdline_routing::Trust;
-use holdline_sip::message::{Builder, Header, HeaderName, Message, Start};
+use holdline_sip::message::{Address, Builder, Header, HeaderName, Message, Start};
 
 /// The methods that we handle or relay, for the Allow header.
 pub(crate) const ALLOW: &str =
@@ -21,18 +21,36 @@ pub(crate) const ALLOW: &str =
 /// The methods that work regardless of the other side's capabilities.
 const ALWAYS: &[&str] = &["INVITE", "ACK", "CANCEL", "BYE", "OPTIONS"];
 
-/// Option tags that need nothing from us except relaying their headers.
-const TRANSPARENT_OPTIONS: &[&str] =
-    &["histinfo", "resource-priority", "answermode", "norefersub", "timer", "replaces", "tdialog"];
+/// Option tags that are not relayed.
+const REMOVED_OPTIONS: &[&str] = &[
+    // These concern a registration or the first hop.
+    "path",
+    "outbound",
+    "gruu",
+    "gin",
+    "pref",
+    "sec-agree",
+    "mediasec",
+    // These need a header that we replace or remove.
+    "join",
+    "from-change",
+    // These list further destinations in a body, where no barring or limit would apply to them.
+    "multiple-refer",
+    "recipient-list-invite",
+    "recipient-list-message",
+    "recipient-list-subscribe",
+];
 
-/// Option tags supported only in the initial INVITE and its responses.
-const INITIAL_OPTIONS: &[&str] = &["100rel"];
+/// The option tag for reliable provisional responses (RFC 3262).
+const RELIABLE: &str = "100rel";
 
 /// The kind of message, which determines the headers and option tags to relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MessageKind {
     /// The initial INVITE or a response to it.
     Initial,
+    /// The initial INVITE to one of several parallel targets.
+    Parallel,
     /// A 3xx or 485, whose Contacts are relayed.
     Redirection,
     /// An in-dialog request or a response to one.
@@ -50,11 +68,74 @@ pub enum TimerRewrite {
     Add(u32),
 }
 
-/// Returns whether an option tag is supported across the switch in this kind of message.
-pub(crate) fn is_transparent(option: &str, kind: MessageKind) -> bool {
-    let initial = if kind == MessageKind::Initial { INITIAL_OPTIONS } else { &[] };
-    let mut options = TRANSPARENT_OPTIONS.iter().chain(initial);
-    options.any(|known| known.eq_ignore_ascii_case(option))
+/// Returns whether an option tag of `message` is supported across the switch.
+pub(crate) fn is_transparent(option: &str, message: &Message, kind: MessageKind) -> bool {
+    let is = |name: &&str| name.eq_ignore_ascii_case(option);
+    if is(&RELIABLE) {
+        return kind == MessageKind::Initial;
+    }
+    // Preconditions are negotiated in reliable provisional responses (RFC 3312 section 11).
+    if is(&"precondition") && message.is_request() && kind != MessageKind::Within {
+        return kind == MessageKind::Initial && has_option(message, RELIABLE);
+    }
+    !REMOVED_OPTIONS.iter().any(is)
+}
+
+fn has_option(message: &Message, option: &str) -> bool {
+    message.supported().iter().chain(&message.require()).any(|it| it.eq_ignore_ascii_case(option))
+}
+
+/// Returns whether a request can succeed only with reliable provisional responses.
+#[must_use]
+pub fn needs_reliability(invite: &Message) -> bool {
+    let is_needy =
+        |it: &&str| [RELIABLE, "precondition"].iter().any(|o| o.eq_ignore_ascii_case(it));
+    invite.require().iter().any(is_needy)
+}
+
+/// Returns the status with which a peer's response is relayed.
+///
+/// A challenge concerns our credentials, so the other party cannot satisfy it. A 503 from us would
+/// declare the whole switch unavailable (RFC 3261 section 16.7, step 6).
+#[must_use]
+pub const fn relayed_status(status: u16) -> u16 {
+    if matches!(status, 401 | 407 | 503) { 500 } else { status }
+}
+
+/// Returns the feature tags of a message's Contact (RFC 3840 section 9), which describe the party.
+/// The other parameters describe its address or its registration, which we hide.
+pub(crate) fn feature_tags(message: &Message) -> String {
+    const BASE: &[&str] = &[
+        "audio",
+        "video",
+        "text",
+        "data",
+        "control",
+        "application",
+        "type",
+        "automata",
+        "actor",
+        "isfocus",
+        "class",
+        "duplex",
+        "mobility",
+        "language",
+        "description",
+        "events",
+        "priority",
+    ];
+    let is_feature = |name: &str| {
+        let name = name.to_ascii_lowercase();
+        let is_of_device = name == "+sip.instance" || name.starts_with("+sip.pns");
+        BASE.contains(&name.as_str()) || (name.starts_with('+') && !is_of_device)
+    };
+    let contact = message.header(HeaderName::Contact).and_then(|it| Address::parse(it).ok());
+    contact.map(|it| it.params_where(is_feature)).unwrap_or_default()
+}
+
+/// Returns whether a header is unknown to us and not restricted by trust.
+pub(crate) fn is_extension(header: &Header<'_>) -> bool {
+    header.name == HeaderName::Other && verdict(header) == HeaderRule::Pass
 }
 
 /// The status whose response must include Allow (RFC 3261 section 21.4.6).
@@ -89,7 +170,16 @@ pub(crate) fn copy_headers_except(
     timer: TimerRewrite,
     is_removed: impl Fn(&str) -> bool,
 ) -> Builder {
+    // In a 5xx, Retry-After would make the recipient avoid the switch instead of this one peer. The
+    // exception is the 500 for overlapping requests in a dialog (RFC 3261 section 14.2).
+    let is_of_peer = match from.status() {
+        Some(500..=599) if kind != MessageKind::Within => true,
+        status => status == Some(503),
+    };
     for header in from.headers().filter(|header| !is_removed(header.raw_name)) {
+        if is_of_peer && header.name == HeaderName::RetryAfter {
+            continue;
+        }
         let is_timer = matches!(header.name, HeaderName::SessionExpires | HeaderName::MinSe);
         if is_timer && timer == TimerRewrite::Strip {
             continue;
@@ -112,8 +202,11 @@ pub(crate) fn copy_headers_except(
         }
     }
     for name in [HeaderName::Require, HeaderName::Supported] {
-        let kept: Vec<&str> =
-            from.list(name).into_iter().filter(|option| is_transparent(option, kind)).collect();
+        let kept: Vec<&str> = from
+            .list(name)
+            .into_iter()
+            .filter(|option| is_transparent(option, from, kind))
+            .collect();
         let is_kept =
             |option: &&str| timer != TimerRewrite::Strip || !option.eq_ignore_ascii_case("timer");
         let kept: Vec<&str> = kept.into_iter().filter(is_kept).collect();
@@ -186,6 +279,10 @@ const OTHERS: &[(&str, HeaderRule)] = &[
     // These identify a dialog of one leg (RFC 4538, RFC 3911).
     ("Target-Dialog", HeaderRule::Stop),
     ("Join", HeaderRule::Stop),
+    // These negotiate the security of one hop (RFC 3329).
+    ("Security-Client", HeaderRule::Stop),
+    ("Security-Server", HeaderRule::Stop),
+    ("Security-Verify", HeaderRule::Stop),
     ("Remote-Party-ID", IDENTITY),
     // The sender's location (RFC 6442).
     ("Geolocation", PERSONAL),

@@ -102,7 +102,7 @@ pub fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
             let options = request.require();
             let unsupported: Vec<&str> = options
                 .into_iter()
-                .filter(|option| !header_policy::is_transparent(option, kind))
+                .filter(|option| !header_policy::is_transparent(option, request, kind))
                 .collect();
             builder.header(HeaderName::Unsupported, unsupported.join(", "))
         }
@@ -139,7 +139,7 @@ pub fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
 /// Returns whether a request requires an extension that is not supported across the switch.
 pub fn has_bad_extension(request: &Message) -> bool {
     let kind = kind_of(request);
-    request.require().iter().any(|option| !header_policy::is_transparent(option, kind))
+    request.require().iter().any(|option| !header_policy::is_transparent(option, request, kind))
 }
 
 fn kind_of(request: &Message) -> header_policy::MessageKind {

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use holdline_model::{Aor, Epoch, Ha1, Millis, SlotId, UserRecord};
-use holdline_sip::digest::{Credentials, Nonce, NonceUse, challenges, fingerprint};
+use holdline_sip::digest::{Algorithms, Credentials, Nonce, NonceUse, challenge, fingerprint};
 use holdline_sip::message::{HeaderName, Message, ReceivedRequest};
 
 use crate::directory::Unreadable;
@@ -69,10 +69,6 @@ impl ChallengeScope<'_> {
         if self.as_registrar { 401 } else { 407 }
     }
 
-    const fn credentials(&self) -> HeaderName {
-        if self.as_registrar { HeaderName::Authorization } else { HeaderName::ProxyAuthorization }
-    }
-
     const fn challenge(&self) -> HeaderName {
         if self.as_registrar { HeaderName::WwwAuthenticate } else { HeaderName::ProxyAuthenticate }
     }
@@ -90,13 +86,19 @@ impl Registrar {
         self.key.verifies_source(now, address, message)
     }
 
+    /// Returns the digest algorithms of a domain, or `None` if we do not serve it.
+    pub fn algorithms(&self, domain: &str) -> Option<&Algorithms> {
+        let own = self.options.domain_algorithms.get(domain);
+        self.options.is_local(domain).then(|| own.unwrap_or(&self.options.algorithms))
+    }
+
     /// Builds a stateless 401 or 407 challenge. `salt` must be unpredictable.
     pub fn challenge(
         &self,
         now: Millis,
         scope: &ChallengeScope<'_>,
         request: &ReceivedRequest,
-        salt: u64,
+        (algorithms, salt): (&Algorithms, u64),
         why: Authentication,
     ) -> Bytes {
         let ChallengeScope { realm, slot, epoch, .. } = *scope;
@@ -104,7 +106,8 @@ impl Registrar {
         let nonce = self.key.sign(&Nonce { issued: now, slot, epoch, salt, issued_to }, realm);
         let stale = matches!(why, Authentication::Stale | Authentication::Replayed);
         let mut response = request.stateless_response(scope.status(), "");
-        for value in challenges(realm, &nonce, stale) {
+        for algorithm in algorithms.offered(&request.message) {
+            let value = challenge(realm, &nonce, *algorithm, stale);
             response = response.header(scope.challenge(), value);
         }
         response.finish()
@@ -119,17 +122,25 @@ impl Registrar {
         request: &ReceivedRequest,
         request_hash: u128,
     ) -> Result<CheckedRequest, Unreadable> {
-        let message = &request.message;
-        let Some(credentials) = credentials_for(message, scope) else {
+        let is_usable = |it: &Credentials| {
+            it.realm == scope.realm
+                && self.algorithms(scope.realm).is_some_and(|known| known.allows(it.algorithm))
+        };
+        let Some(credentials) = Credentials::all_in(&request.message).find(is_usable) else {
             return Ok(CheckedRequest::Missing);
         };
-        let user = match Aor::new(&credentials.username, scope.realm) {
+        let user = match Aor::new(credentials.user(), scope.realm) {
             Ok(aor) => self.directory.user(&aor)?,
             Err(_) => None,
         };
         let dummy = self.key.dummy_ha1(&credentials.username, scope.realm);
-        let ha1: &Ha1 = user.as_ref().map_or(&dummy, |user| &user.ha1);
-        let verdict = self.verify(now, scope, request, request_hash, (&credentials, ha1));
+        let hashes = if credentials.user() == credentials.username {
+            vec![user.as_ref().map_or(dummy, |user| user.ha1)]
+        } else {
+            let known = user.iter().flat_map(|user| user.login_ha1.iter().copied());
+            known.chain([dummy; 2]).take(2).collect()
+        };
+        let verdict = self.verify(now, scope, request, request_hash, (&credentials, &hashes));
         Ok(match (verdict, user.map(Box::new)) {
             (CredentialVerdict::Wrong(issued_to), _) => CheckedRequest::Unverified(issued_to),
             (CredentialVerdict::Stale, Some(user)) => CheckedRequest::Stale(user),
@@ -142,31 +153,14 @@ impl Registrar {
         })
     }
 
-    /// Checks a trunk's credentials. `secret` returns the HA1 for a user name, and an unknown name
-    /// is checked against a dummy HA1. Returns `None` if the request has no credentials.
-    pub fn check_peer(
+    /// Verifies the nonce, and the digest against any of `hashes`.
+    pub fn verify(
         &mut self,
         now: Millis,
         scope: &ChallengeScope<'_>,
         request: &ReceivedRequest,
         request_hash: u128,
-        secret: impl FnOnce(&str) -> Option<Ha1>,
-    ) -> Option<CredentialVerdict> {
-        let credentials = credentials_for(&request.message, scope)?;
-        let found = secret(&credentials.username);
-        let dummy = self.key.dummy_ha1(&credentials.username, scope.realm);
-        let ha1 = found.as_ref().unwrap_or(&dummy);
-        Some(self.verify(now, scope, request, request_hash, (&credentials, ha1)))
-    }
-
-    /// Verifies the nonce and the digest against an HA1.
-    fn verify(
-        &mut self,
-        now: Millis,
-        scope: &ChallengeScope<'_>,
-        request: &ReceivedRequest,
-        request_hash: u128,
-        (credentials, ha1): (&Credentials, &Ha1),
+        (credentials, hashes): (&Credentials, &[Ha1]),
     ) -> CredentialVerdict {
         let message = &request.message;
         let uri = message.request_uri().unwrap_or_default();
@@ -174,7 +168,8 @@ impl Registrar {
         // Do not check the digest for a forged nonce: the guess could not be charged to a verified
         // address.
         let Some(nonce) = nonce else { return CredentialVerdict::Foreign };
-        if !credentials.verify(ha1, message.method().as_str(), uri) {
+        let is_valid = |ha1: &&Ha1| credentials.verify(ha1, message.method().as_str(), uri);
+        if hashes.iter().filter(is_valid).count() == 0 {
             let is_expired = self.replays.is_expired(now, nonce.issued);
             return if is_expired {
                 CredentialVerdict::Foreign
@@ -194,11 +189,4 @@ impl Registrar {
             }
         }
     }
-}
-
-/// Returns the first credentials for the realm.
-fn credentials_for(message: &Message, scope: &ChallengeScope<'_>) -> Option<Credentials> {
-    let values = message.header_values(scope.credentials());
-    let mut all = values.filter_map(|value| Credentials::parse(value).ok());
-    all.find(|credentials| credentials.realm == scope.realm)
 }

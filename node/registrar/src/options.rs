@@ -1,10 +1,12 @@
 //! The registrar's options.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use holdline_model::{Cidr, Flow, RegisterBounds, limits};
+use holdline_sip::digest::Algorithms;
 use holdline_sip::message::{Address, Uri};
 
 /// The domains, timeouts and limits of the registrar.
@@ -12,6 +14,10 @@ use holdline_sip::message::{Address, Uri};
 pub struct RegistrarOptions {
     /// The served domains, in lower case. If empty, the registrar is disabled.
     pub domains: Vec<String>,
+    /// The digest algorithms of the domains that have no list of their own.
+    pub algorithms: Algorithms,
+    /// The digest algorithms by domain, in lower case.
+    pub domain_algorithms: BTreeMap<String, Algorithms>,
     /// Trusted proxies between devices and the switch, which may list each other in Path.
     pub edge_proxies: Vec<Cidr>,
     /// Shorter intervals, except 0, are rejected with 423.
@@ -39,6 +45,8 @@ impl Default for RegistrarOptions {
     fn default() -> Self {
         Self {
             domains: Vec::new(),
+            algorithms: Algorithms::default(),
+            domain_algorithms: BTreeMap::new(),
             edge_proxies: Vec::new(),
             min_expires: Duration::from_secs(60),
             max_expires: Duration::from_secs(3600),

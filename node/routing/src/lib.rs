@@ -23,6 +23,7 @@ pub use addresses::Addresses;
 pub use listeners::Listeners;
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};
+pub use routing::{Author, relayed_parameters, with_user_phone};
 pub use routing::{
     Cidr, Destination, DialogKeepalive, EMERGENCY_NUMBERS, GroupMember, HashOver, InboundCall,
     InvalidCidr, PeerSecret, Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall,

@@ -28,6 +28,8 @@ impl Certificates for NoCertificates {
 pub struct Sender {
     /// Source address.
     pub address: IpAddr,
+    /// Source port, or `None` to match any.
+    pub port: Option<u16>,
     /// The identities in its certificate.
     pub identities: Option<Arc<[String]>>,
     /// Whether the sender is a web page. Any page can connect from a browser's address, so the
@@ -46,6 +48,6 @@ impl Sender {
 impl From<IpAddr> for Sender {
     /// Creates a sender without a certificate.
     fn from(address: IpAddr) -> Self {
-        Self { address, identities: None, is_browser: false }
+        Self { address, port: None, identities: None, is_browser: false }
     }
 }

@@ -1,11 +1,12 @@
 //! Converts engine events into metrics and log lines, which contain no phone numbers or Call-IDs.
+//! The exception is the user of a failed REGISTER.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use holdline_call::{DropReason, Event};
-use holdline_model::{CallId, Epoch, Name, Relocation, SlotId, WaitReport};
+use holdline_model::{Aor, CallId, Epoch, Name, Relocation, SlotId, WaitReport};
 use holdline_routing::{InviteOutcome, Reachability, TrunkEvent, TrunkState, TrunksView};
 use tracing::{debug, error, info, warn};
 
@@ -81,8 +82,8 @@ pub(crate) fn event(event: &Event) {
         Event::NotOriginated { call, cause } | Event::NotReplaced { call, cause } => {
             debug!(%call, status = cause.status, cause = %cause.text, "party not connected");
         }
-        // The trunk monitor counts these.
-        Event::Trunk(_) => {}
+        // The trunk monitor counts the first, and the second accompanies an event that is counted.
+        Event::Trunk(_) | Event::RegisterFailed { .. } => {}
     }
 }
 
@@ -95,6 +96,12 @@ pub(crate) fn rejected(trunk: Option<&Name>, from: IpAddr, method: &str, reason:
         ),
         None => info!(event = "sip.request_rejected", %from, method, reason, "request rejected"),
     }
+}
+
+/// Logs a failed REGISTER. The user is text from the network, but an [`Aor`] is short and printable.
+pub(crate) fn register_failed(user: Option<&Aor>, from: IpAddr, status: u16, reason: &str) {
+    let user = user.map(Aor::as_str);
+    info!(event = "registration.failed", user, %from, status, reason, "registration failed");
 }
 
 /// Logs a leg that could not be moved away from a lost address.
@@ -176,6 +183,7 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
         TrunkEvent::Failed { trunk, result } => {
             let reason = match result {
                 InviteOutcome::TimedOut => "timeout",
+                InviteOutcome::Slow => "post_dial_delay",
                 InviteOutcome::Unreachable => "unreachable",
                 InviteOutcome::AddressFailed => "address",
                 InviteOutcome::Failed { .. }

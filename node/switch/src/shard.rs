@@ -127,6 +127,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         originated: HashMap::new(),
         rejections: RejectionLog::default(),
         failed_moves: RejectionLog::default(),
+        failed_registers: RejectionLog::default(),
     };
     shard.run(stop).await;
 }
@@ -186,6 +187,7 @@ struct Shard {
     rejections: RejectionLog,
     /// Limits the log lines for legs that could not be moved, by trunk.
     failed_moves: RejectionLog<holdline_model::Name>,
+    failed_registers: RejectionLog<(std::net::IpAddr, Option<holdline_model::Aor>)>,
 }
 
 impl Shard {
@@ -531,6 +533,11 @@ impl Shard {
                     && self.failed_moves.may_log(now, trunk.clone(), outcome.as_str()) =>
             {
                 report::not_moved(*call, trunk, *outcome);
+            }
+            Event::RegisterFailed { user, flow, status, cause, .. }
+                if self.failed_registers.may_log(now, (flow.peer.ip(), user.clone()), cause) =>
+            {
+                report::register_failed(user.as_ref(), flow.peer.ip(), *status, cause);
             }
             Event::RequestRejected { reason, method, flow } => {
                 let (reason, from) = (reason.as_str(), flow.peer.ip());

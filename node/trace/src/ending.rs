@@ -31,6 +31,8 @@ pub enum EndingPhase {
     Inviting,
     /// A target answered.
     Answered,
+    /// Not a call, but a REGISTER that failed.
+    Registration,
 }
 
 impl CallEnding {
@@ -38,6 +40,12 @@ impl CallEnding {
     #[must_use]
     pub fn rejected(status: u16, cause: &'static str, detail: Name) -> Self {
         Self { status, cause: cause.into(), detail, phase: EndingPhase::Admission, trunk: None }
+    }
+
+    /// Returns the ending of a failed REGISTER. Its detail is the address of record.
+    #[must_use]
+    pub fn of_register(status: u16, cause: &'static str, user: Name) -> Self {
+        Self { phase: EndingPhase::Registration, ..Self::rejected(status, cause, user) }
     }
 
     /// Returns the ending recorded in a tombstone, or `None` if the call is still active.
@@ -100,6 +108,7 @@ impl EndingPhase {
             Self::Routing => "routing",
             Self::Inviting => "inviting",
             Self::Answered => "answered",
+            Self::Registration => "registration",
         }
     }
 }

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use holdline_model::CallIdentifier;
 
-use crate::TraceOptions;
+use crate::{TraceOptions, body};
 
 /// The parts of a message that tracing needs. A missing part is empty.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,6 +19,7 @@ pub(crate) struct MessageHead<'a> {
     pub(crate) from_tag: &'a [u8],
     pub(crate) to_tag: &'a [u8],
     pub(crate) body: &'a [u8],
+    content_type: &'a [u8],
     has_credentials: bool,
 }
 
@@ -35,6 +36,8 @@ impl<'a> MessageHead<'a> {
                 head.to_tag = tag(value);
             } else if is(name, &["call-id", "i"]) {
                 head.call_id = value;
+            } else if is(name, &["content-type", "c"]) {
+                head.content_type = value;
             } else if is(name, &["cseq"]) {
                 head.method = value.rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
             } else {
@@ -68,8 +71,8 @@ impl<'a> MessageHead<'a> {
     /// Returns a well-formed copy without the body and credentials that `options` excludes, or
     /// `None` if the message needs no redaction.
     pub(crate) fn redacted(&self, message: &[u8], options: &TraceOptions) -> Option<Bytes> {
-        let cuts_body = !options.bodies && !self.body.is_empty();
-        if !cuts_body && (options.credentials || !self.has_credentials && self.body.is_empty()) {
+        let cuts_body = !self.body.is_empty() && !body::is_kept(self.content_type, options);
+        if self.body.is_empty() && (options.credentials || !self.has_credentials) {
             return None;
         }
         let mut kept = Vec::with_capacity(message.len());
@@ -88,7 +91,7 @@ impl<'a> MessageHead<'a> {
             kept.extend_from_slice(b"\r\nContent-Length: 0\r\n\r\n");
         } else {
             kept.extend_from_slice(b"\r\n");
-            mask_keys(self.body, &mut kept);
+            body::mask(self.body, self.content_type, options, &mut kept);
         }
         Some(kept.into())
     }
@@ -112,20 +115,6 @@ impl<'a> Iterator for HeadLines<'a> {
     }
 }
 
-/// Appends the body to `kept`, with secrets replaced by `X` so that its length does not change.
-fn mask_keys(body: &[u8], kept: &mut Vec<u8>) {
-    for line in body.split_inclusive(|byte| *byte == b'\n') {
-        let begins = |word: &&&str| line.get(..word.len()).is_some_and(|it| is(it, &[**word]));
-        let shown = SECRET_LINES.iter().find(begins).map_or(line.len(), |word| {
-            // Keep the crypto suite visible, because it is needed to debug SRTP negotiation.
-            memchr::memmem::find(line, b"inline:").map_or(word.len(), |at| at + "inline:".len())
-        });
-        let (shown, secret) = line.split_at(shown);
-        kept.extend_from_slice(shown);
-        kept.extend(secret.iter().map(|it| if it.is_ascii_whitespace() { *it } else { b'X' }));
-    }
-}
-
 fn split(text: &[u8], mark: u8) -> (&[u8], &[u8]) {
     let mut parts = text.splitn(2, |byte| *byte == mark).map(<[u8]>::trim_ascii);
     (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
@@ -144,11 +133,6 @@ fn is(name: &[u8], names: &[&str]) -> bool {
 const CREDENTIALS: &[&str] =
     &["authorization", "proxy-authorization", "authentication-info", "proxy-authentication-info"];
 
-/// Prefixes of body lines that hold secrets: SDP keys (RFC 4568, 4567, 8839 and 8866), and
-/// credentials quoted in a `message/sipfrag`.
-const SECRET_LINES: [&str; 6] =
-    ["a=crypto:", "a=key-mgmt:", "a=ice-pwd:", "k=", "authorization:", "proxy-authorization:"];
-
 #[cfg(test)]
 mod tests {
     use holdline_sip::message::Message;
@@ -160,6 +144,7 @@ mod tests {
         PROXY-authorization : Digest\r\n\tresponse=\"secret\"\r\nl: 35\r\n\r\nv=0\r\na=crypto:1 AES inline:secret\r\n";
 
     fn kept(message: &[u8], bodies: bool, credentials: bool) -> Bytes {
+        let bodies = if bodies { crate::TraceBodies::All } else { crate::TraceBodies::None };
         let options = TraceOptions { bodies, credentials, ..TraceOptions::default() };
         let redacted = MessageHead::read(message).redacted(message, &options);
         redacted.unwrap_or_else(|| Bytes::copy_from_slice(message))

@@ -10,6 +10,7 @@
 //!
 //! Invariant: bodies and credentials leave the [`Recorder`] only if [`TraceOptions`] enables them.
 
+mod body;
 mod ending;
 mod entry;
 mod head;
@@ -33,7 +34,7 @@ pub use keys::{TraceId, TraceKeys};
 pub use ladder::parts::{Blame, Participant, ParticipantRole, RowKind, TraceVerdict};
 pub use ladder::{Ladder, LadderRow, printable};
 pub use observation::{AdmittedCall, Observation, RecoveredCall};
-pub use options::{HepCollector, HepTransport, TraceOptions};
+pub use options::{HepCollector, HepTransport, TraceBodies, TraceOptions};
 pub use recorder::{Recorder, TraceBatch};
 pub use store::{GatheredTraces, NodeTraces, TraceLoss, TraceReader, TraceRequest, TraceWriter};
 pub use summary::{CallSummary, TraceSearch};

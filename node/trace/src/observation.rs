@@ -23,6 +23,8 @@ pub enum Observation {
     Ignored(&'static str),
     /// An INVITE was rejected statelessly. Includes the trunk and tenant of its source, if known.
     Rejected(TraceId, Box<CallEnding>, Option<(Name, Name)>),
+    /// This REGISTER failed. Includes the tenant of its user, if that user exists.
+    RegisterFailed(Flow, Bytes, Box<CallEnding>, Option<Name>),
     /// A call's admission was proposed.
     Began(Box<AdmittedCall>),
     /// An event of a known call.
@@ -63,7 +65,9 @@ impl Observation {
     pub fn bytes(&self) -> usize {
         size_of::<Self>()
             + match self {
-                Self::Received(_, bytes) | Self::Sent(_, bytes) => bytes.len(),
+                Self::Received(_, bytes)
+                | Self::Sent(_, bytes)
+                | Self::RegisterFailed(_, bytes, ..) => bytes.len(),
                 Self::Gained(_, _, calls) => size_of_val(calls.as_slice()),
                 Self::Began(_) => size_of::<AdmittedCall>(),
                 Self::Ignored(_) | Self::Rejected(..) | Self::Call(..) | Self::Lost(_) => 0,

@@ -22,14 +22,23 @@ pub struct TraceOptions {
     pub failures_only: bool,
     /// Samples one in this many calls. Every node selects the same calls.
     pub one_in: NonZeroU64,
-    /// Records message bodies.
-    pub bodies: bool,
+    pub bodies: TraceBodies,
     /// Records digest credentials and the keys in SDP.
     pub credentials: bool,
     /// Maximum age of a stored trace.
     pub keep: Duration,
     /// HEP collectors that receive a copy of the traced messages.
     pub collectors: Vec<HepCollector>,
+}
+
+/// The message bodies that are recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TraceBodies {
+    None,
+    /// SDP, also as a part of a multipart body. Other bodies may hold text messages, DTMF digits or
+    /// locations.
+    Sdp,
+    All,
 }
 
 impl Default for TraceOptions {
@@ -41,7 +50,7 @@ impl Default for TraceOptions {
             numbers: Vec::new(),
             failures_only: false,
             one_in: NonZeroU64::MIN,
-            bodies: false,
+            bodies: TraceBodies::Sdp,
             credentials: false,
             keep: Duration::from_hours(24),
             collectors: Vec::new(),

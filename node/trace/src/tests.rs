@@ -372,3 +372,31 @@ fn a_tenant_sees_only_the_arrows_of_the_callee_leg() {
         [[true; 4], [true, false, false, false]]
     );
 }
+
+#[test]
+fn a_failed_register_is_found_by_its_user_and_a_successful_one_is_not_traced() {
+    let register = |start: &str, n| {
+        let text = String::from_utf8(message(start, n, "").into()).unwrap();
+        let credentials = "1 REGISTER\r\nAuthorization: Digest response=\"secret\"";
+        bytes::Bytes::from(text.replace("1 INVITE", credentials))
+    };
+    let mut node = TracingNode::new(TraceOptions::default());
+    let request = register("REGISTER sip:h SIP/2.0", 1);
+    let ending = Box::new(CallEnding::of_register(401, "wrong_password", "bob@h".into()));
+    node.round([
+        Observation::Received(flow(7), register("REGISTER sip:h SIP/2.0", 2)),
+        Observation::Sent(flow(7), register("SIP/2.0 200 OK", 2)),
+        Observation::Received(flow(7), request.clone()),
+        Observation::RegisterFailed(flow(7), request, ending, Some("acme".into())),
+        Observation::Sent(flow(7), register("SIP/2.0 401 Unauthorized", 1)),
+    ]);
+    assert!(node.find("call-2").summaries.is_empty());
+    for text in ["bob@h", "bob"] {
+        let found = node.find(text).summaries.pop().unwrap();
+        assert_eq!((found.is_failure, found.tenant.as_deref()), (true, Some("acme")));
+    }
+    let ladder = ladder(&[&node], 1);
+    assert_eq!(texts(&ladder, RowKind::Message), ["REGISTER", "401 Unauthorized (REGISTER)"]);
+    assert!(!format!("{:?}", ladder.rows).contains("secret"));
+    assert!(ladder.verdict.unwrap().text.contains("bob@h could not register"));
+}

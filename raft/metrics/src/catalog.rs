@@ -98,8 +98,8 @@ declare_metrics! {
         /// OPTIONS pings from this node. `outcome` is `ok` or `failed`.
         trunk_probes_total(trunk, outcome): Counter;
         /// Failed call attempts that count toward the trunk's circuit breaker. `reason` is
-        /// `timeout`, `unreachable`, `address` (one of the trunk's addresses failed) or `status` (a
-        /// failure response).
+        /// `timeout`, `post_dial_delay` (no ringing in time), `unreachable`, `address` (one of the
+        /// trunk's addresses failed) or `status` (a failure response).
         trunk_failures_total(trunk, reason): Counter;
         /// Call outcomes that trunk health tracking missed because its queue was full.
         trunk_events_dropped_total(): Counter;

@@ -9,7 +9,7 @@ use holdline_api::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, N
 use holdline_api::{MIN_PASSWORD, PageView, PagingQuery, Problem, UserBody, UserView};
 use holdline_control::{ClusterApiError, Page};
 use holdline_model::{Aor, Ha1, Millis, Name, UserRecord};
-use holdline_sip::digest::ha1;
+use holdline_sip::digest::{ha1, qualified_logins};
 
 use super::{LOG_INDEX, LoggedChange};
 use crate::params::{self, PathParams, QueryParams, RequestBody, UserPath};
@@ -126,21 +126,23 @@ pub(crate) async fn remove(
 }
 
 fn record(body: UserBody, aor: Aor, caller: &Caller) -> Result<UserRecord, Problem> {
-    let ha1 = match (&body.password, &body.ha1_md5, &body.ha1_sha256) {
+    let logins = qualified_logins(aor.user(), aor.domain());
+    let (ha1, login_ha1) = match (&body.password, &body.ha1_md5, &body.ha1_sha256) {
         (Some(password), None, None) if password.chars().count() < MIN_PASSWORD => {
             let detail = format!("the password is shorter than {MIN_PASSWORD} characters");
             return Err(BadRequest::problem(detail, "use a longer password, or generate one"));
         }
-        (Some(password), None, None) => ha1(aor.user(), aor.domain(), password),
+        (Some(password), None, None) if body.login_hashes.is_empty() => {
+            let hashed = |login: &str| ha1(login, aor.domain(), password);
+            (hashed(aor.user()), logins.map(|login| hashed(&login)).into())
+        }
+        (None, Some(_), Some(_)) if body.login_hashes.len() > logins.len() => {
+            let detail = format!("login_hashes has more than {} items", logins.len());
+            return Err(BadRequest::problem(detail, "give the hashes for user@domain and user@"));
+        }
         (None, Some(md5), Some(sha256)) => {
-            let (Some(md5), Some(sha256)) =
-                (FromHex::from_hex(md5).ok(), FromHex::from_hex(sha256).ok())
-            else {
-                let detail =
-                    "ha1_md5 or ha1_sha256 is not a hexadecimal string of the right length";
-                return Err(BadRequest::problem(detail, "give 32 and 64 digits"));
-            };
-            Ha1 { md5, sha256 }
+            let others = body.login_hashes.iter().map(|it| hashes(&it.ha1_md5, &it.ha1_sha256));
+            (hashes(md5, sha256)?, others.collect::<Result<_, _>>()?)
         }
         _ => {
             let detail = "a user needs a password, or ha1_md5 and ha1_sha256";
@@ -151,7 +153,15 @@ fn record(body: UserBody, aor: Aor, caller: &Caller) -> Result<UserRecord, Probl
         .resolve_tenant(body.tenant.map(Into::into))?
         .unwrap_or_else(|| DEFAULT_TENANT.into());
     let (max_bindings, changed_at) = (body.max_bindings, Millis(0));
-    Ok(UserRecord { aor, tenant, ha1, max_bindings, changed_at })
+    Ok(UserRecord { aor, tenant, ha1, login_ha1, max_bindings, changed_at })
+}
+
+fn hashes(md5: &str, sha256: &str) -> Result<Ha1, Problem> {
+    let (Ok(md5), Ok(sha256)) = (FromHex::from_hex(md5), FromHex::from_hex(sha256)) else {
+        let detail = "ha1_md5 or ha1_sha256 is not a hexadecimal string of the right length";
+        return Err(BadRequest::problem(detail, "give 32 and 64 digits"));
+    };
+    Ok(Ha1 { md5, sha256 })
 }
 
 /// Rejects a tenant that looks like a misspelling. Naming a tenant creates it, so its users would

@@ -92,6 +92,9 @@ pub struct AttemptView {
     pub ended_ms: Option<u32>,
     /// The status of the final response as received; `null` if there was none.
     pub status: Option<u16>,
+    /// Whether the attempt was canceled because it exceeded the limit on post-dial delay
+    /// (`progress_timeout_ms`).
+    pub progress_timed_out: bool,
 }
 
 impl CdrView {
@@ -111,6 +114,7 @@ impl From<&TrunkAttempt> for AttemptView {
             ringing_ms: rang_ms,
             ended_ms: over_ms,
             status,
+            progress_timed_out: attempt.is_slow,
         }
     }
 }

@@ -122,6 +122,24 @@ pub struct BindingQuery {
     pub key: Option<String>,
 }
 
+/// The HA1 hashes for one more login of a user.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LoginHashes {
+    /// The MD5 HA1, as 32 hexadecimal digits.
+    #[schema(pattern = "^[0-9a-fA-F]{32}$")]
+    pub ha1_md5: String,
+    /// The SHA-256 HA1, as 64 hexadecimal digits.
+    #[schema(pattern = "^[0-9a-fA-F]{64}$")]
+    pub ha1_sha256: String,
+}
+
+impl std::fmt::Debug for LoginHashes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LoginHashes(..)")
+    }
+}
+
 /// A user to create or replace. It needs either a password of at least 12 characters or both HA1
 /// values (RFC 7616, section 3.4.2; the realm is the domain). Neither is ever returned.
 #[derive(Default, Serialize, Deserialize, ToSchema)]
@@ -139,6 +157,11 @@ pub struct UserBody {
     /// The SHA-256 HA1, as 64 hexadecimal digits.
     #[schema(pattern = "^[0-9a-fA-F]{64}$")]
     pub ha1_sha256: Option<String>,
+    /// With `ha1_md5` and `ha1_sha256`: the hashes for the logins `user@domain` and `user@`, which
+    /// are rejected without them.
+    #[schema(max_items = 2)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub login_hashes: Vec<LoginHashes>,
     /// The maximum number of bindings; defaults to the registrar's setting.
     #[schema(minimum = 1, maximum = 32)]
     pub max_bindings: Option<u16>,

@@ -13,7 +13,7 @@ mod transfer;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_leg::header_policy::{TrustBoundary, filter_headers};
+use holdline_leg::header_policy::{TrustBoundary, filter_headers, needs_reliability};
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
 use holdline_model::limit::Demand;
@@ -23,7 +23,7 @@ use holdline_model::{
 };
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{
-    CallOrigin, InboundCall, Routing, Rules, ScreenedCall, Selector, Steps, TrunkChoice,
+    Author, CallOrigin, InboundCall, Routing, Rules, ScreenedCall, Selector, Steps, TrunkChoice,
     TrunkRequest, Trust, is_number, plain, secured,
 };
 use holdline_sip::message::{Message, ReceivedRequest};
@@ -35,6 +35,7 @@ use crate::{DropReason, RejectReason, caller_id, session_timer};
 pub(crate) use emergency::is_emergency;
 pub(crate) use originate::synthetic_invite;
 pub use originate::{Originate, Party};
+pub(crate) use redirect::with_request_uri;
 pub(crate) use transfer::{NamedDialogs, named_dialogs};
 
 /// The parts of an engine that route a call.
@@ -373,9 +374,23 @@ impl Router<'_> {
             &message,
             self.env.listeners.seen(first.transport, first.local).ip(),
         );
+        let to = self.callee(&admit.trunk, &admit.demand, &admit.to, &message);
+        for target in admit.targets.iter_mut().filter(|target| target.to.is_none()) {
+            target.to.clone_from(&to);
+        }
         self.apply_rules(now, id, &mut admit, &message, (&screened, reached.is_some()));
         self.avoid_large_datagrams(now, id, &mut admit, &message);
         Ok((admit, message))
+    }
+
+    /// Returns the To for a call from the trunk `from`. See [`caller_id::callee`].
+    fn callee(&self, from: &Name, demand: &Demand, to: &str, invite: &Message) -> Option<String> {
+        let author = match self.env.routing.trust(from) {
+            _ if demand.is_emergency => Author::Emergency,
+            Trust::Trusted | Trust::Internal => Author::Network,
+            Trust::Untrusted => Author::Subscriber,
+        };
+        caller_id::callee(to, invite, author)
     }
 
     /// Returns the P-Asserted-Identity header for a call from an authenticated user to a target in
@@ -417,7 +432,7 @@ impl Router<'_> {
 /// Disables parallel forking if the caller requires `100rel` (RFC 3262), which is not offered to
 /// parallel targets.
 fn one_by_one_if_reliable(invite: &Message, mut targets: Vec<Target>) -> Vec<Target> {
-    if invite.require().iter().any(|option| option.eq_ignore_ascii_case("100rel")) {
+    if needs_reliability(invite) {
         for target in &mut targets {
             target.parallel = false;
         }

@@ -33,7 +33,7 @@ use holdline_registrar::{LocatedUri, USERS, thousandths};
 use holdline_routing::{
     OurContact, Routing, Rules, TrunkChoice, TrunkRequest, Trust, is_number, secured,
 };
-use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest, Uri};
+use holdline_sip::message::{Address, Builder, HeaderName, Message, ReceivedRequest, Uri};
 
 use super::rewrite::Rewriter;
 use super::{CallNumbers, Caller, Destinations, Router, Unroutable};
@@ -132,6 +132,8 @@ impl Router<'_> {
     fn further(&mut self, rewriter: Rewriter<'_>, mut target: Target) -> Option<Target> {
         let Rewriter { record, invite, .. } = rewriter;
         target.parallel = false;
+        let Admission { trunk, demand, to, .. } = &record.admission;
+        target.to = self.callee(trunk, demand, to, invite);
         if target.trunk.as_str() == USERS && is_withheld(invite) {
             target.from = Some(caller_id::ANONYMOUS.to_owned());
         }
@@ -261,7 +263,7 @@ impl Router<'_> {
                 (uri.clone(), uri, Vec::new())
             }
         };
-        let message = invite_to(&uri, &invite).ok_or(bad_record)?;
+        let message = with_request_uri(&uri, &invite).ok_or(bad_record)?;
         let otherwise = without(&redirection, &contact).filter(|rest| {
             let found = from.map(|from| self.contacts_of(now, record, from, rest, true));
             !matches!(found, Some(Redirected::Targets(targets)) if targets.is_empty())
@@ -319,9 +321,9 @@ fn without(redirection: &Message, uri: &str) -> Option<Message> {
     Message::parse(rest.header(HeaderName::Contact, later.join(", ")).finish()).ok()
 }
 
-/// Returns a copy of an INVITE with a different Request-URI.
-fn invite_to(uri: &str, invite: &Message) -> Option<Message> {
-    let builder = Builder::request(&Method::Invite, as_request_uri(uri));
+/// Returns a copy of a request with a different Request-URI.
+pub(crate) fn with_request_uri(uri: &str, invite: &Message) -> Option<Message> {
+    let builder = Builder::request(invite.method(), as_request_uri(uri));
     let fields = invite.headers();
     let builder =
         fields.fold(builder, |builder, field| builder.header_named(field.raw_name, field.value));

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use holdline_leg::header_policy::{is_editable, is_named, is_removed, is_withheld};
 use holdline_model::{CallRecord, Target, limits};
-use holdline_routing::{HeaderAction, Route, Routing, RuleStage, Rules, Steps, with_number};
+use holdline_routing::{
+    HeaderAction, Route, Routing, RuleStage, Rules, Steps, with_number, with_user_phone,
+};
 use holdline_sip::message::{Address, Header, ListItems, Message, Uri};
 
 use crate::{USERS, caller_id};
@@ -53,7 +55,8 @@ impl Rewriter<'_> {
         // The caller is withheld from this user, so Copy actions must not leak the identity.
         let is_hidden = target.trunk.as_str() == USERS && is_withheld(invite);
         let shown = target.from.clone().unwrap_or_else(|| from.clone());
-        let mut draft = DraftInvite { invite, target, from: shown, to: to.clone() };
+        let dialed = target.to.clone().unwrap_or_else(|| to.clone());
+        let mut draft = DraftInvite { invite, target, from: shown, to: dialed };
         for (stage, rules) in stages {
             let before = number_in(&draft.from);
             // An INVITE with Replaces has no route: it goes to a Contact rather than a number.
@@ -71,6 +74,9 @@ impl Rewriter<'_> {
             {
                 draft.act(action, &record.admission.tenant);
             }
+        }
+        if stages.iter().any(|(_, rules)| rules.user_phone) {
+            draft.mark_numbers();
         }
         let mut target = draft.target;
         target.from = Some(draft.from).filter(|new| *new != from);
@@ -135,6 +141,29 @@ impl DraftInvite<'_> {
                 .flat_map(|value| items(value.as_bytes()))
                 .filter_map(|it| calling(&it, &hosts.asserted))
                 .collect();
+            if new != old {
+                self.set(name, new);
+            }
+        }
+    }
+
+    /// Adds `user=phone` to the Request-URI, From, To and the asserted identity headers.
+    fn mark_numbers(&mut self) {
+        let marked = |identity: &str| {
+            let address = Address::parse(identity.as_bytes()).ok();
+            let new = address.and_then(|it| with_uri(identity, &with_user_phone(it.uri)?, true));
+            new.unwrap_or_else(|| identity.to_owned())
+        };
+        (self.from, self.to) = (marked(&self.from), marked(&self.to));
+        // A device's Contact must stay as it was registered.
+        let is_trunk = self.target.trunk.as_str() != USERS;
+        if let Some(uri) = with_user_phone(&self.target.uri).filter(|_| is_trunk) {
+            self.target.uri = uri;
+        }
+        for name in ASSERTING {
+            let old = self.values(name);
+            let each = old.iter().flat_map(|value| items(value.as_bytes()));
+            let new: Vec<String> = each.map(|identity| marked(&identity)).collect();
             if new != old {
                 self.set(name, new);
             }
@@ -245,10 +274,16 @@ fn rewritten(
     if uri == address.uri && !is_misleading {
         return Some(identity.to_owned());
     }
+    with_uri(identity, &uri, !is_misleading)
+}
+
+/// Replaces the URI of an identity. Returns `None` if the identity does not parse.
+fn with_uri(identity: &str, uri: &str, keeps_name: bool) -> Option<String> {
+    let address = Address::parse(identity.as_bytes()).ok()?;
     let display = std::str::from_utf8(address.display).ok()?;
     let (_, rest) = identity.trim_start().strip_prefix(display)?.split_once(address.uri)?;
     let parameters = rest.trim_start().trim_start_matches('>');
-    let display = if is_misleading { "" } else { display };
+    let display = if keeps_name { display } else { "" };
     Some(format!("{display} <{uri}>{parameters}").trim_start().to_owned())
 }
 

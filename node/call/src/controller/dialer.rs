@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use holdline_leg::dialog::tag_of;
+use holdline_leg::header_policy::relayed_status;
 use holdline_leg::reply::{reason_of, status_of};
 use holdline_leg::{CancelReason, RequestKind, digest};
 use holdline_model::{
@@ -29,6 +30,10 @@ const UNAVAILABLE: u16 = 503;
 
 /// How long a canceled or declined party's targets get for their final responses.
 const CANCEL_GRACE_MS: u64 = 1_000;
+
+/// How long a successor waits after resending an INVITE before it enforces the limit on post-dial
+/// delay. Ringing is committed lazily, so the target must get the chance to repeat it.
+const PROGRESS_GRACE_MS: u64 = 2_000;
 
 /// The maximum number of challenges accepted from one target in one call.
 const MAX_CHALLENGES: usize = 3;
@@ -70,7 +75,15 @@ struct Branch {
     attempt: u16,
     /// When to fail over if the target has not responded at all.
     silent_at: Option<Millis>,
+    /// When to fail over if the target has sent nothing but 100 Trying.
+    slow_at: Option<Millis>,
     report: TrunkReport,
+}
+
+impl Branch {
+    fn deadline(&self) -> Option<Millis> {
+        self.silent_at.into_iter().chain(self.slow_at).min()
+    }
 }
 
 impl Dialer {
@@ -120,7 +133,12 @@ impl Dialer {
         for leg in record.legs.iter().filter(|leg| leg.state == LegState::Canceling) {
             let LegId::Outbound(attempt) = leg.id else { continue };
             cx.leg(leg.id).resume_proceeding();
-            self.branches.push(Branch { attempt, silent_at: None, report: TrunkReport::default() });
+            self.branches.push(Branch {
+                attempt,
+                silent_at: None,
+                slow_at: None,
+                report: TrunkReport::default(),
+            });
         }
         if record.is_dialing() && record.is_given_up() {
             // A target may have just answered. It retransmits its 2xx within T2, so wait that long.
@@ -138,7 +156,8 @@ impl Dialer {
         let has_next = usize::from(record.round().end) < record.targets.len();
         for attempt in record.pending() {
             let (leg, mut silent_at) = (LegId::Outbound(attempt), None);
-            if record.early_of(attempt).is_some() || cx.view(leg).is_cut() {
+            let is_resumed = record.early_of(attempt).is_some() || cx.view(leg).is_cut();
+            if is_resumed {
                 cx.leg(leg).resume_proceeding();
             } else {
                 cx.leg(leg).invite(invite, record.is_branch(attempt), resend_at);
@@ -146,7 +165,8 @@ impl Dialer {
                     has_next.then(|| resend_at.unwrap_or(cx.now) + cx.env.options.target_timeout);
             }
             let report = trunk_outcome::attempt_sent(cx, attempt, sent_at);
-            self.branches.push(Branch { attempt, silent_at, report });
+            let slow_at = progress_deadline(cx, attempt, resend_at).filter(|_| !is_resumed);
+            self.branches.push(Branch { attempt, silent_at, slow_at, report });
         }
     }
 
@@ -167,6 +187,7 @@ impl Dialer {
         let is_pending = record.is_pending(attempt);
         if let Some(branch) = self.branch(attempt) {
             branch.silent_at = None;
+            branch.slow_at.take_if(|_| status > 100);
             if is_pending {
                 branch.report.on_response(cx, attempt, message);
             }
@@ -268,7 +289,8 @@ impl Dialer {
                 );
             }
             Some(Redirected::Targets(targets)) if !targets.is_empty() => {
-                let change = Attempt { index: record.round().end, targets, best: None };
+                let change =
+                    Attempt { index: record.round().end, targets, best: None, cancels: false };
                 cx.propose(CallChange::Attempt(Box::new(change)), Some(trigger));
             }
             Some(Redirected::Targets(_)) | None => {
@@ -304,6 +326,16 @@ impl Dialer {
     pub(super) fn on_silent(&mut self, cx: &mut Scope<'_>, attempt: u16) {
         if !cx.record.is_pending(attempt) {
             return self.finish_loser(cx, LegId::Outbound(attempt));
+        }
+        let is_proceeding = cx.leg(LegId::Outbound(attempt)).leg.is_proceeding(RequestKind::Invite);
+        let is_slow = is_proceeding == Some(true) && !cx.record.is_given_up();
+        if let Some(index) = round_after_slow(cx, attempt).filter(|_| is_slow) {
+            if let Some(branch) = self.branch(attempt) {
+                branch.report.on_slow(cx, attempt);
+            }
+            let change = Attempt { index, targets: Vec::new(), best: None, cancels: true };
+            return cx
+                .propose(CallChange::Attempt(Box::new(change)), Some(CallEvent::Silent(attempt)));
         }
         // Report the timeout even if the caller has canceled, since that is how callers react to a
         // dead trunk.
@@ -421,7 +453,7 @@ impl Dialer {
         if !record.is_dialing() {
             return None;
         }
-        let silences = self.branches.iter().filter_map(|branch| branch.silent_at);
+        let silences = self.branches.iter().filter_map(Branch::deadline);
         let own = silences.chain([record.answer_by]).filter(|_| record.cancel.is_none());
         own.chain(self.over_at).min()
     }
@@ -433,7 +465,7 @@ impl Dialer {
             return false;
         }
         let is_over = self.over_at.is_some_and(|at| at <= now);
-        let silent = self.branches.iter_mut().find(|it| it.silent_at.is_some_and(|at| at <= now));
+        let silent = self.branches.iter_mut().find(|it| it.deadline().is_some_and(|at| at <= now));
         match (record.cancel, record.best.as_deref(), silent) {
             _ if record.targets.is_empty() => {
                 let (cause, reason) = rejection_of(record);
@@ -448,13 +480,42 @@ impl Dialer {
             (None, Some(best), _) if is_over => fail(cx, failed_with(best.clone()), None),
             _ if record.answer_by <= now => cancel(cx, CancelCause::NoAnswer, None),
             (None, _, Some(branch)) => {
-                branch.silent_at = None;
+                (branch.silent_at, branch.slow_at) = (None, None);
                 cx.push(CallEvent::Silent(branch.attempt));
             }
             (None, _, None) => return false,
         }
         true
     }
+}
+
+/// Returns when a trunk exceeds its limit on post-dial delay, if another target could take the call.
+/// A successor continues from the committed timings.
+fn progress_deadline(cx: &Scope<'_>, attempt: u16, resend_at: Option<Millis>) -> Option<Millis> {
+    round_after_slow(cx, attempt)?;
+    let trunk = cx.env.routing.trunk(cx.record.trunk_of(LegId::Outbound(attempt))?);
+    let own = trunk.and_then(|trunk| trunk.policy.progress_timeout);
+    let limit = Some(own.unwrap_or(cx.env.options.progress_timeout)).filter(|it| !it.is_zero())?;
+    let sent = cx.agenda.attempts.iter().find(|it| it.target == attempt);
+    Some(match (resend_at, sent.filter(|_| is_bridging(cx.record))) {
+        (Some(resend_at), Some(sent)) => {
+            let deadline = cx.record.admission.at.plus_ms(sent.sent_ms.into()) + limit;
+            deadline.max(resend_at.plus_ms(PROGRESS_GRACE_MS))
+        }
+        // The timings do not show when the switch began to dial a further party.
+        (resend_at, _) => resend_at.unwrap_or(cx.now) + limit,
+    })
+}
+
+/// Returns the round to try if a trunk does not ring in time. A user's device has no such limit.
+fn round_after_slow(cx: &Scope<'_>, attempt: u16) -> Option<u16> {
+    let (record, end) = (cx.record, cx.record.round().end);
+    let slow = record.target(LegId::Outbound(attempt))?;
+    if slow.trunk.as_str() == Target::USERS || record.round().len() > 1 {
+        return None;
+    }
+    let mut later = record.targets.iter().zip(0_u16..).skip(end.into());
+    later.find(|(target, _)| !is_udp_fallback(slow, target)).map(|(_, index)| index)
 }
 
 /// Returns whether a target's provisional response is still worth committing.
@@ -523,7 +584,7 @@ pub(super) fn skip_full_target(cx: &mut Scope<'_>, rejected: Proposal) {
         // The rejected change did not add its new targets, so the index stays the same.
         let index =
             if full.targets.is_empty() { record.round_from(full.index).end } else { full.index };
-        let next = Attempt { index, targets: Vec::new(), best: full.best };
+        let next = Attempt { index, targets: Vec::new(), ..*full };
         (usize::from(index) < record.targets.len()).then(|| CallChange::Attempt(Box::new(next)))
     } else if let CallChange::Dial(mut party) = rejected.command.change {
         party.targets = party.targets.into_iter().skip(1).skip_while(|it| it.parallel).collect();
@@ -587,8 +648,12 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     if let Some(index) =
         next_round(cx, status, has_responded, is_to_user, &reached).filter(|_| best.status < 600)
     {
-        let change =
-            Attempt { index, targets: Vec::new(), best: is_to_user.then(|| Box::new(best)) };
+        let change = Attempt {
+            index,
+            targets: Vec::new(),
+            best: is_to_user.then(|| Box::new(best)),
+            cancels: false,
+        };
         return cx.propose(CallChange::Attempt(Box::new(change)), trigger);
     }
     // The 3xx that created this call, reduced to its untried contacts.
@@ -711,6 +776,7 @@ pub(super) fn canceled(cause: CancelCause, attempt: u16) -> Fail {
 fn failed_with(BranchFailure { attempt, status, response }: BranchFailure) -> Fail {
     let (by, cause) = match Message::parse(response.clone()) {
         Ok(message) if message.status() == Some(status) => {
+            let status = relayed_status(status);
             (HangupBy::Callee, Cause { status, text: reason_of(&message).into() })
         }
         Ok(_) => (HangupBy::Callee, EndReason::CredentialsRejected.cause(status)),

@@ -302,13 +302,23 @@ impl Handlers {
     }
 
     fn on_provisional(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
-        let (leg, is_bridged) = (LegId::Outbound(attempt), is_bridging(cx.record));
+        let leg = LegId::Outbound(attempt);
         cx.prefetch(leg, &message);
-        if is_bridged && bridge::needs_commit(cx, attempt, &message) {
+        // One that needs no commit must not overtake one that does.
+        let must_wait = cx.has_queued_provisional() || bridge::needs_commit(cx, attempt, &message);
+        if must_wait && is_bridging(cx.record) {
             return cx.push(CallEvent::Response(leg, RequestKind::Invite, message));
         }
+        self.on_ringing(cx, attempt, message);
+    }
+
+    /// Handles a provisional response that needs no commit.
+    fn on_ringing(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
+        if !cx.record.is_pending(attempt) || cx.record.is_given_up() {
+            return;
+        }
         self.dialer.ringing(cx.record, attempt, &message);
-        if is_bridged {
+        if is_bridging(cx.record) {
             self.bridge.relay_ringing(cx, attempt, message);
         }
     }
@@ -435,7 +445,10 @@ impl Handlers {
     fn work_on_target(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
         let leg = LegId::Outbound(attempt);
         match status_of(&message) {
-            ..200 => bridge::on_early_media(cx, attempt, message),
+            ..200 if bridge::needs_commit(cx, attempt, &message) => {
+                bridge::on_early_media(cx, attempt, message);
+            }
+            ..200 => self.on_ringing(cx, attempt, message),
             300.. => self.dialer.on_failure(cx, attempt, message),
             // A retransmission of the recorded 2xx: our ACK was lost, or is not yet allowed.
             _ if dialer::is_recorded(cx.record, leg, &message) => {

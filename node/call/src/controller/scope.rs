@@ -14,11 +14,11 @@ use holdline_leg::{
 };
 use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::{
-    CallChange, CallCommand, CallId, CallRecord, Controller, Dial, Dialog, Epoch, Flow, LegId,
+    Aor, CallChange, CallCommand, CallId, CallRecord, Controller, Dial, Dialog, Epoch, Flow, LegId,
     LocalRequest, Millis, NewTarget, Phase, Side, Target, TrunkAttempt, WaitQueue,
 };
 use holdline_registrar::Registrar;
-use holdline_sip::message::{Message, ReceivedRequest};
+use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
 use crate::environment::Environment;
 use crate::{DropReason, Event, Output, Query, RejectReason};
@@ -161,7 +161,23 @@ impl Outbox {
     pub(crate) fn reject(&mut self, request: &ReceivedRequest, (error, reason): Rejection) {
         let ReceivedRequest { flow, message } = request;
         self.event(Event::RequestRejected { reason, method: label(message.method()), flow: *flow });
+        self.register_failed(request, error.status(), reason.as_str());
         self.reply(request, error.status(), reply::reject(message, *flow, error));
+    }
+
+    /// Reports the failure of a request if it is a REGISTER.
+    pub(crate) fn register_failed(
+        &mut self,
+        ReceivedRequest { flow, message }: &ReceivedRequest,
+        status: u16,
+        cause: &'static str,
+    ) {
+        if *message.method() == Method::Register && message.to().tag.is_none() {
+            let uri = Uri::parse(message.to().uri).ok();
+            let user = uri.and_then(|uri| Aor::new(uri.user?, uri.host).ok());
+            let (flow, request) = (*flow, message.bytes().clone());
+            self.event(Event::RegisterFailed { user, flow, request, status, cause });
+        }
     }
 
     /// Drops everything that is queued for a call.
@@ -367,6 +383,14 @@ impl<'a> Scope<'a> {
         self.out.waiting.pop(&self.record.call).or_else(|| self.out.events.pop_front())
     }
 
+    /// Returns whether a provisional response to an INVITE waits for a commit or behind one.
+    pub(super) fn has_queued_provisional(&self) -> bool {
+        let deciding = self.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
+        deciding.chain(self.out.waiting.get(&self.record.call)).any(|event| {
+            matches!(event, CallEvent::Response(_, RequestKind::Invite, it) if it.status() < Some(200))
+        })
+    }
+
     /// Lets the remaining events wait until the call is no longer blocked.
     pub(super) fn park(&mut self) {
         let call = self.record.call;
@@ -419,7 +443,7 @@ pub(super) fn is_from(
         && (!went.transport.is_secure() || came.transport.is_secure());
     is_as_safe
         && ([went, view.invite_flow()].into_iter().chain(latest).any(is_host)
-            || env.source(came).is_some_and(|trunk| trunk.name == *view.trunk()))
+            || env.sources(came).iter().any(|trunk| trunk.name == *view.trunk()))
 }
 
 /// Returns whether the callee is being dialed on behalf of an inbound leg.

@@ -76,6 +76,20 @@ impl TrunkReport {
         }
     }
 
+    /// Reports that a trunk sent 100 Trying but did not ring in time.
+    pub(super) fn on_slow(&mut self, cx: &mut Scope<'_>, attempt: u16) {
+        record_result(cx, attempt, None);
+        for known in cx.agenda.attempts.iter_mut().filter(|it| it.target == attempt) {
+            known.is_slow = true;
+        }
+        if !std::mem::replace(&mut self.is_outcome_reported, true) {
+            let is_one_of_many = has_other_address(cx.record, attempt);
+            let result =
+                if is_one_of_many { InviteOutcome::AddressFailed } else { InviteOutcome::Slow };
+            self.report(cx, attempt, result);
+        }
+    }
+
     fn report(&self, cx: &mut Scope<'_>, attempt: u16, result: InviteOutcome) {
         let Some(target) = cx.record.target(LegId::Outbound(attempt)) else { return };
         let tried_at = self.since.unwrap_or(cx.now);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdline_model::{Millis, Name};
-use holdline_sip::message::Method;
+use holdline_sip::message::{Method, ReceivedRequest};
 
 use super::CallEngine;
 use crate::Input;
@@ -38,20 +38,25 @@ impl CallEngine {
         if !is_invite || message.to().tag.is_some() || crate::is_loopback_request(*flow, message) {
             return None;
         }
-        let (tenant, trunk) = match self.env.source(*flow) {
-            Some(trunk) => (trunk.tenant.clone(), trunk.name.clone()),
-            None if self.registrar.verifies_source(now, flow.peer.ip(), message) => (
-                self.registrar.tenant_of(message.from().uri).unwrap_or_default(),
-                crate::USERS.into(),
-            ),
-            None => return None,
-        };
+        let is_verified = || self.registrar.verifies_source(now, flow.peer.ip(), message);
+        let request = ReceivedRequest { flow: *flow, message: message.clone() };
+        let trunk = self.claimed_trunk(&request);
+        let (tenant, trunk) =
+            match trunk.filter(|_| self.env.source(*flow).is_some() || is_verified()) {
+                Some(trunk) => (trunk.tenant.clone(), trunk.name.clone()),
+                None if is_verified() => (
+                    self.registrar.tenant_of(message.from().uri).unwrap_or_default(),
+                    crate::USERS.into(),
+                ),
+                None => return None,
+            };
         if self.calls.find(*flow, message).is_some() || self.rejected.find(message).is_some() {
             return None;
         }
         let to = message.request_uri().unwrap_or_default();
         let caller = Caller { tenant, trunk };
-        let is_emergency = is_emergency(&self.env, now, &caller, message);
+        let dialed = self.without_tech_prefix(&caller, request).message;
+        let is_emergency = is_emergency(&self.env, now, &caller, &dialed);
         Some(NewCall { tenant: caller.tenant, from: message.from().uri, to, is_emergency })
     }
 

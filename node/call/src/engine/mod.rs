@@ -12,6 +12,7 @@
 //! Invariant: the engine holds no calls of a slot that it does not own.
 
 mod call_table;
+mod identify;
 mod index;
 mod load_shedding;
 mod out_of_dialog;
@@ -346,10 +347,17 @@ impl CallEngine {
         if self.suspension.is_some() { None } else { timers.into_iter().flatten().min() }
     }
 
-    /// Returns the trunk to which traffic on `flow` belongs.
+    /// Returns the tenant of a user, if that user exists.
+    #[must_use]
+    pub fn tenant_of(&self, uri: &str) -> Option<Name> {
+        self.registrar.tenant_of(uri)
+    }
+
+    /// Returns the trunk to which traffic on `flow` belongs, unless several trunks share that source.
     #[must_use]
     pub fn trunk(&self, flow: Flow) -> Option<&Name> {
-        self.env.source(flow).map(|trunk| &trunk.name)
+        let sources = self.env.sources(flow);
+        sources.first().copied().filter(|_| sources.len() == 1).map(|trunk| &trunk.name)
     }
 
     /// Returns the committed record of a call that this engine owns.

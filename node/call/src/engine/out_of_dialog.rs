@@ -1,33 +1,19 @@
 //! Out-of-dialog requests: new calls, their CANCEL, and all other methods (RFC 3261 section 8.2).
 //! Rejections here create no transaction.
 
-use std::sync::Arc;
-
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
-use holdline_model::{CallId, CallIdentifier, Epoch, IdentifierKind, LegId, Millis, Name, SlotId};
-use holdline_registrar::{ChallengeScope, CheckedRequest, CredentialVerdict, USERS, hash_request};
-use holdline_routing::{PeerSecret, Routing, Trunk};
-use holdline_sip::digest::NonceUse;
+use holdline_model::{CallId, CallIdentifier, IdentifierKind, LegId, Millis, Name, SlotId};
+use holdline_routing::Routing;
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::CallEngine;
-use super::read_barrier::AwaitingApply;
+use super::identify::Identified;
 use super::rejected_invites::Rejected;
 use crate::admission::{Caller, IdentifiedCall, is_emergency, named_dialogs};
 use crate::capacity::Originator;
 use crate::controller::{CallInput, NO_DIALOG};
-use crate::{Authentication, DropReason, Event, RejectReason, session_timer};
-
-/// The result of identifying the sender of an INVITE.
-#[derive(Debug)]
-enum Identified {
-    Caller(Caller),
-    /// The INVITE was challenged, rejected or dropped.
-    Answered,
-    /// The credentials failed verification, but this node's state may be stale.
-    Unverified,
-}
+use crate::{DropReason, RejectReason, session_timer};
 
 impl CallEngine {
     /// Handles a request without a To tag, other than CANCEL. `is_current` means that this node has
@@ -43,7 +29,7 @@ impl CallEngine {
             Method::Invite => self.invite(now, request, slot, is_current),
             // The ACK of a failure that omits our To tag. Match it by its transaction.
             Method::Ack => self.ack_without_tag(now, request),
-            Method::Options => self.options(now, &request, slot),
+            Method::Options => self.options(now, &request, slot, is_current),
             Method::Bye | Method::Prack | Method::Update | Method::Info | Method::Notify => {
                 // These methods are valid only in a dialog (section 12.2).
                 self.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog);
@@ -102,15 +88,27 @@ impl CallEngine {
         }
     }
 
-    fn options(&mut self, now: Millis, request: &ReceivedRequest, slot: SlotId) {
-        if self.env.source(request.flow).is_none() {
-            self.reject(request, ErrorResponse::Forbidden, RejectReason::UnknownSource);
-            return;
+    /// Responds to a ping. A trunk's source needs no credentials for it, because many peers do not
+    /// retry a challenged OPTIONS.
+    fn options(&mut self, now: Millis, request: &ReceivedRequest, slot: SlotId, is_current: bool) {
+        let is_allowed = if self.env.source(request.flow).is_some() {
+            self.allows_from(now, slot, Operation::Options, request)
+        } else {
+            self.identify(now, request, slot, is_current).is_some_and(
+                |Identified { caller, .. }| {
+                    self.allows(
+                        now,
+                        slot,
+                        Operation::Options,
+                        (&caller.tenant, &caller.trunk),
+                        request,
+                    )
+                },
+            )
+        };
+        if is_allowed {
+            self.out.reply(request, 200, reply::options(&request.message, request.flow));
         }
-        if !self.allows_from(now, slot, Operation::Options, request) {
-            return;
-        }
-        self.out.reply(request, 200, reply::options(&request.message, request.flow));
     }
 
     /// Handles an initial INVITE or its retransmission.
@@ -146,17 +144,10 @@ impl CallEngine {
             self.reject(&request, ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
             return;
         }
-        let caller = match self.identify(now, &request, slot, is_current) {
-            Identified::Caller(caller) => caller,
-            Identified::Answered => return,
-            Identified::Unverified => {
-                self.catch_up_before(AwaitingApply::Unverified {
-                    request: Box::new(request),
-                    slot,
-                });
-                return;
-            }
+        let Some(Identified { caller, .. }) = self.identify(now, &request, slot, is_current) else {
+            return;
         };
+        let request = self.without_tech_prefix(&caller, request);
         if let Some((error, reason)) = self.check_invite(now, &request, &caller) {
             self.reject(&request, error, reason);
             return;
@@ -178,121 +169,6 @@ impl CallEngine {
             return self.out.reject(&request, NO_DIALOG);
         };
         self.route_call(now, IdentifiedCall { request, slot, caller, named }, is_current);
-    }
-
-    /// Identifies the caller: a trunk by its source or credentials, or a user in one of our domains
-    /// by From and digest authentication.
-    ///
-    /// The challenge is 407 rather than 401. Devices keep registrar and proxy credentials apart,
-    /// and send the latter preemptively in Proxy-Authorization (RFC 3261 section 22.3).
-    fn identify(
-        &mut self,
-        now: Millis,
-        request: &ReceivedRequest,
-        slot: SlotId,
-        is_current: bool,
-    ) -> Identified {
-        let Some(epoch) = self.slots.get(&slot).copied() else {
-            self.dropped(DropReason::NotOwner);
-            return Identified::Answered;
-        };
-        let routing = Arc::clone(&self.env.routing);
-        if let Some(trunk) = routing.source(&self.env.sender(request.flow), &*self.env.names) {
-            let Some(secret) = &trunk.policy.proof.by_digest else {
-                let (tenant, trunk) = (trunk.tenant.clone(), trunk.name.clone());
-                return Identified::Caller(Caller { tenant, trunk });
-            };
-            return self.identify_trunk(now, request, (slot, epoch), &[(trunk, secret)]).into();
-        }
-        let Some(aor) = self.registrar.local_aor(request.message.from().uri) else {
-            let known: Vec<(&Trunk, &PeerSecret)> = routing.known_by_digest().collect();
-            if !known.is_empty() {
-                return self.identify_trunk(now, request, (slot, epoch), &known).into();
-            }
-            self.reject(request, ErrorResponse::Forbidden, RejectReason::UnknownSource);
-            return Identified::Answered;
-        };
-        let scope = ChallengeScope { realm: aor.domain(), slot, epoch, as_registrar: false };
-        let request_hash = hash_request(request);
-        let why = match self.registrar.check(now, &scope, request, request_hash) {
-            Ok(CheckedRequest::Verified(user, NonceUse::First)) if user.aor == aor => {
-                self.event(Event::Authenticated { outcome: Authentication::Verified });
-                let tenant = user.tenant.clone();
-                return Identified::Caller(Caller { tenant, trunk: USERS.into() });
-            }
-            Ok(CheckedRequest::Verified(_, NonceUse::First)) => {
-                self.reject(request, ErrorResponse::Forbidden, RejectReason::OtherUser);
-                return Identified::Answered;
-            }
-            Err(_) => {
-                self.dropped(DropReason::Unreadable);
-                return Identified::Answered;
-            }
-            Ok(CheckedRequest::Unverified(_))
-                if !is_current && self.read_barrier.has_capacity() =>
-            {
-                return Identified::Unverified;
-            }
-            Ok(CheckedRequest::Missing) => Authentication::Challenged,
-            Ok(CheckedRequest::Unverified(issued_to)) => Authentication::Wrong { issued_to },
-            Ok(CheckedRequest::Foreign | CheckedRequest::Stale(_)) => Authentication::Stale,
-            // The call that used this nonce count has ended. A replay must not start another.
-            Ok(
-                CheckedRequest::Replayed
-                | CheckedRequest::Verified(
-                    _,
-                    NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale,
-                ),
-            ) => Authentication::Replayed,
-        };
-        self.send_challenge(now, &scope, request, why);
-        Identified::Answered
-    }
-
-    /// Authenticates a call from one of the `known` trunks. Returns `None` unless it succeeds,
-    /// after sending a challenge.
-    fn identify_trunk(
-        &mut self,
-        now: Millis,
-        request: &ReceivedRequest,
-        (slot, epoch): (SlotId, Epoch),
-        known: &[(&Trunk, &PeerSecret)],
-    ) -> Option<Caller> {
-        let (_, first) = known.first()?;
-        let scope = ChallengeScope { realm: &first.realm, slot, epoch, as_registrar: false };
-        let mut found = None;
-        let request_hash = hash_request(request);
-        let verdict = self.registrar.check_peer(now, &scope, request, request_hash, |username| {
-            let is_named = |(_, secret): &&(&Trunk, &PeerSecret)| {
-                secret.username == username && secret.realm == first.realm
-            };
-            let (trunk, secret) = known.iter().find(is_named)?;
-            found = Some(*trunk);
-            Some(secret.ha1)
-        });
-        let why = match (verdict, found) {
-            (Some(CredentialVerdict::Verified(NonceUse::First)), Some(trunk)) => {
-                self.event(Event::Authenticated { outcome: Authentication::Verified });
-                return Some(Caller { tenant: trunk.tenant.clone(), trunk: trunk.name.clone() });
-            }
-            (None, _) => Authentication::Challenged,
-            (Some(CredentialVerdict::Wrong(issued_to)), _) => Authentication::Wrong { issued_to },
-            // A valid digest that matches no trunk is treated as stale.
-            (Some(CredentialVerdict::Foreign | CredentialVerdict::Stale), _)
-            | (Some(CredentialVerdict::Verified(NonceUse::First)), None) => Authentication::Stale,
-            // The call that used this nonce count has ended. A replay must not start another.
-            (
-                Some(
-                    CredentialVerdict::Replayed
-                    | CredentialVerdict::Verified(
-                        NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale,
-                    ),
-                ),
-                _,
-            ) => Authentication::Replayed,
-        };
-        self.send_challenge(now, &scope, request, why);
-        None
     }
 
     /// Returns whether this node has capacity for another call from this caller.
@@ -348,12 +224,6 @@ impl CallEngine {
             ErrorResponse::Unavailable(self.env.options.retry_after),
             RejectReason::TooManyCalls,
         ))
-    }
-}
-
-impl From<Option<Caller>> for Identified {
-    fn from(caller: Option<Caller>) -> Self {
-        caller.map_or(Self::Answered, Self::Caller)
     }
 }
 

@@ -41,7 +41,7 @@ impl Default for ReadBarrier {
 pub(crate) enum AwaitingApply {
     /// A call to an unknown or unregistered user.
     Call(Box<IdentifiedCall>),
-    /// An INVITE or REGISTER whose credentials failed verification.
+    /// A request whose credentials failed verification.
     Unverified { request: Box<ReceivedRequest>, slot: SlotId },
 }
 

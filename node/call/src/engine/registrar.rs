@@ -9,7 +9,6 @@ use holdline_registrar::{
     RegistrarOptions, Registration, USERS, requires_unsupported_extension,
 };
 use holdline_sip::message::ReceivedRequest;
-use rand::Rng as _;
 
 use super::CallEngine;
 use super::read_barrier::AwaitingApply;
@@ -82,19 +81,6 @@ impl CallEngine {
                 }
             }
         }
-    }
-
-    /// Sends a stateless challenge.
-    pub(crate) fn send_challenge(
-        &mut self,
-        now: Millis,
-        scope: &ChallengeScope<'_>,
-        request: &ReceivedRequest,
-        why: Authentication,
-    ) {
-        let bytes = self.registrar.challenge(now, scope, request, self.rng.next_u64(), why);
-        self.event(Event::Authenticated { outcome: why });
-        self.out.reply(request, scope.status(), bytes);
     }
 
     /// Handles the outcome of a REGISTER's commit.

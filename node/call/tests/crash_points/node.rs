@@ -169,7 +169,7 @@ fn options(script: &Script) -> CallOptions {
 /// Returns our credentials for trunks that send a challenge.
 fn credentials() -> TrunkCredentials {
     let secret = TrunkSecret::Password("secret".to_owned());
-    TrunkCredentials { username: "us".to_owned(), secret }
+    TrunkCredentials::new("us", secret)
 }
 
 /// Returns routing with one trunk per peer, unless the callees are bindings.

@@ -305,6 +305,8 @@ scripts! {
     failover_503: plain(&[UNAVAILABLE, ANSWERS]),
     failover_exhausted: call(waits(), &[UNAVAILABLE, UNAVAILABLE]),
     failover_silent: plain(&[DEAD, ANSWERS]),
+    // The first trunk exceeds the limit on post-dial delay, and must be canceled by some owner.
+    failover_slow: plain(&[CalleeScript { trying: true, ring: None, ..RINGS }, ANSWERS]),
     failover_twice: plain(&[responds(503, 900), DEAD, ANSWERS]),
     cancel_after_failover: call(cancels(9_000), &[UNAVAILABLE, RINGS]),
     late_offer: call(CallerPlan { late_offer: true, ..hangs_up(3_000) }, &[ANSWERS]),

@@ -27,8 +27,8 @@ fn an_unauthenticated_register_is_challenged_without_creating_state() {
     assert_eq!(answer.status(), Some(401));
     let challenges: Vec<_> = answer.header_values(HeaderName::WwwAuthenticate).collect();
     assert_eq!(challenges.len(), 2);
-    assert!(String::from_utf8_lossy(challenges[0]).contains("algorithm=SHA-256"));
-    assert!(String::from_utf8_lossy(challenges[1]).contains("algorithm=MD5"));
+    assert!(String::from_utf8_lossy(challenges[0]).contains("algorithm=MD5"));
+    assert!(String::from_utf8_lossy(challenges[1]).contains("algorithm=SHA-256"));
     assert!(!device.challenged(&answer).stale);
     assert_eq!((world.commits, world.contacts()), (0, vec![]));
 }

@@ -18,7 +18,7 @@ const SHA: &str = r#"Digest realm="carrier", nonce="n1", algorithm=SHA-256, qop=
 /// Returns routing with our credentials for both carriers.
 fn with_credentials(secret: &TrunkSecret) -> Arc<Routing> {
     with_policies(|name| {
-        let credentials = TrunkCredentials { username: "us".to_owned(), secret: secret.clone() };
+        let credentials = TrunkCredentials::new("us", secret.clone());
         let credentials = (name != "pbx").then_some(credentials);
         TrunkPolicy { credentials, ..TrunkPolicy::default() }
     })
@@ -348,11 +348,7 @@ fn a_new_owner_continues_a_challenged_reinvite() {
 fn peer(by_source: bool) -> World {
     let mut world = World::new();
     world.engine.set_routing(with_policies(|name| {
-        let secret = PeerSecret {
-            username: "pbx".to_owned(),
-            realm: "holdline".into(),
-            ha1: ha1("pbx", "holdline", "theirs"),
-        };
+        let secret = PeerSecret::new("pbx", "holdline", "theirs");
         let by_digest = (name == "pbx").then_some(secret);
         let by_source = by_source || name != "pbx";
         TrunkPolicy {

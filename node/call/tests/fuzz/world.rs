@@ -48,6 +48,7 @@ fn rules() -> Rules {
         callee: numbers.clone(),
         caller: numbers,
         hosts: Hosts { from: host(), to: host(), asserted: host() },
+        user_phone: true,
         headers: vec![
             HeaderAction::Copy { from: "From".into(), to: "Subject".into() },
             HeaderAction::Remove("C*".into()),

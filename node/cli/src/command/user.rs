@@ -11,7 +11,7 @@ use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{MIN_PASSWORD, UserBody, UserView};
 use holdline_model::Aor;
-use holdline_sip::digest::ha1;
+use holdline_sip::digest::{ha1, qualified_logins};
 
 use super::options::PageArgs;
 use super::paged;
@@ -120,9 +120,17 @@ fn hashed(aor: &Aor, password: &str) -> Result<UserBody, CliError> {
     if length < MIN_PASSWORD {
         return Err(CliError::Password { aor: aor.to_string(), length, min: MIN_PASSWORD });
     }
-    let ha1 = ha1(aor.user(), aor.domain(), password);
-    let (ha1_md5, ha1_sha256) = (Some(hex::encode(ha1.md5)), Some(hex::encode(ha1.sha256)));
-    Ok(UserBody { ha1_md5, ha1_sha256, ..UserBody::default() })
+    let hashes = |login: &str| {
+        let ha1 = ha1(login, aor.domain(), password);
+        api::LoginHashes { ha1_md5: hex::encode(ha1.md5), ha1_sha256: hex::encode(ha1.sha256) }
+    };
+    let own = hashes(aor.user());
+    Ok(UserBody {
+        ha1_md5: Some(own.ha1_md5),
+        ha1_sha256: Some(own.ha1_sha256),
+        login_hashes: qualified_logins(aor.user(), aor.domain()).map(|it| hashes(&it)).into(),
+        ..UserBody::default()
+    })
 }
 
 fn read_aor(text: &str) -> Result<Aor, CliError> {

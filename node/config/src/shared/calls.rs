@@ -34,6 +34,10 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         /// How long to wait for any response from a target before failing over to the next one. The
         /// last target gets 64 × T1. The value cannot exceed 64 × T1 or `no_answer_timeout_ms`.
         target_timeout_ms: ty::timeout() => calls.target_timeout;
+        /// The limit on post-dial delay: how long a trunk may take from our INVITE to ringing, early
+        /// media or a final response. The attempt is then canceled and the next target is tried. The
+        /// last target has no limit. 0 disables it.
+        progress_timeout_ms: ty::timeout().or_zero() => calls.progress_timeout;
         /// The final response codes that trigger failover to the next target.
         failover_statuses: ty::list(ty::int(300..=599)) => calls.failover_statuses;
         /// The maximum duration of an answered call. 0 means no limit.

@@ -3,6 +3,7 @@
 use holdline_call::RegistrarOptions;
 use holdline_model::limits::{MAX_BINDINGS, MAX_BINDINGS_PER_AOR, MAX_TARGETS};
 
+use super::trunk_auth::algorithm_list;
 use crate::reader::{Table, keys, ty};
 
 /// A device that has disappeared should not be called for more than a day.
@@ -32,6 +33,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
         /// The maximum number of a user's contacts that ring in parallel. The others are tried
         /// afterwards.
         max_branches: ty::int(1..=MAX_TARGETS as u64) => options.max_branches;
+        /// The digest algorithms that are offered, in this order, and accepted. Many phones cannot
+        /// register if SHA-256 is offered at all.
+        algorithms: algorithm_list(), defaults_to("MD5 is offered first or alone; both are accepted");
         /// How long a digest nonce is valid.
         nonce_lifetime_ms: ty::timeout() => options.nonce_life;
         /// The maximum number of nonces that each shard tracks. Beyond that, the oldest becomes stale.
@@ -40,6 +44,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
         /// They are exempt from per-source limits and bans.
         edge_proxies: ty::list(ty::cidr()) => options.edge_proxies;
     }
+    options.algorithms.0 = algorithms.unwrap_or_default();
     table.ordered(("min_expires_s", min), ("max_expires_s", max));
     if table.is_valid() {
         table.ordered(("min_expires_s", min), ("default_expires_s", options.default_expires));

@@ -50,6 +50,9 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         to_host: ty::text("string", parse_host), defaults_to("`host`");
         /// Replaces the host part of the asserted identities.
         pai_host: ty::text("string", parse_host), defaults_to("`host`");
+        /// Adds `user=phone` to the Request-URI, From, To and the asserted identities where they hold
+        /// a number. IMS carriers require it.
+        user_phone: ty::boolean(), or(false);
         /// The maximum call duration, measured from the answer. The shortest limit that applies to
         /// a call wins. Not allowed in outbound rules.
         max_duration_s: ty::seconds(1..=7 * 86_400);
@@ -81,6 +84,7 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         default_caller_id,
         headers,
         hosts,
+        user_phone,
         max_duration: max_duration_s,
     })
 }

@@ -2,8 +2,10 @@
 
 use holdline_model::{Aor, Name};
 use holdline_routing::{RuleStage, Rules};
+use holdline_sip::digest::Algorithms;
 
 use super::rules;
+use super::trunk_auth::algorithm_list;
 use crate::error::{InvalidValue, is_not};
 use crate::reader::{Table, keys, ty};
 
@@ -23,6 +25,8 @@ pub struct DomainConfig {
     pub name: String,
     /// The tenant for users that are added without one.
     pub tenant: Option<Name>,
+    /// The digest algorithms, if the domain has its own.
+    pub algorithms: Option<Algorithms>,
 }
 
 pub(super) fn read(table: &Table<'_>) -> Option<TenantConfig> {
@@ -44,9 +48,11 @@ pub(super) fn read_domain(table: &Table<'_>) -> Option<DomainConfig> {
         name: ty::text("string", parse_domain), required();
         /// The tenant for users that are added without one.
         tenant: ty::name(), defaults_to("`\"default\"`");
+        /// The digest algorithms that are offered to its users, in this order, and accepted.
+        algorithms: algorithm_list(), defaults_to("`registrar.algorithms`");
     }
     table.unique("name", name.as_ref());
-    Some(DomainConfig { name: name?, tenant })
+    Some(DomainConfig { name: name?, tenant, algorithms: algorithms.map(Algorithms) })
 }
 
 fn parse_domain(text: &str) -> Result<String, InvalidValue> {

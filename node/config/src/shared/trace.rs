@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use holdline_trace::{HepCollector, HepTransport, TraceOptions};
+use holdline_trace::{HepCollector, HepTransport, TraceBodies, TraceOptions};
 
 use super::limits::parse_retention;
 use crate::error::{InvalidValue, invalid, is_not};
@@ -31,8 +31,9 @@ pub(super) fn read(table: &Table<'_>, origins: &[&str]) -> Option<TraceOptions> 
         failures_only: ty::boolean() => options.failures_only;
         /// Trace one call in this many. All nodes select the same calls.
         sample_one_in: ty::int(1..=ty::MAX) => options.one_in;
-        /// Keep message bodies, such as SDP.
-        bodies: ty::boolean() => options.bodies;
+        /// Whether to keep message bodies. By default SDP is kept and other bodies, such as text
+        /// messages, DTMF and ISUP, are not. `true` keeps all bodies, and `false` none.
+        bodies: ty::boolean(), defaults_to("SDP only");
         /// Keep digest responses and the encryption keys in SDP.
         credentials: ty::boolean() => options.credentials;
         /// The maximum age of a trace. Traces are deleted earlier when `storage.trace_bytes` is
@@ -44,6 +45,11 @@ pub(super) fn read(table: &Table<'_>, origins: &[&str]) -> Option<TraceOptions> 
     for name in options.trunks.iter().filter(|name| !origins.contains(&name.as_str())) {
         table.warn(format!("trace.trunks lists \"{name}\", but there is no such trunk"));
     }
+    options.bodies = match bodies {
+        None => TraceBodies::Sdp,
+        Some(true) => TraceBodies::All,
+        Some(false) => TraceBodies::None,
+    };
     Some(TraceOptions { keep: retention.unwrap_or(options.keep), collectors: hep, ..options })
 }
 

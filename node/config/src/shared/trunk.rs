@@ -1,12 +1,15 @@
 //! `[[trunk]]`: a SIP peer.
 
+use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::num::NonZeroU16;
 use std::time::Duration;
 
 use holdline_call::USERS;
 use holdline_model::{Name, Transport};
 use holdline_routing::{
-    Cidr, DialogKeepalive, RedirectPolicy, RuleStage, TrunkAddress, TrunkPolicy, TrunkProxy, Trust,
+    Cidr, DialogKeepalive, RedirectPolicy, RuleStage, TrunkAddress, TrunkAuth, TrunkPolicy,
+    TrunkProxy, Trust,
 };
 use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, TlsFiles};
@@ -34,6 +37,8 @@ pub struct TrunkConfig {
     /// The source addresses of calls from the trunk. Empty if it sends no calls. `None` stands for
     /// the addresses that its host name resolves to.
     pub sources: Option<Vec<Cidr>>,
+    /// Whether `sources` derives from the next hop, because the key is not set.
+    pub has_implied_sources: bool,
     /// Whether the trunk is health-checked with OPTIONS.
     pub probe: bool,
     pub policy: TrunkPolicy,
@@ -81,8 +86,13 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         /// `address`.
         proxy: sip_address(transport);
         /// The addresses that calls from the trunk come from. Use `[]` for a trunk that sends no
-        /// calls. If the prefixes of two trunks overlap, the longer prefix wins.
-        sources: ty::list(ty::cidr()), defaults_to("the IPs of `proxy` or `address`");
+        /// calls. If the prefixes of two trunks overlap, the longer prefix wins. `IP:port`
+        /// matches one source port only. UDP trunks whose `address` differs only in the port are
+        /// distinguished that way by default.
+        sources: ty::list(source()), defaults_to("the IPs of `proxy` or `address`");
+        /// A technical prefix that the trunk dials before every number, such as `1234#`. It
+        /// distinguishes trunks with the same source, and is removed before the inbound rules.
+        tech_prefix: ty::text("string", parse_tech_prefix);
         /// How calls from the trunk are authenticated. All listed methods must succeed.
         /// `certificate` needs `sip.tls.verify_client` in the node files.
         auth: ty::list(ty::choice(AuthMethod::ALL)).non_empty(), defaults_to("`[\"source\"]`");
@@ -95,6 +105,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         trusted: ty::boolean(), defaults_to("unset");
         /// Health-check the trunk with OPTIONS pings, as configured in `[probe]`.
         probe: ty::boolean(), or(false);
+        /// The limit on post-dial delay for calls to the trunk. 0 disables it.
+        progress_timeout_ms: ty::timeout().or_zero(), defaults_to("`sip.progress_timeout_ms`");
         /// How to handle a 300, 301 or 302 from the trunk: `relay` it to the caller, or `follow` it
         /// by routing the call to its contacts.
         redirect: ty::choice(redirects), or(RedirectPolicy::Relay);
@@ -147,6 +159,12 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         ca: None,
         clients: ClientCertificates::Ignored,
     });
+    let listed = sources.iter().flatten();
+    let is_for_any_port = |block| listed.clone().any(|it| *it == (block, None));
+    let with_port = listed.clone().filter(|(block, _)| !is_for_any_port(*block));
+    let source_ports =
+        with_port.filter_map(|(block, port)| Some((block.network(), (*port)?).into())).collect();
+    let sources = sources.map(|all| all.into_iter().map(|(block, _)| block).collect());
     let alive = dialog_keepalive.filter(|keepalive| !keepalive.interval.is_zero());
     Some(TrunkConfig {
         name,
@@ -156,9 +174,13 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         proxy: proxy
             .map(|address| TrunkProxy { address, transport: transport.unwrap_or_default() }),
         sources: if table.has("sources") { sources } else { implied_sources },
+        has_implied_sources: !table.has("sources"),
         probe,
         policy: TrunkPolicy {
             proof,
+            source_ports,
+            tech_prefix: tech_prefix.unwrap_or_default(),
+            progress_timeout: progress_timeout_ms,
             credentials,
             redirect,
             alive,
@@ -172,25 +194,76 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
     })
 }
 
-/// Reports each source that two trunks claim, unless their certificates distinguish them.
-pub(super) fn check_sources(root: &Table<'_>, trunks: &[TrunkConfig]) {
-    let (names, mut owners) = (root.names("trunk"), std::collections::HashMap::new());
-    for trunk in trunks {
+/// Restricts UDP trunks that would share an implied source to the ports of their addresses, and
+/// reports each source that two trunks still claim.
+pub(super) fn with_distinct_sources(
+    root: &Table<'_>,
+    mut trunks: Vec<TrunkConfig>,
+) -> Vec<TrunkConfig> {
+    let implied = |trunk: &TrunkConfig| match trunk.next() {
+        (TrunkAddress::Socket(next), Transport::Udp)
+            if trunk.has_implied_sources && trunk.policy.proof == TrunkAuth::default() =>
+        {
+            Some((next.ip().to_canonical(), trunk.policy.tech_prefix.clone(), next.port()))
+        }
+        _ => None,
+    };
+    let all: Vec<_> = trunks.iter().filter_map(implied).collect();
+    for trunk in &mut trunks {
+        let Some((ip, prefix, port)) = implied(trunk) else { continue };
+        if all.iter().any(|other| other.0 == ip && other.1 == prefix && other.2 != port) {
+            let source = SocketAddr::new(ip, port);
+            trunk.policy.source_ports.push(source);
+            root.warn(format!(
+                "trunk \"{}\" shares its IP address with another trunk, so only its calls from {source} are accepted: set `sources` to confirm or change this",
+                trunk.name
+            ));
+        }
+    }
+    check_sources(root, &trunks);
+    trunks
+}
+
+/// Reports each source that two trunks claim with nothing else to distinguish them. Building the
+/// routing table finds the conflicts between ports and between user names, without a line number.
+fn check_sources(root: &Table<'_>, trunks: &[TrunkConfig]) {
+    let (names, mut owners) = (root.names("trunk"), HashMap::new());
+    for trunk in trunks.iter().filter(|it| it.policy.proof.by_source) {
+        let TrunkPolicy { proof, source_ports, tech_prefix, .. } = &trunk.policy;
+        let username = proof.by_digest.as_ref().map(|secret| &secret.username);
         for source in trunk.sources.iter().flatten() {
-            let owner =
-                *owners.entry((source, &trunk.policy.proof.by_certificate)).or_insert(&trunk.name);
+            let key = (source, source_ports, tech_prefix, &proof.by_certificate, username);
+            let owner = *owners.entry(key).or_insert(&trunk.name);
             if *owner != trunk.name {
                 let index = names.iter().position(|name| *name == trunk.name.as_str()).unwrap_or(0);
                 let problem = format!(
                     "{source} is a source of both trunk \"{owner}\" and trunk \"{}\"",
                     trunk.name
                 );
-                let fix =
-                    "a source address must identify one trunk, so set sources = [] on the other";
+                let fix = "distinguish them by sources = [\"IP:port\"] or by tech_prefix, or set sources = [] on one";
                 root.error(&format!("trunk.{index}.sources"), invalid(problem, fix));
             }
         }
     }
+}
+
+/// A CIDR prefix, or one address with a port.
+fn source() -> impl Type<Output = (Cidr, Option<u16>)> {
+    ty::text("CIDR prefix or IP:port", |text| {
+        if text.parse::<SocketAddr>().is_ok() {
+            let address = ty::parse_address(text, None)?;
+            return Ok((Cidr::host(address.ip().to_canonical()), Some(address.port())));
+        }
+        let fix = "use the form 192.0.2.7, 192.0.2.7:5062 or 192.0.2.0/24";
+        text.parse().map(|block| (block, None)).map_err(|error| invalid(error, fix))
+    })
+}
+
+fn parse_tech_prefix(text: &str) -> Result<String, InvalidValue> {
+    let is_valid = (1..=32).contains(&text.len())
+        && text.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '*' | '#' | '+'));
+    let fix = "use 1 to 32 digits, letters or the characters * # +";
+    is_valid.then(|| text.to_owned()).ok_or_else(|| is_not(text, "a technical prefix", fix))
 }
 
 fn read_keepalive(table: &Table<'_>) -> Option<DialogKeepalive> {

@@ -1,10 +1,10 @@
 //! The authentication keys of a `[[trunk]]`, for both directions.
 
 use holdline_routing::{PeerSecret, TrunkAuth, TrunkCredentials, TrunkSecret};
-use holdline_sip::digest::ha1;
+use holdline_sip::digest::{Algorithm, Algorithms};
 
 use crate::error::{InvalidValue, invalid, is_not};
-use crate::reader::{Table, keys, ty};
+use crate::reader::{Table, Type, keys, ty};
 
 const MAX_QUOTED_BYTES: usize = 128;
 
@@ -56,12 +56,15 @@ pub(super) fn read_credentials(table: &Table<'_>) -> Option<TrunkCredentials> {
         ha1_md5: ty::text("string", parse_ha1);
         /// The SHA-256 hash of `USER:REALM:PASSWORD`, as 64 hexadecimal digits.
         ha1_sha256: ty::text("string", parse_ha1);
+        /// The digest algorithms that we respond to. SHA-256 is used if it is listed and offered.
+        algorithms: algorithm_list(), defaults_to("all");
     }
     table.exactly_one("password", if table.has("ha1_sha256") { "ha1_sha256" } else { "ha1_md5" });
     let hashes = TrunkSecret::Ha1 { md5: ha1_md5, sha256: ha1_sha256 };
     Some(TrunkCredentials {
         username: username?,
         secret: password.map_or(hashes, TrunkSecret::Password),
+        algorithms: Algorithms(algorithms.unwrap_or_default()),
     })
 }
 
@@ -71,12 +74,20 @@ pub(super) fn read_peer_credentials(table: &Table<'_>) -> Option<PeerSecret> {
         username: ty::text("string", parse_quoted), required();
         /// The trunk's password.
         password: ty::string::<String>(), required();
-        /// The realm of the digest challenge.
+        /// The realm of the digest challenge. A request that names one of our domains may be
+        /// challenged with that domain instead, and the password is valid there too.
         realm: ty::text("string", parse_quoted), or("holdline".to_owned());
+        /// The digest algorithms that are offered, in this order, and accepted.
+        algorithms: algorithm_list(), defaults_to("MD5 is offered first or alone; both are accepted");
     }
-    let username = username?;
-    let ha1 = ha1(&username, &realm, &password?);
-    Some(PeerSecret { username, realm: realm.into(), ha1 })
+    let algorithms = Algorithms(algorithms.unwrap_or_default());
+    Some(PeerSecret { username: username?, realm: realm.into(), password: password?, algorithms })
+}
+
+/// A list of digest algorithms.
+pub(super) fn algorithm_list() -> impl Type<Output = Vec<Algorithm>> {
+    ty::list(ty::choice([Algorithm::Md5, Algorithm::Sha256].map(|it| (it.as_str(), it))))
+        .length(1..=2)
 }
 
 /// Validates a value that is sent as a quoted string in a header.

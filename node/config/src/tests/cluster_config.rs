@@ -145,7 +145,7 @@ fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
         (
             "[[route]]",
             "[[trunk]]\nname = 'b'\naddress = '127.0.0.1'\n[[route]]",
-            "4:1: trunk.sources: 127.0.0.1/32 is a source of both trunk \"carrier-a\" and trunk \"b\"; a source address must identify one trunk, so set sources = [] on the other",
+            "4:1: trunk.sources: 127.0.0.1/32 is a source of both trunk \"carrier-a\" and trunk \"b\"; distinguish them by sources = [\"IP:port\"] or by tech_prefix, or set sources = [] on one",
         ),
     ] {
         assert_eq!(error(from, to), format!("cluster.toml:{expected}"));
@@ -370,4 +370,44 @@ fn a_retention_needs_an_unambiguous_unit_and_at_least_a_minute() {
     for time in ["0s", "59s", "90", "", "9999999999y"] {
         assert!(retention(time).unwrap_err().contains("at least one minute"), "{time}");
     }
+}
+
+#[test]
+fn trunks_may_share_an_address_if_a_port_prefix_or_login_distinguishes_them() {
+    let digest = |auth, name| {
+        format!("auth = {auth}\npeer_credentials = {{ username = '{name}', password = 'p' }}")
+    };
+    let (both, alone) = ("['source', 'digest']", "['digest']");
+    for (one, two, port, is_valid) in [
+        (String::new(), String::new(), 5062, true),
+        (String::new(), String::new(), 5060, false),
+        (String::new(), "transport = 'tcp'".to_owned(), 5062, false),
+        (String::new(), "sources = ['192.0.2.7:9']".to_owned(), 5060, true),
+        (
+            "sources = ['192.0.2.7:9']".into(),
+            "sources = ['192.0.2.7:8', '192.0.2.7:9']".into(),
+            5060,
+            false,
+        ),
+        (String::new(), "tech_prefix = '12#'".to_owned(), 5060, true),
+        (digest(both, "a"), digest(both, "b"), 5060, true),
+        (String::new(), digest(both, "b"), 5060, false),
+        (digest(alone, "a"), digest(alone, "b"), 5060, true),
+        (digest(alone, "a"), digest(alone, "a"), 5062, false),
+    ] {
+        let result = with(&format!(
+            "[[trunk]]\nname = 'x'\naddress = '192.0.2.7'\n{one}\n\
+             [[trunk]]\nname = 'y'\naddress = '192.0.2.7:{port}'\n{two}"
+        ));
+        assert_eq!(result.is_ok(), is_valid, "{one} | {two} | {port}");
+    }
+}
+
+#[test]
+fn digest_algorithms_are_read_per_domain() {
+    use holdline_sip::digest::Algorithm::{Md5, Sha256};
+    let text = "[registrar]\nalgorithms = ['MD5']\n[[domain]]\nname = 'A.example'\nalgorithms = ['SHA-256', 'MD5']";
+    let registrar = with(text).unwrap().registrar;
+    assert_eq!(registrar.algorithms.0, [Md5]);
+    assert_eq!(registrar.domain_algorithms["a.example"].0, [Sha256, Md5]);
 }

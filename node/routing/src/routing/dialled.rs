@@ -40,17 +40,9 @@ impl<'a> Dialled<'a> {
         }
     }
 
-    /// Like [`Self::stripped`], for an untrusted caller. Also removes the parameters that would
-    /// override the dialed number's routing (RFC 4694, RFC 4904).
-    pub(super) fn as_dialled(&self, strip: usize) -> String {
-        let user = self.stripped(strip);
-        let mut parts = user.split(';');
-        let number = parts.next().unwrap_or_default().to_owned();
-        let is_plain = |part: &&str| {
-            let name = part.split('=').next().unwrap_or_default();
-            ["isub", "ext"].iter().any(|plain| name.eq_ignore_ascii_case(plain))
-        };
-        parts.filter(is_plain).fold(number, |user, part| format!("{user};{part}"))
+    /// Like [`Self::stripped`], with other user parameters.
+    pub(super) fn with_parameters(&self, strip: usize, parameters: &str) -> String {
+        [self.stripped(strip).split(';').next().unwrap_or_default(), parameters].concat()
     }
 }
 
@@ -117,14 +109,5 @@ mod tests {
         let dialled = Dialled::of("sip:0-0-49;npdi@h").unwrap();
         assert_eq!(dialled.stripped(0), "0-0-49;npdi");
         assert_eq!(dialled.stripped(2), "49;npdi");
-    }
-
-    #[test]
-    fn routing_parameters_of_an_untrusted_caller_are_removed() {
-        let dialled =
-            Dialled::of("sip:+4930;npdi;rn=+1900;isub=3;phone-context=+1900;cic=+1;tgrp=x@h")
-                .unwrap();
-        assert_eq!(dialled.as_dialled(0), "+4930;isub=3");
-        assert_eq!(Dialled::of("sip:0-30@h").unwrap().as_dialled(0), "0-30");
     }
 }

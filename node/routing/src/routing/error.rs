@@ -18,9 +18,14 @@ pub enum RoutingError {
     UnusableAddress { trunk: Name, address: std::net::SocketAddr },
     #[error(
         "trunks \"{first}\" and \"{second}\" both claim the source {block}: give each trunk \
-         its own source addresses"
+         its own source addresses, source port or `tech_prefix`"
     )]
     SharedSource { first: Name, second: Name, block: Cidr },
+    #[error(
+        "trunks \"{first}\" and \"{second}\" are both identified only by the same digest user \
+         name: give each its own `peer_credentials.username`"
+    )]
+    SharedLogin { first: Name, second: Name },
     #[error(
         "trunks \"{first}\" and \"{second}\" are both identified only by a certificate for \
          {domain}: use different domains, or also identify them by source address"

@@ -16,6 +16,7 @@ mod group;
 mod inbound;
 mod order;
 mod outbound;
+mod parameters;
 mod policy;
 mod route;
 mod select;
@@ -28,6 +29,7 @@ use std::net::SocketAddr;
 use dialled::Dialled;
 use emergency::is_sos;
 use holdline_model::{CallRecord, Name, Target, Transport, TrunkTerms, limits};
+use holdline_sip::digest::Credentials;
 use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
 
@@ -50,6 +52,7 @@ pub(crate) use trunk::ServerSelection;
 pub use trunk::{Trunk, TrunkProxy};
 
 pub use dialled::{plain, with_number};
+pub use parameters::{Author, relayed_parameters, with_user_phone};
 
 /// All trunks, trunk groups and routes of one configuration version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -257,13 +260,59 @@ impl Routing {
         trunks.filter_map(|trunk| Some((trunk, trunk.policy.proof.by_digest.as_ref()?)))
     }
 
-    /// Returns the trunk that a sender belongs to. A certificate match takes precedence, followed
-    /// by the longest matching CIDR prefix.
+    /// Returns the trunks whose source addresses or certificate match a sender best. A certificate
+    /// match takes precedence, followed by the longest matching CIDR prefix and then the port. There
+    /// are several if technical prefixes or credentials distinguish them.
+    pub fn sources(&self, sender: &Sender, names: &dyn Names) -> Vec<&Trunk> {
+        let (mut best, mut trunks) = (None, Vec::new());
+        for trunk in &self.trunks {
+            let claim = trunk.claims(sender, names);
+            if claim > best {
+                best = claim;
+                trunks.clear();
+            }
+            trunks.extend((claim.is_some() && claim == best).then_some(trunk));
+        }
+        trunks
+    }
+
+    /// Returns one of the [`Routing::sources`] of a sender, preferably one without a technical prefix.
     #[must_use]
     pub fn source(&self, sender: &Sender, names: &dyn Names) -> Option<&Trunk> {
-        let claims =
-            self.trunks.iter().filter_map(|trunk| Some((trunk.claims(sender, names)?, trunk)));
+        self.sources(sender, names).into_iter().min_by_key(|it| it.policy.tech_prefix.len())
+    }
+
+    /// Returns the trunk that a request for `uri` belongs to by its sender and technical prefix.
+    #[must_use]
+    pub fn source_of(&self, sender: &Sender, names: &dyn Names, uri: &str) -> Option<&Trunk> {
+        let claims = self.trunks.iter().filter_map(|trunk| {
+            let (claim, length) = (trunk.claims(sender, names)?, trunk.policy.tech_prefix.len());
+            let is_dialed = length == 0 || trunk.without_tech_prefix(uri).is_some();
+            is_dialed.then_some(((claim, length), trunk))
+        });
         claims.max_by_key(|(claim, _)| *claim).map(|(_, trunk)| trunk)
+    }
+
+    /// Returns the trunk that a sender would be if `credentials` for a request to `uri` are valid.
+    #[must_use]
+    pub fn named_by(
+        &self,
+        credentials: &Credentials,
+        sender: &Sender,
+        names: &dyn Names,
+        uri: &str,
+    ) -> Option<(&Trunk, &PeerSecret)> {
+        let named = self.trunks.iter().filter_map(|trunk| {
+            let TrunkAuth { by_source, by_certificate, by_digest } = &trunk.policy.proof;
+            let logins = [credentials.username.as_str(), credentials.user()];
+            let secret = by_digest.as_ref().filter(|it| logins.contains(&it.username.as_str()))?;
+            let claim = trunk.claims(sender, names);
+            let is_allowed = claim.is_some() || (!by_source && by_certificate.is_none());
+            let prefix = trunk.without_tech_prefix(uri).map(|_| trunk.policy.tech_prefix.len());
+            let rank = (claim, prefix, trunk.policy.tech_prefix.is_empty());
+            is_allowed.then_some((rank, (trunk, secret)))
+        });
+        named.max_by_key(|(rank, _)| *rank).map(|(_, found)| found)
     }
 
     /// Returns the number in a URI as limits match it: the user part without visual separators or,
@@ -375,36 +424,44 @@ fn check_trunks(trunks: &[Trunk]) -> Result<HashMap<&str, usize>, RoutingError> 
     Ok(index)
 }
 
-/// Checks that every sender maps to one trunk. Source prefixes may nest (the longest wins), but may
-/// be equal only if certificates distinguish the trunks. Trunks that are identified only by
-/// certificate need different domains.
+/// Checks that every request maps to one trunk. Source prefixes may nest (the longest wins), but may
+/// be equal only if certificates, ports, technical prefixes or user names distinguish the trunks.
+/// Trunks that are not identified by source need different domains or user names.
 fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
-    let mut seen: HashMap<(Option<&str>, Cidr), &Name> = HashMap::new();
-    let mut certificates: HashMap<&str, &Name> = HashMap::new();
+    let mut seen: HashMap<_, Vec<(&Name, Option<&str>)>> = HashMap::new();
     for trunk in trunks {
-        let domain = trunk.policy.proof.by_certificate.as_deref();
-        if !trunk.policy.proof.by_source {
-            let Some(domain) = domain else { continue };
-            if let Some(first) = certificates.insert(domain, &trunk.name) {
-                let (first, second) = (first.clone(), trunk.name.clone());
-                let domain = domain.to_owned();
-                return Err(RoutingError::SharedCertificate { first, second, domain });
-            }
-            continue;
-        }
-        let next = trunk.proxy.as_ref().map_or(&trunk.address, |proxy| &proxy.address);
-        let implied = match next {
+        let TrunkAuth { by_source, by_certificate, by_digest } = &trunk.policy.proof;
+        let (domain, username) = (by_certificate.as_deref(), by_digest.as_ref());
+        let username = username.map(|secret| secret.username.as_str());
+        let implied = match trunk.proxy.as_ref().map_or(&trunk.address, |proxy| &proxy.address) {
             TrunkAddress::Socket(address) => Some(Cidr::host(address.ip().to_canonical())),
             // The addresses of a host name are not known yet.
             TrunkAddress::Name(_) => None,
         };
         let implied = implied.filter(|_| trunk.sources.is_empty());
-        for block in trunk.sources.iter().chain(&implied) {
-            let Some(first) = seen.insert((domain, *block), &trunk.name) else { continue };
-            if *first != trunk.name {
-                let (first, second) = (first.clone(), trunk.name.clone());
-                return Err(RoutingError::SharedSource { first, second, block: *block });
+        let mut sources = Vec::new();
+        for block in trunk.sources.iter().chain(&implied).filter(|_| *by_source) {
+            // Port 0 stands for any port.
+            let any = trunk.ports_of(*block).next().is_none().then_some(0);
+            sources.extend(trunk.ports_of(*block).chain(any).map(|port| Some((*block, port))));
+        }
+        sources.extend((!by_source && domain.or(username).is_some()).then_some(None));
+        for source in sources {
+            let others = seen.entry((domain, source, &trunk.policy.tech_prefix)).or_default();
+            let rival = others.iter().find(|(name, other)| {
+                **name != trunk.name && username.zip(*other).is_none_or(|(one, two)| one == two)
+            });
+            if let Some((first, _)) = rival {
+                let (first, second) = ((*first).clone(), trunk.name.clone());
+                return Err(match (source, domain) {
+                    (Some((block, _)), _) => RoutingError::SharedSource { first, second, block },
+                    (None, Some(domain)) => {
+                        RoutingError::SharedCertificate { first, second, domain: domain.to_owned() }
+                    }
+                    (None, None) => RoutingError::SharedLogin { first, second },
+                });
             }
+            others.push((&trunk.name, username));
         }
     }
     Ok(())

@@ -1,10 +1,12 @@
 //! Per-trunk settings other than addresses: authentication, trust, redirection and rules.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::num::NonZeroU32;
+use std::time::Duration;
 
 use holdline_model::{DialogKeepalive, Ha1, Name, Trust};
-use holdline_sip::digest::{Algorithm, ha1};
+use holdline_sip::digest::{Algorithm, Algorithms, Credentials, ha1};
 
 use crate::Rules;
 
@@ -14,6 +16,13 @@ use crate::Rules;
 pub struct TrunkPolicy {
     /// How calls from the trunk are authenticated.
     pub proof: TrunkAuth,
+    /// Restricts those of the trunk's sources that are a single address to these ports.
+    pub source_ports: Vec<SocketAddr>,
+    /// The digits that the trunk dials before each number. They identify it among the trunks at
+    /// one address. Empty if there are none.
+    pub tech_prefix: String,
+    /// The limit on post-dial delay. `None` stands for the cluster's default, and zero for no limit.
+    pub progress_timeout: Option<Duration>,
     /// Our credentials for the trunk's digest challenges.
     pub credentials: Option<TrunkCredentials>,
     /// How 3xx responses from the trunk are handled.
@@ -64,10 +73,26 @@ impl Default for TrunkAuth {
 #[derive(Clone, PartialEq, Eq)]
 pub struct PeerSecret {
     pub username: String,
-    /// The realm of our challenge.
+    /// The realm of our challenge, unless the request names one of our domains.
     pub realm: Name,
-    /// The password hash (HA1).
-    pub ha1: Ha1,
+    /// Kept in plaintext, because we may have to challenge before we know the trunk and its realm.
+    pub password: String,
+    pub algorithms: Algorithms,
+}
+
+impl PeerSecret {
+    /// Returns a secret with the default algorithms.
+    #[must_use]
+    pub fn new(username: &str, realm: &str, password: &str) -> Self {
+        let (username, realm, password) = (username.into(), realm.into(), password.into());
+        Self { username, realm, password, algorithms: Algorithms::default() }
+    }
+
+    /// Returns the HA1 hashes for the login and realm of `credentials`.
+    #[must_use]
+    pub fn ha1(&self, credentials: &Credentials) -> Ha1 {
+        ha1(&credentials.username, &credentials.realm, &self.password)
+    }
 }
 
 /// The digest credentials that we present to a trunk.
@@ -75,6 +100,8 @@ pub struct PeerSecret {
 pub struct TrunkCredentials {
     pub username: String,
     pub secret: TrunkSecret,
+    /// The algorithms of the challenges that we respond to.
+    pub algorithms: Algorithms,
 }
 
 /// Our password for a trunk, or its hash.
@@ -87,6 +114,12 @@ pub enum TrunkSecret {
 }
 
 impl TrunkCredentials {
+    /// Returns credentials for all algorithms.
+    #[must_use]
+    pub fn new(username: &str, secret: TrunkSecret) -> Self {
+        Self { username: username.to_owned(), secret, algorithms: Algorithms::default() }
+    }
+
     /// Returns the HA1 hashes for `realm`.
     #[must_use]
     pub fn ha1(&self, realm: &str) -> Ha1 {
@@ -100,8 +133,9 @@ impl TrunkCredentials {
 
     /// Returns true if we can respond to a challenge that uses `algorithm`.
     #[must_use]
-    pub const fn knows(&self, algorithm: Algorithm) -> bool {
+    pub fn knows(&self, algorithm: Algorithm) -> bool {
         match (&self.secret, algorithm) {
+            _ if !self.algorithms.allows(algorithm) => false,
             (TrunkSecret::Password(_), _) => true,
             (TrunkSecret::Ha1 { md5, .. }, Algorithm::Md5) => md5.is_some(),
             (TrunkSecret::Ha1 { sha256, .. }, Algorithm::Sha256) => sha256.is_some(),

@@ -15,6 +15,7 @@ use rand_xoshiro::SplitMix64;
 
 use super::order::{PolicyMemory, TrunkCandidate};
 use super::outbound::Exclusion;
+use super::parameters::{self, Author};
 use super::{
     FoundRoute, HashOver, Policy, ResolvedMember, Routing, ServerSelection, Trunk, Trust, WhenDown,
 };
@@ -145,12 +146,15 @@ impl Selector {
         if let Some(first) = usable.first() {
             *self.given.entry(first.name.clone()).or_default() += 1;
         }
-        // Parameters such as `rn` would let a call with emergency privileges reach any number.
-        let is_trusted =
-            !is_emergency && request.from.is_some_and(|from| from.policy.trust != Trust::Untrusted);
-        let strip = found.route.strip;
-        let user = if is_trusted { dialled.stripped(strip) } else { dialled.as_dialled(strip) };
+        let author = match request.from.map(|from| from.policy.trust) {
+            _ if is_emergency => Author::Emergency,
+            Some(Trust::Trusted | Trust::Internal) => Author::Network,
+            Some(Trust::Untrusted) | None => Author::Subscriber,
+        };
+        let [of_user, of_uri] = parameters::for_trunk(request.uri, author);
+        let user = dialled.with_parameters(found.route.strip, &of_user);
         let mut targets = self.targets(&usable, &user, request.local, names);
+        targets.iter_mut().for_each(|target| target.uri.push_str(&of_uri));
         for target in targets.iter_mut().filter(|_| routing.has_rules) {
             routing.translate(found.route, target, request);
         }

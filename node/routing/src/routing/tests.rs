@@ -139,11 +139,8 @@ fn a_certificate_identifies_the_trunk() {
 #[test]
 fn a_browser_is_not_identified_by_source_address_alone() {
     let mut with_password = trunk("with a password", "10.1.0.1:5060", &["10.1.0.0/16"]);
-    with_password.policy.proof.by_digest = Some(crate::PeerSecret {
-        username: "pbx".to_owned(),
-        realm: "holdline".into(),
-        ha1: holdline_sip::digest::ha1("pbx", "holdline", "theirs"),
-    });
+    with_password.policy.proof.by_digest =
+        Some(crate::PeerSecret::new("pbx", "holdline", "theirs"));
     let plain = trunk("plain", "10.0.0.1:5060", &["10.0.0.0/8"]);
     let certified = certified("certified", "c.test", true, &["10.0.0.0/8"]);
     let routing = Routing::new(vec![plain, certified, with_password], vec![]).unwrap();

@@ -8,6 +8,7 @@ use holdline_sip::locate::{LocateRequest, Location, ServerAddress};
 use rand::RngExt as _;
 use rand_xoshiro::SplitMix64;
 
+use super::{Dialled, with_number};
 use crate::routing::{Cidr, RedirectPolicy, TrunkAuth, TrunkPolicy, Trust};
 use crate::sender::Sender;
 use crate::{Names, TrunkAddress};
@@ -47,32 +48,53 @@ impl Trunk {
         TrunkTerms { name: self.name.clone(), trust, alive, follows_redirects }
     }
 
-    /// Returns how specifically the trunk matches a sender: whether by certificate, and the length
-    /// of the longest matching prefix. Returns `None` if it does not match by source or
+    /// Returns how specifically the trunk matches a sender: whether by certificate, the length of the
+    /// longest matching prefix, and whether by port. Returns `None` if it does not match by source or
     /// certificate.
-    pub(crate) fn claims(&self, sender: &Sender, names: &dyn Names) -> Option<(bool, u8)> {
+    pub(crate) fn claims(&self, sender: &Sender, names: &dyn Names) -> Option<(bool, (u8, bool))> {
         let TrunkAuth { by_source, by_certificate, by_digest } = &self.policy.proof;
         let certified = by_certificate.as_ref().map(|domain| sender.is(domain));
         match (by_source, certified) {
             (_, Some(false)) | (false, None) => None,
             (true, None) if sender.is_browser && by_digest.is_none() => None,
-            (false, Some(true)) => Some((true, 0)),
-            (true, _) => Some((certified.is_some(), self.longest_prefix(sender.address, names)?)),
+            (false, Some(true)) => Some((true, (0, false))),
+            (true, _) => Some((certified.is_some(), self.longest_prefix(sender, names)?)),
         }
     }
 
-    /// Returns the length of the longest source prefix that contains `source`.
-    fn longest_prefix(&self, source: IpAddr, names: &dyn Names) -> Option<u8> {
+    /// Returns the ports to which a source is restricted. There are none if it may use any.
+    pub(crate) fn ports_of(&self, block: Cidr) -> impl Iterator<Item = u16> {
+        let ports = self.policy.source_ports.iter();
+        ports.filter(move |it| Cidr::host(it.ip()) == block).map(SocketAddr::port)
+    }
+
+    /// Returns `uri` without the trunk's technical prefix, or `None` if it does not start with one.
+    #[must_use]
+    pub fn without_tech_prefix(&self, uri: &str) -> Option<String> {
+        let prefix = Some(&self.policy.tech_prefix).filter(|it| !it.is_empty())?;
+        let number = Dialled::of(uri)?.number().replace("%23", "#");
+        let rest = number.strip_prefix(prefix.as_str()).filter(|rest| !rest.is_empty())?;
+        Some(with_number(uri, &rest.replace('#', "%23")))
+    }
+
+    /// Returns the length of the longest source prefix that contains the sender, and whether that
+    /// source is restricted to the sender's port.
+    fn longest_prefix(&self, sender: &Sender, names: &dyn Names) -> Option<(u8, bool)> {
+        let source = sender.address;
         if !self.sources.is_empty() {
-            let blocks = self.sources.iter().filter(|block| block.contains(source));
-            return blocks.map(Cidr::prefix).max();
+            let claim = |block: &Cidr| {
+                let has_port = self.ports_of(*block).next().is_some();
+                let is_port = |port| self.ports_of(*block).any(|it| it == port);
+                (!has_port || sender.port.is_none_or(is_port)).then(|| (block.prefix(), has_port))
+            };
+            return self.sources.iter().filter(|it| it.contains(source)).filter_map(claim).max();
         }
         let own = Cidr::host(source.to_canonical());
         let claimed = match self.next().0 {
             TrunkAddress::Socket(address) => address.ip().to_canonical() == source.to_canonical(),
             TrunkAddress::Name(host) => names.location(host)?.has(source),
         };
-        claimed.then(|| own.prefix())
+        claimed.then(|| (own.prefix(), false))
     }
 
     /// Returns true if calls from this trunk may reach the users and trunks of `tenant`.

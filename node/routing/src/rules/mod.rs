@@ -32,6 +32,8 @@ pub struct Rules {
     /// Header rules for the INVITE, applied in order.
     pub headers: Vec<HeaderAction>,
     pub hosts: Hosts,
+    /// Adds `user=phone` to the numbers in the Request-URI, From, To and asserted identities.
+    pub user_phone: bool,
     /// Maximum call duration. The shortest value of all stages applies.
     pub max_duration: Option<Duration>,
 }
@@ -86,6 +88,7 @@ impl Rules {
         default_caller_id: None,
         headers: Vec::new(),
         hosts: Hosts { from: None, to: None, asserted: None },
+        user_phone: false,
         max_duration: None,
     };
 

@@ -34,6 +34,7 @@ impl AvoidedAddresses {
             InviteOutcome::First { .. }
             | InviteOutcome::Failed { .. }
             | InviteOutcome::TimedOut
+            | InviteOutcome::Slow
             | InviteOutcome::Unreachable => {}
         }
     }

@@ -83,6 +83,8 @@ impl Breaker {
                     None => self.failed(now, options, (tried_at, user), rng),
                 }
             }
+            // Like a 503, this may be about the number that one user calls.
+            InviteOutcome::Slow => self.failed(now, options, (tried_at, user), rng),
             // The trunk works: the callee is busy, unavailable or unknown.
             InviteOutcome::Failed { .. } => self.worked(tried_at),
             InviteOutcome::TimedOut | InviteOutcome::Unreachable => {
@@ -302,7 +304,9 @@ mod tests {
     #[test]
     fn opens_after_the_configured_number_of_consecutive_failures() {
         let mut bench = Bench::new();
-        for result in [FAILED, InviteOutcome::TimedOut, InviteOutcome::Unreachable, FAILED, BUSY] {
+        for result in
+            [FAILED, InviteOutcome::TimedOut, InviteOutcome::Unreachable, InviteOutcome::Slow, BUSY]
+        {
             assert!(!bench.record(result));
         }
         for _ in 0..4 {

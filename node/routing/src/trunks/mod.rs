@@ -274,9 +274,10 @@ impl Trunks {
         entry.breaker.record(now, options, outcome, &mut self.rng);
         let counts = match outcome.result {
             InviteOutcome::Failed { status, .. } => options.statuses.contains(&status),
-            InviteOutcome::TimedOut | InviteOutcome::Unreachable | InviteOutcome::AddressFailed => {
-                true
-            }
+            InviteOutcome::TimedOut
+            | InviteOutcome::Slow
+            | InviteOutcome::Unreachable
+            | InviteOutcome::AddressFailed => true,
             InviteOutcome::First { .. } | InviteOutcome::Progress => false,
         };
         if counts {

@@ -36,6 +36,8 @@ pub enum InviteOutcome {
     },
     /// No response arrived before the timeout.
     TimedOut,
+    /// The trunk sent 100 Trying, but did not ring within the limit on post-dial delay.
+    Slow,
     /// The INVITE could not be sent.
     Unreachable,
     /// This address failed, and the call continues with another address of the same trunk.

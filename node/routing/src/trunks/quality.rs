@@ -15,6 +15,7 @@ impl Quality {
             | InviteOutcome::AddressFailed
             | InviteOutcome::Failed { status: 401 | 407 | 422 | 487, .. } => return,
             InviteOutcome::TimedOut
+            | InviteOutcome::Slow
             | InviteOutcome::Unreachable
             | InviteOutcome::Failed { status: 402 | 403 | 408 | 500..=599, .. } => 0,
             InviteOutcome::Progress | InviteOutcome::Failed { .. } => ALL,

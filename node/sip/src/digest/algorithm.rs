@@ -4,10 +4,12 @@ use holdline_model::Ha1;
 use md5::Md5;
 use sha2::{Digest, Sha256};
 
+use crate::message::{HeaderName, Message};
+
 /// A digest algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Algorithm {
-    /// MD5, for devices that support nothing else.
+    /// MD5, which every device supports.
     Md5,
     Sha256,
 }
@@ -46,6 +48,40 @@ impl Algorithm {
             Self::Sha256 => hex::encode(ha1.sha256),
         }
     }
+}
+
+/// The algorithms that are configured for a domain or trunk, in order of preference. The default,
+/// an empty list, allows all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Algorithms(pub Vec<Algorithm>);
+
+impl Algorithms {
+    /// Returns whether credentials may use `algorithm`.
+    #[must_use]
+    pub fn allows(&self, algorithm: Algorithm) -> bool {
+        self.0.is_empty() || self.0.contains(&algorithm)
+    }
+
+    /// Returns the algorithms to offer in the challenge to `request`.
+    ///
+    /// The default for a phone or PBX is MD5 alone. Many of them give up if any challenge names
+    /// another algorithm, whatever its position (baresip 1.0, Twinkle 1.10), and their names are
+    /// too varied to list. Only a request without User-Agent is also offered SHA-256.
+    #[must_use]
+    pub fn offered(&self, request: &Message) -> &[Algorithm] {
+        match self.0.as_slice() {
+            [] if request.header(HeaderName::UserAgent).is_some() => &[Algorithm::Md5],
+            [] => &[Algorithm::Md5, Algorithm::Sha256],
+            configured => configured,
+        }
+    }
+}
+
+/// Returns the logins that a device may send instead of `user`. The login is part of the HA1, so
+/// each needs its own hashes. sipsak sends the second form by default.
+#[must_use]
+pub fn qualified_logins(user: &str, realm: &str) -> [String; 2] {
+    [format!("{user}@{realm}"), format!("{user}@")]
 }
 
 /// Computes the HA1 hashes that are stored instead of a password (RFC 7616 section 3.4.2).

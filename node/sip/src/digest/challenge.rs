@@ -3,17 +3,12 @@
 use super::Algorithm;
 use super::params::{DigestParams, quoted};
 
-/// Returns the header values of a challenge, one per algorithm, in order of preference.
+/// Returns the header value of a challenge for one algorithm.
 #[must_use]
-pub fn challenges(realm: &str, nonce: &str, stale: bool) -> [String; 2] {
+pub fn challenge(realm: &str, nonce: &str, algorithm: Algorithm, stale: bool) -> String {
+    let (realm, algorithm) = (quoted(realm), algorithm.as_str());
     let stale = if stale { ", stale=true" } else { "" };
-    Algorithm::PREFERRED.map(|algorithm| {
-        format!(
-            "Digest realm={}, nonce=\"{nonce}\", algorithm={}, qop=\"auth\"{stale}",
-            quoted(realm),
-            algorithm.as_str()
-        )
-    })
+    format!("Digest realm={realm}, nonce=\"{nonce}\", algorithm={algorithm}, qop=\"auth\"{stale}")
 }
 
 /// A received challenge with a supported algorithm and qop.

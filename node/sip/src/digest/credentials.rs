@@ -7,7 +7,10 @@ use subtle::{Choice, ConstantTimeEq};
 
 use super::params::{DigestParams, quoted};
 use super::{Algorithm, Challenge};
-use crate::message::Uri;
+use crate::message::{HeaderName, Message, Method, Uri};
+
+/// The maximum number of credentials headers that are read from one request.
+const MAX_CREDENTIALS: usize = 8;
 
 /// Credentials received from a peer in response to a challenge.
 #[derive(Clone, PartialEq, Eq)]
@@ -21,8 +24,8 @@ pub struct Credentials {
     pub nc: u32,
     pub algorithm: Algorithm,
     uri: String,
-    cnonce: String,
-    nc_text: String,
+    /// The nonce count as written and the client nonce. `None` without `qop` (RFC 2069).
+    qop: Option<[String; 2]>,
     response: String,
 }
 
@@ -35,8 +38,8 @@ pub enum CredentialsError {
     /// The algorithm was not offered.
     #[error("unsupported digest algorithm")]
     Algorithm,
-    /// `qop=auth` is missing, so the request could be replayed.
-    #[error("missing or unsupported qop; qop=auth is required")]
+    /// The quality of protection was not offered.
+    #[error("unsupported qop; use qop=auth")]
     Qop,
 }
 
@@ -49,13 +52,15 @@ impl Credentials {
         let params = DigestParams::parse(value).ok_or(CredentialsError::Malformed)?;
         let algorithm = Algorithm::from_param(params.get("algorithm"));
         let algorithm = algorithm.ok_or(CredentialsError::Algorithm)?;
-        if !params.get("qop").is_some_and(|qop| qop.eq_ignore_ascii_case("auth")) {
-            return Err(CredentialsError::Qop);
-        }
         let text = |name| params.get(name).map(str::to_owned).ok_or(CredentialsError::Malformed);
-        let nc_text = text("nc")?;
+        let qop = match params.get("qop") {
+            Some(qop) if qop.eq_ignore_ascii_case("auth") => Some([text("nc")?, text("cnonce")?]),
+            Some(_) => return Err(CredentialsError::Qop),
+            None => None,
+        };
+        let nc_text = qop.as_ref().map_or("00000001", |[nc, _]| nc.as_str());
         let is_nc = nc_text.len() == 8 && nc_text.bytes().all(|digit| digit.is_ascii_hexdigit());
-        let nc = is_nc.then(|| u32::from_str_radix(&nc_text, 16).ok()).flatten();
+        let nc = is_nc.then(|| u32::from_str_radix(nc_text, 16).ok()).flatten();
         let nc = nc.filter(|nc| *nc > 0).ok_or(CredentialsError::Malformed)?;
         Ok(Self {
             username: text("username")?,
@@ -64,10 +69,28 @@ impl Credentials {
             nc,
             algorithm,
             uri: text("uri")?,
-            cnonce: text("cnonce")?,
-            nc_text,
+            qop,
             response: text("response")?,
         })
+    }
+
+    /// Returns the parsable credentials of a request, whichever header they are in.
+    pub fn all_in(request: &Message) -> impl Iterator<Item = Self> {
+        let mut names = [HeaderName::ProxyAuthorization, HeaderName::Authorization];
+        if matches!(request.method(), Method::Register | Method::Options) {
+            names.reverse();
+        }
+        let values = names.into_iter().flat_map(|name| request.header_values(name));
+        values.take(MAX_CREDENTIALS).filter_map(|value| Self::parse(value).ok())
+    }
+
+    /// Returns the user that the login names: `alice` for `alice@realm` and for `alice@`.
+    #[must_use]
+    pub fn user(&self) -> &str {
+        match self.username.rsplit_once('@') {
+            Some((user, domain)) if domain.is_empty() || domain == self.realm => user,
+            Some(_) | None => &self.username,
+        }
     }
 
     /// Returns whether the digest response is correct for this method and for this or an equivalent
@@ -82,26 +105,26 @@ impl Credentials {
     }
 
     /// Returns whether the `uri` parameter matches the Request-URI. For REGISTER the user part is
-    /// ignored, because some devices include their own.
+    /// ignored, because some devices include their own. A URI without a user part names only the
+    /// server, which the nonce already identifies: SIPp sends our address in place of the domain.
     fn is_for(&self, method: &str, request_uri: &str) -> bool {
         let (Ok(theirs), Ok(target)) = (Uri::parse(&self.uri), Uri::parse(request_uri)) else {
             return self.uri == request_uri;
         };
+        let is_server = theirs.is_sip() && theirs.user.is_none();
         let theirs =
             if method == "REGISTER" { Uri { user: target.user, ..theirs } } else { theirs };
-        self.uri == request_uri || theirs.is_equivalent(&target)
+        self.uri == request_uri || is_server || theirs.is_equivalent(&target)
     }
 
     fn expected(&self, ha1: &str, method: &str) -> String {
         let ha2 = self.algorithm.hex(&[method.as_bytes(), self.uri.as_bytes()]);
-        self.algorithm.hex(&[
-            ha1.as_bytes(),
-            self.nonce.as_bytes(),
-            self.nc_text.as_bytes(),
-            self.cnonce.as_bytes(),
-            b"auth",
-            ha2.as_bytes(),
-        ])
+        let mut parts = vec![ha1.as_bytes(), self.nonce.as_bytes()];
+        if let Some([nc, cnonce]) = &self.qop {
+            parts.extend([nc.as_bytes(), cnonce.as_bytes(), b"auth"]);
+        }
+        parts.push(ha2.as_bytes());
+        self.algorithm.hex(&parts)
     }
 }
 

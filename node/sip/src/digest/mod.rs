@@ -12,8 +12,8 @@
 //! | `replays` | replay detection by nonce count |
 //!
 //! Invariants:
-//! - `qop=auth` is always offered and required, so every request needs its own nonce count. An
-//!   algorithm that was not offered is not accepted.
+//! - `qop=auth` is always offered, so every request needs its own nonce count. Credentials without
+//!   it (RFC 2069) count as the first use of their nonce, so they cannot be replayed either.
 //! - An unknown user takes the same time and gets the same response as a wrong password: the digest
 //!   is computed over a dummy HA1 and compared in constant time.
 
@@ -27,8 +27,8 @@ mod replays;
 #[cfg(test)]
 mod tests;
 
-pub use algorithm::{Algorithm, fingerprint, ha1};
-pub use challenge::{Challenge, challenges};
+pub use algorithm::{Algorithm, Algorithms, fingerprint, ha1, qualified_logins};
+pub use challenge::{Challenge, challenge};
 pub use credentials::{ClientCredentials, Credentials, CredentialsError};
 pub use nonce::{Nonce, NonceKey};
 pub use replays::{NonceReplays, NonceUse};

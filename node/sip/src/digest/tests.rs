@@ -77,14 +77,14 @@ fn computes_the_examples_of_rfc_7616() {
 }
 
 #[test]
-fn a_challenge_offers_the_preferred_algorithm_first() {
-    let [first, second] = challenges("example.com", "abc", true);
+fn a_challenge_names_its_algorithm_and_staleness() {
+    let [first, second] = Algorithm::PREFERRED.map(|it| challenge("example.com", "abc", it, true));
     let head = "Digest realm=\"example.com\", nonce=\"abc\", algorithm=";
     assert_eq!(first, format!("{head}SHA-256, qop=\"auth\", stale=true"));
     assert_eq!(second, format!("{head}MD5, qop=\"auth\", stale=true"));
     let read = Challenge::best([second.as_bytes(), first.as_bytes()].into_iter()).expect("ours");
     assert_eq!((read.algorithm, read.stale), (Algorithm::Sha256, true));
-    assert!(!challenges("example.com", "abc", false)[0].contains("stale"));
+    assert!(!challenge("example.com", "abc", Algorithm::Md5, false).contains("stale"));
 }
 
 #[test]
@@ -109,7 +109,6 @@ fn rejects_malformed_credentials_and_options_that_were_not_offered() {
         ("algorithm=MD5", "algorithm=MD5-sess", CredentialsError::Algorithm),
         ("algorithm=MD5", "algorithm=SHA-512-256", CredentialsError::Algorithm),
         ("qop=auth,", "qop=auth-int,", CredentialsError::Qop),
-        ("qop=auth,", "", CredentialsError::Qop),
         ("nc=00000001", "nc=00000000", CredentialsError::Malformed),
         ("nc=00000001", "nc=1", CredentialsError::Malformed),
         ("nc=00000001", "nc=+0000001", CredentialsError::Malformed),

@@ -107,6 +107,19 @@ impl<'a> Address<'a> {
         params.find(|param| param.is(name)).map(|param| param.value.unwrap_or_default())
     }
 
+    /// Returns the header parameters whose name `is_kept` accepts, each with its semicolon.
+    #[must_use]
+    pub fn params_where(&self, is_kept: impl Fn(&str) -> bool) -> String {
+        let params = HeaderParams::new(self.params).flatten().filter_map(|param| {
+            let name = utf8(param.name).ok().filter(|name| is_kept(name))?;
+            Some(match param.value {
+                Some(value) => format!(";{name}={}", utf8(value).ok()?),
+                None => format!(";{name}"),
+            })
+        });
+        params.collect()
+    }
+
     /// Returns the tag, if there is one.
     ///
     /// # Errors

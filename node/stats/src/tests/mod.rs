@@ -21,6 +21,7 @@ const HOUR: u64 = 60 * MINUTE;
 /// 200 and 487 the trunk rings after 100 ms. An answered call lasts one minute.
 fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
     let attempts = tried.iter().zip(0_u32..).map(|(&(trunk, status), n)| TrunkAttempt {
+        is_slow: false,
         target: n as u16,
         trunk: trunk.into(),
         sent_ms: n * 1_000,

@@ -9,7 +9,7 @@ use holdline_call::{
 };
 use holdline_model::limit::LimitRejection;
 use holdline_model::{
-    CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Relocation, Reply,
+    Aor, CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Relocation, Reply,
     SlotId,
 };
 use holdline_sip::message::Method;
@@ -64,8 +64,10 @@ impl TraceTap {
             // The call's trace already has this message as a sent one.
             Input::Sip { flow, message, .. } if is_loopback_request(*flow, message) => {}
             Input::Sip { flow, message, .. }
-                if matches!(message.method(), Method::Invite | Method::Ack | Method::Cancel)
-                    || message.to().tag.is_some() =>
+                if matches!(
+                    message.method(),
+                    Method::Invite | Method::Ack | Method::Cancel | Method::Register
+                ) || message.to().tag.is_some() =>
             {
                 self.observe(now, || Observation::Received(*flow, message.bytes().clone()));
                 self.has_message = true;
@@ -149,6 +151,14 @@ impl TraceTap {
                 if *reason != RejectReason::Limited =>
             {
                 self.rejection = Some(reason.as_str());
+            }
+            Event::RegisterFailed { user, flow, request, status, cause } => {
+                let user = user.as_ref().map(Aor::as_str).unwrap_or_default();
+                self.observe(now, || {
+                    let tenant = engine.tenant_of(&format!("sip:{user}"));
+                    let ending = CallEnding::of_register(*status, cause, user.into());
+                    Observation::RegisterFailed(*flow, request.clone(), Box::new(ending), tenant)
+                });
             }
             Event::Authenticated { outcome: Authentication::Verified } => {}
             Event::Authenticated { outcome: Authentication::Wrong { .. } } => {

@@ -69,6 +69,8 @@ struct LadderBuilder<'a> {
     silent_since: Option<Millis>,
     /// How long the callee had gone without ringing when the call was canceled.
     silent_ms: u64,
+    /// The columns of the trunks that were canceled because they did not ring in time.
+    slow: Vec<usize>,
     ending: Option<&'a CallEnding>,
 }
 
@@ -114,13 +116,13 @@ impl Ladder {
             builder.node = 1 + nodes.iter().position(|it| *it == node)?;
             builder.event(node, &entry.event);
         }
-        let LadderBuilder { participants, rows, ending, last_status, silent_ms, .. } = builder;
-        Some(Self {
-            call,
-            participants,
-            rows,
-            verdict: ending.map(|it| verdict::of(it, last_status, silent_ms)),
-        })
+        let LadderBuilder { participants, rows, ending, last_status, silent_ms, slow, .. } =
+            builder;
+        let mut verdict = ending.map(|it| verdict::of(it, last_status, silent_ms));
+        if let Some((verdict, slow)) = verdict.as_mut().zip(slow.first()) {
+            verdict.text += &verdict::slow_trunk(&participants[*slow].name);
+        }
+        Some(Self { call, participants, rows, verdict })
     }
 
     /// Restricts the ladder to what the caller's tenant may see. It removes routing and limit
@@ -237,6 +239,8 @@ impl<'a> LadderBuilder<'a> {
         };
         self.participants[peer].address.get_or_insert_with(|| message.flow.peer.to_string());
         let is_response = !message.is_sent && status.is_some() && method == "INVITE";
+        // The 487 of a canceled trunk says nothing about the callee that follows it.
+        let is_response = is_response && !self.slow.contains(&peer);
         if peer > 0 && !is_retransmission && (is_response || head.is_initial_invite()) {
             (self.callee, self.last_status) = (Some(peer), status);
             match status {
@@ -312,6 +316,10 @@ impl<'a> LadderBuilder<'a> {
             (Some(trunk), Some(status @ 300..)) => {
                 format!("trunk {trunk} responded with {status}, ")
             }
+            (Some(trunk), Some(100)) => {
+                self.slow.extend(self.callee);
+                format!("trunk {trunk} did not ring within the limit on post-dial delay, ")
+            }
             (Some(trunk), _) => format!("no final response from trunk {trunk}, "),
             (None, _) => String::new(),
         };
@@ -351,7 +359,7 @@ impl<'a> LadderBuilder<'a> {
                 | "challenged",
             ) => {}
             (_, "limited") => self.decision(&format!("limit \"{}\" reached", ending.detail)),
-            (EndingPhase::Admission, cause) => {
+            (EndingPhase::Admission | EndingPhase::Registration, cause) => {
                 self.decision(&format!("rejected: {}", cause.replace('_', " ")))
             }
             _ => self.decision(&ending.detail),

@@ -6,13 +6,18 @@
 use super::parts::Blame::{self, Callee, Caller, Configuration, NoFault, Switch, Trunk};
 use super::parts::TraceVerdict;
 use super::{MAX_TEXT_BYTES, printable};
-use crate::CallEnding;
+use crate::{CallEnding, EndingPhase};
 
 /// Returns the verdict. `last_status` is the last status code from the last callee, and `silent_ms`
 /// is how long that callee had gone without ringing when the call was canceled.
 pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) -> TraceVerdict {
     let trunk = ending.trunk.as_deref().filter(|trunk| *trunk != "users");
     let (blame, sentence) = match &*ending.cause {
+        cause if ending.phase == EndingPhase::Registration => not_registered(cause),
+        "rejected" if last_status == Some(503) && ending.status == 500 => (
+            Trunk,
+            "{peer} responded with 503 \"{detail}\", which the caller received as 500; see {show}",
+        ),
         "rejected" if matches!(last_status, Some(401 | 407)) && trunk.is_some() => (
             Configuration,
             "{peer} requires authentication, and our credentials are missing or were \
@@ -55,6 +60,43 @@ pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) 
         .replace("{show}", &show)
         .replace("{detail}", &ending.detail[..ending.detail.floor_char_boundary(MAX_TEXT_BYTES)]);
     TraceVerdict { failed, blame, text: printable(&format!("{heading}: {sentence}.")) }
+}
+
+/// Returns the sentence that a verdict gains if a trunk exceeded its limit on post-dial delay.
+pub(super) fn slow_trunk(trunk: &str) -> String {
+    format!(
+        " Before that, trunk {trunk} exceeded the limit on post-dial delay and was canceled; see \
+         `holdline stats --trunk {trunk}`."
+    )
+}
+
+fn not_registered(cause: &str) -> (Blame, &'static str) {
+    match cause {
+        "wrong_password" => (
+            Caller,
+            "{detail} could not register, because the login or password is wrong or the user does \
+             not exist; correct the credentials on the device, and see `holdline user list`",
+        ),
+        "other_user" => (
+            Caller,
+            "{detail} could not register, because the device sent another user's credentials; \
+             correct its login",
+        ),
+        "unknown_domain" | "method" => (
+            Configuration,
+            "{detail} could not register, because that domain is not served ({status}); add a \
+             [[domain]], or correct the domain on the device",
+        ),
+        "too_many_bindings" => (
+            Configuration,
+            "{detail} could not register, because a limit on bindings is reached ({status}); see \
+             `holdline registration list`",
+        ),
+        _ => (
+            Caller,
+            "{detail} could not register ({status}, {cause}); see our response for details",
+        ),
+    }
 }
 
 fn admitted(cause: &str) -> Option<(Blame, &'static str)> {

@@ -84,6 +84,9 @@ impl Recorder {
             Observation::Rejected(trace, ending, source) => {
                 self.rejected(at, trace, ending, source)
             }
+            Observation::RegisterFailed(flow, request, ending, tenant) => {
+                self.register_failed(at, (flow, request), ending, tenant);
+            }
             Observation::Began(admitted) => self.began(at, *admitted),
             Observation::Call(call, event) => {
                 if let Some(trace) = self.calls.get(&call) {
@@ -185,6 +188,32 @@ impl Recorder {
         if let Some((trunk, tenant)) = source {
             open.summary.trunk = Some(trunk);
             open.summary.belongs_to(tenant);
+        }
+        self.add(trace, at, TraceEvent::Ended(ending));
+    }
+
+    /// Starts or continues the trace of a registration. It begins with the first failure, so that
+    /// successful registrations cost nothing. It has no trunk, and so is limited like an unknown source.
+    fn register_failed(
+        &mut self,
+        at: Millis,
+        (flow, request): (Flow, Bytes),
+        ending: Box<CallEnding>,
+        tenant: Option<Name>,
+    ) {
+        let head = MessageHead::read(&request);
+        let trace = self.keys.trace(head.call_id, head.from_tag, flow.peer.ip());
+        let is_new = !self.traces.contains_key(&trace);
+        // A REGISTER with the identifiers of a call must not change that call's trace.
+        let open = self.open(trace, at).filter(|open| open.summary.trunk.is_none());
+        let Some(open) = open else { return };
+        if let Some(tenant) = tenant {
+            open.summary.belongs_to(tenant);
+        }
+        if is_new {
+            let user = ending.detail.split('@').next().unwrap_or_default();
+            open.summary.aliases = vec![ending.detail.clone(), user.into()];
+            self.message(at, false, flow, request);
         }
         self.add(trace, at, TraceEvent::Ended(ending));
     }

@@ -135,7 +135,8 @@ impl OpenTrace {
     /// Returns the entry to store, if any. The entry that exceeds the size limit is replaced by a
     /// marker.
     pub(super) fn keep(&mut self, entry: TraceEntry) -> Option<TraceEntry> {
-        if matches!(&entry.event, TraceEvent::Ended(it) if it.phase != EndingPhase::Admission) {
+        if matches!(&entry.event, TraceEvent::Ended(it) if !matches!(it.phase, EndingPhase::Admission | EndingPhase::Registration))
+        {
             return Some(entry);
         }
         if self.is_full() {

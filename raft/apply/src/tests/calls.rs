@@ -38,7 +38,12 @@ pub(super) fn answer() -> CallChange {
 }
 
 fn attempt(index: u16) -> CallChange {
-    CallChange::Attempt(Box::new(Attempt { index, targets: Vec::new(), best: None }))
+    CallChange::Attempt(Box::new(Attempt {
+        index,
+        targets: Vec::new(),
+        best: None,
+        cancels: false,
+    }))
 }
 
 pub(super) fn end(by: HangupBy) -> CallChange {

@@ -17,6 +17,7 @@ fn user(name: &str) -> UserRecord {
         aor: aor(name),
         tenant: Name::from("acme"),
         ha1: Ha1 { md5: [1; 16], sha256: [2; 32] },
+        login_ha1: Vec::new(),
         max_bindings: None,
         changed_at: Millis(2_000),
     }

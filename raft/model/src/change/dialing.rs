@@ -114,6 +114,9 @@ impl CallRecord {
         let at = usize::from(change.index).min(self.targets.len());
         self.targets.splice(at..at, change.targets.iter().cloned());
         self.best = change.best.clone().or(self.best.take());
+        if change.cancels {
+            self.cancel_pending();
+        }
         self.start_round(change.index);
     }
 

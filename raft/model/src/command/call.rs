@@ -246,6 +246,8 @@ pub struct Attempt {
     pub targets: Vec<Target>,
     /// The best failure so far, if it may become the final response to the caller.
     pub best: Option<Box<BranchFailure>>,
+    /// Whether the previous round is still proceeding, and so needs a CANCEL.
+    pub cancels: bool,
 }
 
 /// The failure of one branch of a parallel fork.

@@ -26,6 +26,8 @@ pub struct TrunkAttempt {
     pub over_ms: Option<u32>,
     /// The status code of the final response, or `None` if there was none.
     pub status: Option<u16>,
+    /// Whether the attempt was canceled because the target did not ring in time.
+    pub is_slow: bool,
 }
 
 /// The attempts of a call in the order in which they started, at most

@@ -19,6 +19,8 @@ pub struct UserRecord {
     pub tenant: Name,
     /// The hashes against which the password is verified.
     pub ha1: Ha1,
+    /// The hashes for the logins `user@domain` and `user@`. Empty if they were not supplied.
+    pub login_ha1: Vec<Ha1>,
     /// The maximum number of bindings, or `None` for the configured default.
     pub max_bindings: Option<u16>,
     /// The time at which the record was written.

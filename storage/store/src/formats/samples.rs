@@ -317,6 +317,7 @@ pub(crate) fn user() -> UserRecord {
         aor: aor(),
         tenant: "acme".into(),
         ha1: Ha1 { md5: [0x11; 16], sha256: [0x22; 32] },
+        login_ha1: vec![Ha1 { md5: [0x33; 16], sha256: [0x44; 32] }],
         max_bindings: Some(3),
         changed_at: Millis(1000),
     }
@@ -678,7 +679,7 @@ pub(crate) fn cdr_retention() -> CdrRetention {
 
 fn attempts() -> TrunkAttempts {
     let (trunk, rang_ms, over_ms, status) = ("a".into(), Some(3), Some(4), Some(200));
-    [TrunkAttempt { target: 1, trunk, sent_ms: 2, rang_ms, over_ms, status }].into()
+    [TrunkAttempt { target: 1, trunk, sent_ms: 2, rang_ms, over_ms, status, is_slow: true }].into()
 }
 
 pub(crate) fn terms() -> CallTerms {

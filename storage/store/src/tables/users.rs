@@ -49,6 +49,7 @@ struct UserV2 {
     tenant: Name,
     aor: Aor,
     ha1: Ha1,
+    login_ha1: Vec<Ha1>,
 }
 
 impl StoredUser {
@@ -56,9 +57,9 @@ impl StoredUser {
         if format < Format::TEST {
             return Self::V1(record);
         }
-        let UserRecord { aor, tenant, ha1, max_bindings, changed_at } = record;
+        let UserRecord { aor, tenant, ha1, login_ha1, max_bindings, changed_at } = record;
         let max_bindings = max_bindings.map_or(-1, i32::from);
-        Self::V2(UserV2 { changed_at, max_bindings, tenant, aor, ha1 })
+        Self::V2(UserV2 { changed_at, max_bindings, tenant, aor, ha1, login_ha1 })
     }
 
     fn encode(&self) -> Result<Vec<u8>, CodecError> {
@@ -83,9 +84,9 @@ impl From<StoredUser> for UserRecord {
     fn from(stored: StoredUser) -> Self {
         match stored {
             StoredUser::V1(record) => record,
-            StoredUser::V2(UserV2 { changed_at, max_bindings, tenant, aor, ha1 }) => {
+            StoredUser::V2(UserV2 { changed_at, max_bindings, tenant, aor, ha1, login_ha1 }) => {
                 let max_bindings = u16::try_from(max_bindings).ok();
-                Self { aor, tenant, ha1, max_bindings, changed_at }
+                Self { aor, tenant, ha1, login_ha1, max_bindings, changed_at }
             }
         }
     }

@@ -31,6 +31,7 @@ pub(super) async fn run(raft: &RaftHandle, writers: u32, seconds: u64, bytes: us
             aor: aor(writer)?,
             tenant: "bench".into(),
             ha1: Ha1 { md5: [1; 16], sha256: [2; 32] },
+            login_ha1: Vec::new(),
             max_bindings: None,
             changed_at: Millis(1),
         };

@@ -71,7 +71,7 @@ fn fail() -> Fail {
 }
 
 fn attempt() -> Attempt {
-    Attempt { index: 1, targets: vec![target()], best: Some(Box::new(best())) }
+    Attempt { index: 1, targets: vec![target()], best: Some(Box::new(best())), cancels: true }
 }
 
 const fn early(response: Bytes) -> Early {

@@ -1,0 +1,296 @@
+//! Identifies the sender of an out-of-dialog request, for every method (RFC 3261 section 22).
+//!
+//! Credentials decide first: those of a trunk whatever From says, and then those of the user in From.
+//! Only a request without them is identified by its source, or is challenged.
+//!
+//! Invariant: the challenge to an unknown source does not reveal whether a user or a trunk exists.
+
+use std::sync::Arc;
+
+use holdline_leg::reply::ErrorResponse;
+use holdline_model::{Aor, Millis, SlotId};
+use holdline_registrar::{ChallengeScope, CheckedRequest, CredentialVerdict, USERS, hash_request};
+use holdline_routing::{PeerSecret, Routing, Trunk};
+use holdline_sip::digest::{Algorithms, Credentials, NonceUse};
+use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
+use rand::Rng as _;
+
+use super::CallEngine;
+use super::read_barrier::AwaitingApply;
+use crate::admission::{Caller, with_request_uri};
+use crate::environment::Environment;
+use crate::{Authentication, DropReason, Event, RejectReason};
+
+/// The sender of a request.
+#[derive(Debug)]
+#[allow(dead_code, reason = "not every method needs more than the caller")]
+pub(crate) struct Identified {
+    pub(crate) caller: Caller,
+    /// The user, who is the one in From, or in the To of a REGISTER. `None` for a trunk.
+    pub(crate) user: Option<Aor>,
+    /// Whether the credentials are new or retransmitted. `None` if the source alone identified it.
+    pub(crate) nonce: Option<NonceUse>,
+}
+
+/// The result of checking credentials for one kind of account.
+#[derive(Debug)]
+enum Checked {
+    Valid(Identified),
+    /// There are no credentials, or their nonce is not ours.
+    Absent(Authentication),
+    Invalid(Authentication),
+    /// The request was rejected or dropped.
+    Answered,
+}
+
+impl CallEngine {
+    /// Identifies the sender of a request. Returns `None` after challenging, rejecting or dropping
+    /// the request, or after holding it at the read barrier.
+    pub(crate) fn identify(
+        &mut self,
+        now: Millis,
+        request: &ReceivedRequest,
+        slot: SlotId,
+        is_current: bool,
+    ) -> Option<Identified> {
+        let Some(epoch) = self.slots.get(&slot).copied() else {
+            self.dropped(DropReason::NotOwner);
+            return None;
+        };
+        let (message, routing) = (&request.message, Arc::clone(&self.env.routing));
+        // Devices keep registrar and proxy credentials apart, and send the latter preemptively.
+        let as_registrar = matches!(message.method(), Method::Register | Method::Options);
+        let scope = ChallengeScope { realm: "", slot, epoch, as_registrar };
+        let (source, aor) = (source_of(&self.env, &routing, request), self.claimed_user(message));
+        let named = named_in(&self.env, &routing, request);
+        let mut checked = match &named {
+            Some(named) => self.check_trunk(now, scope, request, named),
+            None => Checked::Absent(Authentication::Challenged),
+        };
+        // A trunk and a user may have the same login. At a trunk's address, only the credentials of
+        // the user in From count, because a PBX may send those of its own registration.
+        let is_open =
+            matches!(checked, Checked::Absent(_) | Checked::Invalid(Authentication::Wrong { .. }));
+        let is_named = |aor: &&Aor| {
+            Credentials::all_in(message)
+                .any(|it| it.realm == aor.domain() && (source.is_none() || it.user() == aor.user()))
+        };
+        if let Some(aor) = aor.as_ref().filter(|_| is_open).filter(is_named) {
+            checked = self.check_user(now, scope, request, aor);
+        }
+        // Guessing a trunk's login must have the same effect as guessing its password.
+        let needs_digest = source.is_none_or(|it| it.policy.proof.by_digest.is_some());
+        if needs_digest && matches!(checked, Checked::Absent(Authentication::Challenged)) {
+            checked = self.check_unknown_login(now, scope, request);
+        }
+        let why = match (checked, source) {
+            (Checked::Valid(identified), _) => {
+                if identified.nonce == Some(NonceUse::First) {
+                    self.event(Event::Authenticated { outcome: Authentication::Verified });
+                }
+                return Some(identified);
+            }
+            (Checked::Answered, _) => return None,
+            (Checked::Absent(_), Some(trunk)) if trunk.policy.proof.by_digest.is_none() => {
+                return Some(Identified { caller: caller_of(trunk), user: None, nonce: None });
+            }
+            (Checked::Invalid(Authentication::Wrong { .. }), _)
+                if aor.is_some() && !is_current && self.read_barrier.has_capacity() =>
+            {
+                let request = Box::new(request.clone());
+                self.catch_up_before(AwaitingApply::Unverified { request, slot });
+                return None;
+            }
+            (Checked::Absent(why) | Checked::Invalid(why), _) => why,
+        };
+        // A phone at the address of a trunk has no hashes for that trunk's realm.
+        let is_user = || self.registrar.tenant_of(message.from().uri).is_some();
+        let of_source = source.and_then(|it| it.policy.proof.by_digest.as_ref());
+        let realm = (of_source.filter(|_| !is_user()).map(|secret| secret.realm.as_str()))
+            .or(aor.as_ref().map(Aor::domain))
+            .or(named.as_ref().map(|(credentials, ..)| credentials.realm.as_str()))
+            .or_else(|| any_source(&routing, message).map(|secret| secret.realm.as_str()));
+        match realm {
+            Some(realm) => {
+                self.send_challenge(now, &ChallengeScope { realm, ..scope }, request, why)
+            }
+            None => self.reject(request, ErrorResponse::Forbidden, RejectReason::UnknownSource),
+        }
+        None
+    }
+
+    /// Returns the trunk that a request's credentials name. They are not verified.
+    pub(crate) fn named_trunk(&self, request: &ReceivedRequest) -> Option<&Trunk> {
+        named_in(&self.env, &self.env.routing, request).map(|(_, trunk, _)| trunk)
+    }
+
+    /// Returns the trunk that a request would be identified as, without verifying any credentials.
+    pub(crate) fn claimed_trunk(&self, request: &ReceivedRequest) -> Option<&Trunk> {
+        self.named_trunk(request).or_else(|| source_of(&self.env, &self.env.routing, request))
+    }
+
+    /// Removes the technical prefix of the caller's trunk from the Request-URI.
+    pub(crate) fn without_tech_prefix(
+        &self,
+        caller: &Caller,
+        request: ReceivedRequest,
+    ) -> ReceivedRequest {
+        let (trunk, uri) = (self.env.routing.trunk(&caller.trunk), request.message.request_uri());
+        let uri = trunk.zip(uri).and_then(|(trunk, uri)| trunk.without_tech_prefix(uri));
+        match uri.and_then(|uri| with_request_uri(&uri, &request.message)) {
+            Some(message) => ReceivedRequest { message, ..request },
+            None => request,
+        }
+    }
+
+    /// Sends a stateless challenge with the algorithms of the trunk or domain that it is for.
+    pub(crate) fn send_challenge(
+        &mut self,
+        now: Millis,
+        scope: &ChallengeScope<'_>,
+        request: &ReceivedRequest,
+        why: Authentication,
+    ) {
+        let salt = self.rng.next_u64();
+        let of_domain = self.registrar.algorithms(scope.realm);
+        let trunk = self.claimed_trunk(request).and_then(|it| it.policy.proof.by_digest.as_ref());
+        // A wrong password must not reveal that its login is a trunk's.
+        let trunk = trunk.filter(|secret| {
+            why == Authentication::Stale || of_domain.is_none() || *secret.realm == *scope.realm
+        });
+        // Before its login is known, a trunk at any address is recognized by its realm alone.
+        let trunk = trunk.or_else(|| {
+            any_source(&self.env.routing, &request.message).filter(|_| of_domain.is_none())
+        });
+        let default = Algorithms::default();
+        let algorithms = trunk.map(|secret| &secret.algorithms).or(of_domain).unwrap_or(&default);
+        let bytes = self.registrar.challenge(now, scope, request, (algorithms, salt), why);
+        self.event(Event::Authenticated { outcome: why });
+        if matches!(why, Authentication::Wrong { .. }) {
+            self.out.register_failed(request, scope.status(), "wrong_password");
+        }
+        self.out.reply(request, scope.status(), bytes);
+    }
+
+    fn claimed_user(&self, message: &Message) -> Option<Aor> {
+        let is_register = *message.method() == Method::Register;
+        self.registrar.local_aor(if is_register { message.to().uri } else { message.from().uri })
+    }
+
+    fn check_trunk(
+        &mut self,
+        now: Millis,
+        scope: ChallengeScope<'_>,
+        request: &ReceivedRequest,
+        (credentials, trunk, secret): &Named<'_>,
+    ) -> Checked {
+        let scope = ChallengeScope { realm: &credentials.realm, ..scope };
+        let (hash, hashes) = (hash_request(request), [secret.ha1(credentials)]);
+        match self.registrar.verify(now, &scope, request, hash, (credentials, &hashes)) {
+            // The first challenge was sent before the trunk was known.
+            CredentialVerdict::Verified(_) if !secret.algorithms.allows(credentials.algorithm) => {
+                Checked::Invalid(Authentication::Stale)
+            }
+            CredentialVerdict::Verified(nonce) => valid(request, caller_of(trunk), None, nonce),
+            CredentialVerdict::Foreign => Checked::Absent(Authentication::Stale),
+            CredentialVerdict::Stale => Checked::Invalid(Authentication::Stale),
+            CredentialVerdict::Replayed => Checked::Invalid(Authentication::Replayed),
+            CredentialVerdict::Wrong(issued_to) => {
+                Checked::Invalid(Authentication::Wrong { issued_to })
+            }
+        }
+    }
+
+    /// Checks credentials that name no account. They are wrong if their nonce is ours.
+    fn check_unknown_login(
+        &mut self,
+        now: Millis,
+        scope: ChallengeScope<'_>,
+        request: &ReceivedRequest,
+    ) -> Checked {
+        for credentials in Credentials::all_in(&request.message) {
+            let scope = ChallengeScope { realm: &credentials.realm, ..scope };
+            let verdict = self.registrar.verify(now, &scope, request, 0, (&credentials, &[]));
+            if let CredentialVerdict::Wrong(issued_to) = verdict {
+                return Checked::Invalid(Authentication::Wrong { issued_to });
+            }
+        }
+        Checked::Absent(Authentication::Challenged)
+    }
+
+    fn check_user(
+        &mut self,
+        now: Millis,
+        scope: ChallengeScope<'_>,
+        request: &ReceivedRequest,
+        aor: &Aor,
+    ) -> Checked {
+        let scope = ChallengeScope { realm: aor.domain(), ..scope };
+        match self.registrar.check(now, &scope, request, hash_request(request)) {
+            Ok(CheckedRequest::Verified(user, nonce)) if user.aor == *aor => {
+                let caller = Caller { tenant: user.tenant, trunk: USERS.into() };
+                valid(request, caller, Some(user.aor), nonce)
+            }
+            Ok(CheckedRequest::Verified(..)) => {
+                self.reject(request, ErrorResponse::Forbidden, RejectReason::OtherUser);
+                Checked::Answered
+            }
+            Ok(CheckedRequest::Missing) => Checked::Absent(Authentication::Challenged),
+            Ok(CheckedRequest::Foreign) => Checked::Absent(Authentication::Stale),
+            Ok(CheckedRequest::Stale(_)) => Checked::Invalid(Authentication::Stale),
+            Ok(CheckedRequest::Replayed) => Checked::Invalid(Authentication::Replayed),
+            Ok(CheckedRequest::Unverified(issued_to)) => {
+                Checked::Invalid(Authentication::Wrong { issued_to })
+            }
+            Err(_) => {
+                self.dropped(DropReason::Unreadable);
+                Checked::Answered
+            }
+        }
+    }
+}
+
+/// Credentials, and the trunk that they name.
+type Named<'a> = (Credentials, &'a Trunk, &'a PeerSecret);
+
+fn named_in<'a>(
+    env: &Environment,
+    routing: &'a Routing,
+    request: &ReceivedRequest,
+) -> Option<Named<'a>> {
+    let uri = request.message.request_uri().unwrap_or_default();
+    Credentials::all_in(&request.message).find_map(|credentials| {
+        let sender = env.sender(request.flow);
+        let (trunk, secret) = routing.named_by(&credentials, &sender, &*env.names, uri)?;
+        Some((credentials, trunk, secret))
+    })
+}
+
+fn source_of<'a>(
+    env: &Environment,
+    routing: &'a Routing,
+    request: &ReceivedRequest,
+) -> Option<&'a Trunk> {
+    let uri = request.message.request_uri().unwrap_or_default();
+    routing.source_of(&env.sender(request.flow), &*env.names, uri)
+}
+
+/// Returns the secret whose realm is used for an unknown source: that of a trunk which may be at any
+/// address, preferably one whose realm is the host of the Request-URI.
+fn any_source<'a>(routing: &'a Routing, request: &Message) -> Option<&'a PeerSecret> {
+    let host = request.request_uri().and_then(|uri| Uri::parse(uri).ok()).map(|uri| uri.host);
+    let secrets = routing.known_by_digest().map(|(_, secret)| secret);
+    secrets.min_by_key(|secret| host.is_none_or(|host| !secret.realm.eq_ignore_ascii_case(host)))
+}
+
+fn caller_of(trunk: &Trunk) -> Caller {
+    Caller { tenant: trunk.tenant.clone(), trunk: trunk.name.clone() }
+}
+
+fn valid(request: &ReceivedRequest, caller: Caller, user: Option<Aor>, nonce: NonceUse) -> Checked {
+    // A retransmitted INVITE gets here only if its call has ended, and must not start another.
+    if nonce != NonceUse::First && *request.message.method() == Method::Invite {
+        return Checked::Invalid(Authentication::Replayed);
+    }
+    Checked::Valid(Identified { caller, user, nonce: Some(nonce) })
+}
