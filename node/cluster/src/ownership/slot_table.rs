@@ -18,9 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdline_model::{
-    AddressScope, Epoch, Listener, NodeId, NodeRecord, NodeRole, SlotId, SlotRecord,
-};
+use holdline_model::{AddressScope, Epoch, Listener, NodeId, NodeRecord, SlotId, SlotRecord};
 
 use super::slot_of;
 
@@ -220,9 +218,7 @@ impl SlotTableState {
     /// Assigns the addresses of `home` to their holder, except those that already have one.
     fn place_addresses(&mut self, home: &NodeRecord, nodes: &[&NodeRecord]) {
         let is_member = home.removed.is_none();
-        let is_peer = |other: &&NodeRecord| {
-            other.node != home.node && other.removed.is_none() && other.role == NodeRole::Full
-        };
+        let is_peer = |other: &&NodeRecord| other.node != home.node && other.removed.is_none();
         let mut peers = nodes.iter().copied().filter(is_peer);
         let is_fixed = is_member && !peers.any(|peer| home.shares_addresses_with(peer));
         let owner = self.owner_for(home.node);
@@ -311,7 +307,7 @@ mod tests {
             failed: false,
             listeners: Vec::new(),
             gossip: addr("127.0.0.1:3"),
-            role: NodeRole::Full,
+            role: holdline_model::NodeRole::Full,
             removed: None,
         }
     }
@@ -449,7 +445,7 @@ mod tests {
         let mut nodes = sites("aab", AddressScope::Pop);
         nodes[1].failed = true;
         assert!(!is_fixed(&nodes), "the other node may return and take it");
-        nodes[1].role = NodeRole::Witness;
+        nodes[1].role = holdline_model::NodeRole::Witness;
         assert!(is_fixed(&nodes));
         let late = owned_by(1, &sites("abcd", AddressScope::Pop));
         assert_eq!(late.fixed_addresses_of(NodeId(4)).len(), 1, "it needs no slots");

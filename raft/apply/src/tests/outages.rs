@@ -2,8 +2,9 @@
 
 use holdline_limit::LimitTable;
 use holdline_model::{
-    AddressScope, CallChange, CallId, Command, HangupBy, Millis, NodeId, Outage, Rejection, Reply,
-    ServiceHistory, SetFailed, SlotId, SlotMove, State as _, Sweep, TransferReason, TransferSlots,
+    AddressScope, CallChange, CallId, Command, HangupBy, Millis, NodeId, NodeRole, Outage,
+    Rejection, Reply, ServiceHistory, SetFailed, SlotId, SlotMove, State as _, Sweep,
+    TransferReason, TransferSlots,
 };
 
 use super::calls::{answer, end};
@@ -117,6 +118,22 @@ fn the_loss_of_an_address_is_an_outage_for_its_calls_in_the_slots_of_other_nodes
         cluster.run(&Command::SetFailed(set));
         let outages = cluster.outages();
         assert_eq!((outages.len(), outages[0].affects(&call)), (1, has_leg_there));
+    }
+}
+
+#[test]
+fn a_witness_does_not_save_the_addresses_of_a_failed_node() {
+    for (role, outages) in [(NodeRole::Full, 0), (NodeRole::Witness, 1)] {
+        let mut cluster = Cluster::with_call();
+        cluster.state.nodes.get_mut(&NodeId(1)).unwrap().pop = "elsewhere".into();
+        cluster.state.nodes.get_mut(&NodeId(3)).unwrap().role = role;
+        let dead = cluster.state.nodes.get_mut(&NodeId(2)).unwrap();
+        dead.sip = vec!["127.0.0.99:5060".parse().unwrap()];
+        dead.address_scope = AddressScope::Pop;
+        let (node, incarnation) = (dead.node, dead.incarnation);
+        let set = SetFailed { at: Millis(5_000), node, incarnation, failed: true };
+        cluster.run(&Command::SetFailed(set));
+        assert_eq!(cluster.outages().len(), outages, "{role:?}");
     }
 }
 

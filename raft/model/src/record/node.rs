@@ -48,9 +48,11 @@ pub struct NodeRecord {
 
 impl NodeRecord {
     /// Returns whether `other` is within the scope of this node's addresses, and so may hold them.
+    /// A witness holds no address of another node.
     #[must_use]
     pub fn shares_addresses_with(&self, other: &Self) -> bool {
-        self.address_scope.includes((self.node, &self.pop), (other.node, &other.pop))
+        (other.role == NodeRole::Full || other.node == self.node)
+            && self.address_scope.includes((self.node, &self.pop), (other.node, &other.pop))
     }
 }
 
