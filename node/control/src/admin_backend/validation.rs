@@ -70,17 +70,22 @@ impl NodeApi {
             .ok_or_else(|| format!("the state of trunk {trunk} has not changed yet"))
     }
 
-    /// Sends a query to all members, including this node, without waiting for those that are down.
+    /// Sends a query to all members, including this node, with a short deadline for those that
+    /// seem to be down.
     async fn query_members<Q: Query>(&self, query: &Q) -> Responses<Q::Response> {
         let mut up = self.status_without_calls().members;
         let members: Vec<NodeId> = up.iter().map(|member| member.node).collect();
         // A node without a lease does not count as alive, but it can still be reachable.
         up.retain(|it| it.alive || it.impairment.is_some() || it.node == self.me);
         let deadline = |node| {
-            sleep(if up.iter().any(|it| it.node == node) { QUERY_TIMEOUT } else { Duration::ZERO })
+            sleep(if up.iter().any(|it| it.node == node) { QUERY_TIMEOUT } else { SUSPECT_TIMEOUT })
         };
         self.forwarder.query_all(members, query, deadline).await
     }
 }
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The deadline for a member that this node does not know to be alive. It is not skipped, because
+/// gossip reports a member that has just started only after a few rounds.
+const SUSPECT_TIMEOUT: Duration = Duration::from_secs(1);
