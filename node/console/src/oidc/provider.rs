@@ -6,19 +6,17 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdline_config::{OidcConfig, SecureUrl};
+use holdline_http::{Client, Request, certificates};
 use jsonwebtoken::jwk::Jwk;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use ureq::http::Response;
-use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
-use ureq::{Agent, Body};
 
 use super::CodeGrant;
 use crate::text::encoded;
 
 pub(super) struct Provider {
-    agent: Agent,
+    http: Client,
     config: OidcConfig,
     pub(super) endpoints: ProviderMetadata,
 }
@@ -34,7 +32,7 @@ pub(super) struct ProviderMetadata {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ProviderError {
     #[error("the request to the identity provider at {url} failed: {cause}")]
-    Unusable { url: String, cause: Box<ureq::Error> },
+    Unusable { url: String, cause: String },
     #[error("the identity provider returned {status} at {url}: {code:.100}")]
     Rejected { url: String, status: u16, code: String },
     #[error("the identity provider's issuer is {0:.200}, which does not match admin.oidc.issuer")]
@@ -43,27 +41,15 @@ pub(super) enum ProviderError {
 
 impl Provider {
     pub(super) fn discover(config: OidcConfig) -> Result<Self, ProviderError> {
-        let roots = config.ca.as_deref().map_or(RootCerts::WebPki, |pem| {
-            RootCerts::from(parse_pem(pem.as_bytes()).filter_map(|item| match item {
-                Ok(PemItem::Certificate(certificate)) => Some(certificate),
-                _ => None,
-            }))
-        });
-        let agent = Agent::config_builder()
-            .tls_config(TlsConfig::builder().root_certs(roots).build())
-            .timeout_global(Some(TIMEOUT))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None)
-            .build()
-            .new_agent();
+        let roots = certificates(config.ca.as_deref().unwrap_or_default().as_bytes());
+        let http = Client { roots, max_body_bytes: RESPONSE_BYTES, ..Client::new(TIMEOUT) };
         let issuer = config.issuer.as_str();
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let endpoints: ProviderMetadata = read(&url, agent.get(&url).call())?;
+        let endpoints: ProviderMetadata = read(&url, http.call(Request::get(&url)))?;
         if endpoints.issuer != issuer {
             return Err(ProviderError::OtherIssuer(endpoints.issuer));
         }
-        Ok(Self { agent, config, endpoints })
+        Ok(Self { http, config, endpoints })
     }
 
     /// Exchanges a code for an ID token, and fetches the provider's signing keys.
@@ -73,24 +59,24 @@ impl Provider {
         redirect: &str,
     ) -> Result<(String, Vec<Jwk>), ProviderError> {
         let (url, client) = (self.endpoints.token_endpoint.as_str(), &self.config.client_id);
-        let mut request = self.agent.post(url);
         let mut form = vec![
             ("grant_type", "authorization_code"),
             ("code", &grant.code),
             ("code_verifier", &grant.verifier),
             ("redirect_uri", redirect),
         ];
-        match &self.config.client_secret {
+        let secret = self.config.client_secret.as_ref();
+        form.extend(secret.is_none().then_some(("client_id", client.as_str())));
+        let mut request = Request::post(url, serde_urlencoded::to_string(form).unwrap_or_default())
+            .header("content-type", "application/x-www-form-urlencoded");
+        if let Some(secret) = secret {
             // RFC 6749, section 2.3.1.
-            Some(secret) => {
-                let pair = STANDARD.encode(format!("{}:{}", encoded(client), encoded(secret)));
-                request = request.header("authorization", format!("Basic {pair}"));
-            }
-            None => form.push(("client_id", client)),
+            let pair = STANDARD.encode(format!("{}:{}", encoded(client), encoded(secret)));
+            request = request.header("authorization", format!("Basic {pair}"));
         }
-        let tokens: Value = read(url, request.send_form(form))?;
+        let tokens: Value = read(url, self.http.call(request))?;
         let url = self.endpoints.jwks_uri.as_str();
-        let set: Value = read(url, self.agent.get(url).call())?;
+        let set: Value = read(url, self.http.call(Request::get(url)))?;
         // Keys of unknown types are ignored (RFC 7517, section 5).
         let keys = set["keys"].as_array().into_iter().flatten().flat_map(Jwk::deserialize);
         Ok((tokens["id_token"].as_str().unwrap_or_default().to_owned(), keys.collect()))
@@ -99,18 +85,17 @@ impl Provider {
 
 fn read<T: DeserializeOwned>(
     url: &str,
-    response: Result<Response<Body>, ureq::Error>,
+    response: Result<holdline_http::Response, holdline_http::Error>,
 ) -> Result<T, ProviderError> {
-    let unusable = |cause| ProviderError::Unusable { url: url.to_owned(), cause: Box::new(cause) };
-    let response = response.map_err(unusable)?;
-    let status = response.status().as_u16();
-    let body = response.into_body().into_with_config().limit(RESPONSE_BYTES);
+    let unusable = |cause| ProviderError::Unusable { url: url.to_owned(), cause };
+    let holdline_http::Response { status, body } =
+        response.map_err(|error| unusable(error.to_string()))?;
     if status != 200 {
-        let error: Value = body.read_json().unwrap_or_default();
+        let error: Value = serde_json::from_slice(&body).unwrap_or_default();
         let code = error["error"].as_str().unwrap_or("no reason given").to_owned();
         return Err(ProviderError::Rejected { url: url.to_owned(), status, code });
     }
-    body.read_json().map_err(unusable)
+    serde_json::from_slice(&body).map_err(|error| unusable(error.to_string()))
 }
 
 const TIMEOUT: Duration = Duration::from_secs(4);

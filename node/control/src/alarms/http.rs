@@ -1,4 +1,4 @@
-//! The HTTP client for notifications. It has a timeout, follows no redirects and uses no proxy.
+//! Posts notifications over HTTP.
 
 use std::io;
 use std::path::Path;
@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use holdline_config::AlarmReceiver;
+use holdline_http::{Client, Request};
 use holdline_model::Millis;
-use tokio::sync::oneshot;
-use ureq::Agent;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::delivery::Notification;
 
@@ -42,40 +40,26 @@ impl AlarmSender for HttpSender {
         notification: Notification,
         now: Millis,
     ) -> io::Result<()> {
-        let (to, (result, outcome)) = (to.clone(), oneshot::channel());
-        // Not on the runtime's blocking pool, where a hung receiver would delay the node's
-        // shutdown.
-        let thread = std::thread::Builder::new().name("alarm-post".to_owned());
-        thread.spawn(move || result.send(post(&to, &notification, now)))?;
-        outcome.await.map_err(io::Error::other)?
-    }
-}
-
-fn post(to: &AlarmReceiver, notification: &Notification, now: Millis) -> io::Result<()> {
-    let roots = to.tls_ca.as_deref().map_or(Ok(RootCerts::WebPki), authorities)?;
-    let config = Agent::config_builder()
-        .tls_config(TlsConfig::builder().root_certs(roots).build())
-        .timeout_global(Some(TIMEOUT))
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .proxy(None)
-        .user_agent(concat!("holdline/", env!("CARGO_PKG_VERSION")));
-    let mut request = config.build().new_agent().post(&to.url);
-    for (name, value) in notification.headers(to, now) {
-        request = request.header(name, value);
-    }
-    match request.send(&notification.body).map_err(ureq::Error::into_io)?.status() {
-        status if status.is_success() => Ok(()),
-        status if matches!(status.as_u16(), 400 | 413 | 422) => {
-            Err(io::Error::new(io::ErrorKind::InvalidInput, format!("HTTP status {status}")))
+        let roots = to.tls_ca.as_deref().map(authorities).transpose()?.unwrap_or_default();
+        let mut request = Request::post(&to.url, notification.body.clone());
+        for (name, value) in notification.headers(to, now) {
+            request = request.header(name, value);
         }
-        status => Err(io::Error::other(format!("HTTP status {status}"))),
+        let client = Client { roots, ..Client::new(TIMEOUT) };
+        let kind = |status| match status {
+            400 | 413 | 422 => io::ErrorKind::InvalidInput,
+            _ => io::ErrorKind::Other,
+        };
+        match client.send(request).await.map_err(io::Error::other)?.status {
+            200..300 => Ok(()),
+            status => Err(io::Error::new(kind(status), format!("HTTP status {status}"))),
+        }
     }
 }
 
-fn authorities(path: &Path) -> io::Result<RootCerts> {
+fn authorities(path: &Path) -> io::Result<Vec<Vec<u8>>> {
     let all = holdline_transport::read_authorities(path).map_err(io::Error::other)?;
-    Ok(all.iter().map(|der| Certificate::from_der(der).to_owned()).into())
+    Ok(all.iter().map(|der| der.to_vec()).collect())
 }
 
 const TIMEOUT: Duration = Duration::from_secs(10);

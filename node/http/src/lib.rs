@@ -1,0 +1,182 @@
+//! The one client for outbound HTTP: notifications, webhooks, certificates and identity providers.
+//!
+//! Invariant: a request ends by its deadline and reads a bounded body. It follows no redirect, uses
+//! no proxy, and connects only to addresses that passed the policy after the host was resolved, so
+//! a DNS record cannot lead it elsewhere.
+
+mod address;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use ureq::config::Config;
+use ureq::http::{self, Uri};
+use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
+use ureq::{Agent, Body};
+
+pub use address::AddressPolicy;
+
+/// The bounds of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Client {
+    /// The deadline for everything: DNS, the connection, TLS and the body.
+    pub timeout: Duration,
+    /// A longer response body is an error. With 0, the body is not read.
+    pub max_body_bytes: u64,
+    pub addresses: AddressPolicy,
+    /// The trusted CA certificates in DER. If empty, the public roots of the web are trusted.
+    pub roots: Vec<Vec<u8>>,
+}
+
+/// A GET, or a POST if it has a body.
+#[derive(Clone, Debug)]
+pub struct Request {
+    url: String,
+    headers: Vec<(String, String)>,
+    body: Option<Vec<u8>>,
+}
+
+/// A response of any status.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Response {
+    pub status: u16,
+    pub body: Vec<u8>,
+}
+
+/// Why a request got no complete response. It may have arrived nevertheless.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error("the host resolves only to internal addresses, which are not allowed")]
+    Forbidden,
+    #[error("no complete response within {0:?}")]
+    Timeout(Duration),
+    #[error("the response is larger than {0} bytes")]
+    TooLarge(u64),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl Request {
+    pub fn get(url: impl Into<String>) -> Self {
+        Self { url: url.into(), headers: Vec::new(), body: None }
+    }
+
+    pub fn post(url: impl Into<String>, body: impl Into<Vec<u8>>) -> Self {
+        Self { body: Some(body.into()), ..Self::get(url) }
+    }
+
+    #[must_use]
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.headers.push((name.into(), value.into()));
+        self
+    }
+}
+
+impl Response {
+    #[must_use]
+    pub const fn is_success(&self) -> bool {
+        matches!(self.status, 200..300)
+    }
+}
+
+impl Client {
+    /// Returns a client for a configured URL, which trusts the public roots and reads no body.
+    #[must_use]
+    pub const fn new(timeout: Duration) -> Self {
+        Self { timeout, max_body_bytes: 0, addresses: AddressPolicy::Any, roots: Vec::new() }
+    }
+
+    /// Sends a request on a thread of its own. The caller must limit how many run at once.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn send(&self, request: Request) -> Result<Response, Error> {
+        let (client, (result, outcome)) = (self.clone(), oneshot::channel());
+        // Not on the runtime's blocking pool, where a hung server would delay the node's shutdown.
+        let thread = std::thread::Builder::new().name("http".to_owned());
+        thread.spawn(move || result.send(client.call(request))).map_err(failed)?;
+        outcome.await.map_err(failed)?
+    }
+
+    /// Sends a request, and blocks until it ends.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn call(&self, request: Request) -> Result<Response, Error> {
+        self.run(request).map_err(|error| match error {
+            ureq::Error::Timeout(_) => Error::Timeout(self.timeout),
+            ureq::Error::BodyExceedsLimit(_) => Error::TooLarge(self.max_body_bytes),
+            ureq::Error::Other(cause) if cause.is::<Error>() => Error::Forbidden,
+            error => failed(error.into_io()),
+        })
+    }
+
+    fn run(&self, Request { url, headers, body }: Request) -> Result<Response, ureq::Error> {
+        let head = headers.into_iter().fold(http::Request::get(url), |head, (name, value)| {
+            head.header(name, value)
+        });
+        let response: http::Response<Body> = match body {
+            Some(body) => self.agent().run(head.method(http::Method::POST).body(body)?)?,
+            None => self.agent().run(head.body(())?)?,
+        };
+        let status = response.status().as_u16();
+        let body = match self.max_body_bytes {
+            0 => Vec::new(),
+            // The reader fails once it has reached its limit, even at the end of the body.
+            max => response.into_body().into_with_config().limit(max + 1).read_to_vec()?,
+        };
+        Ok(Response { status, body })
+    }
+
+    fn agent(&self) -> Agent {
+        let roots = match self.roots.as_slice() {
+            [] => RootCerts::WebPki,
+            roots => roots.iter().map(|der| Certificate::from_der(der).to_owned()).into(),
+        };
+        let config = Agent::config_builder()
+            .tls_config(TlsConfig::builder().root_certs(roots).build())
+            .timeout_global(Some(self.timeout))
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .proxy(None)
+            .user_agent(concat!("holdline/", env!("CARGO_PKG_VERSION")));
+        Agent::with_parts(config.build(), DefaultConnector::new(), self.addresses.clone())
+    }
+}
+
+impl Resolver for AddressPolicy {
+    fn resolve(
+        &self,
+        uri: &Uri,
+        config: &Config,
+        timeout: NextTimeout,
+    ) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        let found = DefaultResolver::default().resolve(uri, config, timeout)?;
+        let mut allowed = self.empty();
+        for address in found.iter().filter(|address| self.allows(address.ip())) {
+            allowed.push(*address);
+        }
+        match allowed.is_empty() {
+            true => Err(ureq::Error::Other(Box::new(Error::Forbidden))),
+            false => Ok(allowed),
+        }
+    }
+}
+
+/// Returns the certificates of a PEM text in DER, for [`Client::roots`].
+#[must_use]
+pub fn certificates(pem: &[u8]) -> Vec<Vec<u8>> {
+    let der = |item| match item {
+        Ok(PemItem::Certificate(certificate)) => Some(Certificate::der(&certificate).to_vec()),
+        _ => None,
+    };
+    parse_pem(pem).filter_map(der).collect()
+}
+
+fn failed(cause: impl ToString) -> Error {
+    Error::Failed(cause.to_string())
+}

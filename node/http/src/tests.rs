@@ -1,0 +1,68 @@
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+
+use super::*;
+
+/// Sends `response` to one client, and holds the connection until the client closes it.
+fn server(response: &'static str) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+        stream.write_all(response.as_bytes()).unwrap();
+        _ = stream.read_to_end(&mut Vec::new());
+    });
+    port
+}
+
+fn get(client: &Client, response: &'static str) -> Result<Response, Error> {
+    client.call(Request::get(format!("http://localhost:{}/", server(response))))
+}
+
+fn client(max_body_bytes: u64) -> Client {
+    Client { max_body_bytes, ..Client::new(Duration::from_secs(20)) }
+}
+
+const FOUR_BYTES: &str = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nbody";
+
+#[test]
+fn the_body_is_bounded() {
+    assert_eq!(get(&client(4), FOUR_BYTES).unwrap().body, b"body");
+    assert_eq!(get(&client(3), FOUR_BYTES), Err(Error::TooLarge(3)));
+    assert_eq!(get(&client(0), FOUR_BYTES).unwrap().body, b"");
+}
+
+#[test]
+fn the_deadline_covers_the_body() {
+    let timeout = Duration::from_millis(200);
+    let stalled = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nbo";
+    assert_eq!(get(&Client { timeout, ..client(4) }, stalled), Err(Error::Timeout(timeout)));
+}
+
+#[test]
+fn a_redirect_is_not_followed() {
+    let moved = "HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n";
+    assert_eq!(get(&client(4), moved).unwrap().status, 302);
+}
+
+#[test]
+fn the_policy_applies_to_the_resolved_address() {
+    let with = |also| Client { addresses: AddressPolicy::Public(also), ..client(4) };
+    assert_eq!(get(&with(Vec::new()), FOUR_BYTES), Err(Error::Forbidden));
+    assert!(get(&with(vec!["127.0.0.0/8".parse().unwrap()]), FOUR_BYTES).is_ok());
+}
+
+#[test]
+fn only_global_addresses_are_public() {
+    let allows = |address: &str| AddressPolicy::Public(Vec::new()).allows(address.parse().unwrap());
+    let internal = "0.0.0.0 10.1.2.3 100.64.0.1 127.9.9.9 169.254.169.254 172.31.0.1 192.168.0.1 \
+        198.18.0.1 224.0.0.1 255.255.255.255 :: ::1 ::ffff:10.0.0.1 ::10.0.0.1 64:ff9b::a00:1 \
+        2002:7f00:1:: 2001::1 fd00:ec2::254 fe80::1 ff02::1";
+    for address in internal.split_whitespace() {
+        assert!(!allows(address), "{address}");
+    }
+    for address in ["8.8.8.8", "100.128.0.1", "::ffff:8.8.8.8", "64:ff9b::808:808", "2606:4700::1"] {
+        assert!(allows(address), "{address}");
+    }
+}
