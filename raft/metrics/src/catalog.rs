@@ -137,7 +137,7 @@ declare_metrics! {
         /// queue), `takeover` (the calls of a slot), `dns` (a lookup), `proposal` (the call's
         /// pending commit), `apply`, `device` and `registered` (this node to apply the log),
         /// `tokens` and `limit` (a rate limit), `lease` (this node's lease), `address` (a listener
-        /// to reopen) or `response` (to a request from a connection).
+        /// to reopen), `certificate` (a STIR/SHAKEN certificate) or `response` (to a request from a connection).
         sip_queued_messages(reason): Gauge;
         /// Messages that had to wait, with the `reason` of `holdline_sip_queued_messages`. `outcome`
         /// is `queued` or `queue_full`.
@@ -163,6 +163,17 @@ declare_metrics! {
         /// as unknown or unregistered, rejects a password, or sends to a device whose connection
         /// has closed. `outcome` is `ok` or `failed` (no quorum).
         read_barriers_total(outcome): Counter;
+    }
+
+    "STIR/SHAKEN" {
+        /// Inbound calls that this node verified. `result` is `A`, `B`, `C`, `valid`, `failed` or
+        /// `unsigned`.
+        stir_verifications_total(trunk, result): Counter;
+        /// Signatures that this node was to create. `kind` is the attestation or `div`, and
+        /// `outcome` is `signed`, or `no_key` if the call left unsigned.
+        stir_signatures_total(kind, outcome): Counter;
+        /// Downloads. `kind` is `certificate` or `crl`, and `outcome` is `ok` or `failed`.
+        stir_fetches_total(kind, outcome): Counter;
     }
 
     "Limits" {

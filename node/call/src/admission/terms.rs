@@ -78,6 +78,8 @@ fn decision(
         version: routing.version(),
         route: route.map(|route| route.id().into()),
         is_emergency: admit.demand.is_emergency,
+        verification: None,
+        attestation: None,
         received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),
         received_to: screened.uri.as_ref().and(invite.request_uri()).map(str::to_owned),
     }

@@ -28,6 +28,7 @@ const OVERRIDES: &[(u16, &str)] = &[
     (202, "Accepted"),
     (414, "Request-URI Too Long"),
     (416, "Unsupported URI Scheme"),
+    (437, "Unsupported Credential"),
     (481, "Call/Transaction Does Not Exist"),
     (504, "Server Time-out"),
     (606, "Not Acceptable"),

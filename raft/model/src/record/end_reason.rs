@@ -86,6 +86,8 @@ end_reasons! {
     CallerIdNotAllowed = "caller ID not allowed: <number from trunk>",
     /// None of the route's trunks may present this caller ID (status 403).
     NoTrunkForCallerId = "no trunk of the route allows caller ID <number>",
+    /// The inbound trunk's `stir.verify` rejected the call (status 428, 436, 437 or 438).
+    NotVerified = "STIR/SHAKEN verification failed: <cause>",
     /// The header fields added by header rules exceed the size limit (status 513).
     HeadersTooLarge = "headers added by rules are too large",
     /// A limit rejected the call after Holdline had sent 100 Trying (with the status that the limit sets).

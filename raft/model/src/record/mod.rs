@@ -18,6 +18,7 @@ mod roster;
 mod sdp;
 mod session;
 mod slot;
+mod stir;
 mod terms;
 mod trunk;
 mod user;
@@ -45,6 +46,7 @@ pub use session::{
     Exchange, LocalRequest, NewTarget, Offer, Reinvite, ReliableProvisional, SessionState,
 };
 pub use slot::{OwnerSpan, SlotRecord, TransferReason};
+pub use stir::{Attestation, StirResult, Verification};
 pub use terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
 pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkIdentity};
 pub use user::{Ha1, UserRecord};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Cause, Name};
+use crate::{Attestation, Cause, Name, Verification};
 
 /// The settings that the configuration determined for a call, apart from its targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +30,10 @@ pub struct RouteDecision {
     pub route: Option<Name>,
     /// Whether the call was routed as an emergency call.
     pub is_emergency: bool,
+    /// The STIR/SHAKEN verification, unless the call was not verified.
+    pub verification: Option<Box<Verification>>,
+    /// The attestation with which the switch signed the call for its first signing trunk.
+    pub attestation: Option<Attestation>,
     /// The calling URI as received, if number rules changed it.
     pub received_from: Option<String>,
     /// The called URI as received, if number rules changed it.

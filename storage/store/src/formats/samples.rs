@@ -690,6 +690,13 @@ pub(crate) fn terms() -> CallTerms {
             version: 7,
             route: Some("r".into()),
             is_emergency: true,
+            verification: Some(Box::new(Verification {
+                result: StirResult::Failed,
+                number: Some("1".into()),
+                origid: Some("o".into()),
+                failure: Some(Cause { status: 438, text: "s".into() }),
+            })),
+            attestation: Some(Attestation::B),
             received_from: None,
             received_to: Some("t".into()),
         },
