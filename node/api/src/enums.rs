@@ -5,7 +5,8 @@ use holdline_guard::{BanReason, SourceLimitCause, TopDimension};
 use holdline_model::access::{AccessRole, AuditKind};
 use holdline_model::alarm::Severity;
 use holdline_model::{
-    CancelCause, Disposition, HangupBy, NodeRole, Phase, Relocation, TransferReason, Transport,
+    CancelCause, Disposition, HangupBy, NodeRole, Phase, Relocation, StirResult, TransferReason,
+    Transport,
 };
 use holdline_routing::Reachability;
 use utoipa::openapi::RefOr;
@@ -30,6 +31,7 @@ macro_rules! enums {
 enums! {
     AlarmSeverity = [Severity::Warning, Severity::Critical].map(Severity::as_str);
     AuditEntryKind = AuditKind::ALL.map(AuditKind::as_str);
+    StirOutcome = StirResult::ALL.map(StirResult::as_str);
     TokenRole = AccessRole::ALL.map(AccessRole::as_str);
     BanCause = [
         BanReason::Operator,

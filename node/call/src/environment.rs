@@ -5,7 +5,8 @@ use std::sync::Arc;
 use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
 use holdline_model::{Flow, Millis, Name, Target, Transport, UtcOffset};
 use holdline_routing::{
-    Addresses, Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, Trunk,
+    Addresses, Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, StirKeys,
+    Trunk,
 };
 
 use crate::{CallCapacity, CallOptions, EmergencyRate};
@@ -17,6 +18,8 @@ pub(crate) struct Environment {
     pub(crate) routing: Arc<Routing>,
     pub(crate) names: Arc<dyn Names>,
     pub(crate) certificates: Arc<dyn Certificates>,
+    /// `None` means that no call is signed or verified.
+    pub(crate) stir: Option<Arc<dyn StirKeys>>,
     /// `None` lets any number of emergency calls bypass limits.
     pub(crate) emergency_rate: Option<Arc<dyn EmergencyRate>>,
     pub(crate) trunks: Arc<holdline_routing::TrunksView>,
@@ -35,6 +38,7 @@ impl Environment {
             routing,
             names: Arc::new(NoNames),
             certificates: Arc::new(NoCertificates),
+            stir: None,
             emergency_rate: None,
             trunks: Arc::default(),
             listeners: Arc::default(),

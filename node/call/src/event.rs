@@ -5,7 +5,9 @@ use std::fmt;
 
 use bytes::Bytes;
 use holdline_model::limit::{LimitReason, Operation};
-use holdline_model::{Aor, CallId, Cause, CdrId, Disposition, Flow, HangupBy, Name, Relocation};
+use holdline_model::{
+    Aor, CallId, Cause, CdrId, Disposition, Flow, HangupBy, Name, Relocation, StirResult,
+};
 
 pub use holdline_registrar::{Authentication, Registration};
 use holdline_routing::CallOutcome;
@@ -56,6 +58,15 @@ pub enum Event {
     },
     /// A call exceeded a limit whose action is to mark it, and was admitted.
     Marked { call: CallId },
+    /// A call from a trunk was verified (STIR/SHAKEN).
+    StirVerified { trunk: Name, result: StirResult },
+    /// A call was to be signed.
+    Signed {
+        /// The attestation, or `div`.
+        kind: &'static str,
+        /// Without a valid key, the call leaves unsigned.
+        has_key: bool,
+    },
     /// The attempt on a further target was committed.
     Attempted {
         call: CallId,
@@ -197,6 +208,8 @@ pub enum RejectReason {
     Transit,
     /// A barring matches, or the caller ID is not allowed: 403 or the barring's status.
     Barred,
+    /// The trunk's STIR/SHAKEN policy rejects the call: 428, 436, 437 or 438.
+    NotVerified,
 }
 
 /// Why an input was dropped.
@@ -291,6 +304,7 @@ impl RejectReason {
             Self::TrunksDown => "trunks_down",
             Self::Transit => "transit",
             Self::Barred => "barred",
+            Self::NotVerified => "not_verified",
         }
     }
 }

@@ -34,6 +34,7 @@ mod output;
 mod pacer;
 mod replaces;
 mod session_timer;
+mod stir;
 
 pub use admission::{Originate, Party};
 pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};

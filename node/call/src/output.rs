@@ -41,4 +41,6 @@ pub enum Output {
 pub enum Query {
     /// Resolve a host name, so that [`holdline_routing::Names`] knows the result.
     Dns(LocateRequest),
+    /// Fetch the certificate at this URL, so that [`holdline_routing::StirKeys`] can verify with it.
+    Certificate(String),
 }

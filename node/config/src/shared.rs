@@ -12,6 +12,7 @@ pub(crate) mod protection;
 mod registrar;
 pub(crate) mod route;
 mod rules;
+mod stir;
 pub(crate) mod tenant;
 mod trace;
 pub(crate) mod trunk;
@@ -28,6 +29,7 @@ use holdline_model::Cidr;
 use holdline_routing::{
     Barring, Route, Routing, RoutingError, Trunk, TrunkAddress, TrunkGroup, TrunkOptions,
 };
+use holdline_stir::StirOptions;
 use holdline_trace::TraceOptions;
 
 use self::alarms::AlarmsConfig;
@@ -67,6 +69,7 @@ pub struct SharedConfig {
     pub registrar: RegistrarOptions,
     pub protection: ProtectionConfig,
     pub alarms: AlarmsConfig,
+    pub stir: StirOptions,
     pub trace: TraceOptions,
     /// `[limits]`, `[emergency]` and `[retention]`.
     pub quotas: Quotas,
@@ -107,6 +110,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         registrar: ty::table(registrar::read), or_default();
         /// SIP timers and call handling.
         sip: ty::table(calls::read), or_empty();
+        /// The STIR/SHAKEN credential and trusted roots. Each trunk's `stir` table enables signing
+        /// and verification.
+        stir: ty::table(stir::read), or_default();
         /// Emergency numbers.
         emergency: ty::table(limits::read_emergency), or_default();
         /// Cluster-wide rate limits (CPS) and concurrent call limits. See `docs/concepts/limits.md`.
@@ -123,6 +129,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         trace: ty::table(|table| trace::read(table, &origins)), or_default();
     }
     let trunk = trunk::with_distinct_sources(root, trunk);
+    stir::check(root, &stir, trunk.iter().map(|it| &it.policy.stir));
     deck::check_conflicts(root, &deck, &trunk_group);
     let (calls, mut protection, mut breaker) = (sip?, protection?, circuit_breaker);
     breaker.trial_timeout =
@@ -147,6 +154,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         calls,
         protection,
         alarms,
+        stir,
         trace,
         quotas: Quotas { limits: limits?, cdr_keep_ms: retention? },
         decks: deck,

@@ -116,9 +116,9 @@ impl Client {
     }
 
     fn run(&self, Request { url, headers, body }: Request) -> Result<Response, ureq::Error> {
-        let head = headers.into_iter().fold(http::Request::get(url), |head, (name, value)| {
-            head.header(name, value)
-        });
+        let head = headers
+            .into_iter()
+            .fold(http::Request::get(url), |head, (name, value)| head.header(name, value));
         let response: http::Response<Body> = match body {
             Some(body) => self.agent().run(head.method(http::Method::POST).body(body)?)?,
             None => self.agent().run(head.body(())?)?,

@@ -62,7 +62,8 @@ fn only_global_addresses_are_public() {
     for address in internal.split_whitespace() {
         assert!(!allows(address), "{address}");
     }
-    for address in ["8.8.8.8", "100.128.0.1", "::ffff:8.8.8.8", "64:ff9b::808:808", "2606:4700::1"] {
+    for address in ["8.8.8.8", "100.128.0.1", "::ffff:8.8.8.8", "64:ff9b::808:808", "2606:4700::1"]
+    {
         assert!(allows(address), "{address}");
     }
 }

@@ -16,6 +16,7 @@ mod routing;
 mod rules;
 mod sender;
 mod sips;
+mod stir;
 mod trunks;
 
 pub use address::TrunkAddress;
@@ -37,6 +38,7 @@ pub use rules::{
 };
 pub use sender::{Certificates, NoCertificates, Sender};
 pub use sips::{is_sips, secured};
+pub use stir::{Signed, StirKeys, TrunkStir, VerifyPolicy, VerifyTimes};
 pub use trunks::{
     BreakerOptions, CallOutcome, ClusterReports, InvalidReport, InviteOutcome, ProbeId,
     ProbeOptions, Reachability, TrunkEvent, TrunkHealth, TrunkInput, TrunkOptions, TrunkOutput,

@@ -2,7 +2,7 @@
 //! were tried.
 
 use holdline_limit::ActiveCall;
-use holdline_model::{Cdr, HangupBy, Millis, Name, TrunkAttempt};
+use holdline_model::{Cdr, HangupBy, Millis, Name, StirResult, TrunkAttempt};
 
 use crate::destination::destination;
 use crate::{Dimension, Subject};
@@ -24,6 +24,8 @@ pub struct Seizure {
     pub duration_ms: Option<u64>,
     /// True if the call was answered and then hung up by the caller or the callee.
     pub is_completed: bool,
+    /// The result of STIR/SHAKEN verification, set when a verified call has ended.
+    pub stir: Option<StirResult>,
     /// True if the switch or an operator, not a peer, ended the call.
     is_ended_locally: bool,
     /// True if the last trunk that was tried signaled ringing.
@@ -66,6 +68,7 @@ impl Seizure {
             duration_ms: is_answered.then_some(cdr.duration_ms),
             is_completed: is_answered
                 && matches!(cdr.hangup_by, HangupBy::Caller | HangupBy::Callee),
+            stir: decision.and_then(|it| Some(it.verification.as_ref()?.result)),
             is_ended_locally: matches!(cdr.hangup_by, HangupBy::Switch | HangupBy::Admin),
             has_rung: attempts
                 .iter()

@@ -1,5 +1,6 @@
 //! Sums over seizures, and the ratios derived from them (RFC 6076 section 4, ITU-T E.425).
 
+use holdline_model::StirResult;
 use serde::{Deserialize, Serialize};
 
 use crate::counts::SparseCounts;
@@ -10,6 +11,7 @@ use crate::{Seizure, SeizureOutcome};
 pub struct Tally {
     statuses: SparseCounts,
     pdd: SparseCounts,
+    stir: SparseCounts,
     reached: u64,
     /// Answered calls that have ended.
     ended: u64,
@@ -55,6 +57,9 @@ impl Tally {
         if let Some(ms) = seizure.pdd_ms {
             self.pdd.add(bin(ms.into()), 1);
         }
+        if let Some(result) = seizure.stir {
+            self.stir.add(result as u64, 1);
+        }
         self.reached += u64::from(seizure.outcome() == Some(SeizureOutcome::Reached));
         self.ended += u64::from(seizure.duration_ms.is_some());
         self.completed += u64::from(seizure.is_completed);
@@ -64,6 +69,7 @@ impl Tally {
     pub(crate) fn merge(&mut self, other: &Self) {
         self.statuses.merge(&other.statuses);
         self.pdd.merge(&other.pdd);
+        self.stir.merge(&other.stir);
         self.reached += other.reached;
         self.ended += other.ended;
         self.completed += other.completed;
@@ -74,6 +80,13 @@ impl Tally {
     /// Returns each final status code with its count, in ascending order.
     pub fn statuses(&self) -> impl Iterator<Item = (u16, u64)> {
         self.statuses.iter().map(|(status, count)| (status as u16, count))
+    }
+
+    /// Returns each result of STIR/SHAKEN verification that occurred, with its count.
+    pub fn stir_results(&self) -> impl Iterator<Item = (StirResult, u64)> {
+        self.stir
+            .iter()
+            .filter_map(|(key, count)| Some((*StirResult::ALL.get(key as usize)?, count)))
     }
 
     /// Returns the number of seizures that have a final status code.

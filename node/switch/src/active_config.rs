@@ -20,6 +20,7 @@ use holdline_limit::TrunkNames;
 use holdline_model::Name;
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
+use holdline_stir::Stir;
 use holdline_transport::{Ports, Tls};
 use tokio::sync::watch;
 use tracing::error;
@@ -45,6 +46,8 @@ pub struct ActiveConfig {
     pub trunk_names: TrunkNames,
     /// The client certificates and their paths, by trunk.
     pub certificates: BTreeMap<Name, (PathBuf, Tls)>,
+    /// The STIR/SHAKEN key and roots, and the cache of certificates.
+    pub stir: Arc<Stir>,
     /// The resources that are unusable on this node.
     pub problems: Vec<NodeProblem>,
     /// The trunks whose certificate is in memory, but would not load after a restart.
@@ -63,6 +66,8 @@ pub enum Resource {
     Trunk(Name),
     Receiver(Name),
     Collector(Name),
+    /// The `[stir]` table.
+    Stir,
 }
 
 impl fmt::Display for NodeProblem {
@@ -71,6 +76,7 @@ impl fmt::Display for NodeProblem {
             Resource::Trunk(name) => ("trunk", name),
             Resource::Receiver(name) => ("alarm receiver", name),
             Resource::Collector(name) => ("HEP collector", name),
+            Resource::Stir => return write!(f, "[stir]: {}", self.cause),
         };
         write!(f, "{kind} \"{name}\": {}", self.cause)
     }
@@ -81,7 +87,7 @@ impl ActiveConfig {
     pub fn unusable_trunks(&self) -> BTreeMap<Name, Name> {
         let trunks = self.problems.iter().rev().filter_map(|it| match &it.resource {
             Resource::Trunk(name) => Some((name.clone(), it.cause.as_str().into())),
-            Resource::Receiver(_) | Resource::Collector(_) => None,
+            Resource::Receiver(_) | Resource::Collector(_) | Resource::Stir => None,
         });
         trunks.collect()
     }

@@ -4,6 +4,7 @@
 //! result.
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -12,40 +13,67 @@ use futures::stream::FuturesUnordered;
 use holdline_call::{Input, Query};
 use holdline_model::CallId;
 use holdline_transport::dns::Locator;
+use tokio::sync::watch;
 use tokio::time::timeout;
+
+use crate::active_config::ActiveConfig;
+use crate::clock::Clock;
 
 /// The queries of one shard that are in flight.
 #[derive(Debug)]
 pub(crate) struct PendingLookups {
     locator: Locator,
-    in_flight: FuturesUnordered<BoxFuture<'static, Input>>,
+    config: watch::Receiver<Arc<ActiveConfig>>,
+    clock: Clock,
+    names: FuturesUnordered<BoxFuture<'static, Input>>,
+    /// Kept apart, so that slow servers cannot displace DNS queries. The engine bounds their number.
+    certificates: FuturesUnordered<BoxFuture<'static, Input>>,
 }
 
 impl PendingLookups {
-    pub(crate) fn new(locator: Locator) -> Self {
-        Self { locator, in_flight: FuturesUnordered::new() }
+    pub(crate) fn new(
+        locator: Locator,
+        config: watch::Receiver<Arc<ActiveConfig>>,
+        clock: Clock,
+    ) -> Self {
+        let (names, certificates) = Default::default();
+        Self { locator, config, clock, names, certificates }
     }
 
     /// Starts a query. If too many are in flight, returns its outcome at once.
     pub(crate) fn start(&mut self, call: CallId, query: Query) -> Option<Input> {
-        if self.in_flight.len() >= MAX_IN_FLIGHT {
-            holdline_metrics::sip_waits_total("dns", "queue_full").increment(1);
-            return Some(Input::Queried { call, query });
+        match query.clone() {
+            Query::Dns(_) if self.names.len() >= MAX_IN_FLIGHT => {
+                holdline_metrics::sip_waits_total("dns", "queue_full").increment(1);
+                return Some(Input::Queried { call, query });
+            }
+            Query::Dns(name) => {
+                let locator = self.locator.clone();
+                self.names.push(Box::pin(async move {
+                    // The locator caches the result.
+                    let _outcome = timeout(MAX_DELAY, locator.find(&name, Duration::ZERO)).await;
+                    Input::Queried { call, query }
+                }));
+            }
+            Query::Certificate(url) => {
+                let (stir, now) = (Arc::clone(&self.config.borrow().stir), self.clock.utc());
+                self.certificates.push(Box::pin(async move {
+                    stir.fetch(now, &url).await;
+                    Input::Queried { call, query }
+                }));
+            }
         }
-        let locator = self.locator.clone();
-        self.in_flight.push(Box::pin(async move {
-            let Query::Dns(name) = &query;
-            // The locator caches the result.
-            let _outcome = timeout(MAX_DELAY, locator.find(name, Duration::ZERO)).await;
-            Input::Queried { call, query }
-        }));
         None
     }
 
     /// Waits for a query to finish. Pends if there is none. Cancel-safe.
     pub(crate) async fn ready(&mut self) -> Input {
-        let Some(outcome) = self.in_flight.next().await else { return pending().await };
-        outcome
+        tokio::select! {
+            biased;
+            Some(outcome) = self.names.next() => outcome,
+            Some(outcome) = self.certificates.next() => outcome,
+            else => pending().await,
+        }
     }
 }
 

@@ -40,6 +40,14 @@ pub(crate) fn event(event: &Event) {
             holdline_metrics::calls_recovered_total().increment(1);
             debug!(%call, resent, "recovered");
         }
+        Event::StirVerified { trunk, result } => {
+            holdline_metrics::stir_verifications_total(trunk.to_string(), result.as_str())
+                .increment(1);
+        }
+        Event::Signed { kind, has_key } => {
+            let outcome = if *has_key { "signed" } else { "no_key" };
+            holdline_metrics::stir_signatures_total(*kind, outcome).increment(1);
+        }
         Event::Authenticated { outcome } => {
             holdline_metrics::sip_authentications_total(outcome.as_str()).increment(1);
         }

@@ -294,6 +294,7 @@ impl Shard {
         if self.parts.config.has_changed().unwrap_or(false) {
             let config = Arc::clone(&self.parts.config.borrow_and_update());
             self.parts.engine.set_routing(Arc::clone(&config.routing));
+            self.parts.engine.set_stir(config.stir.clone());
             let now = self.parts.clock.now();
             self.parts.engine.set_options(now, &config.shared.calls, &config.shared.registrar);
             self.is_configured = config.version > 0;

@@ -196,13 +196,14 @@ impl Switch {
         for (index, (inputs, calls)) in inputs.into_iter().zip(&self.calls).enumerate() {
             let options = runtime.config.call_options(&active.shared);
             let registrar = active.shared.registrar.clone();
-            let engine = CallEngine::new(options, Arc::clone(&active.routing), seed()?)
+            let mut engine = CallEngine::new(options, Arc::clone(&active.routing), seed()?)
                 .with_registrar(registrar, parts.nonce_key.clone(), Arc::clone(&directory))
                 .with_emergency_rate(self.protection.clone())
                 .with_shared_capacity(Arc::clone(&capacity))
                 .with_allowance(self.protection.clone())
                 .with_certificates(Arc::new(PeerCertificates(parts.ports.clone())))
                 .with_names(Arc::new(KnownNames(parts.locator.clone())));
+            engine.set_stir(active.stir.clone());
             let shard = ShardParts {
                 engine,
                 inputs,
@@ -219,7 +220,11 @@ impl Switch {
                 trunk_calls: watch::Sender::default(),
                 to_trunks: self.to_trunks.clone(),
                 tap: TraceTap::new(&self.traces),
-                lookups: PendingLookups::new(parts.locator.clone()),
+                lookups: PendingLookups::new(
+                    parts.locator.clone(),
+                    self.config.clone(),
+                    runtime.clock.clone(),
+                ),
             };
             trunk_calls.push(shard.trunk_calls.subscribe());
             runtime.tasks.spawn(shard::run(shard, runtime.halt.clone()));

@@ -69,6 +69,8 @@ pub struct CallDetailView {
     pub config_version: Option<u64>,
     /// The route's name or prefix; `null` if no route was used.
     pub route: Option<String>,
+    /// The STIR/SHAKEN results; `null` if the call was neither verified nor signed.
+    pub stir: Option<super::StirView>,
     /// The caller's leg.
     pub caller: LegView,
     /// The callee's leg.
@@ -193,6 +195,7 @@ impl CallDetailView {
             relocation: record.relocation().as_str().to_owned(),
             config_version: decision.map(|it| it.version),
             route: decision.and_then(|it| it.route.as_deref()).map(str::to_owned),
+            stir: decision.and_then(|it| super::StirView::new(record.call, it)),
             caller: LegView::new(record, Side::Caller),
             callee: LegView::new(record, Side::Callee),
             targets: targets(record),
@@ -238,6 +241,7 @@ impl From<&Cdr> for CallDetailView {
             route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
             relocation: cdr.relocation.as_str().to_owned(),
+            stir: cdr.decision.as_ref().and_then(|it| super::StirView::new(cdr.call, it)),
             caller: leg(&cdr.caller_call_id),
             callee: leg(&cdr.callee_call_id),
             targets: Vec::new(),

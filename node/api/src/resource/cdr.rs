@@ -1,6 +1,6 @@
 //! Call detail records. The field comments are the source of `docs/reference/cdr.md`.
 
-use holdline_model::{Cdr, TrunkAttempt};
+use holdline_model::{CallId, Cdr, RouteDecision, TrunkAttempt};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -75,8 +75,61 @@ pub struct CdrView {
     pub route: Option<String>,
     /// Whether the call was an emergency call.
     pub emergency: bool,
+    /// The result of STIR/SHAKEN verification: the attestation of a valid signature (`A`, `B` or
+    /// `C`), `valid` for one without an attestation, `failed` or `unsigned`; `null` if the call was
+    /// not verified.
+    pub stir_result: Option<String>,
+    /// Why that result is `failed` or `unsigned`.
+    pub stir_failure: Option<String>,
+    /// The `origid` of the valid signature, for a traceback request to its signer.
+    pub stir_origid: Option<String>,
+    /// The attestation with which Holdline signed the call for the first of its signing trunks;
+    /// `null` if it signed nothing, or only a diversion.
+    pub stir_signed: Option<String>,
     /// Each INVITE that was sent for it, in order.
     pub attempts: Vec<AttemptView>,
+}
+
+/// How a call was verified and signed (STIR/SHAKEN).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StirView {
+    /// The CDR's `stir_result`.
+    pub result: Option<String>,
+    /// The CDR's `stir_failure`.
+    pub failure: Option<String>,
+    /// The CDR's `stir_origid`.
+    pub origid: Option<String>,
+    /// The CDR's `stir_signed`.
+    pub signed: Option<String>,
+    /// The `origid` of Holdline's signature.
+    pub signed_origid: Option<String>,
+}
+
+impl StirView {
+    pub(super) fn new(call: CallId, decision: &RouteDecision) -> Option<Self> {
+        let verification = decision.verification.as_deref();
+        let view = Self {
+            result: verification.map(|it| it.result.as_str().to_owned()),
+            failure: verification.and_then(|it| Some(it.failure.as_ref()?.text.to_string())),
+            origid: verification.and_then(|it| it.origid.clone()),
+            signed: decision.attestation.map(|it| it.as_str().to_owned()),
+            signed_origid: decision.attestation.map(|_| call.origid()),
+        };
+        (view != Self::default()).then_some(view)
+    }
+
+    /// Returns one line for display, such as `verified: failed (the signature is stale)`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let part = |verb, value: &Option<String>, detail: Option<&String>| {
+            let detail = detail.map(|it| format!(" ({it})")).unwrap_or_default();
+            value.as_ref().map(|value| format!("{verb}: {value}{detail}"))
+        };
+        let verified =
+            part("verified", &self.result, self.failure.as_ref().or(self.origid.as_ref()));
+        let signed = part("signed", &self.signed, self.signed_origid.as_ref());
+        verified.into_iter().chain(signed).collect::<Vec<_>>().join(", ")
+    }
 }
 
 /// One INVITE to one target. Times are relative to the call's `started_at`.
@@ -121,6 +174,8 @@ impl From<&TrunkAttempt> for AttemptView {
 
 impl From<&Cdr> for CdrView {
     fn from(cdr: &Cdr) -> Self {
+        let stir = cdr.decision.as_ref().and_then(|it| StirView::new(cdr.call, it));
+        let stir = stir.unwrap_or_default();
         Self {
             id: cdr.id.to_string(),
             call: cdr.call.to_string(),
@@ -146,6 +201,10 @@ impl From<&Cdr> for CdrView {
             config_version: cdr.decision.as_ref().map(|it| it.version),
             route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
             emergency: cdr.decision.as_ref().is_some_and(|it| it.is_emergency),
+            stir_result: stir.result,
+            stir_failure: stir.failure,
+            stir_origid: stir.origid,
+            stir_signed: stir.signed,
             attempts: cdr.attempts.iter().map(Into::into).collect(),
         }
     }

@@ -5,7 +5,8 @@ use super::CdrView;
 /// The header line.
 pub const CSV_HEADER: &str = "id,call,tenant,trunk_in,trunk_out,from,to,caller_call_id,\
                               callee_call_id,started_at,admitted_at,answered_at,ended_at,duration_ms,\
-                              disposition,status,cause,hangup_by,owners,takeovers,relocation\n";
+                              disposition,status,cause,hangup_by,owners,takeovers,relocation,\
+                              stir_result,stir_signed\n";
 
 impl CdrView {
     /// Returns the CDR as one CSV line, without a line ending, with the columns of [`CSV_HEADER`].
@@ -36,6 +37,8 @@ impl CdrView {
             &owners.join(">"),
             &self.takeovers.to_string(),
             &self.relocation,
+            self.stir_result.as_deref().unwrap_or_default(),
+            self.stir_signed.as_deref().unwrap_or_default(),
         ];
         columns.map(column).join(",")
     }

@@ -110,6 +110,18 @@ pub struct CallStatsView {
     pub calls_peak: Option<u32>,
     /// Attempts by final status, most frequent first.
     pub statuses: Vec<StatusCountView>,
+    /// Ended attempts by the result of STIR/SHAKEN verification. Unverified calls are not listed.
+    pub stir_results: Vec<StirCountView>,
+}
+
+/// The number of attempts with one result of STIR/SHAKEN verification.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StirCountView {
+    /// The result.
+    #[schema(value_type = crate::enums::StirOutcome)]
+    pub result: String,
+    /// The number of attempts.
+    pub count: u64,
 }
 
 /// The number of attempts that ended with one status.
@@ -231,6 +243,10 @@ impl From<&CallStats> for CallStatsView {
             cps_peak: peak.map(|it| it.cps),
             calls_peak: peak.map(|it| it.calls),
             statuses,
+            stir_results: tally
+                .stir_results()
+                .map(|(result, count)| StirCountView { result: result.as_str().to_owned(), count })
+                .collect(),
         }
     }
 }

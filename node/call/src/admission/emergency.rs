@@ -31,7 +31,7 @@ impl Router<'_> {
         (caller, numbers): (&Caller, &CallNumbers),
         uri: &str,
     ) -> bool {
-        let origin = caller.origin(now, self.env, &numbers.caller);
+        let origin = self.origin(now, caller, &numbers.caller);
         numbers.screened.is_emergency && self.env.routing.route(uri, &origin).is_some()
     }
 }

@@ -7,6 +7,7 @@ mod emergency;
 mod originate;
 mod redirect;
 mod rewrite;
+mod stir;
 mod terms;
 mod transfer;
 
@@ -18,8 +19,8 @@ use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallRecord, Cause, Epoch, Flow, LegId, Millis, Name, SlotId, Step, Target,
-    limits,
+    Admit, CallId, CallRecord, Cause, Epoch, Flow, LegId, Millis, Name, SlotId, Step, StirResult,
+    Target, Verification, limits,
 };
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{
@@ -47,6 +48,8 @@ pub(crate) struct Router<'a> {
     /// Explains routing decisions. Recorded only in a route test.
     pub(crate) steps: &'a mut Steps,
     pub(crate) out: &'a mut Outbox,
+    /// The STIR/SHAKEN verification of the call that is being routed.
+    pub(crate) verification: Option<Verification>,
 }
 
 /// The origin of a new call.
@@ -128,7 +131,7 @@ pub(crate) struct CallNumbers {
 }
 
 impl Caller {
-    /// Returns the attributes that routes match on, for a call from the number `caller`.
+    /// Returns the attributes that routes match on, for an unverified call from the number `caller`.
     pub(crate) fn origin<'a>(
         &'a self,
         now: Millis,
@@ -136,11 +139,20 @@ impl Caller {
         caller: &'a str,
     ) -> CallOrigin<'a> {
         let (now, pop) = (env.utc_offset.to_utc(now), &env.options.pop);
-        CallOrigin { now, pop, tenant: &self.tenant, trunk: &self.trunk, caller }
+        let stir = StirResult::Unsigned;
+        CallOrigin { now, pop, tenant: &self.tenant, trunk: &self.trunk, caller, stir }
     }
 }
 
-impl Router<'_> {
+impl<'r> Router<'r> {
+    /// Returns the attributes that routes match on, for a call from the number `number`.
+    fn origin<'a>(&self, now: Millis, caller: &'a Caller, number: &'a str) -> CallOrigin<'a>
+    where
+        'r: 'a,
+    {
+        CallOrigin { stir: self.stir_result(), ..caller.origin(now, self.env, number) }
+    }
+
     /// Finds the targets of a call. A call without targets is still admitted, so that it gets a CDR.
     pub(crate) fn route(
         &mut self,
@@ -158,6 +170,7 @@ impl Router<'_> {
         let mut numbers = self.screen(now, &caller, &request.message, received, dialled_by);
         // The Request-URI of a call with a given target is not the number that it reaches.
         numbers.screened.is_emergency &= named.target.is_none() || named.number.is_some();
+        self.enforce_verification(&caller.trunk, &mut numbers.screened);
         let dialled = numbers.screened.uri.as_deref().unwrap_or(received);
         let mut targets = if numbers.screened.rejection.is_some() {
             Vec::new()
@@ -235,7 +248,7 @@ impl Router<'_> {
         let (routing, number) = (&self.env.routing, Routing::number(invite.from().uri));
         let asserted =
             if routing.has_rules() { rewrite::asserted_numbers(invite) } else { Vec::new() };
-        let origin = caller.origin(now, self.env, &number);
+        let origin = self.origin(now, caller, &number);
         let mut call = InboundCall { origin, uri, asserted: &asserted, dialled_by };
         // A user name may look like a number, but number translation must not touch it. The
         // exception is a number such as 9911 that the rules turn into an emergency number.
@@ -265,7 +278,7 @@ impl Router<'_> {
             local: flow.local,
             from: self.env.routing.trunk(&caller.trunk),
             is_emergency: numbers.screened.is_emergency,
-            origin: caller.origin(now, self.env, &numbers.caller),
+            origin: self.origin(now, caller, &numbers.caller),
         };
         self.selector.explain(&self.env.routing, &*self.env.names, &trunk_request, self.steps);
         match self.selector.choose(&self.env.routing, &*self.env.names, &trunk_request) {
@@ -379,6 +392,7 @@ impl Router<'_> {
             target.to.clone_from(&to);
         }
         self.apply_rules(now, id, &mut admit, &message, (&screened, reached.is_some()));
+        self.apply_stir(now, id, &mut admit, &message);
         self.avoid_large_datagrams(now, id, &mut admit, &message);
         Ok((admit, message))
     }
@@ -410,22 +424,37 @@ impl Router<'_> {
         admit: &mut Admit,
         invite: &Message,
     ) {
-        // Fast path: our INVITE differs from the caller's mainly in Via, Contact and Route.
-        if !self.env.options.large_over_tcp || invite.bytes().len() < MAX_DATAGRAM_BYTES / 2 {
+        // Fast path: our INVITE differs from the caller's mainly in Via, Contact and our edits.
+        let edits = admit.targets.iter().map(Target::edited_bytes).max().unwrap_or(0);
+        if !self.env.options.large_over_tcp || invite.bytes().len() + edits < MAX_DATAGRAM_BYTES / 2
+        {
             return;
         }
         let record = CallRecord::admitted(call, Step(0), Epoch(0), now, admit);
-        for (target, index) in std::mem::take(&mut admit.targets).into_iter().zip(0_u16..) {
+        admit.targets = self.with_tcp_targets(now, &record, 0, invite);
+        admit.targets.truncate(limits::MAX_TARGETS);
+    }
+
+    /// Returns the targets of a record from index `first` on, with the TCP targets inserted.
+    fn with_tcp_targets(
+        &self,
+        now: Millis,
+        record: &CallRecord,
+        first: usize,
+        invite: &Message,
+    ) -> Vec<Target> {
+        let mut targets = Vec::new();
+        for (target, index) in record.targets.iter().zip(0_u16..).skip(first) {
             let is_alone = !record.is_branch(index);
-            let ours = is_alone
-                .then(|| LegView::of(&record, LegId::Outbound(index)).invite(invite, false));
+            let ours =
+                is_alone.then(|| LegView::of(record, LegId::Outbound(index)).invite(invite, false));
             let tcp = ours
                 .flatten()
                 .and_then(|ours| self.env.large().instead(now, target.flow, ours.len()));
-            admit.targets.extend(tcp.map(|flow| Target { flow, ..target.clone() }));
-            admit.targets.push(target);
+            targets.extend(tcp.map(|flow| Target { flow, ..target.clone() }));
+            targets.push(target.clone());
         }
-        admit.targets.truncate(limits::MAX_TARGETS);
+        targets
     }
 }
 

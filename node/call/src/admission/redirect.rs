@@ -2,8 +2,8 @@
 //!
 //! A contact is followed only to a destination that routing knows: a trunk's address, a registered
 //! user, or a routable number in a `tel:` URI or at one of our addresses or domains. A redirect can
-//! thus only choose among configured peers, and the switch is not an open relay. Of the headers
-//! embedded in a contact URI, only those in [`REASONS`] are sent.
+//! thus only choose among configured peers, and the switch is not an open relay. The headers
+//! embedded in a contact URI are sent, as far as header rules could set them and trust allows.
 //!
 //! Contacts for the dialed number become further targets of the call. A different number needs a
 //! new call, because routes, limits and CDRs identify a call by its number. The first call ends,
@@ -24,7 +24,9 @@
 use std::sync::Arc;
 
 use holdline_leg::dialog::as_request_uri;
-use holdline_leg::header_policy::{TrustBoundary, is_withheld, may_disclose};
+use holdline_leg::header_policy::{
+    TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
+};
 use holdline_model::{
     Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Listener, Millis, Name, Target,
     Transport, limits,
@@ -36,9 +38,11 @@ use holdline_routing::{
 use holdline_sip::message::{Address, Builder, HeaderName, Message, ReceivedRequest, Uri};
 
 use super::rewrite::Rewriter;
+use super::stir::StirCall;
 use super::{CallNumbers, Caller, Destinations, Router, Unroutable};
 use crate::controller::Redirected;
 use crate::replaces::unescaped;
+use crate::stir::passport::Passports;
 use crate::{DropReason, caller_id, session_timer};
 
 impl Router<'_> {
@@ -73,6 +77,7 @@ impl Router<'_> {
         message: &Message,
         is_over: bool,
     ) -> Redirected {
+        self.inherit_verification(record);
         let mut targets: Vec<Target> = Vec::new();
         let Admission { trunk, tenant, to, .. } = &record.admission;
         let (Some(caller), Ok(invite)) =
@@ -104,7 +109,7 @@ impl Router<'_> {
             }
             for target in &mut found {
                 target.redirects = from.redirects.saturating_add(1);
-                target.fields = self.reasons(&from.trunk, &target.trunk, &uri, message);
+                self.add_redirect_fields(&from.trunk, target, &contact, (message, &invite));
             }
             if is_same {
                 found.retain(|target| {
@@ -115,7 +120,7 @@ impl Router<'_> {
                 });
             }
             if is_same && !is_over {
-                let route = routing.route(to, &caller.origin(now, self.env, &numbers.caller));
+                let route = routing.route(to, &self.origin(now, &caller, &numbers.caller));
                 let rewriter = Rewriter { routing: &routing, route, record, invite: &invite };
                 targets
                     .extend(found.into_iter().filter_map(|target| self.further(rewriter, target)));
@@ -124,6 +129,7 @@ impl Router<'_> {
                 return Redirected::Number { contact, uri, targets: found };
             }
         }
+        let mut targets = self.finished(now, record, targets, &invite);
         targets.truncate(limits::MAX_TARGETS.saturating_sub(record.targets.len()));
         Redirected::Targets(targets)
     }
@@ -140,6 +146,20 @@ impl Router<'_> {
         target.fields.extend(session_timer::fields(&self.env.options, invite));
         target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
         rewriter.target(target, self.steps)
+    }
+
+    /// Signs the additional targets of a call, and avoids large datagrams, as admission does.
+    fn finished(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        targets: Vec<Target>,
+        invite: &Message,
+    ) -> Vec<Target> {
+        let mut call = StirCall::of(record.call, &record.admission, invite);
+        let mut extended = record.clone();
+        extended.targets.extend(targets.into_iter().map(|it| self.stir_target(now, &mut call, it)));
+        self.with_tcp_targets(now, &extended, record.targets.len(), invite)
     }
 
     /// Returns whether a redirect target may receive the INVITE as it was filtered for the earlier
@@ -163,24 +183,44 @@ impl Router<'_> {
         (new == dialled || (new == sent && is_at_trunk())) && !names_user
     }
 
-    /// Returns the redirect headers for a contact: those embedded in its URI, with the response's
-    /// own Diversion as a fallback.
-    fn reasons(&self, from: &Name, to: &Name, uri: &str, message: &Message) -> Vec<String> {
-        let (from, to) = (self.env.routing.trust(from), self.env.routing.trust(to));
-        let between = TrustBoundary { from, to, is_withheld: false };
-        let headers = Uri::parse(uri).ok().and_then(|uri| uri.headers).unwrap_or_default();
-        let value_of = |name: &str| {
-            let pairs = headers.split('&').filter_map(|field| field.split_once('='));
-            let mut values = pairs.filter(|(other, _)| other.eq_ignore_ascii_case(name));
-            let value = values.next().and_then(|(_, value)| unescaped(value));
+    /// Gives a target the headers that a redirect has for it: those embedded in the contact's URI
+    /// (RFC 3261 section 19.1.5), or else the response's own [`CARRIED`] headers.
+    fn add_redirect_fields(
+        &self,
+        from: &Name,
+        target: &mut Target,
+        contact: &str,
+        (redirection, invite): (&Message, &Message),
+    ) {
+        let (from, to) = (self.env.routing.trust(from), self.env.routing.trust(&target.trunk));
+        let between = TrustBoundary { from, to, is_withheld: is_withheld(invite) };
+        let mut fields = embedded_fields(contact);
+        for name in CARRIED {
+            if !fields.iter().any(|(other, _)| is_named(other, name)) {
+                let own = redirection.headers().filter(|it| is_named(it.raw_name, name));
+                let own = own.filter_map(|it| std::str::from_utf8(it.value).ok());
+                fields.extend(own.map(|value| (name.to_owned(), value.to_owned())));
+            }
+        }
+        let mut bytes = 0;
+        fields.retain(|(name, value)| {
+            bytes += name.len() + value.len();
             // Control characters would allow header injection.
-            let value = value.filter(|value| !value.contains(char::is_control));
-            let diversions = || message.list(HeaderName::Diversion).join(", ");
-            value.or_else(|| (name == DIVERSION).then(diversions)).filter(|value| !value.is_empty())
-        };
-        let known = REASONS.into_iter().filter_map(|name| Some((name, value_of(name)?)));
-        let allowed = known.filter(|(name, value)| may_disclose(name, value, between));
-        allowed.map(|(name, value)| format!("{name}: {value}")).collect()
+            let is_text = !value.is_empty() && !value.contains(char::is_control);
+            is_text && bytes <= MAX_FIELD_BYTES && may_disclose(name, value, between)
+        });
+        fields.truncate(MAX_FIELDS);
+        let identities = fields.iter().filter(|(name, _)| is_named(name, IDENTITY));
+        let has_base = Passports::parse(identities.map(|(_, value)| value)).has_base();
+        for (name, value) in fields {
+            // History accumulates, and a `div` PASSporT needs the caller's own to refer to.
+            let is_added = ["Diversion", "History-Info"].iter().any(|it| is_named(&name, it))
+                || (is_named(&name, IDENTITY) && !has_base);
+            if !is_added && invite.headers().any(|it| is_named(it.raw_name, &name)) {
+                target.removed_fields.push(name.clone());
+            }
+            target.fields.push(format!("{name}: {value}"));
+        }
     }
 
     /// Returns the targets that routing permits for a contact URI.
@@ -204,7 +244,7 @@ impl Router<'_> {
             local: flow.local,
             from: self.env.routing.trunk(from),
             is_emergency: numbers.screened.is_emergency,
-            origin: caller.origin(now, self.env, &numbers.caller),
+            origin: self.origin(now, caller, &numbers.caller),
         };
         let named = self.trunk_of(flow, uri, from);
         if let Some(target) = named.clone().filter(|_| is_same) {
@@ -359,10 +399,33 @@ fn preference(address: &Address<'_>) -> u16 {
     q.unwrap_or_default()
 }
 
-const DIVERSION: &str = "Diversion";
+/// Returns the headers embedded in a URI, without those that RFC 3261 section 19.1.5 warns of: any
+/// that affect the transaction, the dialog or the body, or that describe our capabilities.
+fn embedded_fields(uri: &str) -> Vec<(String, String)> {
+    let headers = Uri::parse(uri).ok().and_then(|uri| uri.headers).unwrap_or_default();
+    let is_safe = |name: &String| {
+        let is_token = !name.is_empty()
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        is_token && is_editable(name) && !NOT_EMBEDDED.iter().any(|it| is_named(name, it))
+    };
+    let pairs = headers.split('&').filter_map(|field| field.split_once('='));
+    pairs
+        .filter_map(|(name, value)| unescaped(name).filter(is_safe).zip(unescaped(value)))
+        .collect()
+}
 
-/// The headers that describe why a call was redirected (RFC 5806, RFC 7044, RFC 7433).
-const REASONS: [&str; 3] = [DIVERSION, "History-Info", "User-to-User"];
+const IDENTITY: &str = "Identity";
+
+/// The headers of a 3xx that are meant for the next INVITE: why the call was redirected (RFC 5806),
+/// and the signature from a signing service (RFC 8224, RFC 4474).
+const CARRIED: [&str; 3] = ["Diversion", IDENTITY, "Identity-Info"];
+
+const NOT_EMBEDDED: [&str; 6] =
+    ["body", "Content-*", "MIME-Version", "Accept", "Accept-Encoding", "Accept-Language"];
+
+/// The limits of the headers that a redirect adds to one target.
+const MAX_FIELDS: usize = 16;
+const MAX_FIELD_BYTES: usize = 6 << 10;
 
 #[cfg(test)]
 mod tests {

@@ -15,6 +15,7 @@ use holdline_routing::{
 };
 use holdline_sip::message::{Address, Header, ListItems, Message, Uri};
 
+use crate::stir::number::in_identity as number_in;
 use crate::{USERS, caller_id};
 
 /// Applies the rules of one call.
@@ -28,12 +29,12 @@ pub(crate) struct Rewriter<'a> {
 }
 
 /// The INVITE for one target while rules are being applied.
-struct DraftInvite<'a> {
-    invite: &'a Message,
-    target: Target,
+pub(super) struct DraftInvite<'a> {
+    pub(super) invite: &'a Message,
+    pub(super) target: Target,
     /// `from` and `to` have no tag.
-    from: String,
-    to: String,
+    pub(super) from: String,
+    pub(super) to: String,
 }
 
 impl Rewriter<'_> {
@@ -188,7 +189,7 @@ impl DraftInvite<'_> {
     }
 
     /// Returns the values of a header after the edits so far.
-    fn values(&self, name: &str) -> Vec<String> {
+    pub(super) fn values(&self, name: &str) -> Vec<String> {
         match [(FROM, &self.from), (TO, &self.to)]
             .into_iter()
             .find(|(known, _)| is_named(known, name))
@@ -215,7 +216,7 @@ impl DraftInvite<'_> {
         })
     }
 
-    fn set(&mut self, pattern: &str, values: Vec<String>) {
+    pub(super) fn set(&mut self, pattern: &str, values: Vec<String>) {
         let removal = self.passing(pattern).next().map(|_| pattern.to_owned());
         self.target.removed_fields.extend(removal);
         let fields = &mut self.target.fields;
@@ -240,15 +241,11 @@ pub(crate) fn asserted_numbers(invite: &Message) -> Vec<String> {
         .collect()
 }
 
-fn items(value: &[u8]) -> impl Iterator<Item = String> {
+pub(super) fn items(value: &[u8]) -> impl Iterator<Item = String> {
     ListItems::new(value)
         .flatten()
         .take(MAX_IDENTITIES)
         .map(|item| String::from_utf8_lossy(item).into_owned())
-}
-
-fn number_in(identity: &str) -> String {
-    Address::parse(identity.as_bytes()).map(|it| Routing::number(it.uri)).unwrap_or_default()
 }
 
 /// Returns an identity with the given number and host, or `None` if it does not parse. A numeric
@@ -302,9 +299,11 @@ const FROM: &str = "From";
 const TO: &str = "To";
 
 /// The headers besides From that can present a calling number.
-const ASSERTING: [&str; 3] = ["P-Asserted-Identity", "P-Preferred-Identity", "Remote-Party-ID"];
+pub(super) const ASSERTING: [&str; 3] =
+    ["P-Asserted-Identity", "P-Preferred-Identity", "Remote-Party-ID"];
 const MAX_IDENTITIES: usize = 8;
 
-/// The maximum number of header edits per target, leaving space for credentials and session timers.
-const MAX_FIELDS: usize = limits::MAX_TARGET_FIELDS - 8;
+/// The maximum number of header edits per target, leaving space for credentials, session timers
+/// and STIR/SHAKEN.
+const MAX_FIELDS: usize = limits::MAX_TARGET_FIELDS - 48;
 const MAX_BYTES: usize = 8 << 10;

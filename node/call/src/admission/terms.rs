@@ -31,8 +31,14 @@ impl Router<'_> {
         }
         let Admit { tenant, trunk, demand, .. } = &*admit;
         let utc = admit.utc_offset.to_utc(now);
-        let origin =
-            CallOrigin { now: utc, pop: &demand.pop, tenant, trunk, caller: &demand.caller };
+        let origin = CallOrigin {
+            now: utc,
+            pop: &demand.pop,
+            tenant,
+            trunk,
+            caller: &demand.caller,
+            stir: self.stir_result(),
+        };
         let is_routed =
             !replaces && admit.targets.first().is_some_and(|it| it.trunk.as_str() != USERS);
         let route = routing.route(&admit.to, &origin).filter(|_| is_routed);

@@ -749,6 +749,9 @@ pub(crate) fn rejection_of(record: &CallRecord) -> (Cause, RejectReason) {
         Some(cause) if cause.text.as_str() == EndReason::NoRate.text() => {
             (cause, RejectReason::NoRoute)
         }
+        Some(cause) if matches!(cause.status, 428 | 436..=438) => {
+            (cause, RejectReason::NotVerified)
+        }
         Some(cause) => (cause, RejectReason::Barred),
         None => (EndReason::NoRoute.cause(404), RejectReason::NoRoute),
     }

@@ -24,6 +24,7 @@ mod rejected_invites;
 mod route_test;
 mod timers;
 mod trunk_calls;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,10 +36,11 @@ use holdline_leg::{LegOutput as _, RequestKind};
 use holdline_model::hash::mix;
 use holdline_model::{
     Admit, CallId, CallIdentifier, CallRecord, Cause, Epoch, Flow, IdentifierKind, LegId, Millis,
-    Name, Outage, Phase, Rejection, Reply, Side, SlotId, Step, UtcOffset, WaitQueue, WaitReport,
+    Name, Outage, Phase, Rejection, Reply, Side, SlotId, Step, UtcOffset, Verification, WaitQueue,
+    WaitReport,
 };
 use holdline_registrar::{Directory, Registrar, RegistrarOptions};
-use holdline_routing::{Certificates, Listeners, Names, Routing, Selector, Steps};
+use holdline_routing::{Certificates, Listeners, Names, Routing, Selector, Steps, StirKeys};
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::{Message, Method, ParseError, ParseErrorKind, ReceivedRequest, Via};
 use rand::{Rng as _, SeedableRng as _};
@@ -49,7 +51,7 @@ use crate::controller::{Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, is_r
 use crate::environment::Environment;
 use crate::{
     Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input, Originate,
-    Output, RejectReason, Undecided, Unlimited, loopback,
+    Output, Query, RejectReason, Undecided, Unlimited, loopback,
 };
 
 use call_table::CallTable;
@@ -59,6 +61,7 @@ use read_barrier::{AwaitingApply, ReadBarrier};
 use recovery::LeaseGaps;
 use rejected_invites::{Rejected, RejectedInvites};
 pub use route_test::{RouteExplanation, TestedCall};
+use verification::AwaitingCertificates;
 
 /// The B2BUA and registrar for the slots that one shard of a node owns.
 #[derive(Debug)]
@@ -76,6 +79,7 @@ pub struct CallEngine {
     held: HeldRequests,
     /// Requests waiting for this node to catch up with the log.
     read_barrier: ReadBarrier,
+    unverified: AwaitingCertificates,
     rejected: RejectedInvites,
     outages: Arc<[Outage]>,
     lease_gaps: LeaseGaps,
@@ -126,6 +130,7 @@ impl CallEngine {
             allowance: Arc::new(Unlimited),
             held: HeldRequests::default(),
             read_barrier: ReadBarrier::default(),
+            unverified: AwaitingCertificates::default(),
             rejected: RejectedInvites::default(),
             outages: Arc::default(),
             lease_gaps: LeaseGaps::default(),
@@ -189,6 +194,11 @@ impl CallEngine {
     pub fn set_routing(&mut self, routing: Arc<Routing>) {
         self.env.routing = routing;
         self.selector.forget_turns();
+    }
+
+    /// Replaces the keys with which new calls are signed and verified.
+    pub fn set_stir(&mut self, keys: Arc<dyn StirKeys>) {
+        self.env.stir = Some(keys);
     }
 
     /// Sets the trunks that get no new calls because they are disabled or unusable.
@@ -266,6 +276,9 @@ impl CallEngine {
             Input::CaughtUp { ticket, is_current } => self.caught_up(now, ticket, is_current),
             // The call continues at its deadline.
             Input::Queried { .. } if self.suspension.is_some() => {}
+            Input::Queried { query: Query::Certificate(url), .. } => {
+                self.certificate_fetched(now, &url);
+            }
             Input::Queried { call, query } => _ = self.feed(now, call, CallInput::Queried(query)),
             Input::HangUp { call } => {
                 if !self.feed(now, call, CallInput::Event(CallEvent::HangUp)) {
@@ -344,7 +357,8 @@ impl CallEngine {
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
         let timers = [self.calls.next_timer(), self.registrar.next_timer(), self.held.next_timer()];
-        if self.suspension.is_some() { None } else { timers.into_iter().flatten().min() }
+        let timers = timers.into_iter().chain([self.unverified.next_timer()]);
+        if self.suspension.is_some() { None } else { timers.flatten().min() }
     }
 
     /// Returns the tenant of a user, if that user exists.
@@ -393,12 +407,13 @@ impl CallEngine {
     }
 
     /// Returns what has happened in each queue since the last call of this method.
-    pub fn wait_reports(&mut self) -> [WaitReport; 7] {
+    pub fn wait_reports(&mut self) -> [WaitReport; 8] {
         [
             self.out.waiting.report(),
             self.out.queries.report(),
             self.calls.delayed.report(),
             self.read_barrier.waiting.report(),
+            self.unverified.waiting.report(),
             self.registrar.wait_report(),
             self.held.waiting.report(),
             self.missed.report(),
@@ -467,6 +482,7 @@ impl CallEngine {
         self.registrar.lost(slot);
         self.held.lost(slot);
         self.read_barrier.lost(slot);
+        self.unverified.lost(slot);
         self.calls.forget_slot(&mut self.out, slot);
     }
 
@@ -512,6 +528,7 @@ impl CallEngine {
         }
         self.tick_registrar(now);
         self.tick_held(now);
+        self.tick_unverified(now);
         for call in self.calls.take_due(now) {
             self.feed(now, call, CallInput::Tick);
         }
@@ -661,18 +678,28 @@ impl CallEngine {
         self.out.reject(request, (error, reason));
     }
 
-    /// Routes a new call and proposes its admission. `is_current` means that this node has applied
-    /// every entry that was committed when the INVITE arrived.
-    fn route_call(&mut self, now: Millis, call: IdentifiedCall, is_current: bool) {
+    /// Continues [`Self::route_call`] after verification.
+    fn route_verified(
+        &mut self,
+        now: Millis,
+        call: IdentifiedCall,
+        verification: Option<Verification>,
+        is_current: bool,
+    ) {
         let busy =
             (ErrorResponse::Unavailable(self.env.options.retry_after), RejectReason::TooManyCalls);
-        let routed = self.router().route(now, &call);
+        let routed =
+            Router { verification: verification.clone(), ..self.router() }.route(now, &call);
         let routed = routed.and_then(|it| {
             Ok((it, self.new_call_id(call.slot).ok_or(Unroutable::Rejected(busy))?))
         });
         match routed {
             Ok((destinations, id)) => {
-                match self.router().admission(now, id, call.request, destinations) {
+                if let Some(&Verification { result, .. }) = verification.as_ref() {
+                    self.event(Event::StirVerified { trunk: call.caller.trunk, result });
+                }
+                let mut router = Router { verification, ..self.router() };
+                match router.admission(now, id, call.request, destinations) {
                     Ok(admission) => self.admit(now, id, admission, false),
                     Err(why) => self.not_admitted(why),
                 }
@@ -745,7 +772,7 @@ impl CallEngine {
 
     fn router(&mut self) -> Router<'_> {
         let Self { env, registrar, selector, steps, out, .. } = self;
-        Router { env, registrar, selector, steps, out }
+        Router { env, registrar, selector, steps, out, verification: None }
     }
 
     fn event(&mut self, event: Event) {

@@ -52,9 +52,14 @@ impl CallEngine {
     pub(crate) fn cancel(&mut self, now: Millis, request: ReceivedRequest) {
         match self.transaction_of(&request) {
             Some(id) => _ = self.feed(now, id, CallInput::Request(LegId::Inbound, request)),
-            None if self.read_barrier.holds(&request.message) => self.dropped(DropReason::Waiting),
+            None if self.is_waiting(&request.message) => self.dropped(DropReason::Waiting),
             None => self.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog),
         }
+    }
+
+    /// Returns whether a request matches a transaction that waits before its admission.
+    fn is_waiting(&self, request: &Message) -> bool {
+        self.read_barrier.holds(request) || self.unverified.holds(request)
     }
 
     /// Returns the call whose INVITE transaction a request matches (section 17.2.3).
@@ -124,7 +129,7 @@ impl CallEngine {
             }
             return;
         }
-        if self.read_barrier.holds(&request.message) {
+        if self.is_waiting(&request.message) {
             self.dropped(DropReason::Waiting);
             return;
         }

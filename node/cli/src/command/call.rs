@@ -117,6 +117,7 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
             .as_deref()
             .map(|id| ("route", if id.is_empty() { "any" } else { id }.to_owned())),
     );
+    fields.extend(detail.stir.as_ref().map(|it| ("stir", it.summary())));
     fields.extend(owners.map(|owner| ("owner", owner)));
     if detail.relocation != "none" {
         fields.push(("relocation", detail.relocation.clone()));

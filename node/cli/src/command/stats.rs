@@ -122,6 +122,8 @@ impl StatsArgs {
         );
         let right: Vec<_> = (1..header.len()).collect();
         header.push("FAILURES");
+        let has_stir = !stats.total.stats.stir_results.is_empty();
+        header.extend(has_stir.then_some("STIR"));
         let mut rows = Vec::new();
         // With filters, the API names the total after them, which does not fit the column heading.
         let filters = [&self.trunk, &self.trunk_in, &self.tenant, &self.destination, &self.pop];
@@ -129,11 +131,11 @@ impl StatsArgs {
         for (index, row) in stats.rows.iter().chain([&stats.total]).enumerate() {
             let is_renamed = renames_total && index == stats.rows.len();
             let name = if is_renamed { "total".to_owned() } else { row.subject.name.clone() };
-            rows.push(self.row(name, &row.stats, Some(row)));
+            rows.push(self.row(name, &row.stats, Some(row), has_stir));
             let points = row.series.iter().skip_while(|it| it.stats.attempts == 0);
-            rows.extend(
-                points.map(|it| self.row(format!("  {}", human::time(&it.at)), &it.stats, None)),
-            );
+            rows.extend(points.map(|it| {
+                self.row(format!("  {}", human::time(&it.at)), &it.stats, None, has_stir)
+            }));
         }
         output.table(&header, &right, rows)?;
         if stats.total.stats.attempts == 0 {
@@ -155,6 +157,7 @@ impl StatsArgs {
         name: String,
         stats: &CallStatsView,
         current: Option<&StatsRowView>,
+        has_stir: bool,
     ) -> Vec<String> {
         let mut row = vec![name];
         row.extend(human::stats_cells(stats));
@@ -171,6 +174,8 @@ impl StatsArgs {
             ]);
         }
         row.push(human::failures(stats, if self.wide { usize::MAX } else { 3 }));
+        let results = stats.stir_results.iter().map(|it| format!("{}×{}", it.count, it.result));
+        row.extend(has_stir.then(|| results.collect::<Vec<_>>().join(" ")));
         row
     }
 }

@@ -1,6 +1,7 @@
 //! Number and header manipulation rules, and the conditions of routes and barrings.
 
 use holdline_call::is_editable;
+use holdline_model::StirResult;
 use holdline_routing::{
     Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat, NumberRule, NumberSet,
     Replacement, RuleError, RuleStage, Rules, Schedule, TimeWindow, is_dialable,
@@ -181,6 +182,9 @@ pub(super) fn read_conditions(table: &Table<'_>, origins: &[&str]) -> Conditions
         pops: ty::list(ty::name()).non_empty(), or_default();
         /// Condition: the calling number matches one of these patterns.
         callers: number_patterns();
+        /// Condition: STIR/SHAKEN verification had one of these results. A call that was not
+        /// verified counts as `unsigned`.
+        stir_results: ty::list(ty::choice(StirResult::ALL.map(|it| (it.as_str(), it)))).non_empty(), or_default();
         /// Condition: the call arrives in one of these weekly windows, such as
         /// `"mon-fri 20:00-06:00"` or `"sat,sun"`. The end time is exclusive.
         times: ty::list(ty::text("string", |text| Ok(text.parse::<TimeWindow>()?))).length(0..=MAX_RULES);
@@ -203,6 +207,7 @@ pub(super) fn read_conditions(table: &Table<'_>, origins: &[&str]) -> Conditions
         pops,
         callers: callers.map(NumberSet::from_iter),
         times,
+        stir: stir_results,
     }
 }
 

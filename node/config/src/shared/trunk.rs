@@ -127,6 +127,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         /// When a SIP address is lost, the maximum number of this trunk's legs that each node moves
         /// each second. Set it if the carrier limits the rate of re-INVITEs.
         relocations_per_second: ty::int(1..=1_000_000), defaults_to("`sip.relocations_per_second`");
+        /// STIR/SHAKEN signing and verification. See `docs/how-to/stir-shaken.md`.
+        stir: ty::table(super::stir::read_trunk), or_default();
         /// Rules for calls from the trunk, applied before routing. Use them to normalize numbers to
         /// E.164.
         inbound: rules::ty(RuleStage::Inbound), or_default();
@@ -187,6 +189,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             relocation_rate: relocations_per_second,
             trust,
             transit,
+            stir,
             inbound,
             outbound,
         },

@@ -64,6 +64,7 @@ fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
             @if place > 0 { " since " (timestamp(&owner.since, now)) " (" (owner.reason.replace('_', " ")) ")" }
         } } }
         @if detail.relocation != "none" { dt { "Relocation" } dd #relocation { (detail.relocation) } }
+        @if let Some(stir) = &detail.stir { dt { "STIR/SHAKEN" } dd #stir { (stir.summary()) } }
         dt { "Tenant" } dd { (call.tenant) }
         dt { "Trunks" } dd { (call.trunk_in) " → " (dash(call.trunk_out.as_ref())) }
         dt { "Route" } dd { (dash(detail.route.as_ref().filter(|it| !it.is_empty()))) }

@@ -64,6 +64,11 @@ pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {
             (tile("ASR", &percent(all.asr_percent), &format!("NER {}", percent(all.ner_percent))))
             (tile("ACD", &dash(all.acd_ms.map(duration)), &format!("{} minutes", grouped(all.duration_ms / 60_000))))
             (tile("PDD, median", &delay(all.pdd_p50_ms), &format!("p95 {}", delay(all.pdd_p95_ms))))
+            @if !all.stir_results.is_empty() {
+                @let verified = all.stir_results.iter().map(|it| it.count).sum();
+                @let results: Vec<_> = all.stir_results.iter().map(|it| format!("{} {}", it.result, grouped(it.count))).collect();
+                (tile("STIR/SHAKEN checks", &grouped(verified), &results.join(", ")))
+            }
         }
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use holdline_config::{Config, SharedConfig};
 use holdline_model::Name;
+use holdline_stir::Stir;
 use holdline_storage::StateReader;
 use holdline_switch::active_config::{ActiveConfig, NodeProblem, Resource};
 use holdline_switch::rate_cache::{DeckTables, RateCache, by_trunk};
@@ -31,6 +32,7 @@ pub struct ConfigLoader {
     /// The newest version that could be parsed, or 0 and the defaults.
     parsed: (u64, SharedConfig),
     certificates: BTreeMap<Name, TrunkCertificate>,
+    stir: Stir,
 }
 
 /// The client certificate of a trunk.
@@ -56,6 +58,7 @@ impl ConfigLoader {
             seen: 0,
             parsed: (0, defaults),
             certificates: BTreeMap::new(),
+            stir: Stir::default(),
         }
     }
 
@@ -82,10 +85,12 @@ impl ConfigLoader {
                 error => error.map_or(Ok(()), Err),
             }
         });
+        self.stir = setup.stir(shared, &self.stir, &mut problems);
         let tables = self.tables(&mut problems);
         let is_same = |it: &Arc<ActiveConfig>| {
             (it.version, it.newest, &it.problems, &it.unreadable_certificates)
                 == (version, self.seen, &problems, &unreadable)
+                && it.stir.is_same(&self.stir)
         };
         if let Some(previous) = previous.filter(is_same) {
             return previous;
@@ -104,6 +109,7 @@ impl ConfigLoader {
             rates: Arc::clone(&self.rates),
             trunk_names: self.state.limits(|table| table.trunks().clone()).unwrap_or_default(),
             certificates: certificates.collect(),
+            stir: Arc::new(self.stir.clone()),
             problems,
             unreadable_certificates: unreadable,
         })

@@ -5,6 +5,7 @@
 use holdline_config::{Config, SharedConfig, TrunkConfig};
 use holdline_model::{Name, NodeRole};
 use holdline_routing::TrunkAddress;
+use holdline_stir::Stir;
 use holdline_switch::active_config::{NodeProblem, Resource};
 use holdline_trace::HepTransport;
 use holdline_transport::{ClientCertificates, TlsFiles, read_authorities};
@@ -38,7 +39,10 @@ impl NodeSetup<'_> {
             }
         };
         let [before, after] = [active, &proposed].map(|shared| {
-            self.problems(shared, &mut |_, files| files.check().map_err(|it| it.to_string()))
+            let mut problems =
+                self.problems(shared, &mut |_, files| files.check().map_err(|it| it.to_string()));
+            self.stir(shared, &Stir::default(), &mut problems);
+            problems
         });
         let list = |is_old| {
             let problems = after.iter().filter(|it| before.contains(it) == is_old);
@@ -79,6 +83,24 @@ impl NodeSetup<'_> {
             }
         }
         problems
+    }
+
+    /// Loads the files of `[stir]`, and adds their problems. Calls then continue unsigned or
+    /// unverified, unless `known` has an earlier copy.
+    pub(super) fn stir(
+        self,
+        shared: &SharedConfig,
+        known: &Stir,
+        problems: &mut Vec<NodeProblem>,
+    ) -> Stir {
+        if self.config.node.role == NodeRole::Witness {
+            return Stir::default();
+        }
+        let (stir, causes) = known.reload(&shared.stir);
+        problems.extend(
+            causes.into_iter().map(|cause| NodeProblem { resource: Resource::Stir, cause }),
+        );
+        stir
     }
 
     fn listener(self, trunk: &TrunkConfig) -> Option<String> {

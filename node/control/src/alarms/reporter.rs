@@ -55,7 +55,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
     let describe = |problems: &[NodeProblem]| {
         let is_disabled = |it: &&NodeProblem| match &it.resource {
             Resource::Trunk(name) => disabled.since(name).is_some(),
-            Resource::Receiver(_) | Resource::Collector(_) => false,
+            Resource::Receiver(_) | Resource::Collector(_) | Resource::Stir => false,
         };
         problems.iter().filter(|it| !is_disabled(it)).map(ToString::to_string).collect()
     };
@@ -63,6 +63,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         now: api.clock.utc(),
         certificates: all
             .map(|(path, it)| (path.display().to_string(), it.not_after.into()))
+            .chain(active.stir.expiry().map(|(path, end)| (path.display().to_string(), end)))
             .collect(),
         is_disk_filling: api.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Warn),
         snapshot_missing_bytes: api.raft.snapshot_missing_bytes(),

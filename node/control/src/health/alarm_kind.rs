@@ -81,11 +81,12 @@ alarm_kinds! {
             when a ping or a call succeeds, or after `holdline trunk disable NAME`.";
     ResourceUnusable "resource_unusable" Critical:
         "A node lacks a file, listener, name server or rate table that a trunk, alarm receiver or \
-            HEP collector needs. The node sends nothing to it."
+            HEP collector needs, and sends nothing to it. Or it cannot load a file of `[stir]`, and \
+            uses its earlier copy, or else does not sign or verify calls."
         => "Provide what the alarm names, or change the resource. The node finds a new file within \
             5 s; a change of the node file needs a restart.";
     CertificateExpired "certificate_expired" Critical:
-        "A certificate for SIP, the admin API or traffic between nodes has expired."
+        "A certificate for SIP, STIR/SHAKEN, the admin API or traffic between nodes has expired."
         => "Replace the certificate file. The node reloads it without a restart.";
     DiskFull "disk_full" Critical:
         "Disk usage has reached `storage.reject_percent`, so the node admits no new calls."

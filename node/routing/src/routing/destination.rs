@@ -38,6 +38,11 @@ impl Routing {
             tenant: from.map_or(&cdr.tenant, |trunk| &trunk.tenant),
             trunk: &cdr.trunk_in,
             caller: &Self::number(caller),
+            stir: cdr
+                .decision
+                .as_ref()
+                .and_then(|it| Some(it.verification.as_ref()?.result))
+                .unwrap_or_default(),
         };
         let is_to_user = cdr.trunk_out.as_deref() == Some(users);
         let call = InboundCall {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdline_model::{DialogKeepalive, Ha1, Name, Trust};
 use holdline_sip::digest::{Algorithm, Algorithms, Credentials, ha1};
 
-use crate::Rules;
+use crate::{Rules, TrunkStir};
 
 /// Per-trunk settings. By default a trunk is identified by source address, needs no credentials, is
 /// trusted, and can call only within its tenant.
@@ -36,6 +36,8 @@ pub struct TrunkPolicy {
     pub trust: Trust,
     /// Other tenants whose users and trunks this trunk may call. `*` means all.
     pub transit: Vec<Name>,
+    /// STIR/SHAKEN signing and verification.
+    pub stir: TrunkStir,
     /// Rules for calls from the trunk, applied before routing.
     pub inbound: Rules,
     /// Rules for calls to the trunk, applied after the route's rules.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdline_model::{Millis, Name};
+use holdline_model::{Millis, Name, StirResult};
 
 use super::Schedule;
 
@@ -18,6 +18,8 @@ pub struct CallOrigin<'a> {
     pub trunk: &'a str,
     /// The calling number.
     pub caller: &'a str,
+    /// The result of STIR/SHAKEN verification. A call that was not verified counts as unsigned.
+    pub stir: StirResult,
 }
 
 /// A call must meet all conditions. An empty condition matches every call.
@@ -32,6 +34,8 @@ pub struct Conditions {
     pub callers: Option<NumberSet>,
     /// Times of the week.
     pub times: Option<Schedule>,
+    /// Results of STIR/SHAKEN verification.
+    pub stir: Vec<StirResult>,
 }
 
 /// A set of exact numbers and of prefixes, which are written with a trailing `*`. A lookup is
@@ -56,6 +60,8 @@ impl Conditions {
             Some("PoPs")
         } else if self.callers.as_ref().is_some_and(|callers| !callers.contains(call.caller)) {
             Some("callers")
+        } else if !self.stir.is_empty() && !self.stir.contains(&call.stir) {
+            Some("STIR/SHAKEN results")
         } else {
             self.times.as_ref().filter(|times| !times.contains(call.now)).map(|_| "times")
         }
@@ -65,7 +71,7 @@ impl Conditions {
     #[must_use]
     pub fn count(&self) -> usize {
         let lists = [&self.tenants, &self.trunks, &self.pops].map(|names| !names.is_empty());
-        let others = [self.callers.is_some(), self.times.is_some()];
+        let others = [self.callers.is_some(), self.times.is_some(), !self.stir.is_empty()];
         lists.into_iter().chain(others).filter(|is_there| *is_there).count()
     }
 }

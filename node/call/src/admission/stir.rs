@@ -1,0 +1,255 @@
+//! STIR/SHAKEN for the targets of a call: passes the result of verification on, and signs.
+//!
+//! This runs after all rules, on the numbers as they leave. Like the rules, it writes its edits into
+//! the [`Target`].
+//!
+//! Invariant: an Identity header is created once and committed with its target. ECDSA signatures are
+//! random, so a successor could not create the same one again.
+
+use holdline_model::{
+    Admission, Admit, Attestation, CallId, CallRecord, Millis, Name, StirResult, Target, Trust,
+    Verification,
+};
+use holdline_routing::{Routing, ScreenedCall, VerifyPolicy};
+use holdline_sip::message::{Message, Method};
+
+use super::Router;
+use super::rewrite::{ASSERTING, DraftInvite, items};
+use crate::Event;
+use crate::stir::passport::{Claims, Kind, Passports};
+use crate::stir::{number, verify, verstat};
+
+/// The call whose targets are completed, and the signatures made for it so far.
+#[derive(Debug)]
+pub(super) struct StirCall<'a> {
+    id: CallId,
+    invite: &'a Message,
+    tenant: &'a Name,
+    trunk: &'a Name,
+    /// The default From.
+    caller_id: &'a str,
+    /// The calling number and the called URI, as routed.
+    caller: &'a str,
+    to: &'a str,
+    /// Targets with the same claims share a signature, so failover targets cost no more CPU.
+    signed: Vec<(Claims, Option<String>)>,
+}
+
+impl<'a> StirCall<'a> {
+    pub(super) fn of(id: CallId, admission: &'a Admission, invite: &'a Message) -> Self {
+        let Admission { tenant, trunk, caller_id, demand, to, .. } = admission;
+        let caller = &demand.caller;
+        Self { id, invite, tenant, trunk, caller_id, caller, to, signed: Vec::new() }
+    }
+}
+
+impl Router<'_> {
+    /// Rejects a call if its trunk's policy does not accept the result of its verification.
+    pub(super) fn enforce_verification(&self, trunk: &Name, screened: &mut ScreenedCall) {
+        let policy = self.env.routing.trunk(trunk).map(|it| it.policy.stir.verify);
+        let verified = policy.zip(self.verification.as_ref()).filter(|_| !screened.is_emergency);
+        if let Some(cause) = verified.and_then(|(policy, it)| verify::rejection(policy, it)) {
+            screened.rejection = Some(cause);
+        }
+    }
+
+    /// Continues with the verification of an existing call, for its redirects.
+    pub(super) fn inherit_verification(&mut self, record: &CallRecord) {
+        self.verification =
+            record.terms().and_then(|it| it.decision.verification.as_deref().cloned());
+    }
+
+    /// Completes the targets of a new call, and records the results in its routing decision.
+    pub(super) fn apply_stir(
+        &mut self,
+        now: Millis,
+        id: CallId,
+        admit: &mut Admit,
+        invite: &Message,
+    ) {
+        let Admit { tenant, trunk, caller_id, demand, to, targets, terms, .. } = admit;
+        let caller = &demand.caller;
+        let mut call =
+            StirCall { id, invite, tenant, trunk, caller_id, caller, to, signed: Vec::new() };
+        *targets = std::mem::take(targets)
+            .into_iter()
+            .map(|target| self.stir_target(now, &mut call, target))
+            .collect();
+        if let Some(terms) = terms.as_mut().map(std::sync::Arc::make_mut) {
+            terms.decision.verification = self.verification.clone().map(Box::new);
+            terms.decision.attestation = call.signed.iter().find_map(|it| match it {
+                (Claims { kind: Kind::Shaken { attest, .. }, .. }, Some(_)) => Some(*attest),
+                _ => None,
+            });
+        }
+    }
+
+    /// Sets `verstat` for a target, and signs its INVITE if its trunk wants that.
+    pub(super) fn stir_target(
+        &mut self,
+        now: Millis,
+        call: &mut StirCall<'_>,
+        target: Target,
+    ) -> Target {
+        let routing = &self.env.routing;
+        let stir = |name| routing.trunk(name).map(|it| it.policy.stir).unwrap_or_default();
+        let signs = stir(&target.trunk).sign && *call.invite.method() == Method::Invite;
+        // We replace the result of a peer whose calls we verify. A user's From has no parameters.
+        let stamps = stir(call.trunk).verify != VerifyPolicy::Off
+            || routing.trunk(call.trunk).is_some_and(|it| it.policy.trust == Trust::Untrusted)
+            || self.verification.is_some();
+        if !signs && !stamps {
+            return target;
+        }
+        let from = target.from.clone().unwrap_or_else(|| call.caller_id.to_owned());
+        let to = target.to.clone().unwrap_or_else(|| format!("<{}>", call.to));
+        let mut draft = DraftInvite { invite: call.invite, target, from, to };
+        if stamps {
+            self.stamp(call, &mut draft);
+        }
+        if signs {
+            self.sign(now, call, &mut draft);
+        }
+        draft.target
+    }
+
+    /// Replaces `verstat` in all headers that present the caller.
+    fn stamp(&self, call: &StirCall<'_>, draft: &mut DraftInvite<'_>) {
+        let verification = self.verification.as_ref();
+        let rules = self.env.routing.inbound_rules(call.trunk, call.tenant);
+        // The signature may cover P-Asserted-Identity, while From shows another number.
+        let received = Routing::number(call.invite.from().uri);
+        let is_covered = verification
+            .and_then(|it| it.number.as_deref())
+            .is_some_and(|orig| verify::is_caller(rules, &received, orig));
+        let ours = verification.map(|it| verstat_of(it, &draft.from, is_covered));
+        if let Some(from) = verstat::replaced(&draft.from, ours).filter(|it| *it != draft.from) {
+            draft.target.from = Some(from);
+        }
+        for name in ASSERTING {
+            let old = values(draft, name);
+            let stamped = |identity: &String| {
+                let ours = verification.filter(|_| name == ASSERTED);
+                verstat::replaced(identity, ours.map(|it| verstat_of(it, identity, true)))
+            };
+            let new: Vec<String> = old.iter().filter_map(stamped).collect();
+            if new != old {
+                draft.set(name, new);
+            }
+        }
+        // `verstat` is the same for all attestations (3GPP TS 24.229 section 7.2.18).
+        let is_network = self.env.routing.trust(&draft.target.trunk) != Trust::Untrusted;
+        let attestation = verification
+            .map(|it| it.result)
+            .filter(|it| is_network && matches!(it, StirResult::A | StirResult::B | StirResult::C));
+        draft.set("Attestation-Info", attestation.iter().map(|it| it.as_str().into()).collect());
+    }
+
+    fn sign(&mut self, now: Millis, call: &mut StirCall<'_>, draft: &mut DraftInvite<'_>) {
+        let (trunk, utc) = (draft.target.trunk.clone(), self.env.utc_offset.to_utc(now));
+        let Some(claims) = self.claims(utc, call, draft) else {
+            return self.steps.record(|| format!("trunk \"{trunk}\": no signature is added"));
+        };
+        let kind = match claims.kind {
+            Kind::Shaken { attest, .. } => attest.as_str(),
+            Kind::Base | Kind::Div(_) => "div",
+        };
+        self.steps.record(|| {
+            let (orig, dest) = (&claims.orig, claims.dest.join(", "));
+            format!("trunk \"{trunk}\": signed from {orig} to {dest} as {kind}")
+        });
+        let known = call.signed.iter().find(|(known, _)| *known == claims).map(|it| it.1.clone());
+        let identity = known.unwrap_or_else(|| {
+            let identity = self.env.stir.as_ref().and_then(|keys| claims.signed(&**keys, utc));
+            self.out.event(Event::Signed { kind, has_key: identity.is_some() });
+            call.signed.push((claims.clone(), identity.clone()));
+            identity
+        });
+        let Some(identity) = identity else { return };
+        let mut all = values(draft, IDENTITY);
+        // A new assertion of the caller replaces an earlier one, which is for another number.
+        if kind != "div" && Passports::parse(&all).has_base() {
+            all.clear();
+        }
+        all.push(identity);
+        draft.set(IDENTITY, all);
+    }
+
+    /// Returns what to assert, or `None` if the INVITE's own signatures stand or it has no numbers.
+    fn claims(&self, utc: Millis, call: &StirCall<'_>, draft: &DraftInvite<'_>) -> Option<Claims> {
+        let routing = &self.env.routing;
+        let outbound = &routing.trunk(&draft.target.trunk)?.policy.outbound;
+        let known = [call.caller, outbound.default_caller_id.as_deref().unwrap_or_default()];
+        // Verifiers prefer P-Asserted-Identity to From (ATIS-1000074).
+        let mut calling = values(draft, ASSERTED);
+        calling.push(draft.from.clone());
+        let calling: Vec<String> = calling.iter().map(|it| number::in_identity(it)).collect();
+        let orig = calling.iter().find_map(|it| number::canonical(it, &known))?;
+        let called = [Routing::number(&draft.target.uri), number::in_identity(&draft.to)];
+        let routed = Routing::number(call.to);
+        let dest = called.iter().find_map(|it| number::canonical(it, &[&routed, &called[1]]))?;
+        let passports = Passports::parse(values(draft, IDENTITY));
+        let owns = |number: &str| self.owns(call.tenant, &format!("+{number}"));
+        let kind =
+            match passports.bases.iter().find(|it| number::is_format_of(orig, &it.claims.orig)) {
+                Some(base) => {
+                    let last = &passports.chain(base).pop()?.claims;
+                    let has_failed = self.stir_result() == StirResult::Failed;
+                    if has_failed || last.dest.iter().any(|it| number::is_format_of(dest, it)) {
+                        return None;
+                    }
+                    // Otherwise a customer could have us vouch for a signature that it has captured.
+                    let received = Routing::number(call.invite.request_uri().unwrap_or_default());
+                    let is_ours = |it: &&String| {
+                        draft.target.redirects > 0
+                            || number::is_format_of(&received, it)
+                            || owns(it)
+                    };
+                    let kind = Kind::Div(last.dest.iter().find(is_ours)?.clone());
+                    let (orig, dest) = (base.claims.orig.clone(), vec![dest.to_owned()]);
+                    return Some(Claims { kind, orig, dest, iat: utc.0 / 1_000 });
+                }
+                None if passports.malformed.is_some() => return None,
+                None => {
+                    let ours = if owns(orig) { Attestation::A } else { Attestation::B };
+                    let strongest = routing.trunk(call.trunk).map(|it| it.policy.stir.strongest());
+                    let attest = strongest.map_or(ours, |strongest| strongest.max(ours));
+                    Kind::Shaken { attest, origid: call.id.origid() }
+                }
+            };
+        Some(Claims { kind, orig: orig.into(), dest: vec![dest.into()], iat: utc.0 / 1_000 })
+    }
+
+    fn owns(&self, _tenant: &Name, _number: &str) -> bool {
+        false // NUMBERS
+    }
+
+    /// Returns the result that the conditions of routes and barrings test.
+    pub(super) fn stir_result(&self) -> StirResult {
+        self.verification.as_ref().map(|it| it.result).unwrap_or_default()
+    }
+}
+
+/// Returns the `verstat` for one identity. Only the signed number itself has passed, and not one that
+/// a rule has put in its place.
+fn verstat_of(verification: &Verification, identity: &str, is_covered: bool) -> &'static str {
+    match &verification.number {
+        Some(orig) if is_covered && number::is_format_of(&number::in_identity(identity), orig) => {
+            verstat::PASSED
+        }
+        None if verification.result == StirResult::Failed => verstat::FAILED,
+        Some(_) | None => verstat::NOT_VALIDATED,
+    }
+}
+
+/// Returns the items of a header as it will be sent.
+fn values(draft: &DraftInvite<'_>, name: &str) -> Vec<String> {
+    let values = draft.values(name);
+    values.iter().flat_map(|value| items(value.as_bytes())).take(MAX_VALUES).collect()
+}
+
+const IDENTITY: &str = "Identity";
+const ASSERTED: &str = "P-Asserted-Identity";
+
+/// Bounds the fields that one header adds to a target, whose total a record limits.
+const MAX_VALUES: usize = 8;

@@ -1,0 +1,175 @@
+//! Verifies new calls from trunks (STIR/SHAKEN), and holds those whose certificate is being fetched.
+//!
+//! Nothing is committed for a waiting call, so it gets no response. Its retransmissions and its
+//! CANCEL are dropped. After a takeover, a retransmission starts again at the new owner.
+//!
+//! Invariant: a call waits only for the certificates that it names, and at most for the fetch
+//! timeout. An emergency call never waits.
+
+use std::collections::BTreeSet;
+
+use holdline_model::{CallId, Cause, Millis, SlotId, Verification, WaitQueue};
+use holdline_routing::VerifyPolicy;
+use holdline_sip::message::Message;
+
+use super::{CallEngine, rejected_invites};
+use crate::admission::{IdentifiedCall, is_emergency};
+use crate::stir::verify::{Missing, Verifier, failed};
+use crate::{Output, Query};
+
+/// The calls that wait for a certificate.
+#[derive(Debug)]
+pub(crate) struct AwaitingCertificates {
+    /// By the certificate's URL.
+    pub(super) waiting: WaitQueue<String, Unverified>,
+    /// The transactions of those calls.
+    transactions: BTreeSet<u64>,
+    /// At or before the earliest deadline.
+    due: Option<Millis>,
+}
+
+/// A call before its verification.
+#[derive(Debug)]
+pub(crate) struct Unverified {
+    call: IdentifiedCall,
+    is_current: bool,
+    since: Millis,
+    /// How many more certificates it may wait for.
+    fetches: u8,
+}
+
+impl Default for AwaitingCertificates {
+    fn default() -> Self {
+        let waiting = WaitQueue::new("certificate", MAX_WAITING)
+            .max_per_key(MAX_WAITING_PER_URL)
+            .max_bytes(MAX_WAITING_BYTES, |it: &Unverified| it.call.request.message.bytes().len());
+        Self { waiting, transactions: BTreeSet::new(), due: None }
+    }
+}
+
+impl AwaitingCertificates {
+    /// Returns whether a request matches a waiting transaction.
+    pub(crate) fn holds(&self, request: &Message) -> bool {
+        !self.waiting.is_empty() && self.transactions.contains(&rejected_invites::key(request))
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Millis> {
+        self.due.filter(|_| !self.waiting.is_empty())
+    }
+
+    /// Drops the calls of a lost slot. Their retransmissions reach the new owner.
+    pub(crate) fn lost(&mut self, slot: SlotId) {
+        for lost in self.waiting.take_if(|_, it| it.call.slot == slot) {
+            self.transactions.remove(&rejected_invites::key(&lost.call.request.message));
+        }
+    }
+}
+
+impl CallEngine {
+    /// Verifies a new call, routes it and proposes its admission. `is_current` means that this node
+    /// has applied every entry that was committed when the INVITE arrived.
+    pub(super) fn route_call(&mut self, now: Millis, call: IdentifiedCall, is_current: bool) {
+        self.verify_call(now, Unverified { call, is_current, since: now, fetches: MAX_FETCHES });
+    }
+
+    /// Resumes the calls that wait for a certificate.
+    pub(super) fn certificate_fetched(&mut self, now: Millis, url: &String) {
+        let calls = self.unverified.waiting.take(url);
+        self.resume_unverified(now, calls);
+    }
+
+    /// Resumes the calls that have waited for the fetch timeout.
+    pub(super) fn tick_unverified(&mut self, now: Millis) {
+        if self.unverified.next_timer().is_some_and(|due| due <= now) {
+            self.unverified.due = Some(now.plus_ms(DEADLINE_GRAIN_MS));
+            let calls = self.unverified.waiting.expire(now);
+            let calls = calls.into_iter().map(|it| Unverified { fetches: 0, ..it }).collect();
+            self.resume_unverified(now, calls);
+        }
+    }
+
+    fn resume_unverified(&mut self, now: Millis, calls: Vec<Unverified>) {
+        for it in calls {
+            self.unverified.transactions.remove(&rejected_invites::key(&it.call.request.message));
+            self.verify_call(now, it);
+        }
+    }
+
+    fn verify_call(&mut self, now: Millis, unverified: Unverified) {
+        let (unverified, verification) = match self.verification(now, &unverified.call) {
+            None => (unverified, None),
+            Some(Ok(verification)) => (unverified, Some(verification)),
+            Some(Err(Missing(url))) => match self.await_certificate(now, url, unverified) {
+                Ok(()) => return,
+                Err(outcome) => *outcome,
+            },
+        };
+        self.route_verified(now, unverified.call, verification, unverified.is_current);
+    }
+
+    /// Returns `None` if the call is not to be verified.
+    fn verification(
+        &self,
+        now: Millis,
+        call: &IdentifiedCall,
+    ) -> Option<Result<Verification, Missing>> {
+        let (keys, trunk) =
+            (self.env.stir.as_deref()?, self.env.routing.trunk(&call.caller.trunk)?);
+        // An INVITE that replaces a dialog is authorized by that dialog's identifiers.
+        if trunk.policy.stir.verify == VerifyPolicy::Off || call.named.target.is_some() {
+            return None;
+        }
+        let (invite, now) = (&call.request.message, self.env.utc_offset.to_utc(now));
+        let called = invite.request_uri().unwrap_or_default();
+        Some(Verifier { keys, times: keys.verify_times()?, now, trunk, invite, called }.verify())
+    }
+
+    /// Requests a certificate, and holds the call until it has been fetched. If the call cannot
+    /// wait, it is returned with its result.
+    fn await_certificate(
+        &mut self,
+        now: Millis,
+        url: String,
+        unverified: Unverified,
+    ) -> Result<(), Box<(Unverified, Option<Verification>)>> {
+        let failure = |call, why: &str| {
+            let text = format!("cannot fetch the certificate: {why}").into();
+            Box::new((call, Some(failed(Cause { status: 436, text }))))
+        };
+        let Unverified { call, since, fetches, .. } = &unverified;
+        if is_emergency(&self.env, now, &call.caller, &call.request.message) {
+            return Err(Box::new((unverified, None)));
+        }
+        let times = self.env.stir.as_ref().and_then(|keys| keys.verify_times());
+        let (Some(times), Some(fetches)) = (times, fetches.checked_sub(1)) else {
+            return Err(failure(unverified, "timed out"));
+        };
+        let (deadline, slot) = (*since + times.fetch_timeout, call.slot);
+        let transaction = rejected_invites::key(&call.request.message);
+        let queue = &mut self.unverified;
+        let (is_first, due) = (!queue.waiting.contains(&url), queue.next_timer());
+        queue
+            .waiting
+            .push_until(url.clone(), Unverified { fetches, ..unverified }, deadline)
+            .map_err(|call| failure(call, "too many calls are waiting"))?;
+        queue.transactions.insert(transaction);
+        queue.due = Some(due.map_or(deadline, |due| due.min(deadline)));
+        if is_first {
+            // The calls have no ID yet, and the URL identifies them.
+            let (call, query) = (CallId { slot, nonce: 0 }, Query::Certificate(url));
+            self.out.outputs.push_back(Output::Query { call, query });
+        }
+        Ok(())
+    }
+}
+
+/// The limits of one engine. A call beyond them fails its verification at once.
+const MAX_WAITING: usize = 8_192;
+const MAX_WAITING_PER_URL: usize = 1_024;
+const MAX_WAITING_BYTES: usize = 32 << 20;
+
+/// The certificates that one call may wait for, one after another.
+const MAX_FETCHES: u8 = 8;
+
+/// The interval at which deadlines are checked once the first has passed.
+const DEADLINE_GRAIN_MS: u64 = 50;
