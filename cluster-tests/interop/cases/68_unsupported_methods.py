@@ -1,6 +1,6 @@
 """A phone sends SUBSCRIBE for message waiting, PUBLISH for presence, and MESSAGE.
 
-Expected: Each immediately gets a final response (405 or 489 with Allow), so that the phone stops retransmitting.
+Expected: Each immediately gets a final response (a challenge, or 405 with Allow), so that the phone stops retransmitting.
 """
 from sip import Registration, build_message
 

@@ -38,6 +38,8 @@ struct Replica {
     users: BTreeMap<Aor, UserRecord>,
     locations: BTreeMap<Aor, LocationRecord>,
     calls: BTreeMap<CallId, CallRecord>,
+    /// The calls of each user, as the index of the tables has them.
+    calls_of: BTreeMap<Aor, Vec<CallId>>,
 }
 
 impl Consensus {
@@ -90,6 +92,9 @@ impl Consensus {
             replica.users.clone_from(&self.tables.users);
             replica.locations.clone_from(&self.tables.locations);
             replica.calls.clone_from(&self.tables.calls);
+            let calls_of =
+                |user: &Aor| (user.clone(), self.limits.users().calls_of(user).collect());
+            replica.calls_of = self.tables.users.keys().map(calls_of).collect();
         }
     }
 
@@ -209,6 +214,17 @@ impl Directory for View {
 
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable> {
         Ok(self.0.lock().calls.get(&call).cloned())
+    }
+
+    fn calls_of(&self, user: &Aor) -> Result<Vec<CallRecord>, Unreadable> {
+        let replica = self.0.lock();
+        Ok(replica
+            .calls_of
+            .get(user)
+            .into_iter()
+            .flatten()
+            .map(|call| replica.calls[call].clone())
+            .collect())
     }
 
     fn identifier_key(&self) -> Option<IdentifierKey> {

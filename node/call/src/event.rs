@@ -114,6 +114,10 @@ pub enum Event {
         /// `wrong_password`, or the label of a [`RejectReason`].
         cause: &'static str,
     },
+    /// A subscription became active.
+    Subscribed,
+    /// An active subscription ended.
+    SubscriptionEnded { why: holdline_model::SubscriptionEnd },
     /// The switch rejected a request.
     RequestRejected {
         reason: RejectReason,
@@ -199,6 +203,10 @@ pub enum RejectReason {
     TooBrief,
     /// The binding limit of the address of record (403) or of the cluster (503) is reached.
     TooManyBindings,
+    /// The event package is not supported, or not accepted from this sender: 489.
+    BadEvent,
+    /// A limit on subscriptions, or on other requests outside a call, is reached: 503.
+    TooManySubscriptions,
     /// A limit is reached: 429 or 503.
     Limited,
     /// All trunks of the route are down, and the group is configured to reject: 503.
@@ -300,6 +308,8 @@ impl RejectReason {
             Self::OtherUser => "other_user",
             Self::TooBrief => "too_brief",
             Self::TooManyBindings => "too_many_bindings",
+            Self::BadEvent => "bad_event",
+            Self::TooManySubscriptions => "too_many_subscriptions",
             Self::Limited => "limited",
             Self::TrunksDown => "trunks_down",
             Self::Transit => "transit",

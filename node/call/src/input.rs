@@ -30,7 +30,7 @@ pub enum Input {
         /// The Via branch of the INVITE.
         branch: String,
     },
-    /// The outcome of an [`crate::Output::Propose`].
+    /// The outcome of an [`crate::Output::Propose`] or [`crate::Output::Standalone`].
     Decided { call: CallId, step: Step, outcome: Result<Reply, Undecided> },
     /// The outcome of an [`crate::Output::Register`].
     Registered { ticket: u64, outcome: Result<Reply, Undecided> },
@@ -50,6 +50,10 @@ pub enum Input {
         /// All calls committed in the slot when ownership began, including tombstones.
         calls: Vec<CallRecord>,
     },
+    /// The requests outside a call that were committed in a slot. Follows its [`Input::Gained`].
+    Standalone { slot: SlotId, records: Vec<holdline_model::StandaloneRecord> },
+    /// A call changed of the watched user with this [`holdline_model::Aor::digest`], or of any user.
+    CallsChanged(Option<u64>),
     /// This engine no longer owns a slot.
     Lost { slot: SlotId },
     /// An administrator ends a call.

@@ -24,6 +24,8 @@ pub enum Output {
         ticket: u64,
         command: Box<Register>,
     },
+    /// A change to a request outside a call. Its outcome returns as [`crate::Input::Decided`].
+    Standalone { step: holdline_model::Step, command: Box<holdline_model::StandaloneCommand> },
     /// A read barrier: apply everything committed so far, then send [`crate::Input::CaughtUp`].
     CatchUp {
         /// Correlates the outcome with this request. Unique within the engine.

@@ -20,7 +20,8 @@ use crate::CallOptions;
 /// Returns the headers that request a timer from a target. Empty unless the mode is `Insert` and
 /// the caller requested no timer.
 pub(crate) fn fields(options: &CallOptions, invite: &Message) -> Vec<String> {
-    if options.session_timer != SessionTimer::Insert || expires(invite).is_some() {
+    let is_call = *invite.method() == holdline_sip::message::Method::Invite;
+    if !is_call || options.session_timer != SessionTimer::Insert || expires(invite).is_some() {
         return Vec::new();
     }
     let (expires, min_se) = (options.session_expires.as_secs(), options.min_se.as_secs());

@@ -12,6 +12,7 @@ mod ladder;
 mod limits;
 mod overview;
 mod stats;
+mod subscriptions;
 mod trunks;
 
 use std::time::Duration;
@@ -45,6 +46,7 @@ pub(crate) struct PageQuery {
     by: String,
     since: String,
     trunk: String,
+    user: String,
 }
 
 /// Everything that the script displays. `nav` and `main` are HTML.
@@ -81,6 +83,12 @@ pub(crate) const SECTIONS: &[NavSection] = &[
     NavSection { path: "nodes", title: "Nodes", key: 'n', needs: api::cluster_health::ENDPOINT },
     NavSection { path: "calls", title: "Calls", key: 'c', needs: api::list_cdrs::ENDPOINT },
     NavSection { path: "trunks", title: "Trunks", key: 't', needs: api::list_trunks::ENDPOINT },
+    NavSection {
+        path: "subscriptions",
+        title: "Subscriptions",
+        key: 'b',
+        needs: api::list_subscriptions::ENDPOINT,
+    },
     NavSection { path: "stats", title: "Statistics", key: 's', needs: api::show_stats::ENDPOINT },
     NavSection { path: "limits", title: "Limits", key: 'l', needs: api::get_limits::ENDPOINT },
     NavSection {
@@ -97,8 +105,9 @@ impl PageRequest {
     /// Returns the interval between updates.
     pub(crate) fn every(&self) -> Duration {
         let is_search = !self.query.number.is_empty() || !self.query.cursor.is_empty();
-        let is_slow =
-            ["config", "audit", "stats", "calls/failed"].iter().any(|it| self.path.starts_with(it));
+        let is_slow = ["config", "audit", "stats", "subscriptions", "calls/failed"]
+            .iter()
+            .any(|it| self.path.starts_with(it));
         Duration::from_secs(if is_search || is_slow { 5 } else { 1 })
     }
 
@@ -147,7 +156,7 @@ impl PageRequest {
             main: if path == "config/edit" { main.0 } else { visible(&main.0) },
             node,
             stale,
-            audited: ["calls", "limits", "audit"].contains(&name),
+            audited: ["calls", "limits", "subscriptions", "audit"].contains(&name),
         }
     }
 
@@ -165,6 +174,7 @@ impl PageRequest {
             ("calls", id) => call::page(user, id).boxed(),
             ("trunks", "") => trunks::page(user).boxed(),
             ("stats", "") => stats::page(user, &self.query).boxed(),
+            ("subscriptions", "") => subscriptions::page(user, &self.query).boxed(),
             ("limits", "") => limits::page(user).boxed(),
             ("config", "") => config::page(user).boxed(),
             ("config", "edit") => editor::page(user).boxed(),

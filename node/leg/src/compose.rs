@@ -25,6 +25,8 @@ pub enum Content<'a> {
     Relayed(&'a Message),
     /// An SDP offer, exactly as it is to be sent.
     Offer(&'a [u8]),
+    /// A body of our own, whose Content-Type is among the request's `fields`.
+    Body(&'a [u8]),
 }
 
 /// An in-dialog request other than ACK and CANCEL.
@@ -86,7 +88,8 @@ impl CancelReason {
 }
 
 impl LegView<'_> {
-    /// Composes the initial INVITE from `content`. Returns `None` for a leg without a target.
+    /// Composes the initial request from `content`: an INVITE, or a request outside a call. Returns
+    /// `None` for a leg without a target.
     ///
     /// One of several parallel targets is not offered `100rel`, because their RSeq sequences would
     /// interleave.
@@ -94,9 +97,11 @@ impl LegView<'_> {
     pub fn invite(&self, content: &Message, is_parallel: bool) -> Option<Bytes> {
         let target = self.target?;
         let contact = self.contact_on(target.flow, is_sips(&target.uri));
-        let mut builder = self
-            .initial(target, &Method::Invite, None, next_max_forwards(content))
-            .header(HeaderName::Contact, with_features(contact, content));
+        let mut builder = self.initial(target, content.method(), None, next_max_forwards(content));
+        // A MESSAGE and its 2xx must not have a Contact (RFC 3428 sections 4 and 7).
+        if *content.method() != Method::Message {
+            builder = builder.header(HeaderName::Contact, with_features(contact, content));
+        }
         for mark in &self.admission.permit.marks {
             builder = with_field(builder, Some(mark));
         }
@@ -180,6 +185,7 @@ impl LegView<'_> {
         builder = with_field(builder, request.authorization.as_deref());
         match content {
             Content::Empty => builder.finish(),
+            Content::Body(body) => builder.body(body),
             Content::Offer([]) => builder.header(HeaderName::Allow, header_policy::ALLOW).finish(),
             Content::Offer(sdp) => builder
                 .header(HeaderName::Allow, header_policy::ALLOW)
@@ -194,14 +200,15 @@ impl LegView<'_> {
     }
 
     /// Composes a response to the initial INVITE. One below 300 creates a dialog (section 12.1.1).
-    pub(crate) fn invite_response(&self, invite: &Message, response: InviteResponse<'_>) -> Bytes {
+    #[must_use]
+    pub fn invite_response(&self, invite: &Message, response: InviteResponse<'_>) -> Bytes {
         let InviteResponse { status, tag, content, rseq, timer } = response;
         let reason = content.filter(|it| it.status() == Some(status)).map_or("", reason_of);
         let mut builder = Builder::response_to(invite, status, reason)
             .with_source(self.admission.flow.peer)
             .to_tag(tag);
         let Some(content) = content else { return builder.finish() };
-        if status < 300 {
+        if status < 300 && *invite.method() != Method::Message {
             let contact = self.contact_on(self.admission.flow, is_sips(&self.admission.to));
             builder = builder
                 .record_routes_of(invite)

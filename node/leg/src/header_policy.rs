@@ -18,6 +18,13 @@ use holdline_sip::message::{Address, Builder, Header, HeaderName, Message, Start
 pub(crate) const ALLOW: &str =
     "INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, REFER, NOTIFY, SUBSCRIBE, MESSAGE";
 
+/// The event packages for busy lamps (RFC 4235) and message waiting (RFC 3842).
+pub const DIALOG_EVENT: &str = "dialog";
+pub const MESSAGE_SUMMARY_EVENT: &str = "message-summary";
+
+/// The packages that a SUBSCRIBE outside a call may name, for the Allow-Events header.
+pub(crate) const ALLOW_EVENTS: &str = "dialog, message-summary";
+
 /// The methods that work regardless of the other side's capabilities.
 const ALWAYS: &[&str] = &["INVITE", "ACK", "CANCEL", "BYE", "OPTIONS"];
 

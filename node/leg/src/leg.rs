@@ -211,7 +211,13 @@ impl<T> ActiveLeg<'_, T> {
     /// Sends the initial INVITE. See [`LegView::invite`].
     pub fn invite(&mut self, content: &Message, is_parallel: bool, resend_at: Option<Millis>) {
         let Some(bytes) = self.view.invite(content, is_parallel) else { return };
-        self.start(RequestKind::Invite, Method::Invite, self.view.invite_flow(), bytes, resend_at);
+        self.start(
+            RequestKind::Invite,
+            content.method().clone(),
+            self.view.invite_flow(),
+            bytes,
+            resend_at,
+        );
         self.drain_clients();
     }
 

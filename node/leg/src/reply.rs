@@ -40,7 +40,7 @@ pub enum ErrorResponse {
     Merged,
     /// 483.
     TooManyHops,
-    /// 489.
+    /// 489 with Allow-Events.
     BadEvent,
     /// 491: the request crossed one from the other side.
     Pending,
@@ -50,6 +50,8 @@ pub enum ErrorResponse {
     Overlapping,
     /// 501.
     NotImplemented,
+    /// This status, without further headers.
+    Status(u16),
     /// 513.
     TooLong,
     /// 503 with Retry-After.
@@ -82,7 +84,7 @@ impl ErrorResponse {
             Self::NotImplemented => 501,
             Self::Unavailable(_) => 503,
             Self::TooLong => 513,
-            Self::Limited { status, .. } => status,
+            Self::Limited { status, .. } | Self::Status(status) => status,
         }
     }
 }
@@ -96,6 +98,9 @@ pub fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
     match why {
         ErrorResponse::NotAllowed | ErrorResponse::NotImplemented => {
             builder.header(HeaderName::Allow, header_policy::ALLOW)
+        }
+        ErrorResponse::BadEvent => {
+            builder.header(HeaderName::AllowEvents, header_policy::ALLOW_EVENTS)
         }
         ErrorResponse::BadExtension => {
             let kind = kind_of(request);
@@ -127,7 +132,7 @@ pub fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
         | ErrorResponse::Absent
         | ErrorResponse::TooLong
         | ErrorResponse::Pending
-        | ErrorResponse::BadEvent
+        | ErrorResponse::Status(_)
         | ErrorResponse::NoDialog
         | ErrorResponse::Merged
         | ErrorResponse::TooManyHops
@@ -160,6 +165,7 @@ pub fn options(request: &Message, flow: Flow) -> Bytes {
         .with_source(flow.peer)
         .to_tag(&CallIdentifier::stateless_tag())
         .header(HeaderName::Allow, header_policy::ALLOW)
+        .header(HeaderName::AllowEvents, header_policy::ALLOW_EVENTS)
         .header(HeaderName::Accept, "application/sdp")
         .header(HeaderName::Supported, "")
         .finish()

@@ -33,6 +33,12 @@ pub trait Directory: fmt::Debug + Send + Sync {
     /// Fails if the state cannot be read.
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable>;
 
+    /// Returns the active calls in which a user may have a leg, in any slot.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be read.
+    fn calls_of(&self, user: &Aor) -> Result<Vec<CallRecord>, Unreadable>;
+
     /// Returns the key that signs call identifiers, or `None` before the cluster is formed.
     fn identifier_key(&self) -> Option<IdentifierKey>;
 }
@@ -52,6 +58,10 @@ impl Default for NoUsers {
 }
 
 impl Directory for NoUsers {
+    fn calls_of(&self, _user: &Aor) -> Result<Vec<CallRecord>, Unreadable> {
+        Ok(Vec::new())
+    }
+
     fn call(&self, _call: CallId) -> Result<Option<CallRecord>, Unreadable> {
         Ok(None)
     }

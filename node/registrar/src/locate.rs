@@ -52,7 +52,10 @@ impl Registrar {
                 let reachable = location.live(now).filter_map(reach).collect();
                 match in_order(reachable, self.options.max_branches.get()) {
                     targets if targets.is_empty() => LocatedUri::Absent,
-                    targets => LocatedUri::Targets(targets),
+                    targets => {
+                        let of_user = |target| Target { user: Some(aor.clone()), ..target };
+                        LocatedUri::Targets(targets.into_iter().map(of_user).collect())
+                    }
                 }
             }
             Ok(_) => match self.directory.user(&aor) {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use holdline_model::{Cidr, Flow, RegisterBounds, limits};
+use holdline_model::{Cidr, Flow, RegisterBounds, SubscriptionBounds, limits};
 use holdline_sip::digest::Algorithms;
 use holdline_sip::message::{Address, Uri};
 
@@ -28,6 +28,8 @@ pub struct RegistrarOptions {
     pub default_expires: Duration,
     /// The limits on the number of bindings.
     pub bounds: RegisterBounds,
+    /// The limits on the number of subscriptions.
+    pub subscriptions: SubscriptionBounds,
     /// How long a nonce is valid.
     pub nonce_life: Duration,
     /// The maximum number of nonces tracked for replay detection. Beyond it the oldest becomes
@@ -56,6 +58,7 @@ impl Default for RegistrarOptions {
                 replace_oldest: true,
                 total: limits::MAX_BINDINGS,
             },
+            subscriptions: SubscriptionBounds { per_user: 500, per_tenant: 50_000 },
             nonce_life: Duration::from_secs(300),
             max_nonces: NonZeroUsize::new(65_536).unwrap_or(NonZeroUsize::MIN),
             max_branches: NonZeroUsize::new(8).unwrap_or(NonZeroUsize::MIN),

@@ -89,6 +89,17 @@ impl Registrar {
         !self.options.domains.is_empty()
     }
 
+    /// Returns the limits on the number of subscriptions.
+    pub const fn subscription_bounds(&self) -> holdline_model::SubscriptionBounds {
+        self.options.subscriptions
+    }
+
+    /// Returns the duration granted to a SUBSCRIBE with this Expires value.
+    pub fn subscription_time(&self, seconds: Option<u32>) -> std::time::Duration {
+        let requested = seconds.map(|it| std::time::Duration::from_secs(it.into()));
+        requested.unwrap_or(self.options.default_expires).min(self.options.max_expires)
+    }
+
     /// Returns the number of responses that wait for their entry to be applied.
     pub const fn unapplied(&self) -> usize {
         self.waiting.len()

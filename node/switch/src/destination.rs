@@ -1,8 +1,9 @@
 //! Determines which slot a message belongs to, from the message alone. Performs no I/O.
 //!
-//! Our tags, branches and Call-IDs encode the call and therefore its slot. An initial INVITE and
-//! its CANCEL carry none of these, so their Call-ID is hashed over the slots of the address that
-//! received them. A REGISTER's address of record is hashed over all slots.
+//! Our tags, branches and Call-IDs encode the call and therefore its slot. An initial INVITE, its
+//! CANCEL, and a MESSAGE, NOTIFY or SUBSCRIBE outside a dialog carry none of these, so their Call-ID
+//! is hashed over the slots of the address that received them.
+//! A REGISTER's address of record is hashed over all slots.
 
 use std::net::SocketAddr;
 
@@ -60,7 +61,12 @@ pub(crate) fn find(
         return Destination::Anywhere;
     }
     match method {
-        Method::Invite | Method::Cancel | Method::Ack => table
+        Method::Invite
+        | Method::Cancel
+        | Method::Ack
+        | Method::Message
+        | Method::Notify
+        | Method::Subscribe => table
             .slot_for(local, message.call_id().as_bytes())
             .map_or(Destination::UnknownAddress, Destination::Slot),
         // The owner of an address of record's slot manages its bindings.
@@ -73,9 +79,6 @@ pub(crate) fn find(
         | Method::Update
         | Method::Info
         | Method::Refer
-        | Method::Notify
-        | Method::Subscribe
-        | Method::Message
         | Method::Publish
         | Method::Other(_) => Destination::Anywhere,
     }

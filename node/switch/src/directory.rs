@@ -5,6 +5,9 @@ use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, Use
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 
+/// The maximum number of a user's calls that are read for a busy lamp.
+const MAX_USER_CALLS: usize = 16;
+
 /// Reads the replicated state synchronously. Each read is one key lookup, almost always served from
 /// memory.
 #[derive(Debug)]
@@ -24,6 +27,14 @@ impl Directory for StateDirectory {
 
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable> {
         self.state.call(call).map_err(|error| unreadable(&error))
+    }
+
+    fn calls_of(&self, user: &Aor) -> Result<Vec<CallRecord>, Unreadable> {
+        let calls = self
+            .state
+            .limits(|table| table.users().calls_of(user).take(MAX_USER_CALLS).collect::<Vec<_>>());
+        let calls = calls.map_err(|error| unreadable(&error))?.into_iter();
+        calls.filter_map(|call| self.call(call).transpose()).collect()
     }
 
     fn identifier_key(&self) -> Option<IdentifierKey> {

@@ -66,11 +66,14 @@ impl FlowLookup {
 }
 
 /// Returns whether a request may be rerouted to a device's new flow: an in-dialog request, an
-/// initial INVITE or its CANCEL, without a Route header.
+/// initial request or a CANCEL, without a Route header.
 fn is_to_a_device(message: &Message) -> bool {
     let is_within = message.to().tag.is_some() && *message.method() != Method::Cancel;
-    let begins =
-        message.to().tag.is_none() && matches!(message.method(), Method::Invite | Method::Cancel);
+    let begins = message.to().tag.is_none()
+        && matches!(
+            message.method(),
+            Method::Invite | Method::Cancel | Method::Message | Method::Notify | Method::Subscribe
+        );
     message.is_request() && message.routes().is_empty() && (is_within || begins)
 }
 

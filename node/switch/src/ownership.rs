@@ -120,6 +120,8 @@ pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
     let mut applied = reconciler.raft.subscribe();
     let copies = report_copies(reconciler.raft.subscribe(), reconciler.shards.clone());
     reconciler.tasks.spawn(stop.clone().run_until_cancelled_owned(copies));
+    let watched = report_watched(reconciler.raft.subscribe(), reconciler.shards.clone());
+    reconciler.tasks.spawn(stop.clone().run_until_cancelled_owned(watched));
     reconciler.reconcile(&mut holdings, &mut sent).await;
     loop {
         tokio::select! {
@@ -335,9 +337,14 @@ impl SlotReconciler {
     /// silently.
     async fn read(&self, slot: SlotId, epoch: Epoch, seen: Instant) -> Option<(SlotId, ToShard)> {
         let state = self.state.clone();
-        let read = holdline_raft::offload(&self.tasks, move || state.calls_of_slot(slot)).await;
+        let read = move || {
+            state.calls_of_slot(slot).and_then(|calls| Ok((calls, state.standalone_of_slot(slot)?)))
+        };
+        let read = holdline_raft::offload(&self.tasks, read).await;
         match read {
-            Ok(Ok(calls)) => Some((slot, ToShard::Gained { slot, epoch, calls, seen })),
+            Ok(Ok((calls, standalone))) => {
+                Some((slot, ToShard::Gained { slot, epoch, calls, standalone, seen }))
+            }
             Ok(Err(error)) => {
                 error!(event = "slot.read_failed", %slot, %error, "cannot read the slot's calls");
                 // This fails only if the node is already stopping.
@@ -394,6 +401,9 @@ impl SlotReconciler {
         let count = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
         holdline_metrics::registrar_users().set(count(totals.users));
         holdline_metrics::registrar_bindings().set(count(totals.bindings));
+        if let Ok(count) = self.state.limits(|table| table.users().subscriptions()) {
+            holdline_metrics::subscriptions().set(count);
+        }
         holdline_metrics::lease_held().set(if is_live && self.lease.is_valid(now) {
             1.0
         } else {
@@ -436,7 +446,10 @@ const fn concerns_slots(action: Action) -> bool {
         | Action::PreferredOwnersChanged
         | Action::Formed
         | Action::OutageRecorded => true,
-        Action::ConfigChanged(_) | Action::RatesPinned | Action::InviteCopied { .. } => false,
+        Action::CallsChanged(_)
+        | Action::ConfigChanged(_)
+        | Action::RatesPinned
+        | Action::InviteCopied { .. } => false,
     }
 }
 
@@ -448,6 +461,22 @@ async fn report_copies(mut applied: Subscription, shards: Vec<mpsc::Sender<ToSha
             && let Some(shard) = shards.get(shard_of(call.slot, shards.len()))
         {
             let _full = shard.try_send(ToShard::InviteCopied { call, copy });
+        }
+    }
+}
+
+/// Notifies the shards of changes to the calls of watched users. If changes were missed, they check
+/// all of their subscriptions.
+async fn report_watched(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShard>>) {
+    loop {
+        let user = match applied.next().await {
+            AppliedEffect::Action(Action::CallsChanged(user)) => Some(user),
+            AppliedEffect::Action(_) => continue,
+            _ => None,
+        };
+        for shard in &shards {
+            // The channel closes only when the node is stopping.
+            let _closed = shard.send(ToShard::Engine(Input::CallsChanged(user))).await;
         }
     }
 }

@@ -65,6 +65,7 @@ pub enum ToShard {
         slot: SlotId,
         epoch: Epoch,
         calls: Vec<CallRecord>,
+        standalone: Vec<holdline_model::StandaloneRecord>,
         /// When this node saw the change of owner.
         seen: Instant,
     },
@@ -143,12 +144,18 @@ enum ProposedFor {
         tapped: TappedProposal,
     },
     Register(u64),
+    Standalone {
+        id: CallId,
+        step: Step,
+    },
 }
 
 impl ProposedFor {
     fn decided(self, outcome: Result<Reply, Undecided>) -> Input {
         match self {
-            Self::Call { call, step, .. } => Input::Decided { call, step, outcome },
+            Self::Call { call, step, .. } | Self::Standalone { id: call, step } => {
+                Input::Decided { call, step, outcome }
+            }
             Self::Register(ticket) => Input::Registered { ticket, outcome },
         }
     }
@@ -349,7 +356,11 @@ impl Shard {
             if let ProposedFor::Call { tapped, .. } = &proposed {
                 self.parts.tap.decided(now, tapped.clone(), reply, took);
             }
-            if matches!(proposed, ProposedFor::Call { admits: true, .. }) {
+            if matches!(
+                proposed,
+                ProposedFor::Call { admits: true, .. }
+                    | ProposedFor::Standalone { step: Step(1), .. }
+            ) {
                 self.parts.protection.pressure.admitted();
             }
         }
@@ -379,10 +390,11 @@ impl Shard {
             }
             ToShard::Expect(slots) => self.expected.loading.extend(slots),
             ToShard::Listeners(listeners) => self.parts.engine.set_listeners(listeners),
-            ToShard::Gained { slot, epoch, calls, seen } => {
+            ToShard::Gained { slot, epoch, calls, standalone, seen } => {
                 debug_assert!(calls.iter().all(|record| record.call.slot == slot), "slot {slot}");
                 let count = calls.len();
                 self.feed(now, Input::Gained { slot, epoch, calls });
+                self.feed(now, Input::Standalone { slot, records: standalone });
                 let took = self.parts.clock.monotonic().saturating_duration_since(seen);
                 report::recovered(slot, epoch, count, took);
                 for input in self.expected.arrived(slot) {
@@ -453,8 +465,10 @@ impl Shard {
         let call = self.parts.engine.new_call(self.parts.clock.now(), input)?;
         let protection = &self.parts.protection;
         let now_ns = protection.clock.elapsed_ns();
-        protection.tops.call(now_ns, &call.tenant, call.from, call.to);
-        let Input::Sip { flow, .. } = input else { return None };
+        let Input::Sip { flow, message, .. } = input else { return None };
+        if *message.method() == holdline_sip::message::Method::Invite {
+            protection.tops.call(now_ns, &call.tenant, call.from, call.to);
+        }
         let table = self.parts.egress.table.load();
         let is_exempt = call.is_emergency && !table.lost().contains(&flow.local);
         if table.rejects_new_calls(flow.local) && !is_exempt {
@@ -498,6 +512,10 @@ impl Shard {
                 }
                 Output::Register { ticket, command } => {
                     self.propose(now, &Command::Register(command), ProposedFor::Register(ticket));
+                }
+                Output::Standalone { step, command } => {
+                    let proposed = ProposedFor::Standalone { id: command.id, step };
+                    self.propose(now, &Command::Standalone(command), proposed);
                 }
                 Output::CatchUp { ticket } => self.catch_up.request(ticket),
                 Output::Query { call, query } => {

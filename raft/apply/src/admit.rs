@@ -9,7 +9,7 @@ use holdline_model::{
     Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Side, Step, Target, limits,
 };
 
-use crate::{Action, ApplyOutcome, merged};
+use crate::{Action, ApplyOutcome, merged, standalone};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -49,7 +49,7 @@ pub(crate) fn apply<S: LimitState>(
     match verdict {
         LimitVerdict::Rejected(rejection) => Ok(Ok(Reply::Limited(rejection))),
         LimitVerdict::Admitted(permit) => {
-            state.put_call(record)?;
+            standalone::put_call(state, record, actions)?;
             Ok(Ok(admitted(&permit)))
         }
     }

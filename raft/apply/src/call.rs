@@ -9,7 +9,7 @@ use holdline_model::{
 };
 
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
-use crate::{Action, ApplyOutcome, LogPosition, admit, end};
+use crate::{Action, ApplyOutcome, LogPosition, admit, end, standalone};
 
 /// The maximum size of the record of an active call. It leaves room for the change that ends it.
 const MAX_ACTIVE_BYTES: usize = MAX_RECORD_BYTES - 2 * MAX_COMMAND_BYTES;
@@ -44,7 +44,7 @@ pub(crate) fn apply<S: LimitState>(
     }
     record.advance(command);
     if matches!(command.change, CallChange::Fail(_) | CallChange::End(_)) {
-        return end::apply(state, position, record, &slot, command);
+        return end::apply(state, position, record, &slot, command, actions);
     }
     record.change(&command.change, command.at, CdrId::default());
     record.assert_consistent();
@@ -61,7 +61,7 @@ pub(crate) fn apply<S: LimitState>(
         return Ok(Ok(Reply::Limited(rejection)));
     }
     state.limits(|table| table.update_call(&record))?;
-    state.put_call(record)?;
+    standalone::put_call(state, record, actions)?;
     Ok(Ok(Reply::Done))
 }
 

@@ -8,7 +8,7 @@ use holdline_model::{
 };
 
 use crate::cdr::{self, CallEnding};
-use crate::{ApplyOutcome, LogPosition, outage};
+use crate::{Action, ApplyOutcome, LogPosition, outage, standalone};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -16,6 +16,7 @@ pub(crate) fn apply<S: LimitState>(
     mut record: CallRecord,
     slot: &SlotRecord,
     command: &CallCommand,
+    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let at = command.at;
     let cdr = if let CallChange::End(end) = &command.change {
@@ -37,7 +38,7 @@ pub(crate) fn apply<S: LimitState>(
     if mutant::is("no-tombstone") && record.answer.is_some() {
         state.delete_call(record.call)?;
     } else {
-        state.put_call(record)?;
+        standalone::put_call(state, record, actions)?;
     }
     Ok(Ok(Reply::Ended(cdr.id)))
 }

@@ -38,6 +38,7 @@ mod outcome;
 mod proposal;
 mod registrar;
 mod slots;
+mod standalone;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -74,6 +75,7 @@ pub fn apply<S: LimitState>(
         Command::Register(command) => registrar::register(state, position, command)?,
         Command::RemoveBindings(command) => registrar::remove_bindings(state, command)?,
         Command::SweepBindings(command) => registrar::sweep_bindings(state, *command)?,
+        Command::Standalone(command) => standalone::apply(state, command, actions)?,
         Command::ResetLimits(command) => limits::reset(state, position, command)?,
         Command::LeaseTokens(command) => limits::lease(state, command)?,
         Command::LimitTick(command) => limits::tick(state, *command)?,

@@ -39,6 +39,9 @@ pub enum Action {
         /// The [`holdline_model::Admit::copy_id`] of the copy.
         copy: u64,
     },
+    /// A call of the user with this [`holdline_model::Aor::digest`] changed, and a subscription
+    /// watches that user.
+    CallsChanged(u64),
     /// An outage was added to the [`holdline_model::ServiceHistory`], or extended.
     OutageRecorded,
     /// The preferred owners of some slots changed.

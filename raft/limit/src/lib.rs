@@ -51,6 +51,7 @@ mod state;
 mod table;
 mod tree;
 mod trunk_names;
+mod users;
 mod view;
 
 #[cfg(test)]
@@ -69,4 +70,5 @@ pub use state::LimitState;
 pub use table::{AdmissionRequest, LimitTable};
 pub use tree::ClassLevels;
 pub use trunk_names::TrunkNames;
+pub use users::UserIndex;
 pub use view::{ClassView, ConcurrentView, LimitView, PerKeyView};

@@ -150,6 +150,14 @@ declare_metrics! {
         /// Registered contacts, including expired ones that have not been removed yet.
         /// Cluster-wide.
         registrar_bindings(): Gauge;
+        /// Subscriptions, including those that ended within the last minute. Cluster-wide.
+        subscriptions(): Gauge;
+        /// Subscriptions that became active.
+        subscriptions_started_total(): Counter;
+        /// Subscriptions that ended. `reason` is `expired` (also after `Expires: 0`), `terminated`
+        /// (by the notifier), `rejected` (a peer no longer has it) or `timed_out` (a NOTIFY got no
+        /// response).
+        subscriptions_ended_total(reason): Counter;
         /// Authenticated REGISTER requests. `outcome` is `committed` (bindings changed),
         /// `refreshed` (no commit was needed), `queried`, `retransmitted` or `undecided` (the
         /// outcome of the commit is unknown).

@@ -43,6 +43,20 @@ impl Aor {
         Ok(Self(text.into()))
     }
 
+    /// Returns the address of record in a SIP URI that has been validated before.
+    #[must_use]
+    pub fn in_uri(uri: &str) -> Option<Self> {
+        let (user, rest) = uri.split_once(':')?.1.split_once('@')?;
+        let end = rest.find(']').map(|it| it + 1).or_else(|| rest.find([':', ';', '?']));
+        Self::new(user.split(':').next()?, rest.get(..end.unwrap_or(rest.len()))?).ok()
+    }
+
+    /// Returns a hash for indexes in memory. Two users may share one.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        crate::hash::fnv1a(self.0.as_bytes())
+    }
+
     /// Returns `user@domain`.
     #[must_use]
     pub fn as_str(&self) -> &str {

@@ -38,6 +38,8 @@ pub enum Keyspace {
     Alarms = 7,
     /// [`crate::alarm::AlarmEvent`], by sequence number.
     AlarmEvents = 8,
+    /// [`crate::StandaloneRecord`], by ID.
+    Standalone = 60,
     /// [`crate::proposal::Horizon`], under the empty key.
     Horizon = 16,
     /// [`crate::proposal::RememberedReply`], by the index that the proposer had seen and the

@@ -32,6 +32,7 @@ mod name;
 mod node_address;
 pub mod proposal;
 pub mod record;
+mod standalone;
 mod state;
 mod time;
 mod wait;
@@ -49,6 +50,10 @@ pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use name::Name;
 pub use node_address::{InvalidNodeAddress, NodeAddress};
 pub use record::*;
+pub use standalone::{
+    StandaloneChange, StandaloneCommand, StandaloneRecord, Subscription, SubscriptionBounds,
+    SubscriptionEnd, SubscriptionState, Watch, WatchedDialog, WatchedState,
+};
 pub use state::State;
 pub use time::{ClockReading, Millis, UtcOffset};
 pub use wait::{WaitQueue, WaitReport};

@@ -83,6 +83,26 @@ pub const MAX_FORMER_CONTACTS: usize = 16;
 /// The number of recent REGISTER requests remembered per address of record, to detect duplicates.
 pub const MAX_REMEMBERED_REQUESTS: usize = 8;
 
+/// The maximum number of subscriptions in a cluster, regardless of configuration.
+pub const MAX_SUBSCRIPTIONS: u32 = 500_000;
+
+/// The maximum number of subscriptions to the dialogs of one user. Each costs a commit and a NOTIFY
+/// whenever a call of that user changes.
+pub const MAX_WATCHERS: u32 = 1_000;
+
+/// How long a relayed subscription is kept without a refresh at most, in seconds: one week.
+pub const MAX_SUBSCRIPTION_S: u32 = 7 * 24 * 3_600;
+
+/// The maximum number of MESSAGE and NOTIFY requests outside a dialog that are in progress, or were
+/// completed within [`TOMBSTONE_MS`].
+pub const MAX_REQUESTS: u32 = 30_000;
+
+/// Like [`MAX_REQUESTS`], for the senders of one tenant.
+pub const MAX_TENANT_REQUESTS: u32 = 10_000;
+
+/// Like [`MAX_REQUESTS`], for one user.
+pub const MAX_USER_REQUESTS: u32 = 200;
+
 /// The maximum number of users in a cluster.
 pub const MAX_USERS: u64 = 1_000_000;
 

@@ -2,11 +2,12 @@
 
 use super::*;
 
-const READS: [&str; 7] = [
+const READS: [&str; 8] = [
     "/v1/calls",
     "/v1/cdrs?limit=2",
     "/v1/users",
     "/v1/registrations",
+    "/v1/subscriptions",
     "/v1/limits",
     "/v1/trunks",
     "/v1/bans",

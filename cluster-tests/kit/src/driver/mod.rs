@@ -172,11 +172,13 @@ impl World {
     }
 
     /// Notifies the engine of the applied actions, as the node does.
-    fn notify(&mut self) {
+    pub fn notify(&mut self) {
         for action in std::mem::take(&mut self.state.actions) {
             if let (Action::InviteCopied { call, copy }, Some(is_served)) = (action, self.is_served)
             {
                 self.input(Input::InviteCopied { call, copy, is_served });
+            } else if let Action::CallsChanged(user) = action {
+                self.input(Input::CallsChanged(Some(user)));
             } else if action == Action::OutageRecorded {
                 self.load_outages();
             }
@@ -218,7 +220,7 @@ impl World {
                     assert!(!self.is_checked, "this engine has no registrar");
                     self.requests.push(output);
                 }
-                Output::Query { .. } => self.requests.push(output),
+                Output::Query { .. } | Output::Standalone { .. } => self.requests.push(output),
                 Output::Propose(command) => {
                     self.proposed += 1;
                     self.held.push(command);
@@ -316,6 +318,8 @@ impl World {
         self.sent.clear();
         self.load_outages();
         self.input(self.state.gained(SLOT));
+        let records = self.state.scan_keyed(&[], usize::MAX).unwrap().into_iter();
+        self.input(Input::Standalone { slot: SLOT, records: records.map(|it| it.1).collect() });
         old
     }
 

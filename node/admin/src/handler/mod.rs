@@ -27,6 +27,7 @@ mod registrations;
 mod route_tests;
 pub(super) mod snapshot;
 mod stats;
+mod subscriptions;
 mod test_calls;
 mod tokens;
 mod traces;
@@ -122,6 +123,7 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(users::show, users::put, users::remove))
         .routes(routes!(registrations::list))
         .routes(routes!(registrations::show, registrations::remove))
+        .routes(routes!(subscriptions::list))
         .routes(routes!(alarms::history))
         .routes(routes!(alarms::acknowledge))
         .routes(routes!(alarms::silence))

@@ -17,6 +17,7 @@ mod retention;
 mod route;
 mod slot;
 mod stats;
+mod subscription;
 mod token;
 mod trace;
 mod trunk;
@@ -39,6 +40,7 @@ pub use retention::*;
 pub use route::*;
 pub use slot::*;
 pub use stats::*;
+pub use subscription::*;
 pub use token::*;
 pub use trace::*;
 pub use trunk::*;
@@ -69,6 +71,7 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
         route::ENDPOINTS,
         slot::ENDPOINTS,
         stats::ENDPOINTS,
+        subscription::ENDPOINTS,
         token::ENDPOINTS,
         trace::ENDPOINTS,
         trunk::ENDPOINTS,

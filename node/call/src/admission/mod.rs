@@ -7,6 +7,7 @@ mod emergency;
 mod originate;
 mod redirect;
 mod rewrite;
+mod standalone;
 mod stir;
 mod terms;
 mod transfer;

@@ -94,7 +94,8 @@ fn replaced(
     };
     let routes = dialog.route_set.clone();
     let target = Target::new(trunk, dialog.flow, dialog.remote_target.clone());
-    let target = Target { routes, fields, ..target };
+    let user = record.end_leg(side).and_then(|leg| record.user_of(leg));
+    let target = Target { routes, fields, user, ..target };
     Some((target, number.clone()))
 }
 

@@ -801,7 +801,7 @@ const fn disposition(status: u16) -> Disposition {
 /// Ranks a failure, lowest first (RFC 3261 section 16.7, step 6): 6xx, then the lowest class.
 /// Within a class, responses that let the caller retry come first, then the most specific. The
 /// result does not depend on the order of arrival.
-fn rank(failure: &BranchFailure) -> (u8, u8, u16) {
+pub(super) fn rank(failure: &BranchFailure) -> (u8, u8, u16) {
     let status = failure.status;
     let class = if status >= 600 { 0 } else { u8::try_from(status / 100).unwrap_or(u8::MAX) };
     let within = match status {

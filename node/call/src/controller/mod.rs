@@ -30,6 +30,7 @@ mod reinvite;
 mod relay;
 mod relocation;
 mod scope;
+mod standalone;
 mod trunk_outcome;
 
 use holdline_leg::reply::ErrorResponse;
@@ -48,6 +49,7 @@ pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of}
 use handlers::{Commit, Handlers};
 use scope::{Agenda, CallLeg, Scope};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Rejection as Rejected};
+pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput, token_and};
 
 /// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding
 /// load to a cluster that is already slow.

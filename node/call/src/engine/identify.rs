@@ -83,6 +83,15 @@ impl CallEngine {
         if needs_digest && matches!(checked, Checked::Absent(Authentication::Challenged)) {
             checked = self.check_unknown_login(now, scope, request);
         }
+        // Their retransmissions are matched before they get here, for as long as there can be any.
+        let has_record =
+            matches!(message.method(), Method::Message | Method::Notify | Method::Subscribe);
+        if let Checked::Valid(Identified { nonce: Some(NonceUse::Retransmission), .. }) = checked
+            && has_record
+            && !self.held.is_retrying()
+        {
+            checked = Checked::Invalid(Authentication::Replayed);
+        }
         let why = match (checked, source) {
             (Checked::Valid(identified), _) => {
                 if identified.nonce == Some(NonceUse::First) {

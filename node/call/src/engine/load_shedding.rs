@@ -10,7 +10,7 @@ use super::CallEngine;
 use crate::Input;
 use crate::admission::{Caller, is_emergency};
 
-/// An INVITE that would create a call.
+/// An INVITE that would create a call, or a MESSAGE, NOTIFY or SUBSCRIBE that would create a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewCall<'a> {
     /// The tenant. For a user it derives from From and is not yet authenticated; it is empty if the
@@ -33,9 +33,11 @@ impl CallEngine {
     /// legitimate calls to be shed.
     #[must_use]
     pub fn new_call<'a>(&'a self, now: Millis, input: &'a Input) -> Option<NewCall<'a>> {
-        let Input::Sip { flow, message, .. } = input else { return None };
-        let is_invite = message.is_request() && *message.method() == Method::Invite;
-        if !is_invite || message.to().tag.is_some() || crate::is_loopback_request(*flow, message) {
+        let Input::Sip { flow, message, slot } = input else { return None };
+        let methods = [Method::Invite, Method::Message, Method::Notify, Method::Subscribe];
+        let is_new_work = message.is_request() && methods.contains(message.method());
+        if !is_new_work || message.to().tag.is_some() || crate::is_loopback_request(*flow, message)
+        {
             return None;
         }
         let is_verified = || self.registrar.verifies_source(now, flow.peer.ip(), message);
@@ -51,6 +53,10 @@ impl CallEngine {
                 None => return None,
             };
         if self.calls.find(*flow, message).is_some() || self.rejected.find(message).is_some() {
+            return None;
+        }
+        let has_record = || self.standalone.contains(super::standalone::id_of(*slot, &request));
+        if *message.method() != Method::Invite && has_record() {
             return None;
         }
         let to = message.request_uri().unwrap_or_default();

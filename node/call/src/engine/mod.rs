@@ -22,6 +22,7 @@ mod recovery;
 mod registrar;
 mod rejected_invites;
 mod route_test;
+mod standalone;
 mod timers;
 mod trunk_calls;
 mod verification;
@@ -47,7 +48,9 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 
 use crate::admission::{IdentifiedCall, Router, Unroutable};
-use crate::controller::{Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, is_redirection};
+use crate::controller::{
+    Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, StandaloneInput, is_redirection,
+};
 use crate::environment::Environment;
 use crate::{
     Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input, Originate,
@@ -68,6 +71,7 @@ use verification::AwaitingCertificates;
 pub struct CallEngine {
     env: Environment,
     calls: CallTable,
+    standalone: standalone::StandaloneTable,
     registrar: Registrar,
     /// The owned slots and their ownership epochs.
     slots: BTreeMap<SlotId, Epoch>,
@@ -123,6 +127,7 @@ impl CallEngine {
         Self {
             env: Environment::new(options, routing),
             calls: CallTable::default(),
+            standalone: standalone::StandaloneTable::default(),
             registrar: Registrar::none(),
             slots: BTreeMap::new(),
             selector: Selector::new(rng.next_u64()),
@@ -223,6 +228,12 @@ impl CallEngine {
     pub fn handle(&mut self, now: Millis, input: Input) {
         match input {
             Input::Gained { slot, epoch, calls } => self.gained(now, slot, epoch, calls),
+            Input::Standalone { slot, records } => {
+                if let Some(epoch) = self.slots.get(&slot) {
+                    self.standalone.recover(now, *epoch, records);
+                }
+            }
+            Input::CallsChanged(user) => self.standalone.calls_changed(now, user),
             Input::Lost { slot } => self.lost(slot),
             Input::Suspended(suspended) => self.suspend(now, suspended),
             Input::Trunks(view) => {
@@ -358,6 +369,7 @@ impl CallEngine {
     pub fn next_timer(&self) -> Option<Millis> {
         let timers = [self.calls.next_timer(), self.registrar.next_timer(), self.held.next_timer()];
         let timers = timers.into_iter().chain([self.unverified.next_timer()]);
+        let timers = timers.into_iter().chain([self.standalone.next_timer()]);
         if self.suspension.is_some() { None } else { timers.flatten().min() }
     }
 
@@ -391,7 +403,7 @@ impl CallEngine {
     pub fn expects(&self, response: &Message) -> bool {
         let branch =
             CallIdentifier::from_branch(response.top_via().branch.unwrap_or_default().as_bytes());
-        branch.is_some_and(|branch| self.calls.contains(branch.call))
+        branch.is_some_and(|it| self.calls.contains(it.call) || self.standalone.contains(it.call))
     }
 
     /// Returns the number of active calls, including those being set up.
@@ -481,6 +493,7 @@ impl CallEngine {
         self.slots.remove(&slot);
         self.registrar.lost(slot);
         self.held.lost(slot);
+        self.standalone.forget_slot(slot);
         self.read_barrier.lost(slot);
         self.unverified.lost(slot);
         self.calls.forget_slot(&mut self.out, slot);
@@ -496,6 +509,9 @@ impl CallEngine {
         if let Ok(Reply::Rejected(Rejection::StaleEpoch { slot, proposed, .. })) = &outcome {
             self.deposed(*slot, *proposed);
             return;
+        }
+        if self.standalone.contains(call) {
+            return self.feed_standalone(now, call, StandaloneInput::Decided(step, outcome));
         }
         if let Ok(Reply::Rejected(Rejection::Merged { .. })) = &outcome
             && let Some(invite) = self.calls.get(call).and_then(Call::invite)
@@ -531,6 +547,9 @@ impl CallEngine {
         self.tick_unverified(now);
         for call in self.calls.take_due(now) {
             self.feed(now, call, CallInput::Tick);
+        }
+        for id in self.standalone.take_due(now) {
+            self.feed_standalone(now, id, StandaloneInput::Tick);
         }
     }
 
@@ -576,6 +595,15 @@ impl CallEngine {
 
     fn response(&mut self, now: Millis, flow: Flow, message: Message) {
         let branch = parse_branch(message.top_via().branch.unwrap_or_default());
+        if let Some((id, leg, kind)) = branch.map(|it| (it.0.call, it.1, it.2))
+            && self.standalone.contains(id)
+        {
+            return self.feed_standalone(
+                now,
+                id,
+                StandaloneInput::Response(leg, kind, flow, message),
+            );
+        }
         let found = branch.and_then(|it| {
             Some((self.calls.get(it.0.call).filter(|call| call.is_admitted())?, it))
         });
@@ -609,6 +637,8 @@ impl CallEngine {
     fn unsent(&mut self, now: Millis, message: &Message) {
         let branch = parse_branch(message.top_via().branch.unwrap_or_default());
         let Some((branch, leg, kind)) = branch.filter(|_| message.is_request()) else { return };
+        let input = StandaloneInput::Unsent(leg, kind, message.method().clone());
+        self.feed_standalone(now, branch.call, input);
         self.feed(now, branch.call, CallInput::Unsent(leg, kind, message.method().clone()));
         if let Some(peer) = self.out.without_tcp.take() {
             self.env.without_tcp.add(now, peer);
@@ -622,6 +652,9 @@ impl CallEngine {
         // The ACK of a stateless rejection is ignored (section 8.2.7).
         if is_ack && tag.is_some_and(|tag| tag.kind == IdentifierKind::Stateless) {
             return;
+        }
+        if let Some(id) = tag.map(|tag| tag.call).filter(|id| self.standalone.contains(*id)) {
+            return self.feed_standalone(now, id, StandaloneInput::Request(request));
         }
         let known = tag.and_then(|tag| Some((self.calls.get(tag.call)?, tag)));
         if known.is_some_and(|(call, tag)| !call.record().identifiers().has(&tag)) {

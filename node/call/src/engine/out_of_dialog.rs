@@ -30,15 +30,15 @@ impl CallEngine {
             // The ACK of a failure that omits our To tag. Match it by its transaction.
             Method::Ack => self.ack_without_tag(now, request),
             Method::Options => self.options(now, &request, slot, is_current),
-            Method::Bye | Method::Prack | Method::Update | Method::Info | Method::Notify => {
+            Method::Bye | Method::Prack | Method::Update | Method::Info => {
                 // These methods are valid only in a dialog (section 12.2).
                 self.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             }
             Method::Register => self.register(now, request, slot, is_current),
-            Method::Message => self.not_allowed(now, Operation::Message, &request, slot),
-            Method::Subscribe | Method::Publish => {
-                self.not_allowed(now, Operation::Subscribe, &request, slot);
+            Method::Message | Method::Notify | Method::Subscribe => {
+                self.standalone_request(now, request, slot, is_current);
             }
+            Method::Publish => self.not_allowed(now, Operation::Subscribe, &request, slot),
             Method::Cancel | Method::Refer => {
                 self.reject(&request, ErrorResponse::NotAllowed, RejectReason::Method);
             }
@@ -116,6 +116,32 @@ impl CallEngine {
         }
     }
 
+    /// Returns whether a new request has been dealt with before its sender is identified: it waits
+    /// at the read barrier, or is rejected now or was rejected before because of overload.
+    pub(super) fn is_held_or_shed(&mut self, now: Millis, request: &ReceivedRequest) -> bool {
+        if self.is_waiting(&request.message) {
+            self.dropped(DropReason::Waiting);
+            return true;
+        }
+        if let Some(rejected) = self.rejected.find(&request.message) {
+            let (error, reason) = match rejected {
+                Rejected::Unavailable(after) => {
+                    (ErrorResponse::Unavailable(after), RejectReason::Overload)
+                }
+                Rejected::Merged => (ErrorResponse::Merged, RejectReason::Merged),
+            };
+            self.reject(request, error, reason);
+            return true;
+        }
+        if let Some(retry_after) = self.shedding {
+            // Shed before authentication, which costs more than the rejection.
+            self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
+            self.reject(request, ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
+            return true;
+        }
+        false
+    }
+
     /// Handles an initial INVITE or its retransmission.
     fn invite(&mut self, now: Millis, request: ReceivedRequest, slot: SlotId, is_current: bool) {
         if let Some(id) = self.calls.find(request.flow, &request.message) {
@@ -129,24 +155,7 @@ impl CallEngine {
             }
             return;
         }
-        if self.is_waiting(&request.message) {
-            self.dropped(DropReason::Waiting);
-            return;
-        }
-        if let Some(rejected) = self.rejected.find(&request.message) {
-            let (error, reason) = match rejected {
-                Rejected::Unavailable(after) => {
-                    (ErrorResponse::Unavailable(after), RejectReason::Overload)
-                }
-                Rejected::Merged => (ErrorResponse::Merged, RejectReason::Merged),
-            };
-            self.reject(&request, error, reason);
-            return;
-        }
-        if let Some(retry_after) = self.shedding {
-            // Shed before authentication, which costs more than the rejection.
-            self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
-            self.reject(&request, ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
+        if self.is_held_or_shed(now, &request) {
             return;
         }
         let Some(Identified { caller, .. }) = self.identify(now, &request, slot, is_current) else {
@@ -235,7 +244,7 @@ impl CallEngine {
 /// Returns whether an INVITE is our own, returning for the same number. It would loop until
 /// Max-Forwards runs out (RFC 3261 section 16.3, RFC 5393). For a different number it is a spiral
 /// and counts as a new call.
-fn is_loop(invite: &Message) -> bool {
+pub(super) fn is_loop(invite: &Message) -> bool {
     let identifier = CallIdentifier::from_tag(invite.call_id().as_bytes());
     let is_ours = identifier.is_some_and(|it| it.kind == IdentifierKind::CalleeCallId);
     let dialled = invite.request_uri().map(Routing::number);

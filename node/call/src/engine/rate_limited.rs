@@ -38,6 +38,11 @@ impl HeldRequests {
         self.poll_at
     }
 
+    /// Returns whether the request that is being handled was held.
+    pub(crate) const fn is_retrying(&self) -> bool {
+        self.deadline.is_some()
+    }
+
     /// Drops the requests of a lost slot. Their retransmissions reach the new owner.
     pub(crate) fn lost(&mut self, slot: SlotId) {
         self.waiting.take_if(|(), held| held.1 == slot);

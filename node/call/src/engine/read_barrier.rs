@@ -103,6 +103,9 @@ impl CallEngine {
             return;
         }
         match waiting {
+            AwaitingApply::Call(call) if *call.request.message.method() != Method::Invite => {
+                self.route_standalone(now, *call, true);
+            }
             AwaitingApply::Call(call) => self.route_call(now, *call, true),
             AwaitingApply::Unverified { request, slot } => {
                 self.out_of_dialog(now, *request, slot, true)

@@ -344,7 +344,10 @@ impl World {
                 Output::Send { flow, bytes } => self.send(id, flow.local, flow.peer, bytes),
                 Output::Propose(command) => self.propose(id, command),
                 Output::Event(event) => self.notice(id, &event),
-                Output::Register { .. } | Output::CatchUp { .. } | Output::Query { .. } => {
+                Output::Register { .. }
+                | Output::Standalone { .. }
+                | Output::CatchUp { .. }
+                | Output::Query { .. } => {
                     self.violations.push("unexpected request to the node".to_owned())
                 }
             }

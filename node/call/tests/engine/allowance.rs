@@ -52,9 +52,9 @@ fn world(script: &Arc<Script>) -> World {
 
 fn request(method: &str, from: &str) -> String {
     format!(
-        "{method} sip:+49112@192.0.2.1 SIP/2.0\r\nVia: SIP/2.0/UDP {from};branch=z9hG4bKo{method}\r\n\
+        "{method} sip:unknown@example.com SIP/2.0\r\nVia: SIP/2.0/UDP {from};branch=z9hG4bKo{method}\r\n\
          From: <sip:x@{from}>;tag=x\r\nTo: <sip:+49112@192.0.2.1>\r\nCall-ID: o{method}\r\n\
-         CSeq: 1 {method}\r\nMax-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
+         CSeq: 1 {method}\r\nContact: <sip:x@{from}>\r\nEvent: dialog\r\nContent-Length: 0\r\n\r\n"
     )
 }
 
@@ -161,8 +161,8 @@ fn only_options_message_subscribe_and_publish_cost_tokens_outside_a_dialog() {
     let trunk = "198.51.100.1:5060";
     for (method, operation, status) in [
         ("OPTIONS", Some(Operation::Options), 200),
-        ("MESSAGE", Some(Operation::Message), 405),
-        ("SUBSCRIBE", Some(Operation::Subscribe), 405),
+        ("MESSAGE", Some(Operation::Message), 404),
+        ("SUBSCRIBE", Some(Operation::Subscribe), 404),
         ("PUBLISH", Some(Operation::Subscribe), 405),
         ("INFO", None, 481),
         ("BYE", None, 481),

@@ -43,6 +43,8 @@ mod session_timer;
 mod setup;
 mod shedding;
 mod spoofing;
+mod standalone;
+mod standalone_world;
 mod third_party;
 mod transfer;
 mod transports;

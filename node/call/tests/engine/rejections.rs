@@ -50,7 +50,8 @@ fn an_invite_without_contact_gets_400() {
 fn other_out_of_dialog_methods_get_405_501_or_481() {
     for (method, status, reason) in [
         ("REGISTER", 405, RejectReason::Method),
-        ("SUBSCRIBE", 405, RejectReason::Method),
+        ("PUBLISH", 405, RejectReason::Method),
+        ("SUBSCRIBE", 489, RejectReason::BadEvent),
         ("DANCE", 501, RejectReason::Method),
         ("BYE", 481, RejectReason::NoDialog),
     ] {
@@ -68,6 +69,7 @@ fn options_lists_capabilities_only_to_known_sources() {
     let answer = world.expect_sent("200 OPTIONS > caller").message();
     assert_eq!(values(&answer, "Allow"), [super::ALLOW]);
     assert_eq!(values(&answer, "Accept"), ["application/sdp"]);
+    assert_eq!(values(&answer, "Allow-Events"), ["dialog, message-summary"]);
     world.receive("203.0.113.9:5060".parse().unwrap(), text);
     assert_eq!(world.summaries(), ["403 OPTIONS > 203.0.113.9:5060"]);
 }

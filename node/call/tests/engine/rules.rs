@@ -20,7 +20,7 @@ fn written(format: NumberFormat) -> Vec<NumberRule> {
     vec![NumberRule { prefix: String::new(), edit: NumberEdit::Format(format, Country::new(49)) }]
 }
 
-fn numbers(pattern: &str) -> Option<NumberSet> {
+pub(super) fn numbers(pattern: &str) -> Option<NumberSet> {
     Some([pattern].into_iter().collect())
 }
 

@@ -43,6 +43,7 @@ mod selftest;
 mod snapshot;
 mod stats;
 mod status;
+mod subscription;
 mod support_bundle;
 mod top;
 mod trunk;
@@ -138,6 +139,9 @@ pub(crate) enum CliCommand {
     /// List and remove SIP registrations
     #[command(subcommand)]
     Registration(registration::RegistrationCommand),
+    /// List subscriptions for busy lamps and message waiting
+    #[command(subcommand)]
+    Subscription(subscription::SubscriptionCommand),
     /// Manage rate limits and concurrent call limits
     #[command(subcommand)]
     Limit(limit::LimitCommand),
@@ -307,6 +311,7 @@ pub(super) fn run(
         CliCommand::Limit(it) => limit::run(target, &it, output),
         CliCommand::Member(it) => member::run(target, &it, output),
         CliCommand::Registration(it) => registration::run(target, &it, output),
+        CliCommand::Subscription(it) => subscription::run(target, &it, output),
         CliCommand::Route(it) => route::run(target, &it, output),
         CliCommand::Snapshot(it) => snapshot::run(target, &it, output),
         CliCommand::Top(it) => top::run(target, &it, output),

@@ -19,7 +19,7 @@ const OPERATIONS: [(Operation, &str); 6] = [
     (Operation::Register, "The cost of an authenticated REGISTER."),
     (Operation::Options, "The cost of an OPTIONS request outside a dialog."),
     (Operation::Message, "The cost of a MESSAGE request."),
-    (Operation::Subscribe, "The cost of a SUBSCRIBE or PUBLISH request."),
+    (Operation::Subscribe, "The cost of a SUBSCRIBE, NOTIFY or PUBLISH request outside a dialog."),
     (Operation::Api, "The cost of a management API request."),
 ];
 

@@ -1,7 +1,7 @@
 //! `[registrar]`: limits and expiry times for registrations.
 
 use holdline_call::RegistrarOptions;
-use holdline_model::limits::{MAX_BINDINGS, MAX_BINDINGS_PER_AOR, MAX_TARGETS};
+use holdline_model::limits::{MAX_BINDINGS, MAX_BINDINGS_PER_AOR, MAX_SUBSCRIPTIONS, MAX_TARGETS};
 
 use super::trunk_auth::algorithm_list;
 use crate::reader::{Table, keys, ty};
@@ -14,7 +14,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
     keys! { table:
         /// A REGISTER with a shorter expiry is rejected with 423.
         min_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.min_expires;
-        /// A longer expiry is reduced to this value.
+        /// A longer expiry is reduced to this value, also that of a busy lamp's subscription.
         max_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.max_expires;
     }
     let (min, max) = (options.min_expires, options.max_expires);
@@ -30,6 +30,11 @@ pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
         when_full: ty::choice([("replace_oldest", true), ("reject", false)]) => options.bounds.replace_oldest;
         /// The maximum number of registered contacts in the cluster.
         max_bindings: ty::int(1..=MAX_BINDINGS) => options.bounds.total;
+        /// The maximum number of subscriptions that the devices of one user hold. Each busy lamp
+        /// takes one.
+        max_subscriptions_per_user: ty::int(0..=u64::from(MAX_SUBSCRIPTIONS)) => options.subscriptions.per_user;
+        /// The maximum number of subscriptions that the users and trunks of one tenant hold.
+        max_subscriptions_per_tenant: ty::int(0..=u64::from(MAX_SUBSCRIPTIONS)) => options.subscriptions.per_tenant;
         /// The maximum number of a user's contacts that ring in parallel. The others are tried
         /// afterwards.
         max_branches: ty::int(1..=MAX_TARGETS as u64) => options.max_branches;

@@ -103,6 +103,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         /// are accepted and it receives private identities. `false` disables both. `true` also
         /// sends it the identity of a calling user and lets it refer phones.
         trusted: ty::boolean(), defaults_to("unset");
+        /// The trunk is the voicemail server for the users of its tenant and of those in `transit`.
+        /// Their phones' subscriptions for message waiting go to it.
+        voicemail: ty::boolean(), or(false);
         /// Health-check the trunk with OPTIONS pings, as configured in `[probe]`.
         probe: ty::boolean(), or(false);
         /// The limit on post-dial delay for calls to the trunk. 0 disables it.
@@ -190,6 +193,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             trust,
             transit,
             stir,
+            is_voicemail: voicemail,
             inbound,
             outbound,
         },

@@ -1,12 +1,17 @@
 //! Admin API backend: users and registrations.
 
 use holdline_model::{
-    Aor, Command, LocationRecord, PutUser, RemoveBindings, RemoveUser, Reply, UserRecord,
+    Aor, CallId, Command, LocationRecord, PutUser, RemoveBindings, RemoveUser, Reply,
+    StandaloneRecord, UserRecord,
 };
+use holdline_storage::{StateError, StateReader};
 
 use super::api::NodeApi;
 use super::pages::Page;
 use crate::error::ClusterApiError;
+
+/// The maximum number of records that are examined for one page of subscriptions.
+const MAX_SCANNED: usize = 20_000;
 
 impl NodeApi {
     /// Returns a page of users, ordered by address of record.
@@ -28,6 +33,16 @@ impl NodeApi {
     ) -> Result<Page<LocationRecord, Aor>, ClusterApiError> {
         let page = self.read(move |state| state.locations(after.as_ref(), limit)).await?;
         Ok(Page { items: page.locations, next: page.next })
+    }
+
+    /// Returns a page of the subscriptions that `select` maps to an item, ordered by ID.
+    pub async fn subscriptions<T: Send + 'static>(
+        &self,
+        after: Option<CallId>,
+        limit: usize,
+        select: impl Fn(&StandaloneRecord) -> Option<T> + Send + 'static,
+    ) -> Result<Page<T, CallId>, ClusterApiError> {
+        self.read(move |state| scan_subscriptions(state, after, limit, select)).await
     }
 
     /// Returns one user.
@@ -69,4 +84,28 @@ impl NodeApi {
         };
         Ok(removed)
     }
+}
+
+fn scan_subscriptions<T>(
+    state: &StateReader,
+    mut after: Option<CallId>,
+    limit: usize,
+    select: impl Fn(&StandaloneRecord) -> Option<T>,
+) -> Result<Page<T, CallId>, StateError> {
+    let (mut items, mut scanned) = (Vec::new(), 0);
+    while scanned < MAX_SCANNED {
+        let from = after.map(|id| [StandaloneRecord::key(id), vec![0]].concat());
+        let records = state.scan_keyed::<StandaloneRecord>(&from.unwrap_or_default(), 1_000)?;
+        if records.is_empty() {
+            return Ok(Page { items, next: None });
+        }
+        for (_, record) in records {
+            match select(&record) {
+                Some(_) if items.len() == limit => return Ok(Page { items, next: after }),
+                item => items.extend(item),
+            }
+            (after, scanned) = (Some(record.call.call), scanned + 1);
+        }
+    }
+    Ok(Page { items, next: after })
 }

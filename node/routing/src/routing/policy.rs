@@ -38,6 +38,8 @@ pub struct TrunkPolicy {
     pub transit: Vec<Name>,
     /// STIR/SHAKEN signing and verification.
     pub stir: TrunkStir,
+    /// Whether the trunk takes subscriptions for the mailboxes of the users that it may call.
+    pub is_voicemail: bool,
     /// Rules for calls from the trunk, applied before routing.
     pub inbound: Rules,
     /// Rules for calls to the trunk, applied after the route's rules.

@@ -170,6 +170,21 @@ impl Selector {
         if targets.is_empty() { TrunkChoice::NotSecure } else { TrunkChoice::Targets(targets) }
     }
 
+    /// Returns the targets for the mailbox of a tenant's user, in the order of the configuration.
+    pub fn voicemail(
+        &mut self,
+        routing: &Routing,
+        names: &dyn Names,
+        (tenant, user): (&str, &str),
+        local: SocketAddr,
+    ) -> Vec<Target> {
+        let serves = |it: &&Trunk| {
+            it.policy.is_voicemail && it.reaches(tenant) && !self.is_excluded(&it.name)
+        };
+        let trunks: Vec<&Trunk> = routing.trunks.iter().filter(serves).collect();
+        self.targets(&trunks, user, local, names)
+    }
+
     /// Returns the route's trunks in failover order, or the reason why there are none.
     pub(super) fn trunks<'a>(
         &mut self,

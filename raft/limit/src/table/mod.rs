@@ -35,6 +35,7 @@ pub struct LimitTable {
     buckets: PerKeyBuckets,
     calls: ActiveCalls,
     invites: InviteIndex,
+    users: crate::UserIndex,
     rejections: RecentRejections,
     leases: BTreeMap<LeaseKey, TokenLease>,
     dirty: BTreeSet<LimitRecord>,
@@ -50,6 +51,7 @@ impl Default for LimitTable {
             buckets: PerKeyBuckets::default(),
             calls: ActiveCalls::default(),
             invites: InviteIndex::default(),
+            users: crate::UserIndex::default(),
             rejections: RecentRejections::default(),
             leases: BTreeMap::new(),
             dirty: BTreeSet::new(),
@@ -251,6 +253,17 @@ impl LimitTable {
     /// Returns the index of all stored calls by their INVITE.
     pub const fn invites(&mut self) -> &mut InviteIndex {
         &mut self.invites
+    }
+
+    /// Returns the index of the users' calls and subscriptions.
+    #[must_use]
+    pub const fn users(&self) -> &crate::UserIndex {
+        &self.users
+    }
+
+    /// Like [`LimitTable::users`], for apply.
+    pub const fn users_mut(&mut self) -> &mut crate::UserIndex {
+        &mut self.users
     }
 
     /// Follows a change to the trunks or attempts of an active call, so that it is counted as it

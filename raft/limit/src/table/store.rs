@@ -78,6 +78,7 @@ impl LimitTable {
     /// Indexes a stored call, and counts it unless it has ended.
     pub fn restore_call(&mut self, record: &CallRecord) {
         self.invites.insert(record);
+        self.users.follow(record);
         if record.phase != Phase::Finished {
             // The call may exceed a limit that was lowered after its admission.
             self.calls.insert(&self.plan, record.call, ActiveCall::new(record));

@@ -70,7 +70,7 @@ impl CallRecord {
     }
 
     /// Replaces the pending legs with those of the round that starts at `first`.
-    pub(crate) fn start_round(&mut self, first: u16) {
+    pub fn start_round(&mut self, first: u16) {
         self.legs.retain(|leg| leg.pending_target().is_none());
         self.legs.extend(self.round_from(first).map(LegId::Outbound).map(LegRecord::new));
         self.set_attempt(first);

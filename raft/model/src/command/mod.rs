@@ -59,6 +59,8 @@ pub enum Command {
     RemoveBindings(RemoveBindings),
     /// Removes expired bindings.
     SweepBindings(SweepBindings),
+    /// Stores or removes a subscription, or another request outside a call.
+    Standalone(Box<crate::StandaloneCommand>),
     /// Refills buckets.
     ResetLimits(ResetLimits),
     /// Leases tokens to a node, and settles its previous lease.

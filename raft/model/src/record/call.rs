@@ -137,6 +137,24 @@ impl CallRecord {
         }
     }
 
+    /// Returns the registered user at a leg.
+    #[must_use]
+    pub fn user_of(&self, id: LegId) -> Option<crate::Aor> {
+        match id {
+            LegId::Inbound if self.admission.trunk.as_str() == Target::USERS => {
+                crate::Aor::in_uri(&self.admission.from)
+            }
+            LegId::Inbound | LegId::Outbound(_) => self.target(id)?.user.clone(),
+        }
+    }
+
+    /// Returns whether a registered user placed the call, or is among its targets.
+    #[must_use]
+    pub fn has_users(&self) -> bool {
+        self.admission.trunk.as_str() == Target::USERS
+            || self.targets.iter().any(|it| it.user.is_some())
+    }
+
     /// Returns the trunk at one end, or `None` if no target has been tried for it.
     #[must_use]
     pub fn trunk(&self, side: Side) -> Option<&Name> {
@@ -316,6 +334,8 @@ pub struct Target {
     /// Equal for the targets that are flows of one registered device (RFC 5626 section 7). `None` if
     /// the target has no instance ID.
     pub device: Option<u8>,
+    /// The registered user whose device this is.
+    pub user: Option<crate::Aor>,
     /// The Route values in order, each a name-addr. For a registered contact this is its Path.
     pub routes: Vec<String>,
     /// Header fields added to the INVITE, each as `Name: value`.
@@ -352,6 +372,7 @@ impl Target {
             fields: Vec::new(),
             removed_fields: Vec::new(),
             device: None,
+            user: None,
             from: None,
             to: None,
             redirects: 0,

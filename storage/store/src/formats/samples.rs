@@ -5,6 +5,7 @@ pub(crate) mod access;
 pub(crate) mod alarm;
 mod changes;
 mod deck;
+pub(crate) mod standalone;
 
 use std::net::SocketAddr;
 
@@ -190,6 +191,7 @@ pub(crate) fn target() -> Target {
         fields: vec!["X-A: b".to_owned()],
         removed_fields: vec!["X-B*".to_owned()],
         device: Some(3),
+        user: Some(aor()),
         from: Some("<sip:c@h>".to_owned()),
         to: Some("<sip:d@h>".to_owned()),
         redirects: 2,
@@ -559,6 +561,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(cdr_commands(at));
     all.extend(access::commands());
     all.extend(deck::commands());
+    all.extend(standalone::commands());
     all.extend(alarm::commands());
     all
 }

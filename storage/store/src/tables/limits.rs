@@ -16,13 +16,13 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use holdline_limit::{LimitRecord, LimitTable, TableChange};
-use holdline_model::GroupId;
+use holdline_model::{GroupId, Keyspace, StandaloneRecord};
 
 use crate::engine::{EngineBatch, Read, Table};
 use crate::key::{TableKey, group_range};
 use crate::tables::batch::encode;
 use crate::tables::cache::scan;
-use crate::tables::{StateError, calls};
+use crate::tables::{StateError, calls, meta};
 
 pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
     let key = TableKey::new(group);
@@ -47,7 +47,7 @@ pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
     }
 }
 
-/// Loads the limits and counts the active calls.
+/// Loads the limits and counts the active calls and the subscriptions.
 pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, StateError> {
     let (from, to) = group_range(group);
     let mut stored = Vec::new();
@@ -59,6 +59,11 @@ pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, Stat
         .map_err(|fault| StateError::Limits { cause: Box::new(fault) })?;
     calls::scan(engine, &from, &to, |call| {
         table.restore_call(&call);
+        ControlFlow::Continue(())
+    })?;
+    let keyspace = |offset| meta::keyspace(group, Keyspace::Standalone as u8 + offset);
+    scan(engine, Table::Meta, &keyspace(0), &keyspace(1), |record: StandaloneRecord| {
+        table.users_mut().add(&record);
         ControlFlow::Continue(())
     })?;
     Ok(table)

@@ -114,6 +114,22 @@ impl StateReader {
         Ok(calls)
     }
 
+    /// Returns the subscriptions and other requests outside a call in a slot, ordered by ID.
+    pub fn standalone_of_slot(
+        &self,
+        slot: SlotId,
+    ) -> Result<Vec<holdline_model::StandaloneRecord>, StateError> {
+        let keyspace =
+            super::meta::keyspace(self.shared.group, holdline_model::Keyspace::Standalone as u8);
+        let from = keyspace.u16(slot.0).to_vec();
+        let (to, mut records) = (crate::key::after_prefix(&from), Vec::new());
+        super::cache::scan(self.shared.raw_engine(), Table::Meta, &from, &to, |record| {
+            records.push(record);
+            ControlFlow::Continue(())
+        })?;
+        Ok(records)
+    }
+
     /// Returns up to `limit` calls after the ID `after`, including tombstones, ordered by ID.
     pub fn calls(&self, after: Option<CallId>, limit: usize) -> Result<CallPage, StateError> {
         let (from, to) = group_range(self.shared.group);

@@ -1,7 +1,7 @@
 use holdline_model::access::{ApiToken, AuditEvent, AuditLog};
 
 use super::*;
-use crate::formats::samples::access::token;
+use crate::formats::samples::{self, access::token};
 
 fn keys(found: Result<Vec<(Vec<u8>, ApiToken)>, StateError>) -> Vec<u8> {
     found.unwrap().into_iter().flat_map(|(key, _)| key).collect()
@@ -37,4 +37,23 @@ fn the_spool_is_reloaded_in_order() {
     spool().pop(2).unwrap();
     push(1);
     assert_eq!(spool().waiting().map(|event| event.request).collect::<Vec<_>>(), [9, 1]);
+}
+
+#[test]
+fn subscriptions_are_read_by_slot_and_counted_after_a_restart() {
+    use holdline_model::StandaloneRecord;
+
+    let engine = MemoryEngine::default();
+    let (store, _dir) = open(&engine);
+    let ids = [(6, u64::MAX), (7, 0), (7, u64::MAX), (8, 0)];
+    let records =
+        ids.map(|(slot, nonce)| samples::standalone::record(samples::call_id(slot, nonce)));
+    let mut batch = store.batch();
+    for record in &records {
+        batch.put_keyed(&StandaloneRecord::key(record.call.call), record).unwrap();
+    }
+    batch.commit(b"one").unwrap();
+    let reader = open(&engine).0.reader();
+    assert_eq!(reader.standalone_of_slot(holdline_model::SlotId(7)).unwrap(), records[1..3]);
+    assert_eq!(reader.limits(|table| table.users().subscriptions()).unwrap(), 4);
 }

@@ -1,0 +1,53 @@
+"""baresip and Linphone register and write to each other. baresip also subscribes to its mailbox.
+
+Expected: Each shows the other's text, and baresip shows the voicemail server's message summary.
+"""
+import json
+from pathlib import Path
+
+from sip import callee_leg
+from stacks import Baresip, Linphone, wait
+
+SOURCE = "default behavior of the clients"
+RFC = "3428; 3842"
+SEVERITY = 3
+PASSWORD = "pass-word-176"
+
+
+def run(t):
+    # Without DNS, only an address can be both the domain and the server.
+    t.start_cluster(config='[[domain]]\nname = "$ip"\n', a="voicemail = true")
+    host, server = t.cluster.hosts[0], t.ua("a")
+    users = Path(t.directory, "clients.csv")
+    users.write_text("".join(f"{name}@{t.node},{PASSWORD}\n" for name in ("bare", "lin")))
+    result = t.cluster.command(host, "user", "import", "--yes", str(users))
+    assert result.returncode == 0, result.stderr
+
+    class Bare(Baresip):
+        COMMANDS = {"write": "message"}
+
+        def write(self, name, text):
+            if name == "accounts":
+                text = f"<sip:bare@{t.node}>;auth_pass={PASSWORD}\n"
+                super().write("contacts", f"<sip:lin@{t.node}>\n")
+            super().write(name, text + ("module_app contact.so\nmodule_app mwi.so\n" if name == "config" else ""))
+
+    class Lin(Linphone):
+        COMMANDS = {"write": "chat", "register": "register"}
+
+    bare, lin = Bare(t, "baresip", 17600, "udp"), Lin(t, "linphone", 17604, "udp")
+    lin.do("register", f"sip:lin@{t.node} sip:{t.node} {PASSWORD}")
+    subscribe = server.expect("SUBSCRIBE", 20)
+    server.reply(subscribe, 200, tag="vm", headers=["Expires: 600"])
+    assert wait(bare.is_listening, 10), "baresip does not start"
+    notify = callee_leg(server, subscribe, "vm").make(
+        "NOTIFY", ["Event: message-summary", "Subscription-State: active;expires=600", f"Contact: {server.own_contact()}"],
+        "Messages-Waiting: yes\r\nVoice-Message: 2/7\r\n", "application/simple-message-summary")
+    server.send_until(notify, "200 NOTIFY")
+    t.check(wait(lambda: "Voice-Message: 2/7" in bare.output(), 5), "baresip shows no message summary")
+
+    assert wait(lambda: len(json.loads(t.cluster.get(host, "/v1/registrations"))["items"]) == 2, 20), "a client does not register"
+    bare.do("write", "text from baresip")
+    t.check(wait(lambda: "text from baresip" in lin.output(), 10), "Linphone shows no message")
+    lin.do("write", f"sip:bare@{t.node} text from Linphone")
+    t.check(wait(lambda: "text from Linphone" in bare.output(), 10), "baresip shows no message")

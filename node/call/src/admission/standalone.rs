@@ -1,0 +1,211 @@
+//! Routes a request outside a call as if it were one, and builds its record.
+
+use bytes::Bytes;
+use holdline_leg::LegView;
+use holdline_leg::header_policy::{DIALOG_EVENT, MESSAGE_SUMMARY_EVENT};
+use holdline_leg::reply::ErrorResponse;
+use holdline_model::{
+    Admit, Aor, CallId, CallRecord, Epoch, LegId, Millis, Name, StandaloneRecord, Step,
+    Subscription, SubscriptionState, Target, Watch,
+};
+use holdline_registrar::USERS;
+use holdline_routing::Trust;
+use holdline_sip::message::{HeaderName, Method};
+
+use super::{Destinations, IdentifiedCall, NamedDialogs, Router, TRANSIT, Unroutable};
+use crate::controller::{DIALOG_INFO, token_and};
+use crate::{DropReason, RejectReason};
+
+const BAD_EVENT: Unroutable =
+    Unroutable::Rejected((ErrorResponse::BadEvent, RejectReason::BadEvent));
+
+impl Router<'_> {
+    /// Builds the record of a MESSAGE, NOTIFY or SUBSCRIBE.
+    pub(crate) fn standalone(
+        &mut self,
+        now: Millis,
+        (id, epoch): (CallId, Epoch),
+        call: &mut IdentifiedCall,
+    ) -> Result<StandaloneRecord, Unroutable> {
+        let message = call.request.message.clone();
+        let (package, event_id) = token_and(&message, HeaderName::Event, "id");
+        let (method, uri) = (message.method(), message.request_uri().unwrap_or_default());
+        let is_subscribe = *method == Method::Subscribe;
+        let is_lamp = is_subscribe && package.eq_ignore_ascii_case(DIALOG_EVENT);
+        let is_mailbox = package.eq_ignore_ascii_case(MESSAGE_SUMMARY_EVENT);
+        // Other events are commands to a phone: `check-sync` restarts it.
+        if *method == Method::Notify
+            && !is_mailbox
+            && self.env.routing.trust(&call.caller.trunk) != Trust::Internal
+        {
+            return Err(BAD_EVENT);
+        }
+        let user = self.registrar.local_aor(uri).zip(self.registrar.tenant_of(uri));
+        let (admit, watched) = match user {
+            Some((user, _)) if is_lamp => (self.watching(id, call, &user)?, Some(user)),
+            _ => {
+                let mailbox = user.filter(|_| is_subscribe && is_mailbox);
+                let destinations = self.destinations(now, call, mailbox)?;
+                // A number may lead to a user.
+                match destinations
+                    .targets
+                    .first()
+                    .and_then(|it| it.user.clone())
+                    .filter(|_| is_lamp)
+                {
+                    Some(user) => (self.watching(id, call, &user)?, Some(user)),
+                    None => (self.relaying(now, id, call, destinations, is_lamp)?, None),
+                }
+            }
+        };
+        let mut record = CallRecord::admitted(id, Step(0), epoch, now, &admit);
+        record.invite = Bytes::new();
+        if !is_subscribe {
+            return Ok(StandaloneRecord { call: record, subscription: None, expires: now });
+        }
+        let tag = record.identifiers().caller_tag();
+        let dialog =
+            LegView::of(&record, LegId::Inbound).inbound_dialog(&message, &tag, self.env.hosts());
+        if let Some(inbound) = record.legs.first_mut() {
+            inbound.dialog = Some(Box::new(dialog));
+        }
+        let (state, expires) = match watched {
+            Some(_) => (
+                SubscriptionState::Active,
+                now + self.registrar.subscription_time(message.expires()),
+            ),
+            None => (SubscriptionState::Pending, now),
+        };
+        let event = event_id.map_or_else(|| package.to_owned(), |id| format!("{package};id={id}"));
+        let watch =
+            watched.map(|user| Watch { user, sent: 0, dialogs: Vec::new(), is_delivered: false });
+        Ok(StandaloneRecord {
+            call: record,
+            subscription: Some(Subscription { event, state, watch }),
+            expires,
+        })
+    }
+
+    /// Admits a subscription to the dialogs of a user, who must belong to the subscriber's tenant.
+    fn watching(&self, id: CallId, call: &IdentifiedCall, user: &Aor) -> Result<Admit, Unroutable> {
+        let (flow, message) = (call.request.flow, &call.request.message);
+        if self.tenant_of(user).as_ref() != Some(&call.caller.tenant) {
+            return Err(TRANSIT);
+        }
+        let accepted = message.list(HeaderName::Accept);
+        let is_ours = |range: &&str| {
+            let range = range.split(';').next().unwrap_or_default().trim();
+            [DIALOG_INFO, "application/*", "*/*"].iter().any(|it| it.eq_ignore_ascii_case(range))
+        };
+        if !accepted.is_empty() && !accepted.iter().any(is_ours) {
+            return Err(Unroutable::Rejected((
+                ErrorResponse::Status(406),
+                RejectReason::BadRequest,
+            )));
+        }
+        let key = self.registrar.directory.identifier_key();
+        Ok(Admit {
+            tenant: call.caller.tenant.clone(),
+            trunk: call.caller.trunk.clone(),
+            from: message.from().uri.to_owned(),
+            to: message.request_uri().unwrap_or_default().to_owned(),
+            call_id: message.call_id().to_owned(),
+            cseq: message.cseq().number,
+            advertised: self.env.listeners.advertised(flow.local),
+            signing_key: key.ok_or(Unroutable::Dropped(DropReason::NotOwner))?.for_call(id),
+            ..Admit::blank(flow)
+        })
+    }
+
+    /// Routes the request. A subscription to the `mailbox` of a user goes to the voicemail trunks of
+    /// the user's tenant, if it has any.
+    fn destinations(
+        &mut self,
+        now: Millis,
+        call: &mut IdentifiedCall,
+        mailbox: Option<(Aor, Name)>,
+    ) -> Result<Destinations, Unroutable> {
+        let Some((user, tenant)) = mailbox else { return self.route(now, call) };
+        let (flow, message) = (call.request.flow, &call.request.message);
+        let (routing, names) = (&self.env.routing, &*self.env.names);
+        let targets = self.selector.voicemail(routing, names, (&tenant, user.user()), flow.local);
+        let targets = self.env.reached_from(flow, targets);
+        let Some(first) = targets.first() else {
+            // The request would return to the phone that sent it.
+            let is_own =
+                self.registrar.placed_by(&call.caller.trunk, message.from().uri) == Some(user);
+            return if is_own { Err(BAD_EVENT) } else { self.route(now, call) };
+        };
+        if tenant != call.caller.tenant {
+            return Err(TRANSIT);
+        }
+        let number = message.request_uri().map(str::to_owned);
+        call.named = NamedDialogs { target: Some(first.clone()), number, fields: Vec::new() };
+        let mut destinations = self.route(now, call)?;
+        if !destinations.targets.is_empty() {
+            destinations.targets = targets;
+        }
+        Ok(destinations)
+    }
+
+    /// Admits a request that is passed on to its targets.
+    fn relaying(
+        &mut self,
+        now: Millis,
+        id: CallId,
+        call: &IdentifiedCall,
+        mut destinations: Destinations,
+        is_lamp: bool,
+    ) -> Result<Admit, Unroutable> {
+        let (method, caller) = (call.request.message.method(), &call.caller);
+        // A user may call and write to the users of any tenant, but not watch or signal them.
+        let is_foreign = |target: &Target| match &target.user {
+            Some(user) => {
+                caller.trunk.as_str() == USERS
+                    && self.tenant_of(user).as_ref() != Some(&caller.tenant)
+            }
+            None => {
+                is_lamp
+                    && self
+                        .env
+                        .routing
+                        .trunk(&target.trunk)
+                        .is_none_or(|it| it.tenant != caller.tenant)
+            }
+        };
+        if *method != Method::Message && destinations.targets.iter().any(is_foreign) {
+            return Err(TRANSIT);
+        }
+        if *method == Method::Notify {
+            to_every_device(&mut destinations.targets);
+        }
+        let (admit, _) = self.admission(now, id, call.request.clone(), destinations)?;
+        if !admit.targets.is_empty() {
+            return Ok(admit);
+        }
+        Err(match admit.terms.as_ref().and_then(|terms| terms.rejection.as_ref()) {
+            Some(cause) => {
+                Unroutable::Rejected((ErrorResponse::Status(cause.status), RejectReason::Barred))
+            }
+            // A user who has just been added is unknown to a node that lags.
+            None => Unroutable::NoUser((ErrorResponse::NotFound, RejectReason::NoRoute)),
+        })
+    }
+
+    fn tenant_of(&self, user: &Aor) -> Option<Name> {
+        self.registrar.directory.user(user).ok().flatten().map(|it| it.tenant)
+    }
+}
+
+/// Makes all devices of a user one round, whatever their q-values. Their further flows follow.
+fn to_every_device(targets: &mut [Target]) {
+    let devices: Vec<_> = targets.iter().map(|it| it.device).collect();
+    for (index, target) in targets.iter_mut().enumerate().filter(|(_, it)| it.user.is_some()) {
+        target.parallel =
+            target.device.is_none() || !devices.iter().take(index).any(|it| *it == target.device);
+    }
+    targets.sort_by_key(|it| !it.parallel);
+    if let Some(first) = targets.first_mut() {
+        first.parallel = false;
+    }
+}

@@ -1,0 +1,468 @@
+//! Requests outside a call: MESSAGE, message waiting and busy lamps.
+
+use std::time::Duration;
+
+use holdline_call::{Input, Output, Undecided};
+use holdline_model::{Command, RemoveUser};
+use holdline_sip::message::Message;
+
+use super::driver::{Sent, values};
+use super::registrar_world::{addr, aor};
+use super::standalone_world::*;
+
+const TEXT: &str = "Content-Type: text/plain\r\n";
+const LAMP: &str = "Event: dialog\r\nExpires: 600\r\n";
+const MAILBOX: &str = "Event: message-summary\r\nExpires: 600\r\n";
+const WAITING: &str = "Event: message-summary\r\nSubscription-State: active\r\n\
+                       Content-Type: application/simple-message-summary\r\n";
+
+/// Sends one request outside a dialog and returns its final response.
+fn send(
+    world: &mut World,
+    (at, user): (&'static str, &'static str),
+    to: &str,
+    method: &str,
+    fields: &str,
+) -> Message {
+    let mut agent = world.agent(at, user, to);
+    world.request(
+        &mut agent,
+        method,
+        fields,
+        if fields.contains("Content-Type") { "hello" } else { "" },
+    )
+}
+
+fn status(response: &Message) -> u16 {
+    response.status().unwrap()
+}
+
+/// Subscribes Alice to Bob's dialogs.
+fn watch(world: &mut World) -> Agent {
+    let mut alice = world.agent(ALICE, "alice", "bob");
+    assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", LAMP, "")), 200);
+    alice
+}
+
+/// Runs a flow undisturbed, then with the owner dying before each of its steps, and then with the
+/// successor dying soon afterwards as well.
+fn at_every_crash_point(flow: fn(&mut World)) {
+    let mut world = World::new();
+    flow(&mut world);
+    assert!(world.steps >= 8, "the flow has only {} steps", world.steps);
+    for first in 1..=world.steps {
+        for second in [0, first + 1, first + 2, first + 4] {
+            let mut world = World::new();
+            world.deaths = vec![first, second];
+            let outcome =
+                std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| flow(&mut world)));
+            let summaries: Vec<_> = world.received.iter().map(Sent::summary).collect();
+            assert!(outcome.is_ok(), "deaths before steps {:?}: {summaries:?}", world.deaths);
+        }
+    }
+}
+
+#[test]
+fn a_message_reaches_all_devices_without_untrusted_headers_and_leaves_no_text_behind() {
+    let mut world = World::new();
+    let fields = format!("{TEXT}P-Asserted-Identity: <sip:boss@example.com>\r\nX-Thread: 7\r\n");
+    let response = send(&mut world, (ALICE, "alice"), "bob", "MESSAGE", &fields);
+    assert_eq!((status(&response), response.contact_uri()), (200, None));
+    assert_eq!(world.received[0].summary(), format!("407 MESSAGE > {ALICE}"));
+    for device in [BOB, BOB_MOBILE] {
+        let message = world.requests_at(device, "MESSAGE").remove(0).message();
+        assert_eq!((message.body(), message.from().uri), (&b"hello"[..], "sip:alice@example.com"));
+        assert_eq!((message.contact_uri(), message.max_forwards()), (None, Some(69)));
+        assert_eq!(values(&message, "X-Thread"), ["7"]);
+        for name in ["P-Asserted-Identity", "Proxy-Authorization"] {
+            assert_eq!(values(&message, name), [""; 0]);
+        }
+    }
+    assert_eq!(world.records().len(), 1);
+    assert!(!world.state.keyed.values().any(|it| it.windows(5).any(|it| it == b"hello")));
+    world.assert_ends_within(40);
+    assert_eq!(world.state.cdrs, []);
+}
+
+#[test]
+fn requests_are_rejected_like_calls() {
+    let check_sync = "Event: check-sync\r\n";
+    for (from, to, method, fields, expected) in [
+        ((ALICE, "alice"), "unknown", "MESSAGE", TEXT, 404),
+        ((ALICE, "alice"), "carol", "MESSAGE", TEXT, 480),
+        ((ALICE, "alice"), "0123", "MESSAGE", TEXT, 404),
+        ((ALICE, "alice"), "+49900123", "MESSAGE", TEXT, 603),
+        ((ALICE, "alice"), "bob", "MESSAGE", "Require: sec-agree\r\n", 420),
+        (("192.0.2.99:5060", "x"), "bob", "MESSAGE", TEXT, 403),
+        ((FOREIGN, "x"), "bob", "MESSAGE", TEXT, 403),
+        ((FOREIGN, "x"), "+1555", "MESSAGE", TEXT, 403),
+        ((FOREIGN, "x"), "bob", "NOTIFY", WAITING, 403),
+        ((EVE, "eve"), "bob", "NOTIFY", WAITING, 403),
+        ((ALICE, "alice"), "bob", "NOTIFY", check_sync, 489),
+        ((CARRIER, "x"), "bob", "NOTIFY", check_sync, 489),
+        ((ALICE, "alice"), "bob", "NOTIFY", "Event: keep-alive\r\n", 481),
+        ((EVE, "eve"), "bob", "SUBSCRIBE", LAMP, 403),
+        ((FOREIGN, "x"), "bob", "SUBSCRIBE", LAMP, 403),
+        ((EVE, "eve"), "+1555", "SUBSCRIBE", LAMP, 403),
+        ((EVE, "eve"), "bob", "SUBSCRIBE", MAILBOX, 403),
+        ((EVE, "eve"), "eve", "SUBSCRIBE", MAILBOX, 489),
+        ((ALICE, "alice"), "unknown", "SUBSCRIBE", LAMP, 404),
+        ((ALICE, "alice"), "bob", "SUBSCRIBE", "Event: dialog\r\nAccept: text/plain\r\n", 406),
+        ((ALICE, "alice"), "bob", "SUBSCRIBE", "Event: presence\r\n", 489),
+    ] {
+        let mut world = World::new();
+        let response = send(&mut world, from, to, method, fields);
+        assert_eq!(status(&response), expected, "{from:?} {method} {to} {fields}");
+        let allowed = (expected == 489).then_some("dialog, message-summary");
+        assert_eq!(values(&response, "Allow-Events"), allowed.as_slice());
+        assert!(
+            world.received.iter().all(|it| it.to == addr(from.0)) && world.records().is_empty()
+        );
+    }
+    let mut world = World::new();
+    assert_eq!(status(&send(&mut world, (VOICEMAIL, "x"), "bob", "NOTIFY", check_sync)), 200);
+}
+
+#[test]
+fn a_replayed_message_is_not_delivered_again() {
+    let mut world = World::new();
+    let mut alice = world.agent(ALICE, "alice", "bob");
+    world.request(&mut alice, "MESSAGE", TEXT, "hello");
+    let (text, known) = (world.last_request.clone(), world.received.len());
+    assert_eq!(status(&world.transact(ALICE, &text)), 200, "a retransmission");
+    world.assert_ends_within(40);
+    assert_eq!(status(&world.transact(ALICE, &text)), 407);
+    assert!(world.received[known..].iter().all(|it| it.to == addr(ALICE)));
+}
+
+#[test]
+fn the_sender_gets_the_best_response_and_never_a_carriers_503() {
+    type Status = fn(&str, &Message) -> Option<u16>;
+    let cases: [(&str, Status, u16); 6] = [
+        ("bob", |at, _| Some(if at == BOB { 480 } else { 202 }), 202),
+        ("bob", |at, _| Some(if at == BOB { 480 } else { 415 }), 415),
+        ("bob", |_, _| None, 504),
+        ("+1555", |at, _| (at == BACKUP).then_some(200), 200),
+        ("+1555", |at, _| Some(if at == CARRIER { 404 } else { 200 }), 404),
+        ("+1555", |_, _| Some(503), 500),
+    ];
+    for (to, respond, expected) in cases {
+        let mut world = World::new();
+        world.status = respond;
+        let response = send(&mut world, (ALICE, "alice"), to, "MESSAGE", TEXT);
+        assert_eq!((status(&response), values(&response, "Retry-After")), (expected, vec![]));
+        world.assert_ends_within(40);
+    }
+}
+
+#[test]
+fn an_overloaded_node_rejects_new_requests_but_not_retransmissions() {
+    let mut world = World::new();
+    let mut agent = world.agent(CARRIER, "x", "bob");
+    let [first, second] = [(); 2].map(|()| world.compose(&mut agent, "MESSAGE", TEXT, "hello"));
+    assert!(world.begins_call(addr(CARRIER), first.clone()));
+    world.transact(CARRIER, &first);
+    assert!(!world.begins_call(addr(CARRIER), first));
+    world.shed(addr(CARRIER), second.clone(), Duration::from_secs(3));
+    world.settle();
+    assert_eq!(status(&world.transact(CARRIER, &second)), 503);
+    assert_eq!(world.requests_at(BOB, "MESSAGE").len(), 1);
+}
+
+#[test]
+fn message_waiting_reaches_every_device_whatever_its_q_value() {
+    let mut world = World::new();
+    world.state.bind(
+        aor("bob"),
+        super::driver::switch(),
+        &[(addr(BOB), 1_000), (addr(BOB_MOBILE), 100)],
+    );
+    assert_eq!(status(&send(&mut world, (CARRIER, "vm"), "bob", "NOTIFY", WAITING)), 200);
+    for device in [BOB, BOB_MOBILE] {
+        let notify = world.requests_at(device, "NOTIFY").remove(0).message();
+        assert_eq!(values(&notify, "Event"), ["message-summary"]);
+        assert_eq!(values(&notify, "Subscription-State"), ["active"]);
+    }
+}
+
+#[test]
+fn the_first_device_to_notify_becomes_the_notifier_even_before_its_200() {
+    let mut world = World::new();
+    world.engine.set_routing(routing(false));
+    world.status = |at, _| (at == CARRIER).then_some(200);
+    let mut subscriber = world.agent(CARRIER, "x", "bob");
+    let text = world.compose(&mut subscriber, "SUBSCRIBE", MAILBOX, "");
+    world.deliver(CARRIER, &text);
+    let [desk, mobile] = [BOB, BOB_MOBILE].map(|at| world.requests_at(at, "SUBSCRIBE").remove(0));
+    for (at, subscribe, expected) in [(BOB_MOBILE, &mobile, 200), (BOB, &desk, 481)] {
+        let mut notifier = Agent::notifier(at, &subscribe.message());
+        assert_eq!(status(&world.request(&mut notifier, "NOTIFY", WAITING, "yes")), expected);
+    }
+    world.respond_to(&mobile, 200);
+    let response = world.transact(CARRIER, &text);
+    let notify = world.requests_at(CARRIER, "NOTIFY").remove(0).message();
+    assert_eq!((status(&response), response.to().tag), (200, notify.from().tag));
+    world.assert_ends_within(640);
+}
+
+#[test]
+fn a_lamp_follows_incoming_and_outgoing_calls_and_discloses_nothing_else() {
+    let mut world = World::new();
+    watch(&mut world);
+    let mut call = world.call_to(&aor("bob"));
+    world.answer_at(BOB, &mut call);
+    let mut bob = world.agent(BOB, "bob", "+1777");
+    world.invite(&mut bob);
+    let ringing = world.requests_at(CARRIER, "INVITE").remove(0);
+    world.respond_to(&ringing, 486);
+    world.settle();
+    world.wait(100);
+    world.request(&mut call.0, "BYE", "", "");
+    world.call_to(&aor("eve"));
+    assert_eq!(
+        world.lamps(ALICE),
+        ["", "early", "confirmed", "early+confirmed", "confirmed", "terminated"]
+    );
+    let notifies = world.requests_at(ALICE, "NOTIFY");
+    let text = String::from_utf8(notifies[3].bytes.to_vec()).unwrap();
+    assert!(text.contains(r#"version="3" state="full" entity="sip:bob@example.com""#), "{text}");
+    assert!(
+        text.contains(r#""initiator"><state>early"#)
+            && text.contains(r#""recipient"><state>confirmed"#)
+    );
+    assert!(!text.contains("+1555") && !text.contains("+1777"), "{text}");
+}
+
+#[test]
+fn a_fetch_gets_the_current_state_once() {
+    let mut world = World::new();
+    world.call_to(&aor("bob"));
+    let response = send(
+        &mut world,
+        (ALICE, "alice"),
+        "bob",
+        "SUBSCRIBE",
+        "Event: dialog;id=7\r\nExpires: 0\r\n",
+    );
+    assert_eq!((status(&response), response.expires()), (200, Some(0)));
+    world.assert_ends_within(40);
+    assert_eq!(world.lamps(ALICE), ["early."]);
+    assert_eq!(values(&world.requests_at(ALICE, "NOTIFY")[0].message(), "Event"), ["dialog;id=7"]);
+}
+
+#[test]
+fn a_subscription_expires_unless_it_is_refreshed() {
+    let mut world = World::new();
+    let mut alice = watch(&mut world);
+    world.wait(590_000);
+    let response =
+        world.request(&mut alice, "SUBSCRIBE", "Event: dialog\r\nExpires: 99999\r\n", "");
+    assert_eq!(response.expires(), Some(3_600));
+    world.wait(3_599_000);
+    assert_eq!(world.lamps(ALICE), ["", ""]);
+    world.wait(1_000);
+    assert_eq!(world.lamps(ALICE), ["", "", "."]);
+    assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", LAMP, "")), 481);
+    world.assert_ends_within(40);
+}
+
+#[test]
+fn a_481_or_a_timeout_ends_a_subscription_but_a_500_does_not() {
+    type Status = fn(&str, &Message) -> Option<u16>;
+    let cases: [(Status, u16); 3] =
+        [(|_, _| Some(481), 481), (|_, _| None, 481), (|_, _| Some(500), 200)];
+    for (respond, refreshed) in cases {
+        let mut world = World::new();
+        world.status = respond;
+        let mut alice = watch(&mut world);
+        world.wait(33_000);
+        assert_eq!(world.lamps(ALICE).len() > 1, refreshed == 200, "only a 5xx is retried");
+        assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", LAMP, "")), refreshed);
+        world.assert_ends_within(700);
+    }
+}
+
+#[test]
+fn a_refresh_moves_the_subscription_and_an_old_or_forged_one_does_not() {
+    let mut world = World::new();
+    let mut alice = watch(&mut world);
+    (alice.at, alice.cseq) = ("203.0.113.50:4000", 9);
+    world.request(&mut alice, "SUBSCRIBE", LAMP, "");
+    world.fail_over();
+    (alice.at, alice.cseq) = (EVE, 3);
+    assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", LAMP, "")), 500);
+    alice.cseq = 20;
+    let forged =
+        world.compose(&mut alice, "SUBSCRIBE", LAMP, "").replace("a\r\nCall-ID", "a1\r\nCall-ID");
+    world.deliver(EVE, &forged);
+    world.call_to(&aor("bob"));
+    assert_eq!(world.lamps("203.0.113.50:4000").last().unwrap(), "early");
+    assert_eq!((world.lamps(ALICE).len(), world.lamps(EVE).len()), (1, 0));
+}
+
+#[test]
+fn a_lamp_goes_out_when_either_user_leaves_the_tenant() {
+    for user in ["alice", "bob"] {
+        let mut world = World::new();
+        watch(&mut world);
+        match user {
+            "alice" => _ = world.state.apply(&Command::RemoveUser(RemoveUser { aor: aor(user) })),
+            _ => world.state.put_user(aor(user), "other", "another password"),
+        }
+        let mut caller = world.agent(if user == "bob" { FOREIGN } else { CARRIER }, "x", "bob");
+        world.invite(&mut caller);
+        assert_eq!(world.lamps(ALICE), ["", "."], "{user}");
+    }
+}
+
+#[test]
+fn subscriptions_are_limited_per_user_and_tenant() {
+    let mut world = World::new();
+    let mut subscribe = |from, to| status(&send(&mut world, from, to, "SUBSCRIBE", LAMP));
+    for _ in 0..PER_USER {
+        assert_eq!(subscribe((ALICE, "alice"), "bob"), 200);
+    }
+    assert_eq!(subscribe((ALICE, "alice"), "carol"), 503);
+    assert_eq!([(); 2].map(|()| subscribe((BOB, "bob"), "carol")), [200, 503]);
+    assert_eq!(subscribe((EVE, "eve"), "eve"), 200);
+    assert_eq!(world.requests_at(ALICE, "NOTIFY").len(), 3);
+    world.assert_ends_within(700);
+    watch(&mut world);
+}
+
+#[test]
+fn calls_cause_no_work_unless_their_user_is_watched() {
+    let mut world = World::new();
+    send(&mut world, (ALICE, "alice"), "carol", "SUBSCRIBE", LAMP);
+    world.wait(10_000);
+    let (records, known) = (world.records(), world.received.len());
+    let mut call = world.call_to(&aor("bob"));
+    world.answer_at(BOB, &mut call);
+    world.request(&mut call.0, "BYE", "", "");
+    world.fail_over();
+    world.wait(10_000);
+    assert_eq!(world.records(), records);
+    assert!(world.received[known..].iter().all(|it| it.to != addr(ALICE)));
+    assert_eq!(world.state.limits.users().calls_of(&aor("bob")).count(), 0);
+}
+
+#[test]
+fn nothing_is_sent_while_a_commit_is_undecided_or_after_it_is_fenced() {
+    let mut world = World::new();
+    let mut agent = world.agent(CARRIER, "x", "bob");
+    let text = world.compose(&mut agent, "SUBSCRIBE", LAMP, "");
+    world.receive(addr(CARRIER), text.clone());
+    let Some(Output::Standalone { step, command }) = world.requests.pop() else {
+        panic!("no proposal")
+    };
+    world.input(Input::Decided { call: command.id, step, outcome: Err(Undecided) });
+    world.receive(addr(CARRIER), text);
+    assert_eq!((world.sent(), world.requests.len()), (vec![], 0));
+    world.wait(100);
+    assert_eq!(world.lamps(CARRIER), [""]);
+    // The first proposal arrives late, and then after a takeover.
+    let records = world.records();
+    world.state.apply(&Command::Standalone(command.clone()));
+    assert_eq!(world.records(), records);
+    world.fail_over();
+    let reply = world.state.apply(&Command::Standalone(command));
+    assert!(matches!(
+        reply,
+        holdline_model::Reply::Rejected(holdline_model::Rejection::StaleEpoch { .. })
+    ));
+}
+
+#[test]
+fn crash_points_of_a_message_to_two_devices() {
+    at_every_crash_point(|world| {
+        assert_eq!(status(&send(world, (ALICE, "alice"), "bob", "MESSAGE", TEXT)), 200);
+        world.assert_ends_within(80);
+        assert_eq!([BOB, BOB_MOBILE].map(|at| world.requests_at(at, "MESSAGE").len()), [1, 1]);
+    });
+}
+
+#[test]
+fn crash_points_of_a_message_that_fails_over() {
+    at_every_crash_point(|world| {
+        world.status = |at, _| Some(if at == CARRIER { 503 } else { 202 });
+        assert_eq!(status(&send(world, (ALICE, "alice"), "+1555", "MESSAGE", TEXT)), 202);
+        world.assert_ends_within(80);
+        assert_eq!([CARRIER, BACKUP].map(|at| world.requests_at(at, "MESSAGE").len()), [1, 1]);
+    });
+}
+
+#[test]
+fn crash_points_of_a_notify_without_a_subscription() {
+    at_every_crash_point(|world| {
+        world.status = |at, _| Some(if at == BOB { 481 } else { 200 });
+        assert_eq!(status(&send(world, (ALICE, "alice"), "bob", "NOTIFY", WAITING)), 200);
+        world.assert_ends_within(80);
+        assert_eq!([BOB, BOB_MOBILE].map(|at| world.requests_at(at, "NOTIFY").len()), [1, 1]);
+    });
+}
+
+#[test]
+fn crash_points_of_a_subscription_to_a_voicemail_server_that_challenges() {
+    at_every_crash_point(|world| {
+        world.status = |at, it| {
+            // The server challenges the first SUBSCRIBE, and each first try of a refresh.
+            let is_first_try =
+                it.cseq().number == 1 || it.cseq().number > 2 && it.cseq().number % 2 == 0;
+            Some(if at == VOICEMAIL && is_first_try { 401 } else { 200 })
+        };
+        let mut alice = world.agent(ALICE, "alice", "alice");
+        let response = world.request(&mut alice, "SUBSCRIBE", MAILBOX, "");
+        assert!(status(&response) == 200 && response.expires() > Some(590));
+        let subscribe = world.requests_at(VOICEMAIL, "SUBSCRIBE").pop().unwrap().message();
+        assert_eq!(subscribe.request_uri(), Some("sip:alice@198.51.100.3:5060"));
+        assert_eq!(values(&subscribe, "P-Asserted-Identity"), ["<sip:alice@example.com>"]);
+        let mut server = Agent::notifier(VOICEMAIL, &subscribe);
+        for body in ["one", "two"] {
+            world.wait(500_000);
+            assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", MAILBOX, "")), 200);
+            assert_eq!(status(&world.request(&mut server, "NOTIFY", WAITING, body)), 200);
+        }
+        assert_eq!(
+            status(&world.request(&mut alice, "SUBSCRIBE", &MAILBOX.replace("600", "0"), "")),
+            200
+        );
+        let last =
+            world.request(&mut server, "NOTIFY", &WAITING.replace("active", "terminated"), "three");
+        assert_eq!(status(&last), 200);
+        world.assert_ends_within(80);
+        let notifies = world.requests_at(ALICE, "NOTIFY");
+        let bodies: Vec<_> = notifies.iter().map(|it| it.message().body().to_vec()).collect();
+        assert_eq!(bodies, ["one", "two", "three"].map(str::as_bytes));
+        assert!(
+            notifies.iter().all(|it| !String::from_utf8_lossy(&it.bytes).contains("198.51.100.3"))
+        );
+        assert_eq!(world.requests_at(VOICEMAIL, "SUBSCRIBE").len(), 8);
+    });
+}
+
+#[test]
+fn crash_points_of_a_busy_lamp() {
+    at_every_crash_point(|world| {
+        let shows = |world: &mut World, states: &[&str]| {
+            world.wait(1_000);
+            let lamps = world.lamps(ALICE);
+            assert!(states.contains(&lamps.last().unwrap().as_str()), "{lamps:?}");
+        };
+        let mut alice = watch(world);
+        shows(world, &[""]);
+        let mut call = world.call_to(&aor("bob"));
+        shows(world, &["early"]);
+        world.answer_at(BOB, &mut call);
+        shows(world, &["confirmed"]);
+        assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", LAMP, "")), 200);
+        shows(world, &["confirmed"]);
+        world.request(&mut call.0, "BYE", "", "");
+        shows(world, &["terminated"]);
+        assert_eq!(
+            status(&world.request(&mut alice, "SUBSCRIBE", &LAMP.replace("600", "0"), "")),
+            200
+        );
+        shows(world, &[".", "terminated."]);
+        world.assert_ends_within(80);
+    });
+}
