@@ -15,7 +15,7 @@ def run(t):
     certificate(t, "hub", "sip.hub.example")
     b = t.ua("b", Server, cert="hub", request_cert=True)
     t.start_cluster(a="", b='address = "$b:5061"\ntransport = "tls"\ntls_server_name = "sip.hub.example"\nprobe = true\noutbound.host = "sbc.itsp.example"',
-             config="[probe]\ninterval_ms = 2000", node=TLS.replace('"tls"', '"tls"\n#? advertise = "sbc.itsp.example:5061"'))
+             config="[probe]\ninterval_ms = 2000", node=TLS.replace('"tls"', '"tls"\nadvertise = "sbc.itsp.example:5061"'))
     probe = b.expect("OPTIONS", 10)
     b.reply(probe, 200, tag="o")
     t.check(probe.src.peer_names == ["sbc.itsp.example"], f"the switch presented a certificate for {probe.src.peer_names}")

@@ -1,6 +1,6 @@
 """A carrier gives each customer a host name and uses one wildcard certificate for all of them.
 
-Expected: A trunk can be configured to accept a wildcard in the leftmost label, which RFC 5922 forbids by default.
+Expected: The switch accepts a wildcard in the leftmost label when it connects to a trunk, although RFC 5922 forbids it.
 """
 from peers import NameServer, Server, TLS, certificate
 from sip import final
@@ -15,7 +15,7 @@ def run(t):
     certificate(t, "carrier", "*.trunks.carrier.example")
     NameServer(t, {"acme.trunks.carrier.example": [t.ips["b"]]})
     b = t.ua("b", Server, cert="carrier")
-    t.start_cluster(a="", b='address = "acme.trunks.carrier.example:5061"\ntransport = "tls"\n#? tls_wildcards = true', node=TLS + NameServer.NODE)
+    t.start_cluster(a="", b='address = "acme.trunks.carrier.example:5061"\ntransport = "tls"', node=TLS + NameServer.NODE)
     out = t.ua("a").invite(t.uri("+49305550105"))
     if not b.poll("INVITE", 3):
         t.check(False, f"TLS errors at the carrier: {b.failures}; the caller gets {out.expect(final).start}")

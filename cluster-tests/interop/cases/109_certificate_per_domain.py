@@ -14,7 +14,7 @@ SEVERITY = 3
 def run(t):
     certificate(t, "node", "sbc.itsp.example")
     certificate(t, "acme", "voice.acme.example")
-    t.start_cluster(node=TLS + '#? others = [{ certificate = "$dir/acme.pem", key = "$dir/acme.key" }]\n')
+    t.start_cluster(node=TLS + 'others = [{ certificate = "$dir/acme.pem", key = "$dir/acme.key" }]\n')
     phone = t.ua("b", Server, cert="acme")
     for name in ("sbc.itsp.example", "voice.acme.example"):
         try:

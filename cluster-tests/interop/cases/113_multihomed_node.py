@@ -10,7 +10,7 @@ SEVERITY = 5
 
 def run(t):
     outside = t.ips["d"]
-    t.start_cluster(a="", b='#? local = ["$d:5060"]', extra_addresses=["$d:5060"])
+    t.start_cluster(a="", b='local = ["$d:5060"]', extra_addresses=["$d:5060"])
     a, b = t.ua("a"), t.ua("b")
     a.invite(t.uri("+49305550113"))
     got = b.expect("INVITE")

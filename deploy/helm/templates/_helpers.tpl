@@ -22,7 +22,7 @@ app.kubernetes.io/component: node
 {{- $sip := index . 0 -}}
 [{{ range $sip.listeners -}}
 {transport="{{ .transport }}",address="{{ index $ 1 }}:{{ .port }}"
-{{- if eq $sip.mode "loadBalancer" }},advertise="{{ $sip.loadBalancer.address }}:{{ .port }}"{{ end }}},
+{{- if eq $sip.mode "loadBalancer" }},advertise="{{ $sip.loadBalancer.address }}:{{ .port }}",local_networks=[]{{ end }}},
 {{- end }}]
 {{- end }}
 

@@ -79,17 +79,18 @@ impl Environment {
     /// Describes the sender on `flow`, for matching against trunks.
     pub(crate) fn sender(&self, flow: Flow) -> Sender {
         let secure = flow.transport.is_secure();
-        let identities = if secure { self.certificates.identities(flow) } else { None };
+        let certificate = if secure { self.certificates.certificate(flow) } else { None };
         let is_browser = matches!(flow.transport, Transport::Ws | Transport::Wss);
-        Sender { address: flow.peer.ip(), port: Some(flow.peer.port()), identities, is_browser }
+        Sender { address: flow.peer.ip(), port: Some(flow.peer.port()), certificate, is_browser }
     }
 
     /// Assigns a local address to each target, and drops targets that no listener can reach.
     pub(crate) fn reached_from(&self, flow: Flow, targets: Vec<Target>) -> Vec<Target> {
         let reached = targets.into_iter().filter_map(|target| {
             let Flow { transport, peer, .. } = target.flow;
-            let local = self.listeners.address_for(flow.local, transport, peer)?;
-            Some(Target { flow: Flow { transport, local, peer }, ..target })
+            let allowed = self.routing.local_addresses(&target.trunk);
+            let local = self.listeners.address_for(flow.local, transport, peer, allowed)?;
+            Some(Target { flow: Flow { local, ..target.flow }.of_trunk(&target.trunk), ..target })
         });
         reached.collect()
     }

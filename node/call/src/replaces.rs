@@ -231,7 +231,7 @@ mod tests {
             ("192.0.2.1:5060".parse().unwrap(), "203.0.113.1:5070".parse().unwrap());
         let contact = |local, host: Option<&str>| {
             let flow = holdline_model::Flow::udp(local, local);
-            OurContact { flow, host: host.map(Into::into), secure: false }
+            OurContact { flow, host: host.map(Into::into), via_host: None, secure: false }
         };
         let (there, here) = (contact(there, Some("ams.example.com")), contact(here, None));
         String::from_utf8(refer_to(value.as_bytes(), &there, &here)).unwrap()

@@ -110,7 +110,6 @@ fn backend(
     let ControlParts { raft, switch, gossip, .. } = parts;
     let NodeRuntime { config, clock, tasks, .. } = runtime;
     let forwarder = &parts.forwarder;
-    let sip_files = config.sip.tls.as_ref();
     Ok(NodeApi {
         audit: AuditTrail::start(runtime, raft)?,
         me: config.node.id,
@@ -147,6 +146,6 @@ fn backend(
         timing: parts.timing.clone(),
         table: switch.table().clone(),
         ports: switch.ports().clone(),
-        certificate: sip_files.map(|it| (it.certificate.clone(), parts.sip_tls.clone())),
+        sip_tls: parts.sip_tls.clone(),
     })
 }

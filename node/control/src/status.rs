@@ -314,7 +314,12 @@ impl From<&ListenerStatus> for ListenerView {
         Self {
             address: status.listener.addr,
             advertised: status.listener.advertised,
-            contact_host: status.listener.contact_host.as_ref().map(Name::to_string),
+            contact_host: status
+                .listener
+                .contact_host
+                .as_ref()
+                .or(status.listener.via_host.as_ref())
+                .map(Name::to_string),
             transport: status.listener.transport.param().to_owned(),
             preferred_owner: status.preferred_owner.0,
             owner: status.owner.map(|node| node.0),

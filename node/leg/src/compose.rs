@@ -295,8 +295,7 @@ impl LegView<'_> {
     /// Starts a request with the headers that the initial INVITE, its CANCEL and its ACK share. The
     /// Via identifies the transaction, so it keeps even a dead address.
     fn initial(&self, target: &Target, method: &Method, to: Option<&[u8]>, hops: u32) -> Builder {
-        let via =
-            OurVia(self.advertised(target.flow, false).flow, &self.branch(RequestKind::Invite));
+        let via = OurVia(&self.advertised(target.flow, false), &self.branch(RequestKind::Invite));
         let dialed = target.to.clone().unwrap_or_else(|| format!("<{}>", self.admission.to));
         let builder = Builder::request(method, &target.uri)
             .header_display(HeaderName::Via, via)
@@ -318,7 +317,7 @@ impl LegView<'_> {
     ) -> Builder {
         let addressing = dialog::address(dialog);
         let builder = Builder::request(method, addressing.uri)
-            .header_display(HeaderName::Via, OurVia(self.shown(flow), &branch));
+            .header_display(HeaderName::Via, OurVia(&self.contact_on(flow, false), &branch));
         with_routes(builder, &addressing.routes)
             .header_display(HeaderName::MaxForwards, hops)
             .header(HeaderName::From, &dialog.local)

@@ -6,12 +6,12 @@
 
 use std::net::SocketAddr;
 
-use holdline_model::{Dialog, Flow, NewTarget, Transport};
+use holdline_model::{Dialog, Flow, NewTarget, Transport, is_private};
 use holdline_routing::Names;
 use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::{Address, Identity, Message, Method, Uri};
 
-use crate::reach::{PeerReach, is_private};
+use crate::reach::PeerReach;
 
 /// Returns the remote target set by the Contact of a message received on `flow`, or `None` if it is
 /// unchanged.
@@ -208,7 +208,7 @@ mod tests {
 
     fn over(transport: Transport, peer: &str) -> Flow {
         let local = "192.0.2.2:5060".parse().unwrap();
-        Flow { transport, local, peer: peer.parse().unwrap() }
+        Flow::new(transport, local, peer.parse().unwrap())
     }
 
     #[test]

@@ -302,7 +302,10 @@ impl<T> ActiveLeg<'_, T> {
         let kind = RequestKind::Fork(fnv1a(tag.as_bytes()));
         match self.leg.client(kind, &Method::Bye) {
             Some(bye) if bye.is_pending() => {}
-            Some(_) => self.out.request(dialog.flow, self.view.success_ack(kind, &dialog, None)),
+            Some(_) => self.out.request(
+                self.view.request_on(dialog.flow),
+                self.view.success_ack(kind, &dialog, None),
+            ),
             None if !may_start => return false,
             None => {
                 self.send(&dialog, Request::new(kind, Method::Bye, Content::Empty), resend_at);
@@ -335,7 +338,7 @@ impl<T> ActiveLeg<'_, T> {
     pub fn cancel_once(&mut self, reason: &CancelReason) {
         let flow = self.view.invite_flow();
         if let Some(bytes) = self.view.cancel(RequestKind::Invite, flow, reason) {
-            self.out.request(flow, bytes);
+            self.out.request(self.view.request_on(flow), bytes);
         }
     }
 
@@ -383,7 +386,7 @@ impl<T> ActiveLeg<'_, T> {
                 Some(self.view.success_ack(kind, dialog, None))
             };
             if let Some(ack) = ack {
-                self.out.request(dialog.flow, ack);
+                self.out.request(self.view.request_on(dialog.flow), ack);
             }
         }
         if let Cancel::Wanted(reason) = &client.cancel {
@@ -424,7 +427,7 @@ impl<T> ActiveLeg<'_, T> {
     /// its dialog's ACK (section 15).
     pub fn send_due_acks(&mut self) {
         for (_, flow, bytes) in self.leg.acks.extract_if(.., |(at, ..)| *at <= self.env.now) {
-            self.out.request(flow, bytes);
+            self.out.request(self.view.request_on(flow), bytes);
         }
         release_if_empty(&mut self.leg.acks);
     }
@@ -443,7 +446,7 @@ impl<T> ActiveLeg<'_, T> {
         self.leg.acks.retain(|(.., other)| *other != bytes);
         match resend_at {
             Some(at) => self.leg.acks.push((at, flow, bytes)),
-            None => self.out.request(flow, bytes),
+            None => self.out.request(self.view.request_on(flow), bytes),
         }
     }
 
@@ -470,7 +473,7 @@ impl<T> ActiveLeg<'_, T> {
         clients.retain_mut(|client| {
             let kind = client.kind;
             let flow = if kind.cseq().is_some() { peer.flow_for(client.flow) } else { client.flow };
-            let drained = client.drain(|bytes| self.out.request(flow, bytes));
+            let drained = client.drain(|bytes| self.out.request(self.view.request_on(flow), bytes));
             if drained.has_timed_out {
                 let is_canceled = matches!(client.cancel, Cancel::Sent);
                 let method = client.method.clone();
@@ -561,7 +564,7 @@ impl<T> ActiveLeg<'_, T> {
         self.leg.servers.retain_mut(|server| {
             let (to, method) = (server.reply_to, label(server.request.message.method()));
             let drained = server.drain(self.env.now, |bytes| {
-                self.out.response(to, method, status_in(&bytes), bytes);
+                self.out.response(self.view.response_on(to), method, status_in(&bytes), bytes);
             });
             if drained.has_timed_out {
                 self.out.timeout(id, LegEvent::AckMissing(server.key));

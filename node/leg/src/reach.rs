@@ -8,7 +8,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_model::{Flow, Target};
+use holdline_model::{Flow, Target, is_private};
 use holdline_routing::{Names, Routing, Trunk};
 
 const USERS: &str = Target::USERS;
@@ -98,17 +98,6 @@ fn is_public(ip: IpAddr) -> bool {
         IpAddr::V6(ip) => {
             !(is_private(ip.into()) || ip.is_loopback() || ip.is_unspecified() || ip.is_multicast())
         }
-    }
-}
-
-/// Returns whether an address is private or link-local (RFC 1918, 6598, 3927, 4193).
-pub(crate) fn is_private(ip: IpAddr) -> bool {
-    match ip.to_canonical() {
-        IpAddr::V4(ip) => {
-            let [a, b, ..] = ip.octets();
-            ip.is_private() || ip.is_link_local() || (a == 100 && (64..128).contains(&b))
-        }
-        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_unicast_link_local(),
     }
 }
 

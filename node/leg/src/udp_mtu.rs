@@ -59,7 +59,7 @@ impl LargeRequests<'_> {
         if flow.transport != Transport::Udp {
             return None;
         }
-        let local = self.listeners.known_address_for(flow.local, Transport::Tcp, flow.peer)?;
+        let local = self.listeners.over_tcp(flow)?;
         Some(Flow { transport: Transport::Tcp, local, ..flow })
     }
 }

@@ -4,7 +4,7 @@ use holdline_model::{
     Admission, CallIdentifiers, CallRecord, CseqShift, Dialog, Flow, LegId, LegRecord, Name,
     Relocation, Target,
 };
-use holdline_routing::{Addresses, Listeners, OurContact, is_sips};
+use holdline_routing::{Addresses, Listeners, OurContact, Routing, is_sips};
 use holdline_sip::message::{Message, Method};
 
 use crate::dialog::{request_flow, tag_of, with_tag};
@@ -21,7 +21,7 @@ pub struct LegView<'a> {
     pub(crate) identifiers: CallIdentifiers,
     pub(crate) admission: &'a Admission,
     /// The node's current addresses. Without them, none counts as lost.
-    local: Option<(&'a Addresses, &'a Listeners)>,
+    local: Option<(&'a Addresses, &'a Listeners, &'a Routing)>,
 }
 
 /// Identifies a request of ours within its leg. It is encoded in the Via branch, which an INVITE
@@ -90,35 +90,65 @@ impl<'a> LegView<'a> {
 
     /// Makes the leg's messages name a working address in place of a dead one.
     #[must_use]
-    pub const fn at(self, addresses: &'a Addresses, listeners: &'a Listeners) -> Self {
-        Self { local: Some((addresses, listeners)), ..self }
+    pub const fn at(
+        self,
+        addresses: &'a Addresses,
+        listeners: &'a Listeners,
+        routing: &'a Routing,
+    ) -> Self {
+        Self { local: Some((addresses, listeners, routing)), ..self }
     }
 
-    /// Returns a flow as the peer is to see it: with the advertised form of a working address.
-    pub(crate) fn shown(&self, flow: Flow) -> Flow {
-        self.contact_on(flow, false).flow
+    /// Returns the flow to the same peer from this node's own address for the leg's trunk.
+    #[must_use]
+    pub fn moved(&self, flow: Flow) -> Option<Flow> {
+        let (addresses, listeners, routing) = self.local?;
+        addresses.moved_within(listeners, flow, routing.local_addresses(self.trunk()))
+    }
+
+    /// Returns the flow itself, or its replacement if its address is dead.
+    fn usable(&self, flow: Flow) -> Flow {
+        let is_dead = self.local.is_some_and(|(addresses, ..)| addresses.is_dead(flow.local));
+        is_dead.then(|| self.moved(flow)).flatten().unwrap_or(flow)
+    }
+
+    /// Returns the flow on which a request leaves: from a working address, as the leg's trunk.
+    pub(crate) fn request_on(&self, flow: Flow) -> Flow {
+        self.usable(flow).of_trunk(self.trunk())
+    }
+
+    /// Returns the flow on which a response leaves. It stays on its request's connection, even if that
+    /// was opened for another trunk at the same address.
+    pub(crate) fn response_on(&self, flow: Flow) -> Flow {
+        if flow.trunk.is_some() { self.usable(flow) } else { self.request_on(flow) }
     }
 
     /// Returns our Contact for a flow: the advertised form or the name of a working address.
     pub(crate) fn contact_on(&self, flow: Flow, secure: bool) -> OurContact {
-        let usable =
-            self.local.and_then(|(addresses, listeners)| addresses.usable(listeners, flow));
+        let usable = self.usable(flow);
         let has_moved = self.record.is_some_and(|leg| leg.relocation != Relocation::None);
-        let contact = self.advertised(usable.unwrap_or(flow), has_moved || usable != Some(flow));
-        OurContact { secure, ..contact }
+        OurContact { secure, ..self.advertised(usable, has_moved || usable != flow) }
     }
 
     /// Returns our advertised address and name on a flow. The record has those of the call's first
-    /// address only, so the current configuration decides for a leg that is elsewhere.
+    /// address and trunks only, so the current configuration decides for a leg that is elsewhere.
     pub(crate) fn advertised(&self, flow: Flow, has_moved: bool) -> OurContact {
-        let recorded = OurContact::new(&self.admission.advertised, flow, false);
+        let mut terms = self.admission.terms.iter().flat_map(|terms| &terms.trunks);
+        let host = match terms.find(|trunk| trunk.name == *self.trunk()) {
+            Some(recorded) => recorded.advertise.as_ref(),
+            None => self.local.and_then(|(.., routing)| {
+                routing.trunk(self.trunk())?.policy.local.advertise.as_ref()
+            }),
+        };
+        let recorded = &self.admission.advertised;
         let is_elsewhere = has_moved || self.target.is_some_and(|it| it.party > Target::CALLEE);
-        match self
-            .local
-            .filter(|_| is_elsewhere && recorded.flow == flow && recorded.host.is_none())
-        {
-            Some((_, listeners)) => OurContact::new(&listeners.advertised(flow.local), flow, false),
-            None => recorded,
+        match self.local {
+            Some((_, listeners, _))
+                if is_elsewhere && recorded.iter().all(|it| it.addr != flow.local) =>
+            {
+                listeners.contact(flow, host)
+            }
+            Some(_) | None => OurContact::new(recorded, flow, false).advertised_as(host),
         }
     }
 
@@ -143,7 +173,7 @@ impl<'a> LegView<'a> {
     /// Returns whether the responses to the initial INVITE go to a dead address.
     #[must_use]
     pub fn is_cut(&self) -> bool {
-        self.local.is_some_and(|(addresses, _)| addresses.is_dead(self.invite_flow().local))
+        self.local.is_some_and(|(addresses, ..)| addresses.is_dead(self.invite_flow().local))
     }
 
     /// Returns the CSeq number of the initial INVITE. It increases from target to target, so that a

@@ -179,7 +179,7 @@ mod tests {
             reg_id: Some(number.into()),
             call_id: "c".to_owned(),
             cseq: 1,
-            flow: Flow { transport: Transport::Tcp, local: pop(number), peer },
+            flow: Flow::new(Transport::Tcp, pop(number), peer),
             at: Millis(number.into()),
             granted_s: 600,
             until: Millis(600_000),

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use holdline_model::Flow;
 
-use crate::Listeners;
+use crate::{Listeners, LocalAddress};
 
 /// The state of the cluster's SIP addresses, as it concerns one node's calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,7 +29,20 @@ impl Addresses {
     /// listener for its transport and address family.
     #[must_use]
     pub fn moved(&self, listeners: &Listeners, flow: Flow) -> Option<Flow> {
-        Some(Flow { local: listeners.address_for(self.home?, flow.transport, flow.peer)?, ..flow })
+        self.moved_within(listeners, flow, &[])
+    }
+
+    /// Like [`Self::moved`], for a trunk with local addresses of its own. If this node has none of
+    /// them, another address is the call's only chance.
+    #[must_use]
+    pub fn moved_within(
+        &self,
+        listeners: &Listeners,
+        flow: Flow,
+        allowed: &[LocalAddress],
+    ) -> Option<Flow> {
+        let find = |allowed| listeners.address_for(self.home?, flow.transport, flow.peer, allowed);
+        Some(Flow { local: find(allowed).or_else(|| find(&[]))?, ..flow })
     }
 
     /// Returns the flow on which a message for `flow` can be sent.

@@ -21,7 +21,7 @@ mod trunks;
 
 pub use address::TrunkAddress;
 pub use addresses::Addresses;
-pub use listeners::Listeners;
+pub use listeners::{HostRoutes, Listeners, LocalAddress, TrunkLocal};
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};
 pub use routing::{Author, relayed_parameters, with_user_phone};

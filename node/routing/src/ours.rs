@@ -5,23 +5,30 @@ use std::fmt;
 use holdline_model::{Flow, Listener, Name, Transport};
 use holdline_sip::message::Uri;
 
-/// Our Via value for a flow and a branch.
+/// Our Via value, for the flow of a Contact and a branch.
 #[derive(Clone, Copy, Debug)]
-pub struct OurVia<'a>(pub Flow, pub &'a str);
+pub struct OurVia<'a>(pub &'a OurContact, pub &'a str);
 
 impl fmt::Display for OurVia<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SIP/2.0/{} {};branch={}", self.0.transport, self.0.local, self.1)
+        let Self(OurContact { flow, via_host, .. }, branch) = self;
+        let sent_by: &dyn fmt::Display = match via_host {
+            Some(host) => host,
+            None => &flow.local,
+        };
+        write!(f, "SIP/2.0/{} {sent_by};branch={branch}", flow.transport)
     }
 }
 
 /// Our Contact value for a flow.
 #[derive(Clone, Debug)]
 pub struct OurContact {
-    /// The flow, with our advertised address as its local address.
+    /// The flow, with the address at which the peer reaches us as its local address.
     pub flow: Flow,
     /// The host name and optional port that replace the address.
     pub host: Option<Name>,
+    /// The host name and port that replace the address in Via.
+    pub via_host: Option<Name>,
     /// Whether the dialog was created with a `sips:` URI.
     pub secure: bool,
 }
@@ -32,9 +39,26 @@ impl OurContact {
     pub fn new(listeners: &[Listener], flow: Flow, secure: bool) -> Self {
         let listener =
             listeners.iter().find(|it| it.transport == flow.transport && it.addr == flow.local);
-        let local = listener.and_then(|it| it.advertised).unwrap_or(flow.local);
-        let host = listener.and_then(|it| it.contact_host.clone());
-        Self { flow: Flow { local, ..flow }, host, secure }
+        let outside = listener.filter(|it| !it.is_inside(flow.peer.ip()));
+        let local = outside.and_then(|it| it.advertised).unwrap_or(flow.local);
+        // Over TLS, a peer on the inside too must find the name of our certificate.
+        let named = if flow.transport.is_secure() { listener } else { outside };
+        let via_host = named.and_then(|it| it.via_host.clone());
+        let host = named.and_then(|it| it.contact_host.clone()).or_else(|| via_host.clone());
+        Self { flow: Flow { local, ..flow }, host, via_host, secure }
+    }
+
+    /// Applies a trunk's own host for Via and Contact. Without a port, it keeps that of the listener.
+    #[must_use]
+    pub fn advertised_as(self, host: Option<&Name>) -> Self {
+        let Some(host) = host else { return self };
+        let port_of = |host: &str| host.rsplit_once(':')?.1.parse::<u16>().ok();
+        let port = self.via_host.as_deref().and_then(port_of).unwrap_or(self.flow.local.port());
+        let host = match port_of(host) {
+            Some(_) => host.clone(),
+            None => format!("{host}:{port}").as_str().into(),
+        };
+        Self { host: Some(host.clone()), via_host: Some(host), ..self }
     }
 
     /// Returns the host and port of the URI.

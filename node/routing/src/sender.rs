@@ -4,13 +4,12 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use holdline_model::Flow;
+use holdline_model::{CertificatePolicy, Flow, PeerCertificate};
 
 /// The certificates that peers have presented on this node's connections.
 pub trait Certificates: fmt::Debug + Send + Sync {
-    /// Returns the lower-case SIP identities (RFC 5922 section 7.1) in the peer's verified
-    /// certificate, or `None` if it presented none.
-    fn identities(&self, flow: Flow) -> Option<Arc<[String]>>;
+    /// Returns the peer's certificate, or `None` if it presented none.
+    fn certificate(&self, flow: Flow) -> Option<Arc<PeerCertificate>>;
 }
 
 /// Reports no certificate for any connection.
@@ -18,7 +17,7 @@ pub trait Certificates: fmt::Debug + Send + Sync {
 pub struct NoCertificates;
 
 impl Certificates for NoCertificates {
-    fn identities(&self, _flow: Flow) -> Option<Arc<[String]>> {
+    fn certificate(&self, _flow: Flow) -> Option<Arc<PeerCertificate>> {
         None
     }
 }
@@ -30,24 +29,23 @@ pub struct Sender {
     pub address: IpAddr,
     /// Source port, or `None` to match any.
     pub port: Option<u16>,
-    /// The identities in its certificate.
-    pub identities: Option<Arc<[String]>>,
+    /// The certificate that it has presented.
+    pub certificate: Option<Arc<PeerCertificate>>,
     /// Whether the sender is a web page. Any page can connect from a browser's address, so the
     /// address does not authenticate it.
     pub is_browser: bool,
 }
 
 impl Sender {
-    /// Returns true if the sender's certificate is valid for `domain`.
-    pub fn is(&self, domain: &str) -> bool {
-        let mut identities = self.identities.iter().flat_map(|all| all.iter());
-        identities.any(|identity| identity.eq_ignore_ascii_case(domain))
+    /// Returns true if the sender's certificate satisfies `policy`.
+    pub fn is(&self, policy: &CertificatePolicy) -> bool {
+        self.certificate.as_ref().is_some_and(|shown| policy.accepts(shown))
     }
 }
 
 impl From<IpAddr> for Sender {
     /// Creates a sender without a certificate.
     fn from(address: IpAddr) -> Self {
-        Self { address, port: None, identities: None, is_browser: false }
+        Self { address, port: None, certificate: None, is_browser: false }
     }
 }

@@ -10,14 +10,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::SharedConfig;
 use holdline_deck::RateTable;
 use holdline_limit::TrunkNames;
-use holdline_model::Name;
+use holdline_model::{Name, PeerCertificate};
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
 use holdline_stir::Stir;
@@ -27,7 +26,7 @@ use tracing::error;
 
 use crate::protect::Protection;
 use crate::rate_cache::{DeckTables, RateCache};
-use crate::tls_peers::{TlsPeers, TrunkCertificates};
+use crate::tls_peers;
 
 /// A parsed configuration version.
 #[derive(Clone, Debug)]
@@ -44,8 +43,8 @@ pub struct ActiveConfig {
     pub rates: Arc<RateCache>,
     /// Maps the names in call records to those of renamed trunks.
     pub trunk_names: TrunkNames,
-    /// The client certificates and their paths, by trunk.
-    pub certificates: BTreeMap<Name, (PathBuf, Tls)>,
+    /// The client certificate and the CAs of each trunk that has its own.
+    pub certificates: BTreeMap<Name, Tls>,
     /// The STIR/SHAKEN key and roots, and the cache of certificates.
     pub stir: Arc<Stir>,
     /// The resources that are unusable on this node.
@@ -115,6 +114,7 @@ impl ActiveConfig {
             address: trunk.next().0.clone(),
             transport: trunk.next().1,
             sources: trunk.sources.clone().unwrap_or_default(),
+            local: trunk.policy.local.clone(),
             is_probed: trunk.probe,
             unusable: unusable.remove(&trunk.name),
         });
@@ -123,15 +123,15 @@ impl ActiveConfig {
 
     /// Applies this version to the parts of the node that do not watch it. Call this before
     /// publishing it, so that a new trunk is never treated as an unknown source.
-    pub fn install(&self, protection: &Protection, ports: &Ports, tls_peers: &TlsPeers) {
+    pub fn install(&self, protection: &Protection, ports: &Ports) {
         let sources = self.shared.sources();
         protection.configure(&self.shared.protection, &sources);
         protection.routing.store(Arc::clone(&self.routing));
         if let Some(streams) = ports.streams() {
             streams.set_known(sources);
+            streams.set_trunks(tls_peers::of(self));
             streams.set_domains(self.shared.registrar.domains.clone());
         }
-        tls_peers.replace(TrunkCertificates::new(&self.shared.trunks, &self.certificates));
         self.rates.release(self.version, &self.shared.decks);
         for problem in &self.problems {
             error!(
@@ -149,10 +149,10 @@ impl ActiveConfig {
         holdline_metrics::deck_memory_bytes().set(sum(RateTable::memory_bytes));
     }
 
-    /// Returns whether any trunk is authenticated by its TLS certificate.
-    pub(crate) fn knows_certificates(&self) -> bool {
-        let mut trunks = self.shared.trunks.iter();
-        trunks.any(|trunk| trunk.policy.proof.by_certificate.is_some())
+    /// Returns whether any trunk is authenticated by this TLS certificate.
+    pub(crate) fn knows(&self, certificate: &PeerCertificate) -> bool {
+        let mut policies = self.shared.trunks.iter().flat_map(|it| &it.policy.proof.by_certificate);
+        policies.any(|policy| policy.accepts(certificate))
     }
 }
 

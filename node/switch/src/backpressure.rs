@@ -90,7 +90,7 @@ mod tests {
              Max-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
         );
         let message = Message::parse(text.into_bytes().into()).unwrap();
-        Input::Sip { flow: Flow { transport, local, peer }, message, slot: SlotId(0) }
+        Input::Sip { flow: Flow::new(transport, local, peer), message, slot: SlotId(0) }
     }
 
     fn call_id(taken: ToShard) -> String {

@@ -375,8 +375,11 @@ impl Dispatcher {
     fn is_authenticated_here(&self, message: &Message, flow: Flow) -> bool {
         flow.transport.is_secure()
             && is_initial(message, &Method::Invite)
-            && self.config.borrow().knows_certificates()
-            && self.egress.ports.identities(&flow).is_some()
+            && self
+                .egress
+                .ports
+                .certificate(&flow)
+                .is_some_and(|it| self.config.borrow().knows(&it))
     }
 
     /// Handles a response to a trunk probe. A response to another node's probe is stale, because

@@ -1,21 +1,20 @@
 //! Sends a message from the address that the peer knows: directly if this node holds the address,
 //! otherwise through the node that does.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_cluster::forward::{Forwarder, MAX_HOPS};
 use holdline_model::{Flow, Millis, NodeId, Transport};
 use holdline_raft::RaftHandle;
+use holdline_routing::Listeners;
 use holdline_sip::message::Message;
 use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 
 use crate::deferred_sends::{DeferredSends, Stranded};
 use crate::flows::{FlowLookup, KnownFlow};
-use crate::names::KnownNames;
 use crate::parked_sends::{Listener, ParkedSends};
-use crate::tls_peers::{TlsPeer, TlsPeers};
+use crate::tls_peers::Network;
 use crate::unanswered::UnansweredRequests;
 use crate::{SharedTable, next_hop};
 
@@ -26,8 +25,6 @@ pub(crate) struct Egress {
     pub(crate) ports: Ports,
     pub(crate) forwarder: Forwarder,
     pub(crate) table: SharedTable,
-    pub(crate) tls_peers: Arc<TlsPeers>,
-    pub(crate) names: KnownNames,
     pub(crate) flows: FlowLookup,
     pub(crate) deferred: DeferredSends,
     /// Requests from this node's connections that have no response yet.
@@ -47,16 +44,11 @@ impl Egress {
         addresses.into_iter().all(|address| self.ports.is_bound(address))
     }
 
-    /// Replaces a flow's local address with another of ours if its transport is not open there.
-    /// Only for messages that belong to no call.
-    pub(crate) fn with_open_source(&self, flow: Flow) -> Flow {
-        let is_open = |local: &SocketAddr| self.ports.is_open(flow.transport, *local);
-        if is_open(&flow.local) {
-            return flow;
-        }
-        let mut others = self.table.load().addresses_of(self.me).into_iter();
-        let other = others.find(|addr| addr.is_ipv4() == flow.peer.is_ipv4() && is_open(addr));
-        other.map_or(flow, |local| Flow { local, ..flow })
+    /// Returns the listeners of all nodes, with the routes of this host.
+    pub(crate) fn listeners(&self) -> Listeners {
+        let table = self.table.load();
+        let groups = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
+        Listeners::new(groups).with_routes(Arc::new(Network(self.ports.clone())))
     }
 
     /// Sends a message without blocking. If that is impossible, it is dropped and counted, or left
@@ -154,9 +146,9 @@ impl Egress {
         {
             return;
         }
-        let TlsPeer { name, identity } = self.tls_peers.find(message, next.ip(), &self.names);
         // The transport counts the outcome.
-        let _outcome = streams.dial_as(flow.to(next), name.as_deref(), identity, bytes.clone());
+        let _outcome =
+            streams.dial(flow.to(next), next_hop::host(message).as_deref(), bytes.clone());
     }
 
     fn forward(&self, flow: Flow, bytes: Bytes, hops: u8) {

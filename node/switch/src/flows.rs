@@ -112,7 +112,7 @@ mod tests {
 
     fn flow(peer: &str) -> Flow {
         let local = "192.0.2.1:5080".parse().unwrap();
-        Flow { transport: Transport::Ws, local, peer: peer.parse().unwrap() }
+        Flow::new(Transport::Ws, local, peer.parse().unwrap())
     }
 
     fn binding(contact: &str, peer: &str) -> Binding {

@@ -57,7 +57,7 @@ pub mod shard;
 mod start;
 pub mod stats;
 mod table;
-pub mod tls_peers;
+mod tls_peers;
 pub mod traces;
 mod trunks;
 mod unanswered;

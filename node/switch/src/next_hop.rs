@@ -70,11 +70,11 @@ mod tests {
     use super::*;
 
     fn found(text: &str) -> String {
-        let flow = Flow {
-            transport: Transport::Tcp,
-            local: "192.0.2.1:5060".parse().unwrap(),
-            peer: "192.0.2.7:49152".parse().unwrap(),
-        };
+        let flow = Flow::new(
+            Transport::Tcp,
+            "192.0.2.1:5060".parse().unwrap(),
+            "192.0.2.7:49152".parse().unwrap(),
+        );
         let head = "From: <sip:a@h>;tag=1\r\nCall-ID: c\r\nMax-Forwards: 70\r\nl: 0\r\n\r\n";
         let text = format!("{text}\r\n{head}");
         find(&Message::parse(text.into_bytes().into()).unwrap(), flow).to_string()
@@ -83,11 +83,11 @@ mod tests {
     #[test]
     fn reuses_another_connection_only_if_the_peer_is_the_remote_host() {
         let is_host = |transport, uri: &str| {
-            let flow = Flow {
+            let flow = Flow::new(
                 transport,
-                local: "192.0.2.1:5060".parse().unwrap(),
-                peer: "192.0.2.7:49152".parse().unwrap(),
-            };
+                "192.0.2.1:5060".parse().unwrap(),
+                "192.0.2.7:49152".parse().unwrap(),
+            );
             let text = format!(
                 "BYE {uri} SIP/2.0\r\nVia: SIP/2.0/TCP h;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
                  To: <sip:b@h>;tag=2\r\nCall-ID: c\r\nCSeq: 1 BYE\r\nl: 0\r\n\r\n"

@@ -286,7 +286,8 @@ impl SlotReconciler {
         self.ports.set_plan(plan);
         let listeners_by_node =
             table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
-        let found = Listeners::new(listeners_by_node);
+        let found = Listeners::new(listeners_by_node)
+            .with_routes(Arc::new(crate::tls_peers::Network(self.ports.clone())));
         if **known == found {
             return;
         }

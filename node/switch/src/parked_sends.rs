@@ -82,7 +82,7 @@ mod tests {
 
     fn flow(port: u16) -> Flow {
         let local = SocketAddr::from(([192, 0, 2, 1], port));
-        Flow { transport: Transport::Tcp, local, peer: "192.0.2.7:999".parse().unwrap() }
+        Flow::new(Transport::Tcp, local, "192.0.2.7:999".parse().unwrap())
     }
 
     #[test]

@@ -39,7 +39,7 @@ use crate::runtime::NodeRuntime;
 use crate::shard::{self, ShardParts, ToShard};
 use crate::stats::StatsService;
 use crate::table::SharedTable;
-use crate::tls_peers::PeerCertificates;
+use crate::tls_peers::Network;
 use crate::traces::Traces;
 use crate::traces::tap::TraceTap;
 use crate::trunks::{self, TrunkChannels, TrunkMonitor, TrunkSender};
@@ -157,7 +157,7 @@ impl Switch {
     /// Applies a configuration version to the components that do not watch it. See
     /// [`ActiveConfig::install`].
     pub fn install(&self, active: &ActiveConfig) {
-        active.install(&self.protection, &self.egress.ports, &self.egress.tls_peers);
+        active.install(&self.protection, &self.egress.ports);
     }
 
     pub const fn ports(&self) -> &Ports {
@@ -201,7 +201,7 @@ impl Switch {
                 .with_emergency_rate(self.protection.clone())
                 .with_shared_capacity(Arc::clone(&capacity))
                 .with_allowance(self.protection.clone())
-                .with_certificates(Arc::new(PeerCertificates(parts.ports.clone())))
+                .with_certificates(Arc::new(Network(parts.ports.clone())))
                 .with_names(Arc::new(KnownNames(parts.locator.clone())));
             engine.set_stir(active.stir.clone());
             let shard = ShardParts {
@@ -331,8 +331,6 @@ fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
         ports: parts.ports.clone(),
         forwarder: parts.forwarder.clone(),
         table: SharedTable::default(),
-        tls_peers: Arc::default(),
-        names: KnownNames(parts.locator.clone()),
         flows: FlowLookup { state: parts.raft.state(), clock: runtime.clock.clone() },
         deferred: DeferredSends::default(),
         unanswered: UnansweredRequests::default(),

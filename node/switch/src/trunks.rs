@@ -14,8 +14,7 @@ use holdline_cluster::gossip::{ClusterView, Gossip};
 use holdline_model::{Name, NodeId};
 use holdline_raft::Lease;
 use holdline_routing::{
-    CallOutcome, ClusterReports, Listeners, TrunkInput, TrunkOutput, TrunkReport, Trunks,
-    TrunksView,
+    CallOutcome, ClusterReports, TrunkInput, TrunkOutput, TrunkReport, Trunks, TrunksView,
 };
 use holdline_storage::StateReader;
 use holdline_transport::dns::Locator;
@@ -144,10 +143,7 @@ impl TrunkMonitor {
         }
         let addresses = self.addresses();
         self.feed(TrunkInput::Addresses(addresses));
-        let table = self.egress.table.load();
-        let listeners_by_node =
-            table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
-        self.feed(TrunkInput::Listeners(Listeners::new(listeners_by_node)));
+        self.feed(TrunkInput::Listeners(self.egress.listeners()));
         let reports = self.cluster_reports();
         self.feed(TrunkInput::Cluster(reports));
         let disabled = self.state.disabled_trunks().trunks.into_iter();
@@ -209,7 +205,7 @@ impl TrunkMonitor {
         while let Some(output) = self.trunks.poll() {
             match output {
                 TrunkOutput::Send { flow, bytes } => {
-                    self.egress.send(self.egress.with_open_source(flow), bytes, 0);
+                    self.egress.send(flow, bytes, 0);
                 }
                 TrunkOutput::View(view) => {
                     report::trunks(&view, &self.unresolved);

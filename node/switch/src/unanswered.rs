@@ -132,7 +132,7 @@ mod tests {
 
     fn flow(transport: Transport) -> Flow {
         let (local, peer) = ("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:999".parse().unwrap());
-        Flow { transport, local, peer }
+        Flow::new(transport, local, peer)
     }
 
     fn message(start: &str, cseq: &str) -> Message {

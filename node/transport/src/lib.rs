@@ -13,6 +13,7 @@
 mod counters;
 mod datagram;
 pub mod dns;
+mod host_routes;
 mod icmp;
 mod kernel_queue;
 mod mutant;
@@ -35,6 +36,7 @@ pub use quota::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream};
 pub use sockets::{BindError, SendOutcome, Sockets};
 pub use stream::{
     CertificateInfo, ClientCertificates, IsRevoked, Packet, StreamEvents, StreamOptions,
-    StreamOutcome, Streams, Tls, TlsError, TlsFiles, TlsIdentity, UnsentMessage, read_authorities,
+    StreamOutcome, Streams, Tls, TlsError, TlsFiles, TlsIdentity, TlsPeer, UnsentMessage,
+    read_authorities,
 };
 pub use wire::Wire;

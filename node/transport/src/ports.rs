@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdline_model::{Flow, Transport};
+use holdline_model::{Flow, PeerCertificate, Transport};
 
 use crate::{BindError, KernelQueues, Sockets, Streams};
 
@@ -105,10 +105,10 @@ impl Ports {
         self.sockets.kernel_queues()
     }
 
-    /// Returns the identities in the peer's certificate. See [`Streams::identities`].
+    /// Returns the peer's certificate. See [`Streams::certificate`].
     #[must_use]
-    pub fn identities(&self, flow: &Flow) -> Option<Arc<[String]>> {
-        self.streams.as_ref()?.identities(flow)
+    pub fn certificate(&self, flow: &Flow) -> Option<Arc<PeerCertificate>> {
+        self.streams.as_ref()?.certificate(flow)
     }
 
     /// Returns whether all transports of `addr` are open.

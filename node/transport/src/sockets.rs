@@ -10,7 +10,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
@@ -25,6 +25,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 use crate::counters::DatagramCounters;
+use crate::host_routes::HostRoutes;
 use crate::icmp::{enable_error_queue, may_be_deferred};
 use crate::kernel_queue::{KernelQueues, SocketBacklog, enable_timestamps};
 use crate::receive::Receiver;
@@ -51,6 +52,7 @@ struct SocketsShared {
     undelivered: Arc<OnceLock<mpsc::Sender<Datagram>>>,
     /// The simulated network, if one replaces the kernel's.
     wire: Option<Arc<dyn Wire>>,
+    routes: HostRoutes,
 }
 
 #[derive(Clone)]
@@ -144,6 +146,7 @@ impl Sockets {
             counters: Arc::new(DatagramCounters::new()),
             undelivered: Arc::default(),
             wire,
+            routes: HostRoutes::default(),
         };
         (Self { inner: Arc::new(inner) }, receiver)
     }
@@ -241,6 +244,13 @@ impl Sockets {
         let mut bound: Vec<_> = self.inner.table.load().keys().copied().collect();
         bound.sort_unstable();
         bound
+    }
+
+    /// Returns whether the kernel routes to `peer` through the interface of `local`, or `None` if that
+    /// is unknown. Does not block.
+    #[must_use]
+    pub fn leads_to(&self, local: IpAddr, peer: IpAddr) -> Option<bool> {
+        self.inner.wire.is_none().then(|| self.inner.routes.leads_to(local, peer))?
     }
 
     /// Returns whether `addr` is bound.

@@ -349,3 +349,35 @@ fn the_check_fails_on_an_interface_without_a_carrier() {
     ip(&format!("-n {} link set eth0 down", lan.ns(NEW))).unwrap();
     assert!(matches!(check(), Err(MoveError::NoCarrier { .. })));
 }
+
+#[test]
+fn a_multi_homed_host_finds_the_interface_of_each_address_and_peer() {
+    let Some(lan) = Lan::or_skip("routes") else { return };
+    for command in [
+        "link add eth1 type veth peer name far",
+        "address add 203.0.113.1/24 dev eth1",
+        "link set eth1 up",
+        "link set far up",
+        "route add default via 203.0.113.254",
+        "route add 172.16.0.0/12 via 10.77.0.254",
+    ] {
+        ip(&format!("-n {} {command}", lan.ns(OLD))).unwrap();
+    }
+    let found = lan.on(OLD, async || {
+        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let (sockets, _) = Sockets::new(SocketOptions::default(), tasks, stop);
+        let netlink = Netlink::new(NetlinkOptions::new("eth0"));
+        for addr in ["10.77.0.60", "203.0.113.60"] {
+            netlink.acquire(addr.parse().unwrap()).await.unwrap();
+        }
+        // Two virtual IPs that this host does not hold, and an address in none of its subnets.
+        ["198.51.100.1", "172.16.0.1"].map(|peer| {
+            ["10.77.0.50", "203.0.113.50", "192.0.2.1"]
+                .map(|local| sockets.leads_to(local.parse().unwrap(), peer.parse().unwrap()))
+        })
+    });
+    let expected = [[Some(false), Some(true), None], [Some(true), Some(false), None]];
+    assert_eq!(found.join().unwrap(), expected);
+    let inside = lan.addresses(OLD);
+    assert!(inside.contains("10.77.0.60") && !inside.contains("203.0.113.60"), "{inside}");
+}

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
-use holdline_model::{Flow, Transport};
+use holdline_model::{CertificatePolicy, Flow, Transport, TrunkKey};
 use holdline_transport::{
-    ClientCertificates, StreamEvents, StreamOptions, StreamOutcome, Streams, Tls, TlsFiles,
+    ClientCertificates, StreamEvents, StreamOptions, StreamOutcome, Streams, Tls, TlsFiles, TlsPeer,
 };
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -152,6 +152,7 @@ impl Bench {
             key: path("key.pem"),
             ca: Some(path("ca.pem")),
             clients: ClientCertificates::Ignored,
+            others: Vec::new(),
         };
         let tls = Tls::default();
         tls.load(&files).unwrap();
@@ -163,6 +164,34 @@ impl Bench {
     async fn packet(&mut self) -> (Flow, String) {
         let packet = timeout(LIMIT, self.events.packets.recv()).await.unwrap().unwrap();
         (packet.flow, String::from_utf8(packet.bytes.to_vec()).unwrap())
+    }
+
+    /// Replaces the certificate by a self-signed one for `name`, and returns its fingerprint.
+    fn sign_own(&self, name: &str) -> [u8; 32] {
+        let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        std::fs::write(&self.files.certificate, made.cert.pem()).unwrap();
+        std::fs::write(&self.files.key, made.signing_key.serialize_pem()).unwrap();
+        self.streams.tls().load(&self.files).unwrap();
+        <sha2::Sha256 as sha2::Digest>::digest(made.cert.der()).into()
+    }
+
+    fn verify_clients(&self, clients: ClientCertificates) {
+        self.streams.tls().load(&TlsFiles { clients, ..self.files.clone() }).unwrap();
+    }
+
+    /// Returns a flow from a new TLS listener to a new one of `far`.
+    fn flow_to(&self, far: &Self) -> Flow {
+        let [local, peer] = [self, far].map(|it| it.streams.listen(Transport::Tls, HERE).unwrap());
+        Flow::new(Transport::Tls, local, peer)
+    }
+
+    /// Sends a request, and returns the flow on which `far` has received it, unless it is unsent.
+    async fn reach(&mut self, far: &mut Self, flow: Flow, host: Option<&str>) -> Option<Flow> {
+        self.streams.dial(flow, host, Bytes::from_static(OPTIONS.as_bytes()));
+        tokio::select! {
+            (came, _) = far.packet() => Some(came),
+            _ = self.events.unsent.recv() => None,
+        }
     }
 
     async fn until_connections(&self, wanted: usize) {
@@ -252,7 +281,7 @@ async fn a_connection_is_opened_once_and_used_for_both_directions() {
         near.streams.tls().load(&far.files).unwrap();
         let peer = far.streams.listen(transport, HERE).unwrap();
         let local = near.streams.listen(transport, HERE).unwrap();
-        let flow = Flow { transport, local, peer };
+        let flow = Flow::new(transport, local, peer);
         for _ in 0..2 {
             let outcome = near.streams.dial(flow, None, Bytes::from_static(OPTIONS.as_bytes()));
             assert_eq!(outcome, StreamOutcome::Queued);
@@ -271,7 +300,7 @@ async fn a_message_is_reported_as_unsent_if_the_connection_cannot_be_opened() {
     let mut bench = Bench::new(StreamOptions::default());
     let closed_port = TcpListener::bind(HERE).await.unwrap().local_addr().unwrap();
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
-    let flow = Flow { transport: Transport::Tcp, local, peer: closed_port };
+    let flow = Flow::new(Transport::Tcp, local, closed_port);
     bench.streams.dial(flow, None, Bytes::from_static(b"lost"));
     let unsent = timeout(LIMIT, bench.events.unsent.recv()).await.unwrap().unwrap();
     assert_eq!((unsent.flow, unsent.bytes.as_ref()), (flow, b"lost".as_slice()));
@@ -329,7 +358,7 @@ async fn a_burst_to_one_peer_is_queued_and_delivered_in_order() {
     let near = Bench::new(StreamOptions::default());
     let peer = far.streams.listen(Transport::Tcp, HERE).unwrap();
     let local = near.streams.listen(Transport::Tcp, HERE).unwrap();
-    let flow = Flow { transport: Transport::Tcp, local, peer };
+    let flow = Flow::new(Transport::Tcp, local, peer);
     let message = |number: usize| {
         let filling = "x".repeat(900);
         format!("OPTIONS sip:{number}@h SIP/2.0\r\nX: {filling}\r\nContent-Length: 0\r\n\r\n")
@@ -352,7 +381,7 @@ async fn queued_messages_are_reported_as_unsent_if_the_peer_is_slow_or_disconnec
         let far = TcpListener::bind(HERE).await.unwrap();
         let local = near.streams.listen(Transport::Tcp, HERE).unwrap();
         let peer = far.local_addr().unwrap();
-        let flow = Flow { transport: Transport::Tcp, local, peer };
+        let flow = Flow::new(Transport::Tcp, local, peer);
         let large = Bytes::from(vec![b'x'; 32 << 10]);
         near.streams.dial(flow, None, large.clone());
         let (socket, _) = far.accept().await.unwrap();
@@ -376,7 +405,7 @@ async fn nothing_is_sent_to_a_peer_with_an_untrusted_certificate() {
     let mut near = Bench::new(StreamOptions::default());
     let peer = far.streams.listen(Transport::Tls, HERE).unwrap();
     let local = near.streams.listen(Transport::Tls, HERE).unwrap();
-    let flow = Flow { transport: Transport::Tls, local, peer };
+    let flow = Flow::new(Transport::Tls, local, peer);
     near.streams.dial(flow, None, Bytes::from_static(b"secret"));
     let unsent = timeout(LIMIT, near.events.unsent.recv()).await.unwrap().unwrap();
     assert_eq!(unsent.bytes.as_ref(), b"secret");
@@ -398,7 +427,7 @@ async fn a_server_certificate_must_match_the_intended_sip_domain() {
         near.streams.tls().load(&far.files).unwrap();
         let peer = far.streams.listen(Transport::Tls, HERE).unwrap();
         let local = near.streams.listen(Transport::Tls, HERE).unwrap();
-        let flow = Flow { transport: Transport::Tls, local, peer };
+        let flow = Flow::new(Transport::Tls, local, peer);
         near.streams.dial(flow, Some(bad), Bytes::from_static(b"secret"));
         let unsent = timeout(LIMIT, near.events.unsent.recv()).await.unwrap().unwrap();
         assert_eq!(unsent.bytes.as_ref(), b"secret", "{bad}");
@@ -408,32 +437,104 @@ async fn a_server_certificate_must_match_the_intended_sip_domain() {
     }
 }
 
+fn pinning(fingerprint: [u8; 32]) -> TlsPeer {
+    let server = CertificatePolicy { fingerprints: vec![fingerprint], ..Default::default() };
+    TlsPeer { server, ..TlsPeer::default() }
+}
+
+fn bench() -> Bench {
+    Bench::new(StreamOptions::default())
+}
+
 #[tokio::test]
-async fn a_trunk_can_have_its_own_client_certificate() {
-    let far = Bench::new(StreamOptions::default());
-    let mut near = Bench::new(StreamOptions::default());
-    let peer = far.streams.listen(Transport::Tls, HERE).unwrap();
-    let local = near.streams.listen(Transport::Tls, HERE).unwrap();
-    // The remote end requires a certificate from its own CA, which issued only the trunk's.
-    let files = TlsFiles { clients: ClientCertificates::Required, ..far.files.clone() };
-    far.streams.tls().load(&files).unwrap();
-    let identity = Tls::for_trunk("carrier");
-    identity.load(&far.files).unwrap();
-    assert_eq!(identity.certificates()[0].names, ["127.0.0.1"]);
-    let mut far = far;
-    let flow = Flow { transport: Transport::Tls, local, peer };
-    let message = Bytes::from_static(OPTIONS.as_bytes());
-    near.streams.dial_as(flow, None, Some(identity), message);
-    let (came_over, packet) = far.packet().await;
-    assert_eq!(packet, OPTIONS);
-    assert!(near.events.unsent.try_recv().is_err());
-    for (side, flow) in [(&near, flow), (&far, came_over)] {
-        let identities = side.streams.identities(&flow);
-        assert_eq!(
-            identities.as_deref(),
-            Some(&["127.0.0.1".to_owned()][..]),
-            "each side knows the other's identity"
-        );
+async fn trunks_at_one_address_have_a_connection_and_a_certificate_each() {
+    let (mut near, mut far) = (bench(), bench());
+    let (flow, pin) = (near.flow_to(&far), far.sign_own("hub.test"));
+    far.verify_clients(ClientCertificates::Optional);
+    let trunks = ["acme", "globex"].map(|name| {
+        let own = bench();
+        own.sign_own(name);
+        (TrunkKey::of(name), TlsPeer { tls: Some(own.streams.tls().clone()), ..pinning(pin) })
+    });
+    near.streams.set_trunks(trunks.into());
+    for name in ["acme", "globex", "acme"] {
+        let came = near.reach(&mut far, flow.of_trunk(name), None).await.unwrap();
+        let shown = far.streams.certificate(&came).unwrap();
+        assert_eq!((&shown.names, &shown.valid_under), (&vec![name.to_owned()], &vec![]));
+        far.streams.send(came, Bytes::from_static(OK.as_bytes()));
+        assert_eq!(near.packet().await.0, flow.of_trunk(name));
+    }
+    far.until_connections(2).await;
+    assert_eq!(near.reach(&mut far, flow, None).await, None, "the pin is for the trunks only");
+}
+
+#[tokio::test]
+async fn a_trunk_is_verified_by_its_own_name_and_ca_whatever_the_request_names() {
+    let (mut near, mut far) = (bench(), bench());
+    let wildcard = rcgen::SanType::DnsName("*.carrier.test".try_into().unwrap());
+    write_certificate_for(far.dir.path(), 2040, vec![wildcard]);
+    far.streams.tls().load(&far.files).unwrap();
+    let (flow, with_ca) = (near.flow_to(&far), Tls::for_trunk("it"));
+    with_ca.load(&TlsFiles { ca: far.files.ca.clone(), ..near.files.clone() }).unwrap();
+    for (trunk, name, wildcards, has_ca, is_reached) in [
+        ("good", "a.carrier.test", true, true, true),
+        ("strict", "a.carrier.test", false, true, false),
+        ("other name", "a.other.test", true, true, false),
+        ("other CA", "a.carrier.test", true, false, false),
+    ] {
+        let ca = has_ca.then(|| "its CA".to_owned());
+        let server = CertificatePolicy { wildcards, ca, ..CertificatePolicy::named(name) };
+        let peer = TlsPeer { server, client: None, tls: has_ca.then(|| with_ca.clone()) };
+        near.streams.set_trunks([(TrunkKey::of(trunk), peer)].into());
+        let came = near.reach(&mut far, flow.of_trunk(trunk), Some("b.carrier.test")).await;
+        assert_eq!(came.is_some(), is_reached, "{trunk}");
+    }
+}
+
+#[tokio::test]
+async fn a_changed_pin_closes_the_connection_that_the_old_one_admitted() {
+    let (mut near, mut far) = (bench(), bench());
+    let (flow, pin) = (near.flow_to(&far).of_trunk("it"), far.sign_own("hub.test"));
+    let mut seen = Vec::new();
+    for pin in [pin, pin, [0; 32]] {
+        near.streams.set_trunks([(TrunkKey::of("it"), pinning(pin))].into());
+        seen.push(near.reach(&mut far, flow, None).await);
+    }
+    assert!(seen[0].is_some());
+    assert_eq!(seen[1..], [seen[0], None]);
+}
+
+#[tokio::test]
+async fn a_required_client_certificate_must_be_trusted_or_pinned() {
+    let (mut near, mut far) = (bench(), bench());
+    let (ours, theirs) = (near.sign_own("pbx.test"), far.sign_own("hub.test"));
+    let flow = near.flow_to(&far).of_trunk("hub");
+    near.streams.set_trunks([(TrunkKey::of("hub"), pinning(theirs))].into());
+    far.verify_clients(ClientCertificates::Required);
+    near.streams.dial(flow, None, Bytes::from_static(OPTIONS.as_bytes()));
+    near.until_connections(0).await;
+    assert!(far.events.packets.try_recv().is_err());
+    while near.events.unsent.try_recv().is_ok() {}
+    far.streams.set_trunks([(TrunkKey::of("pbx"), pinning(ours))].into());
+    assert!(near.reach(&mut far, flow, None).await.is_some());
+}
+
+#[tokio::test]
+async fn the_certificate_is_chosen_by_sni() {
+    let (mut near, mut far, exact, wildcard) = (bench(), bench(), bench(), bench());
+    let default = far.sign_own("default.test");
+    let cases = [
+        ("a.x.test", exact.sign_own("a.x.test")),
+        ("b.x.test", wildcard.sign_own("*.x.test")),
+        ("unknown.test", default),
+    ];
+    let others = [&wildcard, &exact].map(|it| (it.files.certificate.clone(), it.files.key.clone()));
+    far.streams.tls().load(&TlsFiles { others: others.into(), ..far.files.clone() }).unwrap();
+    assert_eq!(far.streams.tls().certificate_files().len(), 3);
+    let flow = near.flow_to(&far);
+    for (host, expected) in cases {
+        near.streams.set_trunks([(TrunkKey::of(host), pinning(expected))].into());
+        assert!(near.reach(&mut far, flow.of_trunk(host), Some(host)).await.is_some(), "{host}");
     }
 }
 
@@ -446,17 +547,17 @@ async fn a_client_without_a_certificate_has_no_identities() {
     let mut client = Client::connect(Transport::Tls, local, bench.dir.path()).await;
     client.send(OPTIONS).await;
     let (flow, _) = bench.packet().await;
-    assert_eq!(bench.streams.identities(&flow), None);
+    assert_eq!(bench.streams.certificate(&flow), None);
 }
 
 #[tokio::test]
 async fn a_connection_is_found_by_peer_ip_only_if_it_is_unique() {
     let mut bench = Bench::new(StreamOptions::default());
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
-    let gone = Flow { transport: Transport::Tcp, local, peer: "127.0.0.1:1".parse().unwrap() };
+    let gone = Flow::new(Transport::Tcp, local, "127.0.0.1:1".parse().unwrap());
     let other_agent = tokio::net::TcpListener::bind(HERE).await.unwrap();
     let dialed = gone.to(other_agent.local_addr().unwrap());
-    bench.streams.dial_as(dialed, None, None, Bytes::from_static(OPTIONS.as_bytes()));
+    bench.streams.dial(dialed, None, Bytes::from_static(OPTIONS.as_bytes()));
     assert_eq!(bench.streams.only_one_from(gone), None);
     let mut one = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     one.send(OPTIONS).await;

@@ -40,6 +40,7 @@ fn files(directory: &Path, ca: &Path, node: u64) -> TlsFiles {
         key: directory.join(format!("node-{node}.key")),
         ca: Some(ca.join("ca.pem")),
         clients: ClientCertificates::Required,
+        others: Vec::new(),
     }
 }
 

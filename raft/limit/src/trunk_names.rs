@@ -48,6 +48,11 @@ impl TrunkNames {
         }
     }
 
+    /// Returns the former and the current name of each renamed trunk.
+    pub fn renamed(&self) -> impl Iterator<Item = (&Name, &Name)> {
+        self.former.iter().filter_map(|(old, it)| Some((old, it.renamed_to.as_ref()?)))
+    }
+
     pub(crate) fn is_current(&self, trunks: &[TrunkIdentity]) -> bool {
         self.current == trunks
     }

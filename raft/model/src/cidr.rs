@@ -5,13 +5,39 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
 
 /// An IPv4 or IPv6 prefix whose host bits are zero.
 ///
 /// Unlike [`IpNet`], it parses a bare address as a single host, rejects host bits, and matches
 /// IPv4-mapped IPv6 addresses (as reported by dual-stack sockets) against IPv4 prefixes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(from = "(IpAddr, u8)", into = "(IpAddr, u8)")]
 pub struct Cidr(IpNet);
+
+impl From<(IpAddr, u8)> for Cidr {
+    fn from((address, prefix): (IpAddr, u8)) -> Self {
+        Self::around(address, prefix)
+    }
+}
+
+impl From<Cidr> for (IpAddr, u8) {
+    fn from(Cidr(net): Cidr) -> Self {
+        (net.addr(), net.prefix_len())
+    }
+}
+
+/// Returns whether an address is private or link-local (RFC 1918, 6598, 3927, 4193).
+#[must_use]
+pub fn is_private(ip: IpAddr) -> bool {
+    match ip.to_canonical() {
+        IpAddr::V4(ip) => {
+            let [a, b, ..] = ip.octets();
+            ip.is_private() || ip.is_link_local() || (a == 100 && (64..128).contains(&b))
+        }
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_unicast_link_local(),
+    }
+}
 
 /// The text is not a valid CIDR prefix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 /// A SIP transport (RFC 3261 section 18, RFC 7118).
 #[derive(
@@ -108,13 +109,41 @@ pub struct Flow {
     pub local: SocketAddr,
     /// The peer's address.
     pub peer: SocketAddr,
+    /// The trunk under whose TLS identity we open the connection. Flows that differ only in this have
+    /// a connection each (RFC 5923 section 9.3). `None` for transports other than TLS.
+    pub trunk: Option<TrunkKey>,
+}
+
+/// A hash of a trunk's name, which keeps a [`Flow`] small and `Copy`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct TrunkKey([u8; 8]);
+
+impl TrunkKey {
+    /// Returns the key of the trunk with this name.
+    #[must_use]
+    pub fn of(trunk: &str) -> Self {
+        Self(Sha256::digest(trunk).first_chunk().copied().unwrap_or_default())
+    }
 }
 
 impl Flow {
+    /// Returns a flow that belongs to no trunk.
+    #[must_use]
+    pub const fn new(transport: Transport, local: SocketAddr, peer: SocketAddr) -> Self {
+        Self { transport, local, peer, trunk: None }
+    }
+
+    /// Returns the same flow under the TLS identity of `trunk`, which may be [`crate::Target::USERS`].
+    #[must_use]
+    pub fn of_trunk(self, trunk: &str) -> Self {
+        let has_identity = self.transport == Transport::Tls && trunk != crate::Target::USERS;
+        Self { trunk: has_identity.then(|| TrunkKey::of(trunk)), ..self }
+    }
+
     /// Returns a UDP flow.
     #[must_use]
     pub const fn udp(local: SocketAddr, peer: SocketAddr) -> Self {
-        Self { transport: Transport::Udp, local, peer }
+        Self::new(Transport::Udp, local, peer)
     }
 
     /// Returns the same flow with a different peer address.

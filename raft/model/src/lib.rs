@@ -12,6 +12,7 @@
 pub mod access;
 pub mod alarm;
 mod aor;
+mod certificate;
 mod certified;
 mod change;
 mod cidr;
@@ -38,10 +39,11 @@ mod time;
 mod wait;
 
 pub use aor::{Aor, InvalidAor};
+pub use certificate::{CertificatePolicy, PeerCertificate, is_valid_for};
 pub use certified::CertifiedNode;
-pub use cidr::{Cidr, InvalidCidr};
+pub use cidr::{Cidr, InvalidCidr, is_private};
 pub use command::*;
-pub use flow::{Flow, Transport};
+pub use flow::{Flow, Transport, TrunkKey};
 pub use format::Format;
 pub use identifier::{CallIdentifier, CallIdentifiers, IdentifierKind};
 pub use identifier_key::{CallKey, IdentifierKey};

@@ -386,7 +386,7 @@ impl<'r> Router<'r> {
         admit.caller_id = caller_id::of(
             &admit,
             &message,
-            self.env.listeners.seen(first.transport, first.local).ip(),
+            self.env.listeners.contact(first, None).flow.local.ip(),
         );
         let to = self.callee(&admit.trunk, &admit.demand, &admit.to, &message);
         for target in admit.targets.iter_mut().filter(|target| target.to.is_none()) {

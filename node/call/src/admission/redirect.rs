@@ -28,8 +28,8 @@ use holdline_leg::header_policy::{
     TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
 };
 use holdline_model::{
-    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Listener, Millis, Name, Target,
-    Transport, limits,
+    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Millis, Name, Target, Transport,
+    limits,
 };
 use holdline_registrar::{LocatedUri, USERS, thousandths};
 use holdline_routing::{
@@ -259,7 +259,7 @@ impl Router<'_> {
             LocatedUri::Targets(_) => return Vec::new(),
             LocatedUri::Unknown if is_number(uri) => {}
             LocatedUri::Foreign if named.is_some() => {}
-            LocatedUri::Foreign if is_ours(&record.admission.advertised, flow, uri) => {}
+            LocatedUri::Foreign if self.is_ours(record, uri) => {}
             LocatedUri::Foreign
             | LocatedUri::Unknown
             | LocatedUri::Absent
@@ -322,6 +322,17 @@ impl Router<'_> {
         )
     }
 
+    /// Returns whether a URI is ours to route, as the caller or any of the targets knows us.
+    fn is_ours(&self, record: &CallRecord, uri: &str) -> bool {
+        let admission = &record.admission;
+        let targets = record.targets.iter().map(|target| (target.flow, &target.trunk));
+        [(admission.flow, &admission.trunk)].into_iter().chain(targets).any(|(flow, trunk)| {
+            let host = self.env.routing.terms_in(record, trunk).and_then(|terms| terms.advertise);
+            let contact = OurContact::new(&admission.advertised, flow, false);
+            is_ours(&contact.advertised_as(host.as_ref()), flow, uri)
+        })
+    }
+
     /// Returns a target for the trunk whose address a URI names, if calls from `from` may reach it.
     fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
         let parsed = Uri::parse(uri).ok().filter(Uri::is_sip)?;
@@ -338,7 +349,7 @@ impl Router<'_> {
         if self.selector.is_excluded(&trunk.name) || !is_reached {
             return None;
         }
-        let flow = Flow { transport, local: flow.local, peer: address };
+        let flow = Flow::new(transport, flow.local, address);
         Some(Target::new(trunk.name.clone(), flow, as_request_uri(uri).to_owned()))
     }
 }
@@ -371,10 +382,9 @@ pub(crate) fn with_request_uri(uri: &str, invite: &Message) -> Option<Message> {
 }
 
 /// Returns whether a URI is ours to route: a `tel:` URI, or a SIP URI at our address or name.
-fn is_ours(aliases: &[Listener], flow: Flow, uri: &str) -> bool {
+fn is_ours(contact: &OurContact, flow: Flow, uri: &str) -> bool {
     let Ok(parsed) = Uri::parse(uri) else { return false };
     let port = parsed.port.unwrap_or(flow.transport.default_port());
-    let contact = OurContact::new(aliases, flow, false);
     let is_at = |at: Flow| parsed.host_ip() == Some(at.local.ip()) && port == at.local.port();
     let is_here = is_at(flow) || is_at(contact.flow) || contact.has_name_of(&parsed);
     parsed.scheme.eq_ignore_ascii_case("tel") || (parsed.is_sip() && is_here)

@@ -315,10 +315,12 @@ impl Dialer {
         cx.push(CallEvent::Silent(attempt));
     }
 
-    /// Handles an ICMP error. It can be spoofed, so it only brings the failover forward, for a
-    /// target that has not responded and is not the last.
-    pub(super) fn on_unreachable(&mut self, cx: &mut Scope<'_>, attempt: u16) {
-        if self.branch(attempt).and_then(|branch| branch.silent_at.take()).is_some() {
+    /// Handles an ICMP error like a failed connection (RFC 3261 section 18.4), unless the target has
+    /// responded. Only the recipient of the INVITE knows the branch that the error must quote.
+    pub(super) fn on_unreachable(cx: &mut Scope<'_>, attempt: u16) {
+        let leg = cx.state(LegId::Outbound(attempt));
+        let is_silent = leg.is_some_and(|it| it.is_proceeding(RequestKind::Invite) == Some(false));
+        if is_silent && cx.record.is_pending(attempt) {
             cx.push(CallEvent::Silent(attempt));
         }
     }

@@ -369,7 +369,7 @@ fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
                 handlers::on_unsent(cx, leg, kind, &method);
             }
         }
-        CallInput::Unreachable(attempt) => handlers.dialer.on_unreachable(cx, attempt),
+        CallInput::Unreachable(attempt) => dialer::Dialer::on_unreachable(cx, attempt),
         CallInput::Queried(query) => {
             if cx.out.queries.get(&cx.record.call).any(|(awaited, _)| *awaited == query) {
                 resume(cx, handlers);

@@ -123,7 +123,7 @@ impl Move {
         if !self.has_turn(cx, leg.id) {
             return false;
         }
-        match env.addresses.moved(&env.listeners, flow) {
+        match cx.view(leg.id).moved(flow) {
             Some(flow) => propose(cx, leg.id, flow, Relocation::Pending),
             None => propose(cx, leg.id, flow, Relocation::Unreachable),
         }
@@ -249,7 +249,9 @@ fn other_flow(cx: &Scope<'_>, leg: LegId) -> Option<Flow> {
     };
     if flows.is_empty() {
         let Flow { transport, peer, .. } = dialog.flow;
-        let first = cx.env.listeners.address_for(view.invite_flow().local, transport, peer);
+        let allowed = cx.env.routing.local_addresses(view.trunk());
+        let first =
+            cx.env.listeners.address_for(view.invite_flow().local, transport, peer, allowed);
         flows.extend(first.map(|local| Flow { local, ..dialog.flow }));
     }
     flows.retain(|flow| !lost.contains(&flow.local));
@@ -387,12 +389,15 @@ fn moved_targets(cx: &Scope<'_>) -> Vec<Target> {
         .zip(&record.targets)
         .filter(|(index, _)| *index >= round.end || record.is_pending(*index));
     let mut is_round_open = false;
-    let moved = remaining.filter_map(|(_, target)| {
+    let moved = remaining.filter_map(|(index, target)| {
         is_round_open &= target.parallel;
         let needs_flow = target.trunk.as_str() == Target::USERS
             && target.routes.is_empty()
             && (target.flow.transport.is_reliable() || !is_at(&target.uri, target.flow));
-        let flow = env.addresses.usable(&env.listeners, target.flow);
+        let flow = match env.addresses.is_dead(target.flow.local) {
+            true => cx.view(LegId::Outbound(index)).moved(target.flow),
+            false => Some(target.flow),
+        };
         let flow = flow.filter(|flow| !needs_flow || *flow == target.flow)?;
         let parallel = std::mem::replace(&mut is_round_open, true);
         Some(Target { flow, party, parallel, ..target.clone() })

@@ -279,7 +279,7 @@ impl<'a> Scope<'a> {
     }
 
     pub(super) fn view(&self, id: LegId) -> LegView<'a> {
-        LegView::of(self.record, id).at(&self.env.addresses, &self.env.listeners)
+        LegView::of(self.record, id).at(&self.env.addresses, &self.env.listeners, &self.env.routing)
     }
 
     pub(super) fn is_finished(&self) -> bool {

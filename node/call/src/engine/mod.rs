@@ -354,7 +354,12 @@ impl CallEngine {
     /// Returns the next output. Outputs must be executed in this order.
     pub fn poll(&mut self) -> Option<Output> {
         let mut output = self.out.outputs.pop_front()?;
-        if let Output::Send { flow, .. } = &mut output {
+        if let Output::Send { flow, bytes } = &mut output {
+            // A response outside a leg goes to the trunk that its request was attributed to.
+            let is_anonymous = flow.transport.is_secure() && flow.trunk.is_none();
+            if is_anonymous && bytes.starts_with(b"SIP/") {
+                *flow = self.env.source(*flow).map_or(*flow, |trunk| flow.of_trunk(&trunk.name));
+            }
             match self.env.addresses.usable(&self.env.listeners, *flow) {
                 Some(usable) => *flow = usable,
                 None => output = Output::Event(Event::Dropped { reason: DropReason::Unanswerable }),

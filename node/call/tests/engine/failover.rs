@@ -75,12 +75,25 @@ fn an_icmp_unreachable_error_causes_immediate_failover() {
     let first = inviting(&mut world);
     world.input(unreachable(&first));
     let second = world.expect_sent("INVITE > target1").message();
-    // The last target is not abandoned, because it may be restarting.
-    world.input(unreachable(&second));
     world.input(unreachable(&first));
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.receive(target(1), response(&second, 180, ""));
     assert_eq!(world.summaries(), ["180 INVITE > caller"]);
+}
+
+#[test]
+fn an_icmp_error_from_the_last_target_fails_the_call_at_once_but_only_after_the_commit() {
+    let mut world = World::new();
+    let first = inviting(&mut world);
+    world.input(unreachable(&first));
+    let second = world.expect_sent("INVITE > target1").message();
+    world.decide = Decide::Withhold;
+    world.input(unreachable(&second));
+    world.input(unreachable(&second));
+    assert_eq!(world.summaries(), Vec::<String>::new());
+    world.commit_held();
+    assert_eq!(world.summaries(), ["408 INVITE > caller"]);
+    assert_eq!(world.cdr().trunk_out.as_deref(), Some("carrier-b"));
 }
 
 #[test]

@@ -23,6 +23,7 @@ mod lazy_commit;
 mod limits;
 mod merged;
 mod messages;
+mod multihomed;
 mod names;
 mod outage;
 mod post_dial_delay;

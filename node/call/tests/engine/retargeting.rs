@@ -142,7 +142,7 @@ fn an_emergency_call_to_a_sips_uri_does_not_require_tls() {
 fn a_bye_to_a_late_fork_is_retried_after_a_connection_failure() {
     let mut world = World::to_targets_over(Transport::Tcp);
     let out = world.inviting();
-    let flow = holdline_model::Flow { transport: Transport::Tcp, local: switch(), peer: target(0) };
+    let flow = holdline_model::Flow::new(Transport::Tcp, switch(), target(0));
     world.receive_over(flow, response_tagged(&out, 200, SDP, "one"));
     world.sent();
     world.receive_over(flow, response_tagged(&out, 200, SDP, "two"));

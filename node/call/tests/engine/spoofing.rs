@@ -89,7 +89,7 @@ fn cancel_and_invite_retransmissions_must_come_from_the_original_source() {
     assert_eq!(world.expect_sent("481 CANCEL > 203.0.113.66:5060").to, attacker());
     // If this were accepted as a retransmission, the attacker would receive the response on its
     // connection.
-    let over = Flow { transport: Transport::Tcp, local: switch(), peer: attacker() };
+    let over = Flow::new(Transport::Tcp, switch(), attacker());
     world.receive_over(over, invite("1"));
     assert_eq!(world.summaries(), ["482 INVITE > 203.0.113.66:5060"]);
     assert_eq!(world.record().cancel, None);

@@ -12,7 +12,7 @@ use super::driver::{
 const FLOW: &str = "192.0.2.10:49152";
 
 fn flow_over(transport: Transport) -> Flow {
-    Flow { transport, local: switch(), peer: FLOW.parse().unwrap() }
+    Flow::new(transport, switch(), FLOW.parse().unwrap())
 }
 
 fn over(transport: Transport, text: &str) -> String {
@@ -27,7 +27,7 @@ fn inviting(from: Transport, to: Transport) -> (World, holdline_sip::message::Me
     let sent = world.sent();
     assert_eq!(sent.len(), 2, "expected a 100 and an INVITE");
     assert_eq!(sent[0].flow, flow_over(from), "responses use the caller's connection");
-    assert_eq!(sent[1].flow, Flow { transport: to, local: switch(), peer: target(0) });
+    assert_eq!(sent[1].flow, Flow::new(to, switch(), target(0)).of_trunk("carrier-a"));
     let invite = sent[1].message();
     (world, invite)
 }

@@ -107,7 +107,7 @@ fn local() -> SocketAddr {
 
 fn flow() -> Flow {
     let peer = "[2001:db8::1]:5062".parse().unwrap();
-    Flow { transport: Transport::Tls, local: local(), peer }
+    Flow::new(Transport::Tls, local(), peer)
 }
 
 fn ingress(forwarder: &Forwarder, payload: &str) -> ForwardOutcome {

@@ -140,6 +140,7 @@ fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {
         key: key?,
         ca: None,
         clients: ClientCertificates::Pinned,
+        others: Vec::new(),
     })
 }
 

@@ -225,6 +225,7 @@ fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {
         key: key?,
         ca,
         clients: ClientCertificates::Required,
+        others: Vec::new(),
     })
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 
 use holdline_call::{CallOptions, CapacityOptions};
 use holdline_model::{AddressScope, Listener, Name, NodeRole, Transport};
@@ -15,6 +16,7 @@ use crate::error::{InvalidValue, invalid, is_not};
 use crate::reader::{Table, duplicate, keys, ty};
 
 const MAX_CALLS: u64 = 1_000_000;
+const MAX_CERTIFICATES: usize = 1_000;
 const MAX_CONNECTIONS: u64 = 1_000_000;
 
 /// The memory of a typical video call, including its provisional and final responses.
@@ -144,19 +146,45 @@ fn read_listener(table: &Table<'_>) -> Option<Listener> {
         /// The virtual IP and port to listen on. The port defaults to 5060 for `udp` and `tcp`, 5061
         /// for `tls`, 80 for `ws` and 443 for `wss`.
         address: ty::address_with_default(transport.default_port()), required();
-        /// The public address to put in Via and Contact if the listener is behind NAT. The port
-        /// has the same default as in `address`.
-        advertise: ty::address_with_default(transport.default_port());
+        /// The address or host name to put in Via and Contact, such as the public address of a
+        /// listener behind NAT. The port has the same default as in `address`.
+        advertise: ty::text("address or host name", move |text| parse_advertise(text, transport));
+        /// The peers on this side of the NAT, which see `address` instead of `advertise`. Use `[]`
+        /// for none.
+        local_networks: ty::list(ty::cidr()).length(0..=16), defaults_to("all private networks, if `address` is private and `advertise` is a public IP address");
         /// A host name to put in Contact instead of the address, such as `fra.sip.example.com`.
         /// Unless you append a port, peers use its SRV records or the transport's default port.
         contact_host: ty::text("host name", parse_contact_host);
     }
-    let addr = address?;
+    table.requires("local_networks", "advertise");
+    let (addr, (advertise, via_host)) = (address?, advertise.unwrap_or_default());
     if let Some(public) = advertise.filter(|public| public.is_ipv4() != addr.is_ipv4()) {
         let problem = format!("{public} and {addr} are of different IP versions");
         table.error("advertise", invalid(problem, "add a separate listener for each IP version"));
     }
-    Some(Listener { transport, addr, advertised: advertise, contact_host })
+    Some(Listener {
+        transport,
+        addr,
+        advertised: advertise,
+        contact_host,
+        via_host,
+        local_networks,
+    })
+}
+
+/// Returns either an address, or a host name with a port.
+fn parse_advertise(
+    text: &str,
+    transport: Transport,
+) -> Result<(Option<SocketAddr>, Option<Name>), InvalidValue> {
+    let port = transport.default_port();
+    match ty::parse_address(text, Some(port)) {
+        Ok(address) => Ok((Some(ty::unicast(address)?), None)),
+        Err(error) => {
+            let name = LocateRequest::name(text, None).map_err(|_| error)?;
+            Ok((None, Some(format!("{}:{}", name.host, name.port.unwrap_or(port)).as_str().into())))
+        }
+    }
 }
 
 fn parse_contact_host(text: &str) -> Result<Name, InvalidValue> {
@@ -178,13 +206,26 @@ fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {
         /// The private key, in PEM.
         key: ty::path(), required();
         /// The CA certificates for verifying servers and client certificates, in PEM.
-        ca: ty::path();
-        /// Whether to request a client certificate. With `optional`, a client may omit it, but a
-        /// certificate that it presents must be valid. Trunks with `auth = ["certificate"]` need
-        /// `optional` or `required`.
+        ca: ty::path(), defaults_to("the host's bundle of public CAs");
+        /// Further certificates. A client that requests one of their names (SNI) gets that
+        /// certificate, and any other client gets `certificate`.
+        others: ty::tables(read_other).length(0..=MAX_CERTIFICATES), or_default();
+        /// Whether to request a client certificate. With `optional`, a client with an untrusted
+        /// certificate is treated like one without. `required` disconnects both, and needs `ca`.
+        /// Trunks with `auth = ["certificate"]` need `optional` or `required`.
         verify_client: ty::choice(modes), or(ClientCertificates::Ignored);
     }
-    Some(TlsFiles { certificate: certificate?, key: key?, ca, clients: verify_client })
+    Some(TlsFiles { certificate: certificate?, key: key?, ca, clients: verify_client, others })
+}
+
+fn read_other(table: &Table<'_>) -> Option<(PathBuf, PathBuf)> {
+    keys! { table:
+        /// The certificate and its intermediate certificates, in PEM.
+        certificate: ty::path(), required();
+        /// The private key, in PEM.
+        key: ty::path(), required();
+    }
+    certificate.zip(key)
 }
 
 fn read_connections(table: &Table<'_>) -> Option<StreamOptions> {

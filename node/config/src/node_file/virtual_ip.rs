@@ -54,7 +54,8 @@ fn read(table: &Table<'_>) -> Option<VirtualIpConfig> {
 
 fn read_netlink(table: &Table<'_>) -> Option<VirtualIpConfig> {
     keys! { table:
-        /// The network interface, such as `eth0`.
+        /// The network interface, such as `eth0`. On a multi-homed host, an address that is in the
+        /// subnet of another interface is added to that one.
         interface: ty::text("string", parse_interface), required();
         /// The prefix length with which the address is added.
         prefix_length: ty::int(1..=128), defaults_to("32 for IPv4, 128 for IPv6");

@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use holdline_call::USERS;
-use holdline_model::{Name, Transport};
+use holdline_model::{CertificatePolicy, Name, Transport};
 use holdline_routing::{
-    Cidr, DialogKeepalive, RedirectPolicy, RuleStage, TrunkAddress, TrunkAuth, TrunkPolicy,
-    TrunkProxy, Trust,
+    Cidr, DialogKeepalive, LocalAddress, RedirectPolicy, RuleStage, TrunkAddress, TrunkAuth,
+    TrunkLocal, TrunkPolicy, TrunkProxy, Trust,
 };
 use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, TlsFiles};
@@ -48,10 +49,29 @@ pub struct TrunkConfig {
 /// The TLS settings of a trunk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkTls {
-    /// The name that the trunk's certificate must have. `None` means its host name or address.
-    pub name: Option<String>,
-    /// The client certificate to present. `None` means the certificate of `[sip.tls]`.
-    pub identity: Option<TlsFiles>,
+    /// What the trunk's certificate must satisfy when we connect to it.
+    pub server: CertificatePolicy,
+    /// The client certificate to present, and its key. `None` means those of `[sip.tls]`.
+    pub identity: Option<(PathBuf, PathBuf)>,
+}
+
+impl TrunkTls {
+    /// Returns the files for connections to the trunk, or `None` if all are those of the node.
+    #[must_use]
+    pub fn files(&self, node: Option<&TlsFiles>) -> Option<TlsFiles> {
+        let ca = self.server.ca.as_ref().map(PathBuf::from);
+        let of_node =
+            node.filter(|_| ca.is_some()).map(|it| (it.certificate.clone(), it.key.clone()));
+        let (certificate, key) = self.identity.clone().or(of_node)?;
+        let ca = ca.or_else(|| node?.ca.clone());
+        Some(TlsFiles {
+            certificate,
+            key,
+            ca,
+            clients: ClientCertificates::Ignored,
+            others: Vec::new(),
+        })
+    }
 }
 
 impl TrunkConfig {
@@ -113,8 +133,24 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         /// How to handle a 300, 301 or 302 from the trunk: `relay` it to the caller, or `follow` it
         /// by routing the call to its contacts.
         redirect: ty::choice(redirects), or(RedirectPolicy::Relay);
-        /// The name that the trunk's TLS certificate must have.
+        /// The listeners that send to the trunk, as IP addresses, addresses with a port, or CIDR
+        /// prefixes. The list must match a listener of every node.
+        local: ty::list(ty::text("local address", parse_local)).length(1..=256), defaults_to("by the host's routing table");
+        /// The host name or IP address that the trunk sees in our Via and Contact, such as
+        /// `sbc.example.com`. The port defaults to that of the listener.
+        advertise: ty::text("host", parse_advertise), defaults_to("that of the listener");
+        /// The name that the trunk's TLS certificate must have, for all requests to the trunk.
         tls_server_name: ty::text("host name", parse_server_name), defaults_to("the host of `proxy` or `address`");
+        /// Whether a certificate for `*.example.com` is valid for `sip.example.com`. By default it
+        /// is when we connect to the trunk, but not for `auth = ["certificate"]`. `true` accepts it
+        /// for both, and `false` for neither (RFC 5922).
+        tls_wildcards: ty::boolean(), defaults_to("unset");
+        /// The CA certificates for verifying this trunk, in PEM. They are trusted for no other peer.
+        /// The file must exist on every node.
+        tls_ca: ty::absolute_path(), defaults_to("`sip.tls.ca`");
+        /// Pins the trunk's certificate, which may be self-signed, by its SHA-256 fingerprint. Its
+        /// issuer, names and expiry are then not checked. List two while it is being replaced.
+        tls_fingerprints: ty::list(ty::text("string", parse_fingerprint)).length(1..=16), or_default();
         /// The client certificate to present to the trunk, in PEM. The file must exist on every
         /// node.
         tls_certificate: ty::absolute_path(), defaults_to("`sip.tls.certificate`");
@@ -150,20 +186,27 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         }
         TrunkAddress::Name(next) => (next.host.to_ascii_lowercase(), None),
     };
+    if table.has("tls_ca") && table.has("tls_fingerprints") {
+        let fix = "remove either tls_ca or tls_fingerprints";
+        table.error("tls_ca", invalid("the CA of a pinned certificate is not checked", fix));
+    }
+    let is_named = next_host.parse::<std::net::IpAddr>().is_err();
+    let server = CertificatePolicy {
+        name: tls_server_name.or_else(|| is_named.then(|| next_host.clone())),
+        wildcards: tls_wildcards != Some(false),
+        ca: tls_ca.map(|path: PathBuf| path.display().to_string()),
+        fingerprints: tls_fingerprints,
+    };
     if auth.is_some_and(|auth| auth.contains(&AuthMethod::Certificate)) {
-        proof.by_certificate = Some(tls_server_name.clone().unwrap_or(next_host));
+        let (name, wildcards) =
+            (server.name.clone().or(Some(next_host)), tls_wildcards == Some(true));
+        proof.by_certificate = Some(CertificatePolicy { name, wildcards, ..server.clone() });
     }
     let trust = match trusted {
         None => Trust::Trusted,
         Some(true) => Trust::Internal,
         Some(false) => Trust::Untrusted,
     };
-    let identity = tls_certificate.zip(tls_key).map(|(certificate, key)| TlsFiles {
-        certificate,
-        key,
-        ca: None,
-        clients: ClientCertificates::Ignored,
-    });
     let listed = sources.iter().flatten();
     let is_for_any_port = |block| listed.clone().any(|it| *it == (block, None));
     let with_port = listed.clone().filter(|(block, _)| !is_for_any_port(*block));
@@ -187,6 +230,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             tech_prefix: tech_prefix.unwrap_or_default(),
             progress_timeout: progress_timeout_ms,
             credentials,
+            local: TrunkLocal { addresses: local.unwrap_or_default(), advertise },
             redirect,
             alive,
             relocation_rate: relocations_per_second,
@@ -197,7 +241,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             inbound,
             outbound,
         },
-        tls: TrunkTls { name: tls_server_name, identity },
+        tls: TrunkTls { server, identity: tls_certificate.zip(tls_key) },
     })
 }
 
@@ -315,4 +359,32 @@ fn parse_server_name(text: &str) -> Result<String, InvalidValue> {
         Ok(_) => Ok(text.to_ascii_lowercase()),
         Err(_) => Err(is_not(text, "a host name", "use the form sip.example.com")),
     }
+}
+
+fn parse_local(text: &str) -> Result<LocalAddress, InvalidValue> {
+    if let Ok(addr) = text.parse::<SocketAddr>() {
+        return Ok(LocalAddress { network: Cidr::host(addr.ip()), port: Some(addr.port()) });
+    }
+    let fix = "use the form 192.0.2.10, 192.0.2.10:5060 or 192.0.2.0/24";
+    let network = text.parse().map_err(|_| is_not(text, "a local address", fix))?;
+    Ok(LocalAddress { network, port: None })
+}
+
+fn parse_advertise(text: &str) -> Result<Name, InvalidValue> {
+    let fix = "use the form sbc.example.com, sbc.example.com:5061 or 203.0.113.10";
+    match (text.parse::<std::net::Ipv6Addr>(), ty::parse_address(text, Some(5060))) {
+        (Ok(ip), _) => Ok(format!("[{ip}]").as_str().into()),
+        (_, Ok(address)) => ty::unicast(address).map(|_| text.into()),
+        _ if LocateRequest::name(text, None).is_ok() => Ok(text.into()),
+        _ => Err(is_not(text, "a host", fix)),
+    }
+}
+
+/// Accepts hexadecimal digits with or without the colons that `openssl` prints.
+fn parse_fingerprint(text: &str) -> Result<[u8; 32], InvalidValue> {
+    let mut bytes = [0; 32];
+    hex::decode_to_slice(text.replace(':', ""), &mut bytes).map(|()| bytes).map_err(|_| {
+        let fix = "compute it with: openssl x509 -in FILE -noout -fingerprint -sha256";
+        is_not(text, "a SHA-256 fingerprint", fix)
+    })
 }

@@ -238,7 +238,10 @@ fn authentication_redirects_and_keepalives_of_a_trunk_are_read() {
          redirect = 'follow'\ndialog_keepalive = { interval_s = 90 }",
     );
     assert!(full.proof.by_source && full.proof.by_digest.is_some());
-    assert_eq!(full.proof.by_certificate.as_deref(), Some("a.example"));
+    assert_eq!(
+        full.proof.by_certificate,
+        Some(holdline_model::CertificatePolicy::named("a.example"))
+    );
     let TrunkSecret::Ha1 { md5, sha256 } = full.credentials.unwrap().secret else {
         panic!("not an HA1")
     };

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdline_config::{Config, SharedConfig};
@@ -35,7 +34,7 @@ pub struct ConfigLoader {
     stir: Stir,
 }
 
-/// The client certificate of a trunk.
+/// The client certificate and the CAs of a trunk.
 #[derive(Debug)]
 struct TrunkCertificate {
     files: TlsFiles,
@@ -99,7 +98,7 @@ impl ConfigLoader {
         let routing = shared.routing().unwrap_or_default();
         let routing = routing.with_decks(by_trunk(&shared.decks, &tables)).with_version(version);
         let certificates = self.certificates.iter();
-        let certificates = certificates.map(|(trunk, it)| (trunk.clone(), it.presented()));
+        let certificates = certificates.map(|(trunk, it)| (trunk.clone(), it.tls.clone()));
         Arc::new(ActiveConfig {
             version,
             newest: self.seen,
@@ -177,9 +176,5 @@ impl TrunkCertificate {
             (Some(_), Some(_)) | (None, _) => {}
         }
         Self { files, stamps, tls, error }
-    }
-
-    fn presented(&self) -> (PathBuf, Tls) {
-        (self.files.certificate.clone(), self.tls.clone())
     }
 }

@@ -4,7 +4,7 @@
 
 use holdline_config::{Config, SharedConfig, TrunkConfig};
 use holdline_model::{Name, NodeRole};
-use holdline_routing::TrunkAddress;
+use holdline_routing::{LocalAddress, TrunkAddress};
 use holdline_stir::Stir;
 use holdline_switch::active_config::{NodeProblem, Resource};
 use holdline_trace::HepTransport;
@@ -62,8 +62,7 @@ impl NodeSetup<'_> {
         // A witness handles no SIP, but it sends notifications while it is the leader.
         let has_sip = self.config.node.role != NodeRole::Witness;
         for trunk in shared.trunks.iter().filter(|_| has_sip) {
-            let ca = self.config.sip.tls.as_ref().and_then(|ours| ours.ca.clone());
-            let files = trunk.tls.identity.clone().map(|files| TlsFiles { ca, ..files });
+            let files = trunk.tls.files(self.config.sip.tls.as_ref());
             let certificate = files.and_then(|files| load(&trunk.name, files).err());
             let causes =
                 [self.listener(trunk), self.dns(trunk), self.verification(trunk), certificate];
@@ -105,19 +104,26 @@ impl NodeSetup<'_> {
 
     fn listener(self, trunk: &TrunkConfig) -> Option<String> {
         let (transport, is_v4) = match trunk.next() {
-            (TrunkAddress::Socket(peer), transport) => (transport, Some(peer.is_ipv4())),
+            (TrunkAddress::Socket(peer), transport) => (Some(transport), Some(peer.is_ipv4())),
             // Without a configured transport, DNS selects one that this node has.
-            (TrunkAddress::Name(query), _) => (query.transport?, None),
+            (TrunkAddress::Name(query), _) => (query.transport, None),
         };
-        let mut listeners = self.config.sip.listeners.iter();
-        let exists = listeners.any(|it| {
-            it.transport == transport && is_v4.is_none_or(|is_v4| it.addr.is_ipv4() == is_v4)
+        let mut fitting = self.config.sip.listeners.iter().filter(|it| {
+            transport.is_none_or(|transport| it.transport == transport)
+                && is_v4.is_none_or(|is_v4| it.addr.is_ipv4() == is_v4)
         });
-        let family = is_v4.map_or("", |is_v4| if is_v4 { "IPv4 " } else { "IPv6 " });
-        (!exists).then(|| {
-            format!(
+        let Some(first) = fitting.clone().next() else {
+            let family = is_v4.map_or("", |is_v4| if is_v4 { "IPv4 " } else { "IPv6 " });
+            return Some(format!(
                 "the node has no {family}listener for transport \"{}\"; add a [[sip.listener]] to its node file",
-                transport.param()
+                transport?.param()
+            ));
+        };
+        let allowed = &trunk.policy.local.addresses;
+        (!fitting.any(|it| LocalAddress::allows(allowed, it.addr))).then(|| {
+            format!(
+                "local matches none of the node's listeners for the trunk's transport; add one to it, such as {}",
+                first.addr.ip()
             )
         })
     }

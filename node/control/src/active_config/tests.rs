@@ -12,7 +12,6 @@ use holdline_sip::digest::NonceKey;
 use holdline_storage::{MemoryEngine, SnapshotStore, StateStore};
 use holdline_switch::clock::Clock;
 use holdline_switch::protect::Protection;
-use holdline_switch::tls_peers::TlsPeers;
 use holdline_transport::{Ports, SocketOptions, Sockets};
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -143,7 +142,7 @@ impl Node {
         let (protection, _bans) = Protection::new(NodeId(1), Clock::start(), options, 1, secrets);
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let (sockets, _datagrams) = Sockets::new(SocketOptions::default(), tasks, stop);
-        active.install(&protection, &Ports::from(sockets), &TlsPeers::default());
+        active.install(&protection, &Ports::from(sockets));
         let options = self.config.call_options(&active.shared);
         drop(CallEngine::new(options, Arc::clone(&active.routing), [0; 32]));
         let health = active.shared.trunk_health.clone();

@@ -3,7 +3,6 @@
 //! Reads come from this node's copy of the replicated state and run on blocking threads.
 //! [`super::presence`] determines which nodes are alive.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -101,8 +100,8 @@ pub struct NodeApi {
     pub(crate) pulses: Pulses,
     pub(crate) table: SharedTable,
     pub(crate) ports: Ports,
-    /// This node's SIP certificate and the file that it was loaded from.
-    pub(crate) certificate: Option<(PathBuf, Tls)>,
+    /// This node's SIP certificates.
+    pub(crate) sip_tls: Tls,
 }
 
 impl NodeApi {
@@ -357,18 +356,16 @@ impl NodeApi {
 
     /// Returns this node's certificates, chain by chain, each leaf certificate first.
     pub fn certificates(&self) -> Vec<NodeCertificate> {
-        let of_file = |(path, tls): (PathBuf, Tls)| {
-            let (path, trunk) = (path, tls.trunk().map(str::to_owned));
-            let certificates = tls.certificates().into_iter();
-            let all = certificates.map(move |contents| NodeCertificate {
-                path: path.clone(),
+        let of_file = |tls: Tls| {
+            let trunk = tls.trunk().map(str::to_owned);
+            let all = tls.certificate_files().into_iter();
+            all.map(move |(path, contents)| NodeCertificate {
+                path,
                 trunk: trunk.clone(),
                 contents,
-            });
-            all.collect::<Vec<_>>()
+            })
         };
-        self.certificate
-            .clone()
+        [self.sip_tls.clone()]
             .into_iter()
             .chain(self.config.borrow().certificates.values().cloned())
             .flat_map(of_file)

@@ -213,6 +213,12 @@ impl Routing {
         recorded.or_else(|| self.trunk(party).map(Trunk::terms))
     }
 
+    /// Returns the listeners that may send to a party. An empty list allows all.
+    #[must_use]
+    pub fn local_addresses(&self, party: &Name) -> &[crate::LocalAddress] {
+        self.trunk(party).map_or(&[], |trunk| &trunk.policy.local.addresses)
+    }
+
     /// Returns the trust level of a party in an admitted call.
     #[must_use]
     pub fn trust_in(&self, record: &CallRecord, party: &Name) -> Trust {
@@ -431,8 +437,11 @@ fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
     let mut seen: HashMap<_, Vec<(&Name, Option<&str>)>> = HashMap::new();
     for trunk in trunks {
         let TrunkAuth { by_source, by_certificate, by_digest } = &trunk.policy.proof;
-        let (domain, username) = (by_certificate.as_deref(), by_digest.as_ref());
-        let username = username.map(|secret| secret.username.as_str());
+        // A pinned certificate is the same whatever name the trunk has.
+        let domain = by_certificate.as_ref().map(|it| {
+            (it.name.as_deref().filter(|_| it.fingerprints.is_empty()), &it.ca, &it.fingerprints)
+        });
+        let username = by_digest.as_ref().map(|secret| secret.username.as_str());
         let implied = match trunk.proxy.as_ref().map_or(&trunk.address, |proxy| &proxy.address) {
             TrunkAddress::Socket(address) => Some(Cidr::host(address.ip().to_canonical())),
             // The addresses of a host name are not known yet.
@@ -445,7 +454,7 @@ fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
             let any = trunk.ports_of(*block).next().is_none().then_some(0);
             sources.extend(trunk.ports_of(*block).chain(any).map(|port| Some((*block, port))));
         }
-        sources.extend((!by_source && domain.or(username).is_some()).then_some(None));
+        sources.extend((!by_source && (domain.is_some() || username.is_some())).then_some(None));
         for source in sources {
             let others = seen.entry((domain, source, &trunk.policy.tech_prefix)).or_default();
             let rival = others.iter().find(|(name, other)| {
@@ -455,8 +464,9 @@ fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
                 let (first, second) = ((*first).clone(), trunk.name.clone());
                 return Err(match (source, domain) {
                     (Some((block, _)), _) => RoutingError::SharedSource { first, second, block },
-                    (None, Some(domain)) => {
-                        RoutingError::SharedCertificate { first, second, domain: domain.to_owned() }
+                    (None, Some((name, ..))) => {
+                        let domain = name.unwrap_or("one fingerprint").to_owned();
+                        RoutingError::SharedCertificate { first, second, domain }
                     }
                     (None, None) => RoutingError::SharedLogin { first, second },
                 });

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use holdline_model::{DialogKeepalive, Ha1, Name, Trust};
+use holdline_model::{CertificatePolicy, DialogKeepalive, Ha1, Name, Trust};
 use holdline_sip::digest::{Algorithm, Algorithms, Credentials, ha1};
 
-use crate::{Rules, TrunkStir};
+use crate::{Rules, TrunkLocal, TrunkStir};
 
 /// Per-trunk settings. By default a trunk is identified by source address, needs no credentials, is
 /// trusted, and can call only within its tenant.
@@ -25,6 +25,8 @@ pub struct TrunkPolicy {
     pub progress_timeout: Option<Duration>,
     /// Our credentials for the trunk's digest challenges.
     pub credentials: Option<TrunkCredentials>,
+    /// The addresses from which we send to the trunk, and the name that it knows us by.
+    pub local: TrunkLocal,
     /// How 3xx responses from the trunk are handled.
     pub redirect: RedirectPolicy,
     /// In-dialog keepalive that checks whether the trunk's leg of an established call still exists.
@@ -61,8 +63,8 @@ pub enum RedirectPolicy {
 pub struct TrunkAuth {
     /// The request must come from one of the trunk's source addresses.
     pub by_source: bool,
-    /// The peer must present a TLS certificate that is valid for this domain.
-    pub by_certificate: Option<String>,
+    /// The peer must present a TLS certificate that satisfies this policy.
+    pub by_certificate: Option<CertificatePolicy>,
     /// The request must carry these digest credentials.
     pub by_digest: Option<PeerSecret>,
 }

@@ -102,9 +102,17 @@ fn a_source_belongs_to_the_trunk_with_the_longest_matching_prefix() {
 /// Builds a trunk that is identified by a certificate for `domain` and, if `by_source`, by source.
 fn certified(name: &str, domain: &str, by_source: bool, sources: &[&str]) -> Trunk {
     let mut trunk = trunk(name, "10.0.0.1:5060", sources);
-    trunk.policy.proof =
-        TrunkAuth { by_source, by_certificate: Some(domain.to_owned()), ..TrunkAuth::default() };
+    trunk.policy.proof = TrunkAuth {
+        by_source,
+        by_certificate: Some(holdline_model::CertificatePolicy::named(domain)),
+        ..TrunkAuth::default()
+    };
     trunk
+}
+
+fn issued_for(names: &[&str]) -> std::sync::Arc<holdline_model::PeerCertificate> {
+    let names = names.iter().map(|&name| name.to_owned()).collect();
+    holdline_model::PeerCertificate { names, valid_under: vec![None], fingerprint: [0; 32] }.into()
 }
 
 #[test]
@@ -120,9 +128,8 @@ fn a_certificate_identifies_the_trunk() {
     )
     .unwrap();
     let name = |ip: &str, shown: &[&str]| {
-        let identities = shown.iter().map(|&name| name.to_owned()).collect();
         let sender =
-            Sender { identities: Some(identities), ..ip.parse::<IpAddr>().unwrap().into() };
+            Sender { certificate: Some(issued_for(shown)), ..ip.parse::<IpAddr>().unwrap().into() };
         routing.source(&sender, &crate::NoNames).map(|trunk| trunk.name.to_string())
     };
     assert_eq!(name("192.0.2.1", &["x.test", "A.test"]).as_deref(), Some("anywhere"));
@@ -145,9 +152,9 @@ fn a_browser_is_not_identified_by_source_address_alone() {
     let certified = certified("certified", "c.test", true, &["10.0.0.0/8"]);
     let routing = Routing::new(vec![plain, certified, with_password], vec![]).unwrap();
     let name = |ip: &str, shown: Option<&str>| {
-        let identities = shown.map(|name| [name.to_owned()].into());
+        let certificate = shown.map(|name| issued_for(&[name]));
         let known: Sender = ip.parse::<IpAddr>().unwrap().into();
-        let sender = Sender { identities, is_browser: true, ..known };
+        let sender = Sender { certificate, is_browser: true, ..known };
         routing.source(&sender, &crate::NoNames).map(|trunk| trunk.name.to_string())
     };
     assert_eq!(name("10.0.0.1", None), None);

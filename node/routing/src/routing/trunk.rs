@@ -11,7 +11,7 @@ use rand_xoshiro::SplitMix64;
 use super::{Dialled, with_number};
 use crate::routing::{Cidr, RedirectPolicy, TrunkAuth, TrunkPolicy, Trust};
 use crate::sender::Sender;
-use crate::{Names, TrunkAddress};
+use crate::{Listeners, Names, TrunkAddress};
 
 /// A carrier, PBX or other peer that we exchange calls with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,22 @@ impl Trunk {
     pub fn terms(&self) -> TrunkTerms {
         let TrunkPolicy { trust, alive, redirect, .. } = self.policy;
         let follows_redirects = redirect == RedirectPolicy::Follow && trust != Trust::Untrusted;
-        TrunkTerms { name: self.name.clone(), trust, alive, follows_redirects }
+        let advertise = self.policy.local.advertise.clone();
+        TrunkTerms { name: self.name.clone(), trust, alive, follows_redirects, advertise }
+    }
+
+    /// Returns the flow for a request to one of the trunk's servers, with the trunk's local address
+    /// and TLS identity. See [`Listeners::address_for`] for `near`.
+    #[must_use]
+    pub fn flow(
+        &self,
+        listeners: &Listeners,
+        near: SocketAddr,
+        transport: Transport,
+        peer: SocketAddr,
+    ) -> Option<Flow> {
+        let local = listeners.address_for(near, transport, peer, &self.policy.local.addresses)?;
+        Some(Flow::new(transport, local, peer).of_trunk(&self.name))
     }
 
     /// Returns how specifically the trunk matches a sender: whether by certificate, the length of the
@@ -53,7 +68,7 @@ impl Trunk {
     /// certificate.
     pub(crate) fn claims(&self, sender: &Sender, names: &dyn Names) -> Option<(bool, (u8, bool))> {
         let TrunkAuth { by_source, by_certificate, by_digest } = &self.policy.proof;
-        let certified = by_certificate.as_ref().map(|domain| sender.is(domain));
+        let certified = by_certificate.as_ref().map(|policy| sender.is(policy));
         match (by_source, certified) {
             (_, Some(false)) | (false, None) => None,
             (true, None) if sender.is_browser && by_digest.is_none() => None,
@@ -150,7 +165,7 @@ impl Trunk {
         servers.truncate(limit);
         let (uri, routes) = (self.uri(user), self.routes());
         let target = |ServerAddress { transport, address }: ServerAddress| {
-            let flow = Flow { transport, local, peer: address };
+            let flow = Flow::new(transport, local, address);
             Target { routes: routes.clone(), ..Target::new(self.name.clone(), flow, uri.clone()) }
         };
         servers.into_iter().map(target).collect()

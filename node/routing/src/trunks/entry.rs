@@ -22,6 +22,8 @@ use crate::TrunkAddress;
 pub(super) struct TrunkEntry {
     /// The trunk's address as it is written in a URI.
     pub(super) host: String,
+    /// The flow of the latest probe.
+    pub(super) probe_flow: Option<holdline_model::Flow>,
     pub(super) watched: WatchedTrunk,
     /// The addresses that the trunk's host name resolves to, or its fixed address.
     servers: Vec<ServerAddress>,
@@ -44,7 +46,8 @@ pub(super) struct TrunkEntry {
 impl TrunkEntry {
     pub(super) fn new(trunk: WatchedTrunk) -> Self {
         Self {
-            host: trunk.address.to_string(),
+            host: trunk.address.with_transport(trunk.transport),
+            probe_flow: None,
             servers: match trunk.address {
                 TrunkAddress::Socket(address) => {
                     vec![ServerAddress { transport: trunk.transport, address }]

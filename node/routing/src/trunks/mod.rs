@@ -41,7 +41,7 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 use rand_xoshiro::SplitMix64;
 
-use crate::{Listeners, OurContact, TrunkAddress};
+use crate::{Listeners, TrunkAddress, TrunkLocal};
 
 pub use options::{BreakerOptions, ProbeOptions, TrunkOptions};
 pub use outcome::{CallOutcome, InviteOutcome};
@@ -60,6 +60,8 @@ pub struct WatchedTrunk {
     pub transport: Transport,
     /// Further source addresses from which the trunk may respond.
     pub sources: Vec<Cidr>,
+    /// Where probes are sent from.
+    pub local: TrunkLocal,
     /// Whether OPTIONS probes are sent.
     pub is_probed: bool,
     /// Why this node cannot use the trunk, if it cannot.
@@ -318,20 +320,27 @@ impl Trunks {
                 entry.probe.stop();
                 continue;
             };
-            let is_usable = |local: &&SocketAddr| local.is_ipv4() == peer.is_ipv4();
-            let Some(local) = self.addresses.iter().find(is_usable).copied() else {
+            if self.addresses.is_empty() {
                 entry.probe.stop();
-                continue;
-            };
+            }
             if entry.probe.is_due(now) {
+                let ours = &entry.watched.local;
+                let local = self.addresses.iter().find_map(|near| {
+                    let local = self.listeners.address_for(*near, transport, peer, &ours.addresses);
+                    local.filter(|it| it.is_ipv4() == peer.is_ipv4() && self.addresses.contains(it))
+                });
+                let Some(local) = local else {
+                    entry.probe.stop();
+                    continue;
+                };
                 let id = ProbeId { node: self.me, number: self.id_rng.next_u64() };
-                let flow = Flow { transport, local, peer };
-                let contact = OurContact::new(&self.listeners.advertised(local), flow, false);
+                let flow = Flow::new(transport, local, peer).of_trunk(name);
+                let contact = self.listeners.contact(flow, ours.advertise.as_ref());
                 let message = probe_message::probe(id, &contact, &entry.host);
                 entry.probe.send(now, probe, *timers, transport.is_reliable(), id.number, message);
+                entry.probe_flow = Some(flow);
             }
-            while let Some(bytes) = entry.probe.poll() {
-                let flow = Flow { transport, local, peer };
+            while let Some((bytes, flow)) = entry.probe.poll().zip(entry.probe_flow) {
                 self.out.push_back(TrunkOutput::Send { flow, bytes });
             }
         }

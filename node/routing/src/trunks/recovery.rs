@@ -69,6 +69,7 @@ impl World {
             });
             let sources = Vec::new();
             watched.push(WatchedTrunk {
+                local: crate::TrunkLocal::default(),
                 name,
                 address,
                 transport,

@@ -28,6 +28,7 @@ impl Bench {
     /// Creates a probed trunk `a` and an unprobed trunk `b`, with this node alone in its PoP.
     fn new() -> Self {
         let watched = |name: &str, is_probed| WatchedTrunk {
+            local: crate::TrunkLocal::default(),
             name: name.into(),
             address: carrier().into(),
             transport: Transport::Udp,
@@ -208,6 +209,7 @@ fn each_trunk_has_one_prober_and_only_a_lost_nodes_trunks_move() {
         let of = |me| {
             let (name, address, transport) = (trunk.into(), carrier().into(), Transport::Udp);
             let watched = WatchedTrunk {
+                local: crate::TrunkLocal::default(),
                 name,
                 address,
                 transport,
@@ -369,4 +371,40 @@ fn a_disabled_trunk_stays_disabled_when_its_settings_change() {
     watched.is_probed = true;
     bench.feed(TrunkInput::Watch(TrunkOptions::default(), vec![watched]));
     assert_eq!(bench.health("b").state, TrunkState::Disabled);
+}
+
+#[test]
+fn a_probe_leaves_from_the_listener_for_its_transport_and_trunk() {
+    use holdline_model::Listener;
+    let addr = |text: &str| text.parse::<SocketAddr>().unwrap();
+    let (inside, outside) = (addr("10.0.0.1:5061"), addr("10.1.0.1:5061"));
+    let advertised = Some(addr("203.0.113.1:5061"));
+    let listeners = Listeners::new(vec![vec![
+        Listener::new(Transport::Udp, local()),
+        Listener::new(Transport::Tls, inside),
+        Listener { advertised, ..Listener::new(Transport::Tls, outside) },
+    ]]);
+    for (advertise, shown) in [(None, "203.0.113.1:5061"), (Some("sbc.test"), "sbc.test:5061")] {
+        let addresses = vec![crate::LocalAddress { network: Cidr::host(outside.ip()), port: None }];
+        let watched = WatchedTrunk {
+            name: "a".into(),
+            address: carrier().into(),
+            transport: Transport::Tls,
+            sources: Vec::new(),
+            local: TrunkLocal { addresses, advertise: advertise.map(Into::into) },
+            is_probed: true,
+            unusable: None,
+        };
+        let mut bench = Bench::new();
+        bench.feed(TrunkInput::Listeners(listeners.clone()));
+        bench.feed(TrunkInput::Addresses(vec![local(), inside, outside]));
+        bench.feed(TrunkInput::Watch(TrunkOptions::default(), vec![watched]));
+        bench.sent.clear();
+        bench.pass(10_000);
+        let (from, _, probe) = &bench.sent[0];
+        let text = String::from_utf8_lossy(probe.bytes());
+        assert_eq!(*from, outside);
+        assert!(text.contains(&format!("Via: SIP/2.0/TLS {shown};")), "{text}");
+        assert!(text.contains(&format!("Contact: <sip:{shown};transport=tls>")), "{text}");
+    }
 }

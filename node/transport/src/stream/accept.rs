@@ -20,7 +20,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use super::connection::{Connection, ConnectionEnd};
 use super::counters::StreamCounters;
 use super::table::ListenerHandle;
-use super::{StreamsShared, origin};
+use super::{ClientCertificates, StreamsShared, origin};
 use crate::QuotaStream;
 
 /// Opens a listener with `SO_REUSEPORT`, so that another node on the same host can take over the
@@ -50,7 +50,7 @@ pub(super) async fn run(
         true => inner.quota.without_known_addresses(),
         false => inner.quota.clone(),
     };
-    let start = |(socket, peer)| start(&inner, &handle, Flow { transport, local, peer }, socket);
+    let start = |(socket, peer)| start(&inner, &handle, Flow::new(transport, local, peer), socket);
     loop {
         tokio::select! {
             biased;
@@ -121,8 +121,8 @@ async fn encrypted(
 ) -> Option<TlsStream<QuotaStream<TcpStream>>> {
     let tls = inner.tls.current()?;
     let stream = TlsAcceptor::from(Arc::clone(&tls.server)).accept(socket).await.ok()?;
-    connection.handle.certify(stream.get_ref().1.peer_certificates());
-    Some(stream)
+    let is_trusted = inner.certify(connection, stream.get_ref().1.peer_certificates());
+    (is_trusted || tls.clients != ClientCertificates::Required).then_some(stream)
 }
 
 /// Performs the WebSocket handshake. The client must offer the `sip` subprotocol (RFC 7118 section

@@ -1,5 +1,5 @@
 //! The subject, issuer, expiry and SIP identities of an X.509 certificate (RFC 5922 section 7).
-//! The certificate chain is verified by rustls, not here.
+//! The certificate chain is verified in `identity`.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -45,16 +45,11 @@ impl CertificateInfo {
         Some(parsed)
     }
 
-    /// Returns the SIP identities that the certificate asserts.
+    /// Returns the SIP identities and the IP addresses that the certificate asserts.
     #[must_use]
-    pub fn identities(&self) -> &[String] {
-        if self.sip_domains.is_empty() { &self.names } else { &self.sip_domains }
-    }
-
-    /// Returns whether the certificate is valid for `domain`. Wildcards never match (section 7.2).
-    #[must_use]
-    pub fn covers(&self, domain: &str) -> bool {
-        self.identities().iter().any(|name| name.eq_ignore_ascii_case(domain))
+    pub fn identities(&self) -> Vec<String> {
+        let counts = |name: &&String| self.sip_domains.is_empty() || name.parse::<IpAddr>().is_ok();
+        self.sip_domains.iter().chain(self.names.iter().filter(counts)).cloned().collect()
     }
 
     fn add_name(&mut self, name: &GeneralName<'_>) {
@@ -117,7 +112,7 @@ mod tests {
         assert_eq!(info.issuer, info.subject);
         assert_eq!(info.names, ["example.org", "192.0.2.7"]);
         assert_eq!(info.not_after, Duration::from_secs(1_935_792_000));
-        assert!(info.covers("EXAMPLE.org") && !info.covers("sip.example.org"));
+        assert_eq!(info.identities(), info.names, "the common name does not count");
         assert_eq!(CertificateInfo::read(b"noise"), None);
     }
 
@@ -131,12 +126,6 @@ mod tests {
             ];
         });
         assert_eq!(with_uri.identities(), ["example.org"]);
-        assert!(!with_uri.covers("other.example.org"));
-        assert!(info(|_| {}).covers("sip.example.org"));
-        let pattern = info(|params| {
-            let name = "*.example.org".try_into().unwrap();
-            params.subject_alt_names = vec![rcgen::SanType::DnsName(name)];
-        });
-        assert!(!pattern.covers("a.example.org"), "RFC 5922 section 7.2 forbids wildcards");
+        assert_eq!(info(|_| {}).identities(), ["sip.example.org"]);
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{Flow, Transport};
+use holdline_model::{CertificatePolicy, Flow, Transport};
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
@@ -22,15 +22,12 @@ use super::{StreamOutcome, StreamsShared, Tls};
 pub(super) fn start(
     inner: &Arc<StreamsShared>,
     flow: Flow,
-    name: Option<&str>,
-    identity: Option<Tls>,
+    host: Option<&str>,
     first: Bytes,
 ) -> StreamOutcome {
-    let name = match flow.transport {
+    let identity = match flow.transport {
         Transport::Tcp => None,
-        Transport::Tls => {
-            Some((server_name(flow.peer, name), identity.unwrap_or_else(|| inner.tls.clone())))
-        }
+        Transport::Tls => Some(identity(inner, flow, host)),
         Transport::Udp | Transport::Ws | Transport::Wss => {
             inner.report_unsent("no_connection", flow, first);
             return StreamOutcome::Rejected;
@@ -52,16 +49,29 @@ pub(super) fn start(
     tasks.spawn(async move {
         let id = handle.id;
         let connection = inner.connection(flow, handle);
-        let end = Box::pin(serve(&inner, &connection, name, &mut queue)).await;
+        let end = Box::pin(serve(&inner, &connection, identity, &mut queue)).await;
         inner.ended(flow, id, end, &mut queue);
     });
     outcome
 }
 
+/// Returns what to require of the server and what to present to it. The flow's trunk decides. Any
+/// other peer must have the name that the request is addressed to (RFC 5922 section 4).
+fn identity(inner: &StreamsShared, flow: Flow, host: Option<&str>) -> (CertificatePolicy, Tls) {
+    let trunks = inner.trunks.load();
+    let trunk = flow.trunk.and_then(|key| trunks.get(&key));
+    let mut policy = trunk.map(|it| it.server.clone()).unwrap_or_default();
+    let host = host.filter(|host| host.parse::<std::net::IpAddr>().is_err());
+    policy.name.get_or_insert_with(|| {
+        host.map_or_else(|| flow.peer.ip().to_canonical().to_string(), str::to_owned)
+    });
+    (policy, trunk.and_then(|it| it.tls.clone()).unwrap_or_else(|| inner.tls.clone()))
+}
+
 async fn serve(
     inner: &StreamsShared,
     connection: &Connection,
-    name: Option<(ServerName<'static>, Tls)>,
+    identity: Option<(CertificatePolicy, Tls)>,
     queue: &mut mpsc::Receiver<Bytes>,
 ) -> ConnectionEnd {
     let flow = connection.flow;
@@ -79,12 +89,13 @@ async fn serve(
         Err(_) => return ConnectionEnd::Unreachable,
     };
     tune(&socket);
-    let Some((name, tls)) = name else { return connection.run_bytes(socket, queue).await };
+    let Some((policy, tls)) = identity else { return connection.run_bytes(socket, queue).await };
     let Some(tls) = tls.current() else { return ConnectionEnd::Handshake };
-    let handshake = TlsConnector::from(Arc::clone(&tls.client)).connect(name, socket);
+    let name = server_name(flow.peer, policy.name.as_deref());
+    let handshake = TlsConnector::from(tls.sip_client(policy)).connect(name, socket);
     match timeout(inner.options.handshake_timeout, handshake).await {
         Ok(Ok(stream)) => {
-            connection.handle.certify(stream.get_ref().1.peer_certificates());
+            inner.certify(connection, stream.get_ref().1.peer_certificates());
             connection.run_bytes(stream, queue).await
         }
         Ok(Err(error)) => {

@@ -1,72 +1,169 @@
-//! Verifies that a server's certificate is valid for the intended SIP domain (RFC 5922 section 7).
+//! Verifies the certificates of SIP peers, as servers and as clients (RFC 5922 section 7).
 //!
-//! rustls verifies the chain. The name is matched by SIP's rules: against the certificate's `sip:`
-//! URIs or, if it has none, its DNS names, without wildcards. An IP address is matched against the
-//! certificate's IP addresses.
+//! This module establishes the facts, and a [`CertificatePolicy`] decides on them.
 
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
+use holdline_model::{CertificatePolicy, PeerCertificate, TrunkKey};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{
-    VerifierBuilderError, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor,
-};
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use sha2::{Digest as _, Sha256};
+use webpki::{EndEntityCert, KeyUsage};
+use x509_parser::x509::X509Version;
 
-use super::CertificateInfo;
+use super::pinned::{is_signed_by, verify_tls12, verify_tls13};
+use super::{CertificateInfo, Tls};
 
-/// Verifies server certificates.
-#[derive(Debug)]
-pub(super) struct SipVerifier {
-    roots: Arc<RootCertStore>,
-    provider: Arc<CryptoProvider>,
-    inner: Arc<WebPkiServerVerifier>,
+/// The TLS identity of a trunk, in both directions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsPeer {
+    /// Applies when we connect. Without a name, the host that the request is addressed to counts.
+    pub server: CertificatePolicy,
+    /// Applies when the trunk connects, if it is authenticated by its certificate.
+    pub client: Option<CertificatePolicy>,
+    /// Our certificate and the CAs for this trunk, if not those of the node.
+    pub tls: Option<Tls>,
 }
 
-impl SipVerifier {
-    pub(super) fn new(
-        roots: Arc<RootCertStore>,
-        provider: Arc<CryptoProvider>,
-    ) -> Result<Self, VerifierBuilderError> {
-        let inner =
-            WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-        Ok(Self { roots, provider, inner: inner.build()? })
+pub(super) type TlsPeers = BTreeMap<TrunkKey, TlsPeer>;
+
+/// Describes the certificate that a peer has presented, checking it against the CAs of the node and
+/// of each trunk.
+pub(super) fn examine(
+    chain: &[CertificateDer<'_>],
+    node: &Tls,
+    trunks: &TlsPeers,
+) -> Option<PeerCertificate> {
+    let (leaf, intermediates) = chain.split_first()?;
+    let of_trunks = trunks.values().filter(|it| it.server.ca.is_some());
+    let mut authorities: BTreeMap<_, _> =
+        of_trunks.filter_map(|it| Some((&it.server.ca, it.tls.as_ref()?))).collect();
+    authorities.insert(&None, node);
+    authorities.retain(|_, tls| {
+        tls.current().is_some_and(|tls| {
+            verify_chain(leaf, intermediates, &tls.roots, UnixTime::now(), &tls.algorithms).is_ok()
+        })
+    });
+    Some(describe(leaf, authorities.into_keys().cloned().collect()))
+}
+
+fn describe(leaf: &CertificateDer<'_>, valid_under: Vec<Option<String>>) -> PeerCertificate {
+    let names = CertificateInfo::read(leaf).map(|it| it.identities()).unwrap_or_default();
+    PeerCertificate { fingerprint: Sha256::digest(leaf).into(), names, valid_under }
+}
+
+/// Accepts a certificate for servers, clients or SIP domains in either role: a SIP peer is both, and
+/// public CAs no longer issue certificates for clients.
+fn verify_chain(
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    roots: &RootCertStore,
+    now: UnixTime,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<(), webpki::Error> {
+    let verify = |usage: KeyUsage| {
+        let (leaf, anchors) = (EndEntityCert::try_from(leaf)?, &roots.roots);
+        leaf.verify_for_usage(algorithms.all, anchors, intermediates, now, usage, None, None)
+            .map(drop)
+    };
+    verify(KeyUsage::server_auth()).or_else(|error| {
+        let others = [KeyUsage::client_auth(), KeyUsage::required(SIP_DOMAIN_USAGE)];
+        let is_for_other_usage = matches!(error, webpki::Error::RequiredEkuNotFoundContext(_))
+            && others.into_iter().any(|usage| verify(usage).is_ok());
+        let is_valid = is_for_other_usage || is_homemade(leaf, roots, now, algorithms);
+        if is_valid { Ok(()) } else { Err(error) }
+    })
+}
+
+/// Returns whether a trusted CA has directly signed a certificate of a kind that the Web PKI forbids,
+/// but that `openssl` creates by default: version 1, or self-signed and marked as a CA.
+fn is_homemade(
+    leaf: &CertificateDer<'_>,
+    roots: &RootCertStore,
+    now: UnixTime,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> bool {
+    let Ok((_, leaf)) = x509_parser::parse_x509_certificate(leaf) else { return false };
+    let (issuer, validity) = (leaf.issuer().as_raw(), leaf.validity());
+    let period = validity.not_before.timestamp()..=validity.not_after.timestamp();
+    let is_version_1 = leaf.version() == X509Version::V1;
+    let mut anchors = roots.roots.iter().filter(|it| it.name_constraints.is_none());
+    period.contains(&now.as_secs().cast_signed())
+        && anchors.any(|anchor| {
+            if sequence(&anchor.subject) != issuer {
+                return false;
+            }
+            let key = sequence(&anchor.subject_public_key_info);
+            let signed = (leaf.tbs_certificate.as_ref(), &*leaf.signature_value.data);
+            (is_version_1 || key == leaf.public_key().raw)
+                && is_signed_by(&key, algorithms.all, signed)
+        })
+}
+
+/// Restores the DER header that a trust anchor omits from its fields.
+fn sequence(contents: &[u8]) -> Vec<u8> {
+    let length = contents.len().to_be_bytes();
+    let mut length: Vec<u8> = length.into_iter().skip_while(|byte| *byte == 0).collect();
+    if contents.len() >= 0x80 {
+        length.insert(0, 0x80 | u8::try_from(length.len()).unwrap_or_default());
+    }
+    [&[0x30], length.as_slice(), contents].concat()
+}
+
+/// Verifies the server of one connection.
+#[derive(Debug)]
+pub(super) struct SipVerifier {
+    pub(super) policy: CertificatePolicy,
+    pub(super) roots: Arc<RootCertStore>,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
+}
+
+/// Why a server's certificate was rejected, for the log.
+#[derive(thiserror::Error)]
+#[error("{0}")]
+struct RejectedCertificate(String);
+
+/// rustls prints the cause of an error in this form.
+impl std::fmt::Debug for RejectedCertificate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
     }
 }
 
 impl ServerCertVerifier for SipVerifier {
     fn verify_server_cert(
         &self,
-        end_entity: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let ServerName::DnsName(domain) = server_name else {
-            return self.inner.verify_server_cert(
-                end_entity,
-                intermediates,
-                server_name,
-                ocsp_response,
-                now,
-            );
-        };
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        verify_server_cert_signed_by_trust_anchor(
-            &certificate,
-            &self.roots,
-            intermediates,
-            now,
-            self.provider.signature_verification_algorithms.all,
-        )?;
-        match CertificateInfo::read(end_entity) {
-            Some(info) if info.covers(domain.as_ref()) => Ok(ServerCertVerified::assertion()),
-            Some(_) => Err(Error::InvalidCertificate(CertificateError::NotValidForName)),
-            None => Err(Error::InvalidCertificate(CertificateError::BadEncoding)),
+        let chain = verify_chain(leaf, intermediates, &self.roots, now, &self.algorithms);
+        let shown = describe(leaf, chain.iter().map(|()| self.policy.ca.clone()).collect());
+        if self.policy.accepts(&shown) {
+            return Ok(ServerCertVerified::assertion());
         }
+        let mut why = match chain {
+            _ if !self.policy.fingerprints.is_empty() => "it is not in tls_fingerprints".to_owned(),
+            Err(error) => format!(
+                "its chain is not valid ({error}); put its CA and any missing intermediate into \
+                 tls_ca, or pin it with tls_fingerprints"
+            ),
+            Ok(()) => format!(
+                "it is for {:?} and not for {:?}; check tls_server_name and tls_wildcards",
+                shown.names,
+                self.policy.name.as_deref().unwrap_or_default()
+            ),
+        };
+        why.push_str("; its SHA-256 fingerprint is ");
+        shown.fingerprint.iter().for_each(|byte| _ = write!(why, "{byte:02x}"));
+        let why = rustls::OtherError(Arc::new(RejectedCertificate(why)));
+        Err(CertificateError::Other(why).into())
     }
 
     fn verify_tls12_signature(
@@ -75,7 +172,7 @@ impl ServerCertVerifier for SipVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls12_signature(message, cert, dss)
+        verify_tls12(message, cert, dss, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -84,10 +181,13 @@ impl ServerCertVerifier for SipVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls13_signature(message, cert, dss)
+        verify_tls13(message, cert, dss, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }
+
+/// The OID of `id-kp-sipDomain` (RFC 5924), 1.3.6.1.5.5.7.3.20.
+const SIP_DOMAIN_USAGE: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 20];

@@ -6,20 +6,21 @@
 //! | `table` | the table of listeners and connections |
 //! | `accept`, `dial` | establishing connections |
 //! | `connection` | reading and writing |
-//! | `tls`, `certificate` | loading, reloading and parsing certificates |
+//! | `tls`, `chains`, `certificate` | loading, reloading and parsing certificates |
 //! | `revocation`, `pinned` | client certificate verification |
-//! | `identity` | server certificate verification |
+//! | `identity` | verification of SIP peers' certificates |
 //! | `origin` | the WebSocket origin check |
 //!
-//! A connection is identified by its [`Flow`]: the transport, the local listener address and the
-//! peer address. [`Streams::send`] uses an existing connection, and [`Streams::dial`] opens one if
-//! necessary.
+//! A connection is identified by its [`Flow`]: the transport, the local listener address, the peer
+//! address and, if we opened it over TLS, the trunk. [`Streams::send`] uses an existing connection,
+//! and [`Streams::dial`] opens one if necessary.
 //!
 //! Invariant: the number of connections and the read and write buffers of each are bounded, and any
 //! excess is counted. A peer that stops reading or never completes a message is disconnected.
 
 mod accept;
 mod certificate;
+mod chains;
 mod connection;
 mod counters;
 mod dial;
@@ -31,15 +32,18 @@ mod revocation;
 mod table;
 mod tls;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
-use holdline_model::{Cidr, Flow, Transport};
+use holdline_model::{Cidr, Flow, PeerCertificate, Transport, TrunkKey};
 use holdline_sip::message::is_rejection;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -53,6 +57,7 @@ use table::{ConnectionHandle, ConnectionTable, ListenerHandle};
 use crate::{ConnectionPermit, ConnectionQuota, QuotaOptions};
 
 pub use certificate::CertificateInfo;
+pub use identity::TlsPeer;
 pub use options::StreamOptions;
 pub use revocation::IsRevoked;
 pub use tls::{ClientCertificates, Tls, TlsError, TlsFiles, TlsIdentity, read_authorities};
@@ -99,6 +104,7 @@ struct StreamsShared {
     /// The allowed WebSocket origins if the options list none.
     domains: RwLock<Vec<String>>,
     tls: Tls,
+    trunks: ArcSwap<identity::TlsPeers>,
     /// Never held across an await.
     table: RwLock<ConnectionTable>,
     packets: mpsc::Sender<Packet>,
@@ -140,6 +146,7 @@ impl Streams {
             domains: RwLock::default(),
             options: Arc::new(options),
             tls,
+            trunks: ArcSwap::default(),
             table: RwLock::default(),
             packets,
             unsent,
@@ -154,6 +161,15 @@ impl Streams {
     /// Replaces [`StreamOptions::known`] for new connections.
     pub fn set_known(&self, known: Vec<Cidr>) {
         self.inner.quota.set_known(known);
+    }
+
+    /// Sets the TLS identity of each trunk. A connection that we opened under another is closed.
+    pub fn set_trunks(&self, trunks: BTreeMap<TrunkKey, TlsPeer>) {
+        let new = Arc::new(trunks);
+        let old = self.inner.trunks.swap(Arc::clone(&new));
+        self.inner
+            .read()
+            .close_trunks(|key| new.get(&key).is_some_and(|it| old.get(&key) != Some(it)));
     }
 
     /// Sets the domains whose web pages may open WebSockets. Ignored if
@@ -243,17 +259,22 @@ impl Streams {
 
     /// Returns the inbound connection with the same transport, listener and peer IP address, ignoring
     /// the peer's port. Returns `None` unless there is exactly one. A connection that we opened to
-    /// another port leads to another SIP agent on that host, which would respond with 481.
+    /// another port leads to another SIP agent on that host, which would respond with 481. If the
+    /// flow's trunk is authenticated by its certificate, the connection must have presented that.
     #[must_use]
     pub fn only_one_from(&self, flow: Flow) -> Option<Flow> {
-        self.inner.read().only_one_from(flow)
+        let found = self.inner.read().only_one_from(flow)?;
+        let trunks = self.inner.trunks.load();
+        let policy = flow.trunk.and_then(|key| trunks.get(&key)?.client.as_ref());
+        let shown = self.certificate(&found);
+        policy.is_none_or(|policy| shown.is_some_and(|it| policy.accepts(&it))).then_some(found)
     }
 
-    /// Returns the SIP identities in the peer's certificate (RFC 5922 section 7.1), or `None` if
-    /// the connection is not open or the peer presented no certificate.
+    /// Returns the peer's certificate, or `None` if the connection is not open or the peer presented
+    /// none.
     #[must_use]
-    pub fn identities(&self, flow: &Flow) -> Option<Arc<[String]>> {
-        self.inner.read().get(flow)?.identities.get().cloned()
+    pub fn certificate(&self, flow: &Flow) -> Option<Arc<PeerCertificate>> {
+        self.inner.read().get(flow)?.certificate.get().cloned()
     }
 
     /// Returns whether this connection is open.
@@ -283,24 +304,12 @@ impl Streams {
         }
     }
 
-    /// Like [`Streams::send`], but opens the connection if there is none. `name` is the identity
-    /// expected in the peer's certificate, and defaults to the peer's IP address. If the connection
-    /// cannot be established, the message is returned through [`StreamEvents::unsent`].
-    pub fn dial(&self, flow: Flow, name: Option<&str>, bytes: Bytes) -> StreamOutcome {
-        self.dial_as(flow, name, None, bytes)
-    }
-
-    /// Like [`Streams::dial`], but uses the TLS configuration `identity` instead of the node's
-    /// default.
-    pub fn dial_as(
-        &self,
-        flow: Flow,
-        name: Option<&str>,
-        identity: Option<Tls>,
-        bytes: Bytes,
-    ) -> StreamOutcome {
+    /// Like [`Streams::send`], but opens the connection if there is none. `host` is the one that the
+    /// request is addressed to. If the connection cannot be established, the message is returned
+    /// through [`StreamEvents::unsent`].
+    pub fn dial(&self, flow: Flow, host: Option<&str>, bytes: Bytes) -> StreamOutcome {
         match self.send(flow, bytes.clone()) {
-            StreamOutcome::NoConnection => dial::start(&self.inner, flow, name, identity, bytes),
+            StreamOutcome::NoConnection => dial::start(&self.inner, flow, host, bytes),
             outcome @ (StreamOutcome::Queued | StreamOutcome::Slow | StreamOutcome::Rejected) => {
                 outcome
             }
@@ -315,6 +324,24 @@ impl StreamsShared {
 
     fn write(&self) -> RwLockWriteGuard<'_, ConnectionTable> {
         self.table.write()
+    }
+
+    /// Records the certificate that a peer has presented. Returns whether a CA of the node or of a
+    /// trunk has issued it, or a trunk has pinned it.
+    fn certify(&self, connection: &Connection, chain: Option<&[CertificateDer<'_>]>) -> bool {
+        let trunks = self.trunks.load();
+        let Some(shown) = chain.and_then(|chain| identity::examine(chain, &self.tls, &trunks))
+        else {
+            return false;
+        };
+        let is_trusted = !shown.valid_under.is_empty()
+            || trunks.values().any(|it| it.server.fingerprints.contains(&shown.fingerprint));
+        if !is_trusted {
+            debug!(flow = %connection.flow, names = ?shown.names, "untrusted client certificate");
+        }
+        // This cannot fail, because a connection has only one handshake.
+        let _known = connection.handle.certificate.set(Arc::new(shown));
+        is_trusted
     }
 
     fn enqueue(&self, flow: Flow, handle: &ConnectionHandle, bytes: Bytes) -> StreamOutcome {

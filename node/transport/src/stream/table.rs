@@ -10,12 +10,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use holdline_model::{Flow, Transport};
-use rustls::pki_types::CertificateDer;
+use holdline_model::{Flow, PeerCertificate, Transport, TrunkKey};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::CertificateInfo;
 use crate::ConnectionPermit;
 
 /// All listeners and connections of a node.
@@ -47,14 +45,17 @@ pub(super) struct ConnectionHandle {
     pub(super) permit: Arc<ConnectionPermit>,
     /// Whether the peer opened the connection.
     is_inbound: bool,
-    /// The identities in the peer's certificate. Set when the handshake completes.
-    pub(super) identities: Arc<OnceLock<Arc<[String]>>>,
+    /// The peer's certificate. Set when the handshake completes.
+    pub(super) certificate: Arc<OnceLock<Arc<PeerCertificate>>>,
 }
 
 impl ConnectionTable {
-    /// Returns a connection, unless its listener is suspended.
+    /// Returns a connection, unless its listener is suspended. One that we opened serves only its own
+    /// trunk, whereas one that the peer opened is identified by its addresses.
     pub(super) fn get(&self, flow: &Flow) -> Option<&ConnectionHandle> {
-        let handle = self.connections.get(flow)?;
+        let accepted =
+            || self.connections.get(&Flow { trunk: None, ..*flow }).filter(|it| it.is_inbound);
+        let handle = self.connections.get(flow).or_else(accepted)?;
         self.listeners.contains_key(&(flow.transport, flow.local)).then_some(handle)
     }
 
@@ -67,6 +68,12 @@ impl ConnectionTable {
         let inbound = self.connections.iter().filter(|(_, handle)| handle.is_inbound);
         let mut alike = inbound.map(|(known, _)| known).filter(is_alike);
         alike.next().copied().filter(|_| alike.next().is_none())
+    }
+
+    /// Closes the connections that we opened for these trunks.
+    pub(super) fn close_trunks(&self, is_closed: impl Fn(TrunkKey) -> bool) {
+        let closed = self.connections.iter().filter(|(flow, _)| flow.trunk.is_some_and(&is_closed));
+        closed.for_each(|(_, handle)| handle.stop.cancel());
     }
 
     pub(super) fn len(&self) -> usize {
@@ -90,7 +97,6 @@ impl ConnectionTable {
     ) -> ConnectionHandle {
         self.last_id += 1;
         let queued_bytes = Arc::new(AtomicUsize::new(0));
-        let identities = Arc::default();
         let handle = ConnectionHandle {
             id: self.last_id,
             queue,
@@ -98,7 +104,7 @@ impl ConnectionTable {
             stop,
             permit,
             is_inbound,
-            identities,
+            certificate: Arc::default(),
         };
         if let Some(old) = self.connections.insert(flow, handle.clone()) {
             old.stop.cancel();
@@ -115,16 +121,6 @@ impl ConnectionTable {
 }
 
 impl ConnectionHandle {
-    /// Records the peer's identities from its verified certificate chain, whose first element is
-    /// the leaf.
-    pub(super) fn certify(&self, chain: Option<&[CertificateDer<'_>]>) {
-        let own = chain.and_then(<[_]>::first);
-        if let Some(info) = own.and_then(|der| CertificateInfo::read(der)) {
-            // This cannot fail, because a connection has only one handshake.
-            let _known = self.identities.set(info.identities().into());
-        }
-    }
-
     /// Queues a message for writing. Returns false if the queue is full.
     pub(super) fn enqueue(&self, bytes: Bytes, max_bytes: usize) -> bool {
         let length = bytes.len();

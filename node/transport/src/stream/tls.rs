@@ -9,14 +9,18 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwapOption;
+use holdline_model::CertificatePolicy;
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::CertificateInfo;
+use super::chains::{Chain, Chains};
 use super::identity::SipVerifier;
 use super::pinned::PossessionVerifier;
 use super::revocation::{IsRevoked, RevocationVerifier};
@@ -28,19 +32,27 @@ pub struct TlsFiles {
     pub certificate: PathBuf,
     /// The PEM file with the private key.
     pub key: PathBuf,
-    /// The PEM file with the trusted CAs, used to verify both servers and clients.
+    /// The PEM file with the trusted CAs, used to verify both servers and clients. For SIP, the
+    /// default is the host's bundle.
     pub ca: Option<PathBuf>,
     pub clients: ClientCertificates,
+    /// Further certificates, each with its key, for clients that request one of their names.
+    pub others: Vec<(PathBuf, PathBuf)>,
 }
 
 impl TlsFiles {
+    /// Returns each certificate with its key, the default first.
+    fn pairs(&self) -> impl Iterator<Item = (&PathBuf, &PathBuf)> {
+        let others = self.others.iter().map(|(certificate, key)| (certificate, key));
+        [(&self.certificate, &self.key)].into_iter().chain(others)
+    }
+
     /// Checks that [`Tls::load`] would succeed, without changing anything.
     ///
     /// # Errors
     /// See [`TlsError`].
     pub fn check(&self) -> Result<(), TlsError> {
-        let unusable = |source| TlsError::Unusable { path: self.certificate.clone(), source };
-        load(read(self)?, None).map(drop).map_err(unusable)
+        Tls::default().read(self).map(drop)
     }
 }
 
@@ -61,7 +73,8 @@ pub enum ClientCertificates {
     /// No certificate is requested.
     #[default]
     Ignored,
-    /// A certificate is requested. If the client presents one, it must be valid.
+    /// A certificate is requested. A SIP client whose certificate is not trusted is treated like one
+    /// without, because phones present their factory certificate.
     Optional,
     /// The client must present a valid certificate.
     Required,
@@ -104,19 +117,44 @@ pub struct Tls {
 impl Default for Tls {
     /// Creates an empty TLS configuration for SIP.
     fn default() -> Self {
-        Self::for_port("sip")
+        Self::for_port(SIP)
     }
 }
 
 /// The rustls configurations built from one [`TlsIdentity`].
 pub(super) struct LoadedTls {
     pub(super) server: Arc<ServerConfig>,
-    pub(super) client: Arc<ClientConfig>,
     plain_client: Arc<ClientConfig>,
+    pub(super) roots: Arc<RootCertStore>,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
+    pub(super) clients: ClientCertificates,
     not_after: Duration,
-    /// The certificate followed by its intermediates.
-    info: Vec<CertificateInfo>,
+    chains: Arc<Chains>,
+    /// The file of each chain, unless it was set in memory.
+    paths: Vec<PathBuf>,
 }
+
+impl LoadedTls {
+    /// Returns the configuration for one connection to a SIP peer. It resumes no session, which would
+    /// skip the policy.
+    pub(super) fn sip_client(&self, policy: CertificatePolicy) -> Arc<ClientConfig> {
+        let mut client = ClientConfig::clone(&self.plain_client);
+        client.resumption = rustls::client::Resumption::disabled();
+        let (roots, algorithms) = (Arc::clone(&self.roots), self.algorithms);
+        let verifier = SipVerifier { policy, roots, algorithms };
+        client.dangerous().set_certificate_verifier(Arc::new(verifier));
+        Arc::new(client)
+    }
+}
+
+/// Clones are equal, whatever they have loaded.
+impl PartialEq for Tls {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.current, &other.current)
+    }
+}
+
+impl Eq for Tls {}
 
 impl Tls {
     /// Creates an empty TLS configuration for connections to one trunk.
@@ -162,8 +200,7 @@ impl Tls {
     /// # Errors
     /// See [`TlsError`]. The previous configuration stays active.
     pub fn load(&self, files: &TlsFiles) -> Result<(), TlsError> {
-        let unusable = |source| TlsError::Unusable { path: files.certificate.clone(), source };
-        let loaded = load(read(files)?, self.is_revoked.as_ref()).map_err(unusable)?;
+        let loaded = self.read(files)?;
         let of = self.trunk.as_deref().unwrap_or_default().to_owned();
         holdline_metrics::tls_certificate_expiry_timestamp_seconds(self.port, of)
             .set(loaded.not_after.as_secs() as f64);
@@ -176,7 +213,9 @@ impl Tls {
     /// # Errors
     /// Fails if rustls rejects the identity. The previous configuration stays active.
     pub fn set(&self, identity: TlsIdentity) -> Result<(), rustls::Error> {
-        self.current.store(Some(Arc::new(load(identity, self.is_revoked.as_ref())?)));
+        let TlsIdentity { chain, key, roots, clients } = identity;
+        let chain = Chain::new(chain, key, &crypto::ring::default_provider())?;
+        self.current.store(Some(Arc::new(self.build(vec![chain], roots, clients)?)));
         Ok(())
     }
 
@@ -189,7 +228,17 @@ impl Tls {
     /// Returns the certificate followed by its intermediates.
     #[must_use]
     pub fn certificates(&self) -> Vec<CertificateInfo> {
-        self.current.load().as_ref().map(|loaded| loaded.info.clone()).unwrap_or_default()
+        self.current().and_then(|it| Some(it.chains.0.first()?.info.clone())).unwrap_or_default()
+    }
+
+    /// Returns the certificates of all chains with their files, chain by chain.
+    #[must_use]
+    pub fn certificate_files(&self) -> Vec<(PathBuf, CertificateInfo)> {
+        let Some(loaded) = self.current() else { return Vec::new() };
+        let chains = loaded.paths.iter().zip(&loaded.chains.0);
+        chains
+            .flat_map(|(path, chain)| chain.info.iter().map(|it| (path.clone(), it.clone())))
+            .collect()
     }
 
     pub(super) fn current(&self) -> Option<Arc<LoadedTls>> {
@@ -232,72 +281,84 @@ impl Tls {
     }
 }
 
-fn read(files: &TlsFiles) -> Result<TlsIdentity, TlsError> {
-    let chain = certificates(&files.certificate)?;
-    let key = PrivateKeyDer::from_pem_slice(&read_file(&files.key, KEY)?)
-        .map_err(|error| unreadable(&files.key, KEY, &error))?;
-    let roots = roots(files.ca.as_deref())?;
-    if roots.is_empty()
-        && matches!(files.clients, ClientCertificates::Optional | ClientCertificates::Required)
-    {
-        return Err(TlsError::NoTrust);
+impl Tls {
+    fn read(&self, files: &TlsFiles) -> Result<LoadedTls, TlsError> {
+        let mut roots = roots(files.ca.as_deref())?;
+        if roots.is_empty() && files.clients == ClientCertificates::Required {
+            return Err(TlsError::NoTrust);
+        }
+        if files.ca.is_none() && self.port == SIP {
+            let bundle = HOST_BUNDLES.iter().find_map(|path| certificates(Path::new(path)).ok());
+            roots.add_parsable_certificates(bundle.unwrap_or_default());
+        }
+        let chains = files.pairs().map(read_chain).collect::<Result<_, _>>()?;
+        let unusable = |source| TlsError::Unusable { path: files.certificate.clone(), source };
+        let loaded = self.build(chains, roots, files.clients).map_err(unusable)?;
+        Ok(LoadedTls { paths: files.pairs().map(|(path, _)| path.clone()).collect(), ..loaded })
     }
-    Ok(TlsIdentity { chain, key, roots, clients: files.clients })
+
+    fn build(
+        &self,
+        chains: Vec<Chain>,
+        roots: RootCertStore,
+        clients: ClientCertificates,
+    ) -> Result<LoadedTls, rustls::Error> {
+        let (roots, chains) = (Arc::new(roots), Arc::new(Chains(chains)));
+        let provider = Arc::new(crypto::ring::default_provider());
+        let algorithms = provider.signature_verification_algorithms;
+        let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()?;
+        let is_mandatory = clients == ClientCertificates::Required;
+        let server = match clients {
+            ClientCertificates::Ignored => server.with_no_client_auth(),
+            ClientCertificates::Required if self.port != SIP => {
+                let (roots, provider) = (Arc::clone(&roots), Arc::clone(&provider));
+                let inner = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
+                let inner = inner.map_err(|error| rustls::Error::General(error.to_string()))?;
+                server.with_client_cert_verifier(match self.is_revoked.clone() {
+                    Some(is_revoked) => Arc::new(RevocationVerifier { inner, is_revoked }),
+                    None => inner,
+                })
+            }
+            // A SIP client's certificate is examined after the handshake, when the trunks are known.
+            ClientCertificates::Optional
+            | ClientCertificates::Required
+            | ClientCertificates::Pinned => {
+                server.with_client_cert_verifier(Arc::new(PossessionVerifier {
+                    algorithms,
+                    is_mandatory,
+                }))
+            }
+        };
+        let ours = chains.0.first().ok_or(rustls::Error::NoCertificatesPresented)?;
+        let plain_client = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(Arc::clone(&roots))
+            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(
+                &ours.certified,
+            ))));
+        let expiries = chains.0.iter().flat_map(|chain| &chain.info).map(|it| it.not_after);
+        Ok(LoadedTls {
+            server: Arc::new(server.with_cert_resolver(Arc::<Chains>::clone(&chains))),
+            plain_client: Arc::new(plain_client),
+            roots,
+            algorithms,
+            clients,
+            not_after: expiries.min().unwrap_or_default(),
+            chains,
+            paths: Vec::new(),
+        })
+    }
 }
 
-fn load(
-    TlsIdentity { chain, key, roots, clients }: TlsIdentity,
-    is_revoked: Option<&IsRevoked>,
-) -> Result<LoadedTls, rustls::Error> {
-    let roots = Arc::new(roots);
-    let provider = Arc::new(crypto::ring::default_provider());
-    let info: Vec<_> = chain.iter().filter_map(|der| CertificateInfo::read(der)).collect();
-    let not_after = info.iter().map(|info| info.not_after).min();
-    let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()?;
-    let server = match clients {
-        ClientCertificates::Ignored => server.with_no_client_auth(),
-        ClientCertificates::Pinned => server.with_client_cert_verifier(Arc::new(
-            PossessionVerifier(provider.signature_verification_algorithms),
-        )),
-        ClientCertificates::Optional | ClientCertificates::Required => {
-            let verifier = WebPkiClientVerifier::builder_with_provider(
-                Arc::clone(&roots),
-                Arc::clone(&provider),
-            );
-            let verifier = match clients {
-                ClientCertificates::Required => verifier,
-                ClientCertificates::Ignored
-                | ClientCertificates::Optional
-                | ClientCertificates::Pinned => verifier.allow_unauthenticated(),
-            };
-            let inner =
-                verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;
-            server.with_client_cert_verifier(match is_revoked.cloned() {
-                Some(is_revoked) => Arc::new(RevocationVerifier { inner, is_revoked }),
-                None => inner,
-            })
-        }
-    };
-    let server = server.with_single_cert(chain.clone(), key.clone_key())?;
-    let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()?;
-    let plain_client = client.clone().with_root_certificates(Arc::clone(&roots));
-    // `SipVerifier` cannot be built without CAs. The fallback then trusts no server.
-    let client = match SipVerifier::new(Arc::clone(&roots), provider) {
-        Ok(verifier) => client.dangerous().with_custom_certificate_verifier(Arc::new(verifier)),
-        Err(_) => client.with_root_certificates(roots),
-    };
-    let client = client.with_client_auth_cert(chain.clone(), key.clone_key())?;
-    let plain_client = plain_client.with_client_auth_cert(chain, key)?;
-    let not_after = not_after.unwrap_or_default();
-    Ok(LoadedTls {
-        server: Arc::new(server),
-        client: Arc::new(client),
-        plain_client: Arc::new(plain_client),
-        not_after,
-        info,
-    })
+/// Reads a certificate and its key, each in PEM or DER.
+fn read_chain((certificate, key): (&PathBuf, &PathBuf)) -> Result<Chain, TlsError> {
+    let (chain, bytes) = (certificates(certificate)?, read_file(key, KEY)?);
+    let key = PrivateKeyDer::from_pem_slice(&bytes).or_else(|error| {
+        PrivateKeyDer::try_from(bytes.clone()).map_err(|_| unreadable(key, KEY, &error))
+    })?;
+    Chain::new(chain, key, &crypto::ring::default_provider())
+        .map_err(|source| TlsError::Unusable { path: certificate.clone(), source })
 }
 
 /// Reads a regular file of bounded size. The path may come from the cluster configuration, and a FIFO
@@ -334,6 +395,9 @@ pub fn read_authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, Tls
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let pem = read_file(path, CERTIFICATES)?;
+    if CertificateInfo::read(&pem).is_some() {
+        return Ok(vec![pem.into()]);
+    }
     let read = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
     match read {
         Ok(chain) if chain.is_empty() => Err(TlsError::File {
@@ -362,9 +426,10 @@ fn unreadable(path: &Path, expected: &'static str, error: &dyn fmt::Display) -> 
 
 /// Returns the modification time and size of each file, for detecting changes.
 async fn stamp(files: &TlsFiles) -> Vec<Option<(SystemTime, u64)>> {
-    let paths = [Some(&files.certificate), Some(&files.key), files.ca.as_ref()];
+    let pairs = files.pairs().flat_map(|(certificate, key)| [certificate, key]);
+    let paths: Vec<_> = pairs.chain(&files.ca).collect();
     let mut stamps = Vec::with_capacity(paths.len());
-    for path in paths.into_iter().flatten() {
+    for path in paths {
         let read: io::Result<_> = tokio::fs::metadata(path).await;
         stamps.push(read.ok().and_then(|data| Some((data.modified().ok()?, data.len()))));
     }
@@ -377,8 +442,13 @@ impl fmt::Debug for Tls {
     }
 }
 
+/// The bundles of public CAs on Debian and Alpine, and on Red Hat.
+const HOST_BUNDLES: [&str; 2] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
+
+const SIP: &str = "sip";
 const CERTIFICATES: &str = "certificates";
-const KEY: &str = "a private key";
+const KEY: &str = "a private key without a passphrase, which `openssl pkey` can remove";
 const MAX_FILE_BYTES: u32 = 4 << 20;
 
 #[cfg(test)]
@@ -399,6 +469,7 @@ mod tests {
             key: file("node.key", "PRIVATE KEY"),
             ca: Some(file("ca.pem", "CERTIFICATE")),
             clients: ClientCertificates::Required,
+            others: Vec::new(),
         };
         let error = Tls::default().load(&files).unwrap_err();
         assert!(error.to_string().contains("ca.pem"), "{error}");

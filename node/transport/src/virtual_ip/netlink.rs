@@ -20,6 +20,7 @@ use rtnetlink::{AddressMessageBuilder, Handle, new_connection};
 
 use super::announce::{announce, interface};
 use super::{AddressMover, MoveError, conflict};
+use crate::host_routes::other_interface;
 use crate::mutant;
 
 /// Options of [`Netlink`].
@@ -65,11 +66,17 @@ impl Netlink {
         Self { options }
     }
 
+    /// Returns the interface for an address, which is the configured one unless the host is multi-homed.
+    fn interface_for(&self, addr: IpAddr) -> String {
+        let configured = &self.options.interface;
+        other_interface(configured, addr).unwrap_or_else(|| configured.clone())
+    }
+
     fn link(&self, addr: IpAddr) -> Result<LinkAddr, MoveError> {
-        let interface_name = || self.options.interface.clone();
-        match interface(&self.options.interface) {
+        let name = self.interface_for(addr);
+        match interface(&name) {
             Ok(Some((link, _))) => Ok(link),
-            Ok(None) => Err(MoveError::NoInterface { interface: interface_name(), addr }),
+            Ok(None) => Err(MoveError::NoInterface { interface: name, addr }),
             Err(source) => Err(MoveError::NetlinkSocket(source)),
         }
     }
@@ -77,7 +84,7 @@ impl Netlink {
     fn index(&self, addr: IpAddr) -> Result<u32, MoveError> {
         let link = self.link(addr)?;
         u32::try_from(link.ifindex())
-            .map_err(|_| MoveError::NoInterface { interface: self.options.interface.clone(), addr })
+            .map_err(|_| MoveError::NoInterface { interface: self.interface_for(addr), addr })
     }
 
     fn message(&self, addr: IpAddr) -> Result<AddressMessage, MoveError> {
@@ -124,7 +131,7 @@ impl Netlink {
         if source.raw_os_error() == Some(harmless as i32) {
             return Ok(());
         }
-        let interface = self.options.interface.clone();
+        let interface = self.interface_for(addr);
         Err(MoveError::Netlink { action, addr, interface, source })
     }
 }
@@ -175,7 +182,7 @@ impl AddressMover for Netlink {
         let IpAddr::V4(ipv4) = addr else { return Ok(false) };
         let link = self.link(addr)?;
         conflict::probe(&link, ipv4).await.map_err(|source| {
-            let interface = self.options.interface.clone();
+            let interface = self.interface_for(addr);
             MoveError::Announce { addr, interface, source }
         })
     }
@@ -187,7 +194,7 @@ impl AddressMover for Netlink {
         let link = self.link(addr)?;
         announce(&link, addr).map_err(|source: io::Error| MoveError::Announce {
             addr,
-            interface: self.options.interface.clone(),
+            interface: self.interface_for(addr),
             source,
         })
     }

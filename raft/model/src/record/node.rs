@@ -1,10 +1,10 @@
 //! The record of a node, as of its last announcement.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Incarnation, Millis, Name, NodeAddress, NodeId, Transport};
+use crate::{Cidr, Incarnation, Millis, Name, NodeAddress, NodeId, Transport, is_private};
 
 /// The replicated information about a node. Gossip carries the rest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,18 +138,43 @@ pub struct Listener {
     pub advertised: Option<SocketAddr>,
     /// A host name, with an optional port, that replaces the address in Contact.
     pub contact_host: Option<Name>,
+    /// A host name and port that replace the address in Via.
+    pub via_host: Option<Name>,
+    /// The peers that are on our side of the NAT. See [`Listener::is_inside`] for the default.
+    pub local_networks: Option<Vec<Cidr>>,
 }
 
 impl Listener {
     /// Returns a listener that peers know by its own address.
     #[must_use]
     pub const fn new(transport: Transport, addr: SocketAddr) -> Self {
-        Self { transport, addr, advertised: None, contact_host: None }
+        Self {
+            transport,
+            addr,
+            advertised: None,
+            contact_host: None,
+            via_host: None,
+            local_networks: None,
+        }
+    }
+
+    /// Returns whether a peer reaches the listener at its own address and not at the advertised one.
+    /// By default that holds for private peers of a private listener with a public advertised address.
+    #[must_use]
+    pub fn is_inside(&self, peer: IpAddr) -> bool {
+        match &self.local_networks {
+            Some(networks) => networks.iter().any(|network| network.contains(peer)),
+            None => {
+                self.advertised.is_some_and(|public| !is_private(public.ip()))
+                    && is_private(self.addr.ip())
+                    && is_private(peer)
+            }
+        }
     }
 
     /// Returns whether peers know the listener by another address or by a name.
     #[must_use]
     pub const fn has_alias(&self) -> bool {
-        self.advertised.is_some() || self.contact_host.is_some()
+        self.advertised.is_some() || self.contact_host.is_some() || self.via_host.is_some()
     }
 }

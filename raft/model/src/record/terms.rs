@@ -51,6 +51,8 @@ pub struct TrunkTerms {
     pub alive: Option<DialogKeepalive>,
     /// Whether 3xx responses from the trunk are followed.
     pub follows_redirects: bool,
+    /// The host, with an optional port, that the trunk sees in our Via and Contact.
+    pub advertise: Option<Name>,
 }
 
 /// How far a peer is trusted with caller identity (RFC 3325). Registered users are always

@@ -40,6 +40,8 @@ pub(crate) fn node(node: u64) -> NodeRecord {
             transport: Transport::Wss,
             addr: addr(5061),
             advertised: Some(addr(443)),
+            via_host: Some("sbc.example.com:443".into()),
+            local_networks: Some(vec!["10.0.0.0/8".parse().unwrap()]),
             contact_host: Some("sip.example.com".into()),
         }],
         address_scope: holdline_model::AddressScope::Cluster,
@@ -144,7 +146,7 @@ pub(crate) fn dialog() -> Dialog {
         remote_cseq: 4,
         remote_target: "sip:b@h:5070".to_owned(),
         route_set: vec!["<sip:p;lr>".to_owned()],
-        flow: Flow { transport: Transport::Tls, local: addr(5060), peer: addr(5070) },
+        flow: Flow::new(Transport::Tls, addr(5060), addr(5070)).of_trunk("carrier"),
     }
 }
 
@@ -184,7 +186,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
 pub(crate) fn target() -> Target {
     Target {
         trunk: "t2".into(),
-        flow: Flow { transport: Transport::Tcp, local: addr(5060), peer: addr(5080) },
+        flow: Flow::new(Transport::Tcp, addr(5060), addr(5080)),
         uri: "sip:b@t2".to_owned(),
         parallel: true,
         routes: vec!["<sip:p;lr>".to_owned()],
@@ -706,6 +708,7 @@ pub(crate) fn terms() -> CallTerms {
         max_duration: Some(seconds(60)),
         rejection: Some(Cause { status: 403, text: "b".into() }),
         trunks: vec![TrunkTerms {
+            advertise: Some("sbc.example.com".into()),
             name: "a".into(),
             trust: Trust::Internal,
             alive,

@@ -1,0 +1,98 @@
+//! Queries the kernel's routing table for the interface that leads to a peer.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::time::{Duration, Instant};
+
+use holdline_model::Cidr;
+use nix::net::if_::InterfaceFlags;
+use nix::sys::socket::SockaddrStorage;
+use parking_lot::Mutex;
+
+/// The routes of this host. Results are cached for [`LIFETIME`].
+#[derive(Debug, Default)]
+pub(crate) struct HostRoutes(Mutex<Option<Snapshot>>);
+
+#[derive(Debug)]
+struct Snapshot {
+    taken_at: Instant,
+    /// The addresses of all interfaces but loopback.
+    addresses: Vec<InterfaceAddress>,
+    /// The kernel's source address for each peer. At most [`MAX_PEERS`].
+    sources: HashMap<IpAddr, Option<IpAddr>>,
+}
+
+#[derive(Debug)]
+struct InterfaceAddress {
+    interface: String,
+    ip: IpAddr,
+    subnet: Cidr,
+}
+
+impl HostRoutes {
+    /// Returns whether `local` is in a subnet of the interface that leads to `peer`. Subnets count,
+    /// because a virtual IP is not the kernel's source address and may be on another host. Returns
+    /// `None` if there is no route, or `local` is in no interface's subnet. Does not block.
+    pub(crate) fn leads_to(&self, local: IpAddr, peer: IpAddr) -> Option<bool> {
+        let mut cached = self.0.lock();
+        cached.take_if(|it| it.taken_at.elapsed() > LIFETIME || it.sources.len() >= MAX_PEERS);
+        let snapshot = cached.get_or_insert_with(Snapshot::take);
+        let mut around =
+            snapshot.addresses.iter().filter(|it| it.subnet.contains(local)).peekable();
+        around.peek()?;
+        let source = (*snapshot.sources.entry(peer).or_insert_with(|| source_for(peer)))?;
+        let outgoing = snapshot.addresses.iter().find(|it| it.ip == source)?;
+        Some(around.any(|it| it.interface == outgoing.interface))
+    }
+}
+
+impl Snapshot {
+    fn take() -> Self {
+        let ip = |it: SockaddrStorage| {
+            let v4 = it.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
+            v4.or_else(|| it.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))
+        };
+        let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
+        let all = all.filter(|it| !it.flags.contains(InterfaceFlags::IFF_LOOPBACK));
+        let addresses = all.filter_map(|it| {
+            let prefix = match ip(it.netmask?)? {
+                IpAddr::V4(mask) => mask.to_bits().count_ones(),
+                IpAddr::V6(mask) => mask.to_bits().count_ones(),
+            };
+            // `eth0:1` is a label for an address of `eth0`.
+            let (ip, interface) = (ip(it.address?)?, it.interface_name.split(':').next()?.into());
+            Some(InterfaceAddress {
+                interface,
+                ip,
+                subnet: Cidr::around(ip, prefix.try_into().ok()?),
+            })
+        });
+        Self { taken_at: Instant::now(), addresses: addresses.collect(), sources: HashMap::new() }
+    }
+}
+
+/// Returns the interface that has a subnet around `addr`, if `configured` has subnets but none around it.
+pub(crate) fn other_interface(configured: &str, addr: IpAddr) -> Option<String> {
+    let mut all = Snapshot::take().addresses;
+    all.retain(|it| it.ip != addr && it.subnet != Cidr::host(it.ip));
+    let mut own = all.iter().filter(|it| it.interface == configured).peekable();
+    if own.peek().is_none() || own.any(|it| it.subnet.contains(addr)) {
+        return None;
+    }
+    let around = all.into_iter().filter(|it| it.subnet.contains(addr));
+    around.max_by_key(|it| it.subnet.prefix()).map(|it| it.interface)
+}
+
+/// Connecting a UDP socket selects a route and sends nothing.
+fn source_for(peer: IpAddr) -> Option<IpAddr> {
+    let any: IpAddr =
+        if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect((peer, 5060)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// How long a change of the routes may go unnoticed.
+const LIFETIME: Duration = Duration::from_secs(5);
+
+const MAX_PEERS: usize = 4_096;
