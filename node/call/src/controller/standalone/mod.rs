@@ -436,7 +436,8 @@ impl Standalone {
     /// Returns a leg to act on. Its running state is created on first use.
     fn leg<'a>(&'a mut self, cx: &'a mut Ctx<'_>, id: LegId) -> ActiveLeg<'a, u32> {
         let env = cx.env;
-        let view = LegView::of(&self.record.call, id).at(&env.addresses, &env.listeners);
+        let view =
+            LegView::of(&self.record.call, id).at(&env.addresses, &env.listeners, &env.routing);
         let index = self.legs.iter().position(|leg| leg.id == id).unwrap_or_else(|| {
             self.legs.push(Leg::new(view, false));
             self.legs.len() - 1
