@@ -41,6 +41,7 @@ fn record(id: CdrId) -> Cdr {
         to: format!("sip:+4989{number:08}@192.0.2.2:5060;user=phone"),
         caller_call_id: format!("{number:032x}@192.0.2.1"),
         callee_call_id: format!("hl{number:020x}c"),
+        details: holdline_model::CdrDetails::default(),
         started_at: at,
         admitted_at: at,
         answered_at: None,

@@ -11,7 +11,7 @@ SEVERITY = 5
 
 
 def run(t):
-    t.start_cluster(a='#? refer = "handle"')
+    t.start_cluster(a="")
     a, b, c, account, other = t.ua("a"), t.ua("b"), t.ua("c"), t.user("b"), t.user("c")
     Registration(b, account).send([b.own_contact()])
     Registration(c, other).send([c.own_contact()])

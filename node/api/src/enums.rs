@@ -51,6 +51,7 @@ enums! {
         Disposition::Failed,
         Disposition::Canceled,
     ].map(Disposition::as_str);
+    CdrKind = ["call", "transfer", "forward"];
     CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced, CancelCause::AddressLost].map(cancel_reason);
     HangupSide = [
         HangupBy::Caller,

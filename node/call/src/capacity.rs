@@ -170,7 +170,12 @@ fn bytes_of(record: &CallRecord) -> usize {
     let end = record.end.as_ref().map_or(0, |end| end.response.len());
     let otherwise = record.admission.redirect.as_ref().map_or(0, |left| left.len());
     let fields: usize = record.targets.iter().map(|it| it.edited_bytes()).sum();
-    CALL_BYTES + fields + sdp + COPIES * (record.invite.len() + legs + answer + end + otherwise)
+    let charged = record.charged().len() * size_of::<holdline_model::ChargedParty>();
+    CALL_BYTES
+        + charged
+        + fields
+        + sdp
+        + COPIES * (record.invite.len() + legs + answer + end + otherwise)
 }
 
 /// The approximate memory of a call without its messages.

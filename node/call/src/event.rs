@@ -7,6 +7,7 @@ use bytes::Bytes;
 use holdline_model::limit::{LimitReason, Operation};
 use holdline_model::{
     Aor, CallId, Cause, CdrId, Disposition, Flow, HangupBy, Name, Relocation, StirResult,
+    TransferKind,
 };
 
 pub use holdline_registrar::{Authentication, Registration};
@@ -91,6 +92,8 @@ pub enum Event {
     NotOriginated { call: CallId, cause: Cause },
     /// An end of a call could not be replaced. The call continues unchanged.
     NotReplaced { call: CallId, cause: Cause },
+    /// The switch was asked to transfer or forward a call, or has finished doing so.
+    Transfer { call: CallId, kind: TransferKind, outcome: TransferOutcome },
     /// The move of a leg to another local address has succeeded or was given up.
     Relocated { call: CallId, trunk: Name, outcome: Relocation },
     /// A call was rebuilt after a takeover.
@@ -142,6 +145,32 @@ pub enum Event {
     GaveUp { call: CallId, what: Unconfirmed },
     /// The outcome of an attempt, for trunk health tracking.
     Trunk(CallOutcome),
+}
+
+/// How far a transfer or a forwarding has got.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TransferOutcome {
+    /// The new party may not be dialed.
+    Rejected(Cause),
+    /// The new party is being dialed.
+    Started,
+    /// The target of a transfer has replaced the transferor.
+    Completed,
+    /// The target of a transfer was not connected.
+    Failed,
+}
+
+impl TransferOutcome {
+    /// Returns the metric label value.
+    #[must_use]
+    pub const fn as_str(&self) -> &'static str {
+        match self {
+            Self::Rejected(_) => "rejected",
+            Self::Started => "started",
+            Self::Completed => "completed",
+            Self::Failed => "failed",
+        }
+    }
 }
 
 /// Why a request was rejected, with the status code that is sent.
@@ -214,6 +243,8 @@ pub enum RejectReason {
     /// The inbound trunk may not reach the destination's tenant, or a REFER to a number is not
     /// permitted: 403.
     Transit,
+    /// The switch may not or cannot carry out a REFER: 403.
+    Transfer,
     /// A barring matches, or the caller ID is not allowed: 403 or the barring's status.
     Barred,
     /// The trunk's STIR/SHAKEN policy rejects the call: 428, 436, 437 or 438.
@@ -313,6 +344,7 @@ impl RejectReason {
             Self::Limited => "limited",
             Self::TrunksDown => "trunks_down",
             Self::Transit => "transit",
+            Self::Transfer => "transfer",
             Self::Barred => "barred",
             Self::NotVerified => "not_verified",
         }

@@ -24,10 +24,12 @@ mod allowance;
 mod caller_id;
 mod capacity;
 mod controller;
+mod diversion;
 mod engine;
 mod environment;
 mod event;
 mod input;
+mod link;
 mod loopback;
 mod options;
 mod output;
@@ -40,7 +42,9 @@ pub use admission::{Originate, Party};
 pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};
 pub use capacity::{CallCapacity, CapacityOptions};
 pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};
-pub use event::{Authentication, DropReason, Event, Registration, RejectReason, Unconfirmed};
+pub use event::{
+    Authentication, DropReason, Event, Registration, RejectReason, TransferOutcome, Unconfirmed,
+};
 pub use holdline_leg::header_policy::is_editable;
 pub use holdline_registrar::{Directory, NoUsers, RegistrarOptions, USERS, Unreadable};
 pub use holdline_routing::Addresses;

@@ -107,6 +107,14 @@ impl<'a> DialogName<'a> {
         })
     }
 
+    /// Returns whether this is the early dialog of a call's caller.
+    pub(crate) fn is_ringing_caller_of(&self, record: &CallRecord) -> bool {
+        let admission = &record.admission;
+        record.phase == Phase::Inviting
+            && self.call_id == admission.call_id
+            && [self.to_tag, self.from_tag].contains(&admission.from_tag.as_str())
+    }
+
     /// Returns the dialog opposite the referenced one, if the call is answered and has not ended.
     pub(crate) fn other_dialog<'r>(&self, record: &'r CallRecord) -> Option<(Side, &'r Dialog)> {
         let is_up = matches!(record.phase, Phase::Answered | Phase::Confirmed);
@@ -147,6 +155,15 @@ pub(crate) fn refer_to(value: &[u8], there: &OurContact, here: &OurContact) -> V
 pub(crate) fn dialog_in(refer_to: &[u8]) -> Option<String> {
     let uri = Uri::parse(Address::parse(refer_to).ok()?.uri).ok()?;
     uri.headers?.split('&').find_map(handed_over_in)
+}
+
+/// Returns the value of the `Replaces` URI header of a Refer-To.
+pub(crate) fn replaces_in(refer_to: &[u8]) -> Option<String> {
+    let uri = Uri::parse(Address::parse(refer_to).ok()?.uri).ok()?;
+    let mut fields = uri.headers?.split('&').filter_map(|field| field.split_once('='));
+    let (_, value) = fields.find(|(name, _)| name.eq_ignore_ascii_case("Replaces"))?;
+    // Control characters would allow header injection.
+    unescaped(value).filter(|value| !value.contains(char::is_control))
 }
 
 /// Converts a URI header to the handed-over form if it is a Replaces for one of our dialogs.

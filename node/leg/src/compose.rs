@@ -177,7 +177,7 @@ impl LegView<'_> {
         let mut builder = self.in_dialog(dialog, flow, (method, cseq, self.branch(*kind)), hops);
         if let Some(message) = relayed {
             builder = self.with_contact(builder, dialog, message);
-        } else if matches!(method, Method::Invite | Method::Update) {
+        } else if matches!(method, Method::Invite | Method::Update | Method::Notify) {
             builder = builder.header_display(HeaderName::Contact, self.contact(dialog));
         }
         builder =

@@ -198,6 +198,7 @@ mod tests {
             remote: "<sip:them@h>;tag=2".to_owned(),
             local_cseq: 0,
             own_cseq: 0,
+            lacks_refer: false,
             shift: CseqShift::of(0),
             remote_cseq: 1,
             remote_target: remote_target.to_owned(),

@@ -26,7 +26,7 @@ pub const MESSAGE_SUMMARY_EVENT: &str = "message-summary";
 pub(crate) const ALLOW_EVENTS: &str = "dialog, message-summary";
 
 /// The methods that work regardless of the other side's capabilities.
-const ALWAYS: &[&str] = &["INVITE", "ACK", "CANCEL", "BYE", "OPTIONS"];
+const ALWAYS: &[&str] = &["INVITE", "ACK", "CANCEL", "BYE", "OPTIONS", "REFER"];
 
 /// Option tags that are not relayed.
 const REMOVED_OPTIONS: &[&str] = &[

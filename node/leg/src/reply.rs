@@ -217,6 +217,17 @@ pub fn status_of(message: &Message) -> u16 {
     message.status().unwrap_or(0)
 }
 
+/// Returns the Q.850 cause in the Reason header of a request or response (RFC 3326).
+pub fn q850_of(message: &Message) -> Option<u8> {
+    message.list(HeaderName::Reason).into_iter().find_map(|reason| {
+        let mut parts = reason.split(';');
+        parts.next().filter(|protocol| protocol.trim().eq_ignore_ascii_case("Q.850"))?;
+        let mut params = parts.filter_map(|part| part.split_once('='));
+        let (_, cause) = params.find(|(name, _)| name.trim().eq_ignore_ascii_case("cause"))?;
+        cause.trim().parse().ok().filter(|cause| *cause < 128)
+    })
+}
+
 /// Returns the reason phrase of a response, or the standard one if it is empty.
 pub fn reason_of(message: &Message) -> &str {
     match message.start() {

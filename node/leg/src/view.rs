@@ -5,7 +5,7 @@ use holdline_model::{
     Relocation, Target,
 };
 use holdline_routing::{Addresses, Listeners, OurContact, Routing, is_sips};
-use holdline_sip::message::{Message, Method};
+use holdline_sip::message::{HeaderName, Message, Method};
 
 use crate::dialog::{request_flow, tag_of, with_tag};
 use crate::reach::{PeerReach, TrunkHosts};
@@ -217,6 +217,7 @@ impl<'a> LegView<'a> {
             own_cseq: 0,
             shift: CseqShift::of(0),
             remote_cseq: invite.cseq().number,
+            lacks_refer: lacks_refer(invite),
             flow: request_flow(&route_set, &remote_target, self.admission.flow, self.reach(hosts)),
             remote_target,
             route_set,
@@ -244,6 +245,7 @@ impl<'a> LegView<'a> {
             own_cseq: 0,
             shift: CseqShift::of(i64::from(cseq) - i64::from(self.admission.cseq)),
             remote_cseq: 0,
+            lacks_refer: lacks_refer(response),
             flow: request_flow(&route_set, &remote_target, target.flow, self.reach(hosts)),
             remote_target,
             route_set,
@@ -333,6 +335,12 @@ impl<'a> LegView<'a> {
             }
         })
     }
+}
+
+/// Returns whether a message lists its sender's methods, and REFER is not among them.
+fn lacks_refer(message: &Message) -> bool {
+    let methods = message.list(HeaderName::Allow);
+    !methods.is_empty() && !methods.contains(&"REFER")
 }
 
 fn is_named(dialog: &Dialog, call_id: &str, ours: Option<&str>, theirs: &str) -> bool {

@@ -31,6 +31,7 @@ pub use routing::{
     Selector, Trunk, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup, TrunkPolicy,
     TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
 };
+pub use routing::{DiversionPolicy, ReferPolicy};
 pub use rules::{
     Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,
     NumberRule, NumberSet, Replacement, RuleError, RuleStage, Rules, Schedule, Steps, TimeWindow,

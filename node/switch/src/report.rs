@@ -96,6 +96,18 @@ pub(crate) fn event(event: &Event) {
         }
         // The trunk monitor counts the first, and the second accompanies an event that is counted.
         Event::Trunk(_) | Event::RegisterFailed { .. } => {}
+        Event::Transfer { call, kind, outcome } => transfer(*call, kind.as_str(), outcome),
+    }
+}
+
+fn transfer(call: CallId, kind: &'static str, outcome: &holdline_call::TransferOutcome) {
+    holdline_metrics::call_transfers_total(kind, outcome.as_str()).increment(1);
+    match outcome {
+        holdline_call::TransferOutcome::Rejected(cause) => info!(
+            event = "call.transfer_rejected", %call, kind, cause = %cause.text,
+            "the call was not transferred or forwarded; test the destination with `holdline route test`"
+        ),
+        _ => debug!(%call, kind, outcome = outcome.as_str(), "transfer"),
     }
 }
 

@@ -4,7 +4,7 @@
 //! INVITE for a while, so that a retransmission is rejected too.
 
 use holdline_limit::LimitState;
-use holdline_model::limit::{LimitPermit, LimitVerdict};
+use holdline_model::limit::{Demand, LimitPermit, LimitVerdict};
 use holdline_model::{
     Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Side, Step, Target, limits,
 };
@@ -87,6 +87,10 @@ pub(crate) fn dial_out_of_bounds(known: usize, dial: &Dial) -> Option<&'static s
     if dial.targets.first().is_none_or(|first| first.parallel) {
         return Some("first target");
     }
+    let charge = dial.transfer.as_ref().and_then(|it| it.charge.as_ref());
+    if charge.is_some_and(|it| is_too_long(&it.demand)) {
+        return Some("length of a number");
+    }
     let size = (dial.invite.len() > limits::MAX_MESSAGE_BYTES).then_some("size of the INVITE");
     size.or_else(|| targets_out_of_bounds(known, &dial.targets))
 }
@@ -112,10 +116,9 @@ fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
     if terms.is_some_and(|terms| terms.trunks.len() > limits::MAX_TARGETS + 1) {
         return Some("number of trunks");
     }
-    let demand = &admit.demand;
-    if demand.caller.len() > limits::MAX_LIMIT_TEXT || demand.called.len() > limits::MAX_LIMIT_TEXT
-    {
-        return Some("length of a number");
-    }
-    None
+    is_too_long(&admit.demand).then_some("length of a number")
+}
+
+fn is_too_long(demand: &Demand) -> bool {
+    demand.caller.len().max(demand.called.len()) > limits::MAX_LIMIT_TEXT
 }

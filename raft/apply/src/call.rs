@@ -9,6 +9,7 @@ use holdline_model::{
 };
 
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
+use crate::cdr::{self, CallEnding};
 use crate::{Action, ApplyOutcome, LogPosition, admit, end, standalone};
 
 /// The maximum size of the record of an active call. It leaves room for the change that ends it.
@@ -46,6 +47,7 @@ pub(crate) fn apply<S: LimitState>(
     if matches!(command.change, CallChange::Fail(_) | CallChange::End(_)) {
         return end::apply(state, position, record, &slot, command, actions);
     }
+    let charged = cdr::active_parties(&record);
     record.change(&command.change, command.at, CdrId::default());
     record.assert_consistent();
     if encoded_len(&record).is_none_or(|bytes| bytes > MAX_ACTIVE_BYTES) {
@@ -59,6 +61,16 @@ pub(crate) fn apply<S: LimitState>(
     // following target.
     if has_new_trunk && let Some(rejection) = state.limits(|table| table.attempt(&record))? {
         return Ok(Ok(Reply::Limited(rejection)));
+    }
+    if let CallChange::Dial(dial) = &command.change
+        && let Some(charge) = dial.transfer.as_ref().and_then(|it| it.charge.as_ref())
+        && let Some(rejection) =
+            state.limits(|table| table.charge(slot.owner, command.at, charge))?
+    {
+        return Ok(Ok(Reply::Limited(rejection)));
+    }
+    if !charged.is_empty() {
+        cdr::put_charged(state, position, (&record, &slot), &charged, &CallEnding::of(command))?;
     }
     state.limits(|table| table.update_call(&record))?;
     standalone::put_call(state, record, actions)?;
@@ -100,10 +112,21 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
     let has_targets_ringing = record.pending().next().is_some();
     // A cancellation that is earlier in the log wins. A `Fail` then hangs up the target.
     let may_answer = has_targets_ringing && record.cancel.is_none();
+    let may_replace = record.may_replace();
     match change {
         CallChange::Admit(_) => false,
+        CallChange::Dial(dial) if dial.forwarder().is_some() => {
+            let forwarder = dial.forwarder().and_then(|leg| record.leg(leg)?.pending_target());
+            may_answer && forwarder.is_some() && (is_bridged || is_established)
+        }
+        CallChange::Link(_) => may_replace,
+        CallChange::Notify(it) => record.is_notifying(it.request.to),
+        CallChange::Notified(_) => {
+            is_active && record.referral().is_some_and(|it| it.notice.is_some())
+        }
+        CallChange::Left(leg) => is_established && record.may_leave(*leg),
         CallChange::Dial(dial) => match (record.phase, &record.controller) {
-            (Phase::Confirmed, Controller::Bridge) => true,
+            (Phase::Confirmed, _) => may_replace,
             (Phase::Inviting, Controller::Originate(callee)) => {
                 let has_caller = record.legs.iter().any(|leg| leg.state == LegState::Connected);
                 has_caller && dial.side == callee.side
@@ -145,6 +168,9 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
     }
     match &command.change {
         CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),
+        CallChange::Link(it) => {
+            size(&it.offer).or(index(record.spare_targets() > 0 && !it.target.parallel))
+        }
         CallChange::Attempt(it) => {
             let (at, known) = (usize::from(it.index), record.targets.len());
             index(it.index >= record.round().end && at <= known && at < known + it.targets.len())
@@ -190,6 +216,9 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         | CallChange::Released
         | CallChange::LocalRequest(_)
         | CallChange::Merged(_)
+        | CallChange::Notify(_)
+        | CallChange::Notified(_)
+        | CallChange::Left(_)
         | CallChange::Relocated(_)
         | CallChange::Verified(_) => None,
     }

@@ -1,43 +1,67 @@
-//! Builds the CDR from the record of a call that ends.
+//! Builds the CDRs of a call: its own, and one for each party that another party pays for.
 
 use holdline_model::{
-    CallRecord, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan, Side,
-    SlotRecord,
+    CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, ChargedParty, Disposition,
+    EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Side, SlotRecord, State, Target,
+    TrunkAttempt, limits,
 };
 
 use crate::LogPosition;
 
-/// The details of a call's end that go into its CDR.
-pub(crate) struct CallEnding<'a> {
+/// The details of an end that go into a CDR.
+pub(crate) struct CallEnding {
     pub(crate) at: Millis,
-    pub(crate) by: HangupBy,
-    pub(crate) cause: &'a Cause,
-    pub(crate) disposition: Disposition,
+    pub(crate) cause: Cause,
+    by: HangupBy,
+    disposition: Disposition,
+    q850: Option<u8>,
 }
 
+impl CallEnding {
+    /// Returns how a command ends the call, or a party that leaves it.
+    pub(crate) fn of(command: &CallCommand) -> Self {
+        let (by, cause, disposition, q850) = match &command.change {
+            CallChange::End(it) => (it.by, it.cause.clone(), Disposition::Answered, it.q850),
+            CallChange::Fail(it) | CallChange::DialFailed(it) => {
+                (it.by, it.cause.clone(), it.disposition, it.q850)
+            }
+            CallChange::Dial(dial) => {
+                let charge = dial.transfer.as_ref().and_then(|it| it.charge.as_ref());
+                let cause = EndReason::Redirected
+                    .cause_with(302, charge.map_or("", |it| &it.demand.called));
+                (HangupBy::Switch, cause, Disposition::Failed, None)
+            }
+            _ => (HangupBy::Switch, EndReason::Transferred.cause(200), Disposition::Answered, None),
+        };
+        Self { at: command.at, cause, by, disposition, q850 }
+    }
+}
+
+/// Builds the CDR of the call itself. It describes the callee that the caller reached, even if that
+/// has passed the call on.
 pub(crate) fn compose(
     position: LogPosition,
     record: &CallRecord,
     slot: &SlotRecord,
-    ending: &CallEnding<'_>,
+    ending: &CallEnding,
 ) -> Cdr {
+    let (admission, callee) = (&record.admission, record.billed_callee());
     let answered_at = record.answer.as_ref().map(|answer| answer.at);
-    let utc_offset = record.admission.utc_offset;
-    let mut owners = owners_since(slot, record.admit_epoch);
-    owners.iter_mut().for_each(|span| span.since = utc_offset.to_utc(span.since));
-    let started_at = utc_offset.to_utc(record.admission.at);
+    let utc_offset = admission.utc_offset;
+    let started_at = utc_offset.to_utc(admission.at);
+    let is_own = |it: &&TrunkAttempt| record.charged_party(LegId::Outbound(it.target)).is_none();
     Cdr {
         id: CdrId { index: position.index, position: position.position },
         call: record.call,
-        tenant: record.admission.tenant.clone(),
-        trunk_in: record.admission.trunk.clone(),
-        trunk_out: record.trunk(Side::Callee).cloned(),
-        from: record.admission.from.clone(),
-        to: record.admission.to.clone(),
-        caller_call_id: record.admission.call_id.clone(),
-        callee_call_id: record.call_id(Side::Callee),
+        tenant: admission.tenant.clone(),
+        trunk_in: admission.trunk.clone(),
+        trunk_out: callee.and_then(|leg| record.trunk_of(leg)).cloned(),
+        from: admission.from.clone(),
+        to: admission.to.clone(),
+        caller_call_id: admission.call_id.clone(),
+        callee_call_id: call_id(record, callee),
         started_at,
-        admitted_at: started_at.plus_ms(record.admission.permit.late_ms),
+        admitted_at: started_at.plus_ms(admission.permit.late_ms),
         answered_at: answered_at.map(|at| utc_offset.to_utc(at)),
         ended_at: utc_offset.to_utc(ending.at),
         utc_offset,
@@ -47,17 +71,114 @@ pub(crate) fn compose(
         hangup_by: ending.by,
         takeovers: takeovers(slot, record.admit_epoch),
         relocation: record.relocation(),
-        owners,
+        owners: owners_since(record, slot, record.admit_epoch),
         decision: record.terms().map(|terms| terms.decision.clone()),
-        pop: record.admission.demand.pop.clone(),
-        attempts: record.attempts.clone(),
+        pop: admission.demand.pop.clone(),
+        attempts: record.attempts.iter().filter(is_own).cloned().collect(),
+        details: CdrDetails {
+            caller_address: Some(admission.flow.peer),
+            diverted_by: admission.presentation.diverted_by.as_deref().map(str::to_owned),
+            q850: ending.q850,
+            ..CdrDetails::of_callee(record, callee)
+        },
     }
+}
+
+/// Returns the positions in [`CallRecord::charged`] of the parties that have no CDR yet.
+pub(crate) fn active_parties(record: &CallRecord) -> Vec<usize> {
+    let parties = record.charged().iter().enumerate();
+    parties.filter_map(|(at, party)| party.is_active.then_some(at)).collect()
+}
+
+/// Writes the CDRs of the parties that were `active` before a change and no longer are. Their IDs
+/// continue above the positions that the commands of the entry can have.
+pub(crate) fn put_charged<S: State>(
+    state: &mut S,
+    position: LogPosition,
+    (record, slot): (&CallRecord, &SlotRecord),
+    active: &[usize],
+    ending: &CallEnding,
+) -> Result<(), S::Error> {
+    let parties = active.iter().filter_map(|at| record.charged().get(*at));
+    let offsets = (0_u32..).step_by(limits::MAX_BATCH_COMMANDS).skip(1);
+    for (party, offset) in parties.filter(|party| !party.is_active).zip(offsets) {
+        let position = LogPosition { position: position.position + offset, ..position };
+        state.put_cdr(&of_party(compose(position, record, slot, ending), record, slot, party))?;
+    }
+    Ok(())
+}
+
+/// Turns the CDR of a call into that of a charged party.
+fn of_party(call: Cdr, record: &CallRecord, slot: &SlotRecord, party: &ChargedParty) -> Cdr {
+    let (charge, leg) = (party.charge.clone(), party.leg());
+    let started_at = call.utc_offset.to_utc(party.started_at);
+    let answered_at = party.answer.map(|(_, at)| call.utc_offset.to_utc(at));
+    let ended_at = call.ended_at.max(answered_at.unwrap_or(started_at));
+    let (disposition, cause) = match (answered_at, call.disposition) {
+        (Some(_), _) => (Disposition::Answered, call.cause.clone()),
+        // The call has ended while the party was ringing.
+        (None, Disposition::Answered) => (Disposition::Canceled, EndReason::Canceled.cause(487)),
+        (None, disposition) => (disposition, call.cause.clone()),
+    };
+    // The party is the callee of this CDR, whichever end of the call it has taken.
+    let hangup_by = match (call.hangup_by, record.side_of(leg)) {
+        (HangupBy::Caller, Some(Side::Caller)) => HangupBy::Callee,
+        (HangupBy::Callee, Some(Side::Caller)) => HangupBy::Caller,
+        (HangupBy::Callee, None) if record.end.is_some() && record.answer.is_some() => {
+            HangupBy::Caller
+        }
+        (by, _) => by,
+    };
+    let late_ms = u32::try_from(party.started_at.since(record.admission.at)).unwrap_or(u32::MAX);
+    let attempts = record.attempts.iter().filter(|it| party.tried.contains(&it.target));
+    let attempts = attempts.map(|it| TrunkAttempt {
+        sent_ms: it.sent_ms.saturating_sub(late_ms),
+        rang_ms: it.rang_ms.map(|ms| ms.saturating_sub(late_ms)),
+        over_ms: it.over_ms.map(|ms| ms.saturating_sub(late_ms)),
+        ..it.clone()
+    });
+    Cdr {
+        details: CdrDetails {
+            kind: Some(charge.kind),
+            caller_address: Some(charge.source),
+            diverted_by: Some(charge.from.clone()),
+            q850: call.details.q850,
+            ..CdrDetails::of_callee(record, Some(leg))
+        },
+        tenant: charge.tenant,
+        trunk_in: charge.trunk,
+        trunk_out: record.trunk_of(leg).cloned(),
+        from: charge.from,
+        to: charge.to,
+        caller_call_id: charge.call_id,
+        callee_call_id: call_id(record, Some(leg)),
+        started_at,
+        admitted_at: started_at,
+        answered_at,
+        ended_at,
+        duration_ms: answered_at.map_or(0, |answered| ended_at.since(answered)),
+        disposition,
+        cause,
+        hangup_by,
+        takeovers: takeovers(slot, party.epoch),
+        owners: owners_since(record, slot, party.epoch),
+        decision: charge.decision,
+        attempts: attempts.collect(),
+        ..call
+    }
+}
+
+fn call_id(record: &CallRecord, callee: Option<LegId>) -> String {
+    let target = callee.and_then(|leg| record.target(leg));
+    record.identifiers().call_id(target.map_or(Target::CALLEE, |target| target.party))
 }
 
 /// Returns the slot's owners since the admission. If the slot's history is too short, the oldest
 /// are missing, but [`takeovers`] still counts them.
-fn owners_since(slot: &SlotRecord, admitted: Epoch) -> Vec<OwnerSpan> {
-    slot.history.iter().filter(|span| span.epoch >= admitted).copied().collect()
+fn owners_since(record: &CallRecord, slot: &SlotRecord, admitted: Epoch) -> Vec<OwnerSpan> {
+    let spans = slot.history.iter().filter(|span| span.epoch >= admitted);
+    let utc_offset = record.admission.utc_offset;
+    spans.map(|span| OwnerSpan { since: utc_offset.to_utc(span.since), ..*span }).collect()
 }
 
 /// Counts the epoch changes since the admission. Failures, drains, failbacks and restarts all

@@ -3,8 +3,8 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, Cdr, Disposition, End, EndReason, HangupBy, Millis, Reply,
-    SlotRecord, limits, mutant,
+    CallChange, CallCommand, CallRecord, End, EndReason, HangupBy, Reply, SlotRecord, limits,
+    mutant,
 };
 
 use crate::cdr::{self, CallEnding};
@@ -19,14 +19,17 @@ pub(crate) fn apply<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let at = command.at;
-    let cdr = if let CallChange::End(end) = &command.change {
-        of_answered(state, position, (&record, slot), at, end)?
-    } else if let CallChange::Fail(fail) = &command.change {
-        let (by, cause, disposition) = (fail.by, &fail.cause, fail.disposition);
-        cdr::compose(position, &record, slot, &CallEnding { at, by, cause, disposition })
-    } else {
-        return Ok(Ok(Reply::Done));
-    };
+    let mut ending = CallEnding::of(command);
+    let mut is_billed = true;
+    if let CallChange::End(end) = &command.change {
+        estimate(state, &record, end, &mut ending)?;
+        is_billed = !end.ack_timed_out;
+    }
+    let mut cdr = cdr::compose(position, &record, slot, &ending);
+    if !is_billed {
+        cdr.duration_ms = 0;
+    }
+    let charged = cdr::active_parties(&record);
     let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);
     if !(mutant::is("cdr-on-the-owner-only") && elsewhere()) {
         state.put_cdr(&cdr)?;
@@ -35,6 +38,7 @@ pub(crate) fn apply<S: LimitState>(
     state.limits(|table| table.untrack_call(record.call))?;
     record.change(&command.change, at, cdr.id);
     record.assert_consistent();
+    cdr::put_charged(state, position, (&record, slot), &charged, &ending)?;
     if mutant::is("no-tombstone") && record.answer.is_some() {
         state.delete_call(record.call)?;
     } else {
@@ -43,30 +47,20 @@ pub(crate) fn apply<S: LimitState>(
     Ok(Ok(Reply::Ended(cdr.id)))
 }
 
-fn of_answered<S: LimitState>(
+/// Dates the end back to an outage, unless a BYE shows that the call outlasted it. A restored call
+/// keeps its cause, by which billing systems recognize it.
+fn estimate<S: LimitState>(
     state: &S,
-    position: LogPosition,
-    (record, slot): (&CallRecord, &SlotRecord),
-    at: Millis,
+    record: &CallRecord,
     end: &End,
-) -> Result<Cdr, S::Error> {
-    // Without a BYE, nothing shows that the call outlasted an outage. A restored call keeps its
-    // cause, by which billing systems recognize it.
+    ending: &mut CallEnding,
+) -> Result<(), S::Error> {
     let is_unseen = matches!(end.by, HangupBy::Timer | HangupBy::Switch)
         && !end.ack_timed_out
         && end.cause.text.as_str() != EndReason::Restored.text();
-    let estimate = if is_unseen { outage::last_activity(state, record, at)? } else { None };
-    let cause =
-        estimate.map(|_| EndReason::EndEstimated.cause_with(end.cause.status, &end.cause.text));
-    let ending = CallEnding {
-        at: estimate.unwrap_or(at),
-        by: end.by,
-        cause: cause.as_ref().unwrap_or(&end.cause),
-        disposition: Disposition::Answered,
-    };
-    let mut cdr = cdr::compose(position, record, slot, &ending);
-    if end.ack_timed_out {
-        cdr.duration_ms = 0;
+    if is_unseen && let Some(at) = outage::last_activity(state, record, ending.at)? {
+        ending.at = at;
+        ending.cause = EndReason::EndEstimated.cause_with(end.cause.status, &end.cause.text);
     }
-    Ok(cdr)
+    Ok(())
 }

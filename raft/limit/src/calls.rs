@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::ops::Bound;
 
 use holdline_model::limit::{LimitReason, LimitRejection, LimitRequest, Operation};
-use holdline_model::{CallId, CallRecord, Millis, Name, Side, TrunkAttempts};
+use holdline_model::{CallId, CallRecord, ChargedParty, LegId, Millis, Name, Side, TrunkAttempts};
 
 use crate::TrunkNames;
 use crate::per_key::value_of;
@@ -28,6 +28,10 @@ pub struct ActiveCall {
     pub trunk_out: Option<Name>,
     /// The trunks of further outbound legs, if the switch has dialed more than one party.
     other_trunks: Box<[Name]>,
+    /// The parties that other parties pay for, by their first target. Each counts as a call.
+    charged: Box<[(u16, Self)]>,
+    /// Whether `trunk_out` is that of such a party.
+    is_callee_charged: bool,
     source: IpAddr,
     caller: Box<str>,
     /// The dialed number.
@@ -51,12 +55,35 @@ impl ActiveCall {
             trunk: admission.trunk.clone(),
             trunk_out: record.trunk(Side::Callee).cloned(),
             other_trunks: other_trunks(record).cloned().collect(),
+            charged: (record.charged().iter().filter(|party| party.is_active))
+                .map(|party| (party.tried.start, Self::of_party(record, party)))
+                .collect(),
+            is_callee_charged: own_callee(record).is_none(),
             source: admission.flow.peer.ip(),
             caller: truncate(&admission.demand.caller).into(),
             called: truncate(&admission.demand.called).into(),
             route: record.terms().and_then(|terms| terms.decision.route.clone()),
             started_at: admission.at,
             attempts: record.attempts.clone(),
+        }
+    }
+
+    fn of_party(record: &CallRecord, party: &ChargedParty) -> Self {
+        let charge = &party.charge;
+        Self {
+            pop: charge.demand.pop.clone(),
+            tenant: charge.tenant.clone(),
+            trunk: charge.trunk.clone(),
+            trunk_out: record.trunk_of(party.leg()).cloned(),
+            other_trunks: Box::default(),
+            charged: Box::default(),
+            is_callee_charged: false,
+            source: charge.source.ip(),
+            caller: truncate(&charge.demand.caller).into(),
+            called: truncate(&charge.demand.called).into(),
+            route: None,
+            started_at: party.started_at,
+            attempts: TrunkAttempts::default(),
         }
     }
 
@@ -73,9 +100,15 @@ impl ActiveCall {
     }
 }
 
+/// Returns the callee's leg, unless another party than the caller pays for it.
+fn own_callee(record: &CallRecord) -> Option<LegId> {
+    record.end_leg(Side::Callee).filter(|leg| record.charged_party(*leg).is_none())
+}
+
 fn other_trunks(record: &CallRecord) -> impl Iterator<Item = &Name> {
-    let callee = record.trunk(Side::Callee);
-    let legs = record.legs.iter().filter(|leg| !leg.is_leaving());
+    let callee = own_callee(record).and_then(|leg| record.trunk_of(leg));
+    let legs = record.legs.iter();
+    let legs = legs.filter(|leg| !leg.is_leaving() && record.charged_party(leg.id).is_none());
     let trunks = legs.filter_map(|leg| Some(&record.target(leg.id)?.trunk));
     trunks.filter(move |trunk| Some(*trunk) != callee)
 }
@@ -104,7 +137,8 @@ impl ActiveCalls {
 
     pub(crate) fn update(&mut self, plan: &LimitPlan, record: &CallRecord) {
         let Some(tracked) = self.active.get_mut(&record.call) else { return };
-        if tracked.trunk_out.as_ref() == record.trunk(Side::Callee)
+        if record.transfers.is_none()
+            && tracked.trunk_out.as_ref() == record.trunk(Side::Callee)
             && tracked.other_trunks.iter().eq(other_trunks(record))
         {
             tracked.attempts.clone_from(&record.attempts);
@@ -143,15 +177,18 @@ impl ActiveCalls {
     }
 
     /// Returns a rejection if this call would exceed a limit. A call that is already active does
-    /// not count against itself.
+    /// not count against itself. `party` selects a charged party of the call by its first target.
     pub(crate) fn rejects(
         &self,
         plan: &LimitPlan,
-        call: CallId,
+        (call, party): (CallId, Option<u16>),
         request: &LimitRequest<'_>,
         trunk_out: Option<&str>,
     ) -> Option<LimitRejection> {
-        let counted = self.active.get(&call);
+        let counted = self.active.get(&call).and_then(|call| match party {
+            Some(first) => call.charged.iter().find(|it| it.0 == first).map(|it| &it.1),
+            None => Some(call),
+        });
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
             let Some(value) = self.value_in(concurrent, request, trunk_out) else { continue };
             if counted.is_some_and(|call| self.values_in(concurrent, call).contains(&value)) {
@@ -177,6 +214,7 @@ impl ActiveCalls {
     }
 
     fn count(&mut self, plan: &LimitPlan, tracked: &ActiveCall, is_added: bool) {
+        tracked.charged.iter().for_each(|(_, party)| self.count(plan, party, is_added));
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
             for value in self.values_in(concurrent, tracked) {
                 let key = (at, value);
@@ -198,8 +236,9 @@ impl ActiveCalls {
 
     /// Returns the keys under which a limit counts an active call, each once.
     fn values_in(&self, concurrent: &ConcurrentLimit, call: &ActiveCall) -> BTreeSet<Box<str>> {
-        let trunks = call.trunk_out.iter().chain(&call.other_trunks).map(|it| Some(it.as_str()));
-        let nowhere = (call.trunk_out.is_none() && call.other_trunks.is_empty()).then_some(None);
+        let trunk_out = call.trunk_out.as_ref().filter(|_| !call.is_callee_charged);
+        let trunks = trunk_out.into_iter().chain(&call.other_trunks).map(|it| Some(it.as_str()));
+        let nowhere = (trunk_out.is_none() && call.other_trunks.is_empty()).then_some(None);
         let trunks = trunks.chain(nowhere);
         trunks.filter_map(|trunk| self.value_in(concurrent, &call.request(), trunk)).collect()
     }

@@ -43,6 +43,10 @@ declare_metrics! {
         /// Legs that this node tried to move away from a lost SIP address. `outcome` is `moved`,
         /// `rejected` (the peer rejected the re-INVITE) or `unreachable` (it did not respond).
         call_relocations_total(trunk, outcome): Counter;
+        /// Transfers and forwarded calls that the switch carries out itself. `kind` is `transfer`
+        /// or `forward`. `outcome` is `rejected` or `started`, and later `completed` or `failed` for
+        /// a transfer that has started.
+        call_transfers_total(kind, outcome): Counter;
         /// Calls that were lost in a takeover because their record could not be restored. Any
         /// increase is a bug: please report it.
         calls_lost_total(): Counter;

@@ -50,6 +50,7 @@ fn cdr(index: u64) -> Cdr {
         to: text.clone(),
         caller_call_id: text.clone(),
         callee_call_id: text,
+        details: holdline_model::CdrDetails::default(),
         started_at: Millis(index),
         admitted_at: Millis(index),
         answered_at: None,

@@ -20,7 +20,7 @@ async fn an_export_has_one_line_per_cdr() {
         lines[2],
         "1.1,0001000000000000abc1,default,office,carrier-a,sip:alice@office.example,\
          sip:49691@127.0.0.11,call-1@office,hl…c,2026-11-23T00:01:00.000Z,\
-         2026-11-23T00:01:00.002Z,,2026-11-23T00:02:00.000Z,0,BUSY,486,Busy Here,callee,2>3>2,2,none"
+         2026-11-23T00:01:00.002Z,,2026-11-23T00:02:00.000Z,0,BUSY,486,Busy Here,callee,2>3>2,2,none,,,call,,,,,,"
     );
     assert_eq!(lines[2].split(',').count(), lines[0].split(',').count());
 }

@@ -192,6 +192,7 @@ fn cdr(n: u64, count: u64, now: Millis) -> Cdr {
         to: format!("sip:+44{:010}@198.51.100.3", 2_000_000_000 + hash / 7 % 2_000_000 * 49),
         caller_call_id: format!("{:016x}@192.0.2.17", mix(hash)),
         callee_call_id: format!("hl0000{hash:016x}c"),
+        details: holdline_model::CdrDetails::default(),
         started_at,
         admitted_at: started_at,
         answered_at: Some(answered_at),

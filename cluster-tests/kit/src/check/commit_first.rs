@@ -68,7 +68,11 @@ struct Committed {
     abandoned: u16,
     /// Whether a party has been dialed to replace another, and its SDP was accepted.
     has_joined: bool,
-    /// The first target that was dialed from another address, or 0.
+    /// The CSeq numbers of the REFERs that the switch carries out.
+    refers: BTreeSet<u32>,
+    /// Whether a party has hung up while it was being replaced.
+    has_left: bool,
+    /// The first target that was dialed from another address or by forwarding, or 0.
     redialed: u16,
     /// The legs that have been given another address. They may be sent an ACK unprompted.
     relocated: BTreeSet<LegId>,
@@ -196,7 +200,13 @@ fn record(call: &mut Committed, change: &CallChange) {
         }
         CallChange::Dial(dial) => {
             call.start_party(&dial.targets);
-            call.late_offer = has_no_body(&dial.invite);
+            if dial.forwarder().is_none() {
+                call.late_offer = has_no_body(&dial.invite);
+            } else if !call.answered {
+                call.redialed = call.attempt;
+            }
+            let transfer = dial.transfer.as_ref();
+            call.refers.extend(transfer.and_then(|it| Some(it.refer?.cseq)));
             (call.canceled, call.declined, call.has_joined) = (false, false, false);
         }
         CallChange::Redial(targets) => {
@@ -252,7 +262,15 @@ fn record(call: &mut Committed, change: &CallChange) {
         CallChange::ReinviteAcked { from, .. } => _ = call.late_reinvites.remove(from),
         CallChange::Updated(it) => call.updated.push(it.exchange),
         CallChange::Pracked(_) => call.pracked = true,
+        CallChange::Notify(it) => _ = call.local_requests.insert((it.request.to, it.request.cseq)),
+        CallChange::Left(_) => call.has_left = true,
+        CallChange::Link(it) => {
+            call.start_party(std::slice::from_ref(&it.target));
+            call.accepted.insert(call.attempt, false);
+            call.has_joined = false;
+        }
         CallChange::Released
+        | CallChange::Notified(_)
         | CallChange::Retargeted { .. }
         | CallChange::CseqAdvanced(_)
         | CallChange::Verified(_) => {}
@@ -297,10 +315,16 @@ fn missing_for_response(
         (200, "CANCEL") if is_in_dialog => (true, ""),
         (200..=299, "UPDATE") => (call.updated.iter().any(is_it), "the UPDATE"),
         (200..=299, "PRACK") => (call.pracked, "the PRACK"),
+        (202, "REFER") => (call.refers.contains(&message.cseq().0), "the transfer"),
         (_, "INFO" | "REFER" | "NOTIFY" | "UPDATE") => (over, "the answer"),
         (200, "CANCEL") => (call.canceled || over, "the cancellation"),
         (200, "BYE") => (
-            call.ended || call.canceled || call.failed || call.has_joined || call.abandoned > 0,
+            call.ended
+                || call.has_left
+                || call.canceled
+                || call.failed
+                || call.has_joined
+                || call.abandoned > 0,
             "the end of the call",
         ),
         _ => (false, "anything (unexpected rejection)"),
@@ -395,7 +419,9 @@ fn missing_in_dialog(
         ("ACK", ..) => {
             (call.has_rejected || is_renumbered, "the re-INVITE's final response or ACK")
         }
-        ("INVITE" | "OPTIONS" | "UPDATE", 'q', _) => (is_own, "the CSeq of the local request"),
+        ("INVITE" | "OPTIONS" | "UPDATE" | "NOTIFY", 'q', _) => {
+            (is_own, "the CSeq of the local request")
+        }
         ("INVITE" | "CANCEL" | "UPDATE" | "INFO" | "REFER" | "NOTIFY", 'p', _) => {
             (call.answered, "the answer")
         }

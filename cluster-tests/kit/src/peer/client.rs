@@ -128,6 +128,9 @@ impl<T: Time> Call<T> {
             }
             _ => draft.line(MARKER, &marker),
         };
+        let extend = |draft: Draft| {
+            planned.headers.iter().fold(extend(draft), |it, (name, value)| it.line(name, value))
+        };
         if let Some(index) = self.request(cx, planned.method, offer.as_deref(), extend) {
             self.clients[index].planned = Some(planned);
             self.schedule(cx.now, planned.cancel, Step::Cancel(index));

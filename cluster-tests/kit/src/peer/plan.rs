@@ -131,6 +131,8 @@ pub struct PlannedRequest {
     pub has_offer: bool,
     /// When a re-INVITE is canceled, measured from the request.
     pub cancel: When,
+    /// Additional headers.
+    pub headers: &'static [(&'static str, &'static str)],
 }
 
 /// A final response and its timing.

@@ -146,6 +146,7 @@ pub(crate) async fn export(
         lost: retention.lost_ranges().collect(),
         pages,
         format: query.format,
+        is_for_tenant: caller.tenant.is_some(),
         left: query.limit.unwrap_or(u64::MAX),
         bytes_per_s: exports.limits.export_bytes_per_s,
         free_at: Instant::now(),
@@ -177,6 +178,7 @@ struct CdrExport {
     /// The query for the next page.
     pages: CdrQuery,
     format: ExportFormat,
+    is_for_tenant: bool,
     /// How many more CDRs may be sent.
     left: u64,
     bytes_per_s: u64,
@@ -227,7 +229,7 @@ impl CdrExport {
         self.left -= items.len() as u64;
         self.ended = next.is_none();
         self.pages.after = next.or(self.pages.after);
-        let lines = lines(self.format, &items)?;
+        let lines = lines(self.format, &items, self.is_for_tenant)?;
         holdline_metrics::cdrs_exported_total().increment(items.len() as u64);
         let pause = (lines.len() as u64).saturating_mul(1_000_000) / self.bytes_per_s.max(1);
         // Pause at least as long as the read took, so that an export uses at most half a core.
@@ -237,9 +239,13 @@ impl CdrExport {
     }
 }
 
-fn lines(format: ExportFormat, cdrs: &[Cdr]) -> Result<Vec<u8>, ClusterApiError> {
+fn lines(
+    format: ExportFormat,
+    cdrs: &[Cdr],
+    is_for_tenant: bool,
+) -> Result<Vec<u8>, ClusterApiError> {
     let mut lines = Vec::with_capacity(cdrs.len() * LINE);
-    for view in cdrs.iter().map(CdrView::from) {
+    for view in cdrs.iter().map(|cdr| CdrView::of(cdr, is_for_tenant)) {
         match format {
             ExportFormat::Jsonl => serde_json::to_writer(&mut lines, &view)
                 .map_err(|error| ClusterApiError::Unreadable(Box::new(error)))?,

@@ -52,7 +52,8 @@ pub(crate) async fn list(
             ));
         }
     };
-    let items: Vec<_> = page.items.iter().map(CdrView::from).collect();
+    let items: Vec<_> =
+        page.items.iter().map(|cdr| CdrView::of(cdr, caller.tenant.is_some())).collect();
     let next = page.next.map(|id| id.to_string());
     let read = if reverse { (page.next, cursor) } else { (cursor, page.next) };
     let lost = cdr_loss::between(&api.cdr_retention(), read, ended_from);

@@ -1,6 +1,6 @@
 //! Call detail records. The field comments are the source of `docs/reference/cdr.md`.
 
-use holdline_model::{CallId, Cdr, RouteDecision, TrunkAttempt};
+use holdline_model::{CallId, Cdr, RouteDecision, TransferKind, TrunkAttempt};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -69,6 +69,24 @@ pub struct CdrView {
     /// Whether the call had to leave a lost SIP address, and the worse result of its two legs.
     #[schema(value_type = enums::RelocationState)]
     pub relocation: String,
+    /// `call`, or `transfer` or `forward` for a party to which Holdline passed a call on. That CDR
+    /// has the same `call`, and is billed to the party that asked for it.
+    #[schema(value_type = enums::CdrKind)]
+    pub kind: String,
+    /// The URI of the party that last forwarded or transferred the call to `to`; `null` if none did.
+    pub diverted_by: Option<String>,
+    /// The Q.850 cause in the Reason header of the BYE, CANCEL or failure response that ended the
+    /// call; `null` if there was none.
+    pub q850_cause: Option<u8>,
+    /// The calling number as sent to `trunk_out`; `null` for a tenant's token.
+    pub sent_caller: Option<String>,
+    /// The called number as sent to `trunk_out`, with any technical prefix; `null` for a tenant's
+    /// token.
+    pub sent_callee: Option<String>,
+    /// The IP address and port from which the call came; `null` for a tenant's token.
+    pub caller_address: Option<String>,
+    /// The IP address and port to which the call was sent; `null` for a tenant's token.
+    pub callee_address: Option<String>,
     /// The configuration version that routed the call.
     pub config_version: Option<u64>,
     /// The route's name or prefix; `null` if no route was used.
@@ -151,6 +169,23 @@ pub struct AttemptView {
 }
 
 impl CdrView {
+    /// Returns a CDR as a reader sees it. A tenant is not shown the carriers' addresses and prefixes.
+    #[must_use]
+    pub fn of(cdr: &Cdr, is_for_tenant: bool) -> Self {
+        let mut view = Self::from(cdr);
+        if is_for_tenant {
+            (view.sent_caller, view.sent_callee) = (None, None);
+            (view.caller_address, view.callee_address) = (None, None);
+        }
+        view
+    }
+
+    /// Returns a note such as ` (transfer)` for a list of CDRs. It is empty for a call's own CDR.
+    #[must_use]
+    pub fn kind_note(&self) -> String {
+        if self.kind == "call" { String::new() } else { format!(" ({})", self.kind) }
+    }
+
     /// Returns the called number.
     #[must_use]
     pub fn number(&self) -> &str {
@@ -198,6 +233,13 @@ impl From<&Cdr> for CdrView {
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
             takeovers: cdr.takeovers,
             relocation: cdr.relocation.as_str().to_owned(),
+            kind: cdr.details.kind.map_or("call", TransferKind::as_str).to_owned(),
+            diverted_by: cdr.details.diverted_by.clone(),
+            q850_cause: cdr.details.q850,
+            sent_caller: cdr.details.sent_caller.clone(),
+            sent_callee: cdr.details.sent_callee.clone(),
+            caller_address: cdr.details.caller_address.map(|it| it.to_string()),
+            callee_address: cdr.details.callee_address.map(|it| it.to_string()),
             config_version: cdr.decision.as_ref().map(|it| it.version),
             route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
             emergency: cdr.decision.as_ref().is_some_and(|it| it.is_emergency),

@@ -6,7 +6,9 @@ use super::CdrView;
 pub const CSV_HEADER: &str = "id,call,tenant,trunk_in,trunk_out,from,to,caller_call_id,\
                               callee_call_id,started_at,admitted_at,answered_at,ended_at,duration_ms,\
                               disposition,status,cause,hangup_by,owners,takeovers,relocation,\
-                              stir_result,stir_signed\n";
+                              stir_result,stir_signed,kind,\
+                              diverted_by,q850_cause,sent_caller,sent_callee,caller_address,\
+                              callee_address\n";
 
 impl CdrView {
     /// Returns the CDR as one CSV line, without a line ending, with the columns of [`CSV_HEADER`].
@@ -39,6 +41,13 @@ impl CdrView {
             &self.relocation,
             self.stir_result.as_deref().unwrap_or_default(),
             self.stir_signed.as_deref().unwrap_or_default(),
+            &self.kind,
+            self.diverted_by.as_deref().unwrap_or_default(),
+            &self.q850_cause.map(|cause| cause.to_string()).unwrap_or_default(),
+            self.sent_caller.as_deref().unwrap_or_default(),
+            self.sent_callee.as_deref().unwrap_or_default(),
+            self.caller_address.as_deref().unwrap_or_default(),
+            self.callee_address.as_deref().unwrap_or_default(),
         ];
         columns.map(column).join(",")
     }

@@ -4,6 +4,7 @@
 //! them.
 
 mod emergency;
+mod on_behalf;
 mod originate;
 mod redirect;
 mod rewrite;
@@ -15,13 +16,13 @@ mod transfer;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_leg::header_policy::{TrustBoundary, filter_headers, needs_reliability};
+use holdline_leg::header_policy::{TrustBoundary, filter_headers, is_withheld, needs_reliability};
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallRecord, Cause, Epoch, Flow, LegId, Millis, Name, SlotId, Step, StirResult,
-    Target, Verification, limits,
+    Admit, CallId, CallRecord, Cause, Epoch, Flow, LegId, Millis, Name, Presentation, SlotId, Step,
+    StirResult, Target, Verification, limits,
 };
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{
@@ -32,7 +33,7 @@ use holdline_sip::message::{Message, ReceivedRequest};
 
 use crate::controller::{Outbox, Rejected};
 use crate::environment::Environment;
-use crate::{DropReason, RejectReason, caller_id, session_timer};
+use crate::{DropReason, RejectReason, caller_id, diversion, session_timer};
 
 pub(crate) use emergency::is_emergency;
 pub(crate) use originate::synthetic_invite;
@@ -54,7 +55,7 @@ pub(crate) struct Router<'a> {
 }
 
 /// The origin of a new call.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) tenant: Name,
     /// The inbound trunk, or [`USERS`].
@@ -120,6 +121,9 @@ pub(crate) struct Destinations {
     pub(crate) targets: Vec<Target>,
     /// The 3xx response with the remaining contacts, followed if all targets fail.
     pub(crate) otherwise: Option<Bytes>,
+    /// Whether `caller` transfers or forwards the call. The INVITE then presents another party, and
+    /// has already crossed the trust boundary.
+    pub(crate) is_on_behalf: bool,
     pub(crate) numbers: CallNumbers,
 }
 
@@ -213,6 +217,7 @@ impl<'r> Router<'r> {
             reached: named.number.clone(),
             targets,
             otherwise: None,
+            is_on_behalf: false,
             numbers,
         })
     }
@@ -319,7 +324,8 @@ impl<'r> Router<'r> {
         ReceivedRequest { flow, message }: ReceivedRequest,
         destinations: Destinations,
     ) -> Result<(Admit, Message), Unroutable> {
-        let Destinations { caller, reached, mut targets, otherwise, numbers } = destinations;
+        let Destinations { caller, reached, mut targets, otherwise, is_on_behalf, numbers } =
+            destinations;
         let CallNumbers { caller: calling, screened } = numbers;
         // The entry that forms the cluster creates both the key and the slots.
         let key = self.registrar.directory.identifier_key();
@@ -330,13 +336,21 @@ impl<'r> Router<'r> {
             let to = targets.iter().map(|target| trust(&target.trunk)).min().unwrap_or_default();
             // Emergency services need the caller's identity.
             let to = if screened.is_emergency { Trust::Internal } else { to };
-            TrustBoundary { from: trust(&caller.trunk), to, is_withheld: false }
+            let from = if is_on_behalf { Trust::Trusted } else { trust(&caller.trunk) };
+            TrustBoundary { from, to, is_withheld: false }
         });
         let message = message.ok_or(Unroutable::Dropped(DropReason::Unanswerable))?;
         let timer = session_timer::fields(&self.env.options, &message);
+        let presentation = Presentation {
+            is_withheld: is_withheld(&message),
+            diverted_by: diversion::diverted_by(targets.first(), &message),
+        };
         for target in &mut targets {
             target.fields.extend(timer.iter().cloned());
-            target.fields.extend(self.asserted(&caller.trunk, target, &message));
+            target
+                .fields
+                .extend(self.asserted(&caller.trunk, target, &message).filter(|_| !is_on_behalf));
+            self.translate_history(target, &message);
         }
         let dialled = reached
             .as_deref()
@@ -365,6 +379,7 @@ impl<'r> Router<'r> {
             flow,
             invite: message.bytes().clone(),
             caller_id: String::new(),
+            presentation,
             callee: None,
             targets,
             answer_by: now + self.env.options.answer_timeout,
@@ -415,6 +430,12 @@ impl<'r> Router<'r> {
             from.as_str() == USERS && self.env.routing.trust(&target.trunk) == Trust::Internal;
         let aor = is_allowed.then(|| self.registrar.local_aor(invite.from().uri))??;
         Some(format!("P-Asserted-Identity: <sip:{}>", aor.as_str()))
+    }
+
+    /// Gives a target the headers in which its trunk expects the history of a forwarded call.
+    fn translate_history(&self, target: &mut Target, invite: &Message) {
+        let policy = self.env.routing.trunk(&target.trunk).map(|trunk| trunk.policy.diversion);
+        diversion::translate(policy.unwrap_or_default(), target, invite);
     }
 
     /// Inserts a TCP target before each UDP target for which our INVITE would be too large.

@@ -76,6 +76,7 @@ impl Router<'_> {
             invite: std::mem::replace(&mut admit.invite, first.invite),
             targets: std::mem::replace(&mut admit.targets, first.targets),
             answer_by: admit.answer_by + caller_timeout,
+            transfer: None,
         }));
         admit.targets.iter_mut().for_each(|target| target.party = Target::CALLEE - 1);
         let identifiers = CallRecord::admitted(id, Step(0), Epoch(0), now, &admit).identifiers();
@@ -113,7 +114,8 @@ impl Router<'_> {
         let moved = addresses.moved(&self.env.listeners, first);
         let flow = moved.filter(|_| addresses.lost.contains(&first.local)).unwrap_or(first);
         let (admit, _) = self.party(now, (record.call, flow), (caller, from), &party, None)?;
-        Ok(Dial { side, invite: admit.invite, targets: admit.targets, answer_by: admit.answer_by })
+        let Admit { invite, targets, answer_by, .. } = admit;
+        Ok(Dial { side, invite, targets, answer_by, transfer: None })
     }
 
     /// Routes one party. Its targets carry their own From and To.
@@ -140,14 +142,26 @@ impl Router<'_> {
                 reached: None,
                 targets: vec![loopback::target(flow.local)],
                 otherwise: None,
+                is_on_behalf: false,
                 numbers: CallNumbers {
                     caller: Routing::number(from),
                     screened: ScreenedCall::default(),
                 },
             },
         };
+        self.dialable(now, id, call.request, destinations)
+    }
+
+    /// Builds the admission of a party that the switch dials, or returns why it may not.
+    pub(super) fn dialable(
+        &mut self,
+        now: Millis,
+        id: CallId,
+        request: ReceivedRequest,
+        destinations: Destinations,
+    ) -> Result<(Admit, Message), Cause> {
         let (mut admit, invite) =
-            self.admission(now, id, call.request, destinations).map_err(|it| it.cause())?;
+            self.admission(now, id, request, destinations).map_err(|it| it.cause())?;
         if admit.demand.is_emergency {
             return Err(Cause {
                 status: 403,

@@ -19,7 +19,7 @@
 //!
 //! At most [`limits::MAX_REDIRECTS`] consecutive redirects are followed, never to the same target
 //! twice, with at most [`limits::MAX_TARGETS`] targets per call. Redirects from users' devices are
-//! not followed.
+//! followed by `on_behalf` instead.
 
 use std::sync::Arc;
 
@@ -54,12 +54,20 @@ impl Router<'_> {
         leg: LegId,
         message: &Message,
     ) -> Option<Redirected> {
+        if self.is_forwarding(record, leg) {
+            return Some(Redirected::Forward(self.forwarded(now, record, leg, message)));
+        }
         // Otherwise it is a retransmission, or the switch has dialed this party by itself.
-        record.leg(leg)?.pending_target().filter(|_| record.controller == Controller::Bridge)?;
+        let party = record.charged_party(leg);
+        let is_followed = record.controller == Controller::Bridge || party.is_some();
+        record.leg(leg)?.pending_target().filter(|_| is_followed)?;
         let from = record.target(leg)?;
         let terms = self.env.routing.terms_in(record, &from.trunk)?;
         if !terms.follows_redirects || from.redirects >= limits::MAX_REDIRECTS {
             return None;
+        }
+        if let Some(party) = party {
+            return self.redirected_on_behalf(now, (record, &party.charge), from, message);
         }
         let version = record.terms().map_or(0, |terms| terms.decision.version);
         let is_over = version != self.env.routing.version();
@@ -69,7 +77,7 @@ impl Router<'_> {
     /// Resolves the contacts of a redirect: all contacts for the dialed number, or the first
     /// routable one for another number if it has higher preference. With `is_over` the call accepts
     /// no more targets, so any contact needs a successor call.
-    fn contacts_of(
+    pub(super) fn contacts_of(
         &mut self,
         now: Millis,
         record: &CallRecord,
@@ -145,6 +153,7 @@ impl Router<'_> {
         }
         target.fields.extend(session_timer::fields(&self.env.options, invite));
         target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
+        self.translate_history(&mut target, invite);
         rewriter.target(target, self.steps)
     }
 
@@ -298,7 +307,7 @@ impl Router<'_> {
         let (contact, uri, targets) = match found {
             Some(Redirected::Number { contact, uri, targets }) => (contact, uri, targets),
             // The routes have changed since. The successor fails with "no route".
-            Some(Redirected::Targets(_)) | None => {
+            Some(Redirected::Targets(_) | Redirected::Forward(_)) | None => {
                 let uri = contacts(&redirection).into_iter().next().unwrap_or_default();
                 (uri.clone(), uri, Vec::new())
             }
@@ -318,7 +327,14 @@ impl Router<'_> {
             now,
             id,
             request,
-            Destinations { caller, reached: None, targets, otherwise, numbers },
+            Destinations {
+                caller,
+                reached: None,
+                targets,
+                otherwise,
+                is_on_behalf: false,
+                numbers,
+            },
         )
     }
 
@@ -391,7 +407,7 @@ fn is_ours(contact: &OurContact, flow: Flow, uri: &str) -> bool {
 }
 
 /// Returns the contacts of a 3xx by descending q-value, and in message order within one q-value.
-fn contacts(message: &Message) -> Vec<String> {
+pub(super) fn contacts(message: &Message) -> Vec<String> {
     let values = message.list(HeaderName::Contact);
     let addresses = values.iter().filter_map(|value| Address::parse(value.as_bytes()).ok());
     let mut contacts: Vec<(u16, String)> =

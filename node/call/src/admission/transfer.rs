@@ -5,7 +5,7 @@
 //! be authorized (RFC 3891 section 3): it is the referenced party, belongs to the call's tenant, or
 //! was referred by that party.
 
-use holdline_model::{CallId, CallRecord, Side, Target};
+use holdline_model::{CallId, CallRecord, LegId, Target};
 use holdline_registrar::{Registrar, USERS};
 use holdline_sip::message::{HeaderName, Message};
 
@@ -34,17 +34,13 @@ pub(crate) fn named_dialogs(
     users: &Registrar,
     find: impl Fn(CallId) -> Option<CallRecord>,
 ) -> Option<NamedDialogs> {
-    let authorized = |name: &DialogName<'_>| {
+    let referenced = |name: &DialogName<'_>| {
         let record = find(name.call()?)?;
-        let side = name.side_in(&record)?;
-        let is_allowed = name.is_handed_over()
-            || record.admission.tenant == caller.tenant
-            || is_party(users, &record, side, invite, caller);
-        is_allowed.then_some(record)
+        authorized(name, &record, (caller, invite.from().uri), users).then_some(record)
     };
     let mut fields = Vec::new();
     if let Some(name) = field(invite, "Target-Dialog").and_then(DialogName::of_target_dialog)
-        && let Some(record) = authorized(&name)
+        && let Some(record) = referenced(&name)
         && let Some((_, dialog)) = name.other_dialog(&record)
         && let Some(value) = replaces::target_dialog(dialog)
     {
@@ -55,28 +51,42 @@ pub(crate) fn named_dialogs(
         return Some(NamedDialogs { fields, ..NamedDialogs::default() });
     };
     let name = DialogName::of_replaces(std::str::from_utf8(value).ok()?)?;
-    let (target, number) = replaced(&name, &authorized(&name)?, fields)?;
+    let (target, number) = replaced(&name, &referenced(&name)?, fields)?;
     Some(NamedDialogs { target: Some(target), number: Some(number), fields: Vec::new() })
 }
 
-/// Returns whether a caller is the given side of a call.
-fn is_party(
-    users: &Registrar,
+/// Returns whether a caller with this From URI may use a reference to a dialog of `record`.
+pub(super) fn authorized(
+    name: &DialogName<'_>,
     record: &CallRecord,
-    side: Side,
-    invite: &Message,
-    caller: &Caller,
+    (caller, from): (&Caller, &str),
+    users: &Registrar,
 ) -> bool {
-    let theirs = *side.of(&[&record.admission.from, &record.admission.to]);
-    let is_same_user = || {
-        users.local_aor(invite.from().uri).is_some_and(|aor| Some(aor) == users.local_aor(theirs))
+    let Some(leg) = name.side_in(record).and_then(|side| record.end_leg(side)) else {
+        return false;
     };
-    record.trunk(side) == Some(&caller.trunk) && (caller.trunk.as_str() != USERS || is_same_user())
+    let is_same_user = || users.local_aor(from).is_some_and(|aor| Some(aor) == record.user_of(leg));
+    let is_party = record.trunk_of(leg) == Some(&caller.trunk)
+        && (caller.trunk.as_str() != USERS || is_same_user());
+    name.is_handed_over() || record.admission.tenant == caller.tenant || is_party
+}
+
+/// Returns the URI from which the peer of a leg has called, or at which it was reached.
+pub(super) fn uri_of(record: &CallRecord, leg: LegId) -> &str {
+    match record.charged_party(leg) {
+        Some(party) => &party.charge.to,
+        None if leg == LegId::Inbound
+            || record.target(leg).is_some_and(|it| it.party < Target::CALLEE) =>
+        {
+            &record.admission.from
+        }
+        None => &record.admission.to,
+    }
 }
 
 /// Returns the target for an INVITE that replaces this dialog, regardless of its Request-URI, and
 /// the number at which that peer was reached.
-fn replaced(
+pub(super) fn replaced(
     name: &DialogName<'_>,
     record: &CallRecord,
     mut fields: Vec<String>,
@@ -88,15 +98,12 @@ fn replaced(
     }
     let trunk = record.trunk(side)?.clone();
     fields.push(format!("Replaces: {}", replaces::replaces(dialog, false)?));
-    let number = match side {
-        Side::Caller => &record.admission.from,
-        Side::Callee => &record.admission.to,
-    };
+    let number = uri_of(record, record.end_leg(side)?);
     let routes = dialog.route_set.clone();
     let target = Target::new(trunk, dialog.flow, dialog.remote_target.clone());
     let user = record.end_leg(side).and_then(|leg| record.user_of(leg));
     let target = Target { routes, fields, user, ..target };
-    Some((target, number.clone()))
+    Some((target, number.to_owned()))
 }
 
 /// Returns the value of a header that has no [`HeaderName`].

@@ -11,19 +11,19 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_leg::dialog::tag_of;
 use holdline_leg::header_policy::relayed_status;
-use holdline_leg::reply::{reason_of, status_of};
+use holdline_leg::reply::{q850_of, reason_of, status_of};
 use holdline_leg::{CancelReason, RequestKind, digest};
 use holdline_model::{
     Accepted, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel, CancelCause,
     Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegRecord, LegState, Millis,
-    Phase, Target, Transport, limits,
+    Phase, Target, TransferKind, Transport, limits,
 };
 use holdline_routing::Routing;
 use holdline_sip::message::{Message, Method};
 
-use super::scope::{CallEvent, Proposal, Scope, callee_dialog, is_bridging};
+use super::scope::{CallEvent, Scope, callee_dialog, is_bridging};
 use super::trunk_outcome::{self, TrunkReport};
-use crate::{DropReason, Event, RejectReason, session_timer};
+use crate::{DropReason, Event, RejectReason, TransferOutcome, session_timer};
 
 const REQUEST_TIMEOUT: u16 = 408;
 const UNAVAILABLE: u16 = 503;
@@ -50,6 +50,8 @@ pub(crate) enum Redirected {
         uri: String,
         targets: Vec<Target>,
     },
+    /// The party to which the target forwards the call, or why it may not.
+    Forward(Result<Dial, Cause>),
 }
 
 /// The unreplicated state of dialing.
@@ -106,7 +108,9 @@ impl Dialer {
 
     /// Starts dialing a further party.
     pub(super) fn on_dial(&mut self, cx: &mut Scope<'_>, party: &Dial) {
-        self.invite = Message::parse(party.invite.clone()).ok().map(Box::new);
+        if party.forwarder().is_none() {
+            self.invite = Message::parse(party.invite.clone()).ok().map(Box::new);
+        }
         cx.agenda.attempts = cx.record.attempts.to_vec();
         self.on_attempt(cx);
     }
@@ -273,6 +277,12 @@ impl Dialer {
         let is_open = record.round().len() == 1 && !record.is_given_up();
         let redirected = self.redirected.take_if(|(by, _)| *by == leg).map(|(_, to)| *to);
         let follow_up = match redirected {
+            // One device forwards the call for all that are ringing.
+            Some(to @ Redirected::Forward(_))
+                if is_redirection(&message) && !record.is_given_up() =>
+            {
+                Some(to)
+            }
             _ if !is_open => None,
             Some(to) if is_redirection(&message) => Some(to),
             Some(_) | None => retry(cx, attempt, &message).map(|it| Redirected::Targets(vec![it])),
@@ -293,6 +303,8 @@ impl Dialer {
                     Attempt { index: record.round().end, targets, best: None, cancels: false };
                 cx.propose(CallChange::Attempt(Box::new(change)), Some(trigger));
             }
+            Some(Redirected::Forward(Ok(party))) => super::join::dial(cx, party, Some(trigger)),
+            Some(Redirected::Forward(Err(cause))) => not_forwarded(cx, cause, trigger),
             Some(Redirected::Targets(_)) | None => {
                 let status = match status {
                     // A challenge concerns our credentials. The caller cannot satisfy it.
@@ -560,7 +572,9 @@ pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<Cal
 }
 
 /// Proposes that dialing has failed. That ends a call that is not yet answered.
-pub(super) fn fail(cx: &mut Scope<'_>, fail: Fail, trigger: Option<CallEvent>) {
+pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent>) {
+    let response = Message::parse(fail.response.clone()).ok();
+    fail.q850 = response.and_then(|it| q850_of(&it)).or(cx.agenda.q850);
     let change =
         if cx.record.phase == Phase::Inviting { CallChange::Fail } else { CallChange::DialFailed };
     cx.propose(change(Box::new(fail)), trigger);
@@ -568,6 +582,9 @@ pub(super) fn fail(cx: &mut Scope<'_>, fail: Fail, trigger: Option<CallEvent>) {
 
 /// Acknowledges the recorded 2xx of an outbound leg.
 pub(super) fn ack(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Millis>) {
+    if cx.record.is_accepted_link(leg) {
+        return;
+    }
     let body = cx.record.leg(leg).and_then(|leg| leg.ack.as_deref());
     cx.leg(leg).ack(RequestKind::Invite, body, resend_at);
 }
@@ -577,29 +594,40 @@ pub(super) fn is_recorded(record: &CallRecord, leg: LegId, success: &Message) ->
     record.dialog(leg).is_some_and(|dialog| tag_of(&dialog.remote) == success.to().tag)
 }
 
-/// Continues after a change was rejected because its first target's trunk is at its concurrent call
-/// limit.
-pub(super) fn skip_full_target(cx: &mut Scope<'_>, rejected: Proposal) {
-    let record = cx.record;
-    let cause = EndReason::TrunkFull.cause(UNAVAILABLE);
-    let next = if let CallChange::Attempt(full) = rejected.command.change {
+/// Treats a redirect that may not be followed as a failure of the target that sent it.
+pub(super) fn not_forwarded(cx: &mut Scope<'_>, cause: Cause, trigger: CallEvent) {
+    let CallEvent::Response(LegId::Outbound(attempt), _, redirect) = &trigger else { return };
+    let (call, outcome) = (cx.record.call, TransferOutcome::Rejected(cause));
+    cx.out.event(Event::Transfer { call, kind: TransferKind::Forward, outcome });
+    let failure =
+        BranchFailure { attempt: *attempt, status: 480, response: redirect.bytes().clone() };
+    branch_failed(cx, failure, trigger);
+}
+
+/// Returns what to propose after a limit has rejected a change for its first target: the same for the
+/// targets after it, if there are any.
+pub(super) fn skip_full_target(record: &CallRecord, rejected: CallChange) -> Option<CallChange> {
+    if let CallChange::Attempt(full) = rejected {
         // The rejected change did not add its new targets, so the index stays the same.
         let index =
             if full.targets.is_empty() { record.round_from(full.index).end } else { full.index };
         let next = Attempt { index, targets: Vec::new(), ..*full };
         (usize::from(index) < record.targets.len()).then(|| CallChange::Attempt(Box::new(next)))
-    } else if let CallChange::Dial(mut party) = rejected.command.change {
+    } else if let CallChange::Dial(mut party) = rejected {
         party.targets = party.targets.into_iter().skip(1).skip_while(|it| it.parallel).collect();
         (!party.targets.is_empty()).then_some(CallChange::Dial(party))
     } else {
         None
-    };
-    match next {
-        Some(change) => cx.propose(change, rejected.trigger),
-        None if record.is_dialing() => {
-            fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), rejected.trigger)
-        }
-        None => cx.out.event(Event::NotReplaced { call: record.call, cause }),
+    }
+}
+
+/// Gives up a party whose last target is at its concurrent call limit.
+pub(super) fn on_all_full(cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
+    let (record, cause) = (cx.record, EndReason::TrunkFull.cause(UNAVAILABLE));
+    if record.is_dialing() {
+        fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), trigger);
+    } else {
+        cx.out.event(Event::NotReplaced { call: record.call, cause });
     }
 }
 
@@ -659,8 +687,11 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         return cx.propose(CallChange::Attempt(Box::new(change)), trigger);
     }
     // The 3xx that created this call, reduced to its untried contacts.
-    let contacts =
-        record.admission.redirect.clone().filter(|_| best.status < 600 && is_bridging(record));
+    let contacts = record
+        .admission
+        .redirect
+        .clone()
+        .filter(|_| best.status < 600 && is_bridging(record) && record.transfers.is_none());
     let outcome = match contacts.and_then(|left| Message::parse(left).ok()) {
         Some(left) => {
             let cause = EndReason::NextContact.cause_with(status_of(&left), best.status);
@@ -783,6 +814,9 @@ fn failed_with(BranchFailure { attempt, status, response }: BranchFailure) -> Fa
         Ok(message) if message.status() == Some(status) => {
             let status = relayed_status(status);
             (HangupBy::Callee, Cause { status, text: reason_of(&message).into() })
+        }
+        Ok(message) if matches!(message.status(), Some(300..=399 | 485)) => {
+            (HangupBy::Callee, EndReason::NotForwarded.cause(status))
         }
         Ok(_) => (HangupBy::Callee, EndReason::CredentialsRejected.cause(status)),
         // The target timed out, so no response is stored.

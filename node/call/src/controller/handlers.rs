@@ -4,8 +4,9 @@ use holdline_leg::header_policy::is_withheld;
 use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{LegEvent, RequestKind, Served};
 use holdline_model::{
-    CallChange, CallRecord, CancelCause, CdrId, Disposition, EndReason, Flow, HangupBy, LegId,
-    LegState, Millis, OfferAnswered, Phase, Relocated, Relocation, Side, Step, mutant,
+    CallChange, CallRecord, CancelCause, Cause, CdrId, Dial, Disposition, EndReason, Flow,
+    HangupBy, LegId, LegState, Millis, OfferAnswered, Phase, Relocated, Relocation, Side, Step,
+    TransferKind, mutant,
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
@@ -17,8 +18,9 @@ use super::liveness::{self, Liveness};
 use super::reinvite::{self, Reinvites};
 use super::relay::{self, Relay};
 use super::relocation::{self, Relocator};
-use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Scope, is_bridging};
-use crate::{DropReason, Event, Query, RejectReason, Unconfirmed};
+use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
+use super::transfer::{self, Transfers};
+use crate::{DropReason, Event, Query, RejectReason, TransferOutcome, Unconfirmed};
 
 /// The unreplicated state of a call's controller.
 #[derive(Debug, Default)]
@@ -31,6 +33,7 @@ pub(super) struct Handlers {
     relay: Relay,
     reinvites: Reinvites,
     hangup: Hangup,
+    transfers: Transfers,
 }
 
 /// The circumstances of a commit that the changed record no longer shows.
@@ -40,6 +43,9 @@ pub(super) struct Commit {
     cdr: Option<CdrId>,
     was_late_offer: bool,
     was_answered: bool,
+    was_transferring: bool,
+    /// The transferor, if its BYE was waiting for our last NOTIFY.
+    notified: Option<LegId>,
     /// The ends whose move was pending.
     moving: [Option<LegId>; 2],
     /// The legs that had a BYE due or sent, or whose 2xx had been acknowledged.
@@ -59,13 +65,27 @@ impl Commit {
         let acked = record
             .ends
             .map(|end| end.filter(|id| !was_late_offer && is_in(*id, LegState::Connected)));
-        let released =
-            record.legs.iter().map(|leg| leg.id).filter(|id| is_in(*id, LegState::Releasing));
+        let notified = record.referral().map(|it| it.leg).filter(|leg| record.is_notifying(*leg));
+        let released = record.legs.iter().map(|leg| leg.id).filter(|id| {
+            is_in(*id, LegState::Closed)
+                || (is_in(*id, LegState::Releasing) && notified != Some(*id))
+        });
+        let (released, was_transferring) = (released.collect(), transfer::is_in_progress(record));
         let was_answered = record.answer.is_some();
         let moving = record
             .ends
             .map(|end| end.filter(|id| record.relocation_of(*id) == Relocation::Pending));
-        Self { at, cdr, was_late_offer, was_answered, moving, released: released.collect(), acked }
+        Self {
+            at,
+            cdr,
+            was_late_offer,
+            was_answered,
+            was_transferring,
+            notified,
+            moving,
+            released,
+            acked,
+        }
     }
 }
 
@@ -147,6 +167,9 @@ impl Handlers {
                 join::send_offer(cx, leg.id, Some(resend_at));
             }
         }
+        if !cx.is_finished() {
+            transfer::send_notify(cx, Some(resend_at));
+        }
         self.liveness.start(cx, true);
         Ok(())
     }
@@ -171,6 +194,7 @@ impl Handlers {
             }
             (Method::Ack, true) => self.reinvites.on_ack(cx, leg, request),
             (Method::Cancel, true) => reinvite::on_cancel(cx, leg, &request),
+            _ if transfer::is_retransmission(cx, leg, &request) => {}
             _ if self.relay.is_retransmission(cx, leg, &request) => {}
             _ => match self.relay.check_order(cx, leg, &request.message) {
                 Some(rejection) => cx.out.reject(&request, rejection),
@@ -217,10 +241,13 @@ impl Handlers {
             // It is not yet known whether this leg will be an end of the call.
             _ if !is_end || state == Some(LegState::Joining) => OVERLAPPING,
             Method::Prack => return relay::on_prack(cx, leg, request),
+            Method::Refer => {
+                let relayed = transfer::on_refer(cx, &mut self.relay, leg, request);
+                return relayed.into_iter().for_each(|request| self.forward(cx, leg, request));
+            }
             Method::Invite
             | Method::Update
             | Method::Info
-            | Method::Refer
             | Method::Notify
             | Method::Subscribe
             | Method::Message => return self.forward(cx, leg, request),
@@ -284,6 +311,9 @@ impl Handlers {
             (RequestKind::Bye(_), Method::Bye, _) if is_first_final => {
                 self.hangup.on_bye_response(cx, leg, &message)
             }
+            (RequestKind::Own(cseq), Method::Notify, _) if status >= 200 => {
+                cx.push(CallEvent::Notified(leg, cseq, status));
+            }
             (RequestKind::Own(_), ..) if is_first_final => {
                 self.liveness.on_response(cx, (leg, kind), message)
             }
@@ -291,7 +321,10 @@ impl Handlers {
                 if !matches!(status, 481 | 408) {
                     self.liveness.mark_active(cx.record, leg);
                 }
-                relay::on_response(cx, leg, cseq, message);
+                let is_refer = *message.method() == Method::Refer;
+                if !is_refer || !transfer::on_declined(cx, &mut self.relay, (leg, cseq), status) {
+                    relay::on_response(cx, leg, cseq, message);
+                }
             }
             (RequestKind::Bye(_), Method::Bye, _) if cx.is_finished() => {}
             // If a previous owner relayed the request, its sender retransmits it, and it is then
@@ -344,6 +377,9 @@ impl Handlers {
             (RequestKind::Bye(_) | RequestKind::Fork(_), _) => gave_up(cx, Unconfirmed::Bye),
             (_, Method::Cancel) => {}
             (RequestKind::Own(cseq), Method::Invite) => cx.push(CallEvent::OfferLost(leg, cseq)),
+            (RequestKind::Own(cseq), Method::Notify) => {
+                cx.push(CallEvent::Notified(leg, cseq, 408))
+            }
             (RequestKind::Relayed(cseq), _) if relocation::is_unsettled(cx, leg) => {
                 relay::fail(cx, leg, cseq);
             }
@@ -416,7 +452,45 @@ impl Handlers {
                 Phase::Finished => cx.out.dropped(DropReason::UnknownCall),
             },
             CallEvent::Replace(party) => join::replace(cx, *party),
+            CallEvent::Referred(it) => {
+                transfer::on_routed(cx, (&mut self.relay, &mut self.bridge), it)
+            }
+            CallEvent::Notified(leg, cseq, status) => transfer::on_notified(cx, leg, cseq, status),
+            CallEvent::Link(request) => self.transfers.on_link(cx, &self.bridge, request),
         }
+    }
+
+    /// Continues after a limit has rejected a change that dials a target.
+    pub(super) fn on_limited(
+        &mut self,
+        cx: &mut Scope<'_>,
+        rejected: Proposal,
+        (error, cause): (ErrorResponse, Cause),
+    ) {
+        let change = rejected.command.change;
+        let is_transfer = matches!(&change, CallChange::Dial(party) if party.transfer.is_some());
+        match (dialer::skip_full_target(cx.record, change), rejected.trigger) {
+            (Some(change), trigger) => cx.propose(change, trigger),
+            (None, Some(CallEvent::Request(leg, refer))) if is_transfer => {
+                transfer::report(cx, TransferKind::Transfer, TransferOutcome::Rejected(cause));
+                self.relay.reject(cx, leg, &refer, (error, RejectReason::Limited));
+            }
+            (None, Some(redirect)) if is_transfer => dialer::not_forwarded(cx, cause, redirect),
+            (None, trigger) => dialer::on_all_full(cx, trigger),
+        }
+    }
+
+    /// Acts on the committed dialing of a further party.
+    fn on_dial(&mut self, cx: &mut Scope<'_>, party: &Dial, trigger: Option<CallEvent>) {
+        if let Some(CallEvent::Request(leg, refer)) = &trigger {
+            transfer::is_retransmission(cx, *leg, refer);
+            transfer::report(cx, TransferKind::Transfer, TransferOutcome::Started);
+        } else if party.forwarder().is_some() {
+            self.dialer.settle(cx, trigger.as_ref());
+            self.leave_early_dialog(cx);
+            transfer::report(cx, TransferKind::Forward, TransferOutcome::Started);
+        }
+        self.dialer.on_dial(cx, party);
     }
 
     fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
@@ -493,7 +567,7 @@ impl Handlers {
         let record = cx.record;
         match (change, trigger) {
             (CallChange::Admit(_), _) => self.on_admitted(cx),
-            (CallChange::Dial(party), _) => self.dialer.on_dial(cx, party),
+            (CallChange::Dial(party), trigger) => self.on_dial(cx, party, trigger),
             (CallChange::Attempt(_) | CallChange::Redial(_), trigger) => {
                 self.dialer.settle(cx, trigger.as_ref());
                 self.leave_early_dialog(cx);
@@ -539,6 +613,9 @@ impl Handlers {
         if record.answer.is_some() && !commit.was_answered {
             let setup_ms = commit.at.since(record.admission.at);
             cx.out.event(Event::Answered { call: record.call, setup_ms });
+        }
+        if commit.was_transferring && !record.is_dialing() {
+            transfer::report_outcome(cx);
         }
         if !record.is_dialing() {
             cx.agenda.attempts = Vec::new();
@@ -596,6 +673,21 @@ impl Handlers {
                 self.on_offer_answered(cx, it, commit);
             }
             (CallChange::Relocated(it), ..) => self.on_relocated(cx, it),
+            (CallChange::Link(_), ..) => cx.agenda.attempts = cx.record.attempts.to_vec(),
+            (CallChange::Notify(it), ..) => {
+                cx.leg(it.request.to).leg.cseq_committed();
+                transfer::send_notify(cx, None);
+            }
+            (CallChange::Notified(_), ..) => {
+                commit.notified.into_iter().for_each(|leg| self.hangup.release(cx, leg, None))
+            }
+            (CallChange::Left(_), Some((leg, bye)), _) => {
+                cx.reply_ok(&bye);
+                // A re-INVITE of either end would hold up the one that connects the new party.
+                if cx.record.side_of(leg).is_some() && !reinvite::fail_pending(cx) {
+                    cx.leg(leg).leg.forget(Served::Reinvite);
+                }
+            }
             _ => {}
         }
     }
@@ -723,7 +815,8 @@ impl Handlers {
             if commit.released.contains(&leg.id) {
                 continue;
             }
-            if leg.id != LegId::Inbound && !commit.acked.contains(&Some(leg.id)) {
+            let is_acked = commit.acked.contains(&Some(leg.id)) || commit.notified == Some(leg.id);
+            if leg.id != LegId::Inbound && !is_acked {
                 dialer::ack(cx, leg.id, None);
             }
             if leg.state == LegState::Releasing {
@@ -775,6 +868,7 @@ impl Handlers {
             return true;
         }
         hangup::end_if_expired(cx, &mut self.liveness)
+            || self.transfers.act(cx, &mut self.liveness)
             || self.relocator.act(cx, &self.bridge)
             || self.dialer.act_on_deadline(cx)
             || self.commit_lazily(cx)

@@ -1,7 +1,7 @@
 //! Ends calls and releases their legs (RFC 3261 section 15). A tombstone repeats earlier responses
 //! to late messages, and proposes nothing.
 
-use holdline_leg::reply::status_of;
+use holdline_leg::reply::{q850_of, status_of};
 use holdline_leg::{Content, RequestKind, Served};
 use holdline_model::{
     CallChange, CancelCause, Cause, End, EndReason, Fail, HangupBy, LegId, LegState, Millis, Phase,
@@ -36,7 +36,8 @@ impl Hangup {
     /// Sends the BYE of a leg that needs one. A caller must have our 2xx first, so its BYE waits
     /// until the ACK arrives or times out, unless that ACK may have gone to a lost address.
     pub(super) fn release(&self, cx: &mut Scope<'_>, id: LegId, resend_at: Option<Millis>) {
-        let is_due = cx.record.leg(id).is_some_and(|leg| leg.state == LegState::Releasing);
+        let is_due = cx.record.leg(id).is_some_and(|leg| leg.state == LegState::Releasing)
+            && !cx.record.is_notifying(id);
         let content = self.content(cx);
         let is_cut = cx.view(id).is_cut();
         let mut leg = cx.leg(id);
@@ -72,6 +73,9 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
     match (record.leg(leg).map(|leg| leg.state), record.phase) {
         // The caller retransmits the CANCEL, which then reaches the successor call.
         _ if !is_bye && is_superseded(record) => cx.out.dropped(DropReason::Absorbed),
+        _ if is_bye && record.may_leave(leg) => {
+            cx.propose(CallChange::Left(leg), Some(CallEvent::Request(leg, request)));
+        }
         // Only a UAC may end an early dialog with BYE.
         (Some(LegState::Inviting), _) if leg != LegId::Inbound => {
             cx.out.reject(&request, NO_DIALOG)
@@ -82,6 +86,7 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
             dialer::fail(cx, fail, Some(CallEvent::Request(leg, request)));
         }
         (_, Phase::Inviting) if is_caller && record.cancel.is_none() => {
+            cx.agenda.q850 = q850_of(&request.message);
             dialer::cancel(cx, CancelCause::Caller, Some(CallEvent::Request(leg, request)));
         }
         (Some(LegState::Connected), Phase::Answered | Phase::Confirmed) if is_bye => {
@@ -94,7 +99,7 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
                 // The relayed BYE takes its translated CSeq number in the other dialog.
                 *number = record.dialog(*other).map_or(0, |it| it.relayed_cseq(cseq)).max(*number);
             }
-            end.hung_up = Some((leg, cseq));
+            (end.hung_up, end.q850) = (Some((leg, cseq)), q850_of(&request.message));
             cx.propose(CallChange::End(end), Some(CallEvent::Request(leg, request)));
         }
         // A retransmission, a BYE that crossed ours, or a CANCEL after the final response, which has
@@ -176,7 +181,7 @@ fn with_byes(cx: &mut Scope<'_>, by: HangupBy, cause: Cause, except: Option<LegI
 /// Returns the change that removes the legs that have left an established call, once their
 /// transactions are over.
 pub(super) fn lazy_change(cx: &Scope<'_>) -> Option<CallChange> {
-    let mut leaving = cx.record.legs.iter().filter(|leg| leg.is_leaving()).peekable();
+    let mut leaving = cx.record.legs.iter().filter(|leg| cx.record.is_releasable(leg)).peekable();
     let is_busy = |id| {
         let mut sent = cx.state(id).into_iter().flat_map(|leg| leg.sent());
         sent.any(|(kind, _)| matches!(kind, RequestKind::Invite | RequestKind::Bye(_)))

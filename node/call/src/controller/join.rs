@@ -58,7 +58,7 @@ impl Join {
         if let Controller::Originate(callee) = &record.controller {
             let has_caller = record.pending().next().is_none();
             if has_caller {
-                dial(cx, Dial::clone(callee));
+                dial(cx, Dial::clone(callee), None);
             }
             return has_caller;
         }
@@ -147,8 +147,8 @@ pub(super) fn session_interval(cx: &Scope<'_>) -> Option<u32> {
 /// Starts replacing one end of an established call.
 pub(super) fn replace(cx: &mut Scope<'_>, party: Dial) {
     let record = cx.record;
-    if record.phase == Phase::Confirmed && record.controller == Controller::Bridge {
-        return dial(cx, party);
+    if record.may_replace() {
+        return dial(cx, party, None);
     }
     let cause =
         Cause { status: 491, text: "the call is not established, or is already dialing".into() };
@@ -156,20 +156,24 @@ pub(super) fn replace(cx: &mut Scope<'_>, party: Dial) {
 }
 
 /// Proposes dialing a party, under the next party number and within the limit of targets.
-fn dial(cx: &mut Scope<'_>, mut party: Dial) {
+pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, trigger: Option<CallEvent>) {
     let record = cx.record;
     let number = record.next_party();
     party.targets.truncate(record.spare_targets());
     party.targets.iter_mut().for_each(|target| target.party = number);
     if !party.targets.is_empty() {
-        return cx.propose(CallChange::Dial(Box::new(party)), None);
+        return cx.propose(CallChange::Dial(Box::new(party)), trigger);
     }
-    let cause = Cause { status: 503, text: "the call has tried too many targets".into() };
+    let cause = too_many_targets();
     if record.is_dialing() {
-        dialer::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), None);
+        dialer::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), trigger);
     } else {
         cx.out.event(Event::NotReplaced { call: record.call, cause });
     }
+}
+
+pub(super) fn too_many_targets() -> Cause {
+    Cause { status: 503, text: "the call has tried too many targets".into() }
 }
 
 /// Returns a leg that needs our re-INVITE, and the leg whose peer's SDP it lacks.
@@ -178,7 +182,7 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     if let (Controller::Join(side), Some(joining)) = (&record.controller, record.joining()) {
         return Some((end(side.other())?, joining));
     }
-    if record.phase != Phase::Confirmed {
+    if record.phase != Phase::Confirmed || record.vacant_end().is_some() {
         return None;
     }
     let (caller, callee) = (end(Side::Caller)?, end(Side::Callee)?);

@@ -10,6 +10,7 @@
 //! | `bridge` | what the inbound leg is sent while its callee is dialed |
 //! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
 //! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
+//! | `transfer` | whether a REFER is relayed or carried out, and what its sender is notified |
 //! | `relocation` | how legs leave a lost local address |
 //! | `liveness` | when a peer is probed, and when it counts as gone |
 //! | `hangup` | how the call ends |
@@ -31,6 +32,7 @@ mod relay;
 mod relocation;
 mod scope;
 mod standalone;
+mod transfer;
 mod trunk_outcome;
 
 use holdline_leg::reply::ErrorResponse;
@@ -48,7 +50,7 @@ use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use handlers::{Commit, Handlers};
 use scope::{Agenda, CallLeg, Scope};
-pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Rejection as Rejected};
+pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Rejection as Rejected};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput, token_and};
 
 /// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding
@@ -272,11 +274,12 @@ impl Call {
             Ok(Reply::Limited(LimitRejection { class, shortage, status, retry_after_ms })) => {
                 let cause = EndReason::LimitReached.cause_with(status, &class);
                 ctx.out.event(Event::Limited { class, shortage, status });
+                let error = ErrorResponse::Limited { status, retry_after_ms };
                 if is_admission {
-                    let error = ErrorResponse::Limited { status, retry_after_ms };
                     return self.not_admitted(ctx, (error, RejectReason::Limited), cause);
                 }
-                dialer::skip_full_target(&mut self.split(ctx).0, *proposal);
+                let (mut cx, handlers) = self.split(ctx);
+                handlers.on_limited(&mut cx, *proposal, (error, cause));
                 return CallFate::Keep;
             }
             Ok(Reply::Admitted(permit)) => {

@@ -18,8 +18,8 @@ use holdline_leg::digest::is_challenge;
 use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{Content, Request, RequestKind, Served, ServerTransaction};
 use holdline_model::{
-    CallChange, CallRecord, Dialog, Exchange, LegId, LocalRequest, Millis, NewTarget, Phase,
-    Pracked, Relocation, Sdp, Updated, limits,
+    CallChange, CallRecord, Dialog, Exchange, LegId, LocalRequest, Millis, NewTarget, Notice,
+    Phase, Pracked, Relocation, Sdp, Updated, limits,
 };
 use holdline_routing::Trust;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
@@ -182,6 +182,10 @@ pub(super) fn check_dialogs(cx: &Scope<'_>, from: LegId, request: &Message) -> O
     {
         return Some(OVERLAPPING);
     }
+    // The party that is to receive it is still being dialed.
+    if record.vacant_end().is_some() {
+        return Some(OVERLAPPING);
+    }
     if record.phase == Phase::Inviting {
         // The tag created an early dialog (section 12.1), but it may be one that only a previous
         // owner saw, or one of several. That is resolved soon, so have the sender retry.
@@ -260,7 +264,9 @@ fn requests(cx: &Scope<'_>) -> Vec<(LegId, Served, bool)> {
 /// request of ours whose number is being committed.
 pub(super) fn must_wait(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
     let is_reserving = match cx.agenda.proposal.as_ref().map(|it| &it.command.change) {
-        Some(CallChange::LocalRequest(request)) => request.to != from,
+        Some(CallChange::LocalRequest(request) | CallChange::Notify(Notice { request, .. })) => {
+            request.to != from
+        }
         // These also decide whether an INVITE is in progress, and who the other end is.
         Some(CallChange::Offer(_) | CallChange::OfferAnswered(_)) => true,
         Some(_) | None => false,

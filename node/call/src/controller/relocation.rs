@@ -62,8 +62,10 @@ impl Relocator {
         if record.is_dialing() && redial(cx) {
             return true;
         }
-        let is_open =
-            |leg: &&LegRecord| is_moving(cx, leg.id) || leg.relocation == Relocation::Unreachable;
+        let is_open = |leg: &&LegRecord| {
+            !leg.is_leaving()
+                && (is_moving(cx, leg.id) || leg.relocation == Relocation::Unreachable)
+        };
         let ends = record.ends.map(|end| record.leg(end?).filter(is_open));
         if record.answer.is_none() || ends.iter().all(Option::is_none) {
             self.0 = None;
@@ -124,6 +126,10 @@ impl Move {
             return false;
         }
         match cx.view(leg.id).moved(flow) {
+            // The other end of a link is another call, which any of our addresses reaches.
+            Some(moved) if flow.peer == flow.local => {
+                propose(cx, leg.id, moved.to(moved.local), Relocation::Pending);
+            }
             Some(flow) => propose(cx, leg.id, flow, Relocation::Pending),
             None => propose(cx, leg.id, flow, Relocation::Unreachable),
         }

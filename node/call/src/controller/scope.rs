@@ -14,8 +14,8 @@ use holdline_leg::{
 };
 use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::{
-    Aor, CallChange, CallCommand, CallId, CallRecord, Controller, Dial, Dialog, Epoch, Flow, LegId,
-    LocalRequest, Millis, NewTarget, Phase, Side, Target, TrunkAttempt, WaitQueue,
+    Aor, CallChange, CallCommand, CallId, CallRecord, Cause, Controller, Dial, Dialog, Epoch, Flow,
+    LegId, LocalRequest, Millis, NewTarget, Phase, Side, Target, TrunkAttempt, WaitQueue,
 };
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
@@ -46,6 +46,14 @@ pub(super) struct Relayed {
     pub(super) is_canceled: bool,
 }
 
+/// A REFER that the engine has routed.
+#[derive(Clone, Debug)]
+pub(crate) struct Referred {
+    pub(crate) leg: LegId,
+    pub(crate) request: ReceivedRequest,
+    pub(crate) party: Result<Dial, Cause>,
+}
+
 /// An input that may need a commit. A call has at most one proposal in flight, and events wait for
 /// it, so that proposals follow the order of events.
 #[derive(Clone, Debug)]
@@ -66,6 +74,12 @@ pub(crate) enum CallEvent {
     HangUp,
     /// One end is to be replaced by this party.
     Replace(Box<Dial>),
+    /// The engine has routed a REFER that the switch carries out.
+    Referred(Box<Referred>),
+    /// Our NOTIFY with this CSeq number has this final status, or 408 after a timeout.
+    Notified(LegId, u32, u16),
+    /// Another call asks to replace one end of this one.
+    Link(Box<ReceivedRequest>),
 }
 
 impl CallEvent {
@@ -104,6 +118,8 @@ pub(crate) struct Outbox {
     pub(crate) outputs: VecDeque<Output>,
     /// A peer to which a request that was too large for UDP could not be sent over TCP.
     pub(crate) without_tcp: Option<SocketAddr>,
+    /// A REFER whose target the engine is to route for this call and leg.
+    pub(crate) referred: Option<Box<(CallId, LegId, ReceivedRequest)>>,
     /// The timeouts and events of the call that is being handled.
     pub(super) timeouts: VecDeque<(LegId, LegEvent)>,
     pub(super) events: VecDeque<CallEvent>,
@@ -118,6 +134,7 @@ impl Default for Outbox {
         Self {
             outputs: VecDeque::new(),
             without_tcp: None,
+            referred: None,
             timeouts: VecDeque::new(),
             events: VecDeque::new(),
             // The limit applies per call, and only to events that are retransmitted.
@@ -219,6 +236,8 @@ pub(super) struct Agenda {
     pub(super) hold_until: Option<Millis>,
     /// The timings of the targets while a party is being dialed. They travel with the next proposal.
     pub(super) attempts: Vec<TrunkAttempt>,
+    /// The Q.850 cause in the caller's CANCEL.
+    pub(super) q850: Option<u8>,
     changes: [Meter; 2],
 }
 
@@ -342,13 +361,15 @@ impl<'a> Scope<'a> {
 
     /// Returns whether the peer of `from` may make that of `to` call a third party.
     ///
-    /// Users of two different tenants may not, because the other would pay for that call.
+    /// Users of two different tenants may not, because the other would pay for that call. The
+    /// admission no longer shows who the users are once the call has been transferred.
     pub(super) fn may_direct(&self, from: LegId, to: LegId) -> bool {
         let record = self.record;
         let Some((from, to)) = record.trunk_of(from).zip(record.trunk_of(to)) else { return true };
         let is_foreign = [from, to].iter().all(|trunk| trunk.as_str() == Target::USERS)
-            && self.users.tenant_of(&record.admission.to).as_ref()
-                != Some(&record.admission.tenant);
+            && (record.transfers.is_some()
+                || self.users.tenant_of(&record.admission.to).as_ref()
+                    != Some(&record.admission.tenant));
         !is_foreign && self.env.routing.may_direct(record, from, to)
     }
 

@@ -12,7 +12,7 @@ use holdline_sip::message::{HeaderName, Message};
 
 use super::scope::Scope;
 use crate::caller_id::without_parameters;
-use crate::{Event, loopback};
+use crate::{Event, link, loopback};
 
 /// Tracks which reports have been made for one attempt.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,7 +34,8 @@ pub(super) fn attempt_sent(cx: &mut Scope<'_>, target: u16, since: Option<Millis
         cx.env.trunks.attempted(&trunk);
     }
     // The caller of a test call always answers at once, which would distort the statistics.
-    let is_loopback = record.target(LegId::Outbound(target)).is_some_and(loopback::is_caller);
+    let is_internal = |it: &Target| loopback::is_caller(it) || link::is_link(it);
+    let is_loopback = record.target(LegId::Outbound(target)).is_some_and(is_internal);
     if !is_loopback && known.iter().all(|it| it.target != target) {
         let released = record.admission.at.plus_ms(record.admission.permit.hold_ms);
         let last_over = known.iter().filter_map(|it| it.over_ms).max().filter(|_| since.is_none());

@@ -43,18 +43,21 @@ use holdline_model::{
 use holdline_registrar::{Directory, Registrar, RegistrarOptions};
 use holdline_routing::{Certificates, Listeners, Names, Routing, Selector, Steps, StirKeys};
 use holdline_sip::digest::NonceKey;
-use holdline_sip::message::{Message, Method, ParseError, ParseErrorKind, ReceivedRequest, Via};
+use holdline_sip::message::{
+    HeaderName, Message, Method, ParseError, ParseErrorKind, ReceivedRequest, Via,
+};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 
 use crate::admission::{IdentifiedCall, Router, Unroutable};
 use crate::controller::{
-    Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, StandaloneInput, is_redirection,
+    Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, Referred, StandaloneInput, is_redirection,
 };
 use crate::environment::Environment;
+use crate::replaces::{self, DialogName};
 use crate::{
     Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input, Originate,
-    Output, Query, RejectReason, Undecided, Unlimited, loopback,
+    Output, Query, RejectReason, Undecided, Unlimited, link, loopback,
 };
 
 use call_table::CallTable;
@@ -665,6 +668,10 @@ impl CallEngine {
         if known.is_some_and(|(call, tag)| !call.record().identifiers().has(&tag)) {
             return self.dropped(DropReason::Forged);
         }
+        if let Some((_, tag)) = known.filter(|_| link::replaced_side(&request).is_some()) {
+            self.feed(now, tag.call, CallInput::Event(CallEvent::Link(Box::new(request))));
+            return;
+        }
         match known.and_then(|(call, tag)| Some((call, call.leg_of(&self.env, tag, &request)?))) {
             Some((call, leg)) => {
                 let (id, ReceivedRequest { flow, message }) = (call.record().call, request);
@@ -781,6 +788,9 @@ impl CallEngine {
     fn feed(&mut self, now: Millis, id: CallId, input: CallInput) -> bool {
         let (calls, mut ctx) = self.split(now);
         let is_known = calls.feed(&mut ctx, id, input);
+        if let Some(referred) = self.out.referred.take() {
+            self.route_refer(now, *referred);
+        }
         while let Some(ended) = self.calls.superseded.pop() {
             // The ID derives from the first call's, so that no owner starts a second successor.
             let id = CallId { nonce: mix(ended.nonce.wrapping_add(1)), ..ended };
@@ -794,6 +804,21 @@ impl CallEngine {
             }
         }
         is_known
+    }
+
+    /// Routes the target of a REFER that a call is to carry out, and returns the result to it.
+    fn route_refer(&mut self, now: Millis, (id, leg, request): (CallId, LegId, ReceivedRequest)) {
+        let Some(record) = self.record(id).cloned() else { return };
+        let named = request.message.header(HeaderName::ReferTo).and_then(replaces::replaces_in);
+        let other = named.and_then(|it| self.find_call(DialogName::of_replaces(&it)?.call()?));
+        let party = self.router().referred(now, (&record, other.as_ref()), leg, &request.message);
+        let event = CallEvent::Referred(Box::new(Referred { leg, request, party }));
+        self.feed(now, id, CallInput::Event(event));
+    }
+
+    /// Returns the record of a call in any slot.
+    fn find_call(&self, call: CallId) -> Option<CallRecord> {
+        self.record(call).cloned().or_else(|| self.registrar.directory.call(call).ok()?)
     }
 
     /// Adds a call to the call table.

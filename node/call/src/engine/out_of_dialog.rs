@@ -176,9 +176,7 @@ impl CallEngine {
             );
             return;
         }
-        let find = |call| {
-            self.record(call).cloned().or_else(|| self.registrar.directory.call(call).ok()?)
-        };
+        let find = |call| self.find_call(call);
         let Some(named) = named_dialogs(&request.message, &caller, &self.registrar, find) else {
             return self.out.reject(&request, NO_DIALOG);
         };

@@ -11,8 +11,8 @@ use holdline_kit::driver::{NONCE_KEY, trunk};
 use holdline_kit::peer::UaRole;
 use holdline_model::{CallId, IdentifierKey, Millis, NodeId, SessionTimer, Side};
 use holdline_routing::{
-    DialogKeepalive, Reachability, RedirectPolicy, Route, Routing, Trunk, TrunkCredentials,
-    TrunkHealth, TrunkPolicy, TrunkSecret, TrunkState, TrunksView,
+    DialogKeepalive, Reachability, RedirectPolicy, ReferPolicy, Route, Routing, Trunk,
+    TrunkCredentials, TrunkHealth, TrunkPolicy, TrunkSecret, TrunkState, TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 
@@ -183,7 +183,12 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
         let name = format!("{}-{index}", if is_callee { "out" } else { "in" });
         let policy = TrunkPolicy {
             credentials: Some(credentials()),
-            redirect: RedirectPolicy::Follow,
+            redirect: if script.transfers {
+                RedirectPolicy::Forward
+            } else {
+                RedirectPolicy::Follow
+            },
+            refer: if script.transfers { ReferPolicy::Handle } else { ReferPolicy::Auto },
             alive: (script.originates == Originates::Alive && is_callee).then_some(alive),
             ..TrunkPolicy::default()
         };

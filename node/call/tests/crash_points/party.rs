@@ -114,6 +114,13 @@ impl Party {
         invites.find(|it| it.request.tag("to").is_none())
     }
 
+    /// Returns the bodies of the NOTIFYs that have ended a subscription of this peer.
+    pub(crate) fn last_notifications(&self) -> impl Iterator<Item = &[u8]> {
+        let is_last =
+            |it: &Exchange<'_>| it.request.get("subscription-state").starts_with("terminated");
+        self.exchanges().filter(is_last).map(|it| &*it.request.body)
+    }
+
     pub(crate) fn outcome(&self, is_lossy: bool) -> PartyOutcome {
         let (invite, entry) = (self.invite(), self.calls().next().map(|(_, entry)| entry));
         let received = |kind| entry.and_then(|entry| entry.received(kind));
@@ -121,11 +128,12 @@ impl Party {
             (received(Kind::Response(200, UaMethod::Bye)), Way::Sent),
             (received(Kind::Request(UaMethod::Bye)), Way::Received),
         ];
-        // The number of keepalives and of retries after glare depends on takeovers.
+        // The number of keepalives, of progress reports and of retries after glare depends on takeovers.
         let in_dialog = self.exchanges().filter(|it| {
             it.request.tag("to").is_some()
                 && !matches!(it.request.cseq().1, UaMethod::Bye | UaMethod::Cancel)
                 && !it.request.is_keepalive()
+                && it.request.header("subscription-state").is_none()
                 && it.status != Some(491)
         });
         let in_dialog: Vec<_> = in_dialog.collect();

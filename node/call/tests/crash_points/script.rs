@@ -36,6 +36,10 @@ pub(crate) struct Script {
     pub(crate) invites_all: bool,
     /// Whether log order decides between two valid results, so that a crash may change the result.
     pub(crate) race: bool,
+    /// Whether the switch carries out REFERs, and forwards the call after a 302.
+    pub(crate) transfers: bool,
+    /// The status line in the last NOTIFY to the transferor, if the script requires one.
+    pub(crate) notified: Option<&'static str>,
     /// The limit that applies to the call.
     pub(crate) limit: Limit,
     /// Whether each owner has a different configuration version with different rules.
@@ -106,6 +110,8 @@ fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
         ends: None,
         invites_all: false,
         race: false,
+        transfers: false,
+        notified: None,
         limit: Limit::Free,
         reconfigured: false,
         moves: None,
@@ -181,6 +187,16 @@ fn replaced(side: Side, script: Script) -> Script {
         Side::Callee => |state| order(state, Side::Callee),
     };
     Script { injections: vec![Injection { after_ms: 2_000, input }], invites_all: true, ..script }
+}
+
+/// A call that is transferred or forwarded to the second callee.
+fn passed_on(script: Script) -> Script {
+    Script { transfers: true, invites_all: true, ..script }
+}
+
+/// A transfer whose outcome the transferor must be notified of.
+fn notifies(outcome: &'static str, script: Script) -> Script {
+    Script { notified: Some(outcome), ..passed_on(script) }
 }
 
 /// A call whose peers accept a new address.
@@ -266,7 +282,18 @@ const INFO: PlannedRequest = PlannedRequest {
     method: UaMethod::Info,
     has_offer: true,
     cancel: When::OnTrigger,
+    headers: &[],
 };
+/// Transfers the call to the second callee.
+const REFER: PlannedRequest = PlannedRequest {
+    after_ms: 1_000,
+    method: UaMethod::Refer,
+    has_offer: false,
+    headers: &[("Refer-To", "<sip:+11@10.1.0.1>")],
+    ..INFO
+};
+const FORWARDS: CalleeScript =
+    CalleeScript { headers: &[("Contact", "<sip:+11@10.1.0.1>")], ..responds(302, 200) };
 const UPDATE: PlannedRequest = PlannedRequest { method: UaMethod::Update, ..INFO };
 const HOLD: PlannedRequest = PlannedRequest { method: UaMethod::Invite, ..INFO };
 const LATE_HOLD: PlannedRequest = PlannedRequest { has_offer: false, ..HOLD };
@@ -476,6 +503,35 @@ scripts! {
         Side::Callee,
         call(sends(&[PlannedRequest { after_ms: 1_995, ..HOLD }], 25_000), &[ANSWERS, ANSWERS]),
     )),
+    transfer_by_callee: connects([0, 2], notifies(
+        "200 OK",
+        call(hangs_up(30_000), &[answers_and_sends(&[REFER]), RINGS_LONG]),
+    )),
+    // The REFER follows the ACK before that is committed.
+    transfer_by_caller_at_once: connects([1, 2], notifies("200 OK", call(
+        CallerPlan { hang_up: When::OnTrigger, ..sends(&[PlannedRequest { after_ms: 0, ..REFER }], 0) },
+        &[answers_and_hangs_up(30_000), ANSWERS],
+    ))),
+    transfer_busy: connects([0, 1], notifies(
+        "486 Busy Here",
+        call(hangs_up(30_000), &[answers_and_sends(&[REFER]), BUSY]),
+    )),
+    transfer_offer_rejected: connects([0, 1], notifies("488 Not Acceptable Here", call(
+        CallerPlan { in_dialog: Some(REJECTS), ..hangs_up(30_000) },
+        &[answers_and_sends(&[REFER]), ANSWERS],
+    ))),
+    // The transferor hangs up as soon as it has the 202.
+    transferor_hangs_up: connects([0, 2], passed_on(call(
+        hangs_up(35_000),
+        &[CalleeScript { hang_up: When::ms(1_100), ..answers_and_sends(&[REFER]) }, responds(200, 15_000)],
+    ))),
+    race_transferor_hangs_up_busy: race(passed_on(call(
+        waits(),
+        &[CalleeScript { hang_up: When::ms(1_100), ..answers_and_sends(&[REFER]) }, responds(486, 3_000)],
+    ))),
+    race_transfer_bye: race(passed_on(call(hangs_up(1_300), &[answers_and_sends(&[REFER]), ANSWERS]))),
+    forwarded: connects([0, 2], passed_on(plain(&[FORWARDS, ANSWERS]))),
+    forwarded_cancel: passed_on(call(cancels(9_000), &[FORWARDS, RINGS])),
     race_replace_bye: race(replaced(Side::Callee, call(hangs_up(1_995), &[ANSWERS, ANSWERS]))),
 }
 
@@ -499,6 +555,10 @@ scripts! {
     )),
     move_reinvite_late_offer: moving(call(sends(&[LATE_HOLD], 50_000), &[RINGS_LONG])),
     move_replace: connects([0, 2], moving(replaced(Side::Callee, call(hangs_up(20_000), &[RINGS_LONG; 2])))),
+    move_transfer: race(moving(passed_on(call(
+        hangs_up(50_000),
+        &[CalleeScript { in_dialog: Some(InDialog { requests: &[REFER], ..ACCEPTS }), ..RINGS_LONG }, RINGS_LONG],
+    )))),
     move_changes_sdp: moving(call(
         CallerPlan { in_dialog: Some(NEW_PORT), ..hangs_up(20_000) },
         &[CalleeScript { in_dialog: Some(NEW_PORT), ..RINGS_LONG }],

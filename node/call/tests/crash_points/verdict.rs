@@ -18,6 +18,8 @@ const NO_SDP_ANSWER: Anomaly = Anomaly::NoSdp(Kind::Request(UaMethod::Ack));
 pub(crate) struct Outcome {
     parties: Vec<PartyOutcome>,
     cdrs: Vec<CdrOutcome>,
+    /// The CDRs of the parties to which the call was transferred or forwarded.
+    charged: Vec<CdrOutcome>,
     /// The indexes of the peers that have each other's latest SDP.
     ends: Vec<[usize; 2]>,
 }
@@ -77,7 +79,12 @@ pub(crate) fn run(point: &Point) -> Run {
     Run {
         point: point.clone(),
         outcome,
-        duration_ms: world.consensus.cdrs.last().map_or(0, |cdr| cdr.duration_ms),
+        duration_ms: world
+            .consensus
+            .cdrs
+            .iter()
+            .rfind(|it| it.details.kind.is_none())
+            .map_or(0, |cdr| cdr.duration_ms),
         counts: world.counts(),
         second_counts: world.second_counts(),
         takeovers: world.takeovers,
@@ -92,6 +99,7 @@ fn violations_at_one_address(world: &World, outcome: &Outcome) -> Vec<String> {
     let script = world.script();
     let mut violations = contradictions(outcome, script.limit);
     violations.extend(cdr_violations(world, outcome));
+    violations.extend(transfer_violations(world));
     if script.reconfigured {
         violations.extend(super::versions::violations(world));
     }
@@ -149,7 +157,11 @@ fn allowed_duration_error_ms(run: &Run) -> u64 {
 }
 
 fn outcome(world: &World) -> Outcome {
-    let cdrs = world.consensus.cdrs.iter();
+    let cdrs = |is_charged| {
+        let cdrs =
+            world.consensus.cdrs.iter().filter(move |it| it.details.kind.is_some() == is_charged);
+        cdrs.map(|cdr| (cdr.disposition, cdr.cause.status, cdr.hangup_by)).collect()
+    };
     let media = |index: usize| world.parties[index].media();
     let pairs = (0..world.parties.len()).flat_map(|one| (0..one).map(move |other| [other, one]));
     let is_connected = |[one, other]: &[usize; 2]| {
@@ -158,7 +170,8 @@ fn outcome(world: &World) -> Outcome {
     Outcome {
         ends: pairs.filter(is_connected).collect(),
         parties: world.parties.iter().map(|party| party.outcome(world.is_lossy())).collect(),
-        cdrs: cdrs.map(|cdr| (cdr.disposition, cdr.cause.status, cdr.hangup_by)).collect(),
+        cdrs: cdrs(false),
+        charged: cdrs(true),
     }
 }
 
@@ -238,10 +251,27 @@ fn media_violations(world: &World, outcome: &Outcome) -> Option<String> {
     (!is_right).then(|| format!("the peers that have each other's SDP are {:?}", outcome.ends))
 }
 
+/// Checks that the target of a transfer is billed once if it was dialed, and that the transferor has
+/// learned the outcome.
+fn transfer_violations(world: &World) -> Vec<String> {
+    let (script, mut violations) = (world.script(), Vec::new());
+    let charged = world.consensus.cdrs.iter().filter(|cdr| cdr.details.kind.is_some());
+    let billed: Vec<&str> = charged.map(|cdr| cdr.callee_call_id.as_str()).collect();
+    let dialed = world.parties.last().and_then(|it| it.invite()).filter(|_| script.transfers);
+    if billed.len() > 1 || dialed.is_some_and(|it| billed != [it.request.call_id()]) {
+        violations.push(format!("the CDRs of the transfer name {billed:?}"));
+    }
+    let notified: Vec<_> = world.parties.iter().flat_map(|it| it.last_notifications()).collect();
+    if script.notified.is_some_and(|it| notified != [format!("SIP/2.0 {it}\r\n").as_bytes()]) {
+        violations.push(format!("the transferor was notified of {notified:?}"));
+    }
+    violations
+}
+
 fn cdr_violations(world: &World, outcome: &Outcome) -> Vec<String> {
     let mut violations = Vec::new();
     let call_id = |index: usize| world.parties[index].invite().map(|it| it.request.call_id());
-    for cdr in &world.consensus.cdrs {
+    for cdr in world.consensus.cdrs.iter().filter(|cdr| cdr.details.kind.is_none()) {
         if cdr.owners.len() != cdr.takeovers as usize + 1 || cdr.takeovers > world.takeovers {
             violations.push(format!("{} takeovers, owners {:?}", cdr.takeovers, cdr.owners));
         }
@@ -249,6 +279,8 @@ fn cdr_violations(world: &World, outcome: &Outcome) -> Vec<String> {
         let is_connected =
             |ends: &[usize; 2]| ends.map(call_id).contains(&Some(&cdr.callee_call_id));
         let has_callee = match world.script().ends {
+            // The caller is billed for the callee that it has dialed.
+            _ if world.script().transfers => cdr.callee_call_id.ends_with('c'),
             Some(_) => outcome.ends.iter().all(is_connected),
             None => {
                 cdr.callee_call_id.ends_with('c')

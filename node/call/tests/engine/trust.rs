@@ -160,13 +160,15 @@ fn a_carrier_cannot_control_a_phone_and_privacy_lasts_for_the_whole_call() {
 fn directed(trust: Trust) -> [Option<String>; 3] {
     let mut world = World::new();
     Device::new().sign_in(&mut world);
-    set_policy(&mut world, |trunk| trunk.policy.trust = trust);
+    set_policy(&mut world, |trunk| {
+        (trunk.policy.trust, trunk.policy.refer) = (trust, holdline_routing::ReferPolicy::Relay);
+    });
     let invite = receive(&mut world, CARRIER, &call("alice", "c1", ""))[1].1.clone();
     let moved = answer(&invite, "302 Moved", "").replace("sip:alice@", "sip:+1900@");
     let sent = receive(&mut world, PHONE, &moved);
     let at_carrier = |sent: &[(Flow, Message)], name: &str| {
-        let (_, message) = sent.iter().find(|(flow, _)| flow.peer == addr(CARRIER))?;
-        values(message, name).pop()
+        let mut sent = sent.iter().filter(|(flow, _)| flow.peer == addr(CARRIER));
+        sent.find_map(|(_, message)| values(message, name).pop())
     };
     let moved = at_carrier(&sent, "Contact");
     let invite = receive(&mut world, CARRIER, &call("alice", "c2", ""))[1].1.clone();
@@ -190,12 +192,14 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
 }
 
 #[test]
-fn a_phone_can_redirect_or_refer_only_internal_trunks_to_a_number() {
+fn a_phone_can_refer_only_internal_trunks_to_a_number() {
     let [moved, blind, attended] = directed(Trust::Trusted);
-    assert_eq!([moved, blind], [None, None]);
+    assert_eq!(blind, None);
+    assert_eq!(moved, Some(format!("<sip:{OURS}>")), "the switch forwards the call itself");
     let attended = attended.unwrap();
     assert!(attended.starts_with(&format!("<sip:{OURS}?Replaces=")), "{attended}");
-    for at_carrier in directed(Trust::Internal) {
+    let [_, referred @ ..] = directed(Trust::Internal);
+    for at_carrier in referred {
         assert!(
             at_carrier.as_ref().is_some_and(|at_carrier| at_carrier.contains("sip:+1900@")),
             "{at_carrier:?}"
@@ -316,7 +320,8 @@ fn bob_can_redirect(tenant: &str) -> [bool; 2] {
     let [invite, second] = ["c1", "c2"].map(&mut called);
     let moved = answer(&invite, "302 Moved", "").replace("sip:alice@", "sip:+1900@");
     let names_it = |sent: &[(Flow, Message)]| {
-        sent.iter().any(|(_, it)| String::from_utf8_lossy(it.bytes()).contains("sip:+1900@"))
+        let mut at_phone = sent.iter().filter(|(flow, _)| flow.peer == addr(PHONE));
+        at_phone.any(|(_, it)| String::from_utf8_lossy(it.bytes()).contains("sip:+1900@"))
     };
     let moved = names_it(&receive(&mut world, PHONE, &moved));
     receive(&mut world, PHONE, &answer(&second, "200 OK", ""));
@@ -327,9 +332,9 @@ fn bob_can_redirect(tenant: &str) -> [bool; 2] {
     [moved, names_it(&receive(&mut world, PHONE, &refer))]
 }
 
-/// The phone that follows a redirect or REFER pays for the new call.
+/// The phone that follows a REFER pays for the new call. The switch follows a redirect itself.
 #[test]
 fn a_phone_cannot_redirect_or_refer_another_tenants_phone() {
-    assert_eq!(bob_can_redirect("acme"), [true, true]);
+    assert_eq!(bob_can_redirect("acme"), [false, true]);
     assert_eq!(bob_can_redirect("other"), [false, false]);
 }

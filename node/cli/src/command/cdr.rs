@@ -124,7 +124,7 @@ fn row(cdr: &CdrView) -> Vec<String> {
         human::time(&cdr.ended_at),
         cdr.tenant.clone(),
         human::user(&cdr.from),
-        human::user(&cdr.to),
+        human::user(&cdr.to) + &cdr.kind_note(),
         cdr.disposition.clone(),
         human::duration(cdr.duration_ms),
         owners.join(">") + &api::relocation_note(&cdr.relocation),

@@ -9,8 +9,8 @@ use std::time::Duration;
 use holdline_call::USERS;
 use holdline_model::{CertificatePolicy, Name, Transport};
 use holdline_routing::{
-    Cidr, DialogKeepalive, LocalAddress, RedirectPolicy, RuleStage, TrunkAddress, TrunkAuth,
-    TrunkLocal, TrunkPolicy, TrunkProxy, Trust,
+    Cidr, DialogKeepalive, DiversionPolicy, LocalAddress, RedirectPolicy, ReferPolicy, RuleStage,
+    TrunkAddress, TrunkAuth, TrunkLocal, TrunkPolicy, TrunkProxy, Trust,
 };
 use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, TlsFiles};
@@ -85,9 +85,28 @@ impl TrunkConfig {
     }
 }
 
+const REFER_POLICIES: [(&str, ReferPolicy); 4] = [
+    ("auto", ReferPolicy::Auto),
+    ("relay", ReferPolicy::Relay),
+    ("handle", ReferPolicy::Handle),
+    ("reject", ReferPolicy::Reject),
+];
+
+const DIVERSION_POLICIES: [(&str, DiversionPolicy); 5] = [
+    ("relay", DiversionPolicy::Relay),
+    ("diversion", DiversionPolicy::Diversion),
+    ("history-info", DiversionPolicy::HistoryInfo),
+    ("both", DiversionPolicy::Both),
+    ("none", DiversionPolicy::None),
+];
+
 #[expect(clippy::too_many_lines, reason = "most of it is the list of keys")]
 pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
-    let redirects = [("relay", RedirectPolicy::Relay), ("follow", RedirectPolicy::Follow)];
+    let redirects = [
+        ("relay", RedirectPolicy::Relay),
+        ("follow", RedirectPolicy::Follow),
+        ("forward", RedirectPolicy::Forward),
+    ];
     keys! { table:
         /// The trunk's name, as it appears in routes, CDRs and metrics. `users` is reserved.
         name: ty::text("name", parse_name), required();
@@ -130,8 +149,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         probe: ty::boolean(), or(false);
         /// The limit on post-dial delay for calls to the trunk. 0 disables it.
         progress_timeout_ms: ty::timeout().or_zero(), defaults_to("`sip.progress_timeout_ms`");
-        /// How to handle a 300, 301 or 302 from the trunk: `relay` it to the caller, or `follow` it
-        /// by routing the call to its contacts.
+        /// How to handle a 300, 301 or 302 from the trunk: `relay` it to the caller, `follow` it
+        /// by routing the call to its contacts, or `forward` the call as a phone does, with the
+        /// rules and at the expense of this trunk's tenant.
         redirect: ty::choice(redirects), or(RedirectPolicy::Relay);
         /// The listeners that send to the trunk, as IP addresses, addresses with a port, or CIDR
         /// prefixes. The list must match a listener of every node.
@@ -139,6 +159,13 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         /// The host name or IP address that the trunk sees in our Via and Contact, such as
         /// `sbc.example.com`. The port defaults to that of the listener.
         advertise: ty::text("host", parse_advertise), defaults_to("that of the listener");
+        /// How to handle a REFER that transfers this trunk's side of a call: `relay` it to the trunk,
+        /// `handle` it in the switch, or `reject` it, and any REFER from the trunk too. `auto`
+        /// handles it unless the sender may refer the trunk and the trunk accepts REFER.
+        refer: ty::choice(REFER_POLICIES), or(ReferPolicy::Auto);
+        /// The header in which the trunk receives the history of a forwarded call, translated from
+        /// the other one if necessary. `relay` translates nothing, and `none` removes both.
+        diversion: ty::choice(DIVERSION_POLICIES), or(DiversionPolicy::Relay);
         /// The name that the trunk's TLS certificate must have, for all requests to the trunk.
         tls_server_name: ty::text("host name", parse_server_name), defaults_to("the host of `proxy` or `address`");
         /// Whether a certificate for `*.example.com` is valid for `sip.example.com`. By default it
@@ -232,6 +259,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             credentials,
             local: TrunkLocal { addresses: local.unwrap_or_default(), advertise },
             redirect,
+            refer,
+            diversion,
             alive,
             relocation_rate: relocations_per_second,
             trust,

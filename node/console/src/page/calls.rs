@@ -134,7 +134,7 @@ fn ended(user: &ConsoleUser, page: &CdrPageView) -> Markup {
                 td title=(cdr.cause) { (badge(tone, &format!("{} {}", cdr.status, cdr.disposition.to_lowercase()))) }
                 td { (timestamp(&cdr.ended_at, user.now())) }
                 td.num { (dash(cdr.answered_at.as_ref().map(|_| duration(cdr.duration_ms)))) }
-                td { (cdr.trunk_in) " → " (dash(cdr.trunk_out.as_ref())) }
+                td { (cdr.trunk_in) " → " (dash(cdr.trunk_out.as_ref())) (cdr.kind_note()) }
                 td { (cdr.tenant) }
                 td {
                     (cdr.owners.iter().map(|it| it.node.to_string()).collect::<Vec<_>>().join(" → "))

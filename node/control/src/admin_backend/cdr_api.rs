@@ -14,10 +14,11 @@ impl NodeApi {
     /// Returns the CDR of an ended call, or `None` if there is none or it has been purged.
     pub async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
         let call_id = Some(call.to_string());
+        let is_own = |cdr: &Cdr| cdr.call == call && cdr.details.kind.is_none();
         let mut query = CdrQuery { call_id, limit: 1, ..CdrQuery::default() };
         loop {
             let page = self.cdrs(&query).await?;
-            match (page.items.into_iter().find(|cdr| cdr.call == call), page.next) {
+            match (page.items.into_iter().find(is_own), page.next) {
                 (Some(cdr), _) => return Ok(Some(cdr)),
                 (None, None) => return Ok(None),
                 (None, next) => query.after = next,

@@ -44,7 +44,8 @@ pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
 pub use holdline_model::{Cidr, DialogKeepalive, InvalidCidr, Trust};
 pub use inbound::{InboundCall, ScreenedCall};
 pub use policy::{
-    PeerSecret, RedirectPolicy, TrunkAuth, TrunkCredentials, TrunkPolicy, TrunkSecret,
+    DiversionPolicy, PeerSecret, RedirectPolicy, ReferPolicy, TrunkAuth, TrunkCredentials,
+    TrunkPolicy, TrunkSecret,
 };
 pub use route::Route;
 pub use select::{Selector, TrunkChoice, TrunkRequest};

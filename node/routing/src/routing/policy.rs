@@ -29,6 +29,10 @@ pub struct TrunkPolicy {
     pub local: TrunkLocal,
     /// How 3xx responses from the trunk are handled.
     pub redirect: RedirectPolicy,
+    /// How a REFER for the trunk is handled.
+    pub refer: ReferPolicy,
+    /// The headers in which the trunk receives the history of a forwarded call.
+    pub diversion: DiversionPolicy,
     /// In-dialog keepalive that checks whether the trunk's leg of an established call still exists.
     pub alive: Option<DialogKeepalive>,
     /// The number of legs per second that a node moves away from a lost address. `None` stands for
@@ -56,6 +60,39 @@ pub enum RedirectPolicy {
     Relay,
     /// Call the Contact addresses that routing allows.
     Follow,
+    /// Forward the call to the first Contact that the trunk may call, at the trunk's expense.
+    Forward,
+}
+
+/// The handling of a REFER that asks a trunk to call another party.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReferPolicy {
+    /// Relay it if that is allowed and the trunk accepts it, and carry it out otherwise.
+    #[default]
+    Auto,
+    /// Relay it if that is allowed, and reject it otherwise.
+    Relay,
+    /// Carry it out.
+    Handle,
+    /// Reject it, and also a REFER from the trunk.
+    Reject,
+}
+
+/// The headers with the history of a forwarded call (RFC 7544).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DiversionPolicy {
+    /// Both are relayed as received. The switch's own diversions are added to Diversion, and to
+    /// History-Info if there is one.
+    #[default]
+    Relay,
+    /// Diversion only (RFC 5806).
+    Diversion,
+    /// History-Info only (RFC 7044).
+    HistoryInfo,
+    /// Both, each with all diversions.
+    Both,
+    /// Neither.
+    None,
 }
 
 /// How calls from a trunk are authenticated. Every configured check must pass.

@@ -112,6 +112,18 @@ impl Trunk {
         claimed.then(|| (own.prefix(), false))
     }
 
+    /// Returns false for a trunk that is configured to send no calls. Its only source is in
+    /// 0.0.0.0/8.
+    #[must_use]
+    pub fn sends_calls(&self) -> bool {
+        let is_nowhere = |block: &Cidr| {
+            block.prefix() == 32 && matches!(block.network(), IpAddr::V4(ip) if ip.octets()[0] == 0)
+        };
+        !self.policy.proof.by_source
+            || self.sources.is_empty()
+            || !self.sources.iter().all(is_nowhere)
+    }
+
     /// Returns true if calls from this trunk may reach the users and trunks of `tenant`.
     #[must_use]
     pub fn reaches(&self, tenant: &str) -> bool {

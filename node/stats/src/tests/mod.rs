@@ -42,6 +42,7 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
         to: format!("sip:{number}@192.0.2.1"),
         caller_call_id: String::new(),
         callee_call_id: String::new(),
+        details: holdline_model::CdrDetails::default(),
         started_at,
         admitted_at: started_at,
         answered_at: (status == 200).then_some(over_at),

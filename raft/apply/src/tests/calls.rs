@@ -16,6 +16,7 @@ pub(super) fn dialog(tag: &str) -> Dialog {
         remote: format!("<sip:{tag}@127.0.0.31>;tag={tag}"),
         local_cseq: 1,
         own_cseq: 0,
+        lacks_refer: false,
         shift: CseqShift::of(0),
         remote_cseq: 1,
         remote_target: format!("sip:{tag}@127.0.0.31"),
@@ -66,6 +67,7 @@ pub(super) fn fail(status: u16, disposition: Disposition) -> CallChange {
         disposition,
         response: Bytes::from_static(b"SIP/2.0 486 Busy Here"),
         late_answer: None,
+        q850: None,
     }))
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use holdline_model::limit::{
     Demand, LimitPermit, LimitReason, LimitRejection, LimitRequest, LimitVerdict, Operation,
 };
-use holdline_model::{Admit, CallId, CallRecord, Millis, Name, NodeId};
+use holdline_model::{Admit, CallId, CallRecord, Charge, Millis, Name, NodeId};
 
 use super::LimitTable;
 use crate::bucket::Bucket;
@@ -50,6 +50,11 @@ impl<'a> AdmissionRequest<'a> {
             source: admission.flow.peer.ip(),
             demand: &admission.demand,
         }
+    }
+
+    pub(super) const fn of_charge(charge: &'a Charge) -> Self {
+        let Charge { tenant, trunk, demand, .. } = charge;
+        Self { tenant, trunk, source: charge.source.ip(), demand }
     }
 
     pub(super) fn request(&self) -> LimitRequest<'a> {
@@ -128,6 +133,18 @@ impl LimitTable {
         }
     }
 
+    /// Takes the tokens for a party that is dialed at another party's expense, or returns the
+    /// rejection. [`LimitTable::attempt`] checks its concurrent call limits.
+    pub fn charge(&mut self, node: NodeId, at: Millis, charge: &Charge) -> Option<LimitRejection> {
+        if self.settings.version == 0 {
+            return None;
+        }
+        match self.admit_request(node, at, &AdmissionRequest::of_charge(charge).request()) {
+            LimitVerdict::Admitted(_) => None,
+            LimitVerdict::Rejected(rejection) => Some(rejection),
+        }
+    }
+
     /// Describes the limits that apply to a call. Takes no tokens.
     #[must_use]
     pub fn applicable_limits(&self, record: &CallRecord) -> Vec<String> {
@@ -148,7 +165,7 @@ impl LimitTable {
         let nowhere = admit.targets.is_empty().then_some(None);
         let mut first_rejection = None;
         for (at, trunk_out) in (0_u16..).zip(trunks.chain(nowhere)) {
-            match self.calls.rejects(&self.plan, call, request, trunk_out) {
+            match self.calls.rejects(&self.plan, (call, None), request, trunk_out) {
                 None => return Ok(at),
                 Some(rejection) => first_rejection = first_rejection.or(Some(rejection)),
             }
@@ -157,7 +174,6 @@ impl LimitTable {
     }
 
     /// Like [`LimitTable::admit`], but checks only rate limits and does not remember rejections.
-    /// Used for offline simulation.
     pub fn admit_request(
         &mut self,
         node: NodeId,

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use holdline_model::limit::{Dimension, LimitConfig, LimitConfigError, LimitRejection};
-use holdline_model::{CallId, CallRecord, Millis, Name, NodeId, Rejection, TrunkIdentity};
+use holdline_model::{CallId, CallRecord, LegId, Millis, Name, NodeId, Rejection, TrunkIdentity};
 
 use crate::calls::{ActiveCall, ActiveCalls};
 use crate::change::{LimitRecord, LimitSettings};
@@ -232,11 +232,16 @@ impl LimitTable {
     #[must_use]
     pub fn attempt(&self, record: &CallRecord) -> Option<LimitRejection> {
         let trunk_out = record.targets.get(usize::from(record.attempt)).map(|it| it.trunk.as_str());
+        if let Some(party) = record.charged_party(LegId::Outbound(record.attempt)) {
+            let request = AdmissionRequest::of_charge(&party.charge).request();
+            let call = (record.call, Some(party.tried.start));
+            return self.calls.rejects(&self.plan, call, &request, trunk_out);
+        }
         let request = AdmissionRequest::of_record(record).request();
         if record.admission.demand.bypasses_limits() {
             return None;
         }
-        self.calls.rejects(&self.plan, record.call, &request, trunk_out)
+        self.calls.rejects(&self.plan, (record.call, None), &request, trunk_out)
     }
 
     /// Counts a new call. [`LimitTable::admit`] must have allowed it.

@@ -30,6 +30,7 @@ impl CallRecord {
                 from: admit.from.clone(),
                 to: admit.to.clone(),
                 caller_id: admit.caller_id.clone(),
+                presentation: admit.presentation.clone(),
                 call_id: admit.call_id.clone(),
                 from_tag: admit.from_tag.clone(),
                 cseq: admit.cseq,
@@ -57,6 +58,7 @@ impl CallRecord {
             answer: None,
             end: None,
             merged: Vec::new(),
+            transfers: None,
         };
         record.legs.extend(inbound.map(LegRecord::new));
         record.start_round(0);
@@ -89,13 +91,22 @@ impl CallRecord {
     }
 
     /// Starts dialing another party. The untried targets of the previous one are discarded.
-    pub(crate) fn dialed(&mut self, change: &Dial) {
+    pub(crate) fn dialed(&mut self, change: &Dial, at: Millis) {
         let first = self.round().end;
         self.targets.truncate(usize::from(first));
         self.targets.extend(change.targets.iter().cloned());
-        (self.invite, self.answer_by) = (change.invite.clone(), change.answer_by);
-        self.controller = Controller::Join(change.side);
+        self.answer_by = change.answer_by;
+        if let Some(forwarder) = change.forwarder() {
+            self.legs.retain(|leg| leg.id != forwarder);
+            self.cancel_pending();
+            self.best = None;
+        } else {
+            (self.invite, self.controller) = (change.invite.clone(), Controller::Join(change.side));
+        }
         self.start_round(first);
+        if let Some(transfer) = &change.transfer {
+            self.transfer_started(transfer, at);
+        }
     }
 
     /// Dials the same party again. The abandoned legs keep their early dialogs, which need a BYE.
@@ -170,6 +181,10 @@ impl CallRecord {
         let state = if is_first { LegState::Connected } else { LegState::Joining };
         self.target_answered(change, state);
         self.invite = Bytes::new();
+        self.reset_offers();
+    }
+
+    pub(crate) fn reset_offers(&mut self) {
         self.legs.iter_mut().flat_map(|leg| &mut leg.session).for_each(|it| it.offers = 0);
     }
 
@@ -181,7 +196,10 @@ impl CallRecord {
             return;
         };
         if let Some(old) = side.of_mut(&mut self.ends).replace(new).filter(|old| *old != new) {
-            self.update_leg(old, LegRecord::release);
+            self.replacing(side, old);
+            if self.leg(old).is_some_and(|leg| !leg.is_leaving()) {
+                self.update_leg(old, LegRecord::release);
+            }
         }
         self.update_leg(new, |leg| {
             leg.state = LegState::Connected;
@@ -210,9 +228,14 @@ impl CallRecord {
             self.legs.retain(|leg| leg.pending_target().is_none());
         }
         self.cancel_pending();
-        for leg in self.legs.iter_mut().filter(|leg| leg.state == LegState::Joining) {
-            leg.abandon(fail.by == HangupBy::Callee);
-        }
+        self.abandon_joining(fail.by == HangupBy::Callee);
+    }
+
+    /// Gives up the joining leg. A link has had no 2xx, so it needs no BYE.
+    pub(crate) fn abandon_joining(&mut self, has_hung_up: bool) {
+        let Some(id) = self.joining().map(|leg| leg.id) else { return };
+        let needs_no_bye = has_hung_up || self.is_accepted_link(id);
+        self.update_leg(id, |leg| leg.abandon(needs_no_bye));
     }
 
     pub(crate) fn cancel_pending(&mut self) {

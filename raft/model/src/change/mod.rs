@@ -3,6 +3,7 @@
 
 mod dialing;
 mod session;
+mod transfer;
 
 use bytes::Bytes;
 
@@ -26,7 +27,11 @@ impl CallRecord {
         match change {
             // The record was built from the admission.
             CallChange::Admit(_) => {}
-            CallChange::Dial(dial) => self.dialed(dial),
+            CallChange::Dial(dial) => self.dialed(dial, at),
+            CallChange::Link(link) => self.linked(link, at),
+            CallChange::Notify(notice) => self.notifying(*notice),
+            CallChange::Notified(status) => self.notified(*status),
+            CallChange::Left(leg) => self.update_leg(*leg, |leg| leg.state = LegState::Closed),
             CallChange::Attempt(attempt) => self.attempted(attempt),
             CallChange::Redial(targets) => self.redialed(targets),
             CallChange::Relocated(it) => self.update_leg(it.leg, |leg| leg.relocated(it)),
@@ -49,7 +54,7 @@ impl CallRecord {
             }
             CallChange::Offer(it) => self.update_leg(it.request.to, |leg| leg.offering(it)),
             CallChange::OfferAnswered(change) => self.offer_answered(change, at),
-            CallChange::Released => self.legs.retain(|leg| !leg.is_leaving()),
+            CallChange::Released => self.released(),
             CallChange::Merged(copy) => {
                 self.merged.insert(0, *copy);
                 self.merged.truncate(limits::MAX_MERGED);
@@ -61,12 +66,14 @@ impl CallRecord {
             }
             CallChange::DialFailed(fail) => {
                 self.stop_dialing(fail, at);
+                self.transfer_finished(fail.cause.status);
                 (self.controller, self.invite) = (Controller::Bridge, Bytes::new());
                 (self.cancel, self.best) = (None, None);
             }
             CallChange::Fail(fail) => self.failed(fail, at, cdr),
             CallChange::End(end) => self.ended(end, at, cdr),
         }
+        self.follow_charges(at);
     }
 
     /// Connects the caller to the target that answered.
@@ -125,6 +132,7 @@ impl CallRecord {
             return;
         }
         self.joined(side, &change.sdp);
+        self.transfer_finished(200);
         let longest = self.terms().and_then(|terms| terms.max_duration);
         let (end_by, response) = (longest.map(|longest| at + longest), Bytes::new());
         let first = AnswerState { at, verified_at: at, response, end_by, session_by: None };
@@ -158,6 +166,7 @@ impl CallRecord {
             self.discard_setup();
         }
         self.cancel_pending();
+        self.abandon_joining(false);
         for leg in &mut self.legs {
             let bye = end.byes.iter().find(|(id, _)| *id == leg.id);
             match (leg.state, bye, &mut leg.dialog) {
@@ -165,7 +174,6 @@ impl CallRecord {
                     (leg.state, dialog.local_cseq) = (LegState::Releasing, cseq.saturating_sub(1));
                 }
                 (LegState::Connected, _, _) => leg.state = LegState::Closed,
-                (LegState::Joining, _, _) => leg.abandon(false),
                 _ => {}
             }
         }

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::limit::Demand;
 use crate::record::{
-    BranchFailure, CallTerms, CancelCause, Cause, Dial, Dialog, Disposition, HangupBy, LegId,
-    SessionTimer, Target,
+    BranchFailure, CallTerms, CancelCause, Cause, Dial, Dialog, Disposition, HangupBy, LegId, Link,
+    Notice, Presentation, SessionTimer, Target,
 };
 use crate::{
     CallId, CallKey, Epoch, Exchange, Flow, Listener, LocalRequest, Millis, Name, NewTarget, Offer,
@@ -112,6 +112,16 @@ pub enum CallChange {
     Merged(u64),
     /// Records that the call is still up after the outages that ended by this time.
     Verified(Millis),
+    /// Records a NOTIFY with the progress of a transfer. Committed before it is sent.
+    Notify(Notice),
+    /// Records the status of the final response to that NOTIFY. Committed before the next NOTIFY or
+    /// the transferor's BYE is sent.
+    Notified(u16),
+    /// Records the BYE of a party that is being replaced, which does not end the call. Committed
+    /// before the 200 to it is sent.
+    Left(LegId),
+    /// Accepts a dialog from another call. Committed before its SDP is offered.
+    Link(Box<Link>),
 }
 
 impl CallChange {
@@ -146,6 +156,10 @@ impl CallChange {
             Self::Relocated { .. } => "Relocated",
             Self::Merged { .. } => "Merged",
             Self::Verified { .. } => "Verified",
+            Self::Notify { .. } => "Notify",
+            Self::Notified { .. } => "Notified",
+            Self::Left { .. } => "Left",
+            Self::Link { .. } => "Link",
         }
     }
 }
@@ -175,6 +189,8 @@ pub struct Admit {
     pub invite: Bytes,
     /// The From value for the targets, without a tag.
     pub caller_id: String,
+    /// What the INVITE says about the caller besides From.
+    pub presentation: Presentation,
     /// Set if the switch originates the call (RFC 3725). `targets` then belong to the caller, and
     /// this party is dialed once the caller has answered.
     pub callee: Option<Box<Dial>>,
@@ -223,6 +239,7 @@ impl Admit {
             flow,
             invite: Bytes::new(),
             caller_id: String::new(),
+            presentation: Presentation::default(),
             callee: None,
             targets: Vec::new(),
             answer_by: Millis(u64::MAX),
@@ -323,6 +340,8 @@ pub struct Fail {
     /// The dialog created by a 2xx that arrived after the call was canceled. It needs an ACK and a
     /// BYE.
     pub late_answer: Option<Box<Dialog>>,
+    /// The Q.850 cause in the Reason header of the response or of the CANCEL.
+    pub q850: Option<u8>,
 }
 
 impl Fail {
@@ -330,7 +349,7 @@ impl Fail {
     #[must_use]
     pub fn new(attempt: u16, by: HangupBy, cause: Cause) -> Self {
         let (disposition, response) = (Disposition::Failed, Bytes::new());
-        Self { attempt, by, cause, disposition, response, late_answer: None }
+        Self { attempt, by, cause, disposition, response, late_answer: None, q850: None }
     }
 }
 
@@ -348,12 +367,14 @@ pub struct End {
     pub byes: Vec<(LegId, u32)>,
     /// The leg on which a BYE arrived, with its CSeq number.
     pub hung_up: Option<(LegId, u32)>,
+    /// The Q.850 cause in the Reason header of that BYE.
+    pub q850: Option<u8>,
 }
 
 impl End {
     /// Returns an end for which no BYE is sent or was received.
     #[must_use]
     pub const fn new(by: HangupBy, cause: Cause) -> Self {
-        Self { by, cause, ack_timed_out: false, byes: Vec::new(), hung_up: None }
+        Self { by, cause, ack_timed_out: false, byes: Vec::new(), hung_up: None, q850: None }
     }
 }

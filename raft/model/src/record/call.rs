@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::limit::{Demand, LimitPermit};
 use crate::record::{
-    BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Relocation, Side,
+    BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Relocation, Side, Transfers,
 };
 use crate::{
     CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Dial, Epoch, Flow, Listener, Millis, Name,
@@ -63,6 +63,8 @@ pub struct CallRecord {
     /// The [`crate::Admit::copy_id`] of the latest copies of the INVITE that were rejected while the call
     /// was unanswered. At most [`crate::limits::MAX_MERGED`].
     pub merged: Vec<u64>,
+    /// Set once the switch has transferred or forwarded the call.
+    pub transfers: Option<Box<Transfers>>,
 }
 
 impl CallRecord {
@@ -183,6 +185,7 @@ impl CallRecord {
         debug_assert_eq!(self.end.is_some(), self.phase == Phase::Finished);
         let connected = match self.phase {
             Phase::Inviting => 0..=1,
+            Phase::Confirmed if self.vacant_end().is_some() => 1..=1,
             Phase::Answered | Phase::Confirmed => 2..=2,
             Phase::Finished => 0..=0,
         };
@@ -249,6 +252,8 @@ pub struct Admission {
     pub to: String,
     /// The From value for targets that do not have their own, without a tag.
     pub caller_id: String,
+    /// What the INVITE said about the caller besides From.
+    pub presentation: Presentation,
     /// The caller's Call-ID. Together with `from_tag` and `cseq` it distinguishes a late
     /// retransmission of the INVITE from a new call, even after the INVITE has been discarded.
     pub call_id: String,
@@ -305,6 +310,15 @@ impl Admission {
         hasher.update(cseq.to_be_bytes());
         hasher.finalize().iter().take(8).fold(0, |hash, byte| (hash << 8) | u64::from(*byte))
     }
+}
+
+/// What is needed of the caller's INVITE after it has been discarded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Presentation {
+    /// Whether the caller has requested privacy (RFC 3323).
+    pub is_withheld: bool,
+    /// The URI of the party that last forwarded the call, from Diversion or History-Info.
+    pub diverted_by: Option<Box<str>>,
 }
 
 /// How the switch handles session timers (RFC 4028).

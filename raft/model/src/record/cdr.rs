@@ -1,14 +1,17 @@
 //! The call detail record (CDR). The log entry that ends a call also writes its CDR, which never
 //! changes afterwards.
 
+use std::net::SocketAddr;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::{OwnerSpan, Relocation, RouteDecision, TrunkAttempts};
+use crate::record::{
+    CallRecord, LegId, OwnerSpan, Relocation, RouteDecision, TransferKind, TrunkAttempts,
+};
 use crate::{CallId, CdrId, Millis, Name, UtcOffset};
 
-/// The billing record of one finished call.
+/// The billing record of one finished call, or of a party to which it was transferred or forwarded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cdr {
     /// The ID of the CDR.
@@ -61,6 +64,43 @@ pub struct Cdr {
     pub decision: Option<RouteDecision>,
     /// The timing and outcome of each INVITE sent to a target.
     pub attempts: TrunkAttempts,
+    /// What was exchanged with the peers.
+    pub details: CdrDetails,
+}
+
+/// The facts with which a CDR is matched against a carrier's records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CdrDetails {
+    /// Set in the CDR of a party to which the call was transferred or forwarded.
+    pub kind: Option<TransferKind>,
+    /// The address from which the call came.
+    pub caller_address: Option<SocketAddr>,
+    /// The address of the target that answered or was tried last.
+    pub callee_address: Option<SocketAddr>,
+    /// The calling number as sent to that target.
+    pub sent_caller: Option<String>,
+    /// The called number as sent to that target.
+    pub sent_callee: Option<String>,
+    /// The URI of the party that last forwarded or transferred the call.
+    pub diverted_by: Option<String>,
+    /// The Q.850 cause in the Reason header of the message that ended the call (RFC 3326).
+    pub q850: Option<u8>,
+}
+
+impl CdrDetails {
+    /// Returns the details that the record of a call has of its leg to a callee.
+    #[must_use]
+    pub fn of_callee(record: &CallRecord, leg: Option<LegId>) -> Self {
+        let Some(target) = leg.and_then(|leg| record.target(leg)) else { return Self::default() };
+        let from = target.from.as_ref().unwrap_or(&record.admission.caller_id);
+        let from = from.rsplit('<').next().and_then(|it| it.split('>').next()).unwrap_or(from);
+        Self {
+            callee_address: Some(target.flow.peer),
+            sent_caller: Some(user_of(from).to_owned()),
+            sent_callee: Some(user_of(&target.uri).to_owned()),
+            ..Self::default()
+        }
+    }
 }
 
 impl Cdr {

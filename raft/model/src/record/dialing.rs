@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Millis;
 use crate::record::{
-    CallRecord, Controller, EarlyState, LegId, LegRecord, LegState, Phase, Side, Target,
+    CallRecord, Controller, EarlyState, LegId, LegRecord, LegState, Phase, Side, Target, Transfer,
 };
 
 /// A party that the switch dials by itself, and connects to the opposite end of the call.
@@ -25,6 +25,17 @@ pub struct Dial {
     pub targets: Vec<Target>,
     /// The time at which the party is given up if it is not yet connected.
     pub answer_by: Millis,
+    /// Set if a party of the call has asked for this one.
+    pub transfer: Option<Box<Transfer>>,
+}
+
+impl Dial {
+    /// Returns the target that has forwarded the call to this party. The party then takes the place
+    /// of the one being dialed and receives the same INVITE, so `side` and `invite` are unused.
+    #[must_use]
+    pub fn forwarder(&self) -> Option<LegId> {
+        self.transfer.as_ref().filter(|it| it.refer.is_none()).map(|it| it.leg)
+    }
 }
 
 /// A failure response that may become the outcome of dialing.

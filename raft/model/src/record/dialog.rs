@@ -70,6 +70,8 @@ pub struct Dialog {
     pub route_set: Vec<String>,
     /// The flow for requests to the peer. Its local address is the one that the peer knows.
     pub flow: Flow,
+    /// Whether the peer has sent an Allow header without REFER.
+    pub lacks_refer: bool,
 }
 
 /// Maps CSeq numbers of the other dialog to CSeq numbers of this one.

@@ -74,6 +74,12 @@ end_reasons! {
     Redirected = "redirected to <number>",
     /// One contact of a redirect failed. The call continues to the next contact with its own CDR.
     NextContact = "redirected elsewhere after <status>",
+    /// The callee forwarded the call, but not to a destination that it may call, or one of its limits was reached (status 480).
+    NotForwarded = "redirect not followed",
+    /// A party to which the call was transferred or forwarded has transferred it in turn (status 200).
+    Transferred = "transferred",
+    /// A party hung up after it had requested a transfer, which then failed (status 200).
+    TransferFailed = "transfer failed after the transferor hung up",
     /// No route matches the called number (status 404).
     NoRoute = "no route to the called number",
     /// The rate decks of the route's trunks have no rate for the called number (status 404).

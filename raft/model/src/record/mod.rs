@@ -20,15 +20,16 @@ mod session;
 mod slot;
 mod stir;
 mod terms;
+mod transfer;
 mod trunk;
 mod user;
 
 pub use attempt::{TrunkAttempt, TrunkAttempts};
 pub use call::{
-    Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, SessionTimer,
-    Target,
+    Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,
+    SessionTimer, Target,
 };
-pub use cdr::{Cause, Cdr, Disposition, HangupBy, InvalidPattern, NumberPattern};
+pub use cdr::{Cause, Cdr, CdrDetails, Disposition, HangupBy, InvalidPattern, NumberPattern};
 pub use cdr_range::{CdrRange, LostCdrs};
 pub use cdr_retention::{CdrCutoff, CdrRetention, CdrSink, PendingRetention};
 pub use cluster::ClusterRecord;
@@ -48,5 +49,8 @@ pub use session::{
 pub use slot::{OwnerSpan, SlotRecord, TransferReason};
 pub use stir::{Attestation, StirResult, Verification};
 pub use terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
+pub use transfer::{
+    Charge, ChargedParty, Link, Notice, Refer, Referral, Transfer, TransferKind, Transfers,
+};
 pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkIdentity};
 pub use user::{Ha1, UserRecord};

@@ -6,6 +6,7 @@ pub(crate) mod alarm;
 mod changes;
 mod deck;
 pub(crate) mod standalone;
+mod transfer;
 
 use std::net::SocketAddr;
 
@@ -142,6 +143,7 @@ pub(crate) fn dialog() -> Dialog {
         remote: "<sip:b@h>;tag=2".to_owned(),
         local_cseq: 3,
         own_cseq: 2,
+        lacks_refer: false,
         shift: CseqShift { before: -1, pivot: 5, after: 2 },
         remote_cseq: 4,
         remote_target: "sip:b@h:5070".to_owned(),
@@ -165,6 +167,15 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
         to: "sip:b@h".to_owned(),
         caller_call_id: "x".to_owned(),
         callee_call_id: "y".to_owned(),
+        details: holdline_model::CdrDetails {
+            kind: Some(holdline_model::TransferKind::Forward),
+            caller_address: Some(addr(5070)),
+            callee_address: Some(addr(5080)),
+            sent_caller: Some("a".to_owned()),
+            sent_callee: Some("77b".to_owned()),
+            diverted_by: Some("sip:d@h".to_owned()),
+            q850: Some(17),
+        },
         started_at: Millis(1000),
         admitted_at: Millis(1001),
         answered_at: Some(Millis(2000)),
@@ -207,7 +218,8 @@ fn best() -> BranchFailure {
 
 fn dial() -> Dial {
     let (invite, targets) = (Bytes::from_static(b"INVITE"), vec![target()]);
-    Dial { side: Side::Callee, invite, targets, answer_by: Millis(62_000) }
+    let transfer = Some(Box::new(transfer::transfer()));
+    Dial { side: Side::Callee, invite, targets, answer_by: Millis(62_000), transfer }
 }
 
 const EXCHANGE: Exchange =
@@ -261,6 +273,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             from: "sip:a@h".to_owned(),
             to: "sip:b@h".to_owned(),
             caller_id: "<sip:c@h>".to_owned(),
+            presentation: transfer::presentation(),
             call_id: "x".to_owned(),
             branch: "z9hG4bKq".to_owned(),
             from_tag: "ft".to_owned(),
@@ -293,6 +306,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
         ends: [Some(LegId::Inbound), Some(LegId::Outbound(1))],
         best: Some(Box::new(best())),
         cancel: Some(CancelCause::NoAnswer),
+        transfers: Some(Box::new(transfer::transfers())),
         answer: Some(Box::new(AnswerState {
             at: Millis(2000),
             verified_at: Millis(3000),

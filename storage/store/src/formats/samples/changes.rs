@@ -19,6 +19,7 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
         flow,
         invite,
         caller_id: "<sip:c@h>".to_owned(),
+        presentation: transfer::presentation(),
         callee: Some(Box::new(dial())),
         targets,
         answer_by,
@@ -38,6 +39,7 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
         ack_timed_out: true,
         byes: vec![(LegId::Inbound, 10)],
         hung_up: Some((LegId::Outbound(1), 9)),
+        q850: Some(16),
     };
     vec![
         ("admit", CallChange::Admit(Box::new(admit))),
@@ -52,6 +54,7 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
     .into_iter()
     .chain(session_changes())
     .chain(dialing_changes())
+    .chain(transfer::changes())
     .collect()
 }
 
@@ -67,6 +70,7 @@ fn fail() -> Fail {
         disposition: Disposition::Busy,
         response: Bytes::from_static(b"486"),
         late_answer: Some(Box::new(dialog())),
+        q850: Some(17),
     }
 }
 

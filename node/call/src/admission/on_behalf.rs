@@ -1,0 +1,402 @@
+//! Plans the party to which a call is transferred (REFER) or forwarded (3xx).
+//!
+//! The party is routed as if the one who asks for it had called it, so that one's number rules,
+//! barrings, routes and limits apply, and that one is billed. It is shown the party that it will
+//! talk to.
+//!
+//! Invariant: a party reaches no destination this way that it could not have called itself.
+
+use holdline_leg::dialog::{as_request_uri, name_addr};
+use holdline_leg::header_policy::{
+    TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
+};
+use holdline_model::{
+    CallRecord, Cause, Charge, ChargedParty, Controller, Dial, Flow, LegId, Millis, Phase, Refer,
+    RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
+};
+use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust};
+use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest, Uri};
+
+use super::redirect::contacts;
+use super::transfer::{authorized, replaced, uri_of};
+use super::{Caller, IdentifiedCall, NamedDialogs, Router, synthetic_invite};
+use crate::controller::Redirected;
+use crate::diversion::{DIVERSION, HISTORY_INFO, Hop};
+use crate::replaces::{self, DialogName};
+use crate::{USERS, caller_id, link};
+
+/// The party that asks for another.
+#[derive(Debug)]
+struct Payer {
+    leg: LegId,
+    caller: Caller,
+    /// The From URI of a call that it would place itself.
+    account: String,
+    /// Its flow, from a local address that still works.
+    flow: Flow,
+}
+
+/// What a payer asks for.
+#[derive(Debug)]
+struct Order<'a> {
+    kind: TransferKind,
+    uri: &'a str,
+    named: NamedDialogs,
+    /// The INVITE that the party is to receive, and its From without a tag.
+    invite: &'a Message,
+    from: &'a str,
+}
+
+impl Router<'_> {
+    /// Plans the target of a REFER. `other` is the call that its Replaces names, if that exists.
+    pub(crate) fn referred(
+        &mut self,
+        now: Millis,
+        (record, other): (&CallRecord, Option<&CallRecord>),
+        leg: LegId,
+        refer: &Message,
+    ) -> Result<Dial, Cause> {
+        let payer = self.payer(record, leg)?;
+        let (side, stays) =
+            record.side_of(leg).zip(record.opposite(leg)).ok_or(denied("the call has changed"))?;
+        let refer_to = refer.header(HeaderName::ReferTo).unwrap_or_default();
+        let uri = Address::parse(refer_to).ok().and_then(|it| Uri::parse(it.uri).ok());
+        let uri = uri.filter(|uri| uri.param("method").is_none_or(|it| it == "INVITE"));
+        let mut uri = as_request_uri(uri.ok_or(denied("Refer-To does not ask for a call"))?.raw);
+        let is_declined =
+            |value: &[u8]| value.trim_ascii().to_ascii_lowercase().starts_with(b"false");
+        let is_subscribed = !refer.header_named("Refer-Sub").is_some_and(is_declined);
+        let refer = Some(Refer { cseq: refer.cseq().number, is_subscribed });
+
+        let mut named = NamedDialogs::default();
+        let value = replaces::replaces_in(refer_to);
+        match (value.as_deref().and_then(DialogName::of_replaces), other) {
+            (None, _) => {}
+            // The dialog is not ours, but may be known where the URI leads.
+            (Some(name), _) if name.call().is_none() => {
+                named.fields.extend(value.iter().map(|value| format!("Replaces: {value}")));
+            }
+            // The transferor has not waited for the answer, so its callee is dialed again.
+            (Some(name), Some(other)) if name.is_ringing_caller_of(other) => {
+                let received = other.terms().and_then(|it| it.decision.received_to.as_ref());
+                uri = received.unwrap_or(&other.admission.to);
+            }
+            (Some(name), other) => {
+                let unknown = || denied("Replaces names no established call of the transferor");
+                let is_allowed = |other: &&CallRecord| {
+                    other.call != record.call
+                        && authorized(&name, other, (&payer.caller, &payer.account), self.registrar)
+                };
+                let other = other.filter(is_allowed).ok_or_else(unknown)?;
+                let (far, _) = name.other_dialog(other).ok_or_else(unknown)?;
+                if let Some(dial) = self.link(now, (record, stays), (other, far), payer.flow) {
+                    let transfer = Some(Box::new(Transfer { leg, refer, charge: None }));
+                    return Ok(Dial { side, transfer, ..dial });
+                }
+                let (target, number) = replaced(&name, other, Vec::new()).ok_or_else(unknown)?;
+                (named.target, named.number) = (Some(target), Some(number));
+            }
+        }
+
+        let is_attended = named.target.is_some() || !named.fields.is_empty();
+        let (hop, (from, is_private)) = (hop(record, leg, "deflection"), shown(record, stays));
+        let headers = [
+            (!hop.is_private).then(|| ("Referred-By", format!("<{}>", hop.uri))),
+            is_private.then(|| ("Privacy", "id".to_owned())),
+            is_attended.then(|| ("Require", "replaces".to_owned())),
+        ];
+        let headers: Vec<_> =
+            headers.into_iter().flatten().map(|(name, it)| (name.to_owned(), it)).collect();
+        let invite = synthetic_invite(payer.flow, (&payer.account, uri), &headers, None)?.message;
+        let order =
+            Order { kind: TransferKind::Transfer, uri, named, invite: &invite, from: &from };
+        // A carrier accepts a foreign caller ID on the strength of the Diversion. At a phone, it would
+        // select the transferor's mailbox.
+        let diversion = |target: &Target| -> (Vec<String>, Vec<String>) {
+            let is_wanted = !is_attended && target.trunk.as_str() != USERS;
+            (
+                is_wanted.then(|| format!("{DIVERSION}: {}", hop.value())).into_iter().collect(),
+                Vec::new(),
+            )
+        };
+        let (mut dial, charge) = self.on_behalf(now, record, &payer, order, &diversion)?;
+        dial.transfer = Some(Box::new(Transfer { leg, refer, charge: Some(charge) }));
+        Ok(Dial { side, ..dial })
+    }
+
+    /// Plans a link to the end `far` of another call, unless that peer is known to support Replaces.
+    fn link(
+        &self,
+        now: Millis,
+        (record, stays): (&CallRecord, LegId),
+        (other, far): (&CallRecord, Side),
+        near: Flow,
+    ) -> Option<Dial> {
+        let leg = other.end_leg(far)?;
+        let takes_refer = !other.dialog(leg)?.lacks_refer;
+        let takes_replaces = match self.env.routing.trunk(other.trunk_of(leg)?).map(|it| &it.policy)
+        {
+            Some(policy) if policy.refer == ReferPolicy::Auto => {
+                takes_refer && policy.trust == Trust::Internal
+            }
+            Some(policy) => policy.refer == ReferPolicy::Relay,
+            None => takes_refer && !other.target(leg).is_some_and(link::is_link),
+        };
+        let local = self.env.listeners.address_for(near.local, Transport::Udp, near.local);
+        let target = link::target(local.filter(|_| !takes_replaces)?, other, far.other());
+        let offer =
+            Some(link::resumed(&record.leg(stays)?.sdp.remote)).filter(|it| !it.is_empty())?;
+        let invite =
+            synthetic_invite(target.flow, (&target.uri, &target.uri), &[], Some(&offer)).ok()?;
+        Some(Dial {
+            side: far,
+            invite: invite.message.bytes().clone(),
+            targets: vec![target],
+            answer_by: now + self.env.options.answer_timeout,
+            transfer: None,
+        })
+    }
+
+    /// Returns whether a 3xx on this leg forwards the call at its sender's expense.
+    pub(super) fn is_forwarding(&self, record: &CallRecord, leg: LegId) -> bool {
+        let is_forwarder = |target: &Target| match self.env.routing.trunk(&target.trunk) {
+            Some(trunk) => trunk.policy.redirect == RedirectPolicy::Forward,
+            None => target.trunk.as_str() == USERS,
+        };
+        let is_originating =
+            record.phase == Phase::Inviting && record.controller != Controller::Bridge;
+        record.leg(leg).is_some_and(|leg| leg.pending_target().is_some())
+            && record.target(leg).is_some_and(is_forwarder)
+            && !is_originating
+    }
+
+    /// Plans the first contact of a 3xx that its sender may call.
+    pub(super) fn forwarded(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        leg: LegId,
+        redirect: &Message,
+    ) -> Result<Dial, Cause> {
+        let payer = self.payer(record, leg)?;
+        let (forwarder, invite) =
+            (record.target(leg).zip(Message::parse(record.invite.clone()).ok()))
+                .ok_or(denied("the call has changed"))?;
+        let is_forward = |party: &&ChargedParty| party.charge.kind == TransferKind::Forward;
+        let before: Vec<_> = record.charged().iter().rev().take_while(is_forward).collect();
+        if before.len() >= usize::from(limits::MAX_REDIRECTS) || record.spare_targets() == 0 {
+            return Err(denied("the call has been forwarded too often"));
+        }
+        // The device is believed about the reason, but not about who it is.
+        let has_rung = record
+            .attempts
+            .iter()
+            .any(|it| LegId::Outbound(it.target) == leg && it.rang_ms.is_some());
+        let mut hop = hop(record, leg, if has_rung { "deflection" } else { "unconditional" });
+        if let Some(own) =
+            redirect.list(HeaderName::Diversion).first().and_then(|it| Hop::parse(it))
+        {
+            (hop.reason, hop.is_private) = (own.reason, own.is_private);
+        }
+        // The rules of the inbound trunk have been applied to the forwarder's target, and still hold.
+        let is_user = forwarder.trunk.as_str() == USERS;
+        let is_inherited = |name: &str| {
+            (is_user && is_editable(name))
+                || [DIVERSION, HISTORY_INFO].iter().any(|it| is_named(name, it))
+        };
+        let inherited = forwarder
+            .fields
+            .iter()
+            .filter(|it| it.split_once(": ").is_some_and(|it| is_inherited(it.0)));
+        let fields: Vec<_> = [format!("{DIVERSION}: {}", hop.value())]
+            .into_iter()
+            .chain(inherited.cloned())
+            .collect();
+        let removed: Vec<_> =
+            forwarder.removed_fields.iter().filter(|it| is_inherited(it)).cloned().collect();
+        let from = forwarder.from.as_ref().unwrap_or(&record.admission.caller_id);
+
+        let mut outcome = Err(denied("the redirect has no contact"));
+        for contact in contacts(redirect) {
+            let (uri, named) = (as_request_uri(&contact), NamedDialogs::default());
+            let order = Order { kind: TransferKind::Forward, uri, named, invite: &invite, from };
+            let planned =
+                self.on_behalf(now, record, &payer, order, &|_| (fields.clone(), removed.clone()));
+            outcome = planned.and_then(|(dial, charge)| {
+                let mut earlier = before.iter().map(|it| &it.charge.from).chain([&payer.account]);
+                let is_loop = earlier.any(|it| Routing::number(it) == Routing::number(&charge.to));
+                let transfer = Some(Box::new(Transfer { leg, refer: None, charge: Some(charge) }));
+                let dial = Dial { invite: bytes::Bytes::new(), transfer, ..dial };
+                (!is_loop).then_some(dial).ok_or(denied("the call is forwarded in a loop"))
+            });
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        outcome
+    }
+
+    /// Resolves a trunk's redirect for a party that is not the caller's own. Only further targets for
+    /// the same number are followed, such as those of a signing service.
+    pub(super) fn redirected_on_behalf(
+        &mut self,
+        now: Millis,
+        (record, charge): (&CallRecord, &Charge),
+        from: &Target,
+        redirect: &Message,
+    ) -> Option<Redirected> {
+        let mut own = record.clone();
+        let admission = &mut own.admission;
+        (admission.tenant, admission.trunk) = (charge.tenant.clone(), charge.trunk.clone());
+        (admission.to, admission.demand) = (charge.to.clone(), charge.demand.clone());
+        admission.caller_id = from.from.clone()?;
+        let Redirected::Targets(mut targets) = self.contacts_of(now, &own, from, redirect, false)
+        else {
+            return None;
+        };
+        let is_history =
+            |field: &&String| [DIVERSION, HISTORY_INFO].iter().any(|it| field.starts_with(it));
+        for target in &mut targets {
+            if !target.fields.iter().any(|it| is_history(&it)) {
+                target.fields.extend(from.fields.iter().filter(is_history).cloned());
+            }
+            target.removed_fields.extend(from.removed_fields.iter().cloned());
+            target.from.get_or_insert_with(|| own.admission.caller_id.clone());
+            target.to.get_or_insert_with(|| format!("<{}>", charge.to));
+            target.party = from.party;
+        }
+        Some(Redirected::Targets(targets))
+    }
+
+    fn payer(&self, record: &CallRecord, leg: LegId) -> Result<Payer, Cause> {
+        let trunk = record.trunk_of(leg).ok_or(denied("the call has changed"))?.clone();
+        let user = record.user_of(leg).map(|user| format!("sip:{}", user.as_str()));
+        let account = user.unwrap_or_else(|| uri_of(record, leg).to_owned());
+        let tenant = match self.env.routing.trunk(&trunk) {
+            Some(known) => known.sends_calls().then(|| known.tenant.clone()),
+            None => self.registrar.tenant_of(&account).filter(|_| trunk.as_str() == USERS),
+        };
+        let tenant = tenant.ok_or(denied("the party may not place calls"))?;
+        let first = record.target(leg).map_or(record.admission.flow, |target| target.flow);
+        let (addresses, flow) =
+            (&self.env.addresses, record.dialog(leg).map_or(first, |it| it.flow));
+        let moved = addresses.moved(&self.env.listeners, flow);
+        let flow = moved.filter(|_| addresses.lost.contains(&flow.local)).unwrap_or(flow);
+        Ok(Payer { leg, caller: Caller { tenant, trunk }, account, flow })
+    }
+
+    /// Routes an order as the payer's own call. `edits` returns the header fields that a target has
+    /// added and removed before any rule is applied.
+    fn on_behalf(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        payer: &Payer,
+        order: Order<'_>,
+        edits: &dyn Fn(&Target) -> (Vec<String>, Vec<String>),
+    ) -> Result<(Dial, Charge), Cause> {
+        let Order { kind, uri, named, invite, from } = order;
+        let request = synthetic_invite(payer.flow, (&payer.account, uri), &[], None)?;
+        let call =
+            IdentifiedCall { request, slot: record.call.slot, caller: payer.caller.clone(), named };
+        let mut destinations = self.route(now, &call).map_err(|it| it.cause())?;
+        // From is not the payer's, so the payer's number must not replace it.
+        (destinations.is_on_behalf, destinations.numbers.screened.caller) = (true, None);
+        // A forwarded INVITE keeps its Request-URI, to which the caller's signature refers (RFC 8946).
+        let received_to = destinations.numbers.screened.uri.as_ref().map(|_| uri.to_owned());
+        destinations.numbers.screened.uri.get_or_insert_with(|| uri.to_owned());
+        for target in &mut destinations.targets {
+            let (to, is_withheld) = (self.env.routing.trust(&target.trunk), is_withheld(invite));
+            let between = TrustBoundary { from: Trust::Trusted, to, is_withheld };
+            let is_allowed = |field: &String| {
+                field
+                    .split_once(": ")
+                    .is_some_and(|(name, value)| may_disclose(name, value, between))
+            };
+            let (added, removed) = edits(target);
+            target.fields.extend(added.into_iter().filter(is_allowed));
+            target.removed_fields.extend(removed);
+        }
+        let message = with_from(invite, from).ok_or(denied("the INVITE cannot be composed"))?;
+        let request = ReceivedRequest { flow: payer.flow, message };
+        if kind == TransferKind::Forward {
+            self.inherit_verification(record);
+        }
+        let admitted = self.dialable(now, record.call, request, destinations);
+        self.verification = None;
+        let (mut admit, filtered) = admitted?;
+        // A forwarded INVITE stays as it is stored, so what this party may not see is removed per target.
+        let names = invite.headers().map(|header| header.raw_name);
+        let hidden: Vec<_> = names
+            .filter(|name| !filtered.headers().any(|it| is_named(it.raw_name, name)))
+            .collect();
+        for target in &mut admit.targets {
+            target.removed_fields.extend(hidden.iter().map(|name| (*name).to_owned()));
+            if target.edited_fields() > limits::MAX_TARGET_FIELDS {
+                return Err(holdline_model::EndReason::HeadersTooLarge.cause(513));
+            }
+        }
+        let terms = admit.terms.as_deref();
+        let charge = Charge {
+            kind,
+            source: payer.flow.peer,
+            call_id: match record.target(payer.leg) {
+                Some(target) => record.identifiers().call_id(target.party),
+                None => record.admission.call_id.clone(),
+            },
+            from: payer.account.clone(),
+            decision: terms.map(|terms| RouteDecision { received_to, ..terms.decision.clone() }),
+            max_duration: terms.and_then(|terms| terms.max_duration),
+            tenant: admit.tenant,
+            trunk: admit.trunk,
+            to: admit.to,
+            demand: admit.demand,
+        };
+        let (invite, targets, answer_by) = (admit.invite, admit.targets, admit.answer_by);
+        Ok((Dial { side: Side::Callee, invite, targets, answer_by, transfer: None }, charge))
+    }
+}
+
+fn denied(text: &str) -> Cause {
+    Cause { status: 403, text: text.into() }
+}
+
+/// Returns the diversion of a call by the peer of a leg.
+fn hop(record: &CallRecord, leg: LegId, reason: &'static str) -> Hop {
+    let admission = &record.admission;
+    // This has our address in place of the caller's own.
+    let presented = Address::parse(admission.caller_id.as_bytes()).ok().map(|it| it.uri);
+    let presented = presented.filter(|uri| leg == LegId::Inbound && !caller_id::is_anonymous(uri));
+    let is_private = leg == LegId::Inbound && admission.presentation.is_withheld;
+    Hop { uri: presented.unwrap_or(uri_of(record, leg)).to_owned(), reason, counter: 1, is_private }
+}
+
+/// Returns the From that presents the peer of a leg, and whether it has requested privacy.
+fn shown(record: &CallRecord, leg: LegId) -> (String, bool) {
+    let admission = &record.admission;
+    if leg != LegId::Inbound {
+        let is_link = record.target(leg).is_some_and(link::is_link);
+        let from = if is_link {
+            caller_id::ANONYMOUS.to_owned()
+        } else {
+            format!("<{}>", uri_of(record, leg))
+        };
+        return (from, false);
+    }
+    if admission.presentation.is_withheld {
+        return (caller_id::ANONYMOUS.to_owned(), true);
+    }
+    // The callee was shown the number after the caller's own rules and screening.
+    let callee = record.billed_callee().and_then(|leg| record.target(leg)?.from.as_ref());
+    (callee.unwrap_or(&admission.caller_id).clone(), false)
+}
+
+/// Returns a copy of an INVITE with another From.
+fn with_from(invite: &Message, from: &str) -> Option<Message> {
+    let from = name_addr(&holdline_sip::message::Identity::parse(from.as_bytes()).ok()?);
+    let builder = Builder::request(&Method::Invite, invite.request_uri()?)
+        .header(HeaderName::From, format!("{from};tag=forwarded"));
+    let fields = invite.headers().filter(|field| field.name != HeaderName::From);
+    let builder = fields.fold(builder, |all, field| all.header_named(field.raw_name, field.value));
+    Message::parse(builder.body(invite.body())).ok()
+}

@@ -1,0 +1,317 @@
+//! Carries out a REFER for a peer that cannot (RFC 3515, RFC 5589).
+//!
+//! ```text
+//! stays               switch              transferor        target
+//!   |                   |<----- REFER -------|                |
+//!   |                   |------- 202 ------->|                |
+//!   |                   |------------- INVITE --------------->|
+//!   |                   |--- NOTIFY (100) -->|                |
+//!   |<-- re-INVITE ---->|<------------ 200, ACK ------------->|
+//!   |                   |--- NOTIFY (200) -->|                |
+//!   |                   |------- BYE ------->|                |
+//! ```
+//!
+//! The engine routes the target, and `join` connects it. If that fails, the last NOTIFY has the
+//! failure and the call stays as it was. A transferor that hangs up early leaves its end vacant, and
+//! the call then ends if the transfer fails.
+//!
+//! Invariant: a REFER is carried out at most once, whichever owners receive it.
+
+use holdline_leg::reply::ErrorResponse;
+use holdline_leg::{Content, Request, RequestKind, Served};
+use holdline_model::{
+    CallChange, CallRecord, EndReason, HangupBy, LegId, LegState, Millis, Notice, Phase, Referral,
+    Side, Target, TransferKind,
+};
+use holdline_routing::ReferPolicy;
+use holdline_sip::message::{HeaderName, Method, ReceivedRequest, reason_phrase};
+
+use super::bridge::Bridge;
+use super::liveness::Liveness;
+use super::relay::{self, Relay};
+use super::scope::{CallEvent, NO_DIALOG, Referred, Rejection, Scope, TOO_MANY};
+use super::{hangup, join};
+use crate::{DropReason, Event, RejectReason, TransferOutcome, link, replaces};
+
+/// The lifetime of the subscription that we announce, in seconds. It covers the longest ringing.
+const SUBSCRIPTION_S: u32 = 600;
+
+/// The response to a transfer that is not possible. A 404 or 480 would end the sender's dialog (RFC
+/// 5057 section 5.1).
+const FORBIDDEN: Rejection = (ErrorResponse::Forbidden, RejectReason::Transfer);
+const PENDING: Rejection = (ErrorResponse::Pending, RejectReason::Overlapping);
+
+/// The unreplicated state of transfers: the INVITE of a link whose outcome is not yet known.
+#[derive(Debug, Default)]
+pub(super) struct Transfers(Option<Box<(LegId, ReceivedRequest)>>);
+
+impl Transfers {
+    /// Handles the INVITE of a link, or its retransmission. It gets no provisional response, so it is
+    /// retransmitted until any owner knows the outcome.
+    pub(super) fn on_link(
+        &mut self,
+        cx: &mut Scope<'_>,
+        bridge: &Bridge,
+        request: Box<ReceivedRequest>,
+    ) {
+        let record = cx.record;
+        let is_it = |leg: &LegId| {
+            record.is_accepted_link(*leg)
+                && record.dialog(*leg).is_some_and(|it| it.call_id == request.message.call_id())
+        };
+        if let Some(leg) = record.legs.iter().map(|leg| leg.id).find(is_it) {
+            self.0 = Some(Box::new((leg, *request)));
+            return self.answer_link(cx);
+        }
+        if record.phase == Phase::Answered {
+            return confirm_before(cx, bridge, CallEvent::Link(request));
+        }
+        let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
+        match link::accept(record, &request, cx.now.plus_ms(timeout_ms)) {
+            Some(link) => {
+                cx.propose(CallChange::Link(Box::new(link)), None);
+                cx.push(CallEvent::Link(request));
+            }
+            None => respond_to_link(cx, &request, None),
+        }
+    }
+
+    fn answer_link(&mut self, cx: &mut Scope<'_>) {
+        let record = cx.record;
+        let is_decided =
+            |leg: LegId| record.leg(leg).is_none_or(|it| it.state != LegState::Joining);
+        if let Some(held) = self.0.take_if(|held| is_decided(held.0)) {
+            let leg = record.leg(held.0).filter(|leg| leg.state == LegState::Connected);
+            respond_to_link(cx, &held.1, leg.map(|leg| &*leg.sdp.local));
+        }
+    }
+
+    /// Proposes the next NOTIFY, or the end of a call that has lost its transferor in vain. Returns
+    /// `false` if there is nothing to propose.
+    pub(super) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+        self.answer_link(cx);
+        let record = cx.record;
+        if let Some(referral) = record.referral().filter(|it| it.is_open && it.notice.is_none()) {
+            let (leg, status) = (referral.leg, progress(record, referral));
+            if status > referral.notified && !cx.is_relaying_to(leg) {
+                let notice = Notice { request: cx.next_request(leg), status };
+                cx.propose(CallChange::Notify(notice), None);
+                return true;
+            }
+        }
+        let Some(side) = record.vacant_end().filter(|_| !record.is_dialing()) else { return false };
+        let by = if side == Side::Caller { HangupBy::Caller } else { HangupBy::Callee };
+        hangup::end(cx, liveness, (by, EndReason::TransferFailed.cause(200)), None);
+        true
+    }
+}
+
+fn respond_to_link(cx: &mut Scope<'_>, request: &ReceivedRequest, answer: Option<&[u8]>) {
+    let (status, bytes) = link::response(request, answer);
+    cx.out.reply(request, status, bytes);
+}
+
+/// Commits the caller's ACK now instead of lazily, and then handles an event again. Without that
+/// ACK, the event's sender has to retransmit.
+fn confirm_before(cx: &mut Scope<'_>, bridge: &Bridge, event: CallEvent) {
+    let Some(change) = bridge.lazy_change(cx.record) else {
+        return cx.out.dropped(DropReason::Waiting);
+    };
+    cx.propose(change, None);
+    cx.push(event);
+}
+
+/// Returns the status that the transferor is to know.
+fn progress(record: &CallRecord, referral: &Referral) -> u16 {
+    let is_ringing = record.pending().any(|target| record.early_of(target).is_some());
+    referral.outcome.unwrap_or(if is_ringing { 180 } else { 100 })
+}
+
+fn policy(cx: &Scope<'_>, leg: LegId) -> ReferPolicy {
+    cx.env.routing.trunk(cx.view(leg).trunk()).map(|it| it.policy.refer).unwrap_or_default()
+}
+
+fn is_user(cx: &Scope<'_>, leg: LegId) -> bool {
+    let view = cx.view(leg);
+    view.trunk().as_str() == Target::USERS && !view.target.is_some_and(link::is_link)
+}
+
+/// Handles a new REFER from an end of the call. Returns it if it is to be relayed.
+pub(super) fn on_refer(
+    cx: &mut Scope<'_>,
+    relay: &mut Relay,
+    from: LegId,
+    request: ReceivedRequest,
+) -> Option<ReceivedRequest> {
+    let record = cx.record;
+    let Some((to, dialog)) = record.opposite(from).and_then(|to| Some((to, record.dialog(to)?)))
+    else {
+        return Some(request);
+    };
+    let names_dialog =
+        request.message.header(HeaderName::ReferTo).and_then(replaces::dialog_in).is_some();
+    // A dialog of ours can be replaced without anybody paying for a new call.
+    let may_relay = cx.may_direct(from, to) || (names_dialog && is_user(cx, to));
+    let is_link = record.target(to).is_some_and(link::is_link);
+    match [from, to].map(|leg| policy(cx, leg)) {
+        [ReferPolicy::Reject, _] | [_, ReferPolicy::Reject] => {
+            relay.reject(cx, from, &request, FORBIDDEN)
+        }
+        [_, ReferPolicy::Relay] => return Some(request),
+        [_, ReferPolicy::Auto] if may_relay && !dialog.lacks_refer && !is_link => {
+            return Some(request);
+        }
+        // A trunk that may not control a phone cannot do so through the switch either.
+        _ if !may_relay && is_user(cx, to) && !is_user(cx, from) => return Some(request),
+        _ => carry_out(cx, relay, from, request),
+    }
+    None
+}
+
+/// Carries out a REFER that was relayed to `to`, if `status` shows that this peer does not take it.
+/// Returns `false` if the response is to be relayed instead.
+pub(super) fn on_declined(
+    cx: &mut Scope<'_>,
+    relay: &mut Relay,
+    (to, sent_cseq): (LegId, u32),
+    status: u16,
+) -> bool {
+    let is_declined = matches!(status, 403 | 405 | 501)
+        && policy(cx, to) == ReferPolicy::Auto
+        && cx.record.answer.is_some();
+    let source = relay::source(cx, to, sent_cseq).filter(|_| is_declined);
+    let Some((exchange, request)) = source.map(|(it, served)| (it, served.request.clone())) else {
+        return false;
+    };
+    cx.leg(exchange.from).leg.forget(Served::Other(exchange.cseq));
+    carry_out(cx, relay, exchange.from, request);
+    true
+}
+
+/// Has the engine route the target of a REFER.
+fn carry_out(cx: &mut Scope<'_>, relay: &mut Relay, from: LegId, request: ReceivedRequest) {
+    let rejection = match relay::check_dialogs(cx, from, &request.message) {
+        Some(rejection) => rejection,
+        None if request.message.header(HeaderName::ReferTo).is_none() => {
+            (ErrorResponse::BadRequest("Missing Refer-To"), RejectReason::BadRequest)
+        }
+        // The sender pays, so knowing its dialog is not enough.
+        None if !cx.is_from_peer(from, request.flow) => FORBIDDEN,
+        None if !cx.may_change(from) => TOO_MANY,
+        None => return cx.out.referred = Some(Box::new((cx.record.call, from, request))),
+    };
+    relay.reject(cx, from, &request, rejection);
+}
+
+/// Proposes dialing the target of a REFER, or rejects it.
+pub(super) fn on_routed(
+    cx: &mut Scope<'_>,
+    (relay, bridge): (&mut Relay, &mut Bridge),
+    referred: Box<Referred>,
+) {
+    let (record, leg) = (cx.record, referred.leg);
+    if is_retransmission(cx, leg, &referred.request)
+        || relay.is_retransmission(cx, leg, &referred.request)
+    {
+        return;
+    }
+    if record.phase == Phase::Answered {
+        if leg == LegId::Inbound {
+            bridge.mark_acked(cx);
+        }
+        return confirm_before(cx, bridge, CallEvent::Referred(referred));
+    }
+    let Referred { request, party, .. } = *referred;
+    let is_end = record.side_of(leg).is_some() && !cx.is_finished();
+    let is_old =
+        record.dialog(leg).is_some_and(|it| request.message.cseq().number <= it.remote_cseq);
+    let rejection = match party {
+        _ if !is_end => NO_DIALOG,
+        _ if is_old => (ErrorResponse::InternalError, RejectReason::OldCSeq),
+        _ if !record.may_replace() => PENDING,
+        // The previous transferor is about to have its last NOTIFY.
+        _ if record.referral().is_some_and(|it| it.is_open) => {
+            return cx.out.dropped(DropReason::Waiting);
+        }
+        Ok(party) if record.spare_targets() > 0 => {
+            return join::dial(cx, party, Some(CallEvent::Request(leg, request)));
+        }
+        Ok(_) => {
+            report(cx, TransferKind::Transfer, TransferOutcome::Rejected(join::too_many_targets()));
+            FORBIDDEN
+        }
+        Err(cause) => {
+            report(cx, TransferKind::Transfer, TransferOutcome::Rejected(cause));
+            FORBIDDEN
+        }
+    };
+    relay.reject(cx, leg, &request, rejection);
+}
+
+/// Sends the 202 if a request is the REFER that has been accepted. Returns whether it is.
+pub(super) fn is_retransmission(cx: &mut Scope<'_>, leg: LegId, request: &ReceivedRequest) -> bool {
+    let (record, message) = (cx.record, &request.message);
+    let is_it = |it: &&Referral| {
+        (it.leg, it.refer.cseq) == (leg, message.cseq().number)
+            && *message.method() == Method::Refer
+    };
+    let Some((referral, dialog)) = record.referral().filter(is_it).zip(record.dialog(leg)) else {
+        return false;
+    };
+    let contact = cx.view(leg).contact(dialog);
+    let mut accepted =
+        request.stateless_response(202, "").header_display(HeaderName::Contact, contact);
+    if !referral.refer.is_subscribed {
+        accepted = accepted.header_named("Refer-Sub", "false");
+    }
+    cx.out.reply(request, 202, accepted.finish());
+    true
+}
+
+/// Sends the committed NOTIFY, if there is one (RFC 3515 section 2.4.5).
+pub(super) fn send_notify(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
+    let record = cx.record;
+    let Some((referral, notice)) = record.referral().and_then(|it| Some((it, it.notice?))) else {
+        return;
+    };
+    let Some(dialog) = record.dialog(referral.leg) else { return };
+    let state = match notice.status {
+        ..200 => format!("active;expires={SUBSCRIPTION_S}"),
+        200.. => "terminated;reason=noresource".to_owned(),
+    };
+    let fields = vec![
+        (HeaderName::Event, format!("refer;id={}", referral.refer.cseq).into()),
+        (HeaderName::SubscriptionState, state.into()),
+        (HeaderName::ContentType, "message/sipfrag;version=2.0".into()),
+    ];
+    let line = format!("SIP/2.0 {} {}\r\n", notice.status, reason_phrase(notice.status));
+    let content = Content::Body(line.as_bytes());
+    let request = Request::new(RequestKind::Own(notice.request.cseq), Method::Notify, content);
+    cx.leg(referral.leg).send(dialog, Request { fields, ..request }, resend_at);
+}
+
+/// Proposes the outcome of our NOTIFY with this CSeq number.
+pub(super) fn on_notified(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
+    let notice = cx.record.referral().and_then(|it| it.notice).filter(|_| !cx.is_finished());
+    if notice.is_some_and(|it| (it.request.to, it.request.cseq) == (leg, cseq)) {
+        cx.propose(CallChange::Notified(status), None);
+    }
+}
+
+pub(super) fn report(cx: &mut Scope<'_>, kind: TransferKind, outcome: TransferOutcome) {
+    cx.out.event(Event::Transfer { call: cx.record.call, kind, outcome });
+}
+
+/// Returns whether the target of a REFER is being dialed or joined.
+pub(super) fn is_in_progress(record: &CallRecord) -> bool {
+    record.is_dialing() && record.referral().is_some_and(|it| it.outcome.is_none())
+}
+
+/// Reports how the transfer that was in progress has ended.
+pub(super) fn report_outcome(cx: &mut Scope<'_>) {
+    let outcome = match cx.record.referral().and_then(|it| it.outcome) {
+        Some(..300) => TransferOutcome::Completed,
+        Some(_) | None => TransferOutcome::Failed,
+    };
+    report(cx, TransferKind::Transfer, outcome);
+}

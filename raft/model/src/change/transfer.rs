@@ -1,0 +1,125 @@
+//! The effects of transfers and forwarding on a call's record.
+
+use bytes::Bytes;
+
+use crate::Millis;
+use crate::record::{
+    CallRecord, ChargedParty, Dial, LegId, LegState, Link, Notice, Phase, Referral, Sdp, Side,
+    Transfer,
+};
+
+impl CallRecord {
+    /// Records for whom the current round is dialed.
+    pub(crate) fn transfer_started(&mut self, transfer: &Transfer, at: Millis) {
+        let (leg, tried, epoch) = (transfer.leg, self.round(), self.epoch);
+        if let Some((refer, dialog)) =
+            transfer.refer.zip(self.leg_mut(leg).and_then(|leg| leg.dialog.as_mut()))
+        {
+            dialog.remote_cseq = dialog.remote_cseq.max(refer.cseq);
+        }
+        let state = self.transfers.get_or_insert_default();
+        if let Some(refer) = transfer.refer {
+            let (outcome, notice, is_open) = (None, None, refer.is_subscribed);
+            state.referral = Some(Referral { leg, refer, outcome, notice, notified: 0, is_open });
+        } else if self.phase == Phase::Inviting {
+            state.first_callee.get_or_insert(leg);
+        }
+        // A party that is still being dialed has forwarded the call in turn.
+        state.charged.iter_mut().for_each(|party| party.is_active &= party.answer.is_some());
+        state.charged.extend(transfer.charge.clone().map(|charge| ChargedParty {
+            charge,
+            tried,
+            started_at: at,
+            epoch,
+            answer: None,
+            is_active: true,
+        }));
+    }
+
+    /// Records the final status of the REFER that is being carried out, if there is one.
+    pub(crate) fn transfer_finished(&mut self, status: u16) {
+        if let Some(referral) = self.referral_mut() {
+            referral.outcome.get_or_insert(status);
+        }
+    }
+
+    /// Updates the charged parties after a change.
+    pub(crate) fn follow_charges(&mut self, at: Millis) {
+        let Some(mut state) = self.transfers.take() else { return };
+        for party in state.charged.iter_mut().filter(|party| party.is_active) {
+            if party.answer.is_none() {
+                party.tried.end = party.tried.end.max(self.round().end);
+                party.answer =
+                    self.is_up(LegId::Outbound(self.attempt)).then_some((self.attempt, at));
+            }
+            party.is_active = match party.answer {
+                Some(_) => self.is_up(party.leg()),
+                None => self.is_dialing(),
+            };
+            let end_by = party.answer.zip(party.charge.max_duration).map(|((_, at), it)| at + it);
+            let is_connected = party.is_active && self.side_of(party.leg()).is_some();
+            if let Some(answer) = self.answer.as_mut().filter(|_| is_connected) {
+                answer.end_by = answer.end_by.into_iter().chain(end_by).min();
+            }
+        }
+        self.transfers = Some(state);
+    }
+
+    /// Adds the leg of a link, which then joins like a party that has answered.
+    pub(crate) fn linked(&mut self, link: &Link, at: Millis) {
+        let Link { side, answer_by, .. } = *link;
+        let targets = vec![link.target.clone()];
+        self.dialed(&Dial { side, invite: Bytes::new(), targets, answer_by, transfer: None }, at);
+        let id = LegId::Outbound(self.attempt);
+        self.update_leg(id, |leg| {
+            leg.confirm(&link.dialog, LegState::Joining);
+            leg.sdp.remote = link.offer.clone();
+        });
+        self.reset_offers();
+        self.transfers.get_or_insert_default().links.push(id);
+    }
+
+    /// Remembers the callee that is about to be replaced in a transfer.
+    pub(crate) fn replacing(&mut self, side: Side, old: LegId) {
+        if let Some(state) = self.transfers.as_mut().filter(|_| side == Side::Callee) {
+            state.first_callee.get_or_insert(old);
+        }
+    }
+
+    pub(crate) fn notifying(&mut self, notice: Notice) {
+        self.update_leg(notice.request.to, |leg| leg.local_request_sent(&notice.request));
+        if let Some(referral) = self.referral_mut() {
+            referral.notice = Some(notice);
+        }
+    }
+
+    /// Records the final response to our NOTIFY. A failure ends the subscription (RFC 6665 section
+    /// 4.2.2).
+    pub(crate) fn notified(&mut self, response: u16) {
+        let Some(referral) = self.referral_mut() else { return };
+        let Some(Notice { status, .. }) = referral.notice.take() else { return };
+        (referral.notified, referral.is_open) = (status, status < 200 && response < 300);
+    }
+
+    /// Removes the legs that have left the call.
+    pub(crate) fn released(&mut self) {
+        let over = self.legs.iter().filter(|leg| self.is_releasable(leg));
+        for id in over.map(|leg| leg.id).collect::<Vec<_>>() {
+            if self.is_kept(id) {
+                self.update_leg(id, |leg| {
+                    (leg.state, leg.sdp, leg.session) = (LegState::Closed, Sdp::default(), None);
+                });
+            } else {
+                self.legs.retain(|leg| leg.id != id);
+            }
+        }
+    }
+
+    fn is_up(&self, id: LegId) -> bool {
+        self.leg(id).is_some_and(|leg| leg.dialog.is_some() && !leg.is_leaving())
+    }
+
+    fn referral_mut(&mut self) -> Option<&mut Referral> {
+        self.transfers.as_mut()?.referral.as_mut()
+    }
+}

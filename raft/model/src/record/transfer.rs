@@ -1,0 +1,253 @@
+//! Transfers and forwarding that the switch carries out for a party (RFC 5589, RFC 3261 section
+//! 21.3).
+//!
+//! The new party is dialed within the call, but is *charged* to the party that asked for it: it
+//! passes that party's limits, and gets a CDR of its own.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::limit::Demand;
+use crate::record::{
+    CallRecord, Controller, Dialog, LegId, LegRecord, LegState, LocalRequest, Phase, RouteDecision,
+    Side, Target,
+};
+use crate::{Epoch, Millis, Name};
+
+/// The request of a party for which a [`crate::Dial`] is made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfer {
+    /// The leg on which the REFER or the 3xx arrived.
+    pub leg: LegId,
+    /// The REFER, or `None` if the party forwards the call with a 3xx.
+    pub refer: Option<Refer>,
+    /// `None` if the new party is another call, which is billed already.
+    pub charge: Option<Charge>,
+}
+
+/// What must be remembered of a REFER (RFC 3515).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refer {
+    /// Its CSeq number, which identifies the subscription.
+    pub cseq: u32,
+    /// Whether its sender wants NOTIFYs (RFC 4488).
+    pub is_subscribed: bool,
+}
+
+/// How a call came to a new party.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum TransferKind {
+    /// By REFER.
+    Transfer,
+    /// By a 3xx.
+    Forward,
+}
+
+impl TransferKind {
+    /// Returns the name used in the API and in metrics.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Transfer => "transfer",
+            Self::Forward => "forward",
+        }
+    }
+}
+
+/// Who pays for a new party, in the terms of a call that the payer had placed itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Charge {
+    /// How the payer asked for the party.
+    pub kind: TransferKind,
+    /// The payer's tenant.
+    pub tenant: Name,
+    /// The payer's trunk.
+    pub trunk: Name,
+    /// The payer's address.
+    pub source: SocketAddr,
+    /// The Call-ID of the payer's leg.
+    pub call_id: String,
+    /// The payer's URI.
+    pub from: String,
+    /// The URI of the new party.
+    pub to: String,
+    /// Further attributes that limits match on.
+    pub demand: Demand,
+    /// The routing decision, for the CDR.
+    pub decision: Option<RouteDecision>,
+    /// The maximum duration from the answer, or `None` for no limit.
+    pub max_duration: Option<Duration>,
+}
+
+/// A party that was dialed at another party's expense.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChargedParty {
+    /// Who pays.
+    pub charge: Charge,
+    /// The indexes of its targets that have been tried.
+    pub tried: Range<u16>,
+    /// The time at which dialing was proposed.
+    pub started_at: Millis,
+    /// The epoch of the slot at that time.
+    pub epoch: Epoch,
+    /// The target that answered, and the time at which its answer was proposed.
+    pub answer: Option<(u16, Millis)>,
+    /// Whether it is being dialed or is in the call. The change that clears this writes its CDR.
+    pub is_active: bool,
+}
+
+/// The latest REFER that the switch has accepted, and its subscription.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Referral {
+    /// The transferor's leg.
+    pub leg: LegId,
+    /// The REFER as it was accepted.
+    pub refer: Refer,
+    /// The final status of the transfer.
+    pub outcome: Option<u16>,
+    /// Our NOTIFY, until it has a final response.
+    pub notice: Option<Notice>,
+    /// The status in the last NOTIFY that the transferor has accepted, or 0.
+    pub notified: u16,
+    /// Whether further NOTIFYs are due.
+    pub is_open: bool,
+}
+
+/// A NOTIFY with the progress of a transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notice {
+    /// The leg and the CSeq number.
+    pub request: LocalRequest,
+    /// The status in its body. A final one ends the subscription.
+    pub status: u16,
+}
+
+/// A dialog from another call of the cluster, which is to replace one end of this call. This is how
+/// an attended transfer reaches a peer that does not support Replaces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// The end that it replaces.
+    pub side: Side,
+    /// The target that stands for the other call.
+    pub target: Target,
+    /// The dialog, in which this call is the UAS.
+    pub dialog: Dialog,
+    /// The SDP offer.
+    pub offer: Bytes,
+    /// The time at which the link is given up if it is not yet connected.
+    pub answer_by: Millis,
+}
+
+/// The state of a call that has been transferred or forwarded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfers {
+    /// The callee that the caller reached, once another party has taken its place.
+    pub first_callee: Option<LegId>,
+    /// The latest REFER.
+    pub referral: Option<Referral>,
+    /// In the order of dialing. Each has a target, so there are at most
+    /// [`crate::limits::MAX_TARGETS`].
+    pub charged: Vec<ChargedParty>,
+    /// The legs of accepted [`Link`]s.
+    pub links: Vec<LegId>,
+}
+
+impl ChargedParty {
+    /// Returns the target that answered, or else the last one that was tried.
+    #[must_use]
+    pub fn leg(&self) -> LegId {
+        LegId::Outbound(self.answer.map_or(self.tried.end.saturating_sub(1), |(target, _)| target))
+    }
+
+    /// Returns whether a leg is one of this party's.
+    #[must_use]
+    pub fn has(&self, leg: LegId) -> bool {
+        matches!(leg, LegId::Outbound(target) if self.tried.contains(&target))
+    }
+}
+
+impl CallRecord {
+    /// Returns the parties that were dialed at the expense of a party other than the caller.
+    #[must_use]
+    pub fn charged(&self) -> &[ChargedParty] {
+        self.transfers.as_deref().map_or(&[], |it| &it.charged)
+    }
+
+    /// Returns the charged party to which a leg belongs.
+    #[must_use]
+    pub fn charged_party(&self, leg: LegId) -> Option<&ChargedParty> {
+        self.charged().iter().find(|party| party.has(leg))
+    }
+
+    /// Returns the callee for which the caller is billed.
+    #[must_use]
+    pub fn billed_callee(&self) -> Option<LegId> {
+        self.transfers.as_ref().and_then(|it| it.first_callee).or(self.end_leg(Side::Callee))
+    }
+
+    /// Returns the latest REFER that the switch has accepted.
+    #[must_use]
+    pub fn referral(&self) -> Option<&Referral> {
+        self.transfers.as_ref()?.referral.as_ref()
+    }
+
+    /// Returns whether a leg's peer has yet to receive the outcome of its REFER. Its BYE waits for
+    /// that, because phones report a transfer as failed otherwise.
+    #[must_use]
+    pub fn is_notifying(&self, leg: LegId) -> bool {
+        self.phase != Phase::Finished
+            && self.referral().is_some_and(|it| it.leg == leg && it.is_open)
+    }
+
+    /// Returns whether a leg is an accepted [`Link`]. It has a target, but we sent it no INVITE.
+    #[must_use]
+    pub fn is_accepted_link(&self, leg: LegId) -> bool {
+        self.transfers.as_ref().is_some_and(|it| it.links.contains(&leg))
+    }
+
+    /// Returns whether an end can be replaced now.
+    #[must_use]
+    pub fn may_replace(&self) -> bool {
+        self.phase == Phase::Confirmed && !self.is_dialing() && self.vacant_end().is_none()
+    }
+
+    /// Returns whether a BYE on a leg is recorded without ending the call: its peer is being replaced,
+    /// or has been and is still being notified.
+    #[must_use]
+    pub fn may_leave(&self, id: LegId) -> bool {
+        match (self.leg(id).map(|leg| leg.state), &self.controller) {
+            (Some(LegState::Connected), Controller::Join(side)) => {
+                self.phase == Phase::Confirmed && self.end_leg(*side) == Some(id)
+            }
+            (Some(LegState::Releasing), _) => self.is_notifying(id),
+            _ => false,
+        }
+    }
+
+    /// Returns the end whose peer has hung up while it was being replaced.
+    #[must_use]
+    pub fn vacant_end(&self) -> Option<Side> {
+        let is_vacant = |side: &Side| {
+            let leg = self.end_leg(*side).and_then(|id| self.leg(id));
+            leg.is_some_and(|leg| leg.state == LegState::Closed)
+        };
+        Side::BOTH.into_iter().find(is_vacant).filter(|_| self.phase == Phase::Confirmed)
+    }
+
+    /// Returns whether [`crate::CallChange::Released`] would change a leg.
+    #[must_use]
+    pub fn is_releasable(&self, leg: &LegRecord) -> bool {
+        let is_settled = leg.state == LegState::Closed && self.is_kept(leg.id);
+        leg.is_leaving() && !is_settled && !self.is_notifying(leg.id)
+    }
+
+    /// Returns whether a leg stays after it has left the call. A transferor may retransmit its
+    /// REFER and its BYE.
+    pub(crate) fn is_kept(&self, leg: LegId) -> bool {
+        self.side_of(leg).is_some() || self.referral().is_some_and(|it| it.leg == leg)
+    }
+}

@@ -1,0 +1,71 @@
+//! Samples of the state and the changes of transfers.
+
+use holdline_model::{
+    Charge, ChargedParty, Link, Notice, Presentation, Refer, Referral, Transfer, TransferKind,
+    Transfers,
+};
+
+use super::*;
+
+const LEG: LegId = LegId::Outbound(1);
+const REFER: Refer = Refer { cseq: 4, is_subscribed: true };
+const NOTICE: Notice = Notice { request: LOCAL_REQUEST, status: 180 };
+
+pub(super) fn presentation() -> Presentation {
+    Presentation { is_withheld: true, diverted_by: Some("sip:d@h".into()) }
+}
+
+fn charge() -> Charge {
+    Charge {
+        kind: TransferKind::Transfer,
+        tenant: "acme".into(),
+        trunk: "t2".into(),
+        source: addr(5080),
+        call_id: "y".to_owned(),
+        from: "sip:b@h".to_owned(),
+        to: "sip:e@h".to_owned(),
+        demand: demand(),
+        decision: Some(terms().decision),
+        max_duration: terms().max_duration,
+    }
+}
+
+pub(super) fn transfer() -> Transfer {
+    Transfer { leg: LEG, refer: Some(REFER), charge: Some(charge()) }
+}
+
+pub(super) fn transfers() -> Transfers {
+    let (outcome, notice) = (Some(200), Some(NOTICE));
+    let party = ChargedParty {
+        charge: charge(),
+        tried: 2..4,
+        started_at: Millis(2_500),
+        epoch: Epoch(5),
+        answer: Some((3, Millis(2_900))),
+        is_active: true,
+    };
+    Transfers {
+        first_callee: Some(LEG),
+        referral: Some(Referral {
+            leg: LEG,
+            refer: REFER,
+            outcome,
+            notice,
+            notified: 100,
+            is_open: true,
+        }),
+        charged: vec![party],
+        links: vec![LegId::Outbound(4)],
+    }
+}
+
+pub(super) fn changes() -> [(&'static str, CallChange); 4] {
+    let (side, offer, answer_by) = (Side::Caller, "v=0".into(), Millis(9_000));
+    let link = Link { side, target: target(), dialog: dialog(), offer, answer_by };
+    [
+        ("notify", CallChange::Notify(NOTICE)),
+        ("notified", CallChange::Notified(200)),
+        ("left", CallChange::Left(LEG)),
+        ("link", CallChange::Link(Box::new(link))),
+    ]
+}
