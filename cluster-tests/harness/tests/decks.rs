@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::configuration::{cli, run_ok};
 
 const LIMIT: Duration = Duration::from_secs(60);
+const PREFIXES: &str = "holdline_deck_prefixes";
 
 fn apply(cluster: &Cluster, deck: &str, csv: &str) -> String {
     fs::write(cluster.dir().join("deck.csv"), csv).unwrap();
@@ -41,22 +42,22 @@ fn deck_of(prefixes: usize) -> String {
     csv
 }
 
-/// Waits until a node is ready and has loaded `prefixes` prefixes.
-async fn has_prefixes(cluster: &Cluster, id: u64, prefixes: usize) {
+/// Waits until a node is ready and a gauge has the given value.
+pub(crate) async fn has_gauge(cluster: &Cluster, id: u64, (name, value): (&str, usize)) {
     let (admin, until) = (cluster.admin(id), Instant::now() + LIMIT);
     loop {
-        let found = admin.metrics().await.map(|it| it.sum("holdline_deck_prefixes", &[]) as usize);
-        if found.as_ref().is_ok_and(|found| *found == prefixes) && admin.ready().await {
+        let found = admin.metrics().await.map(|it| it.sum(name, &[]) as usize);
+        if found.as_ref().is_ok_and(|found| *found == value) && admin.ready().await {
             return;
         }
-        assert!(Instant::now() < until, "node {id} has {found:?} prefixes");
+        assert!(Instant::now() < until, "node {id} has {name} {found:?}");
         sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// Restores the cluster from a backup and adds a node. The restored log has no early entries, so
 /// the new node needs a snapshot.
-async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
+pub(crate) async fn restore_and_join(cluster: &mut Cluster, gauge: (&str, usize)) {
     let (dir, nodes) = (cluster.dir().to_owned(), cluster.running().collect::<Vec<_>>());
     fs::write(dir.join("key"), "07".repeat(32)).unwrap();
     fs::set_permissions(dir.join("key"), fs::Permissions::from_mode(0o600)).unwrap();
@@ -71,13 +72,13 @@ async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
     let (joiner, seed) = (nodes.len() as u64 + 1, cluster.site().node(1, RPC_PORT));
     cluster.join(joiner, &Joiner::by(seed)).unwrap();
     for id in cluster.running() {
-        has_prefixes(cluster, id, prefixes).await;
+        has_gauge(cluster, id, gauge).await;
     }
     assert!(cluster.node(joiner).unwrap().log_tail(1_000).contains("installing a snapshot"));
 }
 
 /// Calls a number through a node. Returns the CDR if the call was answered.
-async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<CdrView> {
+pub(crate) async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<CdrView> {
     let (scenario, from) = (Scenario::Ours("uac.xml"), cluster.site().sipp_caller());
     let mut plan = SippPlan::caller(scenario, from, cluster.sip(through), 1, 1);
     plan.number = number.to_owned();
@@ -122,7 +123,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     for cents in 3..6 {
         apply(&cluster, "a", &format!("Code;EUR\n771;0,0{cents}\n"));
     }
-    restore_and_join(&mut cluster, 10_001).await;
+    restore_and_join(&mut cluster, (PREFIXES, 10_001)).await;
     assert_eq!(call(&cluster, 1, "7714").await.unwrap().trunk_out.unwrap(), "a");
     let until = Instant::now() + LIMIT;
     let rejection =
@@ -138,7 +139,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
 
 /// Returns the commit latency histogram summed over all nodes, keyed by upper bound in
 /// microseconds.
-async fn commits(cluster: &Cluster) -> BTreeMap<u64, f64> {
+pub(crate) async fn commits(cluster: &Cluster) -> BTreeMap<u64, f64> {
     let mut all = BTreeMap::new();
     for id in cluster.running() {
         for (bound, count) in
@@ -151,7 +152,7 @@ async fn commits(cluster: &Cluster) -> BTreeMap<u64, f64> {
 }
 
 /// Returns the p99 between two histograms in milliseconds, interpolated as in Prometheus.
-fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
+pub(crate) fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
     let counts = to.iter().map(|(bound, count)| (*bound as f64 / 1e3, count - from[bound]));
     let counts: Vec<_> = [(0.0, 0.0)].into_iter().chain(counts).collect();
     let rank = counts.last().unwrap().1 * 0.99;
@@ -211,10 +212,10 @@ async fn a_million_prefixes_are_applied_at_200_cps() {
     callee.end().await.unwrap();
     let killed = cluster.kill(2).unwrap();
     cluster.restart(2).unwrap();
-    has_prefixes(&cluster, 2, prefixes).await;
+    has_gauge(&cluster, 2, (PREFIXES, prefixes)).await;
     let restart = killed.elapsed();
     println!("ready with all prefixes {restart:.1?} after SIGKILL");
-    restore_and_join(&mut cluster, prefixes).await;
+    restore_and_join(&mut cluster, (PREFIXES, prefixes)).await;
     println!("the restored cluster and a joining node have all prefixes");
     assert!(applied < Duration::from_secs(35), "the calls ended before the deck was applied");
     assert!(beside <= 2.0 * usual && restart < Duration::from_secs(5));

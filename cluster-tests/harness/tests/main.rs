@@ -40,6 +40,7 @@ mod membership;
 mod names;
 mod node_requirements;
 mod node_tls;
+mod numbers;
 mod ownership;
 mod pops;
 mod power;

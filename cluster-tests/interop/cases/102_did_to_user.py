@@ -10,9 +10,7 @@ SEVERITY = 5
 
 
 def run(t):
-    # The closest that number rules get is to rewrite the DID to the user name.
-    t.start_cluster(a='inbound.callee = [{ pattern = \'\\+49305550102\', replace = "b102" }]',
-             config='#? [[route]]\n#? prefix = "b102"\n#? user = "b102@ph.example"')
+    t.start_cluster(a="", config='[[route]]\nprefix = "+49305550102"\nuser = "b102@ph.example"')
     a, b = t.ua("a"), t.ua("b")
     t.check(Registration(b, t.user("b")).send([b.own_contact()]).status == 200, "the phone cannot register")
     out = a.invite(t.uri("+49305550102"))

@@ -11,7 +11,7 @@ SEVERITY = 5
 
 
 def run(t):
-    t.start_cluster(a="", config='#? [[route]]\n#? prefix = "+4930555"\n#? user = "b103@ph.example"')
+    t.start_cluster(a="", config='[[route]]\nprefix = "+4930555"\nuser = "b103@ph.example"')
     a, pbx, account = t.ua("a"), t.ua("b"), t.user("b")
     bulk = Registration(pbx, account).send([f"<sip:{pbx.ip}:5060;bnc>"], ["Require: gin", "Proxy-Require: gin", "Supported: path"])
     if not t.check_feature(bulk.status == 200, f"REGISTER with Require: gin gets {bulk.start}"):

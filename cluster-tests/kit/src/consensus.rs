@@ -10,6 +10,7 @@ use holdline_apply::testing::MapState;
 use holdline_apply::{Action, LogPosition, apply};
 use holdline_call::{Directory, Input, Unreadable};
 use holdline_model::limit::{Borrow, ClassConfig, LimitAction, Match, Rate, Tokens};
+use holdline_model::number::{NumberEdit, NumberTable, NumberTarget, PageId};
 use holdline_model::{
     Aor, Binding, CallId, CallRecord, ClusterId, Command, Flow, FormCluster, IdentifierKey,
     Incarnation, LocationRecord, Millis, NodeId, NodeRole, NodeUp, PutUser, Reply, SlotId,
@@ -40,6 +41,7 @@ struct Replica {
     calls: BTreeMap<CallId, CallRecord>,
     /// The calls of each user, as the index of the tables has them.
     calls_of: BTreeMap<Aor, Vec<CallId>>,
+    numbers: Arc<NumberTable>,
 }
 
 impl Consensus {
@@ -138,6 +140,21 @@ impl Consensus {
         self.apply(&Command::PutUser(Box::new(PutUser { record, replace })));
     }
 
+    /// Replaces the engines' number table with ascending rows of `number,tenant,target`. Nothing is
+    /// validated, so a target need not exist.
+    pub fn put_numbers(&self, rows: &str) {
+        let edits = rows.lines().map(|row| {
+            let [range, tenant, target] = row.trim().split(',').collect::<Vec<_>>()[..] else {
+                panic!("{row} does not have three columns")
+            };
+            let assignment = Some((tenant, NumberTarget::parse(target).expect("a target")));
+            NumberEdit { range: range.parse().expect("a range"), assignment }
+        });
+        let id = PageId { change: 0, index: 0 };
+        let table = NumberTable::default().edited(&edits.collect::<Vec<_>>(), |_| id);
+        self.replica.lock().numbers = Arc::new(table);
+    }
+
     /// Registers devices with their q-values at the address `local`. Earlier ones are tried first.
     pub fn bind(&mut self, aor: Aor, local: SocketAddr, devices: &[(SocketAddr, u16)]) {
         let bindings = (0..).zip(devices).map(|(index, (device, q))| Binding {
@@ -225,6 +242,10 @@ impl Directory for View {
             .flatten()
             .map(|call| replica.calls[call].clone())
             .collect())
+    }
+
+    fn numbers(&self) -> Arc<NumberTable> {
+        Arc::clone(&self.0.lock().numbers)
     }
 
     fn identifier_key(&self) -> Option<IdentifierKey> {

@@ -37,9 +37,12 @@ pub(super) async fn check(
         true => guard.limits.config_bytes,
         false => guard.limits.body_bytes,
     };
-    let (limit, timeout) = match request.method() == "PUT" && path.starts_with("/v1/decks/") {
-        true => (holdline_deck::MAX_FILE_BYTES, IMPORT_TIMEOUT),
-        false => (limit, guard.limits.request_timeout),
+    let (limit, timeout) = match request.method().as_str() {
+        "PUT" if path.starts_with("/v1/decks/") => (holdline_deck::MAX_FILE_BYTES, IMPORT_TIMEOUT),
+        "PATCH" if path == "/v1/numbers" => {
+            (holdline_control::MAX_NUMBER_FILE_BYTES, IMPORT_TIMEOUT)
+        }
+        _ => (limit, guard.limits.request_timeout),
     };
     if announced_too_large(&request, limit) {
         return too_large(limit).into_response();
@@ -76,5 +79,5 @@ pub(super) fn too_large(limit: usize) -> Problem {
     )
 }
 
-/// The timeout for a whole deck import, from the first byte to activation.
+/// The timeout for a whole import of rates or numbers, from the first byte to activation.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(30 * 60);

@@ -40,7 +40,7 @@ pub fn router(options: AdminOptions) -> Router {
         .layer(largest)
         .layer(Extension(exports))
         .layer(Extension(&DOCUMENT))
-        .layer(Extension(handler::deck_import::DeckImports::default()))
+        .layer(Extension(handler::deck_import::FileImports::default()))
         .layer(Extension(handler::snapshot::Backups::default()))
         .layer(from_fn_with_state(version::DEPRECATED, version::add_headers))
         .layer(from_fn_with_state(options.clone(), auth::check))

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
+use holdline_model::number::NumberTable;
 use holdline_model::{Flow, Millis, Name, Target, Transport, UtcOffset};
 use holdline_routing::{
     Addresses, Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, StirKeys,
@@ -16,6 +17,8 @@ use crate::{CallCapacity, CallOptions, EmergencyRate};
 pub(crate) struct Environment {
     pub(crate) options: CallOptions,
     pub(crate) routing: Arc<Routing>,
+    /// The number table as of the last time that a call was routed.
+    pub(crate) numbers: Arc<NumberTable>,
     pub(crate) names: Arc<dyn Names>,
     pub(crate) certificates: Arc<dyn Certificates>,
     /// `None` means that no call is signed or verified.
@@ -36,6 +39,7 @@ impl Environment {
         Self {
             options,
             routing,
+            numbers: Arc::default(),
             names: Arc::new(NoNames),
             certificates: Arc::new(NoCertificates),
             stir: None,

@@ -88,7 +88,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         /// A set of trunks that serve the same destinations, with load balancing or least-cost
         /// routing (LCR) and failover.
         trunk_group: ty::tables(|table| trunk_group::read(table, &trunk_names, &trunk)), or_default();
-        /// Sends calls for a number prefix to trunks or to a trunk group. Among the routes whose
+        /// Sends calls for a number prefix to trunks, a trunk group or a user. Among the routes whose
         /// conditions match, the longest prefix wins, then the lowest `priority`, then the route
         /// with more conditions. The order in the document does not matter.
         route: ty::tables(|table| route::read(table, &trunk_names, &group_names, &origins)), or_default();
@@ -215,7 +215,14 @@ impl SharedConfig {
         if self.routes.is_empty() && self.domains.is_empty() && !self.trunks.is_empty() {
             root.warn("there is no [[route]]: every call will be rejected with 404".to_owned());
         }
-        let routed = self.routes.iter().flat_map(|route| route.trunks.iter().chain(&route.group));
+        for user in self.routes.iter().filter_map(|route| route.user.as_ref()) {
+            if !self.domains.iter().any(|domain| domain.name == user.domain()) {
+                root.warn(format!("a route names user {user}, whose domain has no [[domain]]"));
+            }
+        }
+        let routed = self.routes.iter().flat_map(|route| {
+            route.trunks.iter().chain(&route.group).chain(&route.portability_lookup)
+        });
         let members = self.groups.iter().flat_map(|group| &group.members).map(|it| &it.trunk);
         let used: BTreeSet<_> = routed.chain(members).collect();
         for TrunkConfig { name, sources, .. } in &self.trunks {

@@ -10,6 +10,7 @@ mod config;
 pub(crate) mod editor;
 mod ladder;
 mod limits;
+mod numbers;
 mod overview;
 mod stats;
 mod subscriptions;
@@ -83,6 +84,7 @@ pub(crate) const SECTIONS: &[NavSection] = &[
     NavSection { path: "nodes", title: "Nodes", key: 'n', needs: api::cluster_health::ENDPOINT },
     NavSection { path: "calls", title: "Calls", key: 'c', needs: api::list_cdrs::ENDPOINT },
     NavSection { path: "trunks", title: "Trunks", key: 't', needs: api::list_trunks::ENDPOINT },
+    NavSection { path: "numbers", title: "Numbers", key: 'd', needs: api::list_numbers::ENDPOINT },
     NavSection {
         path: "subscriptions",
         title: "Subscriptions",
@@ -105,7 +107,7 @@ impl PageRequest {
     /// Returns the interval between updates.
     pub(crate) fn every(&self) -> Duration {
         let is_search = !self.query.number.is_empty() || !self.query.cursor.is_empty();
-        let is_slow = ["config", "audit", "stats", "subscriptions", "calls/failed"]
+        let is_slow = ["config", "audit", "stats", "numbers", "subscriptions", "calls/failed"]
             .iter()
             .any(|it| self.path.starts_with(it));
         Duration::from_secs(if is_search || is_slow { 5 } else { 1 })
@@ -156,7 +158,7 @@ impl PageRequest {
             main: if path == "config/edit" { main.0 } else { visible(&main.0) },
             node,
             stale,
-            audited: ["calls", "limits", "subscriptions", "audit"].contains(&name),
+            audited: ["calls", "limits", "subscriptions", "numbers", "audit"].contains(&name),
         }
     }
 
@@ -173,6 +175,7 @@ impl PageRequest {
             ("calls", "failed") => calls::failed(user, &self.query).boxed(),
             ("calls", id) => call::page(user, id).boxed(),
             ("trunks", "") => trunks::page(user).boxed(),
+            ("numbers", "") => numbers::page(user, &self.query).boxed(),
             ("stats", "") => stats::page(user, &self.query).boxed(),
             ("subscriptions", "") => subscriptions::page(user, &self.query).boxed(),
             ("limits", "") => limits::page(user).boxed(),

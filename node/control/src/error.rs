@@ -100,6 +100,9 @@ pub enum ClusterApiError {
         /// The changes made since `expected`.
         since: Vec<String>,
     },
+    /// The change to the number table is invalid.
+    #[error("{0}")]
+    Numbers(#[from] holdline_routing::numbers::NumberError),
     /// A ban cannot be made or lifted.
     #[error("{0}")]
     Ban(#[from] holdline_guard::BanError),

@@ -44,10 +44,13 @@ mod status;
 
 pub use admin_backend::{
     ActiveDeck, CallFilter, CallQuery, DeckUpload, ImportedRates, KeyGrant, KeyRequest, NodeApi,
-    Page, is_join_token,
+    NumberApi, Page, is_join_token,
 };
 pub use drain::drain;
 pub use error::ClusterApiError;
+pub use holdline_routing::numbers::{
+    HEADER as NUMBER_FILE_HEADER, MAX_FILE_BYTES as MAX_NUMBER_FILE_BYTES, NumberChange,
+};
 // These appear in the methods of `NodeApi`, whose callers need no other part of their crates.
 pub use holdline_raft::{ChangedMembership, MemberChange, Tolerance};
 pub use holdline_storage::{CdrQuery, ScanOrder};

@@ -20,6 +20,7 @@ use holdline_deck::RateTable;
 use holdline_model::access::{AccessRole, ApiToken};
 use holdline_model::deck::RatesId;
 use holdline_model::limits::RETENTION_GRACE_MS;
+use holdline_model::number::{NumberEntry, NumberTable, NumberTarget};
 use holdline_model::{CdrCutoff, Millis, Name, NodeId, SetConfig, UserRecord};
 use holdline_storage::StateReader;
 use holdline_switch::rate_cache::RateCache;
@@ -242,6 +243,7 @@ impl ConfigChange {
         let mut effects = plan.removals.clone();
         effects.extend(check_names(plan, context)?);
         if let Some(active) = &plan.active {
+            effects.extend(orphaned_numbers(active, &plan.shared, &context.state.numbers()));
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
             effects.extend(restricted_trunks(active, &plan.shared, context)?);
         }
@@ -359,6 +361,38 @@ fn check_names(
     let effects = of_domains.chain(of_tenants).collect();
     plan.warnings.extend(defined.describe(warned));
     Ok(effects)
+}
+
+/// Describes the numbers whose trunk or tenant is removed. A renamed trunk counts, because numbers
+/// refer to its name.
+fn orphaned_numbers(old: &SharedConfig, new: &SharedConfig, numbers: &NumberTable) -> Vec<String> {
+    let trunks = |config: &SharedConfig| -> BTreeSet<_> {
+        config.trunks.iter().map(|it| (it.name.clone(), it.tenant.clone())).collect()
+    };
+    let (trunks, tenants) =
+        (&trunks(old) - &trunks(new), &old.defined_names().tenants - &new.defined_names().tenants);
+    if trunks.is_empty() && tenants.is_empty() {
+        return Vec::new();
+    }
+    let (mut by_trunk, mut by_tenant) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+    for NumberEntry { range, tenant, target } in numbers.entries() {
+        *by_tenant.entry(tenant).or_default() += range.count();
+        if let NumberTarget::Trunk(name) = target {
+            *by_trunk.entry((name, tenant)).or_default() += range.count();
+        }
+    }
+    let of_trunks = trunks.iter().filter_map(|(name, tenant)| {
+        let count = by_trunk.get(&(name.as_str().into(), tenant.as_str()))?;
+        Some(format!(
+            "takes trunk \"{name}\" from tenant \"{tenant}\": calls to its {count} numbers fail \
+             until they are rerouted"
+        ))
+    });
+    let of_tenants = tenants.iter().filter_map(|name| {
+        let count = by_tenant.get(name.as_str())?;
+        Some(format!("removes tenant \"{name}\", which still owns {count} numbers"))
+    });
+    of_trunks.chain(of_tenants).collect()
 }
 
 /// Describes the decks that lose more prefixes than a carrier's routine update removes.

@@ -3,14 +3,15 @@
 use holdline_api::Problem;
 use holdline_api::kind::{
     AlreadyExists, AwaitingConfirmation, BadRequest, ChangeRejected, ConfigChanged,
-    ConfirmationRequired, Forbidden, InUse, InitRejected, InvalidConfig, KeyRotationFailed,
-    MembershipChangeRejected, NotFound, OutcomeUnknown, RecordsGone, StateUnreadable, TooManyBans,
-    TrustedPeer, Unavailable,
+    ConfirmationRequired, Forbidden, InUse, InitRejected, InvalidConfig, InvalidNumbers,
+    KeyRotationFailed, MembershipChangeRejected, NotFound, OutcomeUnknown, RecordsGone,
+    StateUnreadable, TooManyBans, TrustedPeer, Unavailable,
 };
 use holdline_config::{EditError, PlanError};
 use holdline_guard::BanError;
 use holdline_model::Rejection;
 use holdline_raft::{ChangeError, InitError};
+use holdline_routing::numbers::{NumberCause, NumberError};
 use holdline_storage::CdrReadError;
 
 use crate::error::{ClusterApiError, KeyError};
@@ -100,6 +101,13 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Rejected(_) => ChangeRejected::problem(
                 detail,
                 "correct the request, or remove resources that are no longer needed",
+            ),
+            ClusterApiError::Numbers(NumberError { cause: NumberCause::NotFound(_), .. }) => {
+                NotFound::problem(detail, "GET /v1/numbers lists the numbers")
+            }
+            ClusterApiError::Numbers(_) => InvalidNumbers::problem(
+                detail,
+                "nothing was changed; see docs/how-to/manage-numbers.md",
             ),
             ClusterApiError::Ban(error) => of_ban(&error, detail),
             ClusterApiError::Key(error) => of_key(&error, detail),

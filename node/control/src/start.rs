@@ -142,6 +142,7 @@ fn backend(
         protection: Arc::clone(&switch.protection),
         gossiped: gossip.broadcast().remote(),
         changes: MemberChanges::default(),
+        number_changes: tokio::sync::Mutex::default(),
         stats: Arc::clone(&switch.stats),
         timing: parts.timing.clone(),
         table: switch.table().clone(),

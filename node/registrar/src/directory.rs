@@ -1,7 +1,9 @@
 //! Read access to the users, bindings and calls that this node has applied.
 
 use std::fmt;
+use std::sync::Arc;
 
+use holdline_model::number::NumberTable;
 use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, UserRecord};
 
 /// The replicated state is currently unreadable.
@@ -41,6 +43,11 @@ pub trait Directory: fmt::Debug + Send + Sync {
 
     /// Returns the key that signs call identifiers, or `None` before the cluster is formed.
     fn identifier_key(&self) -> Option<IdentifierKey>;
+
+    /// Returns the number table.
+    fn numbers(&self) -> Arc<NumberTable> {
+        Arc::default()
+    }
 }
 
 /// An empty directory.

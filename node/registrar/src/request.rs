@@ -12,7 +12,8 @@ use crate::output::RegisterError;
 /// Returns whether a REGISTER requires an unsupported extension.
 pub fn requires_unsupported_extension(request: &Message) -> bool {
     let is_supported = |option: &&str| {
-        option.eq_ignore_ascii_case("path") || is_outbound_tag(option) && can_keep_flow(request)
+        ["path", "gin"].iter().any(|known| option.eq_ignore_ascii_case(known))
+            || is_outbound_tag(option) && can_keep_flow(request)
     };
     !request.require().iter().all(is_supported)
 }
@@ -84,6 +85,10 @@ fn change(
     let bad = RegisterError::BadRequest("Bad Contact");
     let address = Address::parse(contact.as_bytes()).map_err(|_| bad)?;
     let uri = Uri::parse(address.uri).ok().filter(Uri::is_sip).ok_or(bad)?;
+    // A bulk number contact stands for all numbers of a PBX (RFC 6140 sections 5.2 and 5.3).
+    if uri.param("bnc").is_some() && (uri.user.is_some() || uri.param("user").is_some()) {
+        return Err(RegisterError::BadRequest("A bnc Contact has no user"));
+    }
     let text = |name| {
         let value = address.param(name).and_then(|value| std::str::from_utf8(value).ok());
         value.map(|value| value.trim_matches('"').to_owned())

@@ -24,7 +24,7 @@ pub(crate) fn registered(
     if uses_outbound(&request.message) {
         builder = builder.header(HeaderName::Require, "outbound");
     }
-    builder.header(HeaderName::Supported, "path, outbound").finish()
+    builder.header(HeaderName::Supported, "path, outbound, gin").finish()
 }
 
 fn contact(binding: &Binding, now: Millis) -> String {

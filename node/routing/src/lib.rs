@@ -11,6 +11,7 @@ mod address;
 mod addresses;
 mod listeners;
 mod names;
+pub mod numbers;
 mod ours;
 mod routing;
 mod rules;
@@ -32,11 +33,13 @@ pub use routing::{
     TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
 };
 pub use routing::{DiversionPolicy, ReferPolicy};
+pub use routing::{Forward, with_portability};
 pub use rules::{
     Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,
     NumberRule, NumberSet, Replacement, RuleError, RuleStage, Rules, Schedule, Steps, TimeWindow,
     is_dialable, parse_time,
 };
+pub use rules::{RouteBy, UserDestination};
 pub use sender::{Certificates, NoCertificates, Sender};
 pub use sips::{is_sips, secured};
 pub use stir::{Signed, StirKeys, TrunkStir, VerifyPolicy, VerifyTimes};

@@ -1,6 +1,9 @@
 //! Gives the call engines access to users, bindings and calls in the local state.
 
+use std::sync::Arc;
+
 use holdline_call::{Directory, Unreadable};
+use holdline_model::number::NumberTable;
 use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, UserRecord};
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
@@ -35,6 +38,10 @@ impl Directory for StateDirectory {
             .limits(|table| table.users().calls_of(user).take(MAX_USER_CALLS).collect::<Vec<_>>());
         let calls = calls.map_err(|error| unreadable(&error))?.into_iter();
         calls.filter_map(|call| self.call(call).transpose()).collect()
+    }
+
+    fn numbers(&self) -> Arc<NumberTable> {
+        self.state.numbers()
     }
 
     fn identifier_key(&self) -> Option<IdentifierKey> {

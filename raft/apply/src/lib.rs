@@ -33,6 +33,7 @@ mod limits;
 mod location;
 mod members;
 mod merged;
+mod number;
 mod outage;
 mod outcome;
 mod proposal;
@@ -94,6 +95,7 @@ pub fn apply<S: LimitState>(
         Command::ConfirmConfig(command) => config::confirm(state, position, *command)?,
         Command::Access(command) => access::apply(state, position, command)?,
         Command::Alarm(command) => alarm::apply(state, position, command)?,
+        Command::Numbers(command) => number::apply(state, position, command)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))

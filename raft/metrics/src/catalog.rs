@@ -497,6 +497,13 @@ declare_metrics! {
         storage_rollbacks_total(): Counter;
     }
 
+    "Numbers" {
+        /// Entries in the number table. A range counts as one.
+        number_entries(): Gauge;
+        /// Changes to the number table that were rejected as invalid, such as a file with a bad row.
+        number_changes_rejected_total(): Counter;
+    }
+
     "Rate decks" {
         /// Prefixes in the active rate decks.
         deck_prefixes(): Gauge;

@@ -28,6 +28,12 @@ pub enum Keyspace {
     Decks = 3,
     /// [`crate::deck::RatesChunk`], by ID and index.
     DeckChunks = 4,
+    /// [`crate::number::NumberIndex`], under the empty key.
+    NumberIndex = 30,
+    /// [`crate::number::NumberPage`], by ID.
+    NumberPages = 31,
+    /// [`crate::number::StagedNumbers`], by the ID of the change.
+    StagedNumbers = 32,
     /// [`crate::access::IdempotencyRecord`], by the hash of the key.
     IdempotencyKeys = 5,
     /// [`crate::access::IdempotencyExpiry`], newest first.

@@ -31,6 +31,7 @@ pub mod limits;
 pub mod mutant;
 mod name;
 mod node_address;
+pub mod number;
 pub mod proposal;
 pub mod record;
 mod standalone;

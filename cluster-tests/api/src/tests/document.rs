@@ -76,6 +76,8 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     let config = Some(CONFIG.to_owned() + &toml::to_string(&limits).unwrap());
     let cluster = Setup { nodes, config, ..Setup::default() }.start();
     cluster.raise_alarms();
+    let forward = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;
+    assert_eq!(put(&cluster, "/v1/numbers/+4930555100", forward).await.status, 200);
     // A failed change creates an audit entry, but no version.
     assert!(put(&cluster, "/v1/limits", "{").await.status.is_client_error());
     let call = cluster.call("49691", 200);

@@ -11,6 +11,7 @@ mod document;
 mod export;
 mod idempotency;
 mod limits;
+mod numbers;
 mod plan;
 mod protection;
 mod reads;

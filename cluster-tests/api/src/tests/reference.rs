@@ -66,11 +66,12 @@ fn cdr_reference_is_current() {
 }
 
 /// OpenAPI tags and their section titles, in page order.
-const SECTIONS: [(&str, &str); 12] = [
+const SECTIONS: [(&str, &str); 13] = [
     ("calls", "Calls, traces and statistics"),
     ("cdrs", "CDRs"),
     ("trunks", "Trunk status"),
     ("configuration", "Configuration, routing and rate decks"),
+    ("numbers", "Numbers (DIDs)"),
     ("users", "Users and registrations"),
     ("limits", "Limits"),
     ("protection", "Protection"),

@@ -48,8 +48,9 @@ pub(super) fn check_host(headers: &HeaderMap) -> Result<(), Problem> {
 /// token need not declare a type.
 pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
     let headers = request.headers();
-    let is_deck = request.uri().path().starts_with("/v1/decks/");
-    let expected = if is_deck { "text/csv" } else { "application/json" };
+    let path = request.uri().path();
+    let is_file = path.starts_with("/v1/decks/") || path == "/v1/numbers";
+    let expected = if is_file { "text/csv" } else { "application/json" };
     let has_token = headers.contains_key(header::AUTHORIZATION);
     let has_body = request.body().size_hint().exact() != Some(0);
     let is_allowed = match headers.get(header::CONTENT_TYPE) {

@@ -29,7 +29,7 @@ use crate::{AdminOptions, guard};
 /// Serializes imports, so that a node holds only one file in memory. The lock is taken before the
 /// body is received.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct DeckImports(Arc<Mutex<()>>);
+pub(crate) struct FileImports(pub(super) Arc<Mutex<()>>);
 
 /// Import a rate file and activate it atomically; a million rows take about ten seconds
 #[utoipa::path(
@@ -45,7 +45,7 @@ pub(crate) struct DeckImports(Arc<Mutex<()>>);
 )]
 pub(crate) async fn put(
     State(options): State<AdminOptions>,
-    Extension(imports): Extension<DeckImports>,
+    Extension(imports): Extension<FileImports>,
     PathParams(DeckPath { name }): PathParams<DeckPath>,
     QueryParams(query): QueryParams<DeckQuery>,
     parts: Parts,
@@ -53,7 +53,7 @@ pub(crate) async fn put(
 ) -> Result<Tagged<DeckChangedView>, Problem> {
     let (layout, request) = (layout(&query)?, change_request(&options, &parts).await?);
     let _alone = imports.0.lock().await;
-    let file = receive(body, options.limits.head_timeout).await?;
+    let file = receive(body, options.limits.head_timeout, MAX_FILE_BYTES).await?;
     let all = options.api.decks().await?;
     let known = all.decks.into_iter().find(|deck| *deck.config.name == *name);
     let is_new = known.is_none() || request.only_adds();
@@ -135,17 +135,18 @@ async fn change_request(options: &AdminOptions, parts: &Parts) -> Result<ChangeR
 }
 
 /// Reads the body into a single buffer, so that the file is never in memory twice.
-async fn receive(body: Body, idle_timeout: Duration) -> Result<Vec<u8>, Problem> {
+pub(super) async fn receive(
+    body: Body,
+    idle_timeout: Duration,
+    limit: usize,
+) -> Result<Vec<u8>, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(0);
-    let (mut file, mut data) =
-        (Vec::with_capacity(announced.min(MAX_FILE_BYTES)), body.into_data_stream());
+    let (mut file, mut data) = (Vec::with_capacity(announced.min(limit)), body.into_data_stream());
     loop {
         match tokio::time::timeout(idle_timeout, data.next()).await {
             Ok(None) => return Ok(file),
-            Ok(Some(Ok(part))) if file.len() + part.len() <= MAX_FILE_BYTES => {
-                file.extend_from_slice(&part)
-            }
-            Ok(Some(Ok(_))) => return Err(guard::too_large(MAX_FILE_BYTES)),
+            Ok(Some(Ok(part))) if file.len() + part.len() <= limit => file.extend_from_slice(&part),
+            Ok(Some(Ok(_))) => return Err(guard::too_large(limit)),
             Ok(Some(Err(_))) | Err(_) => {
                 return Err(BadRequest::problem(
                     "the upload was interrupted",

@@ -22,6 +22,7 @@ mod doctor;
 mod limits;
 mod members;
 mod node;
+mod numbers;
 mod protection;
 mod registrations;
 mod route_tests;
@@ -119,6 +120,9 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(limits::show, limits::replace))
         .routes(routes!(limits::reset))
         .merge(config_resources::concurrent_limits::router())
+        .routes(routes!(numbers::list, numbers::import))
+        .routes(routes!(numbers::export))
+        .routes(routes!(numbers::show, numbers::put, numbers::remove))
         .routes(routes!(users::list))
         .routes(routes!(users::show, users::put, users::remove))
         .routes(routes!(registrations::list))

@@ -5,12 +5,13 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use hex::FromHex;
 use holdline_api as api;
-use holdline_api::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, NotFound};
+use holdline_api::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, InUse, NotFound};
 use holdline_api::{MIN_PASSWORD, PageView, PagingQuery, Problem, UserBody, UserView};
 use holdline_control::{ClusterApiError, Page};
 use holdline_model::{Aor, Ha1, Millis, Name, UserRecord};
 use holdline_sip::digest::{ha1, qualified_logins};
 
+use super::numbers::check_unused;
 use super::{LOG_INDEX, LoggedChange};
 use crate::params::{self, PathParams, QueryParams, RequestBody, UserPath};
 use crate::{AdminOptions, Caller};
@@ -59,7 +60,7 @@ pub(crate) async fn show(
         (status = 200, description = "Written", body = UserView, headers(
             ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
-        BadRequest, AlreadyExists, ChangeRejected,
+        BadRequest, AlreadyExists, ChangeRejected, InUse,
     ),
 )]
 pub(crate) async fn put(
@@ -94,6 +95,9 @@ pub(crate) async fn put(
     if before.as_ref().is_none_or(|user| user.tenant != record.tenant) {
         check_tenant(&options, &caller, &record.tenant)?;
     }
+    if before.as_ref().is_some_and(|user| replace && user.tenant != record.tenant) {
+        check_unused(&options, &record.aor).await?;
+    }
     let index = options.api.put_user(record.clone(), replace).await?;
     tracing::info!(event = "user.saved", index, replace, "user written by an administrator");
     let written = options.api.user(record.aor.clone()).await?.unwrap_or(record);
@@ -110,7 +114,7 @@ pub(crate) async fn put(
         (status = 204, description = "The user is removed", headers(
             ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
-        BadRequest, NotFound,
+        BadRequest, NotFound, InUse,
     ),
 )]
 pub(crate) async fn remove(
@@ -119,6 +123,7 @@ pub(crate) async fn remove(
     PathParams(path): PathParams<UserPath>,
 ) -> Result<LoggedChange<()>, Problem> {
     let user = find(&options, &caller, path.aor()?).await?;
+    check_unused(&options, &user.aor).await?;
     let index = options.api.remove_user(user.aor.clone()).await?;
     caller.changed("user", &UserView::from(&user), &());
     tracing::info!(event = "user.removed", index, "user removed by an administrator");

@@ -57,7 +57,7 @@ problem_kinds! {
     NotFound: NOT_FOUND "not-found" "Not found";
     /// The path does not support the method.
     MethodNotAllowed: METHOD_NOT_ALLOWED "method-not-allowed" "Method not allowed";
-    /// The body's Content-Type is not `application/json`, or `text/csv` for a rate deck.
+    /// The body's Content-Type is not `application/json`, or `text/csv` for a rate deck or a number file.
     UnsupportedMediaType: UNSUPPORTED_MEDIA_TYPE "unsupported-media-type" "Unsupported media type";
     /// The node cannot be drained, because no other node can take over its calls.
     NoSuccessor: CONFLICT "no-successor" "No successor";
@@ -103,6 +103,8 @@ problem_kinds! {
     InvalidConfig: UNPROCESSABLE_ENTITY "invalid-config" "Invalid configuration";
     /// The rate file cannot be parsed. Nothing was changed.
     InvalidDeck: UNPROCESSABLE_ENTITY "invalid-deck" "Invalid rate deck";
+    /// A number, its target or a row of a number file is invalid. Nothing was changed.
+    InvalidNumbers: UNPROCESSABLE_ENTITY "invalid-numbers" "Invalid numbers";
     /// A rate limit for API requests was exceeded. `Retry-After` gives the delay.
     TooManyRequests: TOO_MANY_REQUESTS "rate-limited" "Too many requests";
     /// The node cannot read the requested data. Try another node.

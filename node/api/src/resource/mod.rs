@@ -12,6 +12,7 @@ mod diagnostics;
 mod limits;
 mod member;
 mod node;
+mod number;
 mod protection;
 mod retention;
 mod route;
@@ -35,6 +36,7 @@ pub use diagnostics::*;
 pub use limits::*;
 pub use member::*;
 pub use node::*;
+pub use number::*;
 pub use protection::*;
 pub use retention::*;
 pub use route::*;
@@ -66,6 +68,7 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
         limits::ENDPOINTS,
         member::ENDPOINTS,
         node::ENDPOINTS,
+        number::ENDPOINTS,
         protection::ENDPOINTS,
         retention::ENDPOINTS,
         route::ENDPOINTS,

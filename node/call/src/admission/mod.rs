@@ -4,8 +4,10 @@
 //! them.
 
 mod emergency;
+mod numbers;
 mod on_behalf;
 mod originate;
+mod portability;
 mod redirect;
 mod rewrite;
 mod standalone;
@@ -36,6 +38,7 @@ use crate::environment::Environment;
 use crate::{DropReason, RejectReason, caller_id, diversion, session_timer};
 
 pub(crate) use emergency::is_emergency;
+pub(crate) use numbers::holder;
 pub(crate) use originate::synthetic_invite;
 pub use originate::{Originate, Party};
 pub(crate) use redirect::with_request_uri;
@@ -144,8 +147,17 @@ impl Caller {
         caller: &'a str,
     ) -> CallOrigin<'a> {
         let (now, pop) = (env.utc_offset.to_utc(now), &env.options.pop);
-        let stir = StirResult::Unsigned;
-        CallOrigin { now, pop, tenant: &self.tenant, trunk: &self.trunk, caller, stir }
+        let (tenant, trunk, numbers) = (&self.tenant, &self.trunk, Some(&*env.numbers));
+        CallOrigin {
+            now,
+            pop,
+            tenant,
+            trunk,
+            caller,
+            numbers,
+            route_by: None,
+            stir: StirResult::Unsigned,
+        }
     }
 }
 
@@ -169,14 +181,21 @@ impl<'r> Router<'r> {
         let caller = caller
             .ok_or(Unroutable::Rejected((ErrorResponse::Forbidden, RejectReason::UnknownSource)))?;
         let IdentifiedCall { request, named, .. } = call;
-        let received =
-            named.number.as_deref().or(request.message.request_uri()).unwrap_or_default();
+        let request_uri = request.message.request_uri().unwrap_or_default();
+        let in_to =
+            self.env.routing.called_in_to(&caller.trunk, request_uri, request.message.to().uri);
+        let received = named.number.as_deref().or(in_to.as_deref()).unwrap_or(request_uri);
         let dialled_by = named.number.as_ref().map(|_| Rules::NONE);
         let mut numbers = self.screen(now, &caller, &request.message, received, dialled_by);
         // The Request-URI of a call with a given target is not the number that it reaches.
         numbers.screened.is_emergency &= named.target.is_none() || named.number.is_some();
         self.enforce_verification(&caller.trunk, &mut numbers.screened);
-        let dialled = numbers.screened.uri.as_deref().unwrap_or(received);
+        if named.target.is_none() {
+            numbers.screened.uri = numbers.screened.uri.or_else(|| in_to.clone());
+            self.deliver(now, &caller, &mut numbers, received);
+            self.accept_portability(now, &caller, &mut numbers, received);
+        }
+        let dialled = numbers.screened.routed_uri(received);
         let mut targets = if numbers.screened.rejection.is_some() {
             Vec::new()
         } else if let Some(target) = &named.target {
@@ -184,9 +203,11 @@ impl<'r> Router<'r> {
         } else if self.is_routed_emergency(now, (&caller, &numbers), dialled) {
             self.by_trunks(now, request, &caller, &mut numbers)?
         } else {
-            match self.locate(now, dialled) {
+            match self.locate_callee(now, &numbers.screened, dialled) {
                 LocatedUri::Foreign => self.by_trunks(now, request, &caller, &mut numbers)?,
-                LocatedUri::Targets(_) if !self.reaches_user(&caller.trunk, dialled) => {
+                LocatedUri::Targets(_)
+                    if !self.reaches_callee(&caller.trunk, &numbers.screened, dialled) =>
+                {
                     return Err(TRANSIT);
                 }
                 LocatedUri::Targets(targets) => {
@@ -194,7 +215,7 @@ impl<'r> Router<'r> {
                     one_by_one_if_reliable(&request.message, targets.ok_or(NOT_SECURE)?)
                 }
                 // Not a user, but a phone number dialed at one of our domains.
-                LocatedUri::Unknown if is_number(dialled) => {
+                LocatedUri::Unknown if is_number(dialled) && numbers.screened.user().is_none() => {
                     self.by_trunks(now, request, &caller, &mut numbers)?
                 }
                 LocatedUri::Unknown => {
@@ -276,18 +297,19 @@ impl<'r> Router<'r> {
         numbers: &mut CallNumbers,
     ) -> Result<Vec<Target>, Unroutable> {
         let ReceivedRequest { flow, message } = request;
-        let uri = numbers.screened.uri.as_deref().or(message.request_uri()).unwrap_or_default();
+        let uri = numbers.screened.routed_uri(message.request_uri().unwrap_or_default());
         let trunk_request = TrunkRequest {
             uri,
             call_id: message.call_id(),
             source: flow.peer.ip(),
             local: flow.local,
-            from: self.env.routing.trunk(&caller.trunk),
+            from: numbers.trunk(&self.env.routing, &caller.trunk),
             is_emergency: numbers.screened.is_emergency,
-            origin: self.origin(now, caller, &numbers.caller),
+            origin: numbers.screened.routed(self.origin(now, caller, &numbers.caller)),
         };
         self.selector.explain(&self.env.routing, &*self.env.names, &trunk_request, self.steps);
-        match self.selector.choose(&self.env.routing, &*self.env.names, &trunk_request) {
+        let Environment { routing, names, .. } = self.env;
+        match self.selector.choose_with_lookup(routing, &**names, &trunk_request, self.steps) {
             TrunkChoice::Targets(targets) => Ok(self.env.reached_from(*flow, targets)),
             TrunkChoice::NoRoute => Ok(Vec::new()),
             TrunkChoice::Rejected(cause) => {
@@ -327,6 +349,7 @@ impl<'r> Router<'r> {
         let Destinations { caller, reached, mut targets, otherwise, is_on_behalf, numbers } =
             destinations;
         let CallNumbers { caller: calling, screened } = numbers;
+        targets.iter_mut().for_each(|target| target.fields.extend(numbers::diversion(&screened)));
         // The entry that forms the cluster creates both the key and the slots.
         let key = self.registrar.directory.identifier_key();
         let key = key.ok_or(Unroutable::Dropped(DropReason::NotOwner))?;
@@ -352,11 +375,8 @@ impl<'r> Router<'r> {
                 .extend(self.asserted(&caller.trunk, target, &message).filter(|_| !is_on_behalf));
             self.translate_history(target, &message);
         }
-        let dialled = reached
-            .as_deref()
-            .or(screened.uri.as_deref())
-            .or(message.request_uri())
-            .unwrap_or_default();
+        let received = message.request_uri().unwrap_or_default();
+        let dialled = reached.as_deref().unwrap_or_else(|| screened.routed_uri(received));
         let called = Routing::number(dialled);
         // Normalized, so that CDRs can be searched and rated by number.
         let (from, mut to) = (plain(message.from().uri).into_owned(), plain(dialled).into_owned());
@@ -368,8 +388,8 @@ impl<'r> Router<'r> {
                 rate.is_some_and(|it| !it.passes_limits(&caller.tenant, flow.peer.ip()));
         }
         let mut admit = Admit {
-            tenant: caller.tenant,
-            trunk: caller.trunk,
+            tenant: screened.payer().unwrap_or(&caller.tenant).clone(),
+            trunk: caller.trunk.clone(),
             from,
             to,
             call_id: message.call_id().to_owned(),
@@ -407,7 +427,7 @@ impl<'r> Router<'r> {
         for target in admit.targets.iter_mut().filter(|target| target.to.is_none()) {
             target.to.clone_from(&to);
         }
-        self.apply_rules(now, id, &mut admit, &message, (&screened, reached.is_some()));
+        self.apply_rules(now, id, &mut admit, &message, (&caller, &screened, reached.is_some()));
         self.apply_stir(now, id, &mut admit, &message);
         self.avoid_large_datagrams(now, id, &mut admit, &message);
         Ok((admit, message))

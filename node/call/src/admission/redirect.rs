@@ -63,7 +63,8 @@ impl Router<'_> {
         record.leg(leg)?.pending_target().filter(|_| is_followed)?;
         let from = record.target(leg)?;
         let terms = self.env.routing.terms_in(record, &from.trunk)?;
-        if !terms.follows_redirects || from.redirects >= limits::MAX_REDIRECTS {
+        if !from.is_lookup && (!terms.follows_redirects || from.redirects >= limits::MAX_REDIRECTS)
+        {
             return None;
         }
         if let Some(party) = party {
@@ -93,6 +94,12 @@ impl Router<'_> {
         else {
             return Redirected::Targets(targets);
         };
+        let result = contacts(message).first().and_then(|it| self.lookup_result(record, from, it));
+        match result.filter(|_| !is_over) {
+            Some(result) => return self.ported(now, (record, from), (&caller, &invite), &result),
+            None if from.is_lookup => return Redirected::Targets(targets),
+            None => {}
+        }
         let routing = Arc::clone(&self.env.routing);
         // Interpret contacts in the number format of the redirecting trunk, or the caller's if it
         // has no rules.
@@ -109,6 +116,10 @@ impl Router<'_> {
             let is_same = self.is_same_number(&uri, record, from);
             if is_same {
                 numbers.screened.is_emergency = record.admission.demand.is_emergency;
+            }
+            // A contact at a trunk's address names its own destination for the dialed number.
+            if !is_same || self.trunk_of(record.admission.flow, &uri, trunk).is_none() {
+                self.deliver(now, &caller, &mut numbers, &uri);
             }
             let mut found =
                 secured(&uri, self.allowed(now, record, (&caller, &numbers), &uri, is_same));
@@ -128,8 +139,10 @@ impl Router<'_> {
                 });
             }
             if is_same && !is_over {
-                let route = routing.route(to, &self.origin(now, &caller, &numbers.caller));
-                let rewriter = Rewriter { routing: &routing, route, record, invite: &invite };
+                let origin = self.origin(now, &caller, &numbers.caller);
+                let route = routing.route(to, &numbers.screened.routed(origin));
+                let rewriter =
+                    Rewriter { routing: &routing, route, record, invite: &invite, origin };
                 targets
                     .extend(found.into_iter().filter_map(|target| self.further(rewriter, target)));
             } else if targets.is_empty() && !found.is_empty() {
@@ -143,7 +156,7 @@ impl Router<'_> {
     }
 
     /// Completes an additional target with the headers that admission adds to the initial ones.
-    fn further(&mut self, rewriter: Rewriter<'_>, mut target: Target) -> Option<Target> {
+    pub(super) fn further(&mut self, rewriter: Rewriter<'_>, mut target: Target) -> Option<Target> {
         let Rewriter { record, invite, .. } = rewriter;
         target.parallel = false;
         let Admission { trunk, demand, to, .. } = &record.admission;
@@ -158,7 +171,7 @@ impl Router<'_> {
     }
 
     /// Signs the additional targets of a call, and avoids large datagrams, as admission does.
-    fn finished(
+    pub(super) fn finished(
         &mut self,
         now: Millis,
         record: &CallRecord,
@@ -173,7 +186,7 @@ impl Router<'_> {
 
     /// Returns whether a redirect target may receive the INVITE as it was filtered for the earlier
     /// targets.
-    fn may_receive_invite(&self, record: &CallRecord, target: &Target) -> bool {
+    pub(super) fn may_receive_invite(&self, record: &CallRecord, target: &Target) -> bool {
         let is_allowed =
             |target: &Target| self.env.routing.trust_in(record, &target.trunk) != Trust::Untrusted;
         self.env.routing.trust(&target.trunk) != Trust::Untrusted
@@ -246,14 +259,15 @@ impl Router<'_> {
         }
         let flow = record.admission.flow;
         let from = &record.admission.trunk;
+        let routed = numbers.screened.routed_uri(uri);
         let trunk_request = TrunkRequest {
-            uri,
+            uri: routed,
             call_id: &record.admission.call_id,
             source: flow.peer.ip(),
             local: flow.local,
-            from: self.env.routing.trunk(from),
+            from: numbers.trunk(&self.env.routing, from),
             is_emergency: numbers.screened.is_emergency,
-            origin: self.origin(now, caller, &numbers.caller),
+            origin: numbers.screened.routed(self.origin(now, caller, &numbers.caller)),
         };
         let named = self.trunk_of(flow, uri, from);
         if let Some(target) = named.clone().filter(|_| is_same) {
@@ -262,12 +276,16 @@ impl Router<'_> {
             return self.env.reached_from(flow, target.into_iter().collect());
         }
         let is_emergency = self.is_routed_emergency(now, (caller, numbers), uri);
-        match self.locate(now, uri) {
+        match self.locate_callee(now, &numbers.screened, routed) {
             LocatedUri::Targets(_) | LocatedUri::Absent if is_emergency => {}
-            LocatedUri::Targets(targets) if self.reaches_user(from, uri) => return targets,
+            LocatedUri::Targets(targets)
+                if self.reaches_callee(from, &numbers.screened, routed) =>
+            {
+                return targets;
+            }
             LocatedUri::Targets(_) => return Vec::new(),
             LocatedUri::Unknown if is_number(uri) => {}
-            LocatedUri::Foreign if named.is_some() => {}
+            LocatedUri::Foreign if named.is_some() || numbers.screened.is_own_number() => {}
             LocatedUri::Foreign if self.is_ours(record, uri) => {}
             LocatedUri::Foreign
             | LocatedUri::Unknown
@@ -276,11 +294,16 @@ impl Router<'_> {
                 return Vec::new();
             }
         }
-        match self.selector.choose(&self.env.routing, &*self.env.names, &trunk_request) {
+        let (routing, names) = (&self.env.routing, &*self.env.names);
+        let choice = match is_same {
+            true => self.selector.choose(routing, names, &trunk_request),
+            false => self.selector.choose_with_lookup(routing, names, &trunk_request, self.steps),
+        };
+        match choice {
             TrunkChoice::Targets(mut targets) => {
                 // Prefer the trunk that the contact names, if the route includes it.
                 let named = named.map(|target| target.trunk);
-                targets.sort_by_key(|target| named.as_ref() != Some(&target.trunk));
+                targets.sort_by_key(|it| (!it.is_lookup, named.as_ref() != Some(&it.trunk)));
                 self.env.reached_from(flow, targets)
             }
             TrunkChoice::NoRoute
@@ -307,7 +330,7 @@ impl Router<'_> {
         let (contact, uri, targets) = match found {
             Some(Redirected::Number { contact, uri, targets }) => (contact, uri, targets),
             // The routes have changed since. The successor fails with "no route".
-            Some(Redirected::Targets(_) | Redirected::Forward(_)) | None => {
+            Some(Redirected::Targets(_) | Redirected::Forward(_) | Redirected::Rejected(_)) | None => {
                 let uri = contacts(&redirection).into_iter().next().unwrap_or_default();
                 (uri.clone(), uri, Vec::new())
             }
@@ -320,7 +343,8 @@ impl Router<'_> {
         let admission = &record.admission;
         let caller = Caller { tenant: admission.tenant.clone(), trunk: admission.trunk.clone() };
         let caller = self.caller_now(&caller.trunk, &caller.tenant).unwrap_or(caller);
-        let numbers = self.screen(now, &caller, &message, &uri, Some(Rules::NONE));
+        let mut numbers = self.screen(now, &caller, &message, &uri, Some(Rules::NONE));
+        self.deliver(now, &caller, &mut numbers, &uri);
         let request = ReceivedRequest { flow, message };
         let otherwise = otherwise.map(|rest| rest.bytes().clone());
         self.admission(
@@ -350,7 +374,7 @@ impl Router<'_> {
     }
 
     /// Returns a target for the trunk whose address a URI names, if calls from `from` may reach it.
-    fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
+    pub(super) fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
         let parsed = Uri::parse(uri).ok().filter(Uri::is_sip)?;
         let transport = match parsed.param("transport") {
             Some(name) => Transport::parse(name)?,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdline_leg::header_policy::{is_editable, is_named, is_removed, is_withheld};
 use holdline_model::{CallRecord, Target, limits};
 use holdline_routing::{
-    HeaderAction, Route, Routing, RuleStage, Rules, Steps, with_number, with_user_phone,
+    CallOrigin, HeaderAction, Route, Routing, RuleStage, Rules, Steps, with_number, with_user_phone,
 };
 use holdline_sip::message::{Address, Header, ListItems, Message, Uri};
 
@@ -26,6 +26,8 @@ pub(crate) struct Rewriter<'a> {
     pub(crate) record: &'a CallRecord,
     /// The INVITE after trust filtering.
     pub(crate) invite: &'a Message,
+    /// The caller, whose tenant differs from the record's if a number has forwarded the call.
+    pub(crate) origin: CallOrigin<'a>,
 }
 
 /// The INVITE for one target while rules are being applied.
@@ -61,7 +63,7 @@ impl Rewriter<'_> {
         for (stage, rules) in stages {
             let before = number_in(&draft.from);
             // An INVITE with Replaces has no route: it goes to a Contact rather than a number.
-            draft.identities(stage, rules, self.route.is_some());
+            draft.identities((stage, &self.origin_at(stage)), rules, self.route.is_some());
             let after = number_in(&draft.from);
             if after != before {
                 steps.record(|| {
@@ -93,11 +95,21 @@ impl Rewriter<'_> {
         stages.into_iter().filter_map(|(_, rules)| rules.max_duration).min()
     }
 
+    /// Returns the origin whose tenant's numbers count as owned at a stage.
+    fn origin_at(&self, stage: RuleStage) -> CallOrigin<'_> {
+        match stage {
+            RuleStage::Inbound => self.origin,
+            RuleStage::Route | RuleStage::Outbound => {
+                CallOrigin { tenant: &self.record.admission.tenant, ..self.origin }
+            }
+        }
+    }
+
     fn stages(&self, target: &Target) -> [(RuleStage, &Rules); 3] {
         let admission = &self.record.admission;
         let trunk = self.routing.trunk(&target.trunk);
         [
-            (RuleStage::Inbound, self.routing.inbound_rules(&admission.trunk, &admission.tenant)),
+            (RuleStage::Inbound, self.routing.inbound_rules(&admission.trunk, self.origin.tenant)),
             (RuleStage::Route, self.route.map_or(Rules::NONE, |route| &route.rules)),
             (RuleStage::Outbound, trunk.map_or(Rules::NONE, |trunk| &trunk.policy.outbound)),
         ]
@@ -106,10 +118,15 @@ impl Rewriter<'_> {
 
 impl DraftInvite<'_> {
     /// Rewrites the numbers and hosts in From, To and the asserted identity headers.
-    fn identities(&mut self, stage: RuleStage, rules: &Rules, is_routed: bool) {
+    fn identities(
+        &mut self,
+        (stage, origin): (RuleStage, &CallOrigin<'_>),
+        rules: &Rules,
+        is_routed: bool,
+    ) {
         let calling = |identity: &str, host: &Option<String>| {
             let number = number_in(identity);
-            let shown = rules.calling(stage, &number)?;
+            let shown = rules.calling(stage, &number, origin)?;
             rewritten(identity, &shown, host.as_deref(), rules.caller_ids.is_some())
         };
         let hosts = &rules.hosts;

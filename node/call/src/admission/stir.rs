@@ -189,39 +189,38 @@ impl Router<'_> {
         let routed = Routing::number(call.to);
         let dest = called.iter().find_map(|it| number::canonical(it, &[&routed, &called[1]]))?;
         let passports = Passports::parse(values(draft, IDENTITY));
-        let owns = |number: &str| self.owns(call.tenant, &format!("+{number}"));
-        let kind =
-            match passports.bases.iter().find(|it| number::is_format_of(orig, &it.claims.orig)) {
-                Some(base) => {
-                    let last = &passports.chain(base).pop()?.claims;
-                    let has_failed = self.stir_result() == StirResult::Failed;
-                    if has_failed || last.dest.iter().any(|it| number::is_format_of(dest, it)) {
-                        return None;
-                    }
-                    // Otherwise a customer could have us vouch for a signature that it has captured.
-                    let received = Routing::number(call.invite.request_uri().unwrap_or_default());
-                    let is_ours = |it: &&String| {
-                        draft.target.redirects > 0
-                            || number::is_format_of(&received, it)
-                            || owns(it)
-                    };
-                    let kind = Kind::Div(last.dest.iter().find(is_ours)?.clone());
-                    let (orig, dest) = (base.claims.orig.clone(), vec![dest.to_owned()]);
-                    return Some(Claims { kind, orig, dest, iat: utc.0 / 1_000 });
+        let owns = |number: &str| self.env.numbers.owns(call.tenant, &format!("+{number}"));
+        let kind = match passports
+            .bases
+            .iter()
+            .find(|it| number::is_format_of(orig, &it.claims.orig))
+        {
+            Some(base) => {
+                let last = &passports.chain(base).pop()?.claims;
+                let has_failed = self.stir_result() == StirResult::Failed;
+                if has_failed || last.dest.iter().any(|it| number::is_format_of(dest, it)) {
+                    return None;
                 }
-                None if passports.malformed.is_some() => return None,
-                None => {
-                    let ours = if owns(orig) { Attestation::A } else { Attestation::B };
-                    let strongest = routing.trunk(call.trunk).map(|it| it.policy.stir.strongest());
-                    let attest = strongest.map_or(ours, |strongest| strongest.max(ours));
-                    Kind::Shaken { attest, origid: call.id.origid() }
-                }
-            };
+                // Otherwise a customer could have us vouch for a signature that it has captured.
+                let received = Routing::number(call.invite.request_uri().unwrap_or_default());
+                let is_ours = |it: &&String| {
+                    draft.target.redirects > 0 || number::is_format_of(&received, it) || owns(it)
+                };
+                let kind = Kind::Div(last.dest.iter().find(is_ours)?.clone());
+                let (orig, dest) = (base.claims.orig.clone(), vec![dest.to_owned()]);
+                return Some(Claims { kind, orig, dest, iat: utc.0 / 1_000 });
+            }
+            None if passports.malformed.is_some() => return None,
+            None => {
+                // A number may have forwarded another tenant's call, whose From proves nothing.
+                let is_own = routing.trunk(call.trunk).is_none_or(|it| it.tenant == *call.tenant);
+                let ours = if is_own && owns(orig) { Attestation::A } else { Attestation::B };
+                let strongest = routing.trunk(call.trunk).map(|it| it.policy.stir.strongest());
+                let attest = strongest.map_or(ours, |strongest| strongest.max(ours));
+                Kind::Shaken { attest, origid: call.id.origid() }
+            }
+        };
         Some(Claims { kind, orig: orig.into(), dest: vec![dest.into()], iat: utc.0 / 1_000 })
-    }
-
-    fn owns(&self, _tenant: &Name, _number: &str) -> bool {
-        false // NUMBERS
     }
 
     /// Returns the result that the conditions of routes and barrings test.

@@ -7,11 +7,11 @@ use holdline_model::{
     Admit, CallId, CallRecord, CallTerms, EndReason, Epoch, Millis, RouteDecision, Step,
     TrunkTerms, limits,
 };
-use holdline_routing::{CallOrigin, Route, Routing, ScreenedCall, with_number};
+use holdline_routing::{Route, Routing, ScreenedCall, with_number};
 use holdline_sip::message::Message;
 
-use super::Router;
 use super::rewrite::Rewriter;
+use super::{Caller, Router};
 use crate::USERS;
 
 impl Router<'_> {
@@ -23,29 +23,22 @@ impl Router<'_> {
         id: CallId,
         admit: &mut Admit,
         invite: &Message,
-        (screened, replaces): (&ScreenedCall, bool),
+        (caller, screened, replaces): (&Caller, &ScreenedCall, bool),
     ) {
         let routing = &*self.env.routing;
-        if routing.version() == 0 && !routing.has_rules() && screened.rejection.is_none() {
+        let calling_user = self.calling_user(caller, invite);
+        let is_plain = screened.rejection.is_none() && calling_user.is_none();
+        if routing.version() == 0 && !routing.has_rules() && is_plain {
             return;
         }
-        let Admit { tenant, trunk, demand, .. } = &*admit;
-        let utc = admit.utc_offset.to_utc(now);
-        let origin = CallOrigin {
-            now: utc,
-            pop: &demand.pop,
-            tenant,
-            trunk,
-            caller: &demand.caller,
-            stir: self.stir_result(),
-        };
+        let origin = self.origin(now, caller, &admit.demand.caller);
         let is_routed =
             !replaces && admit.targets.first().is_some_and(|it| it.trunk.as_str() != USERS);
-        let route = routing.route(&admit.to, &origin).filter(|_| is_routed);
+        let route = routing.route(&admit.to, &screened.routed(origin)).filter(|_| is_routed);
         let (mut rejection, mut longest) = (screened.rejection.clone(), None);
         if routing.has_rules() {
             let record = CallRecord::admitted(id, Step(0), Epoch(0), now, admit);
-            let rewriter = Rewriter { routing, route, record: &record, invite };
+            let rewriter = Rewriter { routing, route, record: &record, invite, origin };
             longest = rewriter.max_duration().filter(|_| !screened.is_emergency);
             match rewriter.all(self.steps) {
                 Some(targets) => admit.targets = targets,
@@ -61,6 +54,7 @@ impl Router<'_> {
             decision: decision(routing, route, admit, invite, screened),
             max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
             rejection,
+            calling_user,
             trunks: trunks(routing, admit),
         }));
     }
@@ -80,6 +74,12 @@ fn decision(
     // A user's call keeps the address of record as its From.
     let number = screened.caller.as_ref().filter(|_| admit.trunk.as_str() != USERS);
     let from = number.map(|number| with_number(&admit.from, number));
+    let is_changed = screened.uri.is_some() || screened.forward.is_some();
+    // If the called number came from To, a replay needs it and not the Request-URI.
+    let request_uri = invite.request_uri().filter(|_| is_changed);
+    let in_to =
+        request_uri.and_then(|uri| routing.called_in_to(&admit.trunk, uri, invite.to().uri));
+    let received_to = in_to.as_deref().or(request_uri);
     RouteDecision {
         version: routing.version(),
         route: route.map(|route| route.id().into()),
@@ -87,7 +87,7 @@ fn decision(
         verification: None,
         attestation: None,
         received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),
-        received_to: screened.uri.as_ref().and(invite.request_uri()).map(str::to_owned),
+        received_to: received_to.map(str::to_owned),
     }
 }
 

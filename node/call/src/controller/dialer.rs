@@ -43,6 +43,8 @@ const MAX_CHALLENGES: usize = 3;
 pub(crate) enum Redirected {
     /// Further targets for the dialed number, in order of preference.
     Targets(Vec<Target>),
+    /// A lookup has found a routing number that the call may not reach.
+    Rejected(Cause),
     /// A contact that requires a successor call.
     Number {
         contact: String,
@@ -190,7 +192,12 @@ impl Dialer {
         let (record, status) = (cx.record, status_of(message));
         let is_pending = record.is_pending(attempt);
         if let Some(branch) = self.branch(attempt) {
-            branch.silent_at = None;
+            // A lookup has only a final response, so its 100 Trying is no progress.
+            if status >= 200
+                || !record.targets.get(usize::from(attempt)).is_some_and(|it| it.is_lookup)
+            {
+                branch.silent_at = None;
+            }
             branch.slow_at.take_if(|_| status > 100);
             if is_pending {
                 branch.report.on_response(cx, attempt, message);
@@ -297,6 +304,9 @@ impl Dialer {
                     Fail { response, ..Fail::new(attempt, HangupBy::Switch, cause) },
                     Some(trigger),
                 );
+            }
+            Some(Redirected::Rejected(cause)) => {
+                fail(cx, Fail::new(attempt, HangupBy::Switch, cause), Some(trigger));
             }
             Some(Redirected::Targets(targets)) if !targets.is_empty() => {
                 let change =
@@ -671,6 +681,9 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     if let Some(cause) = record.cancel {
         return fail(cx, canceled(cause, record.attempt), trigger);
     }
+    if record.targets.get(usize::from(attempt)).is_some_and(|target| target.is_lookup) {
+        return lookup_failed(cx, attempt, has_responded, trigger);
+    }
     let reached = [Some(&failure), record.best.as_deref()].map(|it| device_reached(record, it?));
     let best = earlier.cloned().unwrap_or(failure);
     let is_to_user =
@@ -701,6 +714,27 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         None => failed_with(best),
     };
     fail(cx, outcome, trigger);
+}
+
+/// Continues without the result of a portability lookup. Whatever the redirect server has sent, it
+/// does not speak for the callee.
+fn lookup_failed(
+    cx: &mut Scope<'_>,
+    attempt: u16,
+    has_responded: bool,
+    trigger: Option<CallEvent>,
+) {
+    let mut later = (0_u16..).zip(&cx.record.targets).skip(usize::from(attempt) + 1);
+    match later.find(|(_, target)| !(has_responded && target.is_lookup)) {
+        Some((index, _)) => {
+            let change = Attempt { index, targets: Vec::new(), best: None, cancels: false };
+            cx.propose(CallChange::Attempt(Box::new(change)), trigger);
+        }
+        None => {
+            let cause = EndReason::LookupFailed.cause(UNAVAILABLE);
+            fail(cx, Fail::new(attempt, HangupBy::Switch, cause), trigger);
+        }
+    }
 }
 
 /// An edge proxy has lost its flow to the device (RFC 5626 section 11.5).
@@ -777,9 +811,10 @@ pub(crate) fn is_superseded(record: &CallRecord) -> bool {
 
 /// Returns why a call was admitted without targets.
 pub(crate) fn rejection_of(record: &CallRecord) -> (Cause, RejectReason) {
+    let no_route = [EndReason::NoRate, EndReason::NumberUnassigned, EndReason::NumberLoop];
     match record.terms().and_then(|terms| terms.rejection.clone()) {
         Some(cause) if cause.status == 513 => (cause, RejectReason::TooLong),
-        Some(cause) if cause.text.as_str() == EndReason::NoRate.text() => {
+        Some(cause) if no_route.iter().any(|it| it.text() == cause.text.as_str()) => {
             (cause, RejectReason::NoRoute)
         }
         Some(cause) if matches!(cause.status, 428 | 436..=438) => {

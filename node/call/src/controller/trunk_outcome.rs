@@ -97,7 +97,7 @@ impl TrunkReport {
         let (trunk, peer) = (target.trunk.clone(), target.flow.peer);
         let admission = &cx.record.admission;
         let is_users = admission.trunk.as_str() == Target::USERS;
-        let user = is_users.then(|| fnv1a(without_parameters(&admission.from).as_bytes()));
+        let user = is_users.then(|| fnv1a(without_parameters(&cx.record.caller_uri()).as_bytes()));
         cx.out.event(Event::Trunk(CallOutcome { trunk, tried_at, peer, user, result }));
     }
 }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use holdline_leg::reply::ErrorResponse;
-use holdline_model::{Aor, Millis, SlotId};
+use holdline_model::{Aor, Millis, SlotId, UserRecord};
 use holdline_registrar::{ChallengeScope, CheckedRequest, CredentialVerdict, USERS, hash_request};
 use holdline_routing::{PeerSecret, Routing, Trunk};
 use holdline_sip::digest::{Algorithms, Credentials, NonceUse};
@@ -17,7 +17,7 @@ use rand::Rng as _;
 
 use super::CallEngine;
 use super::read_barrier::AwaitingApply;
-use crate::admission::{Caller, with_request_uri};
+use crate::admission::{Caller, holder, with_request_uri};
 use crate::environment::Environment;
 use crate::{Authentication, DropReason, Event, RejectReason};
 
@@ -26,7 +26,7 @@ use crate::{Authentication, DropReason, Event, RejectReason};
 #[allow(dead_code, reason = "not every method needs more than the caller")]
 pub(crate) struct Identified {
     pub(crate) caller: Caller,
-    /// The user, who is the one in From, or in the To of a REGISTER. `None` for a trunk.
+    /// The user whose name or number is in From, or in the To of a REGISTER. `None` for a trunk.
     pub(crate) user: Option<Aor>,
     /// Whether the credentials are new or retransmitted. `None` if the source alone identified it.
     pub(crate) nonce: Option<NonceUse>,
@@ -186,6 +186,13 @@ impl CallEngine {
         self.registrar.local_aor(if is_register { message.to().uri } else { message.from().uri })
     }
 
+    /// Returns whether From has a number of `user`, who may then use it in place of its name.
+    fn may_present(&self, user: &UserRecord, request: &Message) -> bool {
+        let holder = || holder(&self.env, &self.registrar, &user.tenant, request.from().uri);
+        matches!(request.method(), Method::Invite | Method::Message)
+            && holder().as_ref() == Some(&user.aor)
+    }
+
     fn check_trunk(
         &mut self,
         now: Millis,
@@ -236,7 +243,9 @@ impl CallEngine {
     ) -> Checked {
         let scope = ChallengeScope { realm: aor.domain(), ..scope };
         match self.registrar.check(now, &scope, request, hash_request(request)) {
-            Ok(CheckedRequest::Verified(user, nonce)) if user.aor == *aor => {
+            Ok(CheckedRequest::Verified(user, nonce))
+                if user.aor == *aor || self.may_present(&user, &request.message) =>
+            {
                 let caller = Caller { tenant: user.tenant, trunk: USERS.into() };
                 valid(request, caller, Some(user.aor), nonce)
             }

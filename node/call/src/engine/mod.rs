@@ -824,7 +824,7 @@ impl CallEngine {
     /// Adds a call to the call table.
     fn insert(&mut self, mut call: Call) {
         let admission = &call.record().admission;
-        let originator = self.originator(&admission.trunk, &admission.from);
+        let originator = self.originator(&admission.trunk, &call.record().caller_uri());
         call.capacity = Some(self.env.capacity.take(originator, call.record()));
         self.calls.insert(call);
     }
@@ -835,6 +835,7 @@ impl CallEngine {
 
     fn router(&mut self) -> Router<'_> {
         let Self { env, registrar, selector, steps, out, .. } = self;
+        env.numbers = registrar.directory.numbers();
         Router { env, registrar, selector, steps, out, verification: None }
     }
 

@@ -4,13 +4,14 @@
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
 use holdline_model::{CallId, CallIdentifier, IdentifierKind, LegId, Millis, Name, SlotId};
+use holdline_registrar::USERS;
 use holdline_routing::Routing;
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::CallEngine;
 use super::identify::Identified;
 use super::rejected_invites::Rejected;
-use crate::admission::{Caller, IdentifiedCall, is_emergency, named_dialogs};
+use crate::admission::{Caller, IdentifiedCall, holder, is_emergency, named_dialogs};
 use crate::capacity::Originator;
 use crate::controller::{CallInput, NO_DIALOG};
 use crate::{DropReason, RejectReason, session_timer};
@@ -185,7 +186,11 @@ impl CallEngine {
 
     /// Returns whether this node has capacity for another call from this caller.
     fn has_capacity(&self, now: Millis, invite: &Message, caller: &Caller) -> bool {
-        let originator = self.originator(&caller.trunk, invite.from().uri);
+        let from = invite.from().uri;
+        let user = (caller.trunk.as_str() == USERS)
+            .then(|| holder(&self.env, &self.registrar, &caller.tenant, from));
+        let user = user.flatten().map(|aor| format!("sip:{aor}"));
+        let originator = self.originator(&caller.trunk, user.as_deref().unwrap_or(from));
         self.env.capacity.has_capacity(&originator)
             || is_emergency(&self.env, now, caller, invite)
                 && self.env.capacity.has_reserve(&originator)

@@ -3,9 +3,7 @@
 //! The claims are checked before the signatures, so a PASSporT that cannot pass causes no download.
 
 use holdline_model::{Attestation, Cause, EndReason, Millis, StirResult, Trust, Verification};
-use holdline_routing::{
-    Routing, RuleStage, Rules, Signed, StirKeys, Trunk, VerifyPolicy, VerifyTimes,
-};
+use holdline_routing::{Routing, Rules, Signed, StirKeys, Trunk, VerifyPolicy, VerifyTimes};
 use holdline_sip::message::{HeaderName, Message};
 
 use super::number;
@@ -97,8 +95,7 @@ impl Verifier<'_> {
 
 /// Returns whether a calling number is `orig`, as received or after the inbound rules.
 pub(crate) fn is_caller(rules: &Rules, received: &str, orig: &str) -> bool {
-    let translated = rules.calling(RuleStage::Inbound, received);
-    number::is_same(received, orig) || translated.is_some_and(|it| number::is_same(&it, orig))
+    number::is_same(received, orig) || number::is_same(&rules.translated_caller(received), orig)
 }
 
 /// Returns the cause with which a policy rejects a call, if it does.

@@ -202,7 +202,10 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
     };
     let mut routes: Vec<Route> =
         (0..targets).map(|at| route(format!("+1{at}"), &outbound[at..=at])).collect();
-    routes.extend((targets > 0).then(|| route("+49".to_owned(), &outbound)));
+    routes.extend((targets > 0).then(|| Route {
+        portability_lookup: script.looks_up.then(|| outbound[0].name.clone()),
+        ..route("+49".to_owned(), &outbound[usize::from(script.looks_up)..])
+    }));
     let inbound = (0..script.callers.len()).map(|index| trunk(UaRole::Caller, index));
     let routing = Routing::new(inbound.chain(outbound).collect(), routes);
     Arc::new(routing.expect("the test's routing is valid"))

@@ -26,6 +26,8 @@ pub(crate) struct Script {
     /// If not empty, [`NUMBER`] is a registered user, the callees are its bindings and these are
     /// their q-values. Bindings with equal q-values ring in parallel.
     pub(crate) bindings: Vec<u16>,
+    /// Whether the first callee is a redirect server that looks up [`NUMBER`].
+    pub(crate) looks_up: bool,
     /// Requests that the switch originates during the call.
     pub(crate) originates: Originates,
     pub(crate) injections: Vec<Injection>,
@@ -105,6 +107,7 @@ fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
         callers: vec![(0, caller)],
         callees: callees.to_vec(),
         bindings: Vec::new(),
+        looks_up: false,
         originates: Originates::Nothing,
         injections: Vec::new(),
         ends: None,
@@ -271,6 +274,9 @@ const CHALLENGES: CalleeScript = CalleeScript { challenges: true, ..ANSWERS };
 /// Redirects to another number at the second callee.
 const MOVED: CalleeScript =
     CalleeScript { headers: &[("Contact", "<sip:+49771@10.3.0.2:5060>")], ..responds(302, 200) };
+/// Responds that the number is ported to the network of the third callee.
+const PORTED: CalleeScript =
+    CalleeScript { headers: &[("Contact", "<tel:+4930123;npdi;rn=+12>")], ..MOVED };
 const ANSWERS_SLOWLY: CalleeScript = CalleeScript { in_dialog: Some(SLOW), ..ANSWERS };
 
 const ACCEPTS: InDialog = InDialog::ACCEPTS;
@@ -428,6 +434,8 @@ scripts! {
     challenged: plain(&[CHALLENGES]),
     challenged_then_failover: plain(&[CalleeScript { challenges: true, ..UNAVAILABLE }, ANSWERS]),
     redirected: plain(&[MOVED, ANSWERS]),
+    ported: Script { looks_up: true, ends: Some([0, 3]), ..plain(&[PORTED, BUSY, ANSWERS]) },
+    lookup_fails: Script { looks_up: true, ends: Some([0, 2]), ..plain(&[responds(603, 200), ANSWERS]) },
     redirected_cancel: call(cancels(9_000), &[MOVED, RINGS]),
     // The first contact is busy, so the next one is tried.
     redirected_onwards: plain(&[

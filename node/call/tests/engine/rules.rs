@@ -256,7 +256,9 @@ fn changing_weights_moves_a_proportional_share_of_replayed_calls() {
     let (both, mut cdr) = ([split(60), split(90)], world.cdr().clone());
     let is_moved = |nonce: &u64| {
         cdr.call.nonce = *nonce;
-        let [was, is] = both.each_ref().map(|it| it.destination(&cdr, holdline_call::USERS));
+        let [was, is] = both
+            .each_ref()
+            .map(|it| it.destination(&cdr, holdline_call::USERS, &Default::default()));
         was != is
     };
     let moved = (0..1_000).filter(is_moved).count();

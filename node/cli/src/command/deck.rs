@@ -208,7 +208,7 @@ fn upload(
     options: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let file = read(&deck.file)?;
+    let file = read(&deck.file, MAX_FILE_BYTES)?;
     if file.len() > LARGE_BYTES {
         output.note(&format!(
             "uploading {} MiB; the rates change only when the upload is complete",
@@ -331,12 +331,12 @@ fn keys(layout: &DeckLayout) -> Vec<(String, String)> {
 }
 
 fn import(file: &Path, layout: DeckLayout) -> Result<DeckImport, CliError> {
-    let imported = holdline_deck::import(&read(file)?, layout, None, human::now());
+    let imported = holdline_deck::import(&read(file, MAX_FILE_BYTES)?, layout, None, human::now());
     imported.map_err(|error| CliError::Deck { path: file.to_owned(), error })
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, CliError> {
-    let (mut bytes, limit) = (Vec::new(), MAX_FILE_BYTES as u64 + 1);
+pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, CliError> {
+    let (mut bytes, limit) = (Vec::new(), max_bytes as u64 + 1);
     let read = match path == Path::new("-") {
         true => std::io::stdin().take(limit).read_to_end(&mut bytes),
         false => {
@@ -344,10 +344,8 @@ fn read(path: &Path) -> Result<Vec<u8>, CliError> {
         }
     };
     let error = match read {
-        Ok(length) if length <= MAX_FILE_BYTES => return Ok(bytes),
-        Ok(_) => {
-            std::io::Error::other(format!("the file is larger than {} MiB", MAX_FILE_BYTES >> 20))
-        }
+        Ok(length) if length <= max_bytes => return Ok(bytes),
+        Ok(_) => std::io::Error::other(format!("the file is larger than {} MiB", max_bytes >> 20)),
         Err(error) => error,
     };
     Err(CliError::File { path: path.to_owned(), error })

@@ -31,6 +31,7 @@ mod listener;
 mod manual;
 mod member;
 mod member_prune;
+mod number;
 mod options;
 mod paged;
 mod pop;
@@ -124,6 +125,9 @@ pub(crate) enum CliCommand {
     /// Manage and test routes
     #[command(subcommand)]
     Route(route::RouteCommand),
+    /// Manage telephone numbers (DIDs) and where their calls go
+    #[command(subcommand)]
+    Number(number::NumberCommand),
     /// Manage carrier rate decks for least-cost routing (LCR)
     #[command(subcommand)]
     Deck(deck::RateDeckCommand),
@@ -305,6 +309,7 @@ pub(super) fn run(
         CliCommand::Call(it) => call::run(target, &it, output),
         CliCommand::Cluster(it) => cluster::run(target, &it, output),
         CliCommand::Config(it) => config::run(target, &it, output),
+        CliCommand::Number(it) => number::run(target, it, output),
         CliCommand::Deck(it) => deck::run(target, &it, output),
         CliCommand::Init(it) => init::run(target, &it, output),
         CliCommand::Key(it) => key::run(target, &it, output),
@@ -363,6 +368,8 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Add a customer", "tenant add acme"),
     ("Accept registrations for a domain", "domain add example.com tenant=acme"),
     ("Add a user with a generated password", "user add alice@example.com --generate"),
+    ("Ring a user for a number", "number add +4930555100 user:alice@example.com"),
+    ("Give a PBX a hundred numbers", "number add +49305552XX trunk:office"),
     ("Import a carrier's rates", "deck apply carrier-a rates.csv --currency EUR"),
     ("Compare the price of a five-minute call", "deck lookup +4930123456 --duration 5m"),
     (

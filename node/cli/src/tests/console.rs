@@ -33,8 +33,7 @@ fn every_command_shown_in_the_console_parses() {
         let lines = BufReader::new(request.call().unwrap().into_body().into_reader()).lines();
         html.extend(lines.map(Result::unwrap).find(|line| line.starts_with("data: ")));
     };
-    let pages =
-        "calls?number=49 trunks stats?trunk=a limits config config/edit alarms audit?actor=a";
+    let pages = "calls?number=49 numbers trunks stats?trunk=a limits config config/edit alarms audit?actor=a";
     pages.split(' ').for_each(&mut read);
     read(&format!("calls/{}", cluster.call("49691", 200)));
     for line in ["node drain 2", "barring remove premium -y"] {

@@ -1,10 +1,11 @@
-//! `[[route]]`: maps a number prefix to trunks or to a trunk group.
+//! `[[route]]`: maps a number prefix to trunks, a trunk group or a user.
 
+use holdline_model::Aor;
 use holdline_model::limits::MAX_TARGETS;
 use holdline_routing::{Route, RuleError, RuleStage};
 
 use super::rules;
-use crate::error::{InvalidValue, is_not};
+use crate::error::{InvalidValue, invalid, is_not};
 use crate::reader::{Table, keys, ty};
 
 /// The name by which commands refer to an unnamed route with an empty prefix.
@@ -25,10 +26,19 @@ pub(super) fn read(
         prefix: ty::text("string", parse_prefix), required();
         /// The route's name. Routes with the same prefix need different names.
         name: ty::name(), defaults_to("the prefix, or `any`");
-        /// The trunks to try, in order. Set either this key or `group`.
+        /// The trunks to try, in order. Set one of this key, `group` and `user`.
         trunks: ty::list(ty::reference("trunk", trunk_names)).length(1..=MAX_TARGETS), or_default();
         /// The trunk group that receives the calls.
         group: ty::reference("trunk_group", group_names);
+        /// The user who receives the calls, as `name@domain`. The user may also call with these
+        /// numbers in From. For many numbers, use the number table (`holdline number`).
+        user: ty::text("string", parse_user);
+        /// Whether `user` is a PBX, which receives the called number in the Request-URI. Otherwise
+        /// the Request-URI is the registered contact.
+        pbx: ty::boolean(), defaults_to("`true` for numbers that are longer than `prefix`");
+        /// The trunk of a redirect server that looks up ported numbers (LRN dip). The call is then
+        /// routed by the `rn` in its response. If the lookup fails, the call takes this route.
+        portability_lookup: ty::reference("trunk", trunk_names);
         /// The number of leading characters to remove from the called number.
         strip: ty::int(0..=64), or(0);
         /// Among matching routes with the same prefix, the lowest value wins.
@@ -43,9 +53,30 @@ pub(super) fn read(
         /// the trunk.
         rules: rules::ty(RuleStage::Route), or_default();
     }
-    table.exactly_one("trunks", "group");
-    let route =
-        Route { prefix: prefix?, trunks, group, strip, emergency, name, when, priority, rules };
+    table.requires("pbx", "user");
+    if table.has("user") {
+        let keys = ["trunks", "group", "strip", "rules", "portability_lookup"];
+        for key in keys.into_iter().filter(|key| table.has(key)) {
+            let problem = format!("a route to a user cannot have \"{key}\"");
+            table.error(key, invalid(problem, "remove one of the two keys"));
+        }
+    } else {
+        table.exactly_one("trunks", "group");
+    }
+    let route = Route {
+        prefix: prefix?,
+        trunks,
+        group,
+        user,
+        is_pbx: pbx,
+        portability_lookup,
+        strip,
+        emergency,
+        name,
+        when,
+        priority,
+        rules,
+    };
     let id = if route.id().is_empty() { ANY } else { route.id() };
     if !table.is_first("id", id) {
         let key = if route.name.is_some() { "name" } else { "prefix" };
@@ -69,6 +100,10 @@ pub(super) fn warn_of_shadowed(root: &Table<'_>, routes: &[Route]) {
             }
         }
     }
+}
+
+fn parse_user(text: &str) -> Result<Aor, InvalidValue> {
+    text.parse().map_err(|_| is_not(text, "a user", "use the form alice@example.com"))
 }
 
 /// Rejects visual separators: they are removed from called numbers, so they could never match.

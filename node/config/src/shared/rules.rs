@@ -34,8 +34,9 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         /// A rule for the calling number in From, P-Asserted-Identity, P-Preferred-Identity and
         /// Remote-Party-ID.
         caller: ty::tables(read_number_rule).length(0..=MAX_RULES), or_default();
-        /// The allowed caller IDs. Any other is replaced by `default_caller_id`. Without that key,
-        /// the call is rejected with 403 or, in outbound rules, the trunk is skipped.
+        /// The allowed caller IDs. `"owned"` stands for the tenant's numbers in the number table.
+        /// Any other is replaced by `default_caller_id`. Without that key, the call is rejected with
+        /// 403 or, in outbound rules, the trunk is skipped.
         caller_ids: number_patterns(), defaults_to("all");
         /// The number that replaces a caller ID that is not in `caller_ids`.
         default_caller_id: ty::text("string", parse_caller_id);

@@ -153,6 +153,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         /// by routing the call to its contacts, or `forward` the call as a phone does, with the
         /// rules and at the expense of this trunk's tenant.
         redirect: ty::choice(redirects), or(RedirectPolicy::Relay);
+        /// Where calls from the trunk have the called number. Use `to` for a carrier that sends
+        /// every call to the contact that we registered, or to one pilot number.
+        called_number: ty::choice([("request_uri", false), ("to", true)]), or(false);
         /// The listeners that send to the trunk, as IP addresses, addresses with a port, or CIDR
         /// prefixes. The list must match a listener of every node.
         local: ty::list(ty::text("local address", parse_local)).length(1..=256), defaults_to("by the host's routing table");
@@ -261,6 +264,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             redirect,
             refer,
             diversion,
+            is_called_number_in_to: called_number,
             alive,
             relocation_rate: relocations_per_second,
             trust,

@@ -21,8 +21,14 @@ fn outcome(shared: &SharedConfig, origin: CallOrigin<'_>, number: &str) -> Strin
 
 fn office() -> CallOrigin<'static> {
     let now = parse_time("2030-01-07T12:00:00Z").unwrap();
-    let stir = holdline_model::StirResult::Unsigned;
-    CallOrigin { now, pop: "fra", tenant: "acme", trunk: "office", caller: "0305550123", stir }
+    CallOrigin {
+        now,
+        pop: "fra",
+        tenant: "acme",
+        trunk: "office",
+        caller: "0305550123",
+        ..CallOrigin::default()
+    }
 }
 
 #[test]

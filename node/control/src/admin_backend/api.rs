@@ -87,6 +87,8 @@ pub struct NodeApi {
     pub(crate) protection: Arc<Protection>,
     pub(crate) gossiped: watch::Receiver<Arc<NodeTexts>>,
     pub(crate) changes: MemberChanges,
+    /// Held while a change to the number table must not conflict with another one on this node.
+    pub(crate) number_changes: tokio::sync::Mutex<()>,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// The node file.
     pub(crate) node_config: Arc<Config>,

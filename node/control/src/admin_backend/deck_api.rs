@@ -179,18 +179,24 @@ impl NodeApi {
         Ok(())
     }
 
-    /// Commits a deck command, and retries once if the outcome is unknown. Deck commands are
-    /// idempotent, so staging survives a leader change.
     async fn commit_rates(&self, command: DeckCommand) -> Result<(), ClusterApiError> {
-        let command = Command::Deck(Box::new(command));
-        match self.committed(&command).await {
-            Err(ClusterApiError::Undecided) => self.committed(&command).await.map(drop),
-            outcome => outcome.map(drop),
-        }
+        commit_idempotent(self, &Command::Deck(Box::new(command))).await
     }
 
     fn newest_version(&self) -> u64 {
         self.state.config().map_or(0, |config| config.version)
+    }
+}
+
+/// Commits an idempotent command, and retries once if the outcome is unknown, so that staging
+/// survives a leader change.
+pub(super) async fn commit_idempotent(
+    api: &NodeApi,
+    command: &Command,
+) -> Result<(), ClusterApiError> {
+    match api.committed(command).await {
+        Err(ClusterApiError::Undecided) => api.committed(command).await.map(drop),
+        outcome => outcome.map(drop),
     }
 }
 

@@ -16,6 +16,7 @@
 //! | `join_tokens` | join tokens, and their exchange for the cluster key |
 //! | `limits_api` | limits and their current usage |
 //! | `member_changes` | outcomes of recent membership changes |
+//! | `number_api` | the number table |
 //! | `pages` | queries for calls, and pages of results |
 //! | `presence` | node liveness and blocked ports |
 //! | `registrar_api` | users and registrations |
@@ -38,6 +39,7 @@ pub(crate) mod health;
 mod join_tokens;
 mod limits_api;
 pub(crate) mod member_changes;
+mod number_api;
 mod pages;
 mod presence;
 mod registrar_api;
@@ -49,4 +51,5 @@ mod validation;
 pub use api::NodeApi;
 pub use deck_api::{ActiveDeck, DeckUpload, ImportedRates};
 pub use join_tokens::{KeyGrant, KeyRequest, is_join_token};
+pub use number_api::NumberApi;
 pub use pages::{CallFilter, CallQuery, Page};

@@ -57,9 +57,9 @@ impl NodeApi {
     /// only adds a warning.
     pub(super) async fn count_rerouted(&self, planned: Routing, outcome: &mut ConfigOutcome) {
         let active = Arc::clone(&self.config.borrow().routing);
-        let now = self.clock.utc();
+        let (now, numbers) = (self.clock.utc(), self.state.numbers());
         let destinations =
-            move |cdr: &Cdr| [&*active, &planned].map(|it| it.destination(cdr, USERS));
+            move |cdr: &Cdr| [&*active, &planned].map(|it| it.destination(cdr, USERS, &numbers));
         match self.read(move |state| rerouted(state, now, destinations)).await {
             Ok(found) => outcome.rerouted = Some(found),
             Err(error) => {

@@ -13,6 +13,7 @@
 //! | `formats` | upgrades the cluster's format and records it in each data directory |
 //! | `config` | rolls back a configuration that was not confirmed |
 //! | `decks` | deletes unused rate tables |
+//! | `numbers` | discards abandoned changes to the number table |
 //! | `cdrs` | purges expired CDRs, and indexes the local ones |
 
 pub(crate) mod cdrs;
@@ -21,6 +22,7 @@ mod decks;
 mod deferred_moves;
 pub(crate) mod formats;
 mod members;
+mod numbers;
 mod rejected_moves;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,6 +116,7 @@ async fn do_chores(leader_loop: &LeaderLoop) {
             leader_loop.record_service(&mut in_service_at).await;
             if leader_loop.is_due(&mut collected_at, COLLECT_EVERY) {
                 leader_loop.collect_rates().await;
+                leader_loop.collect_numbers().await;
             }
             if leader_loop.is_due(&mut swept_at, SWEEP_EVERY) {
                 leader_loop.sweep().await;

@@ -7,7 +7,8 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use holdline_model::hash::mix;
-use holdline_model::{Cdr, Name};
+use holdline_model::number::NumberTable;
+use holdline_model::{Cdr, Name, Trust};
 
 use super::{FoundRoute, InboundCall, Policy, Routing, Selector, Trunk, TrunkChoice, TrunkRequest};
 use crate::{CallOrigin, Rules, Steps};
@@ -26,7 +27,7 @@ impl Routing {
     ///
     /// `users` is the name that CDRs use in place of a trunk for local users.
     #[must_use]
-    pub fn destination(&self, cdr: &Cdr, users: &str) -> Destination {
+    pub fn destination(&self, cdr: &Cdr, users: &str, numbers: &NumberTable) -> Destination {
         let from = self.trunk(&cdr.trunk_in);
         if from.is_none() && cdr.trunk_in.as_str() != users {
             return Destination::Rejected(403);
@@ -43,6 +44,8 @@ impl Routing {
                 .as_ref()
                 .and_then(|it| Some(it.verification.as_ref()?.result))
                 .unwrap_or_default(),
+            numbers: Some(numbers),
+            route_by: None,
         };
         let is_to_user = cdr.trunk_out.as_deref() == Some(users);
         let call = InboundCall {
@@ -51,29 +54,36 @@ impl Routing {
             asserted: &[],
             dialled_by: (is_to_user && uri == cdr.to).then_some(Rules::NONE),
         };
-        let screened = self.screen(&call, &mut Steps::default());
-        match screened.rejection {
+        let mut screened = self.screen(&call, &mut Steps::default());
+        let (translated, shown) = (screened.uri.take(), screened.caller.take());
+        let uri = translated.as_deref().unwrap_or(uri);
+        let origin = CallOrigin { caller: shown.as_deref().unwrap_or(origin.caller), ..origin };
+        self.deliver(uri, &origin, &mut screened, &mut Steps::default());
+        if from.is_some_and(|from| from.policy.trust != Trust::Untrusted) {
+            self.accept_portability(uri, &origin, &mut screened, &mut Steps::default());
+        }
+        match &screened.rejection {
             Some(cause) => return Destination::Rejected(cause.status),
-            None if is_to_user => return Destination::Party(users.into()),
+            None if is_to_user || screened.user().is_some() => {
+                return Destination::Party(users.into());
+            }
             None => {}
         }
         let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let request = TrunkRequest {
-            uri: screened.uri.as_deref().unwrap_or(uri),
+            uri: screened.routed_uri(uri),
             call_id: &cdr.caller_call_id,
             source: nowhere.ip(),
             local: nowhere,
-            from,
+            from: from.filter(|from| screened.is_paid_by(&from.tenant)),
             is_emergency: screened.is_emergency,
-            origin: CallOrigin {
-                caller: screened.caller.as_deref().unwrap_or(origin.caller),
-                ..origin
-            },
+            origin: screened.routed(origin),
         };
         let Some((found, dialled)) = self.find(request.uri, &request.origin) else {
             return Destination::Rejected(404);
         };
-        match Selector::new(cdr.call.nonce).trunks(self, found, &dialled.number(), &request) {
+        let number = request.origin.routing_number(dialled.number());
+        match Selector::new(cdr.call.nonce).trunks(self, found, &number, &request) {
             Ok(trunks) => self
                 .first(found, &trunks, cdr.call.nonce)
                 .map_or(Destination::Rejected(503), Destination::Party),

@@ -3,7 +3,7 @@
 use super::outbound::{Exclusion, callee_rules};
 use super::{FoundRoute, Policy, ResolvedRoute, Route, Routing, Selector, TrunkRequest};
 use crate::trunks::TrunkState;
-use crate::{Names, Steps};
+use crate::{Names, RouteBy, Steps};
 
 impl Selector {
     /// Records what [`Selector::choose`] will decide and why, if `steps` is recording.
@@ -18,7 +18,11 @@ impl Selector {
             return;
         }
         let Some(dialled) = routing.dialled(request.uri, &request.origin) else { return };
-        let number = dialled.number();
+        let number = request.origin.routing_number(dialled.number());
+        if let Some(RouteBy::Trunk(_)) = request.origin.route_by {
+            let Some((found, _)) = routing.find(request.uri, &request.origin) else { return };
+            return self.explain_trunks(routing, names, found, request, steps);
+        }
         for ResolvedRoute { route, .. } in routing.routes_of(&number) {
             let Some(unmet) = route.when.unmet(&request.origin) else { break };
             steps.record(|| {
@@ -57,6 +61,7 @@ impl Selector {
     ) {
         let called =
             routing.dialled(request.uri, &request.origin).map(|it| it.number()).unwrap_or_default();
+        let rated = request.origin.routing_number(called.clone());
         let tiers = found.group.tiers.iter().enumerate();
         for (rank, tier, member) in
             tiers.flat_map(|(rank, tier)| tier.iter().map(move |it| (rank, tier, it)))
@@ -66,7 +71,7 @@ impl Selector {
             let is_unresolved =
                 trunk.host_name().is_some_and(|host| names.location(host).is_none());
             let state = match (
-                routing.exclusion(found.route, trunk, &called, request),
+                routing.exclusion(found.route, trunk, &rated, request),
                 health.map(|it| &it.state),
             ) {
                 (Some(Exclusion::Transit), _) => {
@@ -103,7 +108,7 @@ impl Selector {
             let (detail, backup) =
                 (detail.unwrap_or_default(), if rank > 0 { ", backup" } else { "" });
             steps.record(|| format!("trunk \"{}\" {state}{detail}{backup}", trunk.name));
-            if let Some(rate) = routing.explain_rate(trunk, &called, &request.origin) {
+            if let Some(rate) = routing.explain_rate(trunk, &rated, &request.origin) {
                 steps.record(|| rate);
             }
             let mut number: String = called.chars().skip(found.route.strip).collect();

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use holdline_model::{Cause, EndReason, Name};
 
 use super::emergency::SHORT_CODE_DIGITS;
-use super::{Dialled, Routing, with_number};
-use crate::{CallOrigin, RuleStage, Rules, Steps};
+use super::{Dialled, Forward, Routing, with_number};
+use crate::{CallOrigin, RouteBy, RuleStage, Rules, Steps};
 
 /// A call as received.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +34,10 @@ pub struct ScreenedCall {
     pub is_emergency: bool,
     /// The cause, if the call is rejected.
     pub rejection: Option<Cause>,
+    /// Set by [`Routing::deliver`] if the number table forwards the call to another number.
+    pub forward: Option<Forward>,
+    /// What routes the call, if not the called number.
+    pub route_by: Option<RouteBy>,
 }
 
 impl Routing {
@@ -60,7 +64,7 @@ impl Routing {
     #[must_use]
     pub fn is_emergency_call(&self, call: &InboundCall<'_>) -> bool {
         let rules = self.inbound_rules(call.origin.trunk, call.origin.tenant);
-        let shown = rules.calling(RuleStage::Inbound, call.origin.caller);
+        let shown = rules.calling(RuleStage::Inbound, call.origin.caller, &call.origin);
         let caller = shown.as_deref().unwrap_or(call.origin.caller);
         self.called(call, rules, &CallOrigin { caller, ..call.origin }).1
     }
@@ -85,11 +89,11 @@ impl Routing {
     pub fn screen(&self, call: &InboundCall<'_>, steps: &mut Steps) -> ScreenedCall {
         if !self.has_rules() {
             let is_emergency = self.is_emergency(call.uri, &call.origin);
-            return ScreenedCall { uri: None, caller: None, is_emergency, rejection: None };
+            return ScreenedCall { is_emergency, ..ScreenedCall::default() };
         }
         let rules = self.inbound_rules(call.origin.trunk, call.origin.tenant);
         let received = call.origin.caller;
-        let shown = rules.calling(RuleStage::Inbound, received);
+        let shown = rules.calling(RuleStage::Inbound, received, &call.origin);
         let origin = CallOrigin { caller: shown.as_deref().unwrap_or(received), ..call.origin };
         let caller = (origin.caller != received).then(|| origin.caller.to_owned());
         if let Some(caller) = &caller {
@@ -101,8 +105,10 @@ impl Routing {
         if uri.is_some() {
             steps.record(|| format!("inbound rules: callee {} → {called}", Self::number(call.uri)));
         }
-        let asserted =
-            call.asserted.iter().filter_map(|number| rules.calling(RuleStage::Inbound, number));
+        let asserted = call
+            .asserted
+            .iter()
+            .filter_map(|number| rules.calling(RuleStage::Inbound, number, &origin));
         let barring =
             [Cow::Borrowed(origin.caller)].into_iter().chain(asserted).find_map(|caller| {
                 let origin = CallOrigin { caller: &caller, ..origin };
@@ -118,6 +124,6 @@ impl Routing {
         if let Some(cause) = rejection.take_if(|_| is_emergency) {
             steps.record(|| format!("emergency call allowed despite: {}", cause.text));
         }
-        ScreenedCall { is_emergency, uri, caller, rejection }
+        ScreenedCall { is_emergency, uri, caller, rejection, ..ScreenedCall::default() }
     }
 }

@@ -7,6 +7,7 @@
 //! Invariant: every trunk that a route or group refers to exists.
 
 mod cost;
+mod delivery;
 mod destination;
 mod dialled;
 mod emergency;
@@ -18,6 +19,7 @@ mod order;
 mod outbound;
 mod parameters;
 mod policy;
+mod portability;
 mod route;
 mod select;
 mod test_call;
@@ -34,9 +36,10 @@ use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
 
 use crate::sender::Sender;
-use crate::{Barring, CallOrigin, Names, Rules, TrunkAddress};
+use crate::{Barring, CallOrigin, Names, RouteBy, Rules, TrunkAddress};
 
 pub use cost::TrunkDeck;
+pub use delivery::Forward;
 pub use destination::Destination;
 pub use emergency::EMERGENCY_NUMBERS;
 pub use error::RoutingError;
@@ -47,6 +50,7 @@ pub use policy::{
     DiversionPolicy, PeerSecret, RedirectPolicy, ReferPolicy, TrunkAuth, TrunkCredentials,
     TrunkPolicy, TrunkSecret,
 };
+pub use portability::with_portability;
 pub use route::Route;
 pub use select::{Selector, TrunkChoice, TrunkRequest};
 pub(crate) use trunk::ServerSelection;
@@ -59,12 +63,15 @@ pub use parameters::{Author, relayed_parameters, with_user_phone};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routing {
     trunks: Vec<Trunk>,
-    /// The configured groups, followed by one implicit group for each route that lists trunks.
+    /// The configured groups, followed by one implicit group for each route that has none, and
+    /// then one for each trunk.
     groups: Vec<ResolvedGroup>,
     /// Longest prefix first.
     routes: Vec<ResolvedRoute>,
     /// Indexes into `routes`, by prefix.
     by_prefix: BTreeMap<String, Vec<usize>>,
+    /// The route of the calls that go directly to a trunk. It has no rules.
+    direct: Route,
     barrings: Vec<Barring>,
     emergency_numbers: Vec<String>,
     /// Inbound rules for calls from local users, by tenant.
@@ -136,6 +143,9 @@ impl Routing {
             }
             resolved.push(resolve_route(route, &index, &names, &mut resolved_groups)?);
         }
+        for trunk in &trunks {
+            resolved_groups.push(group_of_route("", vec![trunk.name.clone()], &index)?);
+        }
         resolved.sort_by(|ResolvedRoute { route: a, .. }, ResolvedRoute { route: b, .. }| {
             (b.prefix.len(), &a.prefix, a.rank()).cmp(&(a.prefix.len(), &b.prefix, b.rank()))
         });
@@ -151,6 +161,7 @@ impl Routing {
             groups: resolved_groups,
             routes: resolved,
             by_prefix,
+            direct: Route { name: Some("(number table)".into()), ..Route::default() },
             has_rules,
             ..Self::default()
         })
@@ -386,8 +397,16 @@ impl Routing {
         origin: &CallOrigin<'_>,
     ) -> Option<(FoundRoute<'a>, Dialled<'b>)> {
         let dialled = self.dialled(request_uri, origin)?;
-        let ResolvedRoute { route, group: index } = self.route_of(&dialled.number(), origin)?;
-        Some((FoundRoute { index: *index, group: self.groups.get(*index)?, route }, dialled))
+        let (route, index) = if let Some(RouteBy::Trunk(name)) = origin.route_by {
+            let position = self.trunks.iter().position(|trunk| trunk.name == *name)?;
+            (&self.direct, self.groups.len() - self.trunks.len() + position)
+        } else if let Some(RouteBy::User(_)) = origin.route_by {
+            return None;
+        } else {
+            let found = self.route_of(&origin.routing_number(dialled.number()), origin);
+            found.filter(|it| it.route.user.is_none()).map(|it| (&it.route, it.group))?
+        };
+        Some((FoundRoute { index, group: self.groups.get(index)?, route }, dialled))
     }
 }
 
@@ -527,6 +546,11 @@ fn resolve_route(
             None => return Err(RoutingError::UnknownGroup { prefix, group }),
         },
         Some(group) => return Err(RoutingError::TrunksAndGroup { prefix, group }),
+        None if route.user.is_some() => {
+            let (policy, when_down) = (Policy::InOrder, WhenDown::Try);
+            groups.push(ResolvedGroup { policy, when_down, tiers: Vec::new() });
+            groups.len().saturating_sub(1)
+        }
         None => {
             groups.push(group_of_route(&prefix, trunks, index)?);
             groups.len().saturating_sub(1)

@@ -3,7 +3,7 @@
 use holdline_model::Target;
 
 use super::{Route, Routing, Trunk, TrunkRequest, with_number};
-use crate::{RuleStage, Rules};
+use crate::{RouteBy, RuleStage, Rules};
 
 /// The reason why a trunk of the route cannot carry a call, regardless of its health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,13 +28,16 @@ impl Routing {
         request: &TrunkRequest<'_>,
     ) -> Option<Exclusion> {
         let is_allowed = || {
-            let caller = route.rules.calling(RuleStage::Route, request.origin.caller);
-            caller
-                .is_some_and(|it| trunk.policy.outbound.calling(RuleStage::Outbound, &it).is_some())
+            let caller =
+                route.rules.calling(RuleStage::Route, request.origin.caller, &request.origin);
+            caller.is_some_and(|it| {
+                trunk.policy.outbound.calling(RuleStage::Outbound, &it, &request.origin).is_some()
+            })
         };
+        let is_direct = matches!(request.origin.route_by, Some(RouteBy::Trunk(_)));
         if request.is_emergency {
             None
-        } else if request.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
+        } else if !is_direct && request.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
             Some(Exclusion::Transit)
         } else if let Some(unrated) = self.unrated(trunk, number, &request.origin) {
             Some(unrated)

@@ -33,6 +33,8 @@ pub struct TrunkPolicy {
     pub refer: ReferPolicy,
     /// The headers in which the trunk receives the history of a forwarded call.
     pub diversion: DiversionPolicy,
+    /// Whether calls from the trunk have the called number in To instead of the Request-URI.
+    pub is_called_number_in_to: bool,
     /// In-dialog keepalive that checks whether the trunk's leg of an established call still exists.
     pub alive: Option<DialogKeepalive>,
     /// The number of legs per second that a node moves away from a lost address. `None` stands for

@@ -1,10 +1,10 @@
 //! Routes: the mapping from number prefixes to trunks.
 
-use holdline_model::Name;
+use holdline_model::{Aor, Name};
 
 use crate::{Conditions, Rules};
 
-/// Sends numbers with a prefix to a list of trunks or to a trunk group.
+/// Sends numbers with a prefix to a list of trunks, a trunk group or a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
     /// Prefix of the dialed number, including any `+`, without visual separators. An empty prefix
@@ -15,6 +15,13 @@ pub struct Route {
     pub trunks: Vec<Name>,
     /// The trunk group to use in place of `trunks`.
     pub group: Option<Name>,
+    /// The user who receives the calls, in place of `trunks`.
+    pub user: Option<Aor>,
+    /// Whether `user` receives the called number in the Request-URI. `None` stands for yes if the
+    /// number is longer than `prefix`.
+    pub is_pbx: Option<bool>,
+    /// The trunk of the redirect server that looks up ported numbers before the route is used.
+    pub portability_lookup: Option<Name>,
     /// Number of leading characters to remove from the number.
     pub strip: usize,
     /// Makes a call to exactly `prefix` an emergency call.

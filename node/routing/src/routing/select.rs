@@ -137,7 +137,7 @@ impl Selector {
         let Some((found, dialled)) = routing.find(request.uri, &request.origin) else {
             return TrunkChoice::NoRoute;
         };
-        let number = dialled.number();
+        let number = request.origin.routing_number(dialled.number());
         let is_emergency = request.is_emergency;
         let usable = match self.trunks(routing, found, &number, request) {
             Ok(usable) => usable,

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use holdline_model::{Millis, Name, StirResult};
+use holdline_model::number::NumberTable;
+use holdline_model::{Aor, Millis, Name, StirResult};
 
 use super::Schedule;
 
@@ -20,6 +21,47 @@ pub struct CallOrigin<'a> {
     pub caller: &'a str,
     /// The result of STIR/SHAKEN verification. A call that was not verified counts as unsigned.
     pub stir: StirResult,
+    /// The number table. `None` stands for an empty one.
+    pub numbers: Option<&'a NumberTable>,
+    /// What routes the call, if not the called number.
+    pub route_by: Option<&'a RouteBy>,
+}
+
+/// What routes a call instead of the prefix of its called number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RouteBy {
+    /// The call goes to this trunk, whichever tenant it comes from.
+    Trunk(Name),
+    User(UserDestination),
+    /// The number has been looked up (RFC 4694). If it is ported, this is its routing number.
+    Ported(Option<String>),
+}
+
+/// The user who receives the calls to a number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserDestination {
+    pub aor: Aor,
+    /// The owner of the number, to which the user must belong. `None` if a route names the user.
+    pub owner: Option<Name>,
+    /// Whether the number replaces the user part of the registered contact.
+    pub is_pbx: bool,
+}
+
+impl CallOrigin<'_> {
+    /// Returns whether the call's tenant owns a number.
+    #[must_use]
+    pub fn owns(&self, number: &str) -> bool {
+        self.numbers.is_some_and(|numbers| numbers.owns(self.tenant, number))
+    }
+
+    /// Returns the number that routes and rate decks match: that of a ported number's new network,
+    /// and otherwise `called`.
+    pub(crate) fn routing_number(&self, called: String) -> String {
+        match self.route_by {
+            Some(RouteBy::Ported(Some(number))) => number.clone(),
+            Some(RouteBy::Ported(None) | RouteBy::Trunk(_) | RouteBy::User(_)) | None => called,
+        }
+    }
 }
 
 /// A call must meet all conditions. An empty condition matches every call.

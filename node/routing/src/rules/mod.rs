@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 pub use barring::Barring;
-pub use conditions::{CallOrigin, Conditions, NumberSet};
+pub use conditions::{CallOrigin, Conditions, NumberSet, RouteBy, UserDestination};
 pub use error::RuleError;
 pub use number::{Country, NumberEdit, NumberFormat, NumberRule, Replacement, is_dialable};
 pub use schedule::{Schedule, TimeWindow, parse_time};
@@ -25,7 +25,7 @@ pub struct Rules {
     pub callee: Vec<NumberRule>,
     /// Translations of the calling number, applied in order.
     pub caller: Vec<NumberRule>,
-    /// The allowed calling numbers. `None` allows all.
+    /// The allowed calling numbers, which may include [`Rules::OWNED`]. `None` allows all.
     pub caller_ids: Option<NumberSet>,
     /// Replaces a calling number that is not allowed. If `None`, such a call does not pass.
     pub default_caller_id: Option<String>,
@@ -92,6 +92,15 @@ impl Rules {
         max_duration: None,
     };
 
+    /// The entry of `caller_ids` that stands for the tenant's numbers in the number table.
+    pub const OWNED: &str = "owned";
+
+    /// Translates a calling number without screening it.
+    #[must_use]
+    pub fn translated_caller<'a>(&self, number: &'a str) -> Cow<'a, str> {
+        number::translate(&self.caller, number)
+    }
+
     /// Translates a called number.
     #[must_use]
     pub fn called<'a>(&self, number: &'a str) -> Cow<'a, str> {
@@ -103,9 +112,17 @@ impl Rules {
     /// Inbound numbers are screened after translation and outbound numbers before it, so that every
     /// list is written in the format that routes use.
     #[must_use]
-    pub fn calling<'a>(&'a self, stage: RuleStage, number: &'a str) -> Option<Cow<'a, str>> {
+    pub fn calling<'a>(
+        &'a self,
+        stage: RuleStage,
+        number: &'a str,
+        origin: &CallOrigin<'_>,
+    ) -> Option<Cow<'a, str>> {
         let is_allowed = |number: &str| {
-            let is_listed = self.caller_ids.as_ref().is_none_or(|ids| ids.contains(number));
+            let is_listed = self.caller_ids.as_ref().is_none_or(|ids| {
+                (ids.contains(number) && number != Self::OWNED)
+                    || (ids.contains(Self::OWNED) && origin.owns(number))
+            });
             is_listed || number.eq_ignore_ascii_case("anonymous")
         };
         let otherwise = self.default_caller_id.as_deref();

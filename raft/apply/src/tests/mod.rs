@@ -8,6 +8,7 @@ mod deck;
 mod fencing;
 mod joining;
 mod members;
+mod number;
 mod outages;
 mod properties;
 mod proposals;

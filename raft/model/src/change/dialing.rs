@@ -123,6 +123,11 @@ impl CallRecord {
     /// Starts the next round. Of the previous round, only the best failure is kept.
     pub(crate) fn attempted(&mut self, change: &Attempt) {
         let at = usize::from(change.index).min(self.targets.len());
+        let is_lookup = self.targets.get(usize::from(self.attempt)).is_some_and(|it| it.is_lookup);
+        // The result of a lookup replaces the targets that were planned for its failure.
+        if is_lookup && change.targets.iter().any(|target| !target.is_lookup) {
+            self.targets.truncate(at);
+        }
         self.targets.splice(at..at, change.targets.iter().cloned());
         self.best = change.best.clone().or(self.best.take());
         if change.cancels {

@@ -25,6 +25,7 @@ use crate::access::AccessCommand;
 use crate::alarm::AlarmCommand;
 use crate::deck::DeckCommand;
 use crate::limit::{LeaseTokens, LimitConfig};
+use crate::number::NumberCommand;
 use crate::{
     AddressScope, Aor, Binding, CdrId, CdrRange, ClusterId, ConfigVersion, Epoch, Format,
     IdentifierKey, Incarnation, Listener, Millis, Name, NodeAddress, NodeId, NodeRole, SlotId,
@@ -89,6 +90,8 @@ pub enum Command {
     Access(Box<AccessCommand>),
     /// Changes the stored rates of rate decks.
     Deck(Box<DeckCommand>),
+    /// Changes the number table.
+    Numbers(Box<NumberCommand>),
     /// Changes the alarms.
     Alarm(Box<AlarmCommand>),
     /// Records that a node without slots has failed, or that a failed node is back.

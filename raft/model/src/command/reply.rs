@@ -242,6 +242,12 @@ pub enum Rejection {
         /// The current version.
         current: u64,
     },
+    /// The number table changed after the command was prepared.
+    #[error("the number table was changed concurrently: try again")]
+    NumbersChanged,
+    /// Pages of the number table are missing, because their change was discarded as abandoned.
+    #[error("the change to the numbers took too long and was discarded: try again")]
+    NumbersNotStaged,
     /// A change to an API token was rejected.
     #[error(transparent)]
     Token(ApiTokenError),

@@ -4,6 +4,7 @@
 //! including its branch, tags, Call-ID and CSeq, is a pure function of the record (see
 //! `node/leg`).
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -201,6 +202,13 @@ impl CallRecord {
         self.admission.terms.as_deref()
     }
 
+    /// Returns the URI that identifies the caller: From, unless a user has put a number there.
+    #[must_use]
+    pub fn caller_uri(&self) -> Cow<'_, str> {
+        let user = self.terms().and_then(|terms| terms.calling_user.as_ref());
+        user.map_or(Cow::Borrowed(&self.admission.from), |aor| format!("sip:{aor}").into())
+    }
+
     /// Returns the generator of the call's tags, branches and Call-ID.
     #[must_use]
     pub const fn identifiers(&self) -> CallIdentifiers {
@@ -345,6 +353,9 @@ pub struct Target {
     /// Whether the target is tried in parallel with the previous one, instead of after it has
     /// failed.
     pub parallel: bool,
+    /// Whether the target is a redirect server that looks up ported numbers (RFC 4694). The targets
+    /// after it are tried only if it fails.
+    pub is_lookup: bool,
     /// Equal for the targets that are flows of one registered device (RFC 5626 section 7). `None` if
     /// the target has no instance ID.
     pub device: Option<u8>,
@@ -382,6 +393,7 @@ impl Target {
             flow,
             uri,
             parallel: false,
+            is_lookup: false,
             routes: Vec::new(),
             fields: Vec::new(),
             removed_fields: Vec::new(),

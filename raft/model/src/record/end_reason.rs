@@ -82,6 +82,12 @@ end_reasons! {
     TransferFailed = "transfer failed after the transferor hung up",
     /// No route matches the called number (status 404).
     NoRoute = "no route to the called number",
+    /// The number table routes the called number to a trunk that its tenant no longer has (status 404).
+    NumberUnassigned = "the called number routes to a trunk that does not exist",
+    /// The number table forwards the called number in a loop, or more than five times (status 482).
+    NumberLoop = "the called number is forwarded in a loop",
+    /// The number portability lookup failed, and the called number itself has no usable trunk (status 503).
+    LookupFailed = "number portability lookup failed",
     /// The rate decks of the route's trunks have no rate for the called number (status 404).
     NoRate = "no trunk of the route has a rate for this number",
     /// A rate deck blocks the called number, and the route has no other usable trunk (status 403).

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Attestation, Cause, Name, Verification};
+use crate::{Aor, Attestation, Cause, Name, Verification};
 
 /// The settings that the configuration determined for a call, apart from its targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +19,8 @@ pub struct CallTerms {
     pub rejection: Option<Cause>,
     /// The settings of the inbound trunk and of the targets' trunks, without duplicates.
     pub trunks: Vec<TrunkTerms>,
+    /// The user who placed the call, if From has one of the user's numbers instead of its name.
+    pub calling_user: Option<Aor>,
 }
 
 /// How a call was routed, with the inputs needed to repeat the routing.

@@ -5,6 +5,7 @@ pub(crate) mod access;
 pub(crate) mod alarm;
 mod changes;
 mod deck;
+mod number;
 pub(crate) mod standalone;
 mod transfer;
 
@@ -208,6 +209,7 @@ pub(crate) fn target() -> Target {
         from: Some("<sip:c@h>".to_owned()),
         to: Some("<sip:d@h>".to_owned()),
         redirects: 2,
+        is_lookup: true,
         party: 3,
     }
 }
@@ -578,6 +580,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(access::commands());
     all.extend(deck::commands());
     all.extend(standalone::commands());
+    all.extend(number::commands());
     all.extend(alarm::commands());
     all
 }
@@ -720,6 +723,7 @@ pub(crate) fn terms() -> CallTerms {
             received_to: Some("t".into()),
         },
         max_duration: Some(seconds(60)),
+        calling_user: "a@h".parse().ok(),
         rejection: Some(Cause { status: 403, text: "b".into() }),
         trunks: vec![TrunkTerms {
             advertise: Some("sbc.example.com".into()),

@@ -20,6 +20,7 @@ use serde::Serialize;
 use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
 use crate::key::group_range;
 use crate::tables::keyed::KeyedWrites;
+use crate::tables::numbers::NumberWrites;
 use crate::tables::reader::read_written_call;
 use crate::tables::registrar::RegistrarWrites;
 use crate::tables::shared::StateShared;
@@ -114,7 +115,7 @@ impl StateBatch {
         self.limits_touched = false;
         let lost = self.retention.as_ref().map(|it| it.lost_ranges().collect());
         if is_urgent {
-            self.cache();
+            self.cache()?;
         }
         // After the cache, so that a read that passes a lost range also finds the record of it.
         if let Some(lost) = lost {
@@ -125,7 +126,8 @@ impl StateBatch {
     }
 
     /// Updates the record cache with the committed writes.
-    fn cache(&mut self) {
+    fn cache(&mut self) -> Result<(), StateError> {
+        let numbers = NumberWrites::of(&self.keyed, self.shared.group)?;
         let mut cache = self.shared.cache_mut();
         cache.totals = self.registrar.totals.unwrap_or(cache.totals);
         cache.format = self.format.unwrap_or(cache.format);
@@ -146,6 +148,7 @@ impl StateBatch {
         }
         cache.nodes.append(&mut self.nodes);
         cache.slots.append(&mut self.slots);
+        cache.numbers.update(numbers)
     }
 
     /// Updates the expiry floor. This must precede the write, so that a concurrent reader cannot

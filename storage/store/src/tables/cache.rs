@@ -1,6 +1,7 @@
 //! A decoded in-memory copy of the records that most commands read: the cluster, nodes, slots,
 //! registrar totals, CDR retention, configuration versions and disabled trunks. They are small (at
-//! most [`holdline_model::limits::MAX_SLOTS`] slots), so nothing is evicted.
+//! most [`holdline_model::limits::MAX_SLOTS`] slots), so nothing is evicted. The number table is here
+//! too, because every call reads it.
 //!
 //! Invariant: the cache equals the stored tables as of the last written batch.
 
@@ -17,6 +18,7 @@ use serde::de::DeserializeOwned;
 
 use crate::engine::{KeyRange, Read, ScanOrder, Table};
 use crate::key::group_range;
+use crate::tables::numbers::NumberCache;
 use crate::tables::{StateError, meta};
 
 #[derive(Debug, Default)]
@@ -28,6 +30,7 @@ pub(super) struct RecordCache {
     pub(super) totals: RegistrarTotals,
     pub(super) retention: CdrRetention,
     pub(super) format: Format,
+    pub(super) numbers: NumberCache,
     /// Configurations by version number.
     pub(super) configs: BTreeMap<u64, Arc<ConfigVersion>>,
 }
@@ -35,7 +38,7 @@ pub(super) struct RecordCache {
 impl RecordCache {
     /// Loads the cached records of a group.
     pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<Self, StateError> {
-        let mut cache = Self::default();
+        let mut cache = Self { numbers: NumberCache::load(engine, group)?, ..Self::default() };
         let key = meta::cluster_key(group);
         if let Some(bytes) = engine.get(Table::Meta, &key)? {
             cache.cluster = Some(decode(Table::Meta, &key, &bytes)?);

@@ -1,7 +1,7 @@
 //! [`Keyed`] records, stored in table `meta` under the group, `0x09`, the keyspace number and their
 //! own key.
 //!
-//! They are neither buffered nor cached.
+//! They are not buffered, and only the number table is cached.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -76,6 +76,21 @@ impl KeyedWrites {
         let decoded = found.into_iter().take(limit).map(|(mut key, value)| {
             let record = decode(Table::Meta, &key, &value)?;
             Ok((key.split_off(prefix), record))
+        });
+        decoded.collect()
+    }
+
+    /// Returns the writes and deletions of one type.
+    pub(super) fn written<R: Keyed>(
+        &self,
+        group: GroupId,
+    ) -> Result<KeyedRecords<Option<R>>, StateError> {
+        let start = meta::keyspace(group, R::KEYSPACE as u8);
+        let own =
+            self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(&*start)?, value)));
+        let decoded = own.map(|(key, value)| {
+            let record = value.as_ref().map(|value| decode(Table::Meta, key, value));
+            Ok((key.to_vec(), record.transpose()?))
         });
         decoded.collect()
     }

@@ -23,6 +23,7 @@ mod limits;
 pub(crate) mod locations;
 mod meta;
 mod nodes;
+mod numbers;
 mod query;
 mod reader;
 mod recent;

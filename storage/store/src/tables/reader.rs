@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use holdline_codec::decode_prefix;
 use holdline_limit::LimitTable;
+use holdline_model::number::NumberTable;
 use holdline_model::{
     Aor, CallId, CallRecord, CdrCutoff, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
     DisabledTrunks, Format, IdentifierKey, Keyed, KeyedRecords, LocationRecord, Millis, NodeId,
@@ -207,6 +208,12 @@ impl StateReader {
     #[must_use]
     pub fn config(&self) -> Option<Arc<ConfigVersion>> {
         self.shared.cache().configs.values().next_back().cloned()
+    }
+
+    /// Returns the number table, which is in memory.
+    #[must_use]
+    pub fn numbers(&self) -> Arc<NumberTable> {
+        Arc::clone(&self.shared.cache().numbers.table)
     }
 
     /// Returns the retained configuration versions, oldest first.

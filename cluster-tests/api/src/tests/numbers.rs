@@ -1,0 +1,89 @@
+//! The number table: confirmation, tenants, concurrent changes, and the guards of what it refers to.
+
+use holdline_model::access::AccessRole::Operator;
+
+use super::*;
+
+const FILE: &str = "+49301XX,,pbx:alice@example.com\n+4940100,,trunk:carrier-a\n";
+
+async fn import(cluster: &TestCluster, file: &str) -> TestResponse {
+    run(cluster, &format!("PATCH /v1/numbers {file}")).await
+}
+
+async fn exported(cluster: &TestCluster) -> Vec<String> {
+    get(cluster, "/v1/numbers/export").await.body.lines().skip(1).map(str::to_owned).collect()
+}
+
+#[tokio::test]
+async fn a_file_is_rejected_as_a_whole_and_rerouting_needs_confirmation() {
+    let cluster = TestCluster::of(1);
+    assert_eq!(import(&cluster, FILE).await.json()["added"], 101);
+    let before = exported(&cluster).await;
+    let stolen = import(&cluster, "+4950100,,trunk:a\n+4930150,,trunk:a").await.problem();
+    assert_eq!(
+        stolen.detail,
+        "line 2: +4930150 belongs to tenant \"acme\": to move it, remove it first"
+    );
+    assert!(import(&cluster, "+4940100,,trunk:a").await.problem().needs_confirmation());
+    assert!(run(&cluster, "DELETE /v1/numbers/+49301XX").await.problem().needs_confirmation());
+    let planned = run(&cluster, "DELETE /v1/numbers/+49301XX?dry_run=true").await;
+    assert_eq!(planned.json()["removed"], 100);
+    assert_eq!(exported(&cluster).await, before);
+    assert_eq!(run(&cluster, "DELETE /v1/numbers/+4930150?yes=true").await.status, 200);
+    let page = get(&cluster, "/v1/numbers?limit=1&target=user:alice@example.com").await.json();
+    assert_eq!((&page["items"][0]["count"], &page["next"]), (&json!(50), &json!("4930151")));
+    let page = get(&cluster, "/v1/numbers?cursor=4930151&tenant=acme").await.json();
+    assert_eq!((&page["items"][0]["count"], &page["next"]), (&json!(49), &Value::Null));
+}
+
+#[tokio::test]
+async fn a_tenant_sees_and_reroutes_only_its_own_numbers() {
+    let cluster = TestCluster::of(1);
+    import(&cluster, FILE).await;
+    let secret = cluster.grant("own", Operator, Some("acme"));
+    let body = r#"{"target": "user:alice@example.com"}"#;
+    for (line, status) in [
+        (format!("PUT /v1/numbers/+4930117?yes=true {body}"), 200),
+        (format!("PUT /v1/numbers/+4940100?yes=true {body}"), 422),
+        (format!("PUT /v1/numbers/+4950100?yes=true {body}"), 422),
+        ("GET /v1/numbers/+4940100".to_owned(), 404),
+        ("GET /v1/numbers".to_owned(), 200),
+        ("GET /v1/numbers/export".to_owned(), 200),
+    ] {
+        let response = send_as(&cluster, &secret, request(&line)).await;
+        assert_eq!(response.status, status, "{line}: {}", response.body);
+        assert!(!response.body.contains("default"), "{line}: {}", response.body);
+    }
+}
+
+#[tokio::test]
+async fn a_user_or_trunk_that_numbers_route_to_is_not_removed_by_accident() {
+    let cluster = TestCluster::of(1);
+    assert_eq!(
+        run(&cluster, r#"PUT /v1/trunks/office {"address": "192.0.2.77"}"#).await.status,
+        200
+    );
+    import(&cluster, &FILE.replace("carrier-a", "office")).await;
+    let moved = r#"PUT /v1/users/alice@example.com {"password": "correct horse", "replace": true, "tenant": "default"}"#;
+    for line in ["DELETE /v1/users/alice@example.com", moved] {
+        assert!(run(&cluster, line).await.problem().detail.contains("+4930100..+4930199"));
+    }
+    for line in ["DELETE /v1/trunks/office", r#"PATCH /v1/trunks/office {"tenant": "acme"}"#] {
+        let detail = run(&cluster, line).await.problem().detail;
+        assert!(detail.contains("calls to its 1 numbers fail"), "{line}: {detail}");
+    }
+}
+
+#[tokio::test]
+async fn changes_beside_an_import_are_all_kept() {
+    let cluster = TestCluster::of(1);
+    let file: String = (0..20_000).map(|it| format!("+4960{:06},,trunk:a\n", 2 * it)).collect();
+    let lines = (0..8).map(|it| {
+        format!(r#"PUT /v1/numbers/+4960{:06} {{"target": "trunk:a"}}"#, 4_001 + 4_000 * it)
+    });
+    let lines: Vec<_> = [format!("PATCH /v1/numbers {file}")].into_iter().chain(lines).collect();
+    for response in join_all(lines.iter().map(|line| run(&cluster, line))).await {
+        assert_eq!(response.status, 200, "{}", response.body);
+    }
+    assert_eq!(exported(&cluster).await.len(), 20_008);
+}

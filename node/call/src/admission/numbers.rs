@@ -1,0 +1,119 @@
+//! The engine's part in calls to and from our own numbers. Routing decides where a number leads.
+
+use holdline_model::{Aor, Millis, Name, Target};
+use holdline_registrar::{LocatedUri, Registrar, USERS};
+use holdline_routing::{Routing, ScreenedCall, Trunk, Trust, with_number};
+use holdline_sip::message::{Message, Uri};
+
+use super::{CallNumbers, Caller, Router};
+use crate::environment::Environment;
+
+impl CallNumbers {
+    /// Returns the trunk whose `transit` restricts the call. A number that forwards another tenant's
+    /// call places it as a user of its own tenant would.
+    pub(crate) fn trunk<'a>(&self, routing: &'a Routing, trunk: &Name) -> Option<&'a Trunk> {
+        routing.trunk(trunk).filter(|trunk| self.screened.is_paid_by(&trunk.tenant))
+    }
+}
+
+impl Router<'_> {
+    /// Records where a call goes if it is for one of our numbers. `uri` is as received. An existing
+    /// user takes precedence over a number with the same digits.
+    pub(super) fn deliver(
+        &mut self,
+        now: Millis,
+        caller: &Caller,
+        CallNumbers { caller: calling, screened }: &mut CallNumbers,
+        uri: &str,
+    ) {
+        let uri = screened.routed_uri(uri).to_owned();
+        if self.registrar.tenant_of(&uri).is_none() {
+            let origin = self.origin(now, caller, calling);
+            self.env.routing.deliver(&uri, &origin, screened, self.steps);
+        }
+    }
+
+    /// Routes a new call by its `rn` parameter if the sender is trusted (RFC 4694 section 5).
+    pub(super) fn accept_portability(
+        &mut self,
+        now: Millis,
+        caller: &Caller,
+        CallNumbers { caller: calling, screened }: &mut CallNumbers,
+        uri: &str,
+    ) {
+        if self.env.routing.trust(&caller.trunk) != Trust::Untrusted && uri.contains(';') {
+            let (uri, origin) =
+                (screened.routed_uri(uri).to_owned(), self.origin(now, caller, calling));
+            self.env.routing.accept_portability(&uri, &origin, screened, self.steps);
+        }
+    }
+
+    /// Looks up the bindings for a call to `uri`: those of the user who has its number, or else of
+    /// the user that it names.
+    pub(super) fn locate_callee(&self, now: Millis, call: &ScreenedCall, uri: &str) -> LocatedUri {
+        let (mut located, is_pbx) = match call.user() {
+            Some(user) => {
+                let name = format!("sip:{}", user.aor);
+                // The user may have been removed, and its name given to another tenant.
+                if user.owner.is_some() && self.registrar.tenant_of(&name) != user.owner {
+                    return LocatedUri::Unknown;
+                }
+                match self.locate(now, &name) {
+                    LocatedUri::Foreign => return LocatedUri::Unknown,
+                    located => (located, user.is_pbx),
+                }
+            }
+            // The forwarded number is not that of a user at the domain that the caller dialed.
+            None if call.forward.is_some() => return LocatedUri::Foreign,
+            None => (self.locate(now, uri), false),
+        };
+        if let LocatedUri::Targets(targets) = &mut located {
+            targets.iter_mut().for_each(|target| address_pbx(target, uri, is_pbx));
+        }
+        located
+    }
+
+    /// Returns whether calls from `from` may reach the user that [`Router::locate_callee`] found.
+    pub(super) fn reaches_callee(&self, from: &Name, call: &ScreenedCall, uri: &str) -> bool {
+        match call.user() {
+            Some(user) => {
+                user.owner.is_some() || self.reaches_user(from, &format!("sip:{}", user.aor))
+            }
+            None => self.reaches_user(from, uri),
+        }
+    }
+
+    /// Returns the user who places a call with one of its numbers in From.
+    pub(super) fn calling_user(&self, caller: &Caller, invite: &Message) -> Option<Aor> {
+        let holder = || holder(self.env, self.registrar, &caller.tenant, invite.from().uri);
+        (caller.trunk.as_str() == USERS).then(holder)?
+    }
+}
+
+/// Returns the user who receives the calls to the number in `from`, and may therefore call with it.
+/// Returns `None` if `from` is the name of a user.
+pub(crate) fn holder(
+    env: &Environment,
+    users: &Registrar,
+    tenant: &str,
+    from: &str,
+) -> Option<Aor> {
+    let holder = env.routing.user_with_number(tenant, from, &users.directory.numbers());
+    holder.filter(|_| users.tenant_of(from).is_none())
+}
+
+/// Returns the Diversion header for a call that the number table forwards to an outside number.
+pub(super) fn diversion(call: &ScreenedCall) -> Option<String> {
+    let (number, _) = call.forward.as_ref()?.off_net.as_ref()?;
+    Some(format!("Diversion: <tel:{number}>;reason=unconditional;counter=1"))
+}
+
+/// Puts the called number into the contact of a PBX, and into every bulk number contact (RFC 6140
+/// section 6).
+fn address_pbx(target: &mut Target, called: &str, is_pbx: bool) {
+    let is_bulk = Uri::parse(&target.uri).is_ok_and(|uri| uri.param("bnc").is_some());
+    if is_bulk || is_pbx {
+        let parts = target.uri.split(';').filter(|part| !part.eq_ignore_ascii_case("bnc"));
+        target.uri = with_number(&parts.collect::<Vec<_>>().join(";"), &Routing::number(called));
+    }
+}

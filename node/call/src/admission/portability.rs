@@ -1,0 +1,99 @@
+//! The response of a redirect server that looks up ported numbers (RFC 4694).
+//!
+//! The lookup is the call's first target, so it is committed, retransmitted and taken over like any
+//! other. Its result is not a new destination: the call keeps its number and its CDR, and is routed
+//! again by the routing number. Any other outcome leaves the targets of the called number in place.
+
+use std::sync::Arc;
+
+use holdline_model::{CallRecord, Millis, Target, limits};
+use holdline_routing::{
+    CallOrigin, RouteBy, Routing, TrunkChoice, TrunkRequest, is_number, with_portability,
+};
+use holdline_sip::message::Message;
+
+use super::rewrite::Rewriter;
+use super::{Caller, Router};
+use crate::caller_id::without_parameters;
+use crate::controller::Redirected;
+
+impl Router<'_> {
+    /// Returns the result of a lookup that a contact from the target `from` holds, if it is one.
+    pub(super) fn lookup_result(
+        &self,
+        record: &CallRecord,
+        from: &Target,
+        contact: &str,
+    ) -> Option<RouteBy> {
+        let admission = &record.admission;
+        let server =
+            self.env.routing.trunk(&from.trunk).filter(|_| !admission.demand.is_emergency)?;
+        let (rules, called) = (&server.policy.inbound, &admission.demand.called);
+        let result = Routing::portability(contact, called, rules);
+        if !from.is_lookup {
+            // An ordinary redirect server may look numbers up too, and leave the routing to us.
+            let named = self.trunk_of(admission.flow, contact, &admission.trunk);
+            let is_ours = named.is_none_or(|named| named.trunk == from.trunk);
+            let is_same =
+                [called, &Routing::number(&from.uri)].contains(&&Routing::number(contact));
+            return result.filter(|_| is_ours && is_same).map(RouteBy::Ported);
+        }
+        // Some servers send the routing number in place of the called one.
+        let replaced = || {
+            let number = Routing::number(contact);
+            let routed =
+                Routing::routing_number(&number, called, rules).filter(|_| is_number(contact))?;
+            Some((routed != *called && number != Routing::number(&from.uri)).then_some(routed))
+        };
+        result.or_else(replaced).map(RouteBy::Ported)
+    }
+
+    /// Routes a call again with the result of its lookup. Without targets, the lookup has failed.
+    pub(super) fn ported(
+        &mut self,
+        now: Millis,
+        (record, from): (&CallRecord, &Target),
+        (caller, invite): (&Caller, &Message),
+        result: &RouteBy,
+    ) -> Redirected {
+        let (routing, admission) = (Arc::clone(&self.env.routing), &record.admission);
+        let number = if let RouteBy::Ported(number) = result { number.as_deref() } else { None };
+        let origin = self.origin(now, caller, &admission.demand.caller);
+        let routed = CallOrigin { tenant: &admission.tenant, route_by: Some(result), ..origin };
+        if let Some(Err(cause)) = number.map(|number| routing.check_barring(number, &routed)) {
+            return Redirected::Rejected(cause);
+        }
+        let request = TrunkRequest {
+            // An untrusted caller's own `rn` is still in the URI.
+            uri: &without_parameters(&admission.to),
+            call_id: &admission.call_id,
+            source: admission.flow.peer.ip(),
+            local: admission.flow.local,
+            from: routing.trunk(&admission.trunk).filter(|it| it.tenant == admission.tenant),
+            is_emergency: false,
+            origin: routed,
+        };
+        let found = match self.selector.choose(&routing, &*self.env.names, &request) {
+            TrunkChoice::Targets(found) => self.env.reached_from(admission.flow, found),
+            TrunkChoice::Rejected(cause) => return Redirected::Rejected(cause),
+            TrunkChoice::NoRoute
+            | TrunkChoice::NoTransit
+            | TrunkChoice::NotSecure
+            | TrunkChoice::AllDown { .. } => Vec::new(),
+        };
+        let route = routing.route(request.uri, &routed);
+        let rewriter = Rewriter { routing: &routing, route, record, invite, origin };
+        let diversions = || from.fields.iter().filter(|it| it.starts_with("Diversion:")).cloned();
+        let mut targets = Vec::new();
+        for target in found {
+            if target.trunk != from.trunk && self.may_receive_invite(record, &target) {
+                let (uri, redirects) = (with_portability(&target.uri, number), from.redirects);
+                let target = Target { uri, redirects, fields: diversions().collect(), ..target };
+                targets.extend(self.further(rewriter, target));
+            }
+        }
+        let mut targets = self.finished(now, record, targets, invite);
+        targets.truncate(limits::MAX_TARGETS.saturating_sub(record.targets.len()));
+        Redirected::Targets(targets)
+    }
+}

@@ -1,0 +1,166 @@
+//! `holdline number add`, `list`, `show`, `remove`, `import` and `export`.
+
+use std::io::BufRead as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{
+    NumberBody, NumberChangeQuery, NumberExportQuery, NumberQuery, NumberView, NumbersChangedView,
+    Request,
+};
+use holdline_model::number::NumberRange;
+use holdline_routing::numbers::MAX_FILE_BYTES;
+
+use super::options::PageArgs;
+use super::{deck, paged};
+use crate::error::CliError;
+use crate::output::Console;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NumberCommand {
+    /// Assign a number or range, or change its target
+    Add {
+        /// Number in E.164 form, or a range: +4930555100..+4930555149 or +49305551XX
+        number: NumberRange,
+        /// Where calls go: user:NAME@DOMAIN, pbx:NAME@DOMAIN (a user that receives the number in the
+        /// Request-URI), trunk:NAME or number:+NUMBER
+        target: String,
+        /// Tenant that owns the number. Defaults to the target's tenant
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
+        #[command(flatten)]
+        options: ChangeArgs,
+    },
+    /// List numbers and ranges
+    List {
+        /// Only entries that have this number, or numbers of this range
+        number: Option<NumberRange>,
+        /// Only entries of this tenant
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
+        /// Only entries with this target, such as trunk:office. user: also matches pbx:
+        #[arg(long, value_name = "TARGET")]
+        target: Option<String>,
+        #[command(flatten)]
+        page: PageArgs,
+    },
+    /// Show the entry that has a number
+    Show {
+        /// Number in E.164 form
+        number: NumberRange,
+    },
+    /// Remove a number, or all numbers of a range
+    Remove {
+        /// Number in E.164 form, or a range
+        number: NumberRange,
+        #[command(flatten)]
+        options: ChangeArgs,
+    },
+    /// Assign the numbers in a file, all or none
+    ///
+    /// Numbers that the file does not list stay as they are.
+    Import {
+        /// CSV file with the columns number,tenant,target, or - for standard input
+        file: PathBuf,
+        #[command(flatten)]
+        options: ChangeArgs,
+    },
+    /// Print the numbers as a file that can be imported again
+    Export {
+        /// Only entries of this tenant
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
+    },
+}
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct ChangeArgs {
+    /// Show what would change, without changing it
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(super) fn run(
+    cluster: &ClusterTarget,
+    command: NumberCommand,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    match command {
+        NumberCommand::Add { number, target, tenant, options } => {
+            let (number, body) = (number.to_string(), NumberBody { target, tenant });
+            change(cluster, options, output, |query| api::put_number(&number, query, &body))
+        }
+        NumberCommand::List { number, tenant, target, page: PageArgs { limit, cursor } } => {
+            let number = number.map(|it| it.to_string());
+            let query = NumberQuery { number, tenant, target, limit: Some(limit), cursor };
+            let Some(page) = cluster.fetch(api::list_numbers(&query), output)? else {
+                return Ok(());
+            };
+            paged::print(&page, (&HEADER, &[1]), |entry| vec![row(entry)], output)
+        }
+        NumberCommand::Show { number } => {
+            let entry = cluster.fetch(api::show_number(&number.to_string()), output)?;
+            for (name, value) in HEADER.iter().zip(entry.iter().flat_map(row)) {
+                output.line(&format!("{:<8} {value}", name.to_lowercase()))?;
+            }
+            Ok(())
+        }
+        NumberCommand::Remove { number, options } => {
+            change(cluster, options, output, |query| api::remove_number(&number.to_string(), query))
+        }
+        NumberCommand::Import { file, options } => {
+            let file = deck::read(&file, MAX_FILE_BYTES)?;
+            change(cluster, options, output, |query| api::import_numbers(query).csv(file.clone()))
+        }
+        NumberCommand::Export { tenant } => export(cluster, &NumberExportQuery { tenant }, output),
+    }
+}
+
+fn change(
+    cluster: &ClusterTarget,
+    ChangeArgs { dry_run }: ChangeArgs,
+    output: &mut Console,
+    request: impl Fn(&NumberChangeQuery) -> Request<NumbersChangedView>,
+) -> Result<(), CliError> {
+    let client = cluster.client()?.with_timeout(TRANSFER_TIMEOUT);
+    let request = |yes, _| request(&NumberChangeQuery { dry_run, yes });
+    let response = cluster.send_confirmed(&client, output, request)?;
+    let Some(view) = cluster.view(&response, output)? else { return Ok(()) };
+    output.line(&view.summary())?;
+    if dry_run {
+        view.effects.iter().try_for_each(|effect| output.line(&format!("this {effect}")))?;
+        output.line("dry run: nothing was changed")?;
+    }
+    Ok(())
+}
+
+fn export(
+    cluster: &ClusterTarget,
+    query: &NumberExportQuery,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let client = cluster.client()?.with_timeout(TRANSFER_TIMEOUT);
+    let mut stream = client.stream(api::export_numbers(query))?;
+    loop {
+        let interrupted = |error| CliError::File { path: "the exported numbers".into(), error };
+        let part = stream.body.fill_buf().map_err(interrupted)?;
+        let length = part.len();
+        if length == 0 || !output.data(part)? {
+            return Ok(());
+        }
+        stream.body.consume(length);
+    }
+}
+
+fn row(entry: &NumberView) -> Vec<String> {
+    let NumberView { number, count, tenant, target } = entry.clone();
+    vec![number, count.to_string(), tenant, target]
+}
+
+const HEADER: [&str; 4] = ["NUMBER", "COUNT", "TENANT", "TARGET"];
+
+/// As long as a node allows for an import.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);

@@ -1,0 +1,332 @@
+//! Changes to the number table: reads number files, and validates a change against one version of
+//! the table. A change is accepted or rejected as a whole.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdline_model::number::{
+    InvalidNumber, MAX_ENTRIES, MAX_FORWARDS, NumberEdit, NumberPage, NumberRange, NumberTable,
+    NumberTarget, PageId,
+};
+use holdline_model::{Name, limits};
+
+/// The first line of an exported file. It is optional in an imported one.
+pub const HEADER: &str = "number,tenant,target";
+
+/// The maximum size of a number file.
+pub const MAX_FILE_BYTES: usize = 128 << 20;
+
+/// The number of entries up to which a tenant may split its ranges. The table is shared, so its own
+/// tokens must not be able to fill it.
+pub const MAX_TENANT_SPLITS: usize = 10_000;
+
+/// A requested change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NumberChange {
+    /// Assigns the numbers in a file. Numbers that it does not list stay as they are.
+    Import(String),
+    /// Assigns one number or range. An empty tenant stands for that of the target.
+    Assign {
+        range: NumberRange,
+        tenant: String,
+        target: String,
+    },
+    Remove(NumberRange),
+}
+
+/// What a change is validated against, besides the table.
+pub trait NumberContext {
+    /// Returns the tenant that the author of the change is restricted to.
+    fn author_tenant(&self) -> Option<&str>;
+    /// Returns the tenant of a user or trunk, if it exists.
+    fn tenant_of(&self, target: &NumberTarget<'_>) -> Option<Name>;
+    /// Returns whether a tenant exists.
+    fn has_tenant(&self, tenant: &str) -> bool;
+}
+
+/// A valid change.
+#[derive(Debug)]
+pub struct NumberPlan {
+    /// The next version of the table, or `None` if nothing changes.
+    pub table: Option<NumberTable>,
+    pub counts: NumberCounts,
+    /// The destructive effects, which need confirmation.
+    pub effects: Vec<String>,
+}
+
+/// How many numbers a change affects. Each number of a range counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NumberCounts {
+    pub added: u64,
+    pub changed: u64,
+    pub removed: u64,
+    pub unchanged: u64,
+}
+
+/// Why a change is rejected.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}{cause}", .line.map(|line| format!("line {line}: ")).unwrap_or_default())]
+pub struct NumberError {
+    /// The line of the file, counted from 1.
+    pub line: Option<usize>,
+    pub cause: NumberCause,
+}
+
+/// What is wrong with a row, or with a change as a whole.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NumberCause {
+    #[error("the file has no numbers: write one row of {HEADER} per line")]
+    Empty,
+    #[error("expected the three columns {HEADER}; the tenant may be empty")]
+    Columns,
+    #[error("{0:?} is invalid: {1}")]
+    Invalid(String, InvalidNumber),
+    #[error("{0} is also on line {1}: list each number once")]
+    Duplicate(NumberRange, usize),
+    #[error("{0} does not exist: add it first")]
+    UnknownTarget(String),
+    #[error("{0} does not belong to tenant {1:?}: a number routes only to its own tenant")]
+    ForeignTarget(String, String),
+    #[error("tenant {0:?} does not exist: correct the name, or add it with holdline tenant add")]
+    UnknownTenant(String),
+    #[error("{0} needs a tenant, because its target is a number")]
+    NoTenant(NumberRange),
+    #[error("{0} belongs to tenant {1:?}: to move it, remove it first")]
+    OtherTenant(NumberRange, String),
+    /// The author is restricted to a tenant, and must not learn who owns the number.
+    #[error("{0} is not assigned to your tenant: have an operator for all tenants assign it")]
+    NotOwned(NumberRange),
+    #[error("no number of {0} is in the table")]
+    NotFound(NumberRange),
+    #[error("calls to {0} would be forwarded in a loop, or more than {MAX_FORWARDS} times")]
+    Loop(NumberRange),
+    #[error("the table would exceed its limit of {MAX_ENTRIES} entries: use ranges")]
+    Full,
+    #[error(
+        "your tenant has {MAX_TENANT_SPLITS} entries: have an operator for all tenants split ranges"
+    )]
+    TenantFull,
+}
+
+/// An assignment as it was requested.
+struct Row<'a> {
+    line: Option<usize>,
+    range: NumberRange,
+    tenant: &'a str,
+    target: NumberTarget<'a>,
+}
+
+impl NumberChange {
+    /// Validates the change and computes its result. `identify` gives each new page its ID. This
+    /// takes about a second for a million rows.
+    ///
+    /// # Errors
+    /// The first error that is found.
+    pub fn plan(
+        &self,
+        table: &NumberTable,
+        context: &dyn NumberContext,
+        identify: impl FnMut(&Arc<NumberPage>) -> PageId,
+    ) -> Result<NumberPlan, NumberError> {
+        let whole = |cause| NumberError { line: None, cause };
+        let rows = match self {
+            Self::Import(file) => read(file)?,
+            Self::Assign { range, tenant, target } => {
+                let target =
+                    NumberTarget::parse(target).map_err(|it| whole(invalid(target, it)))?;
+                vec![Row { line: None, range: *range, tenant, target }]
+            }
+            Self::Remove(range) => return remove(table, *range, identify).map_err(whole),
+        };
+        let plan = assign(table, &rows, context, identify)?;
+        let Some(next) = &plan.table else { return Ok(plan) };
+        let of = |table: &NumberTable, own| table.entries().filter(|it| it.tenant == own).count();
+        match context.author_tenant() {
+            _ if next.count() > MAX_ENTRIES => Err(whole(NumberCause::Full)),
+            Some(own) if next.count() > table.count() && of(next, own) > MAX_TENANT_SPLITS => {
+                Err(whole(NumberCause::TenantFull))
+            }
+            Some(_) | None => Ok(plan),
+        }
+    }
+}
+
+/// Parses a file, and returns its rows in the order of their numbers.
+fn read(file: &str) -> Result<Vec<Row<'_>>, NumberError> {
+    let mut rows = Vec::new();
+    for (line, text) in (1..).zip(file.trim_start_matches('\u{feff}').lines()) {
+        let error = |cause| NumberError { line: Some(line), cause };
+        // The target is last because only it can contain a comma.
+        let mut cells = text.splitn(3, ',').map(|cell| cell.trim().trim_matches('"'));
+        let cells = [cells.next(), cells.next(), cells.next()];
+        let is_blank = cells.iter().flatten().all(|cell| cell.is_empty());
+        let is_header = rows.is_empty()
+            && cells
+                .iter()
+                .zip(HEADER.split(','))
+                .all(|(cell, heading)| cell.is_some_and(|cell| cell.eq_ignore_ascii_case(heading)));
+        if is_blank || is_header || text.starts_with('#') {
+            continue;
+        }
+        let [Some(range), Some(tenant), Some(target)] = cells else {
+            return Err(error(NumberCause::Columns));
+        };
+        let range = range.parse().map_err(|cause| error(invalid(range, cause)))?;
+        let target = NumberTarget::parse(target).map_err(|cause| error(invalid(target, cause)))?;
+        if rows.len() == MAX_ENTRIES {
+            return Err(error(NumberCause::Full));
+        }
+        rows.push(Row { line: Some(line), range, tenant, target });
+    }
+    rows.sort_unstable_by_key(|row| (row.range, row.line));
+    for (a, b) in rows.iter().zip(rows.iter().skip(1)) {
+        if let Some(both) = a.range.intersection(b.range) {
+            let cause = NumberCause::Duplicate(both, a.line.min(b.line).unwrap_or_default());
+            return Err(NumberError { line: a.line.max(b.line), cause });
+        }
+    }
+    let empty = NumberError { line: None, cause: NumberCause::Empty };
+    if rows.is_empty() { Err(empty) } else { Ok(rows) }
+}
+
+fn invalid(text: &str, cause: InvalidNumber) -> NumberCause {
+    NumberCause::Invalid(shortened(text), cause)
+}
+
+/// Bounds the part of a file that an error message quotes.
+fn shortened(text: &str) -> String {
+    text.chars().take(limits::MAX_NAME_BYTES).collect()
+}
+
+fn assign(
+    table: &NumberTable,
+    rows: &[Row<'_>],
+    context: &dyn NumberContext,
+    identify: impl FnMut(&Arc<NumberPage>) -> PageId,
+) -> Result<NumberPlan, NumberError> {
+    let at = |row: &Row<'_>, cause| NumberError { line: row.line, cause };
+    // Rows often share their target and tenant, so each pair is checked once.
+    let mut checked = BTreeMap::new();
+    let mut tenants = Vec::with_capacity(rows.len());
+    for row in rows {
+        let tenant = match checked.get(&(row.tenant, &row.target)) {
+            Some(tenant) => Name::clone(tenant),
+            None => owner(table, row, context).map_err(|cause| at(row, cause))?,
+        };
+        if !matches!(row.target, NumberTarget::Number(_)) {
+            checked.insert((row.tenant, &row.target), tenant.clone());
+        }
+        tenants.push(tenant);
+    }
+    let (mut counts, mut edits, mut example) = (NumberCounts::default(), Vec::new(), None);
+    for (row, tenant) in rows.iter().zip(&tenants) {
+        let (mut same, mut other) = (0, 0);
+        for old in table
+            .within(row.range)
+            .filter(|it| context.author_tenant().is_none_or(|own| own == it.tenant))
+        {
+            if old.tenant != tenant.as_str() {
+                return Err(at(row, NumberCause::OtherTenant(old.range, old.tenant.to_owned())));
+            }
+            *(if old.target == row.target { &mut same } else { &mut other }) += old.range.count();
+            if other > 0 && example.is_none() {
+                example = Some(format!("{} from {} to {}", old.range, old.target, row.target));
+            }
+        }
+        let added = row.range.count() - same - other;
+        if added > 0 && context.author_tenant().is_some() {
+            return Err(at(row, NumberCause::NotOwned(row.range)));
+        }
+        counts.added += added;
+        counts.changed += other;
+        counts.unchanged += same;
+        if added + other > 0 {
+            let assignment = Some((tenant.as_str(), row.target.clone()));
+            edits.push(NumberEdit { range: row.range, assignment });
+        }
+    }
+    let next = (!edits.is_empty()).then(|| table.edited(&edits, identify));
+    let is_loop = |row: &&Row<'_>| {
+        matches!(row.target, NumberTarget::Number(_))
+            && next.as_ref().is_some_and(|next| next.resolve(row.range.first).is_err())
+    };
+    if let Some(row) = rows.iter().find(is_loop) {
+        return Err(at(row, NumberCause::Loop(row.range)));
+    }
+    let effect = example.map(|example| match counts.changed {
+        1 => format!("reroutes {example}"),
+        count => format!("reroutes {count} numbers, starting with {example}"),
+    });
+    Ok(NumberPlan { table: next, counts, effects: effect.into_iter().collect() })
+}
+
+/// Returns the tenant that a row assigns its numbers to.
+fn owner(
+    table: &NumberTable,
+    Row { range, tenant, target, .. }: &Row<'_>,
+    context: &dyn NumberContext,
+) -> Result<Name, NumberCause> {
+    let (author, named) = (context.author_tenant(), Some(*tenant).filter(|it| !it.is_empty()));
+    if author.zip(named).is_some_and(|(author, named)| author != named) {
+        return Err(NumberCause::NotOwned(*range));
+    }
+    if let NumberTarget::Number(_) = target {
+        let present = || table.within(*range).next().map(|entry| entry.tenant);
+        return match (author.or(named), present()) {
+            (Some(tenant), _) if author.is_some() || context.has_tenant(tenant) => {
+                Ok(tenant.into())
+            }
+            (Some(tenant), _) => Err(NumberCause::UnknownTenant(shortened(tenant))),
+            (None, present) => present.map(Name::from).ok_or(NumberCause::NoTenant(*range)),
+        };
+    }
+    // A tenant must not learn which users and trunks other tenants have.
+    let found = context.tenant_of(target).filter(|it| author.is_none_or(|own| own == it.as_str()));
+    match (found, named) {
+        (None, _) => Err(NumberCause::UnknownTarget(shortened(&target.to_string()))),
+        (Some(found), Some(named)) if found.as_str() != named => {
+            Err(NumberCause::ForeignTarget(target.to_string(), shortened(named)))
+        }
+        (Some(found), _) => Ok(found),
+    }
+}
+
+fn remove(
+    table: &NumberTable,
+    range: NumberRange,
+    identify: impl FnMut(&Arc<NumberPage>) -> PageId,
+) -> Result<NumberPlan, NumberCause> {
+    let mut by_tenant = BTreeMap::<&str, u64>::new();
+    for entry in table.within(range) {
+        *by_tenant.entry(entry.tenant).or_default() += entry.range.count();
+    }
+    let removed = by_tenant.values().sum();
+    if removed == 0 {
+        return Err(NumberCause::NotFound(range));
+    }
+    let next = table.edited(&[NumberEdit { range, assignment: None }], identify);
+    if next.count() > MAX_ENTRIES {
+        return Err(NumberCause::Full);
+    }
+    let describe = |(tenant, count): (&&str, &u64)| match count {
+        1 if range.count() == 1 => format!("removes {range} from tenant \"{tenant}\""),
+        _ => format!("removes {count} numbers of {range} from tenant \"{tenant}\""),
+    };
+    let mut effects: Vec<_> = by_tenant.iter().take(MAX_LISTED_TENANTS).map(describe).collect();
+    if let Some(more @ 1..) = by_tenant.len().checked_sub(MAX_LISTED_TENANTS) {
+        effects.push(format!("removes numbers from {more} more tenants"));
+    }
+    let forwarded = next.entries().find(|entry| {
+        matches!(entry.target, NumberTarget::Number(to) if table.get(to).is_some() && next.get(to).is_none())
+    });
+    effects.extend(forwarded.map(|entry| {
+        format!("sends calls to {} out through a trunk, because it forwards there", entry.range)
+    }));
+    let counts = NumberCounts { removed, ..NumberCounts::default() };
+    Ok(NumberPlan { table: Some(next), counts, effects })
+}
+
+const MAX_LISTED_TENANTS: usize = 10;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,176 @@
+//! Calls to our own numbers: those in the number table, and those that a route gives to a user.
+//!
+//! The table takes precedence over routes. Its numbers are public, so every trunk and user may call
+//! them, regardless of `transit`.
+//!
+//! Invariant: a number reaches only a user or trunk of the tenant that owns it, and that tenant pays
+//! for forwarding it to a number outside the table.
+
+use holdline_model::number::{NumberEntry, NumberTable, NumberTarget, PhoneNumber};
+use holdline_model::{Aor, Cause, EndReason, Name, Target};
+
+use super::{Routing, ScreenedCall, is_number, with_number};
+use crate::{CallOrigin, RouteBy, Steps, UserDestination};
+
+/// The number to which the number table forwards a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Forward {
+    /// The Request-URI with that number.
+    pub uri: String,
+    /// If the call leaves the table: the last number in it, and its owner.
+    pub off_net: Option<(PhoneNumber, Name)>,
+}
+
+impl ScreenedCall {
+    /// Returns the URI that is routed, for a call that arrived with `received`.
+    #[must_use]
+    pub fn routed_uri<'a>(&'a self, received: &'a str) -> &'a str {
+        self.forward.as_ref().map(|it| &it.uri).or(self.uri.as_ref()).map_or(received, |it| it)
+    }
+
+    /// Returns the origin by which the call is routed.
+    #[must_use]
+    pub fn routed<'a>(&'a self, origin: CallOrigin<'a>) -> CallOrigin<'a> {
+        let tenant = self.payer().map_or(origin.tenant, Name::as_str);
+        CallOrigin { tenant, route_by: self.route_by.as_ref(), ..origin }
+    }
+
+    /// Returns the tenant that the call belongs to, if that is not determined by its caller.
+    #[must_use]
+    pub fn payer(&self) -> Option<&Name> {
+        self.forward.as_ref()?.off_net.as_ref().map(|(_, tenant)| tenant)
+    }
+
+    /// Returns whether a call from `tenant` still belongs to it.
+    #[must_use]
+    pub fn is_paid_by(&self, tenant: &Name) -> bool {
+        self.payer().is_none_or(|payer| payer == tenant)
+    }
+
+    /// Returns whether the number table sends the call to a trunk or to another number.
+    #[must_use]
+    pub const fn is_own_number(&self) -> bool {
+        self.forward.is_some() || matches!(self.route_by, Some(RouteBy::Trunk(_)))
+    }
+
+    /// Returns the user who receives the calls to the called number.
+    #[must_use]
+    pub const fn user(&self) -> Option<&UserDestination> {
+        if let Some(RouteBy::User(user)) = &self.route_by { Some(user) } else { None }
+    }
+}
+
+impl Routing {
+    /// Records in `call` where it goes if `uri`, as it is after the inbound rules, has one of our
+    /// numbers.
+    pub fn deliver(
+        &self,
+        uri: &str,
+        origin: &CallOrigin<'_>,
+        call: &mut ScreenedCall,
+        steps: &mut Steps,
+    ) {
+        if call.rejection.is_some() {
+            return;
+        }
+        let mut called = Self::number(uri);
+        // Only an admin may redirect emergency calls, but an operator may change the table.
+        let table = origin.numbers.filter(|_| !call.is_emergency);
+        if let Some((table, number)) = table.zip(called.parse().ok()) {
+            call.rejection = self.follow(table, (uri, number), origin, call, steps).err();
+            if call.forward.is_some() {
+                called = Self::number(call.routed_uri(uri));
+            }
+        }
+        if call.rejection.is_some() || call.route_by.is_some() {
+            return;
+        }
+        let route = self.route_of(&called, &call.routed(*origin)).map(|it| &it.route);
+        if let Some((route, aor)) = route.and_then(|it| Some((it, it.user.clone()?))) {
+            steps.record(|| format!("{called} matches route \"{}\" to user {aor}", route.id()));
+            let is_pbx = route.is_pbx.unwrap_or(called != route.prefix);
+            call.route_by = Some(RouteBy::User(UserDestination { aor, owner: None, is_pbx }));
+        }
+    }
+
+    /// Follows a number through the table.
+    fn follow(
+        &self,
+        table: &NumberTable,
+        (uri, dialed): (&str, PhoneNumber),
+        origin: &CallOrigin<'_>,
+        call: &mut ScreenedCall,
+        steps: &mut Steps,
+    ) -> Result<(), Cause> {
+        let found = table.resolve(dialed).map_err(|_| EndReason::NumberLoop.cause(482))?;
+        let Some((number, NumberEntry { tenant, target, .. })) = found else { return Ok(()) };
+        if number != dialed {
+            steps.record(|| format!("number table: {dialed} is forwarded to {number}"));
+            call.forward = Some(Forward { uri: forwarded(uri, number), off_net: None });
+        }
+        steps.record(|| format!("number table: {number} of tenant {tenant} routes to {target}"));
+        let unassigned = || EndReason::NumberUnassigned.cause(404);
+        match &target {
+            NumberTarget::User(name) | NumberTarget::Pbx(name) => {
+                let (aor, owner) = (name.parse().map_err(|_| unassigned())?, Some(tenant.into()));
+                let is_pbx = matches!(target, NumberTarget::Pbx(_));
+                call.route_by = Some(RouteBy::User(UserDestination { aor, owner, is_pbx }));
+            }
+            NumberTarget::Trunk(name) => {
+                let trunk = self.trunk(&Name::from(&**name));
+                let trunk =
+                    trunk.filter(|it| it.tenant.as_str() == tenant).ok_or_else(unassigned)?;
+                call.route_by = Some(RouteBy::Trunk(trunk.name.clone()));
+            }
+            NumberTarget::Number(next) => {
+                steps.record(|| format!("the call to {next} belongs to tenant {tenant}"));
+                let off_net = Some((number, tenant.into()));
+                call.forward = Some(Forward { uri: forwarded(uri, *next), off_net });
+                self.check_barring(&next.to_string(), &CallOrigin { tenant, ..*origin })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the barring rules to a number that the caller did not dial.
+    ///
+    /// # Errors
+    /// The cause, if a rule bars the number.
+    pub fn check_barring(&self, number: &str, origin: &CallOrigin<'_>) -> Result<(), Cause> {
+        let barring = self.barrings.iter().find(|barring| barring.bars(origin, number));
+        barring.map_or(Ok(()), |barring| Err(barring.cause()))
+    }
+
+    /// Returns the user who receives the calls to the number in `from`, and may therefore call with
+    /// it. The number is in the format of `tenant`. A route for every number grants none.
+    #[must_use]
+    pub fn user_with_number(&self, tenant: &str, from: &str, table: &NumberTable) -> Option<Aor> {
+        let received = is_number(from).then(|| Self::number(from))?;
+        let number = self.inbound_rules(Target::USERS, tenant).translated_caller(&received);
+        if let Some((_, entry)) = number.parse().map_or(Ok(None), |it| table.resolve(it)).ok()? {
+            let user = entry.target.user().filter(|_| entry.tenant == tenant);
+            return user.filter(|_| table.owns(tenant, &number))?.parse().ok();
+        }
+        let mut routes = self.routes_of(&number).map(|it| &it.route).peekable();
+        let longest = routes.peek().map(|route| route.prefix.as_str());
+        let longest = longest.filter(|prefix| !prefix.trim_start_matches('+').is_empty())?;
+        routes.take_while(|route| route.prefix == longest).find_map(|route| route.user.clone())
+    }
+
+    /// Returns the Request-URI with the number from To, if `trunk` has the called number there.
+    #[must_use]
+    pub fn called_in_to(&self, trunk: &Name, request_uri: &str, to: &str) -> Option<String> {
+        let trunk = self.trunk(trunk).filter(|it| it.policy.is_called_number_in_to)?;
+        let uri = is_number(to).then(|| with_number(request_uri, &Self::number(to)))?;
+        Some(trunk.without_tech_prefix(&uri).unwrap_or(uri)).filter(|uri| uri != request_uri)
+    }
+}
+
+/// Returns `uri` with another number, and without the parameters, which described the first.
+fn forwarded(uri: &str, number: PhoneNumber) -> String {
+    let scheme = uri.split(':').next().unwrap_or_default();
+    match uri.split_once('@').and_then(|(_, host)| host.split([';', '?']).next()) {
+        Some(host) => format!("{scheme}:{number}@{host}"),
+        None => format!("tel:{number}"),
+    }
+}

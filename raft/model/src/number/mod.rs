@@ -1,0 +1,114 @@
+//! The number table: the telephone numbers (DIDs) that tenants own, and where calls to them go.
+//!
+//! The table is stored as immutable pages and one index that lists them in order. A change stages
+//! its new pages, which has no effect, and then replaces the index in one entry. Numbers are never
+//! used as keys, because keys are not encrypted at rest.
+//!
+//! Invariant: every page of the index is stored, and no two entries overlap. The proposer
+//! establishes the latter against one version of the index, and the change applies only to that
+//! version.
+
+mod entry;
+mod table;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Keyed, Keyspace, Millis};
+
+pub use entry::{InvalidNumber, NumberEntry, NumberRange, NumberTarget, PhoneNumber};
+pub use table::{ForwardingLoop, NumberEdit, NumberPage, NumberTable};
+
+/// Identifies a page by the change that staged it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PageId {
+    /// The random ID of the change.
+    pub change: u64,
+    /// The position among the pages that the change staged.
+    pub index: u32,
+}
+
+/// The pages of the active table, stored under the empty key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NumberIndex {
+    /// Counts the changes. It is 0 before the first.
+    pub version: u64,
+    /// The change that created this version.
+    pub change: u64,
+    /// The pages, in ascending order of their numbers.
+    pub pages: Vec<PageId>,
+}
+
+/// A change that has staged pages and is not yet active, stored under its ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StagedNumbers {
+    /// The ID of the change.
+    pub change: u64,
+    /// The number of pages staged so far.
+    pub pages: u32,
+    /// The time at which the last page was staged.
+    pub touched_at: Millis,
+}
+
+/// A change to the stored number table. Every variant is idempotent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NumberCommand {
+    /// Stores the next page of a change.
+    Stage {
+        /// The ID of the page.
+        id: PageId,
+        /// Its entries.
+        page: NumberPage,
+        /// The proposer's time.
+        at: Millis,
+    },
+    /// Replaces the index if it is the one before this version, and removes the unused pages.
+    Activate(NumberIndex),
+    /// Removes the staged pages of a change.
+    Discard {
+        /// The ID of the change.
+        change: u64,
+    },
+}
+
+impl PageId {
+    /// Returns the storage key of the page.
+    #[must_use]
+    pub fn key(self) -> Vec<u8> {
+        [&self.change.to_be_bytes()[..], &self.index.to_be_bytes()].concat()
+    }
+}
+
+impl StagedNumbers {
+    /// Returns whether the proposer has stopped without activating or discarding the change.
+    #[must_use]
+    pub fn is_abandoned(&self, now: Millis) -> bool {
+        now.since(self.touched_at) >= crate::deck::ABANDONED_MS
+    }
+}
+
+impl Keyed for NumberIndex {
+    const KEYSPACE: Keyspace = Keyspace::NumberIndex;
+}
+
+impl Keyed for NumberPage {
+    const KEYSPACE: Keyspace = Keyspace::NumberPages;
+}
+
+impl Keyed for StagedNumbers {
+    const KEYSPACE: Keyspace = Keyspace::StagedNumbers;
+}
+
+/// The maximum number of entries. A range counts as one.
+pub const MAX_ENTRIES: usize = 1 << 20;
+
+/// The maximum number of pages in the index, and of staged pages.
+pub const MAX_PAGES: usize = 16 << 10;
+
+/// The maximum number of changes that have staged pages at the same time.
+pub const MAX_STAGED_CHANGES: usize = 64;
+
+/// The maximum number of times that a call is forwarded from one number of the table to another.
+pub const MAX_FORWARDS: usize = 5;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,34 @@
+//! Measures lookups in a full number table. It is outside `src`, because it reads the clock.
+
+use std::hint::black_box;
+use std::time::{Duration, Instant};
+
+use holdline_model::hash::mix;
+use holdline_model::number::{NumberEdit, NumberTable, NumberTarget, PageId, PhoneNumber};
+
+#[test]
+#[ignore = "needs an optimized build; run with make chaos"]
+fn a_lookup_among_a_million_numbers_takes_under_5_microseconds() {
+    const ENTRIES: u64 = 1_000_000;
+    // Every entry has its own user, which is the largest table. Every tenth is a range.
+    let edit = |row: u64| NumberEdit {
+        range: format!("+49{:09}{}", row * 97, if row % 10 == 0 { "X" } else { "7" })
+            .parse()
+            .unwrap(),
+        assignment: Some(("acme", NumberTarget::User(format!("u{row}@example.com").into()))),
+    };
+    let edits: Vec<_> = (0..ENTRIES).map(edit).collect();
+    let table = NumberTable::default().edited(&edits, |_| PageId { change: 0, index: 0 });
+    // Random order defeats the caches. Every other number is not in the table.
+    let dialed = (0..ENTRIES).map(|it| format!("+49{:09}7", mix(it) % ENTRIES * 97 + it % 2));
+    let dialed: Vec<String> = dialed.collect();
+    let began = Instant::now();
+    let found = dialed.iter().filter(|text| {
+        let number: PhoneNumber = text.parse().unwrap();
+        black_box(table.resolve(number).unwrap()).is_some()
+    });
+    assert_eq!(found.count(), dialed.len() / 2);
+    let each = began.elapsed() / 1_000_000;
+    println!("{each:?} per lookup in {} entries on {} pages", table.count(), table.pages().len());
+    assert!(each < Duration::from_micros(5));
+}
