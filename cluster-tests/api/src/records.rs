@@ -87,6 +87,7 @@ pub(crate) fn alice() -> (UserRecord, LocationRecord) {
         path: vec!["<sip:p;lr>".to_owned()],
         instance: None,
         reg_id: None,
+        push: None,
         call_id: "r".to_owned(),
         cseq: 1,
         flow: Flow::udp(([127, 0, 0, 11], 5060).into(), ([127, 0, 0, host], 5060).into()),

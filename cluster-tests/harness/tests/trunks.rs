@@ -129,3 +129,44 @@ async fn circuit_breaker_opens_and_later_calls_skip_the_dead_trunk() {
     assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
     cluster.pass().unwrap();
 }
+
+/// The carrier accepts every REGISTER. Each node is in a PoP of its own, so its address dies with it.
+#[tokio::test]
+async fn a_registration_with_a_carrier_moves_to_a_surviving_address() {
+    let site = holdline_cluster_tests::cluster::Site::claim(3).unwrap();
+    let address = site.address(60, 5060);
+    let carrier = tokio::net::UdpSocket::bind(address).await.unwrap();
+    let options = ClusterOptions {
+        pops: ["a", "b", "c"].map(str::to_owned).into(),
+        more: format!(
+            "[[trunk]]\nname = \"itsp\"\naddress = \"{address}\"\nregister = true\nregistration.user = \"acme\"\n"
+        ),
+        ..ClusterOptions::default()
+    };
+    let (seen, requests) = tokio::sync::watch::channel(Vec::new());
+    tokio::spawn(async move {
+        let mut buffer = [0; 2048];
+        while let Ok((length, from)) = carrier.recv_from(&mut buffer).await {
+            let request = String::from_utf8_lossy(&buffer[..length]).into_owned();
+            let response = format!("SIP/2.0 200 OK\r\n{}", request.split_once("\r\n").unwrap().1);
+            seen.send_modify(|all| all.push(request));
+            carrier.send_to(response.as_bytes(), from).await.unwrap();
+        }
+    });
+    let mut cluster = Cluster::prepare_at(site, &options).unwrap();
+    cluster.start_all().await.unwrap();
+    let at =
+        |is: &TrunkView| is.registrations.iter().find(|it| it.state == "registered")?.local.clone();
+    wait(&cluster, &[1, 2, 3], "itsp", "registered", |is| at(is).is_some()).await;
+    let first = at(&trunk(&cluster, 1, "itsp").await).unwrap();
+    let (lost, others): (Vec<u64>, Vec<u64>) =
+        (1..=3).partition(|id| cluster.sip(*id).to_string() == first);
+    cluster.kill(lost[0]).unwrap();
+    wait(&cluster, &others, "itsp", "moved", |is| at(is).is_some_and(|it| it != first)).await;
+    let requests = requests.borrow().clone();
+    let line = |index: usize, text: &str| requests[index].lines().find(|it| it.contains(text));
+    let last = requests.len() - 1;
+    assert_eq!(line(0, "Call-ID"), line(last, "Call-ID"));
+    assert_ne!(line(0, "CSeq"), line(last, "CSeq"));
+    assert!(line(last, ">;expires=0").is_some_and(|it| it.contains(&first)), "{requests:?}");
+}

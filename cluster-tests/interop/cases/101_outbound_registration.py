@@ -10,7 +10,7 @@ SEVERITY = 5
 
 def run(t):
     b = t.ua("b")
-    t.start_cluster(a="", b='credentials = { username = "acme", password = "carrier-secret-101" }\n#? register = true')
+    t.start_cluster(a="", b='credentials = { username = "acme", password = "carrier-secret-101" }\nregister = true')
     first = b.poll("REGISTER", 5)
     if not t.check_feature(first, "no REGISTER reaches the carrier within 5 s"):
         return

@@ -16,6 +16,7 @@ use holdline_model::{
     Incarnation, LocationRecord, Millis, NodeId, NodeRole, NodeUp, PutUser, Reply, SlotId,
     SlotMove, TransferReason, TransferSlots, UserRecord,
 };
+use holdline_model::{RegistrationId, TrunkRegistration};
 use holdline_sip::digest::{ha1, qualified_logins};
 use parking_lot::Mutex;
 
@@ -42,6 +43,7 @@ struct Replica {
     /// The calls of each user, as the index of the tables has them.
     calls_of: BTreeMap<Aor, Vec<CallId>>,
     numbers: Arc<NumberTable>,
+    registrations: Vec<TrunkRegistration>,
 }
 
 impl Consensus {
@@ -97,7 +99,15 @@ impl Consensus {
             let calls_of =
                 |user: &Aor| (user.clone(), self.limits.users().calls_of(user).collect());
             replica.calls_of = self.tables.users.keys().map(calls_of).collect();
+            replica.registrations = self.trunk_registrations();
         }
+    }
+
+    /// Returns the cluster's registrations with carriers.
+    #[must_use]
+    pub fn trunk_registrations(&self) -> Vec<TrunkRegistration> {
+        let Ok(stored) = holdline_model::State::scan_keyed(&self.tables, &[], usize::MAX);
+        stored.into_iter().map(|(_, record)| record).collect()
     }
 
     /// Moves all slots of one node to another, and returns them.
@@ -164,6 +174,7 @@ impl Consensus {
             path: Vec::new(),
             instance: None,
             reg_id: None,
+            push: None,
             call_id: format!("register-{index}"),
             cseq: 1,
             flow: Flow::udp(local, *device),
@@ -246,6 +257,10 @@ impl Directory for View {
 
     fn numbers(&self) -> Arc<NumberTable> {
         Arc::clone(&self.0.lock().numbers)
+    }
+
+    fn trunk_registration(&self, id: &RegistrationId) -> Option<TrunkRegistration> {
+        self.0.lock().registrations.iter().find(|it| it.id == *id).cloned()
     }
 
     fn identifier_key(&self) -> Option<IdentifierKey> {

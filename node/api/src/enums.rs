@@ -74,6 +74,7 @@ enums! {
     TopDimensionName = TopDimension::ALL.map(TopDimension::as_str);
     TrunkReachability = [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable]
         .map(Reachability::as_str);
+    TrunkRegistrationState = ["registered", "registering", "failed"];
     TrunkState = ["up", "recovering", "down", "disabled", "unusable"];
 }
 

@@ -58,6 +58,11 @@ impl Environment {
         Some(TrunkHosts { routing: &self.routing, names: &*self.names })
     }
 
+    /// Returns whether an address belongs to a trunk or to the cluster, so that no binding may name it.
+    pub(crate) fn is_reserved(&self, ip: std::net::IpAddr) -> bool {
+        self.hosts().is_some_and(|it| it.is_a_trunk(ip)) || self.listeners.is_at(ip)
+    }
+
     /// Returns the policy for requests that are too large for UDP.
     pub(crate) fn large(&self) -> LargeRequests<'_> {
         let (listeners, without_tcp) = (&self.listeners, &self.without_tcp);

@@ -41,6 +41,11 @@ pub enum Event {
         /// The inbound trunk.
         trunk: Name,
     },
+    /// A call has stopped waiting for a mobile app.
+    PushWaitEnded {
+        /// `registered`, `timeout` or `push_failed`.
+        outcome: &'static str,
+    },
     /// A limit rejected a call or its next target. The decision is committed.
     Limited {
         /// The name of the class, per-key limit or concurrent call limit.
@@ -230,6 +235,8 @@ pub enum RejectReason {
     SessionTimer,
     /// The registration interval is too brief: 423.
     TooBrief,
+    /// The device's push notification service is not supported.
+    PushUnsupported,
     /// The binding limit of the address of record (403) or of the cluster (503) is reached.
     TooManyBindings,
     /// The event package is not supported, or not accepted from this sender: 489.
@@ -338,6 +345,7 @@ impl RejectReason {
             Self::NotCurrent => "stale_state",
             Self::OtherUser => "other_user",
             Self::TooBrief => "too_brief",
+            Self::PushUnsupported => "push_unsupported",
             Self::TooManyBindings => "too_many_bindings",
             Self::BadEvent => "bad_event",
             Self::TooManySubscriptions => "too_many_subscriptions",

@@ -42,6 +42,8 @@ pub enum Input {
     },
     /// An [`crate::Output::Query`] has finished.
     Queried { call: CallId, query: crate::Query },
+    /// An [`crate::Output::Push`] could not be delivered.
+    PushFailed { call: CallId, attempt: u16 },
     /// This engine has become the owner of a slot.
     Gained {
         slot: SlotId,

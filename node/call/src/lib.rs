@@ -47,8 +47,9 @@ pub use event::{
 };
 pub use holdline_leg::header_policy::is_editable;
 pub use holdline_registrar::{Directory, NoUsers, RegistrarOptions, USERS, Unreadable};
+pub use holdline_registrar::{KeepaliveOptions, Keepalives, NatKeepalive, PushOptions};
 pub use holdline_routing::Addresses;
 pub use input::{Input, Undecided};
 pub use loopback::is_loopback_request;
 pub use options::{CallOptions, InvalidOptions};
-pub use output::{Output, Query};
+pub use output::{CallPush, Output, Query};

@@ -1,7 +1,7 @@
 //! The outputs of the engine.
 
 use bytes::Bytes;
-use holdline_model::{CallCommand, CallId, Flow, Register};
+use holdline_model::{Aor, CallCommand, CallId, Flow, Name, PushAddress, Register};
 use holdline_sip::locate::LocateRequest;
 
 use crate::Event;
@@ -34,8 +34,27 @@ pub enum Output {
     /// Something that a call needs from outside. When it is available, or has failed, send
     /// [`crate::Input::Queried`]. The call may wait for that, for at most three seconds.
     Query { call: CallId, query: Query },
+    /// A push notification to send. If that fails, send [`crate::Input::PushFailed`].
+    Push(Box<CallPush>),
     /// An occurrence to count or log.
     Event(Event),
+}
+
+/// The push notification that wakes an app for a call. Every owner of the call builds the same one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CallPush {
+    pub call: CallId,
+    /// The index of the app among the call's targets.
+    pub attempt: u16,
+    /// The tenant of the call.
+    pub tenant: Name,
+    /// The app's user.
+    pub aor: Aor,
+    pub to: PushAddress,
+    /// The Call-ID that the INVITE will have.
+    pub call_id: String,
+    /// The From that it will have, without a tag.
+    pub from: String,
 }
 
 /// A request to the outside.

@@ -50,6 +50,7 @@ pub use shared::alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat};
 pub use shared::deck::DeckConfig;
 pub use shared::limits::{Quotas, format_retention};
 pub use shared::protection::ProtectionConfig;
+pub use shared::push::PushWebhook;
 pub use shared::tenant::{DomainConfig, TenantConfig};
 pub use shared::trunk::{TrunkConfig, TrunkTls};
 

@@ -9,6 +9,7 @@ mod calls;
 pub(crate) mod deck;
 pub(crate) mod limits;
 pub(crate) mod protection;
+pub(crate) mod push;
 mod registrar;
 pub(crate) mod route;
 mod rules;
@@ -16,6 +17,7 @@ mod stir;
 pub(crate) mod tenant;
 mod trace;
 pub(crate) mod trunk;
+mod trunk_account;
 mod trunk_auth;
 mod trunk_group;
 mod trunk_health;
@@ -67,6 +69,8 @@ pub struct SharedConfig {
     /// `[sip]`. [`crate::Config::call_options`] adds the node's own PoP and capacity.
     pub calls: CallOptions,
     pub registrar: RegistrarOptions,
+    /// The webhook of `[push]`. Its other keys are in `registrar`.
+    pub push: Option<push::PushWebhook>,
     pub protection: ProtectionConfig,
     pub alarms: AlarmsConfig,
     pub stir: StirOptions,
@@ -108,6 +112,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         domain: ty::tables(tenant::read_domain), or_default();
         /// Limits and expiry times for registrations.
         registrar: ty::table(registrar::read), or_default();
+        /// Push notifications that wake mobile apps (RFC 8599). The cluster posts them to a webhook,
+        /// which passes them on to Apple, Google or another service.
+        push: ty::table(push::read), or_default();
         /// SIP timers and call handling.
         sip: ty::table(calls::read), or_empty();
         /// The STIR/SHAKEN credential and trusted roots. Each trunk's `stir` table enables signing
@@ -130,6 +137,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     }
     let trunk = trunk::with_distinct_sources(root, trunk);
     stir::check(root, &stir, trunk.iter().map(|it| &it.policy.stir));
+    trunk_account::check_unique(root, &trunk);
     deck::check_conflicts(root, &deck, &trunk_group);
     let (calls, mut protection, mut breaker) = (sip?, protection?, circuit_breaker);
     breaker.trial_timeout =
@@ -148,9 +156,11 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
             domain_algorithms: (domain.iter())
                 .filter_map(|it| Some((it.name.clone(), it.algorithms.clone()?)))
                 .collect(),
+            push: push.options,
             ..registrar
         },
         domains: domain,
+        push: push.webhook,
         calls,
         protection,
         alarms,

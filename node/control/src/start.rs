@@ -140,6 +140,7 @@ fn backend(
         pulses: switch.pulses.clone(),
         names_looked_up: Arc::clone(&switch.names_looked_up),
         protection: Arc::clone(&switch.protection),
+        push: Arc::clone(&switch.push),
         gossiped: gossip.broadcast().remote(),
         changes: MemberChanges::default(),
         number_changes: tokio::sync::Mutex::default(),

@@ -307,6 +307,8 @@ pub struct TrunkStatus {
     pub health: Option<TrunkHealth>,
     /// When an administrator disabled the trunk, if it is disabled.
     pub disabled_since: Option<Millis>,
+    /// The cluster's registrations with the carrier.
+    pub registrations: Vec<holdline_api::TrunkRegistrationView>,
 }
 
 impl From<&ListenerStatus> for ListenerView {
@@ -375,6 +377,7 @@ impl From<&TrunkStatus> for TrunkView {
                 .to_owned(),
             latency_ms: health.and_then(|health| health.latency_ms),
             calls: health.map_or(0, |health| health.calls),
+            registrations: status.registrations.clone(),
         }
     }
 }
@@ -409,6 +412,7 @@ mod tests {
             is_probed: false,
             health: None,
             disabled_since: None,
+            registrations: Vec::new(),
         };
         assert_eq!(TrunkView::from(&status).state, "down");
         status.disabled_since = Some(Millis(1_000));

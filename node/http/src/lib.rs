@@ -7,6 +7,7 @@
 mod address;
 #[cfg(test)]
 mod tests;
+mod webhook;
 
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 use ureq::{Agent, Body};
 
 pub use address::AddressPolicy;
+pub use webhook::webhook_headers;
 
 /// The bounds of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -30,6 +30,8 @@ pub enum ErrorResponse {
     TooSmall(u32),
     /// 423 with Min-Expires, in seconds.
     TooBrief(u32),
+    /// 555 (RFC 8599).
+    PushUnsupported,
     /// 480.
     Absent,
     /// 480 with a Warning: a `sips:` URI has no TLS target (RFC 5630 section 5.3).
@@ -74,6 +76,7 @@ impl ErrorResponse {
             Self::BadExtension => 420,
             Self::TooSmall(_) => 422,
             Self::TooBrief(_) => 423,
+            Self::PushUnsupported => 555,
             Self::Absent | Self::NotSecure => 480,
             Self::NoDialog => 481,
             Self::Merged => 482,
@@ -136,6 +139,7 @@ pub fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
         | ErrorResponse::NoDialog
         | ErrorResponse::Merged
         | ErrorResponse::TooManyHops
+        | ErrorResponse::PushUnsupported
         | ErrorResponse::InternalError => builder,
     }
     .finish()

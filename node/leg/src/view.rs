@@ -170,10 +170,12 @@ impl<'a> LegView<'a> {
         self.target.map_or(self.admission.flow, |target| target.flow)
     }
 
-    /// Returns whether the responses to the initial INVITE go to a dead address.
+    /// Returns whether the responses to the initial INVITE go to a dead address. A sleeping target
+    /// has no INVITE yet.
     #[must_use]
     pub fn is_cut(&self) -> bool {
-        self.local.is_some_and(|(addresses, ..)| addresses.is_dead(self.invite_flow().local))
+        self.target.is_none_or(|target| target.asleep.is_none())
+            && self.local.is_some_and(|(addresses, ..)| addresses.is_dead(self.invite_flow().local))
     }
 
     /// Returns the CSeq number of the initial INVITE. It increases from target to target, so that a

@@ -4,7 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use holdline_model::number::NumberTable;
-use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, UserRecord};
+use holdline_model::{
+    Aor, CallId, CallRecord, IdentifierKey, LocationRecord, RegistrationId, TrunkRegistration,
+    UserRecord,
+};
 
 /// The replicated state is currently unreadable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,6 +50,11 @@ pub trait Directory: fmt::Debug + Send + Sync {
     /// Returns the number table.
     fn numbers(&self) -> Arc<NumberTable> {
         Arc::default()
+    }
+
+    /// Returns a registration of the cluster with a carrier, if it exists and can be read.
+    fn trunk_registration(&self, _id: &RegistrationId) -> Option<TrunkRegistration> {
+        None
     }
 }
 

@@ -16,6 +16,8 @@
 //! | `output` | actions and results |
 //! | `changes` | per-user rate limit on binding changes |
 //! | `locate` | the location service |
+//! | `push` | push notifications for mobile apps (RFC 8599) |
+//! | `keepalive` | NAT keepalives and refresh notifications |
 //!
 //! An address of record hashes to a slot, and only that slot's owner handles its REGISTERs. A
 //! change to a binding is committed before the 200 is sent. A binding is committed for 1.5 times
@@ -31,9 +33,11 @@
 mod authenticate;
 mod changes;
 mod directory;
+mod keepalive;
 mod locate;
 mod options;
 mod output;
+mod push;
 mod register;
 mod request;
 mod response;
@@ -41,9 +45,11 @@ mod state;
 
 pub use authenticate::{ChallengeScope, CheckedRequest, CredentialVerdict, hash_request};
 pub use directory::{Directory, NoUsers, Unreadable};
+pub use keepalive::{KeepaliveOptions, Keepalives, NatKeepalive};
 pub use locate::LocatedUri;
 pub use options::RegistrarOptions;
 pub use output::{Authentication, Output, RegisterError, Registration};
+pub use push::{PushOptions, without_push};
 pub use register::{RegisterVerdict, VerifiedRegister};
 pub use request::{requires_unsupported_extension, thousandths};
 pub use state::{Registrar, USERS};

@@ -8,7 +8,7 @@
 use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_model::{Binding, Flow, Millis, Target, limits};
+use holdline_model::{Aor, Binding, Flow, Millis, SleepingDevice, Target, limits};
 use holdline_sip::message::{Address, Uri};
 
 use crate::state::{Registrar, USERS};
@@ -48,7 +48,15 @@ impl Registrar {
         match self.directory.location(&aor) {
             Err(_) => LocatedUri::Unreadable,
             Ok(Some(location)) if location.live(now).next().is_some() => {
-                let reach = |binding| self.reach(binding, is_reserved, source);
+                let reach = |binding| match self.asleep(&aor, binding) {
+                    None => self.reach(binding, is_reserved, source),
+                    // An app is woken once, however many flows it has.
+                    Some(app) if location.app(app.device) != Some(binding) => None,
+                    // It will register on a new flow, so it does not matter if this one is lost.
+                    Some(app) => self
+                        .reach(binding, is_reserved, &|flow| Some(flow.local))
+                        .map(|(_, it)| (binding, Target { asleep: Some(Box::new(app)), ..it })),
+                };
                 let reachable = location.live(now).filter_map(reach).collect();
                 match in_order(reachable, self.options.max_branches.get()) {
                     targets if targets.is_empty() => LocatedUri::Absent,
@@ -64,6 +72,36 @@ impl Registrar {
                 Ok(Some(_)) => LocatedUri::Absent,
             },
         }
+    }
+
+    /// Returns the device of a binding if a call must wake it first.
+    fn asleep(&self, aor: &Aor, binding: &Binding) -> Option<SleepingDevice> {
+        let push = binding.push.as_ref();
+        let device = push.filter(|it| self.options.push.providers.contains(&it.provider))?.device();
+        Some(SleepingDevice { aor: aor.clone(), device, registered_at: binding.at })
+    }
+
+    /// Returns the newest binding of an app.
+    #[must_use]
+    pub fn binding_of(&self, app: &SleepingDevice) -> Option<Binding> {
+        self.directory.location(&app.aor).ok()??.app(app.device).cloned()
+    }
+
+    /// Returns the target for an app that has registered since the call was routed.
+    #[must_use]
+    pub fn woken(
+        &self,
+        app: &SleepingDevice,
+        is_reserved: &dyn Fn(IpAddr) -> bool,
+    ) -> Option<Target> {
+        let binding = self.binding_of(app).filter(|it| it.at > app.registered_at)?;
+        self.reach(&binding, is_reserved, &|flow| Some(flow.local)).map(|(_, target)| target)
+    }
+
+    /// Returns how long a call waits for the REGISTER of an app.
+    #[must_use]
+    pub const fn push_wait(&self) -> std::time::Duration {
+        self.options.push.wait
     }
 
     /// Returns the flows on which a device of the user at `uri` is registered now, the newest last.
@@ -177,6 +215,7 @@ mod tests {
             path: Vec::new(),
             instance: Some(name.to_owned()),
             reg_id: Some(number.into()),
+            push: None,
             call_id: "c".to_owned(),
             cseq: 1,
             flow: Flow::new(Transport::Tcp, pop(number), peer),

@@ -9,6 +9,9 @@ use holdline_model::{Cidr, Flow, RegisterBounds, SubscriptionBounds, limits};
 use holdline_sip::digest::Algorithms;
 use holdline_sip::message::{Address, Uri};
 
+use crate::keepalive::KeepaliveOptions;
+use crate::push::PushOptions;
+
 /// The domains, timeouts and limits of the registrar.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistrarOptions {
@@ -41,6 +44,8 @@ pub struct RegistrarOptions {
     /// The maximum number of REGISTERs that await a commit. Further ones are dropped and counted,
     /// and the device retransmits.
     pub max_pending: NonZeroUsize,
+    pub keepalive: KeepaliveOptions,
+    pub push: PushOptions,
 }
 
 impl Default for RegistrarOptions {
@@ -63,6 +68,8 @@ impl Default for RegistrarOptions {
             max_nonces: NonZeroUsize::new(65_536).unwrap_or(NonZeroUsize::MIN),
             max_branches: NonZeroUsize::new(8).unwrap_or(NonZeroUsize::MIN),
             max_pending: NonZeroUsize::new(8_192).unwrap_or(NonZeroUsize::MIN),
+            keepalive: KeepaliveOptions::default(),
+            push: PushOptions::default(),
         }
     }
 }

@@ -49,6 +49,8 @@ pub enum RegisterError {
     TooManyChanges,
     /// 503: the cluster has the maximum number of bindings.
     Full,
+    /// 555: the device's push notification service is not supported.
+    PushUnsupported,
 }
 
 /// The result of digest authentication.

@@ -11,7 +11,7 @@ use crate::authenticate::{ChallengeScope, CheckedRequest, hash_request};
 use crate::directory::Unreadable;
 use crate::output::{Authentication, Output, RegisterError, Registration};
 use crate::state::{CommittedRegister, PendingRegister, Registrar};
-use crate::{request, response};
+use crate::{push, request, response};
 
 /// How often the applied index is polled while responses wait for it.
 const POLL_INTERVAL_MS: u64 = 5;
@@ -114,7 +114,7 @@ impl Registrar {
         request: ReceivedRequest,
     ) -> Output {
         let VerifiedRegister { aor, request_hash, slot, epoch, .. } = verified;
-        let changes = match request::parse(now, &request, &self.options) {
+        let mut changes = match request::parse(now, &request, &self.options) {
             Ok(changes) if changes.is_empty() => {
                 return self.accept(now, slot, aor, request, Registration::Queried);
             }
@@ -127,6 +127,9 @@ impl Registrar {
             return Output::Reject { request, error: RegisterError::OldCSeq };
         }
         let Ok(location) = self.directory.location(&aor) else { return Output::Unreadable };
+        if let Some(location) = &location {
+            changes.extend(push::superseded(&request.message, &changes, location));
+        }
         // A committed but unapplied entry might have removed a binding, so skip the commit only
         // when current.
         let may_skip_commit = self.is_current()
@@ -226,7 +229,7 @@ impl Registrar {
             location.map(|location| location.live(now).cloned().collect()).unwrap_or_default();
         let path = request.message.list(HeaderName::Path);
         let path = self.options.trusted_path(&path, request.flow);
-        let response = response::registered(&request, now, &bindings, &path);
+        let response = response::registered(&request, now, &bindings, &path, &self.options.push);
         Output::Accept { request, response, outcome }
     }
 }
@@ -255,9 +258,10 @@ fn cseq_key(aor: &Aor, request: &ReceivedRequest) -> u128 {
 }
 
 /// Returns whether all changes are refreshes of identical bindings that end within the committed
-/// lifetimes.
+/// lifetimes. The REGISTER of an app is always committed, because a call on any node may wait for it.
 fn changes_nothing(location: &LocationRecord, changes: &[BindingChange]) -> bool {
     changes.iter().all(|change| match change {
+        BindingChange::Put(new) if new.push.is_some() => false,
         BindingChange::Put(new) => location.bindings.iter().any(|old| {
             let granted_until = new.at.plus_ms(u64::from(new.granted_s).saturating_mul(1_000));
             let same = Binding { cseq: old.cseq, at: old.at, until: old.until, ..(**new).clone() };

@@ -116,9 +116,11 @@ fn change(
     let path = message.list(HeaderName::Path);
     let path = options.trusted_path(&path, request.flow).into_iter().map(str::to_owned).collect();
     let granted_ms = u64::from(granted_s).saturating_mul(1_000);
+    let (contact, push) = options.push.split(message, &uri)?;
     let binding = Binding {
         key,
-        contact: address.uri.to_owned(),
+        contact,
+        push,
         q,
         path,
         instance,
@@ -130,7 +132,8 @@ fn change(
         granted_s,
         until: now.plus_ms(granted_ms.saturating_add(granted_ms / 2)),
     };
-    if is_too_large(&binding) { Err(bad) } else { Ok(BindingChange::Put(Box::new(binding))) }
+    let is_too_large = is_too_large(&binding) || address.uri.len() > limits::MAX_BINDING_TEXT_BYTES;
+    if is_too_large { Err(bad) } else { Ok(BindingChange::Put(Box::new(binding))) }
 }
 
 fn is_too_large(binding: &Binding) -> bool {

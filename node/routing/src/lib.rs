@@ -13,6 +13,7 @@ mod listeners;
 mod names;
 pub mod numbers;
 mod ours;
+mod registration;
 mod routing;
 mod rules;
 mod sender;
@@ -25,6 +26,10 @@ pub use addresses::Addresses;
 pub use listeners::{HostRoutes, Listeners, LocalAddress, TrunkLocal};
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};
+pub use registration::{
+    RegistrationOutcome, RegistrationOutput, Registrations, Site, Surroundings, registration_slot,
+};
+pub use routing::{AccountHeader, TrunkAccount};
 pub use routing::{Author, relayed_parameters, with_user_phone};
 pub use routing::{
     Cidr, Destination, DialogKeepalive, EMERGENCY_NUMBERS, GroupMember, HashOver, InboundCall,

@@ -21,6 +21,8 @@ pub(crate) enum Destination {
     Anywhere,
     /// The trunk monitor, because the message is a response to a probe.
     Probe(ProbeId),
+    /// The owner of this slot, because the message is a response to one of our REGISTERs.
+    Registration(SlotId),
     /// The message arrived at an address that has no slots.
     UnknownAddress,
     /// The message's call identifier has an invalid signature.
@@ -54,6 +56,9 @@ pub(crate) fn find(
         None => {}
     }
     let Start::Request { method, .. } = message.start() else {
+        if let Some(slot) = holdline_routing::registration_slot(message) {
+            return Destination::Registration(slot);
+        }
         let branch = message.top_via().branch.unwrap_or_default();
         return ProbeId::from_branch(branch).map_or(Destination::Anywhere, Destination::Probe);
     };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use holdline_call::{Directory, Unreadable};
 use holdline_model::number::NumberTable;
 use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, UserRecord};
+use holdline_model::{RegistrationId, TrunkRegistration};
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 
@@ -42,6 +43,10 @@ impl Directory for StateDirectory {
 
     fn numbers(&self) -> Arc<NumberTable> {
         self.state.numbers()
+    }
+
+    fn trunk_registration(&self, id: &RegistrationId) -> Option<TrunkRegistration> {
+        self.state.keyed(&id.key()).ok()?
     }
 
     fn identifier_key(&self) -> Option<IdentifierKey> {

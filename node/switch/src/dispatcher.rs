@@ -17,12 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_call::Input;
+use holdline_call::{Input, Keepalives};
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder};
 use holdline_cluster::ownership::SlotTable;
 use holdline_leg::reply::{self, reply_flow};
-use holdline_model::{CallIdentifier, Flow, NodeId};
+use holdline_model::{CallIdentifier, Flow, NodeId, SlotId};
 use holdline_raft::{Lease, RaftHandle};
+use holdline_routing::registration_slot;
 use holdline_routing::{NoNames, ProbeId};
 use holdline_sip::message::{
     HeaderName, Message, Method, ParseErrorKind, ReceivedRequest, quoted_invite,
@@ -56,6 +57,7 @@ pub(crate) struct Dispatcher {
     pub(crate) egress: Egress,
     pub(crate) protection: Arc<Protection>,
     pub(crate) to_trunks: TrunkSender,
+    pub(crate) to_registrations: mpsc::Sender<crate::registrations::ToRegistrations>,
     /// Used to check whether any trunk is authenticated by its TLS certificate.
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// Inputs that are waiting for capacity in a shard's queue.
@@ -142,6 +144,13 @@ impl Dispatcher {
         let protection = &self.protection;
         watch.taken(&protection.pressure, protection.clock.monotonic(), left);
         let mut screen = protection.screen();
+        // Hundreds of phones may share an address, so their responses to our keepalives must not count
+        // against its rate limit.
+        let received = batch.len();
+        batch.retain(|datagram| !Keepalives::is_response(&datagram.bytes));
+        if let responses @ 1.. = received - batch.len() {
+            holdline_metrics::registrar_keepalives_total("response").increment(responses as u64);
+        }
         batch.retain(|datagram| screen.passes_datagram(datagram));
     }
 
@@ -167,6 +176,9 @@ impl Dispatcher {
     fn stream_event(&self, event: FromStream) {
         let table = self.table.load();
         match event {
+            FromStream::Packet(Packet { bytes, .. }) if Keepalives::is_response(&bytes) => {
+                holdline_metrics::registrar_keepalives_total("response").increment(1);
+            }
             FromStream::Packet(Packet { flow, bytes }) => {
                 if self.protection.screen().passes(flow.transport, flow.peer, &bytes) {
                     self.arrived(&table, flow, bytes, 0);
@@ -180,6 +192,9 @@ impl Dispatcher {
     /// request to a phone leaves from the node that has the phone's connection.
     fn unsent(&self, table: &SlotTable, UnsentMessage { flow, bytes }: UnsentMessage, hops: u8) {
         let Ok(message) = Message::parse(bytes.clone()) else { return };
+        if let Some(slot) = registration_slot(&message).filter(|_| message.is_request()) {
+            return self.to_registration(table, slot, (flow, message), hops);
+        }
         let branch = message.top_via().branch.filter(|_| message.is_request());
         let Some(call) = branch.and_then(|it| CallIdentifier::from_branch(it.as_bytes())) else {
             return;
@@ -259,6 +274,9 @@ impl Dispatcher {
             Destination::Probe(probe) => {
                 self.probe_response(probe, flow, &message);
                 return;
+            }
+            Destination::Registration(slot) => {
+                return self.to_registration(table, slot, (flow, message), hops);
             }
             Destination::UnknownAddress => {
                 dropped("unknown_address");
@@ -391,6 +409,30 @@ impl Dispatcher {
                 self.to_trunks.send(ToTrunks::ProbeResponse { number, status, from });
             }
             Some(_) | None => dropped("stray_probe"),
+        }
+    }
+
+    /// Delivers a response to one of our REGISTERs, or such a request that could not be sent.
+    fn to_registration(
+        &self,
+        table: &SlotTable,
+        slot: SlotId,
+        (flow, message): (Flow, Message),
+        hops: u8,
+    ) {
+        let bytes = message.bytes().clone();
+        // The forwarder counts its own failures.
+        match table.ownership(slot).map(|ownership| ownership.owner) {
+            Some(owner) if owner == self.me => {
+                if self.to_registrations.try_send((flow, message)).is_err() {
+                    dropped("shard_queue_full");
+                }
+            }
+            Some(owner) if !message.is_request() => {
+                _ = self.forwarder.ingress(owner, flow, bytes, hops)
+            }
+            Some(owner) if hops == 0 => _ = self.forwarder.unsent(owner, flow, bytes),
+            Some(_) | None => dropped("unknown_slot"),
         }
     }
 

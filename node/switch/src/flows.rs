@@ -123,6 +123,7 @@ mod tests {
             path: Vec::new(),
             instance: None,
             reg_id: None,
+            push: None,
             call_id: "c".to_owned(),
             cseq: 1,
             flow: flow(peer),

@@ -16,6 +16,9 @@
 //! | [`names`] | keeps the host names of trunks resolved | one |
 //! | [`ownership`] | reconciles shards and virtual IPs with the slot table and the lease | one |
 //! | `trunks` | probes trunks, runs their circuit breakers and publishes their state | one |
+//! | [`registrations`] | registers the cluster with carriers | one |
+//! | `keepalives` | keeps idle phones and apps reachable | one |
+//! | [`push`] | posts push notifications to the webhook | one |
 //! | [`active_config`], [`rate_cache`] | the parsed configuration and its rate tables | none |
 //! | [`traces`] | records call traces and sends them to collectors | several |
 //! | [`stats`] | aggregates CDRs into call statistics | one |
@@ -40,6 +43,7 @@ pub mod directory;
 mod dispatcher;
 mod egress;
 mod flows;
+mod keepalives;
 mod lookups;
 pub mod names;
 mod next_hop;
@@ -48,8 +52,10 @@ pub mod ownership;
 mod parked_sends;
 pub mod protect;
 pub mod pulse;
+pub mod push;
 pub mod rate_cache;
 mod recovering_slots;
+pub mod registrations;
 mod rejections;
 mod report;
 pub mod runtime;

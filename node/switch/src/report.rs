@@ -51,6 +51,9 @@ pub(crate) fn event(event: &Event) {
         Event::Authenticated { outcome } => {
             holdline_metrics::sip_authentications_total(outcome.as_str()).increment(1);
         }
+        Event::PushWaitEnded { outcome } => {
+            holdline_metrics::push_waits_total(*outcome).increment(1)
+        }
         Event::Registered { outcome } => {
             holdline_metrics::registrations_total(outcome.as_str()).increment(1);
         }

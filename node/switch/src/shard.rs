@@ -15,6 +15,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use holdline_call::{Authentication, CallEngine, Event, Input, Originate, Output, Undecided};
 use holdline_model::{
     CallChange, CallId, CallRecord, Cause, Command, Epoch, Flow, Millis, Name, Reply, SlotId, Step,
@@ -96,6 +99,7 @@ pub(crate) struct ShardParts {
     pub(crate) to_trunks: TrunkSender,
     /// The queries in flight.
     pub(crate) lookups: PendingLookups,
+    pub(crate) push: Arc<crate::push::PushSender>,
     /// Observes the engine's inputs and outputs for tracing.
     pub(crate) tap: TraceTap,
 }
@@ -127,6 +131,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         }),
         originated: HashMap::new(),
         rejections: RejectionLog::default(),
+        pushes: FuturesUnordered::new(),
         failed_moves: RejectionLog::default(),
         failed_registers: RejectionLog::default(),
     };
@@ -192,6 +197,8 @@ struct Shard {
     /// The replies for originated calls whose admission is not yet decided.
     originated: HashMap<CallId, oneshot::Sender<Result<CallId, Cause>>>,
     rejections: RejectionLog,
+    /// The push notifications in flight, which their sender limits. Each yields its failure.
+    pushes: FuturesUnordered<BoxFuture<'static, Option<Input>>>,
     /// Limits the log lines for legs that could not be moved, by trunk.
     failed_moves: RejectionLog<holdline_model::Name>,
     failed_registers: RejectionLog<(std::net::IpAddr, Option<holdline_model::Aor>)>,
@@ -219,6 +226,7 @@ impl Shard {
                 _ = self.decided.recv_many(&mut decided, BATCH) => {}
                 count = self.parts.inputs.recv_many(&mut inputs, BATCH) => if count == 0 { return },
                 found = self.parts.lookups.ready() => ready.push(found),
+                Some(failed) = self.pushes.next() => ready.extend(failed),
                 caught_up = self.catch_up.ready() => ready = caught_up,
                 () = &mut timer => {}
             }
@@ -522,6 +530,13 @@ impl Shard {
                     if let Some(outcome) = self.parts.lookups.start(call, query) {
                         self.parts.engine.handle(now, outcome);
                     }
+                }
+                Output::Push(push) => {
+                    let sender = Arc::clone(&self.parts.push);
+                    let failed = Input::PushFailed { call: push.call, attempt: push.attempt };
+                    self.pushes.push(Box::pin(async move {
+                        (!sender.call(&push).await).then_some(failed)
+                    }));
                 }
                 Output::Event(Event::Trunk(outcome)) => {
                     self.parts.to_trunks.send(ToTrunks::Outcome(outcome));

@@ -26,6 +26,7 @@ use crate::directory::StateDirectory;
 use crate::dispatcher::{self, Dispatcher, Sources};
 use crate::egress::Egress;
 use crate::flows::FlowLookup;
+use crate::keepalives::KeepaliveSender;
 use crate::lookups::PendingLookups;
 use crate::names::{self, KnownNames};
 use crate::ownership::{self, OwnershipProgress, SlotReconciler};
@@ -35,6 +36,8 @@ use crate::protect::pressure::Pressure;
 use crate::protect::token_leases::{self, LeaseRenewer};
 use crate::protect::{Protection, ban_sync, overload};
 use crate::pulse::Pulses;
+use crate::push::PushSender;
+use crate::registrations::{self, Registrant, ToRegistrations};
 use crate::runtime::NodeRuntime;
 use crate::shard::{self, ShardParts, ToShard};
 use crate::stats::StatsService;
@@ -78,6 +81,8 @@ pub struct Switch {
     pub progress: watch::Receiver<OwnershipProgress>,
     pub trunks: watch::Receiver<Arc<TrunksView>>,
     pub pulses: Pulses,
+    pub push: Arc<PushSender>,
+    to_registrations: mpsc::Sender<ToRegistrations>,
     raft: RaftHandle,
     /// Whether this node has run in the cluster before.
     is_restart: bool,
@@ -107,6 +112,9 @@ impl Switch {
             (0..runtime.config.sip.shards.get()).map(|_| mpsc::channel(SHARD_QUEUE)).unzip();
         let (publish_progress, progress) = watch::channel(OwnershipProgress::default());
         let channels = TrunkChannels::new();
+        let (push, refreshes) = PushSender::new(parts.config.clone(), runtime.clock.clone());
+        runtime.spawn(refreshes);
+        let (to_registrations, responses) = mpsc::channel(registrations::QUEUE);
         let switch = Self {
             config: parts.config.clone(),
             raft: parts.raft.clone(),
@@ -120,6 +128,8 @@ impl Switch {
             locator: parts.locator.clone(),
             names_looked_up: Arc::default(),
             pulses: Pulses::default(),
+            push,
+            to_registrations,
             fill,
             progress,
             trunks: channels.view.clone(),
@@ -128,6 +138,7 @@ impl Switch {
         switch.install(&active);
         let trunk_calls = switch.start_shards(runtime, parts, &active, inputs)?;
         switch.start_trunk_monitor(runtime, parts, &active, channels, trunk_calls)?;
+        switch.start_registrations(runtime, responses)?;
         switch.start_reconciler(runtime, parts, publish_progress);
         let (locator, looked_up) = (parts.locator.clone(), Arc::clone(&switch.names_looked_up));
         tasks.spawn(names::follow(locator, parts.config.clone(), looked_up, halt.clone()));
@@ -144,6 +155,7 @@ impl Switch {
             egress: self.egress.clone(),
             protection: Arc::clone(&self.protection),
             to_trunks: self.to_trunks.clone(),
+            to_registrations: self.to_registrations.clone(),
             config: self.config.clone(),
             backlog: BackpressureQueue::default(),
             pulse: self.pulses.add("the dispatcher"),
@@ -219,6 +231,7 @@ impl Switch {
                 trunks: self.trunks.clone(),
                 trunk_calls: watch::Sender::default(),
                 to_trunks: self.to_trunks.clone(),
+                push: Arc::clone(&self.push),
                 tap: TraceTap::new(&self.traces),
                 lookups: PendingLookups::new(
                     parts.locator.clone(),
@@ -259,6 +272,23 @@ impl Switch {
             config: self.config.clone(),
         };
         runtime.tasks.spawn(trunks::run(monitor, runtime.halt.clone()));
+        Ok(())
+    }
+
+    /// Starts the tasks that keep registrations alive: ours with carriers, and those of devices.
+    fn start_registrations(
+        &self,
+        runtime: &NodeRuntime,
+        responses: mpsc::Receiver<ToRegistrations>,
+    ) -> Result<(), getrandom::Error> {
+        let parts =
+            || (self.raft.clone(), self.egress.clone(), runtime.clock.clone(), self.config.clone());
+        let (raft, egress, clock, config) = parts();
+        let names = KnownNames(self.locator.clone());
+        runtime.spawn(Registrant { raft, egress, clock, names, config }.run(responses, seed()?));
+        let (raft, egress, clock, config) = parts();
+        let (push, tasks) = (Arc::clone(&self.push), runtime.tasks.clone());
+        runtime.spawn(KeepaliveSender { raft, egress, clock, config, push, tasks }.run());
         Ok(())
     }
 

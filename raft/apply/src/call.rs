@@ -136,6 +136,7 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         CallChange::Attempt(_) | CallChange::Early(_) | CallChange::BranchFailed(_) => {
             has_targets_ringing
         }
+        CallChange::Woken(it) => may_answer && record.asleep(it.attempt).is_some(),
         CallChange::Cancel(_) => record.is_dialing(),
         CallChange::Answer(_) | CallChange::Redial(_) => may_answer && is_bridged,
         CallChange::Accepted(_) => may_answer && !is_bridged,
@@ -179,6 +180,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         }
         CallChange::Redial(targets) => index(targets.first().is_some_and(|it| !it.parallel))
             .or_else(|| targets_out_of_bounds(usize::from(record.round().end), targets)),
+        CallChange::Woken(it) => index(record.is_pending(it.attempt)),
         CallChange::Early(it) => {
             let sent = record.leg(LegId::Inbound).map_or(0, |leg| leg.reliable().count());
             let is_full = it.rseq.is_some() && sent >= limits::MAX_RELIABLE;

@@ -40,6 +40,7 @@ mod proposal;
 mod registrar;
 mod slots;
 mod standalone;
+mod trunk_registration;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -81,6 +82,7 @@ pub fn apply<S: LimitState>(
         Command::LeaseTokens(command) => limits::lease(state, command)?,
         Command::LimitTick(command) => limits::tick(state, *command)?,
         Command::SetTrunk(command) => cluster::set_trunk(state, position, command)?,
+        Command::TrunkRegistration(command) => trunk_registration::set(state, position, command)?,
         Command::AdmitNode(command) => members::admit_node(state, command)?,
         Command::RemoveNode(command) => members::remove_node(state, position, *command, actions)?,
         Command::SetPreferredOwners(command) => {

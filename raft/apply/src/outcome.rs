@@ -1,6 +1,6 @@
 //! The inputs and results that all command handlers share.
 
-use holdline_model::{CallId, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason};
+use holdline_model::{CallId, Epoch, NodeId, Rejection, Reply, SlotId, State, TransferReason};
 
 /// The position of a command in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,4 +58,15 @@ pub(crate) type ApplyOutcome = Result<Reply, Rejection>;
 /// Rejects a command in which `what` exceeds its bound.
 pub(crate) fn out_of_bounds(what: &str) -> Rejection {
     Rejection::OutOfBounds { what: what.to_owned() }
+}
+
+/// Returns the rejection of a command unless its proposer's epoch is that of the slot.
+pub(crate) fn fenced<S: State>(
+    state: &S,
+    slot: SlotId,
+    proposed: Epoch,
+) -> Result<Option<Rejection>, S::Error> {
+    let Some(record) = state.slot(slot)? else { return Ok(Some(Rejection::UnknownSlot { slot })) };
+    let (current, owner) = (record.epoch, record.owner);
+    Ok((current != proposed).then_some(Rejection::StaleEpoch { slot, proposed, current, owner }))
 }

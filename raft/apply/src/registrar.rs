@@ -5,7 +5,7 @@ use holdline_model::{
     RemoveBindings, RemoveUser, Reply, State, SweepBindings, UserRecord, limits,
 };
 
-use crate::outcome::out_of_bounds;
+use crate::outcome::{fenced, out_of_bounds};
 use crate::{ApplyOutcome, LogPosition, location};
 
 /// Adds or replaces a user. Existing bindings are kept.
@@ -77,16 +77,8 @@ pub(crate) fn register<S: State>(
     position: LogPosition,
     command: &Register,
 ) -> Result<ApplyOutcome, S::Error> {
-    let Some(slot) = state.slot(command.slot)? else {
-        return Ok(Err(Rejection::UnknownSlot { slot: command.slot }));
-    };
-    if slot.epoch != command.epoch {
-        return Ok(Err(Rejection::StaleEpoch {
-            slot: slot.slot,
-            proposed: command.epoch,
-            current: slot.epoch,
-            owner: slot.owner,
-        }));
+    if let Some(rejection) = fenced(state, command.slot, command.epoch)? {
+        return Ok(Err(rejection));
     }
     let Some(user) = state.user(&command.aor)? else { return Ok(Err(Rejection::UnknownUser)) };
     let before = state.location(&command.aor)?;
@@ -204,9 +196,16 @@ fn exceeded_bound(command: &Register) -> Option<&'static str> {
     }
     let bad = command.changes.iter().any(|change| match change {
         BindingChange::Put(binding) => {
-            let Binding { key, contact, path, instance, call_id, .. } = binding.as_ref();
+            let Binding { key, contact, path, instance, call_id, push, .. } = binding.as_ref();
+            let push =
+                push.iter().flat_map(|it| [&it.provider, &it.prid].into_iter().chain(&it.param));
             path.len() > limits::MAX_PATH_VALUES
-                || [key, contact, call_id].into_iter().chain(path).chain(instance).any(long)
+                || [key, contact, call_id]
+                    .into_iter()
+                    .chain(path)
+                    .chain(instance)
+                    .chain(push)
+                    .any(long)
         }
         BindingChange::Remove { key } => long(key),
         BindingChange::RemoveAll => false,

@@ -105,6 +105,12 @@ declare_metrics! {
         /// `timeout`, `post_dial_delay` (no ringing in time), `unreachable`, `address` (one of the
         /// trunk's addresses failed) or `status` (a failure response).
         trunk_failures_total(trunk, reason): Counter;
+        /// Current registrations with the carrier, for a trunk with `register = true`. At 0, the
+        /// carrier delivers no calls. Cluster-wide.
+        trunk_registrations(trunk): Gauge;
+        /// Attempts of this node to register with the carrier. `outcome` is `registered`, `failed`
+        /// or `unregistered`.
+        trunk_registration_attempts_total(trunk, outcome): Counter;
         /// Call outcomes that trunk health tracking missed because its queue was full.
         trunk_events_dropped_total(): Counter;
     }
@@ -162,6 +168,15 @@ declare_metrics! {
         /// (by the notifier), `rejected` (a peer no longer has it) or `timed_out` (a NOTIFY got no
         /// response).
         subscriptions_ended_total(reason): Counter;
+        /// OPTIONS requests that keep the NAT mappings of registered phones open. `message` is
+        /// `request` (sent) or `response` (received).
+        registrar_keepalives_total(message): Counter;
+        /// Push notifications. `reason` is `call` or `refresh`. `outcome` is `sent`, `failed` (by
+        /// the webhook) or `dropped` (too many are in progress).
+        push_notifications_total(reason, outcome): Counter;
+        /// Calls that waited for a mobile app. `outcome` is `registered`, `timeout` or
+        /// `push_failed` (the app's last address was tried).
+        push_waits_total(outcome): Counter;
         /// Authenticated REGISTER requests. `outcome` is `committed` (bindings changed),
         /// `refreshed` (no commit was needed), `queried`, `retransmitted` or `undecided` (the
         /// outcome of the commit is unknown).

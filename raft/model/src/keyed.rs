@@ -46,6 +46,8 @@ pub enum Keyspace {
     AlarmEvents = 8,
     /// [`crate::StandaloneRecord`], by ID.
     Standalone = 60,
+    /// [`crate::TrunkRegistration`], by [`crate::RegistrationId::key`].
+    TrunkRegistrations = 40,
     /// [`crate::proposal::Horizon`], under the empty key.
     Horizon = 16,
     /// [`crate::proposal::RememberedReply`], by the index that the proposer had seen and the

@@ -213,6 +213,11 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.start_party(targets);
             call.redialed = call.attempt;
         }
+        CallChange::Woken(it) => {
+            if let Some(target) = call.targets.get_mut(usize::from(it.attempt)) {
+                (target.flow, target.asleep) = (it.flow, None);
+            }
+        }
         CallChange::Relocated(it) => {
             call.offers.remove(&it.leg);
             call.relocated.insert(it.leg);

@@ -220,7 +220,9 @@ impl World {
                     assert!(!self.is_checked, "this engine has no registrar");
                     self.requests.push(output);
                 }
-                Output::Query { .. } | Output::Standalone { .. } => self.requests.push(output),
+                Output::Query { .. } | Output::Standalone { .. } | Output::Push(_) => {
+                    self.requests.push(output)
+                }
                 Output::Propose(command) => {
                     self.proposed += 1;
                     self.held.push(command);

@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 
+use holdline_model::{ClockReading, TrunkRegistration};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::endpoint::declare;
 use crate::enums;
 use crate::page::PageView;
-use crate::time::Timestamp;
+use crate::time::{self, Timestamp};
 
 declare! {
     get_trunk(name: &str) -> TrunkDetailView: GET "/v1/trunks/{name}", VIEWER, OwnTenant, Never;
@@ -52,6 +53,59 @@ pub struct TrunkView {
     pub latency_ms: Option<u32>,
     /// Calls to the trunk that are active or being set up, across the cluster.
     pub calls: u64,
+    /// The cluster's registrations with the carrier; empty unless the trunk has `register = true`.
+    pub registrations: Vec<TrunkRegistrationView>,
+}
+
+/// A registration of the cluster with a carrier.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrunkRegistrationView {
+    /// The address of record.
+    pub aor: String,
+    /// The PoP that has this registration; `null` if the cluster has only one.
+    pub pop: Option<String>,
+    /// `registered`, `registering` or `failed`.
+    #[schema(value_type = enums::TrunkRegistrationState)]
+    pub state: String,
+    /// The SIP address in the Contact; `null` before the first REGISTER.
+    pub local: Option<String>,
+    /// When the carrier's binding expires, if there is one.
+    pub expires_at: Option<Timestamp>,
+    /// When the next refresh or retry is due; `null` while a REGISTER is in progress.
+    pub next_attempt_at: Option<Timestamp>,
+    /// The carrier's response or another cause, if the last attempt failed.
+    pub failure: Option<String>,
+}
+
+impl TrunkRegistrationView {
+    /// Returns the view of a stored registration of `aor`.
+    #[must_use]
+    pub fn new(aor: String, record: &TrunkRegistration, clock: ClockReading) -> Self {
+        let utc = |at| time::format(clock.offset.to_utc(at));
+        let expires_at = record.expires_at.filter(|_| record.is_registered(clock.now));
+        let state = match (expires_at, &record.failure) {
+            (Some(_), _) => "registered",
+            (None, Some(_)) => "failed",
+            (None, None) => "registering",
+        };
+        Self {
+            aor,
+            pop: record.id.pop.as_ref().map(ToString::to_string),
+            state: state.to_owned(),
+            local: Some(record.flow.local.to_string()),
+            expires_at: expires_at.map(utc),
+            next_attempt_at: (record.round == 0).then(|| utc(record.at)),
+            failure: record.failure.clone(),
+        }
+    }
+
+    /// Returns the state with its PoP, such as `registered (fra)`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        self.pop
+            .as_ref()
+            .map_or_else(|| self.state.clone(), |pop| format!("{} ({pop})", self.state))
+    }
 }
 
 /// The result of enabling or disabling a trunk.

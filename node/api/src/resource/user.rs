@@ -59,6 +59,8 @@ pub struct BindingView {
     pub instance: Option<String>,
     /// The flow's reg-id (RFC 5626).
     pub reg_id: Option<u32>,
+    /// The push notification service through which the device is woken (RFC 8599), if any.
+    pub push_provider: Option<String>,
     /// `udp`, `tcp`, `tls`, `ws` or `wss`.
     #[schema(value_type = enums::SipTransport)]
     pub transport: String,
@@ -104,6 +106,7 @@ impl BindingView {
             path: binding.path.clone(),
             instance: binding.instance.clone(),
             reg_id: binding.reg_id,
+            push_provider: binding.push.as_ref().map(|it| it.provider.clone()),
             transport: binding.flow.transport.param().to_owned(),
             peer: binding.flow.peer.to_string(),
             local: binding.flow.local.to_string(),

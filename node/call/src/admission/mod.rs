@@ -3,6 +3,7 @@
 //! Invariant: a single configuration version makes all routing decisions, and the entry records
 //! them.
 
+mod account;
 mod emergency;
 mod numbers;
 mod on_behalf;
@@ -245,9 +246,7 @@ impl<'r> Router<'r> {
 
     /// Looks up the bindings for a call to a registered user.
     fn locate(&self, now: Millis, uri: &str) -> LocatedUri {
-        let is_taken = |ip| {
-            self.env.hosts().is_some_and(|it| it.is_a_trunk(ip)) || self.env.listeners.is_at(ip)
-        };
+        let is_taken = |ip| self.env.is_reserved(ip);
         let source = |flow: Flow| match self.env.addresses.lost.contains(&flow.local) {
             true => self.env.addresses.moved(&self.env.listeners, flow).map(|moved| moved.local),
             false => Some(flow.local),
@@ -428,6 +427,7 @@ impl<'r> Router<'r> {
             target.to.clone_from(&to);
         }
         self.apply_rules(now, id, &mut admit, &message, (&caller, &screened, reached.is_some()));
+        self.use_accounts(&mut admit, &message);
         self.apply_stir(now, id, &mut admit, &message);
         self.avoid_large_datagrams(now, id, &mut admit, &message);
         Ok((admit, message))
@@ -487,7 +487,7 @@ impl<'r> Router<'r> {
     ) -> Vec<Target> {
         let mut targets = Vec::new();
         for (target, index) in record.targets.iter().zip(0_u16..).skip(first) {
-            let is_alone = !record.is_branch(index);
+            let is_alone = !record.is_branch(index) && target.asleep.is_none();
             let ours =
                 is_alone.then(|| LegView::of(record, LegId::Outbound(index)).invite(invite, false));
             let tcp = ours

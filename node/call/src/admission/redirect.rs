@@ -167,7 +167,9 @@ impl Router<'_> {
         target.fields.extend(session_timer::fields(&self.env.options, invite));
         target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
         self.translate_history(&mut target, invite);
-        rewriter.target(target, self.steps)
+        let mut target = rewriter.target(target, self.steps)?;
+        self.use_account(std::slice::from_mut(&mut target), &record.admission.caller_id, invite);
+        Some(target)
     }
 
     /// Signs the additional targets of a call, and avoids large datagrams, as admission does.
@@ -330,7 +332,8 @@ impl Router<'_> {
         let (contact, uri, targets) = match found {
             Some(Redirected::Number { contact, uri, targets }) => (contact, uri, targets),
             // The routes have changed since. The successor fails with "no route".
-            Some(Redirected::Targets(_) | Redirected::Forward(_) | Redirected::Rejected(_)) | None => {
+            Some(Redirected::Targets(_) | Redirected::Forward(_) | Redirected::Rejected(_))
+            | None => {
                 let uri = contacts(&redirection).into_iter().next().unwrap_or_default();
                 (uri.clone(), uri, Vec::new())
             }

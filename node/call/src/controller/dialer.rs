@@ -23,9 +23,11 @@ use holdline_sip::message::{Message, Method};
 
 use super::scope::{CallEvent, Scope, callee_dialog, is_bridging};
 use super::trunk_outcome::{self, TrunkReport};
+use super::waker::Waker;
 use crate::{DropReason, Event, RejectReason, TransferOutcome, session_timer};
 
 const REQUEST_TIMEOUT: u16 = 408;
+const TEMPORARILY_UNAVAILABLE: u16 = 480;
 const UNAVAILABLE: u16 = 503;
 
 /// How long a canceled or declined party's targets get for their final responses.
@@ -72,6 +74,7 @@ pub(super) struct Dialer {
     /// The Reason of the caller's CANCEL. It is not replicated: a new owner omits it.
     reason: CancelReason,
     redirected: Option<(LegId, Box<Redirected>)>,
+    pub(super) waker: Waker,
 }
 
 #[derive(Debug)]
@@ -156,24 +159,36 @@ impl Dialer {
 
     /// Sends the INVITEs of the current round.
     fn start_round(&mut self, cx: &mut Scope<'_>, resend_at: Option<Millis>) {
+        let record = cx.record;
+        record.pending().for_each(|attempt| self.start_target(cx, attempt, resend_at));
+    }
+
+    /// Sends the INVITE to a target, or the push notification that must precede it.
+    pub(super) fn start_target(
+        &mut self,
+        cx: &mut Scope<'_>,
+        attempt: u16,
+        resend_at: Option<Millis>,
+    ) {
         let (record, sent_at) = (cx.record, resend_at.is_none().then_some(cx.now));
         let Some(invite) = self.invite.as_deref() else { return };
+        if record.asleep(attempt).is_some() {
+            return self.waker.start(cx, attempt);
+        }
         // The last round waits for Timer B, because no other target could take the call.
         let has_next = usize::from(record.round().end) < record.targets.len();
-        for attempt in record.pending() {
-            let (leg, mut silent_at) = (LegId::Outbound(attempt), None);
-            let is_resumed = record.early_of(attempt).is_some() || cx.view(leg).is_cut();
-            if is_resumed {
-                cx.leg(leg).resume_proceeding();
-            } else {
-                cx.leg(leg).invite(invite, record.is_branch(attempt), resend_at);
-                silent_at =
-                    has_next.then(|| resend_at.unwrap_or(cx.now) + cx.env.options.target_timeout);
-            }
-            let report = trunk_outcome::attempt_sent(cx, attempt, sent_at);
-            let slow_at = progress_deadline(cx, attempt, resend_at).filter(|_| !is_resumed);
-            self.branches.push(Branch { attempt, silent_at, slow_at, report });
+        let (leg, mut silent_at) = (LegId::Outbound(attempt), None);
+        let is_resumed = record.early_of(attempt).is_some() || cx.view(leg).is_cut();
+        if is_resumed {
+            cx.leg(leg).resume_proceeding();
+        } else {
+            cx.leg(leg).invite(invite, record.is_branch(attempt), resend_at);
+            silent_at =
+                has_next.then(|| resend_at.unwrap_or(cx.now) + cx.env.options.target_timeout);
         }
+        let report = trunk_outcome::attempt_sent(cx, attempt, sent_at);
+        let slow_at = progress_deadline(cx, attempt, resend_at).filter(|_| !is_resumed);
+        self.branches.push(Branch { attempt, silent_at, slow_at, report });
     }
 
     /// Stores the destination of a target's redirect until the response is handled.
@@ -366,7 +381,9 @@ impl Dialer {
         if let Some(branch) = self.branch(attempt) {
             branch.report.on_silence(cx, attempt);
         }
-        let failure = BranchFailure { attempt, status: REQUEST_TIMEOUT, response: Bytes::new() };
+        let is_asleep = cx.record.asleep(attempt).is_some();
+        let status = if is_asleep { TEMPORARILY_UNAVAILABLE } else { REQUEST_TIMEOUT };
+        let failure = BranchFailure { attempt, status, response: Bytes::new() };
         branch_failed(cx, failure, CallEvent::Silent(attempt));
     }
 
@@ -398,7 +415,7 @@ impl Dialer {
     pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
         self.cancel_unwanted(cx, None);
         (self.invite, self.redirected, self.release_at, self.over_at) = (None, None, None, None);
-        self.ringing = Vec::new();
+        (self.ringing, self.waker) = (Vec::new(), Waker::default());
     }
 
     /// Cancels the legs that are no longer wanted, and drops the INVITE transactions that are over.
@@ -479,7 +496,7 @@ impl Dialer {
         }
         let silences = self.branches.iter().filter_map(Branch::deadline);
         let own = silences.chain([record.answer_by]).filter(|_| record.cancel.is_none());
-        own.chain(self.over_at).min()
+        own.chain(self.over_at).chain(self.waker.next_deadline(record)).min()
     }
 
     /// Acts on the next deadline that is due. Returns `false` if there is none.
@@ -507,7 +524,7 @@ impl Dialer {
                 (branch.silent_at, branch.slow_at) = (None, None);
                 cx.push(CallEvent::Silent(branch.attempt));
             }
-            (None, _, None) => return false,
+            (None, _, None) => return self.waker.act(cx),
         }
         true
     }
@@ -855,7 +872,7 @@ fn failed_with(BranchFailure { attempt, status, response }: BranchFailure) -> Fa
         }
         Ok(_) => (HangupBy::Callee, EndReason::CredentialsRejected.cause(status)),
         // The target timed out, so no response is stored.
-        Err(_) => (HangupBy::Timer, EndReason::NoResponse.cause(REQUEST_TIMEOUT)),
+        Err(_) => (HangupBy::Timer, EndReason::NoResponse.cause(status)),
     };
     Fail { disposition: disposition(status), response, ..Fail::new(attempt, by, cause) }
 }

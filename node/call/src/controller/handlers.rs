@@ -573,6 +573,7 @@ impl Handlers {
                 self.leave_early_dialog(cx);
                 self.dialer.on_attempt(cx);
             }
+            (CallChange::Woken(it), _) => self.dialer.start_target(cx, it.attempt, None),
             (CallChange::BranchFailed(_), trigger) => {
                 self.dialer.settle(cx, trigger.as_ref());
                 self.dialer.cancel_unwanted(cx, None);

@@ -7,6 +7,7 @@
 //! | handler | decides |
 //! |---|---|
 //! | `dialer` | which targets of a party are tried, and when dialing has failed |
+//! | `waker` | when a mobile app that was sent a push notification can be dialed |
 //! | `bridge` | what the inbound leg is sent while its callee is dialed |
 //! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
 //! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
@@ -34,6 +35,7 @@ mod scope;
 mod standalone;
 mod transfer;
 mod trunk_outcome;
+mod waker;
 
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
@@ -84,6 +86,8 @@ pub(crate) enum CallInput {
     Unsent(LegId, RequestKind, Method),
     /// An ICMP error arrived for the INVITE to this target.
     Unreachable(u16),
+    /// The push notification for this target could not be delivered.
+    PushFailed(u16),
     Decided(Step, Result<Reply, Undecided>),
     Queried(Query),
     /// Probe both ends at `at`, because a BYE may have been missed in an outage.
@@ -373,6 +377,7 @@ fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
             }
         }
         CallInput::Unreachable(attempt) => dialer::Dialer::on_unreachable(cx, attempt),
+        CallInput::PushFailed(attempt) => handlers.dialer.waker.on_push_failed(cx, attempt),
         CallInput::Queried(query) => {
             if cx.out.queries.get(&cx.record.call).any(|(awaited, _)| *awaited == query) {
                 resume(cx, handlers);

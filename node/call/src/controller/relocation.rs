@@ -404,7 +404,9 @@ fn moved_targets(cx: &Scope<'_>) -> Vec<Target> {
             true => cx.view(LegId::Outbound(index)).moved(target.flow),
             false => Some(target.flow),
         };
-        let flow = flow.filter(|flow| !needs_flow || *flow == target.flow)?;
+        let flow = flow.filter(|flow| !needs_flow || *flow == target.flow);
+        // A sleeping app registers on a new flow before it is dialed.
+        let flow = target.asleep.as_ref().map(|_| target.flow).or(flow)?;
         let parallel = std::mem::replace(&mut is_round_open, true);
         Some(Target { flow, party, parallel, ..target.clone() })
     });

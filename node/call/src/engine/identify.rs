@@ -290,7 +290,9 @@ fn source_of<'a>(
     request: &ReceivedRequest,
 ) -> Option<&'a Trunk> {
     let uri = request.message.request_uri().unwrap_or_default();
-    routing.source_of(&env.sender(request.flow), &*env.names, uri)
+    let sender = env.sender(request.flow);
+    let trunk = routing.source_of(&sender, &*env.names, uri)?;
+    routing.account_called(trunk, (&sender, &*env.names), &request.message)
 }
 
 /// Returns the secret whose realm is used for an unknown source: that of a trunk which may be at any

@@ -266,6 +266,7 @@ impl CallEngine {
             | Input::Malformed { .. }
             | Input::Unsent { .. }
             | Input::Unreachable { .. }
+            | Input::PushFailed { .. }
             | Input::HangUp { .. }
             | Input::InviteCopied { .. }
                 if self.suspension.is_some() =>
@@ -294,6 +295,9 @@ impl CallEngine {
                 self.certificate_fetched(now, &url);
             }
             Input::Queried { call, query } => _ = self.feed(now, call, CallInput::Queried(query)),
+            Input::PushFailed { call, attempt } => {
+                self.feed(now, call, CallInput::PushFailed(attempt));
+            }
             Input::HangUp { call } => {
                 if !self.feed(now, call, CallInput::Event(CallEvent::HangUp)) {
                     self.dropped(DropReason::UnknownCall);

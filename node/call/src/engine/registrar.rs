@@ -133,6 +133,9 @@ const fn rejection(error: RegisterError, options: &CallOptions) -> (ErrorRespons
         RegisterError::UnknownUser => (ErrorResponse::Forbidden, RejectReason::OtherUser),
         RegisterError::TooManyBindings => (ErrorResponse::Forbidden, RejectReason::TooManyBindings),
         RegisterError::TooBrief(min) => (ErrorResponse::TooBrief(min), RejectReason::TooBrief),
+        RegisterError::PushUnsupported => {
+            (ErrorResponse::PushUnsupported, RejectReason::PushUnsupported)
+        }
         RegisterError::OldCSeq => (ErrorResponse::InternalError, RejectReason::OldCSeq),
         RegisterError::Internal => (ErrorResponse::InternalError, RejectReason::NotAdmitted),
         RegisterError::TooManyChanges => (

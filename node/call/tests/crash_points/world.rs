@@ -345,6 +345,7 @@ impl World {
                 Output::Propose(command) => self.propose(id, command),
                 Output::Event(event) => self.notice(id, &event),
                 Output::Register { .. }
+                | Output::Push(_)
                 | Output::Standalone { .. }
                 | Output::CatchUp { .. }
                 | Output::Query { .. } => {

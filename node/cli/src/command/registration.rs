@@ -76,6 +76,7 @@ fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), C
             ("key", binding.key.clone()),
             ("source", format!("{} {} to {}", binding.transport, binding.peer, binding.local)),
             ("path", human::dash(Some(binding.path.join(", ")).filter(|path| !path.is_empty()))),
+            ("push", human::dash(binding.push_provider.as_ref())),
             ("registered", human::time(&binding.registered_at)),
             (
                 "expires",

@@ -55,9 +55,20 @@ pub(crate) fn run(
 
 fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     let Some(page) = target.fetch(api::list_trunks(), output)? else { return Ok(()) };
-    let header = ["NAME", "ADDRESS", "STATE", "PROBE", "PROBED BY", "LATENCY", "CALLS"];
-    output.table(&header, &[4, 5, 6], page.items.iter().map(row).collect())?;
+    let mut header = vec!["NAME", "ADDRESS", "STATE", "PROBE", "PROBED BY", "LATENCY", "CALLS"];
+    let mut rows: Vec<_> = page.items.iter().map(row).collect();
+    if page.items.iter().any(|trunk| !trunk.registrations.is_empty()) {
+        header.push("REGISTRATION");
+        for (row, trunk) in rows.iter_mut().zip(&page.items) {
+            let states: Vec<_> = trunk.registrations.iter().map(|it| it.summary()).collect();
+            row.push(human::dash(Some(states.join(", ")).filter(|it| !it.is_empty())));
+        }
+    }
+    output.table(&header, &[4, 5, 6], rows)?;
     for trunk in &page.items {
+        if let Some(cause) = trunk.registrations.iter().find_map(|it| it.failure.as_ref()) {
+            output.line(&format!("trunk {} cannot register: {cause}", trunk.name))?;
+        }
         if let Some(cause) = &trunk.unusable_cause {
             output.line(&format!("trunk {} is unusable on this node: {cause}", trunk.name))?;
         }
@@ -104,6 +115,16 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
         ("calls", trunk.calls.to_string()),
     ] {
         output.line(&format!("{label:<10} {value}"))?;
+    }
+    for it in &trunk.registrations {
+        let details = [
+            it.local.as_ref().map(|local| format!(" at {local}")),
+            it.expires_at.as_deref().map(|at| format!(", expires {}", human::time(at))),
+            it.next_attempt_at.as_deref().map(|at| format!(", next attempt {}", human::time(at))),
+            it.failure.as_ref().map(|cause| format!(", last attempt: {cause}")),
+        ];
+        let details: String = details.into_iter().flatten().collect();
+        output.line(&format!("account    {} {}{details}", it.aor, it.summary()))?;
     }
     for TrunkServerView { server, transport, addresses, priority, weight } in trunk.resolves_to {
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
@@ -169,6 +190,7 @@ mod tests {
             reachability: "reachable".to_owned(),
             latency_ms: None,
             calls: 0,
+            registrations: Vec::new(),
         };
         assert_eq!(row(&trunk), ["office", "127.0.0.1:5070", "up", "-", "-", "-", "0"]);
     }

@@ -302,8 +302,10 @@ fn obstacle(health: &ClusterHealthView, out: Option<&NodeView>) -> Option<String
 }
 
 /// The problems that a restart does not make worse. Any other problem stops the upgrade.
-const UNRELATED: [&str; 10] = [
+const UNRELATED: [&str; 12] = [
     "version_mismatch",
+    "trunk_registration_failed",
+    "push_failing",
     "trunk_down",
     "anomaly",
     "flood",

@@ -134,7 +134,7 @@ fn read_receiver(table: &Table<'_>) -> Option<AlarmReceiver> {
 }
 
 /// Decodes a key the way the Standard Webhooks libraries do.
-fn parse_signing_key(secret: &str) -> Result<Vec<u8>, InvalidValue> {
+pub(super) fn parse_signing_key(secret: &str) -> Result<Vec<u8>, InvalidValue> {
     let key = BASE64.decode(secret.trim_start_matches("whsec_")).ok();
     key.filter(|key| key.len() >= MIN_KEY_BYTES).ok_or_else(|| {
         invalid(
@@ -144,7 +144,7 @@ fn parse_signing_key(secret: &str) -> Result<Vec<u8>, InvalidValue> {
     })
 }
 
-fn is_url_without_credentials(text: &str) -> bool {
+pub(super) fn is_url_without_credentials(text: &str) -> bool {
     text.parse::<http::Uri>().is_ok_and(|url| {
         matches!(url.scheme_str(), Some("http" | "https"))
             && url.authority().is_some_and(|it| !it.host().is_empty() && !it.as_str().contains('@'))

@@ -1,6 +1,6 @@
 //! `[registrar]`: limits and expiry times for registrations.
 
-use holdline_call::RegistrarOptions;
+use holdline_call::{NatKeepalive, RegistrarOptions};
 use holdline_model::limits::{MAX_BINDINGS, MAX_BINDINGS_PER_AOR, MAX_SUBSCRIPTIONS, MAX_TARGETS};
 
 use super::trunk_auth::algorithm_list;
@@ -19,6 +19,11 @@ pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
     }
     let (min, max) = (options.min_expires, options.max_expires);
     options.default_expires = options.default_expires.min(max).max(min);
+    let phones = [
+        ("behind_nat", NatKeepalive::BehindNat),
+        ("all", NatKeepalive::All),
+        ("off", NatKeepalive::Off),
+    ];
     keys! { table:
         /// The expiry for a REGISTER that specifies none. The default is kept between the minimum
         /// and the maximum.
@@ -48,6 +53,11 @@ pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
         /// The proxies between devices and the cluster, which may list each other in Path headers.
         /// They are exempt from per-source limits and bans.
         edge_proxies: ty::list(ty::cidr()) => options.edge_proxies;
+        /// Which phones get an OPTIONS request that keeps their NAT mapping open. `behind_nat`
+        /// means those whose Contact does not name the address that they registered from.
+        nat_keepalive: ty::choice(phones) => options.keepalive.phones;
+        /// The interval between those requests on UDP. On a connection it is six times as long.
+        nat_keepalive_interval_s: ty::seconds(1..=120) => options.keepalive.interval;
     }
     options.algorithms.0 = algorithms.unwrap_or_default();
     table.ordered(("min_expires_s", min), ("max_expires_s", max));

@@ -16,6 +16,7 @@ use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, TlsFiles};
 
 use super::rules;
+use super::trunk_account;
 use super::trunk_auth::{self, AuthMethod};
 use crate::error::{InvalidValue, invalid, is_not};
 use crate::reader::{Table, Type, keys, ty};
@@ -189,6 +190,11 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         /// The credentials for responding to the trunk's digest challenges (401 and 407). Set
         /// either `password` or the precomputed hashes.
         credentials: ty::table(trunk_auth::read_credentials);
+        /// Register with the trunk, for a carrier that requires it. Trunks that register may share
+        /// their source addresses.
+        register: ty::boolean(), or(false);
+        /// The details of the registration, if `register` is set.
+        registration: ty::table(trunk_account::read), or_empty();
         /// The credentials that the trunk must present if `auth` includes `digest`.
         peer_credentials: ty::table(trunk_auth::read_peer_credentials);
         /// Sends in-dialog OPTIONS to the trunk during a call, to detect dead calls.
@@ -207,8 +213,12 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
     table.unique("name", name.as_ref());
     table.requires("tls_certificate", "tls_key");
     table.requires("tls_key", "tls_certificate");
+    table.requires("registration", "register");
     let mut proof = trunk_auth::combine(table, auth.as_deref(), peer_credentials);
     let (name, address) = (name?, address?);
+    let hops = (&address, proxy.as_ref().unwrap_or(&address));
+    let account = registration.filter(|_| register);
+    let account = account.and_then(|keys| keys.account(table, credentials.as_ref(), hops));
     let (next_host, implied_sources) = match proxy.as_ref().unwrap_or(&address) {
         TrunkAddress::Socket(next) => {
             let ip = next.ip().to_canonical();
@@ -261,6 +271,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             progress_timeout: progress_timeout_ms,
             credentials,
             local: TrunkLocal { addresses: local.unwrap_or_default(), advertise },
+            account,
             redirect,
             refer,
             diversion,
@@ -286,7 +297,9 @@ pub(super) fn with_distinct_sources(
 ) -> Vec<TrunkConfig> {
     let implied = |trunk: &TrunkConfig| match trunk.next() {
         (TrunkAddress::Socket(next), Transport::Udp)
-            if trunk.has_implied_sources && trunk.policy.proof == TrunkAuth::default() =>
+            if trunk.has_implied_sources
+                && trunk.policy.account.is_none()
+                && trunk.policy.proof == TrunkAuth::default() =>
         {
             Some((next.ip().to_canonical(), trunk.policy.tech_prefix.clone(), next.port()))
         }
@@ -312,7 +325,8 @@ pub(super) fn with_distinct_sources(
 /// routing table finds the conflicts between ports and between user names, without a line number.
 fn check_sources(root: &Table<'_>, trunks: &[TrunkConfig]) {
     let (names, mut owners) = (root.names("trunk"), HashMap::new());
-    for trunk in trunks.iter().filter(|it| it.policy.proof.by_source) {
+    for trunk in trunks.iter().filter(|it| it.policy.proof.by_source && it.policy.account.is_none())
+    {
         let TrunkPolicy { proof, source_ports, tech_prefix, .. } = &trunk.policy;
         let username = proof.by_digest.as_ref().map(|secret| &secret.username);
         for source in trunk.sources.iter().flatten() {

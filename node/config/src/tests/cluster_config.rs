@@ -414,3 +414,45 @@ fn digest_algorithms_are_read_per_domain() {
     assert_eq!(registrar.algorithms.0, [Md5]);
     assert_eq!(registrar.domain_algorithms["a.example"].0, [Sha256, Md5]);
 }
+
+#[test]
+fn the_account_of_a_trunk_defaults_to_its_credentials_and_address() {
+    let aor = |username: &str, more: &str| {
+        let login = format!("credentials = {{ username = '{username}', password = 'p' }}");
+        Ok::<_, String>(
+            trunk(&format!("{ADDRESS}\n{login}\n{more}"))?.policy.account.map(|it| it.aor()),
+        )
+    };
+    let on = "register = true";
+    assert_eq!(aor("acme", ""), Ok(None));
+    assert_eq!(aor("acme", on).unwrap().unwrap(), "sip:acme@127.0.0.1");
+    assert_eq!(aor("acme@itsp.example", on).unwrap().unwrap(), "sip:acme@itsp.example");
+    let own = "register = true\nregistration = { user = '+4930', domain = 'tel.example' }";
+    assert_eq!(aor("acme", own).unwrap().unwrap(), "sip:+4930@tel.example");
+    assert!(aor("acme", "registration.user = 'a'").unwrap_err().contains("register"));
+    assert!(aor("acme", "register = true\nregistration.user = 'a>b'").is_err());
+    assert!(trunk(&format!("{ADDRESS}\n{on}")).unwrap_err().contains("no user name to register"));
+}
+
+#[test]
+fn accounts_may_share_an_address_but_not_a_user_name() {
+    let account = |name: &str, user: &str| {
+        format!(
+            "[[trunk]]\nname = '{name}'\n{ADDRESS}\nregister = true\nregistration.user = '{user}'\n"
+        )
+    };
+    with(&(account("one", "a") + &account("two", "b"))).unwrap();
+    let error = with(&(account("one", "a") + &account("two", "a"))).unwrap_err();
+    assert!(error.contains("both register sip:a@127.0.0.1"), "{error}");
+}
+
+#[test]
+fn push_services_are_supported_only_with_a_webhook() {
+    let providers =
+        |keys: &str| with(&format!("[push]\n{keys}")).map(|it| it.registrar.push.providers);
+    assert_eq!(providers("wait_ms = 5000").unwrap().len(), 0);
+    assert_eq!(providers("url = 'https://h/p'").unwrap(), ["apns", "fcm", "webpush"]);
+    assert_eq!(providers("url = 'https://h/p'\nproviders = ['APNS.dev']").unwrap(), ["apns.dev"]);
+    assert!(providers("providers = ['fcm']").is_err());
+    assert!(providers("url = 'https://user:secret@h/p'").is_err());
+}

@@ -37,7 +37,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                         @if is_tenant { (trunk.name) } @else { (link(trunk)) }
                         small { (trunk.address) }
                     }
-                    td { (state(trunk)) @if let Some(why) = trunk.unusable_cause.as_ref().or(trunk.lookup_error.as_ref()) { small.wrap { (why) } } }
+                    td { (state(trunk)) @if let Some(why) = trunk.unusable_cause.as_ref().or(trunk.lookup_error.as_ref()) { small.wrap { (why) } } (registrations(trunk)) }
                     (load(trunk))
                     (stats::cells(of(&trunk.name).map(|it| &it.stats)))
                     td.num { (action(trunk.name.clone()).button(user)) }
@@ -71,6 +71,12 @@ pub(super) fn summary(trunks: &[TrunkView]) -> Markup {
     }
 }
 
+fn registrations(trunk: &TrunkView) -> Markup {
+    html! { @for it in &trunk.registrations {
+        small.wrap { (it.summary()) @if let Some(why) = &it.failure { ": " (why) } }
+    } }
+}
+
 fn link(trunk: &TrunkView) -> Markup {
     html! { a href=(with_query("#/stats", &[("trunk", &trunk.name)])) { (trunk.name) } }
 }
@@ -90,6 +96,9 @@ fn state(trunk: &TrunkView) -> Markup {
 fn status(trunk: &TrunkView) -> (Tone, &str) {
     match (&*trunk.state, &*trunk.reachability) {
         (state @ ("down" | "unusable"), _) => (Tone::Bad, state),
+        ("up", _) if trunk.registrations.iter().any(|it| it.state == "failed") => {
+            (Tone::Bad, "not registered")
+        }
         ("up", "reachable") => (Tone::Good, "up"),
         ("up", other) | (other, _) => (Tone::Warn, other),
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use holdline_api::TrunkRegistrationView;
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
@@ -85,6 +86,7 @@ pub struct NodeApi {
     pub(crate) rejected_moves: watch::Receiver<Option<String>>,
     pub(crate) view: watch::Receiver<ClusterView>,
     pub(crate) protection: Arc<Protection>,
+    pub(crate) push: Arc<holdline_switch::push::PushSender>,
     pub(crate) gossiped: watch::Receiver<Arc<NodeTexts>>,
     pub(crate) changes: MemberChanges,
     /// Held while a change to the number table must not conflict with another one on this node.
@@ -316,6 +318,18 @@ impl NodeApi {
         let view = Arc::clone(&self.trunk_view.borrow());
         let disabled = self.state.disabled_trunks();
         let config = Arc::clone(&self.config.borrow());
+        let stored = holdline_switch::registrations::stored(&self.state).unwrap_or_default();
+        let registrations = |account: &holdline_routing::TrunkAccount| {
+            let ours = stored.iter().filter(|record| record.id.account == account.id);
+            let view =
+                |record| TrunkRegistrationView::new(account.aor(), record, self.clock.read());
+            let mut views: Vec<_> = ours.map(view).collect();
+            if views.is_empty() {
+                let (aor, state) = (account.aor(), "registering".to_owned());
+                views.push(TrunkRegistrationView { aor, state, ..Default::default() });
+            }
+            views
+        };
         let status = config.shared.trunks.iter().map(|trunk| TrunkStatus {
             name: trunk.name.clone(),
             tenant: trunk.tenant.clone(),
@@ -329,6 +343,7 @@ impl NodeApi {
                 health
             }),
             disabled_since: disabled.since(&trunk.name),
+            registrations: trunk.policy.account.as_ref().map(registrations).unwrap_or_default(),
         });
         status.collect()
     }

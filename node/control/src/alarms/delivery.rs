@@ -3,15 +3,11 @@
 //! Invariant: the ID and body of an event's notification depend only on the committed event, so a
 //! new leader sends an identical retry.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, Mac as _};
 use holdline_api::{AlarmView, time};
 use holdline_config::{AlarmReceiver, ReceiverFormat};
 use holdline_model::Millis;
 use holdline_model::alarm::{Alarm, AlarmEvent, AlarmStep, AlarmTable, Finding};
 use serde_json::{Value, json};
-use sha2::Sha256;
 
 /// The next notifications for one receiver, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,19 +102,8 @@ impl Notification {
     /// that a receiver can detect replays.
     #[must_use]
     pub fn headers(&self, receiver: &AlarmReceiver, now: Millis) -> Vec<(&'static str, String)> {
-        let (Self { id, body }, seconds) = (self, now.0 / 1_000);
-        let mut headers = vec![
-            ("content-type", "application/json".to_owned()),
-            ("webhook-id", id.clone()),
-            ("webhook-timestamp", seconds.to_string()),
-        ];
-        if let Some(key) = &receiver.secret {
-            let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
-            let mac = mac.chain_update(format!("{id}.{seconds}.{body}")).finalize().into_bytes();
-            headers.push(("webhook-signature", format!("v1,{}", STANDARD.encode(mac))));
-        }
-        headers.extend(receiver.authorization.clone().map(|value| ("authorization", value)));
-        headers
+        let secrets = (receiver.secret.as_deref(), receiver.authorization.as_deref());
+        holdline_http::webhook_headers(&self.id, &self.body, now, secrets)
     }
 }
 

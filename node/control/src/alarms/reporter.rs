@@ -76,6 +76,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
             .anomalies()
             .map(|all| all.iter().map(|it| (it.subject.to_string(), it.to_string())).collect()),
         addresses_missing_for: api.progress.borrow().addresses_missing_for(api.clock.monotonic()),
+        push_failure: api.push.failure(),
         is_overloaded: api.protection.overload().0 != OverloadState::Open,
         is_config_behind: api.state.config().is_some_and(|newest| newest.version > active_version),
     }

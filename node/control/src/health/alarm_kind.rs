@@ -79,6 +79,11 @@ alarm_kinds! {
             failed, it sent 503 with Retry-After, or the host name does not resolve."
         => "Run `holdline trunk show NAME`, and contact the trunk's operator. The alarm clears \
             when a ping or a call succeeds, or after `holdline trunk disable NAME`.";
+    TrunkRegistrationFailed "trunk_registration_failed" Critical:
+        "A carrier rejects or ignores the REGISTER of a trunk. The alarm states the response. Once \
+            the binding has expired, the carrier delivers no calls."
+        => "Run `holdline trunk show NAME`, and check `credentials` and `registration` with the \
+            carrier. The cluster retries with backoff, and at once when the trunk is changed.";
     ResourceUnusable "resource_unusable" Critical:
         "A node lacks a file, listener, name server or rate table that a trunk, alarm receiver or \
             HEP collector needs, and sends nothing to it. Or it cannot load a file of `[stir]`, and \
@@ -165,6 +170,11 @@ alarm_kinds! {
     RpcUnreachable "rpc_unreachable" Warning:
         "A node is up, but its RPC traffic (TCP) does not reach another node."
         => "Allow the TCP port that the alarm names between all nodes, in both directions.";
+    PushFailing "push_failing" Warning:
+        "A node's last three push notifications could not be posted to the webhook, so sleeping \
+            mobile apps do not ring."
+        => "Check the webhook, and the keys in `[push]`. The alarm clears when a notification \
+            succeeds, or ten minutes after the last failure.";
     ReceiverFailing "receiver_failing" Warning:
         "Notifications cannot be delivered to a receiver."
         => "Check the receiver's URL and credentials. Pending notifications are sent when it \

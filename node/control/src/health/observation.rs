@@ -50,6 +50,8 @@ pub struct NodeVitals {
     pub addresses_missing_for: Duration,
     /// True if the node is rejecting new calls because of overload.
     pub is_overloaded: bool,
+    /// Why the push webhook keeps failing, if it does.
+    pub push_failure: Option<String>,
     /// True if the active configuration is older than the latest one that the node has applied.
     pub is_config_behind: bool,
     /// The resources that the node cannot use, each with the cause.
@@ -164,6 +166,10 @@ impl NodeReport {
         report.own.found.extend(of_health(facts).filter(is_own));
         let down = trunks.iter().filter_map(|trunk| of_trunk(trunk, &report.pop));
         report.own.found.extend(down.take(AlarmTable::MAX_ACTIVE));
+        report
+            .own
+            .found
+            .extend(trunks.iter().filter_map(of_registration).take(AlarmTable::MAX_ACTIVE));
         // Every node reports anomalies, because a single node may lack the baselines.
         report.has_stats = vitals.anomalies.is_some();
         for (subject, cause) in vitals.anomalies.iter().flatten().take(AlarmTable::MAX_ACTIVE) {
@@ -312,6 +318,14 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
              see where the calls come from";
         find(AlarmKind::Overload, "is overloaded and limits the rate of new calls", next_step);
     }
+    if let Some(cause) = &vitals.push_failure {
+        let problem = format!("cannot post push notifications: {cause}");
+        find(
+            AlarmKind::PushFailing,
+            &problem,
+            "check the webhook, and `url` and `token` in [push]",
+        );
+    }
     if vitals.is_config_behind {
         let next_step = "check the node's log for the reason, then upgrade the node or run `holdline config rollback`";
         find(
@@ -366,6 +380,17 @@ fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
     let cause = format!("trunk {name} ({}) is down from PoP {pop}: {why}", trunk.address);
     let next_step = format!("run `holdline trunk show {name}`, and contact the trunk's operator");
     Some(TrunkDown.finding(name, &cause, &next_step))
+}
+
+fn of_registration(trunk: &TrunkStatus) -> Option<Finding> {
+    let mut all = trunk.registrations.iter().filter(|_| trunk.disabled_since.is_none());
+    let (failed, why) = all.find_map(|it| Some((it, it.failure.as_ref()?)))?;
+    let (name, aor) = (&trunk.name, &failed.aor);
+    let pop = failed.pop.as_ref().map(|pop| format!(" from PoP {pop}")).unwrap_or_default();
+    let cause = format!("trunk {name} cannot register {aor}{pop}: {why}");
+    let next_step =
+        format!("run `holdline trunk show {name}`, and check the account with the carrier");
+    Some(AlarmKind::TrunkRegistrationFailed.finding(name, &cause, &next_step))
 }
 
 /// Returns the trunk name and cause of each active `trunk_down` alarm.

@@ -172,5 +172,6 @@ pub(crate) fn trunk(name: &str) -> TrunkStatus {
         is_probed: true,
         health: None,
         disabled_since: None,
+        registrations: Vec::new(),
     }
 }

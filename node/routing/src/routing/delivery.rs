@@ -160,7 +160,12 @@ impl Routing {
     /// Returns the Request-URI with the number from To, if `trunk` has the called number there.
     #[must_use]
     pub fn called_in_to(&self, trunk: &Name, request_uri: &str, to: &str) -> Option<String> {
-        let trunk = self.trunk(trunk).filter(|it| it.policy.is_called_number_in_to)?;
+        // A carrier that addresses our registered Contact has no other place for the number.
+        let is_to_account = |it: &super::TrunkAccount| it.is_user_of(request_uri);
+        let trunk = self.trunk(trunk).filter(|it| {
+            it.policy.is_called_number_in_to
+                || it.policy.account.as_ref().is_some_and(is_to_account)
+        })?;
         let uri = is_number(to).then(|| with_number(request_uri, &Self::number(to)))?;
         Some(trunk.without_tech_prefix(&uri).unwrap_or(uri)).filter(|uri| uri != request_uri)
     }

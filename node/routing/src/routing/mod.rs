@@ -6,6 +6,7 @@
 //!
 //! Invariant: every trunk that a route or group refers to exists.
 
+pub(crate) mod account;
 mod cost;
 mod delivery;
 mod destination;
@@ -38,6 +39,7 @@ use rand_xoshiro::SplitMix64;
 use crate::sender::Sender;
 use crate::{Barring, CallOrigin, Names, RouteBy, Rules, TrunkAddress};
 
+pub use account::{AccountHeader, TrunkAccount};
 pub use cost::TrunkDeck;
 pub use delivery::Forward;
 pub use destination::Destination;
@@ -455,7 +457,8 @@ fn check_trunks(trunks: &[Trunk]) -> Result<HashMap<&str, usize>, RoutingError> 
 /// Trunks that are not identified by source need different domains or user names.
 fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
     let mut seen: HashMap<_, Vec<(&Name, Option<&str>)>> = HashMap::new();
-    for trunk in trunks {
+    // The requests of an account name it.
+    for trunk in trunks.iter().filter(|trunk| trunk.policy.account.is_none()) {
         let TrunkAuth { by_source, by_certificate, by_digest } = &trunk.policy.proof;
         // A pinned certificate is the same whatever name the trunk has.
         let domain = by_certificate.as_ref().map(|it| {

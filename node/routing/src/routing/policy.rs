@@ -27,6 +27,8 @@ pub struct TrunkPolicy {
     pub credentials: Option<TrunkCredentials>,
     /// The addresses from which we send to the trunk, and the name that it knows us by.
     pub local: TrunkLocal,
+    /// The account to register with the trunk, if it requires registration.
+    pub account: Option<super::TrunkAccount>,
     /// How 3xx responses from the trunk are handled.
     pub redirect: RedirectPolicy,
     /// How a REFER for the trunk is handled.

@@ -143,7 +143,7 @@ impl Trunk {
     }
 
     /// Returns the next hop: the proxy if there is one, otherwise the trunk.
-    fn next(&self) -> (&TrunkAddress, Transport) {
+    pub(crate) fn next(&self) -> (&TrunkAddress, Transport) {
         match &self.proxy {
             Some(proxy) => (&proxy.address, proxy.transport),
             None => (&self.address, self.transport),
@@ -189,7 +189,7 @@ impl Trunk {
         format!("sip:{user}{at}{}", self.address.with_transport(self.transport))
     }
 
-    fn routes(&self) -> Vec<String> {
+    pub(crate) fn routes(&self) -> Vec<String> {
         let route = |proxy: &TrunkProxy| {
             format!("<sip:{};lr>", proxy.address.with_transport(proxy.transport))
         };

@@ -31,6 +31,7 @@ const OVERRIDES: &[(u16, &str)] = &[
     (437, "Unsupported Credential"),
     (481, "Call/Transaction Does Not Exist"),
     (504, "Server Time-out"),
+    (555, "Push Notification Service Not Supported"),
     (606, "Not Acceptable"),
     (607, "Unwanted"),
     (608, "Rejected"),

@@ -31,6 +31,7 @@ fn binding(contact: &str, call_id: &str, cseq: u32, until: u64) -> Binding {
         path: vec!["<sip:p;lr>".to_owned()],
         instance: None,
         reg_id: None,
+        push: None,
         call_id: call_id.to_owned(),
         cseq,
         flow: Flow::udp(

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::command::{Accepted, Admit, Attempt, BranchFailed, Early, Fail};
+use crate::command::{Accepted, Admit, Attempt, BranchFailed, Early, Fail, Woken};
 use crate::limit::LimitPermit;
 use crate::record::{
     AckBody, Admission, CallRecord, Controller, CseqShift, Dial, EarlyState, HangupBy, LegId,
@@ -112,12 +112,26 @@ impl CallRecord {
     /// Dials the same party again. The abandoned legs keep their early dialogs, which need a BYE.
     pub(crate) fn redialed(&mut self, targets: &[Target]) {
         let first = self.round().end;
+        self.drop_sleeping();
         for leg in self.legs.iter_mut().filter(|leg| leg.pending_target().is_some()) {
             leg.state = LegState::Canceling;
         }
         self.targets.truncate(usize::from(first));
         self.targets.extend_from_slice(targets);
         self.start_round(first);
+    }
+
+    pub(crate) fn woken(&mut self, change: &Woken) {
+        let Woken { attempt, flow, uri, routes } = change.clone();
+        if let Some(target) = self.targets.get_mut(usize::from(attempt)) {
+            (target.flow, target.uri, target.routes, target.asleep) = (flow, uri, routes, None);
+        }
+    }
+
+    /// Removes the legs of sleeping targets. They were sent no INVITE, so they need no CANCEL.
+    fn drop_sleeping(&mut self) {
+        let asleep: Vec<u16> = self.pending().filter(|it| self.asleep(*it).is_some()).collect();
+        self.legs.retain(|leg| leg.pending_target().is_none_or(|it| !asleep.contains(&it)));
     }
 
     /// Starts the next round. Of the previous round, only the best failure is kept.
@@ -244,6 +258,7 @@ impl CallRecord {
     }
 
     pub(crate) fn cancel_pending(&mut self) {
+        self.drop_sleeping();
         for leg in self.legs.iter_mut().filter(|leg| leg.pending_target().is_some()) {
             (leg.state, leg.early, leg.sdp) = (LegState::Canceling, None, Sdp::default());
         }

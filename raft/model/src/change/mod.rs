@@ -34,6 +34,7 @@ impl CallRecord {
             CallChange::Left(leg) => self.update_leg(*leg, |leg| leg.state = LegState::Closed),
             CallChange::Attempt(attempt) => self.attempted(attempt),
             CallChange::Redial(targets) => self.redialed(targets),
+            CallChange::Woken(woken) => self.woken(woken),
             CallChange::Relocated(it) => self.update_leg(it.leg, |leg| leg.relocated(it)),
             CallChange::Early(early) => self.record_provisional(early),
             CallChange::BranchFailed(change) => self.branch_failed(change),

@@ -46,6 +46,8 @@ pub enum CallChange {
     /// Cancels the pending INVITEs, whose local address is lost, and replaces the remaining targets
     /// by these. Committed before the CANCELs and the new INVITEs are sent.
     Redial(Vec<Target>),
+    /// Records where a sleeping target has registered. Committed before its INVITE is sent.
+    Woken(Box<Woken>),
     /// Records a provisional response. If it carries SDP, it is committed before it is relayed.
     Early(Early),
     /// Cancels the call. Committed before the 200 to the CANCEL and the outgoing CANCEL are sent.
@@ -153,6 +155,7 @@ impl CallChange {
             Self::Offer { .. } => "Offer",
             Self::OfferAnswered { .. } => "OfferAnswered",
             Self::Redial { .. } => "Redial",
+            Self::Woken { .. } => "Woken",
             Self::Relocated { .. } => "Relocated",
             Self::Merged { .. } => "Merged",
             Self::Verified { .. } => "Verified",
@@ -265,6 +268,19 @@ pub struct Attempt {
     pub best: Option<Box<BranchFailure>>,
     /// Whether the previous round is still proceeding, and so needs a CANCEL.
     pub cancels: bool,
+}
+
+/// The new address of a target that was asleep.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Woken {
+    /// The index of the target.
+    pub attempt: u16,
+    /// The new [`Target::flow`].
+    pub flow: Flow,
+    /// The new [`Target::uri`].
+    pub uri: String,
+    /// The new [`Target::routes`].
+    pub routes: Vec<String>,
 }
 
 /// The failure of one branch of a parallel fork.

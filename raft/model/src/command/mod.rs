@@ -12,7 +12,7 @@ mod session;
 
 pub use call::{
     Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early,
-    End, Fail,
+    End, Fail, Woken,
 };
 pub use reply::{Rejection, Reply};
 pub use session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
@@ -70,6 +70,8 @@ pub enum Command {
     LimitTick(LimitTick),
     /// Enables or disables a trunk.
     SetTrunk(SetTrunk),
+    /// Changes the registration with a carrier.
+    TrunkRegistration(Box<crate::SetTrunkRegistration>),
     /// Assigns an ID to a new node.
     AdmitNode(Box<AdmitNode>),
     /// Removes a node permanently.

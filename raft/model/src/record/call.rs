@@ -373,6 +373,8 @@ pub struct Target {
     pub to: Option<String>,
     /// The number of redirects that led to this target (RFC 3261 section 8.1.3.4).
     pub redirects: u8,
+    /// Set until a push notification has woken the target. It is sent no INVITE before that.
+    pub asleep: Option<Box<crate::SleepingDevice>>,
     /// Numbers the party that the target belongs to. All targets of a party share a Call-ID and our
     /// tag.
     pub party: u8,
@@ -402,6 +404,7 @@ impl Target {
             from: None,
             to: None,
             redirects: 0,
+            asleep: None,
             party: Self::CALLEE,
         }
     }

@@ -96,6 +96,12 @@ impl CallRecord {
         self.pending().any(|other| other == attempt)
     }
 
+    /// Returns the device of a target that has yet to be woken.
+    #[must_use]
+    pub fn asleep(&self, attempt: u16) -> Option<&crate::SleepingDevice> {
+        self.target(LegId::Outbound(attempt))?.asleep.as_deref()
+    }
+
     /// Returns whether a party is being dialed or joined.
     #[must_use]
     pub const fn is_dialing(&self) -> bool {

@@ -59,6 +59,49 @@ pub struct Binding {
     /// The time at which the binding expires. It is later than the granted interval, so that
     /// refreshes within that margin need no commit.
     pub until: Millis,
+    /// Set if the cluster wakes the device by push notification. `contact` then lacks the `pn-`
+    /// parameters, so that they cannot reach another party.
+    pub push: Option<Box<PushAddress>>,
+}
+
+/// The address of a mobile app at its push notification service (RFC 8599 section 4.1.1).
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PushAddress {
+    /// The `pn-provider` parameter, in lower case.
+    pub provider: String,
+    /// The `pn-prid` parameter.
+    pub prid: String,
+    /// The `pn-param` parameter.
+    pub param: Option<String>,
+}
+
+impl PushAddress {
+    /// Returns a hash that identifies the app among the devices of its user.
+    #[must_use]
+    pub fn device(&self) -> u64 {
+        crate::hash::fnv1a_extend(
+            crate::hash::fnv1a(self.provider.as_bytes()),
+            self.prid.as_bytes(),
+        )
+    }
+}
+
+/// Omits the token, with which anyone could track the device.
+impl std::fmt::Debug for PushAddress {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PushAddress").field("provider", &self.provider).finish_non_exhaustive()
+    }
+}
+
+/// An app that must register again before it can be called.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SleepingDevice {
+    /// The app's user.
+    pub aor: Aor,
+    /// See [`PushAddress::device`].
+    pub device: u64,
+    /// The [`Binding::at`] of its newest binding when the call was routed.
+    pub registered_at: Millis,
 }
 
 /// The numbers of users and bindings. Apply maintains them, so their limits hold exactly.
@@ -88,6 +131,12 @@ impl LocationRecord {
         self.bindings.iter().filter(move |binding| {
             has_it(binding) || (instance.is_some() && binding.instance.as_ref() == instance)
         })
+    }
+
+    /// Returns the newest binding of the app with this [`PushAddress::device`].
+    #[must_use]
+    pub fn app(&self, device: u64) -> Option<&Binding> {
+        self.bindings.iter().rfind(|it| it.push.as_ref().is_some_and(|it| it.device() == device))
     }
 
     /// Returns the bindings that have not expired.

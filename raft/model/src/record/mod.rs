@@ -22,6 +22,7 @@ mod stir;
 mod terms;
 mod transfer;
 mod trunk;
+mod trunk_registration;
 mod user;
 
 pub use attempt::{TrunkAttempt, TrunkAttempts};
@@ -38,7 +39,9 @@ pub use dialing::{BranchFailure, Dial};
 pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::EndReason;
 pub use leg::{AckBody, EarlyState, LegId, LegRecord, LegState, Relocation};
-pub use location::{Binding, FormerContact, LocationRecord, RegistrarTotals};
+pub use location::{
+    Binding, FormerContact, LocationRecord, PushAddress, RegistrarTotals, SleepingDevice,
+};
 pub use node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
 pub use outage::{Outage, ServiceHistory};
 pub use roster::{MemberState, Roster, RosterEntry};
@@ -53,4 +56,5 @@ pub use transfer::{
     Charge, ChargedParty, Link, Notice, Refer, Referral, Transfer, TransferKind, Transfers,
 };
 pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkIdentity};
+pub use trunk_registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};
 pub use user::{Ha1, UserRecord};

@@ -210,6 +210,11 @@ pub(crate) fn target() -> Target {
         to: Some("<sip:d@h>".to_owned()),
         redirects: 2,
         is_lookup: true,
+        asleep: Some(Box::new(holdline_model::SleepingDevice {
+            aor: aor(),
+            device: 7,
+            registered_at: Millis(1000),
+        })),
         party: 3,
     }
 }
@@ -343,6 +348,29 @@ pub(crate) fn user() -> UserRecord {
     }
 }
 
+fn trunk_registration() -> holdline_model::SetTrunkRegistration {
+    let record = holdline_model::TrunkRegistration {
+        id: holdline_model::RegistrationId { account: 7, pop: Some("fra".into()) },
+        trunk: "t2".into(),
+        version: 4,
+        request: Bytes::from_static(b"REGISTER"),
+        flow: Flow::udp(addr(5060), addr(5080)),
+        holder: Incarnation(9),
+        round: 2,
+        at: Millis(1000),
+        expires_at: Some(Millis(61_000)),
+        min_expires_s: 60,
+        failures: 1,
+        failure: Some("403 Forbidden".to_owned()),
+    };
+    holdline_model::SetTrunkRegistration {
+        slot: SlotId(3),
+        epoch: Epoch(2),
+        record,
+        is_over: false,
+    }
+}
+
 pub(crate) fn binding() -> Binding {
     Binding {
         key: "k".to_owned(),
@@ -356,6 +384,11 @@ pub(crate) fn binding() -> Binding {
         flow: Flow::udp(addr(5060), addr(5070)),
         at: Millis(1000),
         granted_s: 60,
+        push: Some(Box::new(holdline_model::PushAddress {
+            provider: "apns".to_owned(),
+            prid: "00fc".to_owned(),
+            param: Some("team.app".to_owned()),
+        })),
         until: Millis(91_000),
     }
 }
@@ -561,6 +594,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend([
         ("transfer_slots", Command::TransferSlots(TransferSlots { moves, reason, at })),
         ("node_up", Command::NodeUp(Box::new(node_up(at)))),
+        ("trunk_registration", Command::TrunkRegistration(Box::new(trunk_registration()))),
         ("set_failed", Command::SetFailed(SetFailed { at, node, incarnation, failed: true })),
         ("set_draining", Command::SetDraining(SetDraining { node, draining: true, at })),
         ("form_cluster", Command::FormCluster(form)),

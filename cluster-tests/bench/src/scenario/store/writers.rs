@@ -95,6 +95,7 @@ fn command(writer: u32, request: u64, padding: usize) -> Result<Command> {
         path: vec![format!("<sip:192.0.2.2;lr;{}>", "x".repeat(padding.div_ceil(2)))],
         instance: None,
         reg_id: None,
+        push: None,
         call_id: "bench".to_owned(),
         cseq,
         flow: Flow::udp(address, address),

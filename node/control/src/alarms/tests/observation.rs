@@ -41,6 +41,7 @@ fn each_condition_is_found_with_its_subject() {
         (|it, _, _| it.rejected_moves = Some(String::new()), "slot_moves_rejected cluster"),
         (|it, _, _| it.slots += 1, "slots_orphaned cluster"),
         (|_, it, _| it.disk_protected = true, "disk_full node-1"),
+        (|_, _, it| it.push_failure = Some(String::new()), "push_failing node-1"),
         (|_, it, _| it.addresses_missing = 1, ""),
         (
             |_, it, vitals| {
@@ -107,6 +108,7 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
             address: String::new(),
             resolves_to: None,
             is_probed: false,
+            registrations: Vec::new(),
             health: Some(TrunkHealth {
                 state,
                 reachability,
@@ -164,4 +166,24 @@ fn a_host_name_whose_first_lookup_is_pending_raises_no_alarm() {
         Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table).found.len()
     };
     assert_eq!((found(crate::status::NOT_RESOLVED_YET), found("no such name")), (0, 1));
+}
+
+#[test]
+fn a_failed_registration_raises_an_alarm_with_the_response_of_the_carrier() {
+    let causes = |failure: Option<&str>| {
+        let (aor, failure) = ("sip:acme@c".to_owned(), failure.map(str::to_owned));
+        let registrations =
+            vec![holdline_api::TrunkRegistrationView { aor, failure, ..Default::default() }];
+        let trunk = TrunkStatus { registrations, ..samples::trunk("carrier-a") };
+        let (facts, table) = (samples::cluster_status(), AlarmTable::default());
+        let (local, vitals) = (samples::local_status(), NodeVitals::default());
+        let report = NodeReport::new((&facts, &local), &vitals, &[trunk], &table);
+        let found = Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table).found;
+        found.into_iter().map(|it| it.cause).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        causes(Some("403 Barred")),
+        ["trunk carrier-a cannot register sip:acme@c: 403 Barred"]
+    );
+    assert!(causes(None).is_empty());
 }

@@ -92,6 +92,7 @@ fn dialing_changes() -> Vec<(&'static str, CallChange)> {
         ("dial_failed", CallChange::DialFailed(Box::new(fail()))),
         ("released", CallChange::Released),
         ("redial", CallChange::Redial(dial().targets)),
+        ("woken", CallChange::Woken(Box::new(woken()))),
         (
             "relocated",
             CallChange::Relocated(Box::new(Relocated {
@@ -136,4 +137,9 @@ fn session_changes() -> Vec<(&'static str, CallChange)> {
         ("offer_answered", CallChange::OfferAnswered(Box::new(answered))),
         ("verified", CallChange::Verified(Millis(3000))),
     ]
+}
+
+fn woken() -> holdline_model::Woken {
+    let holdline_model::Target { flow, uri, routes, .. } = super::target();
+    holdline_model::Woken { attempt: 1, flow, uri, routes }
 }

@@ -1,0 +1,85 @@
+//! Calls to a trunk with which the cluster is registered. The carrier expects them on the flow of the
+//! REGISTER, and may expect the account in a header.
+
+use holdline_leg::header_policy::{is_named, is_removed};
+use holdline_model::{Admit, Flow, Target, TrunkRegistration, limits};
+use holdline_routing::{AccountHeader, TrunkAccount};
+use holdline_sip::message::{Address, Message};
+
+use super::Router;
+
+const ASSERTED: &str = "P-Asserted-Identity";
+const PREFERRED: &str = "P-Preferred-Identity";
+
+impl Router<'_> {
+    /// Adapts the targets of a call to their trunks' accounts. It runs after the rules.
+    pub(super) fn use_accounts(&self, admit: &mut Admit, invite: &Message) {
+        for targets in admit.targets.chunk_by_mut(|one, next| one.trunk == next.trunk) {
+            let Some(local) = self.use_account(targets, &admit.caller_id, invite) else { continue };
+            // The address may belong to another node, whose aliases the record does not have yet.
+            for listener in self.env.listeners.advertised(local) {
+                let has_space = admit.advertised.len() < limits::MAX_ADVERTISED;
+                if has_space && !admit.advertised.contains(&listener) {
+                    admit.advertised.push(listener);
+                }
+            }
+        }
+    }
+
+    /// Adapts the targets of one trunk, and returns the registered address if it has one.
+    pub(super) fn use_account(
+        &self,
+        targets: &mut [Target],
+        caller_id: &str,
+        invite: &Message,
+    ) -> Option<std::net::SocketAddr> {
+        let account = self.env.routing.trunk(&targets.first()?.trunk)?.policy.account.as_ref()?;
+        targets.iter_mut().for_each(|target| name_account(account, target, caller_id, invite));
+        let id = account.registration(&self.env.options.pop);
+        let TrunkRegistration { flow, .. } = self.registrar.directory.trunk_registration(&id)?;
+        if self.env.addresses.lost.contains(&flow.local) {
+            return None;
+        }
+        targets.sort_by_key(|it| (it.flow.transport, it.flow.peer) != (flow.transport, flow.peer));
+        for target in targets {
+            let (Flow { transport, peer, .. }, allowed) =
+                (target.flow, self.env.routing.local_addresses(&target.trunk));
+            let local = self.env.listeners.address_for(flow.local, transport, peer, allowed);
+            target.flow.local = if transport == flow.transport && peer == flow.peer {
+                flow.local
+            } else {
+                local.unwrap_or(target.flow.local)
+            };
+        }
+        Some(flow.local)
+    }
+}
+
+/// Puts the account into the header in which the carrier expects it.
+fn name_account(account: &TrunkAccount, target: &mut Target, caller_id: &str, invite: &Message) {
+    let ours = format!("<{}>", account.aor());
+    let name = match account.header {
+        None => return,
+        Some(AccountHeader::AssertedIdentity) => ASSERTED,
+        Some(AccountHeader::PreferredIdentity) => PREFERRED,
+        Some(AccountHeader::From) => {
+            // The caller's number moves to the asserted identity, unless there already is one.
+            let shown = target.from.replace(ours).unwrap_or_else(|| caller_id.to_owned());
+            let is_asserted = target.fields.iter().any(|field| is_field(field, ASSERTED))
+                || (invite.header_named(ASSERTED).is_some() && !is_removed(target, ASSERTED));
+            if let Some(caller) = Address::parse(shown.as_bytes()).ok().filter(|_| !is_asserted) {
+                let display = String::from_utf8_lossy(caller.display);
+                let value = format!("{} <{}>", display.trim(), caller.uri);
+                target.fields.push(format!("{ASSERTED}: {}", value.trim_start()));
+            }
+            return;
+        }
+    };
+    target.fields.retain(|field| !is_field(field, name));
+    target.removed_fields.push(name.to_owned());
+    target.fields.push(format!("{name}: {ours}"));
+}
+
+fn is_field(field: &str, name: &str) -> bool {
+    field.split_once(": ").is_some_and(|(other, _)| is_named(other, name))
+}

@@ -1,0 +1,114 @@
+//! The task that walks the bindings for [`Keepalives`]. The holder of an address sends the NAT
+//! keepalives of the phones that registered there, and the owner of a user's slot sends the refresh
+//! notifications of that user's apps.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_call::Keepalives;
+use holdline_model::{Flow, LocationRecord, Millis, Transport};
+use holdline_raft::RaftHandle;
+use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+use tokio_util::task::TaskTracker;
+
+use crate::active_config::ActiveConfig;
+use crate::clock::Clock;
+use crate::egress::Egress;
+use crate::push::PushSender;
+
+/// The interval between the steps of a pass.
+const STEP: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(crate) struct KeepaliveSender {
+    pub(crate) raft: RaftHandle,
+    pub(crate) egress: Egress,
+    pub(crate) clock: Clock,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) push: Arc<PushSender>,
+    pub(crate) tasks: TaskTracker,
+}
+
+impl KeepaliveSender {
+    /// Runs until it is dropped.
+    pub(crate) async fn run(self) {
+        self.clock.wait_until_set().await;
+        let (mut walk, mut held) = (Keepalives::default(), BTreeSet::new());
+        let mut steps = tokio::time::interval(STEP);
+        steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            steps.tick().await;
+            let (state, now) = (self.raft.state(), self.clock.now());
+            let total = state.registrar_totals().bindings;
+            walk.options = self.config.borrow().shared.registrar.keepalive;
+            let mut page = Vec::new();
+            match walk.due(now, total) {
+                Some(_) if total == 0 => walk.visited(0, None),
+                Some((after, count)) => {
+                    let read = move || state.locations(after.as_ref(), count);
+                    // An unreadable page ends the pass. Calls to those users report the error.
+                    let read = holdline_raft::offload(&self.tasks, read).await;
+                    let read = read.ok().and_then(Result::ok).unwrap_or_default();
+                    walk.visited(count, read.next);
+                    page = read.locations;
+                }
+                None => {}
+            }
+            let mut open = self.egress.table.load().addresses_of(self.egress.me);
+            open.retain(|address| self.egress.ports.is_open(Transport::Udp, *address));
+            let acquired: Vec<SocketAddr> = open.difference(&held).copied().collect();
+            held = open;
+            let mut due = walk.take_missed(now, &acquired);
+            for location in page {
+                self.refresh_apps(&walk, &location);
+                let phones = location.bindings.into_iter();
+                let is_held = |flow: &Flow| match flow.transport {
+                    Transport::Udp => held.contains(&flow.local),
+                    _ => self.egress.ports.streams().is_some_and(|it| it.is_connected(flow)),
+                };
+                let phones = phones.filter(|it| walk.needs_keepalive(now, it, is_held(&it.flow)));
+                due.extend(phones.map(|it| (it.flow, it.contact)));
+            }
+            self.send(now, due);
+        }
+    }
+
+    fn send(&self, now: Millis, due: Vec<(Flow, String)>) {
+        if due.is_empty() {
+            return;
+        }
+        let listeners = self.egress.listeners();
+        holdline_metrics::registrar_keepalives_total("request").increment(due.len() as u64);
+        for (flow, contact) in due {
+            let local = listeners.contact(flow, None).flow.local;
+            let request = Keepalives::request(now, Flow { local, ..flow }, &contact);
+            match self.egress.ports.streams().filter(|_| flow.transport.is_reliable()) {
+                // No connection is opened for a keepalive.
+                Some(streams) => _ = streams.send(flow, request),
+                None => self.egress.send(flow, request, 0),
+            }
+        }
+    }
+
+    fn refresh_apps(
+        &self,
+        walk: &Keepalives,
+        LocationRecord { aor, bindings, .. }: &LocationRecord,
+    ) {
+        for binding in bindings {
+            let Some((by, to)) = walk.refresh_by(binding).zip(binding.push.as_deref()) else {
+                continue;
+            };
+            let table = self.egress.table.load();
+            let owner = table.slot_of_aor(aor.as_str()).and_then(|slot| table.ownership(slot));
+            if owner.is_some_and(|it| it.owner == self.egress.me)
+                && self.raft.lease().is_valid(self.clock.monotonic())
+            {
+                self.push.refresh(aor, to, by);
+            }
+        }
+    }
+}
