@@ -32,7 +32,7 @@ use holdline_routing::{
     Author, CallOrigin, InboundCall, Routing, Rules, ScreenedCall, Selector, Steps, TrunkChoice,
     TrunkRequest, Trust, is_number, plain, secured,
 };
-use holdline_sip::message::{Message, ReceivedRequest};
+use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use crate::controller::{Outbox, Rejected};
 use crate::environment::Environment;
@@ -308,7 +308,12 @@ impl<'r> Router<'r> {
         };
         self.selector.explain(&self.env.routing, &*self.env.names, &trunk_request, self.steps);
         let Environment { routing, names, .. } = self.env;
-        match self.selector.choose_with_lookup(routing, &**names, &trunk_request, self.steps) {
+        // Only a call can follow the redirect with the result of a lookup.
+        let choice = match *message.method() == Method::Invite {
+            true => self.selector.choose_with_lookup(routing, &**names, &trunk_request, self.steps),
+            false => self.selector.choose(routing, &**names, &trunk_request),
+        };
+        match choice {
             TrunkChoice::Targets(targets) => Ok(self.env.reached_from(*flow, targets)),
             TrunkChoice::NoRoute => Ok(Vec::new()),
             TrunkChoice::Rejected(cause) => {

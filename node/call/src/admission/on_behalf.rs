@@ -250,9 +250,10 @@ impl Router<'_> {
         (admission.tenant, admission.trunk) = (charge.tenant.clone(), charge.trunk.clone());
         (admission.to, admission.demand) = (charge.to.clone(), charge.demand.clone());
         admission.caller_id = from.from.clone()?;
-        let Redirected::Targets(mut targets) = self.contacts_of(now, &own, from, redirect, false)
-        else {
-            return None;
+        let mut targets = match self.contacts_of(now, &own, from, redirect, false) {
+            Redirected::Targets(targets) => targets,
+            rejected @ Redirected::Rejected(_) => return Some(rejected),
+            Redirected::Number { .. } | Redirected::Forward(_) => return None,
         };
         let is_history =
             |field: &&String| [DIVERSION, HISTORY_INFO].iter().any(|it| field.starts_with(it));

@@ -65,7 +65,13 @@ pub(super) fn authorized(
     let Some(leg) = name.side_in(record).and_then(|side| record.end_leg(side)) else {
         return false;
     };
-    let is_same_user = || users.local_aor(from).is_some_and(|aor| Some(aor) == record.user_of(leg));
+    // A user may have called with one of its numbers, which no other user can present.
+    let presented = users.local_aor(&record.admission.from).filter(|_| leg == LegId::Inbound);
+    let is_same_user = || {
+        users
+            .local_aor(from)
+            .is_some_and(|aor| [record.user_of(leg), presented].contains(&Some(aor)))
+    };
     let is_party = record.trunk_of(leg) == Some(&caller.trunk)
         && (caller.trunk.as_str() != USERS || is_same_user());
     name.is_handed_over() || record.admission.tenant == caller.tenant || is_party

@@ -13,7 +13,7 @@ use holdline_model::{
     CallChange, CallRecord, CancelCause, Flow, LegId, LegRecord, Millis, Phase, Relocated,
     Relocation, Side, Target, Transport,
 };
-use holdline_sip::message::{Identity, Message, Uri};
+use holdline_sip::message::{Message, Uri};
 
 use super::bridge::Bridge;
 use super::scope::{Scope, is_bridging};
@@ -246,12 +246,12 @@ fn other_flow(cx: &Scope<'_>, leg: LegId) -> Option<Flow> {
     let (view, lost) = (cx.view(leg), &cx.env.addresses.lost);
     let dialog = view.dialog()?;
     let is_device = view.trunk().as_str() == Target::USERS && dialog.route_set.is_empty();
-    let mut flows = match Identity::parse(dialog.remote.as_bytes()) {
-        Ok(user) if is_device => {
+    let mut flows = match cx.record.user_of(leg) {
+        Some(user) if is_device => {
             let contact = view.target.map_or(&dialog.remote_target, |target| &target.uri);
-            cx.users.flows_of(cx.now, user.uri, contact, dialog.flow)
+            cx.users.flows_of(cx.now, &format!("sip:{user}"), contact, dialog.flow)
         }
-        Ok(_) | Err(_) => Vec::new(),
+        Some(_) | None => Vec::new(),
     };
     if flows.is_empty() {
         let Flow { transport, peer, .. } = dialog.flow;

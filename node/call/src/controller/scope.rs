@@ -365,11 +365,15 @@ impl<'a> Scope<'a> {
     /// admission no longer shows who the users are once the call has been transferred.
     pub(super) fn may_direct(&self, from: LegId, to: LegId) -> bool {
         let record = self.record;
+        let is_foreign_user = |leg| {
+            let tenant =
+                record.user_of(leg).and_then(|it| self.users.tenant_of(&format!("sip:{it}")));
+            leg != LegId::Inbound && tenant.as_ref() != Some(&record.admission.tenant)
+        };
+        let legs = [from, to];
         let Some((from, to)) = record.trunk_of(from).zip(record.trunk_of(to)) else { return true };
         let is_foreign = [from, to].iter().all(|trunk| trunk.as_str() == Target::USERS)
-            && (record.transfers.is_some()
-                || self.users.tenant_of(&record.admission.to).as_ref()
-                    != Some(&record.admission.tenant));
+            && (record.transfers.is_some() || legs.into_iter().any(is_foreign_user));
         !is_foreign && self.env.routing.may_direct(record, from, to)
     }
 

@@ -145,7 +145,7 @@ impl CallRecord {
     pub fn user_of(&self, id: LegId) -> Option<crate::Aor> {
         match id {
             LegId::Inbound if self.admission.trunk.as_str() == Target::USERS => {
-                crate::Aor::in_uri(&self.admission.from)
+                crate::Aor::in_uri(&self.caller_uri())
             }
             LegId::Inbound | LegId::Outbound(_) => self.target(id)?.user.clone(),
         }
