@@ -15,6 +15,7 @@
 //! | `world/faults` | fault injection |
 //! | `limit` | limits that apply to the call |
 //! | `versions` | a configuration that changes with each takeover |
+//! | `stir` | signed calls |
 //! | `verdict` | checks at the end of a run |
 //! | `relocation` | checks of a run in which addresses are lost |
 //! | `sweep` | systematic enumeration of points |
@@ -32,6 +33,7 @@ mod point;
 mod random;
 mod relocation;
 mod script;
+mod stir;
 mod sweep;
 mod trace;
 mod verdict;

@@ -80,6 +80,7 @@ impl ModelNode {
     ) -> Self {
         let byte = u8::try_from(id.0).expect("node IDs fit in a byte");
         let mut engine = CallEngine::new(options(script), Arc::clone(routing), [byte; 32]);
+        engine.set_stir(Arc::new(super::stir::Keys::of(id)));
         if script.reconfigured {
             engine.set_routing(super::versions::routing(routing, id.0));
         }
@@ -192,6 +193,7 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
             alive: (script.originates == Originates::Alive && is_callee).then_some(alive),
             ..TrunkPolicy::default()
         };
+        let policy = if script.signs && is_callee { super::stir::signing(policy) } else { policy };
         Trunk { policy, ..trunk(&name, source(role, index)) }
     };
     let targets = if script.bindings.is_empty() { script.callees.len() } else { 0 };

@@ -46,6 +46,8 @@ pub(crate) struct Script {
     pub(crate) limit: Limit,
     /// Whether each owner has a different configuration version with different rules.
     pub(crate) reconfigured: bool,
+    /// Whether calls to the callees are signed (STIR/SHAKEN).
+    pub(crate) signs: bool,
     /// If set, each node is in its own PoP, and no other node can take its address.
     pub(crate) moves: Option<Moves>,
     /// The peers, by index, that ignore messages from any address but the first node's.
@@ -117,6 +119,7 @@ fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
         notified: None,
         limit: Limit::Free,
         reconfigured: false,
+        signs: false,
         moves: None,
         ignoring: Vec::new(),
     }
@@ -433,6 +436,8 @@ scripts! {
     race_fork_cancel_200: race(fork(call(cancels(390), &[ANSWERS, RINGS]))),
     challenged: plain(&[CHALLENGES]),
     challenged_then_failover: plain(&[CalleeScript { challenges: true, ..UNAVAILABLE }, ANSWERS]),
+    signed_failover: Script { signs: true, ..plain(&[UNAVAILABLE, CHALLENGES]) },
+    signed_redirected: Script { signs: true, ..plain(&[MOVED, ANSWERS]) },
     redirected: plain(&[MOVED, ANSWERS]),
     ported: Script { looks_up: true, ends: Some([0, 3]), ..plain(&[PORTED, BUSY, ANSWERS]) },
     lookup_fails: Script { looks_up: true, ends: Some([0, 2]), ..plain(&[responds(603, 200), ANSWERS]) },

@@ -103,6 +103,9 @@ fn violations_at_one_address(world: &World, outcome: &Outcome) -> Vec<String> {
     if script.reconfigured {
         violations.extend(super::versions::violations(world));
     }
+    if script.signs {
+        violations.extend(super::stir::violations(world));
+    }
     let mut excused = Vec::new();
     // If all of a peer's ACKs are lost before its BYE, the switch never gets its SDP answer.
     excused.extend(world.is_lossy().then_some(NO_SDP_ANSWER));

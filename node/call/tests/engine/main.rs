@@ -52,6 +52,7 @@ mod shedding;
 mod spoofing;
 mod standalone;
 mod standalone_world;
+mod stir;
 mod third_party;
 mod transfer;
 mod transports;
