@@ -56,6 +56,8 @@ pub(crate) struct Router<'a> {
     pub(crate) out: &'a mut Outbox,
     /// The STIR/SHAKEN verification of the call that is being routed.
     pub(crate) verification: Option<Verification>,
+    /// Set if an existing call is redirected, forwarded or transferred.
+    pub(crate) presented: Option<stir::Presented>,
 }
 
 /// The origin of a new call.

@@ -56,6 +56,7 @@ impl Router<'_> {
         leg: LegId,
         refer: &Message,
     ) -> Result<Dial, Cause> {
+        self.present(record, leg);
         let payer = self.payer(record, leg)?;
         let (side, stays) =
             record.side_of(leg).zip(record.opposite(leg)).ok_or(denied("the call has changed"))?;

@@ -54,6 +54,7 @@ impl Router<'_> {
         leg: LegId,
         message: &Message,
     ) -> Option<Redirected> {
+        self.present(record, leg);
         if self.is_forwarding(record, leg) {
             return Some(Redirected::Forward(self.forwarded(now, record, leg, message)));
         }
@@ -327,6 +328,7 @@ impl Router<'_> {
     ) -> Result<(Admit, Message), Unroutable> {
         let bad_record = Unroutable::Dropped(DropReason::BadRecord);
         let (invite, redirection) = of_tombstone(record).ok_or(bad_record)?;
+        self.present(record, LegId::Outbound(record.attempt));
         let from = record.targets.get(usize::from(record.attempt));
         let found = from.map(|from| self.contacts_of(now, record, from, &redirection, true));
         let (contact, uri, targets) = match found {

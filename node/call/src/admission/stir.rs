@@ -7,8 +7,8 @@
 //! random, so a successor could not create the same one again.
 
 use holdline_model::{
-    Admission, Admit, Attestation, CallId, CallRecord, Millis, Name, StirResult, Target, Trust,
-    Verification,
+    Admission, Admit, Attestation, CallId, CallRecord, Controller, LegId, Millis, Name, Phase,
+    Side, StirResult, Target, Trust, Verification,
 };
 use holdline_routing::{Routing, ScreenedCall, VerifyPolicy};
 use holdline_sip::message::{Message, Method};
@@ -35,6 +35,15 @@ pub(super) struct StirCall<'a> {
     signed: Vec<(Claims, Option<String>)>,
 }
 
+/// The party of an existing call that is presented to a further destination.
+#[derive(Debug)]
+pub(crate) struct Presented {
+    /// Its trunk. Whoever forwards or transfers a call cannot raise that trunk's attestation.
+    trunk: Option<Name>,
+    /// The number for which the call arrived.
+    called: String,
+}
+
 impl<'a> StirCall<'a> {
     pub(super) fn of(id: CallId, admission: &'a Admission, invite: &'a Message) -> Self {
         let Admission { tenant, trunk, caller_id, demand, to, .. } = admission;
@@ -47,10 +56,24 @@ impl Router<'_> {
     /// Rejects a call if its trunk's policy does not accept the result of its verification.
     pub(super) fn enforce_verification(&self, trunk: &Name, screened: &mut ScreenedCall) {
         let policy = self.env.routing.trunk(trunk).map(|it| it.policy.stir.verify);
-        let verified = policy.zip(self.verification.as_ref()).filter(|_| !screened.is_emergency);
+        let is_exempt = screened.is_emergency || self.presented.is_some();
+        let verified = policy.zip(self.verification.as_ref()).filter(|_| !is_exempt);
         if let Some(cause) = verified.and_then(|(policy, it)| verify::rejection(policy, it)) {
             screened.rejection = Some(cause);
         }
+    }
+
+    /// Notes who is presented to the destination that the peer of `leg` asks for.
+    pub(super) fn present(&mut self, record: &CallRecord, leg: LegId) {
+        let stays = match record.controller {
+            Controller::Join(side) => record.end_leg(side.other()),
+            Controller::Bridge if record.phase != Phase::Inviting => record.opposite(leg),
+            Controller::Bridge | Controller::Originate(_) => record.end_leg(Side::Caller),
+        };
+        let trunk = stays.and_then(|leg| record.trunk_of(leg)).cloned();
+        let received = record.terms().and_then(|it| it.decision.received_to.as_ref());
+        let called = Routing::number(received.unwrap_or(&record.admission.to));
+        self.presented = Some(Presented { trunk, called });
     }
 
     /// Continues with the verification of an existing call, for its redirects.
@@ -189,38 +212,52 @@ impl Router<'_> {
         let routed = Routing::number(call.to);
         let dest = called.iter().find_map(|it| number::canonical(it, &[&routed, &called[1]]))?;
         let passports = Passports::parse(values(draft, IDENTITY));
-        let owns = |number: &str| self.env.numbers.owns(call.tenant, &format!("+{number}"));
-        let kind = match passports
-            .bases
-            .iter()
-            .find(|it| number::is_format_of(orig, &it.claims.orig))
-        {
+        let base = passports.bases.iter().find(|it| number::is_format_of(orig, &it.claims.orig));
+        let (kind, orig) = match base {
             Some(base) => {
-                let last = &passports.chain(base).pop()?.claims;
-                let has_failed = self.stir_result() == StirResult::Failed;
-                if has_failed || last.dest.iter().any(|it| number::is_format_of(dest, it)) {
-                    return None;
-                }
-                // Otherwise a customer could have us vouch for a signature that it has captured.
-                let received = Routing::number(call.invite.request_uri().unwrap_or_default());
-                let is_ours = |it: &&String| {
-                    draft.target.redirects > 0 || number::is_format_of(&received, it) || owns(it)
-                };
-                let kind = Kind::Div(last.dest.iter().find(is_ours)?.clone());
-                let (orig, dest) = (base.claims.orig.clone(), vec![dest.to_owned()]);
-                return Some(Claims { kind, orig, dest, iat: utc.0 / 1_000 });
+                let signed_for = &passports.chain(base).pop()?.claims.dest;
+                (Kind::Div(self.diverted_from(call, signed_for, dest)?), base.claims.orig.as_str())
             }
             None if passports.malformed.is_some() => return None,
             None => {
-                // A number may have forwarded another tenant's call, whose From proves nothing.
-                let is_own = routing.trunk(call.trunk).is_none_or(|it| it.tenant == *call.tenant);
-                let ours = if is_own && owns(orig) { Attestation::A } else { Attestation::B };
-                let strongest = routing.trunk(call.trunk).map(|it| it.policy.stir.strongest());
-                let attest = strongest.map_or(ours, |strongest| strongest.max(ours));
-                Kind::Shaken { attest, origid: call.id.origid() }
+                let (attest, origid) = (self.attestation(call, orig), call.id.origid());
+                (Kind::Shaken { attest, origid }, orig)
             }
         };
         Some(Claims { kind, orig: orig.into(), dest: vec![dest.into()], iat: utc.0 / 1_000 })
+    }
+
+    fn attestation(&self, call: &StirCall<'_>, orig: &str) -> Attestation {
+        let presented = self.presented.as_ref().and_then(|it| it.trunk.as_ref());
+        let trunks = [call.trunk].into_iter().chain(presented);
+        let limits = trunks.filter_map(|name| self.env.routing.trunk(name)).map(|trunk| {
+            // A tenant may have forwarded another's call, whose From proves nothing.
+            let is_own = trunk.tenant == *call.tenant;
+            trunk.policy.stir.strongest().max(if is_own { Attestation::A } else { Attestation::B })
+        });
+        limits.fold(if self.owns(call, orig) { Attestation::A } else { Attestation::B }, Ord::max)
+    }
+
+    /// Returns the number from which a signed call is diverted to `dest`, if we vouch for that.
+    fn diverted_from(
+        &self,
+        call: &StirCall<'_>,
+        signed_for: &[String],
+        dest: &str,
+    ) -> Option<String> {
+        let is_diverted = !signed_for.iter().any(|it| number::is_format_of(dest, it));
+        // The call must have been for us, or else a customer could replay a captured signature.
+        let received = Routing::number(call.invite.request_uri().unwrap_or_default());
+        let arrived = self.presented.as_ref().map_or(&received, |it| &it.called);
+        let is_verified = self.verification.as_ref().is_some_and(|it| it.failure.is_none());
+        let is_ours =
+            |it: &&String| is_verified || number::is_format_of(arrived, it) || self.owns(call, it);
+        let is_sound = is_diverted && self.stir_result() != StirResult::Failed;
+        signed_for.iter().find(is_ours).filter(|_| is_sound).cloned()
+    }
+
+    fn owns(&self, call: &StirCall<'_>, digits: &str) -> bool {
+        self.env.numbers.owns(call.tenant, &format!("+{digits}"))
     }
 
     /// Returns the result that the conditions of routes and barrings test.

@@ -840,7 +840,7 @@ impl CallEngine {
     fn router(&mut self) -> Router<'_> {
         let Self { env, registrar, selector, steps, out, .. } = self;
         env.numbers = registrar.directory.numbers();
-        Router { env, registrar, selector, steps, out, verification: None }
+        Router { env, registrar, selector, steps, out, verification: None, presented: None }
     }
 
     fn event(&mut self, event: Event) {

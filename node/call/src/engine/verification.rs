@@ -120,7 +120,9 @@ impl CallEngine {
             return None;
         }
         let (invite, now) = (&call.request.message, self.env.utc_offset.to_utc(now));
-        let called = invite.request_uri().unwrap_or_default();
+        let request_uri = invite.request_uri().unwrap_or_default();
+        let in_to = self.env.routing.called_in_to(&trunk.name, request_uri, invite.to().uri);
+        let called = in_to.as_deref().unwrap_or(request_uri);
         Some(Verifier { keys, times: keys.verify_times()?, now, trunk, invite, called }.verify())
     }
 

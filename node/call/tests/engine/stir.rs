@@ -271,6 +271,26 @@ fn a_customer_gets_a_div_only_for_its_own_number() {
 }
 
 #[test]
+fn a_forwarded_call_gets_a_div_or_else_the_attestation_of_its_own_trunk() {
+    for (fields, claim, expected) in
+        [(valid(), "div", json!({ "tn": DEST })), (String::new(), "attest", json!("C"))]
+    {
+        // The calling number is the tenant's own, but the call comes from a carrier.
+        let (mut world, _) = signing(|trunks| {
+            trunks[0].policy.stir.attestation = Some(Attestation::C);
+            (trunks[1].policy.redirect, trunks[1].policy.stir.sign) =
+                (RedirectPolicy::Forward, false);
+        });
+        let first = forwarded(&mut world, signed_call("1", &fields));
+        world.receive(target(0), moved(&first, "tel:+49305550155"));
+        let second = world.expect_sent("INVITE > target0").message();
+        world.receive(target(0), response(&second, 503, ""));
+        let signed = claims(&world.expect_sent("INVITE > target1").message()).pop().unwrap();
+        assert_eq!((&signed[claim], &signed["dest"]["tn"][0]), (&expected, &json!("49305550155")));
+    }
+}
+
+#[test]
 fn a_signature_for_another_caller_is_replaced() {
     let (mut world, _) = signing(|_| {});
     let invite = forwarded(&mut world, call("1", "+12025550188", "+12025550101", &valid()));
