@@ -143,6 +143,7 @@ class Linphone(Phone):
         os.makedirs(f"{self.directory}/.local/share/linphone")
         self.write("linphonerc", f"""[sip]
 auto_net_state_mon=0
+register_only_when_network_is_up=0
 sip_port={self.port}
 sip_tcp_port={self.port}
 sip_tls_port=0

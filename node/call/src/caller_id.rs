@@ -54,7 +54,9 @@ const MAX_TO_BYTES: usize = 512;
 
 /// Returns the relayed header parameters of a From or To.
 fn header_parameters(identity: &[u8], author: Author) -> String {
-    let is_kept = |name: &str| !name.eq_ignore_ascii_case("tag") && author.may_set(name);
+    // Some phones read `verstat` here, although it belongs in the URI, where verification sets it.
+    let is_ours = |name: &str| ["tag", "verstat"].iter().any(|it| it.eq_ignore_ascii_case(name));
+    let is_kept = |name: &str| !is_ours(name) && author.may_set(name);
     Address::parse(identity).map(|address| address.params_where(is_kept)).unwrap_or_default()
 }
 

@@ -211,8 +211,7 @@ impl Recorder {
             open.summary.belongs_to(tenant);
         }
         if is_new {
-            let user = ending.detail.split('@').next().unwrap_or_default();
-            open.summary.aliases = vec![ending.detail.clone(), user.into()];
+            open.registers(&ending.detail, &String::from_utf8_lossy(head.call_id));
             self.message(at, false, flow, request);
         }
         self.add(trace, at, TraceEvent::Ended(ending));

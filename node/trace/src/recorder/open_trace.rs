@@ -52,6 +52,14 @@ impl OpenTrace {
         }
     }
 
+    /// Describes the trace of a registration, which is found by `aor` or by its user part.
+    pub(super) fn registers(&mut self, aor: &Name, call_id: &str) {
+        let summary = &mut self.summary;
+        (summary.from, summary.to) = (aor.clone(), "registrar".into());
+        summary.aliases = aor.split('@').take(1).map(Name::from).collect();
+        summary.call_id = shortened(call_id.into());
+    }
+
     /// Adds a call that the INVITE resulted in. Returns the oldest call if it had to be evicted.
     pub(super) fn begin(&mut self, admitted: &AdmittedCall, has_moved: bool) -> Option<CallId> {
         (self.is_active, self.is_answered, self.has_changed) = (true, false, true);
