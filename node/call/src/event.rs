@@ -231,6 +231,8 @@ pub enum RejectReason {
     NotCurrent,
     /// The credentials belong to a different user: 403.
     OtherUser,
+    /// A REGISTER has the credentials of a trunk, and only users register: 403.
+    NotAUser,
     /// The session interval is too small: 422.
     SessionTimer,
     /// The registration interval is too brief: 423.
@@ -344,6 +346,7 @@ impl RejectReason {
             Self::NotSecure => "not_secure",
             Self::NotCurrent => "stale_state",
             Self::OtherUser => "other_user",
+            Self::NotAUser => "not_a_user",
             Self::TooBrief => "too_brief",
             Self::PushUnsupported => "push_unsupported",
             Self::TooManyBindings => "too_many_bindings",

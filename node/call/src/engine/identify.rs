@@ -23,11 +23,8 @@ use crate::{Authentication, DropReason, Event, RejectReason};
 
 /// The sender of a request.
 #[derive(Debug)]
-#[allow(dead_code, reason = "not every method needs more than the caller")]
 pub(crate) struct Identified {
     pub(crate) caller: Caller,
-    /// The user whose name or number is in From, or in the To of a REGISTER. `None` for a trunk.
-    pub(crate) user: Option<Aor>,
     /// Whether the credentials are new or retransmitted. `None` if the source alone identified it.
     pub(crate) nonce: Option<NonceUse>,
 }
@@ -101,7 +98,7 @@ impl CallEngine {
             }
             (Checked::Answered, _) => return None,
             (Checked::Absent(_), Some(trunk)) if trunk.policy.proof.by_digest.is_none() => {
-                return Some(Identified { caller: caller_of(trunk), user: None, nonce: None });
+                return Some(Identified { caller: caller_of(trunk), nonce: None });
             }
             (Checked::Invalid(Authentication::Wrong { .. }), _)
                 if aor.is_some() && !is_current && self.read_barrier.has_capacity() =>
@@ -207,7 +204,7 @@ impl CallEngine {
             CredentialVerdict::Verified(_) if !secret.algorithms.allows(credentials.algorithm) => {
                 Checked::Invalid(Authentication::Stale)
             }
-            CredentialVerdict::Verified(nonce) => valid(request, caller_of(trunk), None, nonce),
+            CredentialVerdict::Verified(nonce) => valid(request, caller_of(trunk), nonce),
             CredentialVerdict::Foreign => Checked::Absent(Authentication::Stale),
             CredentialVerdict::Stale => Checked::Invalid(Authentication::Stale),
             CredentialVerdict::Replayed => Checked::Invalid(Authentication::Replayed),
@@ -247,7 +244,7 @@ impl CallEngine {
                 if user.aor == *aor || self.may_present(&user, &request.message) =>
             {
                 let caller = Caller { tenant: user.tenant, trunk: USERS.into() };
-                valid(request, caller, Some(user.aor), nonce)
+                valid(request, caller, nonce)
             }
             Ok(CheckedRequest::Verified(..)) => {
                 self.reject(request, ErrorResponse::Forbidden, RejectReason::OtherUser);
@@ -307,10 +304,10 @@ fn caller_of(trunk: &Trunk) -> Caller {
     Caller { tenant: trunk.tenant.clone(), trunk: trunk.name.clone() }
 }
 
-fn valid(request: &ReceivedRequest, caller: Caller, user: Option<Aor>, nonce: NonceUse) -> Checked {
+fn valid(request: &ReceivedRequest, caller: Caller, nonce: NonceUse) -> Checked {
     // A retransmitted INVITE gets here only if its call has ended, and must not start another.
     if nonce != NonceUse::First && *request.message.method() == Method::Invite {
         return Checked::Invalid(Authentication::Replayed);
     }
-    Checked::Valid(Identified { caller, user, nonce: Some(nonce) })
+    Checked::Valid(Identified { caller, nonce: Some(nonce) })
 }

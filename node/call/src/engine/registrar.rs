@@ -59,6 +59,14 @@ impl CallEngine {
                 let request = Box::new(request);
                 self.catch_up_before(AwaitingApply::Unverified { request, slot });
             }
+            // The right password of a trunk must not count as a wrong one, which would get it banned.
+            RegisterVerdict::Challenge(Authentication::Wrong { .. })
+                if self.named_trunk(&request).is_some() =>
+            {
+                if self.identify(now, &request, slot, true).is_some() {
+                    self.reject(&request, ErrorResponse::Forbidden, RejectReason::NotAUser);
+                }
+            }
             RegisterVerdict::Challenge(why) => self.send_challenge(now, &scope, &request, why),
             RegisterVerdict::OtherUser => {
                 self.reject(&request, ErrorResponse::Forbidden, RejectReason::OtherUser);

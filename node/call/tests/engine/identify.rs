@@ -211,7 +211,8 @@ fn the_logins_and_digests_of_common_clients_are_accepted_once() {
 
 #[test]
 fn a_failed_register_is_reported_with_its_user_but_a_first_challenge_is_not() {
-    let mut world = World::new();
+    let mut world = world_with(vec![pbx("one", "one", "holdline")]);
+    log_in(&mut world, "REGISTER", "sip:one@example.com", ("one", "secret"));
     log_in(&mut world, "REGISTER", "sip:alice@example.com", ("alice", "wrong"));
     log_in(&mut world, "REGISTER", "sip:alice@example.com", ("alice", PASSWORD));
     world.answer(&request("REGISTER", "sip:h", "sip:carol@example.net", 99));
@@ -221,6 +222,10 @@ fn a_failed_register_is_reported_with_its_user_but_a_first_challenge_is_not() {
         }
         _ => None,
     });
-    let expected = ["alice@example.com 401 wrong_password", "carol@example.net 404 unknown_domain"];
+    let expected = [
+        "one@example.com 403 not_a_user",
+        "alice@example.com 401 wrong_password",
+        "carol@example.net 404 unknown_domain",
+    ];
     assert_eq!(failures.collect::<Vec<_>>(), expected);
 }

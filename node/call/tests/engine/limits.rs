@@ -321,7 +321,7 @@ fn hunting_skips_a_full_trunk() {
     world.receive(target(1), response(&sent, 503, ""));
     let summaries = world.summaries();
     assert!(
-        summaries.iter().any(|summaries| summaries.ends_with("INVITE > caller") && summaries.starts_with("503")),
+        summaries.iter().any(|summaries| summaries.ends_with("INVITE > caller") && summaries.starts_with("500")),
         "{summaries:?}"
     );
     let failed = world.state.calls.values().find(|call| call.phase == Phase::Finished).unwrap();

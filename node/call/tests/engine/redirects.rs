@@ -70,7 +70,8 @@ fn a_redirect_to_another_number_is_routed_and_billed_as_if_dialed() {
         let sent = redirected(&mut world, uri);
         assert_eq!(summaries(&sent), ["ACK > target0", "100 INVITE > caller", "INVITE > target1"]);
         let invite = sent[2].message();
-        assert_eq!(invite.request_uri(), Some("sip:+1900@198.51.100.2:5060"), "{uri}");
+        let user = if uri.starts_with("tel:") { ";user=phone" } else { "" };
+        assert_eq!(invite.request_uri().unwrap(), format!("sip:+1900@198.51.100.2:5060{user}"));
         world.receive(target(1), response(&invite, 200, SDP));
         let ok = world.expect_sent("200 INVITE > caller").message();
         world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));

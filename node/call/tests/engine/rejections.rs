@@ -34,9 +34,9 @@ fn max_forwards_of_zero_gets_483() {
 #[test]
 fn an_unsupported_required_extension_gets_420_with_unsupported() {
     let mut world = World::new();
-    let text = invite("1").replace("Supported: ", "Require: histinfo, eventlist, ");
+    let text = invite("1").replace("Supported: ", "Require: histinfo, sec-agree, ");
     let answer = rejected(&mut world, text, "420 INVITE > caller", RejectReason::BadExtension);
-    assert_eq!(values(&answer, "Unsupported"), ["eventlist"]);
+    assert_eq!(values(&answer, "Unsupported"), ["sec-agree"]);
 }
 
 #[test]

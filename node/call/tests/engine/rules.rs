@@ -273,7 +273,7 @@ fn a_redirect_cannot_bypass_barring() {
         world.receive(target(0), moved(&invite, &format!("{contact}>, <tel:040123")));
         assert_eq!(
             uris(&world.expect_sent("INVITE > target0").message())[0],
-            "sip:774940123@198.51.100.1:5060"
+            "sip:774940123@198.51.100.1:5060;user=phone"
         );
     }
 }

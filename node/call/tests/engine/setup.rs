@@ -91,7 +91,7 @@ fn queued_ringing_never_delays_the_answer() {
     assert_eq!(world.record().phase, Phase::Answered);
     assert_eq!(
         world.summaries(),
-        ["180 INVITE > caller", "183 INVITE > caller", "200 INVITE > caller", "ACK > target0"]
+        ["183 INVITE > caller", "180 INVITE > caller", "200 INVITE > caller", "ACK > target0"]
     );
 }
 

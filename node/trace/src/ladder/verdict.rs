@@ -82,6 +82,11 @@ fn not_registered(cause: &str) -> (Blame, &'static str) {
             "{detail} could not register, because the device sent another user's credentials; \
              correct its login",
         ),
+        "not_a_user" => (
+            Configuration,
+            "{detail} could not register, because it sent the credentials of a trunk; turn off \
+             registration on the PBX, or give it a user with `holdline user add`",
+        ),
         "unknown_domain" | "method" => (
             Configuration,
             "{detail} could not register, because that domain is not served ({status}); add a \
