@@ -143,7 +143,7 @@ impl Router<'_> {
             Some(policy) => policy.refer == ReferPolicy::Relay,
             None => takes_refer && !other.target(leg).is_some_and(link::is_link),
         };
-        let local = self.env.listeners.address_for(near.local, Transport::Udp, near.local);
+        let local = self.env.listeners.address_for(near.local, Transport::Udp, near.local, &[]);
         let target = link::target(local.filter(|_| !takes_replaces)?, other, far.other());
         let offer =
             Some(link::resumed(&record.leg(stays)?.sdp.remote)).filter(|it| !it.is_empty())?;
