@@ -157,7 +157,6 @@ impl Standalone {
         let mut leg = self.leg(cx, LegId::Inbound);
         let Some(dialog) = leg.view.dialog() else { return };
         let fields = [
-            (HeaderName::Contact, leg.view.contact(dialog).to_string()),
             (HeaderName::Event, event),
             (HeaderName::SubscriptionState, state),
             (HeaderName::ContentType, DIALOG_INFO.to_owned()),
