@@ -141,7 +141,9 @@ impl<'a> LegView<'a> {
             }),
         };
         let recorded = &self.admission.advertised;
-        let is_elsewhere = has_moved || self.target.is_some_and(|it| it.party > Target::CALLEE);
+        // A user's device may have registered at any node.
+        let is_elsewhere = has_moved
+            || self.target.is_some_and(|it| it.party > Target::CALLEE || it.user.is_some());
         match self.local {
             Some((_, listeners, _))
                 if is_elsewhere && recorded.iter().all(|it| it.addr != flow.local) =>

@@ -1,8 +1,10 @@
 //! Calls to a trunk with which the cluster is registered. The carrier expects them on the flow of the
 //! REGISTER, and may expect the account in a header.
 
+use std::net::SocketAddr;
+
 use holdline_leg::header_policy::{is_named, is_removed};
-use holdline_model::{Admit, Flow, Target, TrunkRegistration, limits};
+use holdline_model::{Admit, Flow, Target, limits};
 use holdline_routing::{AccountHeader, TrunkAccount};
 use holdline_sip::message::{Address, Message};
 
@@ -11,48 +13,43 @@ use super::Router;
 const ASSERTED: &str = "P-Asserted-Identity";
 const PREFERRED: &str = "P-Preferred-Identity";
 
-impl Router<'_> {
-    /// Adapts the targets of a call to their trunks' accounts. It runs after the rules.
-    pub(super) fn use_accounts(&self, admit: &mut Admit, invite: &Message) {
-        for targets in admit.targets.chunk_by_mut(|one, next| one.trunk == next.trunk) {
-            let Some(local) = self.use_account(targets, &admit.caller_id, invite) else { continue };
-            // The address may belong to another node, whose aliases the record does not have yet.
-            for listener in self.env.listeners.advertised(local) {
-                let has_space = admit.advertised.len() < limits::MAX_ADVERTISED;
-                if has_space && !admit.advertised.contains(&listener) {
-                    admit.advertised.push(listener);
-                }
+/// Adapts the targets of a call to their trunks' accounts. It runs after the rules.
+pub(super) fn adapt_call(router: &Router<'_>, admit: &mut Admit, invite: &Message) {
+    for targets in admit.targets.chunk_by_mut(|one, next| one.trunk == next.trunk) {
+        let Some(local) = adapt(router, targets, &admit.caller_id, invite) else { continue };
+        // The address may belong to another node, whose aliases the record does not have yet.
+        for listener in router.env.listeners.advertised(local) {
+            let has_space = admit.advertised.len() < limits::MAX_ADVERTISED;
+            if has_space && !admit.advertised.contains(&listener) {
+                admit.advertised.push(listener);
             }
         }
     }
+}
 
-    /// Adapts the targets of one trunk, and returns the registered address if it has one.
-    pub(super) fn use_account(
-        &self,
-        targets: &mut [Target],
-        caller_id: &str,
-        invite: &Message,
-    ) -> Option<std::net::SocketAddr> {
-        let account = self.env.routing.trunk(&targets.first()?.trunk)?.policy.account.as_ref()?;
-        targets.iter_mut().for_each(|target| name_account(account, target, caller_id, invite));
-        let id = account.registration(&self.env.options.pop);
-        let TrunkRegistration { flow, .. } = self.registrar.directory.trunk_registration(&id)?;
-        if self.env.addresses.lost.contains(&flow.local) {
-            return None;
-        }
-        targets.sort_by_key(|it| (it.flow.transport, it.flow.peer) != (flow.transport, flow.peer));
-        for target in targets {
-            let (Flow { transport, peer, .. }, allowed) =
-                (target.flow, self.env.routing.local_addresses(&target.trunk));
-            let local = self.env.listeners.address_for(flow.local, transport, peer, allowed);
-            target.flow.local = if transport == flow.transport && peer == flow.peer {
-                flow.local
-            } else {
-                local.unwrap_or(target.flow.local)
-            };
-        }
-        Some(flow.local)
+/// Adapts the targets of one trunk, and returns the registered address if it has one.
+pub(super) fn adapt(
+    &Router { env, registrar, .. }: &Router<'_>,
+    targets: &mut [Target],
+    caller_id: &str,
+    invite: &Message,
+) -> Option<SocketAddr> {
+    let trunk = env.routing.trunk(&targets.first()?.trunk)?;
+    let account = trunk.policy.account.as_ref()?;
+    targets.iter_mut().for_each(|target| name_account(account, target, caller_id, invite));
+    let flow =
+        registrar.directory.trunk_registration(&account.registration(&env.options.pop))?.flow;
+    if env.addresses.lost.contains(&flow.local) {
+        return None;
     }
+    // Of several servers, only the one that got the REGISTER may know the binding.
+    targets.sort_by_key(|it| (it.flow.transport, it.flow.peer) != (flow.transport, flow.peer));
+    for target in targets {
+        let Flow { transport, peer, .. } = target.flow;
+        target.flow =
+            trunk.flow(&env.listeners, flow.local, transport, peer).unwrap_or(target.flow);
+    }
+    Some(flow.local)
 }
 
 /// Puts the account into the header in which the carrier expects it.

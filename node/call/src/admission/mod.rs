@@ -434,7 +434,7 @@ impl<'r> Router<'r> {
             target.to.clone_from(&to);
         }
         self.apply_rules(now, id, &mut admit, &message, (&caller, &screened, reached.is_some()));
-        self.use_accounts(&mut admit, &message);
+        account::adapt_call(self, &mut admit, &message);
         self.apply_stir(now, id, &mut admit, &message);
         self.avoid_large_datagrams(now, id, &mut admit, &message);
         Ok((admit, message))

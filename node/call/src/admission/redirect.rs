@@ -169,7 +169,12 @@ impl Router<'_> {
         target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
         self.translate_history(&mut target, invite);
         let mut target = rewriter.target(target, self.steps)?;
-        self.use_account(std::slice::from_mut(&mut target), &record.admission.caller_id, invite);
+        super::account::adapt(
+            self,
+            std::slice::from_mut(&mut target),
+            &record.admission.caller_id,
+            invite,
+        );
         Some(target)
     }
 
