@@ -36,6 +36,9 @@ pub(crate) struct Verifier {
     /// `None` stands for a list that has never been available.
     lists: Cache<Option<Arc<Revoked>>>,
     downloads: Semaphore,
+    /// For revocation lists and certificates that were valid before, which a flood of new URLs must
+    /// not keep from being fetched again.
+    trusted_downloads: Semaphore,
     downloads_by_host: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
@@ -82,6 +85,7 @@ impl Verifier {
             credentials: Cache::new(MAX_CERTIFICATES),
             lists: Cache::new(MAX_LISTS),
             downloads: Semaphore::new(MAX_DOWNLOADS),
+            trusted_downloads: Semaphore::new(MAX_TRUSTED_DOWNLOADS),
             downloads_by_host: Mutex::default(),
         }))
     }
@@ -102,8 +106,10 @@ impl Verifier {
     pub(crate) async fn fetch(&self, now: Millis, url: &str) {
         // The calls' own deadline is the timeout. They should get this result rather than reach it.
         let deadline = Instant::now() + self.options.times.fetch_timeout * 9 / 10;
-        let fetch = |_| async {
-            let found = self.credential(now, url, deadline).await;
+        let fetch = |previous: Option<Result<_, _>>| async move {
+            let was_valid = previous.is_some_and(|it| it.is_ok());
+            let pool = if was_valid { &self.trusted_downloads } else { &self.downloads };
+            let found = self.credential(now, url, pool, deadline).await;
             count("certificate", found.is_ok());
             match found {
                 Ok((credential, until)) => (Ok(Arc::new(credential)), until),
@@ -118,10 +124,11 @@ impl Verifier {
         &self,
         now: Millis,
         url: &str,
+        pool: &Semaphore,
         deadline: Instant,
     ) -> Result<(Credential, Millis), Cause> {
         let body = match is_https(url) {
-            true => self.download(url, MAX_CHAIN_BYTES, deadline).await,
+            true => self.download(url, MAX_CHAIN_BYTES, pool, deadline).await,
             false => Err("its URL is not HTTPS".to_owned()),
         };
         let body = body.map_err(|why| Cause {
@@ -160,8 +167,9 @@ impl Verifier {
             true => crl::is_signed_by(list, issuer),
             false => is_https(url),
         };
+        let pool = &self.trusted_downloads;
         let fetch = |previous: Option<Option<Arc<Revoked>>>| async move {
-            let found = self.download(url, MAX_LIST_BYTES, deadline).await.and_then(|body| {
+            let found = self.download(url, MAX_LIST_BYTES, pool, deadline).await.and_then(|body| {
                 let mut revoked = Revoked::default();
                 revoked.add(&body, is_authentic).ok_or("it is malformed or not authentic")?;
                 Ok(revoked)
@@ -188,11 +196,12 @@ impl Verifier {
         &self,
         url: &str,
         max_body_bytes: u64,
+        pool: &Semaphore,
         deadline: Instant,
     ) -> Result<Vec<u8>, String> {
         let host = self.downloads_of(url);
         let download = async {
-            let _permits = (host.acquire().await, self.downloads.acquire().await);
+            let _permits = (host.acquire().await, pool.acquire().await);
             let timeout = deadline.saturating_duration_since(Instant::now());
             Client { timeout, max_body_bytes, ..self.client.clone() }.send(Request::get(url)).await
         };
@@ -252,6 +261,7 @@ const MAX_LIST_BYTES: u64 = 2 << 20;
 
 /// The downloads that run at once, each on a thread. Others wait, within their deadline.
 const MAX_DOWNLOADS: usize = 256;
+const MAX_TRUSTED_DOWNLOADS: usize = 32;
 const MAX_DOWNLOADS_PER_HOST: usize = 8;
 
 /// How long a failure is remembered, from the start of the download. Calls fail at once meanwhile.
