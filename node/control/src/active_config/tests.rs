@@ -227,7 +227,7 @@ async fn every_accepted_configuration_lets_a_node_start() {
             let known = [&live.problems[..], &live.unreadable_certificates].concat();
             assert_eq!(started.problems.len(), known.len(), "{context}");
             assert!(started.problems.iter().all(|it| known.contains(it)), "{context}");
-            for (trunk, (_, tls)) in &started.certificates {
+            for (trunk, tls) in &started.certificates {
                 let is_unusable = started.unusable_trunks().contains_key(trunk);
                 assert!(is_unusable || tls.not_after().is_some(), "{context}");
             }
