@@ -144,7 +144,7 @@ fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
         ),
         (
             "[[route]]",
-            "[[trunk]]\nname = 'b'\naddress = '127.0.0.1'\n[[route]]",
+            "[[trunk]]\nname = 'b'\naddress = '127.0.0.1:5070'\n[[route]]",
             "4:1: trunk.sources: 127.0.0.1/32 is a source of both trunk \"carrier-a\" and trunk \"b\"; distinguish them by sources = [\"IP:port\"] or by tech_prefix, or set sources = [] on one",
         ),
     ] {

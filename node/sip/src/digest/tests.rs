@@ -303,10 +303,9 @@ fn equivalent_digest_uris_match_and_different_ones_do_not() {
         );
     }
     for (digest_uri, request_uri) in [
-        ("sip:ph.example:5070", "sip:ph.example:5060"),
-        ("sip:ph.example", "sip:other.example"),
+        ("sip:1@ph.example:5070", "sip:1@ph.example:5060"),
+        ("sip:1@ph.example", "sip:1@other.example"),
         ("sip:1@ph.example", "sip:2@ph.example"),
-        ("sip:ph.example", "sip:2@ph.example"),
         ("tel:+49", "tel:+1900"),
     ] {
         assert!(
@@ -315,6 +314,8 @@ fn equivalent_digest_uris_match_and_different_ones_do_not() {
             "{digest_uri}"
         );
     }
+    assert!(is_accepted("INVITE", "sip:192.0.2.1:5060", "sip:2@ph.example"), "as SIPp sends it");
+    assert!(!is_accepted("INVITE", "sip:2@ph.example", "sip:ph.example"));
     assert!(is_accepted("REGISTER", "sip:1001@ph.example", "sip:ph.example"));
     assert!(!is_accepted("REGISTER", "sip:1001@other.example", "sip:ph.example"));
 }
