@@ -471,7 +471,14 @@ impl Dialer {
         let party = |id| record.target(id).map(|target| target.party);
         let mut answered = record.legs.iter().filter(|it| it.dialog.is_some());
         let has_winner = record.cancel.is_none() && answered.any(|it| party(it.id) == party(leg));
-        if has_winner { CancelReason::completed_elsewhere() } else { self.reason.clone() }
+        // A trunk is given up before the next one is tried, and its CANCEL must not change afterward.
+        let is_device = record.trunk_of(leg).is_some_and(|it| it.as_str() == Target::USERS);
+        let is_rival = is_device || matches!(leg, LegId::Outbound(it) if record.is_branch(it));
+        if has_winner && is_rival {
+            CancelReason::completed_elsewhere()
+        } else {
+            self.reason.clone()
+        }
     }
 
     fn branch(&mut self, attempt: u16) -> Option<&mut Branch> {
