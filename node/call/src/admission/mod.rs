@@ -435,7 +435,7 @@ impl<'r> Router<'r> {
         }
         self.apply_rules(now, id, &mut admit, &message, (&caller, &screened, reached.is_some()));
         account::adapt_call(self, &mut admit, &message);
-        self.apply_stir(now, id, &mut admit, &message);
+        self.stir().complete(now, id, &mut admit, &message);
         self.avoid_large_datagrams(now, id, &mut admit, &message);
         Ok((admit, message))
     }

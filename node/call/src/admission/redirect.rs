@@ -188,7 +188,9 @@ impl Router<'_> {
     ) -> Vec<Target> {
         let mut call = StirCall::of(record.call, &record.admission, invite);
         let mut extended = record.clone();
-        extended.targets.extend(targets.into_iter().map(|it| self.stir_target(now, &mut call, it)));
+        extended
+            .targets
+            .extend(targets.into_iter().map(|it| self.stir().target(now, &mut call, it)));
         self.with_tcp_targets(now, &extended, record.targets.len(), invite)
     }
 

@@ -10,14 +10,26 @@ use holdline_model::{
     Admission, Admit, Attestation, CallId, CallRecord, Controller, LegId, Millis, Name, Phase,
     Side, StirResult, Target, Trust, Verification,
 };
-use holdline_routing::{Routing, ScreenedCall, VerifyPolicy};
+use holdline_routing::{Routing, ScreenedCall, Steps, VerifyPolicy};
 use holdline_sip::message::{Message, Method};
 
 use super::Router;
 use super::rewrite::{ASSERTING, DraftInvite, items};
 use crate::Event;
+use crate::controller::Outbox;
+use crate::environment::Environment;
 use crate::stir::passport::{Claims, Kind, Passports};
 use crate::stir::{number, verify, verstat};
+
+/// Edits the targets of one call. The fields are those of its [`Router`].
+#[derive(Debug)]
+pub(super) struct StirEditor<'a> {
+    env: &'a Environment,
+    steps: &'a mut Steps,
+    out: &'a mut Outbox,
+    verification: Option<&'a Verification>,
+    presented: Option<&'a Presented>,
+}
 
 /// The call whose targets are completed, and the signatures made for it so far.
 #[derive(Debug)]
@@ -38,7 +50,7 @@ pub(super) struct StirCall<'a> {
 /// The party of an existing call that is presented to a further destination.
 #[derive(Debug)]
 pub(crate) struct Presented {
-    /// Its trunk. Whoever forwards or transfers a call cannot raise that trunk's attestation.
+    /// Its trunk. Forwarding or transferring a call does not raise that trunk's attestation.
     trunk: Option<Name>,
     /// The number for which the call arrived.
     called: String,
@@ -82,8 +94,26 @@ impl Router<'_> {
             record.terms().and_then(|it| it.decision.verification.as_deref().cloned());
     }
 
+    /// Returns the result that the conditions of routes and barrings test.
+    pub(super) fn stir_result(&self) -> StirResult {
+        self.verification.as_ref().map(|it| it.result).unwrap_or_default()
+    }
+
+    pub(super) fn stir(&mut self) -> StirEditor<'_> {
+        let Self { env, steps, out, verification, presented, .. } = self;
+        StirEditor {
+            env,
+            steps,
+            out,
+            verification: verification.as_ref(),
+            presented: presented.as_ref(),
+        }
+    }
+}
+
+impl StirEditor<'_> {
     /// Completes the targets of a new call, and records the results in its routing decision.
-    pub(super) fn apply_stir(
+    pub(super) fn complete(
         &mut self,
         now: Millis,
         id: CallId,
@@ -96,10 +126,10 @@ impl Router<'_> {
             StirCall { id, invite, tenant, trunk, caller_id, caller, to, signed: Vec::new() };
         *targets = std::mem::take(targets)
             .into_iter()
-            .map(|target| self.stir_target(now, &mut call, target))
+            .map(|target| self.target(now, &mut call, target))
             .collect();
         if let Some(terms) = terms.as_mut().map(std::sync::Arc::make_mut) {
-            terms.decision.verification = self.verification.clone().map(Box::new);
+            terms.decision.verification = self.verification.cloned().map(Box::new);
             terms.decision.attestation = call.signed.iter().find_map(|it| match it {
                 (Claims { kind: Kind::Shaken { attest, .. }, .. }, Some(_)) => Some(*attest),
                 _ => None,
@@ -108,7 +138,7 @@ impl Router<'_> {
     }
 
     /// Sets `verstat` for a target, and signs its INVITE if its trunk wants that.
-    pub(super) fn stir_target(
+    pub(super) fn target(
         &mut self,
         now: Millis,
         call: &mut StirCall<'_>,
@@ -138,7 +168,7 @@ impl Router<'_> {
 
     /// Replaces `verstat` in all headers that present the caller.
     fn stamp(&self, call: &StirCall<'_>, draft: &mut DraftInvite<'_>) {
-        let verification = self.verification.as_ref();
+        let verification = self.verification;
         let rules = self.env.routing.inbound_rules(call.trunk, call.tenant);
         // The signature may cover P-Asserted-Identity, while From shows another number.
         let received = Routing::number(call.invite.from().uri);
@@ -228,7 +258,7 @@ impl Router<'_> {
     }
 
     fn attestation(&self, call: &StirCall<'_>, orig: &str) -> Attestation {
-        let presented = self.presented.as_ref().and_then(|it| it.trunk.as_ref());
+        let presented = self.presented.and_then(|it| it.trunk.as_ref());
         let trunks = [call.trunk].into_iter().chain(presented);
         let limits = trunks.filter_map(|name| self.env.routing.trunk(name)).map(|trunk| {
             // A tenant may have forwarded another's call, whose From proves nothing.
@@ -248,21 +278,17 @@ impl Router<'_> {
         let is_diverted = !signed_for.iter().any(|it| number::is_format_of(dest, it));
         // The call must have been for us, or else a customer could replay a captured signature.
         let received = Routing::number(call.invite.request_uri().unwrap_or_default());
-        let arrived = self.presented.as_ref().map_or(&received, |it| &it.called);
-        let is_verified = self.verification.as_ref().is_some_and(|it| it.failure.is_none());
+        let arrived = self.presented.map_or(&received, |it| &it.called);
+        let is_verified = self.verification.is_some_and(|it| it.failure.is_none());
         let is_ours =
             |it: &&String| is_verified || number::is_format_of(arrived, it) || self.owns(call, it);
-        let is_sound = is_diverted && self.stir_result() != StirResult::Failed;
+        let is_sound =
+            is_diverted && self.verification.is_none_or(|it| it.result != StirResult::Failed);
         signed_for.iter().find(is_ours).filter(|_| is_sound).cloned()
     }
 
     fn owns(&self, call: &StirCall<'_>, digits: &str) -> bool {
         self.env.numbers.owns(call.tenant, &format!("+{digits}"))
-    }
-
-    /// Returns the result that the conditions of routes and barrings test.
-    pub(super) fn stir_result(&self) -> StirResult {
-        self.verification.as_ref().map(|it| it.result).unwrap_or_default()
     }
 }
 

@@ -14,6 +14,8 @@ use holdline_sip::message::Message;
 
 use super::{CallEngine, rejected_invites};
 use crate::admission::{IdentifiedCall, is_emergency};
+use crate::controller::Outbox;
+use crate::environment::Environment;
 use crate::stir::verify::{Missing, Verifier, failed};
 use crate::{Output, Query};
 
@@ -63,6 +65,43 @@ impl AwaitingCertificates {
             self.transactions.remove(&rejected_invites::key(&lost.call.request.message));
         }
     }
+
+    /// Requests a certificate, and holds the call until it has been fetched. If the call cannot
+    /// wait, it is returned with its result.
+    fn hold(
+        &mut self,
+        (env, out): (&Environment, &mut Outbox),
+        now: Millis,
+        url: String,
+        unverified: Unverified,
+    ) -> Result<(), Box<(Unverified, Option<Verification>)>> {
+        let failure = |call, why: &str| {
+            let text = format!("cannot fetch the certificate: {why}").into();
+            Box::new((call, Some(failed(Cause { status: 436, text }))))
+        };
+        let Unverified { call, since, fetches, .. } = &unverified;
+        if is_emergency(env, now, &call.caller, &call.request.message) {
+            return Err(Box::new((unverified, None)));
+        }
+        let times = env.stir.as_ref().and_then(|keys| keys.verify_times());
+        let (Some(times), Some(fetches)) = (times, fetches.checked_sub(1)) else {
+            return Err(failure(unverified, "timed out"));
+        };
+        let (deadline, slot) = (*since + times.fetch_timeout, call.slot);
+        let transaction = rejected_invites::key(&call.request.message);
+        let (is_first, due) = (!self.waiting.contains(&url), self.next_timer());
+        self.waiting
+            .push_until(url.clone(), Unverified { fetches, ..unverified }, deadline)
+            .map_err(|call| failure(call, "too many calls are waiting"))?;
+        self.transactions.insert(transaction);
+        self.due = Some(due.map_or(deadline, |due| due.min(deadline)));
+        if is_first {
+            // The calls have no ID yet, and the URL identifies them.
+            let (call, query) = (CallId { slot, nonce: 0 }, Query::Certificate(url));
+            out.outputs.push_back(Output::Query { call, query });
+        }
+        Ok(())
+    }
 }
 
 impl CallEngine {
@@ -96,73 +135,36 @@ impl CallEngine {
     }
 
     fn verify_call(&mut self, now: Millis, unverified: Unverified) {
-        let (unverified, verification) = match self.verification(now, &unverified.call) {
+        let (unverified, verification) = match verification(&self.env, now, &unverified.call) {
             None => (unverified, None),
             Some(Ok(verification)) => (unverified, Some(verification)),
-            Some(Err(Missing(url))) => match self.await_certificate(now, url, unverified) {
-                Ok(()) => return,
-                Err(outcome) => *outcome,
-            },
+            Some(Err(Missing(url))) => {
+                match self.unverified.hold((&self.env, &mut self.out), now, url, unverified) {
+                    Ok(()) => return,
+                    Err(outcome) => *outcome,
+                }
+            }
         };
         self.route_verified(now, unverified.call, verification, unverified.is_current);
     }
+}
 
-    /// Returns `None` if the call is not to be verified.
-    fn verification(
-        &self,
-        now: Millis,
-        call: &IdentifiedCall,
-    ) -> Option<Result<Verification, Missing>> {
-        let (keys, trunk) =
-            (self.env.stir.as_deref()?, self.env.routing.trunk(&call.caller.trunk)?);
-        // An INVITE that replaces a dialog is authorized by that dialog's identifiers.
-        if trunk.policy.stir.verify == VerifyPolicy::Off || call.named.target.is_some() {
-            return None;
-        }
-        let (invite, now) = (&call.request.message, self.env.utc_offset.to_utc(now));
-        let request_uri = invite.request_uri().unwrap_or_default();
-        let in_to = self.env.routing.called_in_to(&trunk.name, request_uri, invite.to().uri);
-        let called = in_to.as_deref().unwrap_or(request_uri);
-        Some(Verifier { keys, times: keys.verify_times()?, now, trunk, invite, called }.verify())
+/// Returns `None` if the call is not to be verified.
+fn verification(
+    env: &Environment,
+    now: Millis,
+    call: &IdentifiedCall,
+) -> Option<Result<Verification, Missing>> {
+    let (keys, trunk) = (env.stir.as_deref()?, env.routing.trunk(&call.caller.trunk)?);
+    // An INVITE that replaces a dialog is authorized by that dialog's identifiers.
+    if trunk.policy.stir.verify == VerifyPolicy::Off || call.named.target.is_some() {
+        return None;
     }
-
-    /// Requests a certificate, and holds the call until it has been fetched. If the call cannot
-    /// wait, it is returned with its result.
-    fn await_certificate(
-        &mut self,
-        now: Millis,
-        url: String,
-        unverified: Unverified,
-    ) -> Result<(), Box<(Unverified, Option<Verification>)>> {
-        let failure = |call, why: &str| {
-            let text = format!("cannot fetch the certificate: {why}").into();
-            Box::new((call, Some(failed(Cause { status: 436, text }))))
-        };
-        let Unverified { call, since, fetches, .. } = &unverified;
-        if is_emergency(&self.env, now, &call.caller, &call.request.message) {
-            return Err(Box::new((unverified, None)));
-        }
-        let times = self.env.stir.as_ref().and_then(|keys| keys.verify_times());
-        let (Some(times), Some(fetches)) = (times, fetches.checked_sub(1)) else {
-            return Err(failure(unverified, "timed out"));
-        };
-        let (deadline, slot) = (*since + times.fetch_timeout, call.slot);
-        let transaction = rejected_invites::key(&call.request.message);
-        let queue = &mut self.unverified;
-        let (is_first, due) = (!queue.waiting.contains(&url), queue.next_timer());
-        queue
-            .waiting
-            .push_until(url.clone(), Unverified { fetches, ..unverified }, deadline)
-            .map_err(|call| failure(call, "too many calls are waiting"))?;
-        queue.transactions.insert(transaction);
-        queue.due = Some(due.map_or(deadline, |due| due.min(deadline)));
-        if is_first {
-            // The calls have no ID yet, and the URL identifies them.
-            let (call, query) = (CallId { slot, nonce: 0 }, Query::Certificate(url));
-            self.out.outputs.push_back(Output::Query { call, query });
-        }
-        Ok(())
-    }
+    let (invite, now) = (&call.request.message, env.utc_offset.to_utc(now));
+    let request_uri = invite.request_uri().unwrap_or_default();
+    let in_to = env.routing.called_in_to(&trunk.name, request_uri, invite.to().uri);
+    let called = in_to.as_deref().unwrap_or(request_uri);
+    Some(Verifier { keys, times: keys.verify_times()?, now, trunk, invite, called }.verify())
 }
 
 /// The limits of one engine. A call beyond them fails its verification at once.
