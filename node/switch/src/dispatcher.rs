@@ -391,8 +391,9 @@ impl Dispatcher {
     /// Returns whether a message starts a call whose caller is identified by its connection's
     /// certificate, which only this node can see.
     fn is_authenticated_here(&self, message: &Message, flow: Flow) -> bool {
+        let methods = [Method::Invite, Method::Message, Method::Notify, Method::Subscribe];
         flow.transport.is_secure()
-            && is_initial(message, &Method::Invite)
+            && methods.iter().any(|method| is_initial(message, method))
             && self
                 .egress
                 .ports

@@ -29,7 +29,7 @@ impl Router<'_> {
     ) -> Result<StandaloneRecord, Unroutable> {
         let message = call.request.message.clone();
         let (package, event_id) = token_and(&message, HeaderName::Event, "id");
-        let (method, uri) = (message.method(), message.request_uri().unwrap_or_default());
+        let method = message.method();
         let is_subscribe = *method == Method::Subscribe;
         let is_lamp = is_subscribe && package.eq_ignore_ascii_case(DIALOG_EVENT);
         let is_mailbox = package.eq_ignore_ascii_case(MESSAGE_SUMMARY_EVENT);
@@ -40,22 +40,11 @@ impl Router<'_> {
         {
             return Err(BAD_EVENT);
         }
-        let user = self.registrar.local_aor(uri).zip(self.registrar.tenant_of(uri));
-        let (admit, watched) = match user {
-            Some((user, _)) if is_lamp => (self.watching(id, call, &user)?, Some(user)),
-            _ => {
-                let mailbox = user.filter(|_| is_subscribe && is_mailbox);
+        let (admit, watched) = match is_subscribe.then(|| self.user_at(now, call)).flatten() {
+            Some(user) if is_lamp => (self.watching(id, call, &user)?, Some(user)),
+            mailbox => {
                 let destinations = self.destinations(now, call, mailbox)?;
-                // A number may lead to a user.
-                match destinations
-                    .targets
-                    .first()
-                    .and_then(|it| it.user.clone())
-                    .filter(|_| is_lamp)
-                {
-                    Some(user) => (self.watching(id, call, &user)?, Some(user)),
-                    None => (self.relaying(now, id, call, destinations, is_lamp)?, None),
-                }
+                (self.relaying(now, id, call, destinations, is_lamp)?, None)
             }
         };
         let mut record = CallRecord::admitted(id, Step(0), epoch, now, &admit);
@@ -86,6 +75,26 @@ impl Router<'_> {
         })
     }
 
+    /// Returns the user that a Request-URI stands for, by name or by a number. The numbers of a PBX
+    /// stand for its extensions.
+    fn user_at(&mut self, now: Millis, call: &IdentifiedCall) -> Option<Aor> {
+        let (message, uri) = (&call.request.message, call.request.message.request_uri()?);
+        if self.registrar.tenant_of(uri).is_some() {
+            return self.registrar.local_aor(uri);
+        }
+        let mut numbers = self.screen(now, &call.caller, message, uri, None);
+        self.deliver(now, &call.caller, &mut numbers, uri);
+        let user = numbers.screened.user().filter(|it| !it.is_pbx)?.aor.clone();
+        self.tenant_of(&user).map(|_| user)
+    }
+
+    /// Returns the user who sent a request, with its name or one of its numbers in From.
+    fn sender_of(&self, call: &IdentifiedCall) -> Option<Aor> {
+        let (caller, message) = (&call.caller, &call.request.message);
+        let by_name = || self.registrar.placed_by(&caller.trunk, message.from().uri);
+        self.calling_user(caller, message).or_else(by_name)
+    }
+
     /// Admits a subscription to the dialogs of a user, who must belong to the subscriber's tenant.
     fn watching(&self, id: CallId, call: &IdentifiedCall, user: &Aor) -> Result<Admit, Unroutable> {
         let (flow, message) = (call.request.flow, &call.request.message);
@@ -107,7 +116,7 @@ impl Router<'_> {
         Ok(Admit {
             tenant: call.caller.tenant.clone(),
             trunk: call.caller.trunk.clone(),
-            from: message.from().uri.to_owned(),
+            from: self.sender_of(call).map(|it| format!("sip:{it}")).unwrap_or_default(),
             to: message.request_uri().unwrap_or_default().to_owned(),
             call_id: message.call_id().to_owned(),
             cseq: message.cseq().number,
@@ -123,17 +132,17 @@ impl Router<'_> {
         &mut self,
         now: Millis,
         call: &mut IdentifiedCall,
-        mailbox: Option<(Aor, Name)>,
+        mailbox: Option<Aor>,
     ) -> Result<Destinations, Unroutable> {
-        let Some((user, tenant)) = mailbox else { return self.route(now, call) };
+        let tenant = mailbox.as_ref().and_then(|user| self.tenant_of(user));
+        let Some((user, tenant)) = mailbox.zip(tenant) else { return self.route(now, call) };
         let (flow, message) = (call.request.flow, &call.request.message);
         let (routing, names) = (&self.env.routing, &*self.env.names);
         let targets = self.selector.voicemail(routing, names, (&tenant, user.user()), flow.local);
         let targets = self.env.reached_from(flow, targets);
         let Some(first) = targets.first() else {
             // The request would return to the phone that sent it.
-            let is_own =
-                self.registrar.placed_by(&call.caller.trunk, message.from().uri) == Some(user);
+            let is_own = self.sender_of(call) == Some(user);
             return if is_own { Err(BAD_EVENT) } else { self.route(now, call) };
         };
         if tenant != call.caller.tenant {
@@ -161,7 +170,7 @@ impl Router<'_> {
         // A user may call and write to the users of any tenant, but not watch or signal them.
         let is_foreign = |target: &Target| match &target.user {
             Some(user) => {
-                caller.trunk.as_str() == USERS
+                (is_lamp || caller.trunk.as_str() == USERS)
                     && self.tenant_of(user).as_ref() != Some(&caller.tenant)
             }
             None => {

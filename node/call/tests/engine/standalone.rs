@@ -224,6 +224,7 @@ fn a_lamp_follows_incoming_and_outgoing_calls_and_discloses_nothing_else() {
         ["", "early", "confirmed", "early+confirmed", "confirmed", "terminated"]
     );
     let notifies = world.requests_at(ALICE, "NOTIFY");
+    assert_eq!(values(&notifies[3].message(), "Contact"), ["<sip:192.0.2.1:5060>"]);
     let text = String::from_utf8(notifies[3].bytes.to_vec()).unwrap();
     assert!(text.contains(r#"version="3" state="full" entity="sip:bob@example.com""#), "{text}");
     assert!(
@@ -231,6 +232,30 @@ fn a_lamp_follows_incoming_and_outgoing_calls_and_discloses_nothing_else() {
             && text.contains(r#""recipient"><state>confirmed"#)
     );
     assert!(!text.contains("+1555") && !text.contains("+1777"), "{text}");
+}
+
+#[test]
+fn a_number_of_the_table_stands_for_its_user() {
+    let mut world = World::new();
+    world
+        .state
+        .put_numbers("+4930100,acme,user:bob@example.com\n+4930200,acme,user:carol@example.com");
+    assert_eq!(status(&send(&mut world, (FOREIGN, "x"), "+4930100", "MESSAGE", TEXT)), 200);
+    assert_eq!(world.requests_at(BOB, "MESSAGE").len(), 1);
+    for (from, to, expected) in [
+        ((EVE, "eve"), "+4930100", 403),
+        ((ALICE, "alice"), "+4930100", 200),
+        // Carol is not registered.
+        ((BOB, "bob"), "+4930200", 200),
+    ] {
+        assert_eq!(status(&send(&mut world, from, to, "SUBSCRIBE", LAMP)), expected, "{from:?}");
+    }
+    let mut caller = world.agent(CARRIER, "x", "+4930100");
+    world.invite(&mut caller);
+    assert_eq!(world.lamps(ALICE), ["", "early"]);
+    send(&mut world, (BOB, "bob"), "+4930100", "SUBSCRIBE", MAILBOX);
+    let subscribe = world.requests_at(VOICEMAIL, "SUBSCRIBE").remove(0).message();
+    assert_eq!(subscribe.request_uri(), Some("sip:bob@198.51.100.3:5060"));
 }
 
 #[test]
