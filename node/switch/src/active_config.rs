@@ -16,17 +16,16 @@ use std::time::Duration;
 use holdline_config::SharedConfig;
 use holdline_deck::RateTable;
 use holdline_limit::TrunkNames;
-use holdline_model::{Name, PeerCertificate};
+use holdline_model::{Name, PeerCertificate, TrunkKey};
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
 use holdline_stir::Stir;
-use holdline_transport::{Ports, Tls};
+use holdline_transport::{Ports, Tls, TlsPeer};
 use tokio::sync::watch;
 use tracing::error;
 
 use crate::protect::Protection;
 use crate::rate_cache::{DeckTables, RateCache};
-use crate::tls_peers;
 
 /// A parsed configuration version.
 #[derive(Clone, Debug)]
@@ -129,7 +128,7 @@ impl ActiveConfig {
         protection.routing.store(Arc::clone(&self.routing));
         if let Some(streams) = ports.streams() {
             streams.set_known(sources);
-            streams.set_trunks(tls_peers::of(self));
+            streams.set_trunks(self.tls_peers());
             streams.set_domains(self.shared.registrar.domains.clone());
         }
         self.rates.release(self.version, &self.shared.decks);
@@ -147,6 +146,25 @@ impl ActiveConfig {
         };
         holdline_metrics::deck_prefixes().set(sum(RateTable::prefixes));
         holdline_metrics::deck_memory_bytes().set(sum(RateTable::memory_bytes));
+    }
+
+    /// Returns the TLS identity of each trunk, also under a former name that calls may still use.
+    fn tls_peers(&self) -> BTreeMap<TrunkKey, TlsPeer> {
+        let mut peers = BTreeMap::new();
+        for trunk in &self.shared.trunks {
+            let peer = TlsPeer {
+                server: trunk.tls.server.clone(),
+                client: trunk.policy.proof.by_certificate.clone(),
+                tls: self.certificates.get(&trunk.name).cloned(),
+            };
+            peers.insert(TrunkKey::of(&trunk.name), peer);
+        }
+        for (former, current) in self.trunk_names.renamed() {
+            if let Some(peer) = peers.get(&TrunkKey::of(current)).cloned() {
+                peers.entry(TrunkKey::of(former)).or_insert(peer);
+            }
+        }
+        peers
     }
 
     /// Returns whether any trunk is authenticated by this TLS certificate.

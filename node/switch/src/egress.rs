@@ -1,8 +1,6 @@
 //! Sends a message from the address that the peer knows: directly if this node holds the address,
 //! otherwise through the node that does.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use holdline_cluster::forward::{Forwarder, MAX_HOPS};
 use holdline_model::{Flow, Millis, NodeId, Transport};
@@ -14,9 +12,8 @@ use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 use crate::deferred_sends::{DeferredSends, Stranded};
 use crate::flows::{FlowLookup, KnownFlow};
 use crate::parked_sends::{Listener, ParkedSends};
-use crate::tls_peers::Network;
 use crate::unanswered::UnansweredRequests;
-use crate::{SharedTable, next_hop};
+use crate::{SharedTable, network, next_hop};
 
 /// The path of outgoing messages. Clones share their state.
 #[derive(Clone, Debug)]
@@ -46,9 +43,7 @@ impl Egress {
 
     /// Returns the listeners of all nodes, with the routes of this host.
     pub(crate) fn listeners(&self) -> Listeners {
-        let table = self.table.load();
-        let groups = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
-        Listeners::new(groups).with_routes(Arc::new(Network(self.ports.clone())))
+        network::listeners(&self.table.load(), &self.ports)
     }
 
     /// Sends a message without blocking. If that is impossible, it is dropped and counted, or left

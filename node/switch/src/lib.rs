@@ -14,6 +14,7 @@
 //! | `deferred_sends` | runs a read barrier before sending to a disconnected device | one |
 //! | `parked_sends` | holds messages for a connection until its address is open again | none |
 //! | [`names`] | keeps the host names of trunks resolved | one |
+//! | [`network`] | peers' certificates and the host's routes, for routing decisions | none |
 //! | [`ownership`] | reconciles shards and virtual IPs with the slot table and the lease | one |
 //! | `trunks` | probes trunks, runs their circuit breakers and publishes their state | one |
 //! | [`registrations`] | registers the cluster with carriers | one |
@@ -46,6 +47,7 @@ mod flows;
 mod keepalives;
 mod lookups;
 pub mod names;
+pub mod network;
 mod next_hop;
 mod owned_slots;
 pub mod ownership;
@@ -63,7 +65,6 @@ pub mod shard;
 mod start;
 pub mod stats;
 mod table;
-mod tls_peers;
 pub mod traces;
 mod trunks;
 mod unanswered;

@@ -284,10 +284,7 @@ impl SlotReconciler {
             plan.entry(listener.addr).or_default().insert(listener.transport);
         }
         self.ports.set_plan(plan);
-        let listeners_by_node =
-            table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
-        let found = Listeners::new(listeners_by_node)
-            .with_routes(Arc::new(crate::tls_peers::Network(self.ports.clone())));
+        let found = crate::network::listeners(&table, &self.ports);
         if **known == found {
             return;
         }

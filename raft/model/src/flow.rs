@@ -114,6 +114,9 @@ pub struct Flow {
     pub trunk: Option<TrunkKey>,
 }
 
+/// The trunk name that stands for all registered users.
+pub(crate) const USERS: &str = "users";
+
 /// A hash of a trunk's name, which keeps a [`Flow`] small and `Copy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TrunkKey([u8; 8]);
@@ -133,10 +136,10 @@ impl Flow {
         Self { transport, local, peer, trunk: None }
     }
 
-    /// Returns the same flow under the TLS identity of `trunk`, which may be [`crate::Target::USERS`].
+    /// Returns the same flow under the TLS identity of `trunk`, unless that stands for the users.
     #[must_use]
     pub fn of_trunk(self, trunk: &str) -> Self {
-        let has_identity = self.transport == Transport::Tls && trunk != crate::Target::USERS;
+        let has_identity = self.transport == Transport::Tls && trunk != USERS;
         Self { trunk: has_identity.then(|| TrunkKey::of(trunk)), ..self }
     }
 

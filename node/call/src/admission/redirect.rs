@@ -296,7 +296,7 @@ impl Router<'_> {
             LocatedUri::Targets(_) => return Vec::new(),
             LocatedUri::Unknown if is_number(uri) => {}
             LocatedUri::Foreign if named.is_some() || numbers.screened.is_own_number() => {}
-            LocatedUri::Foreign if self.is_ours(record, uri) => {}
+            LocatedUri::Foreign if is_ours(&self.env.routing, record, uri) => {}
             LocatedUri::Foreign
             | LocatedUri::Unknown
             | LocatedUri::Absent
@@ -374,17 +374,6 @@ impl Router<'_> {
         )
     }
 
-    /// Returns whether a URI is ours to route, as the caller or any of the targets knows us.
-    fn is_ours(&self, record: &CallRecord, uri: &str) -> bool {
-        let admission = &record.admission;
-        let targets = record.targets.iter().map(|target| (target.flow, &target.trunk));
-        [(admission.flow, &admission.trunk)].into_iter().chain(targets).any(|(flow, trunk)| {
-            let host = self.env.routing.terms_in(record, trunk).and_then(|terms| terms.advertise);
-            let contact = OurContact::new(&admission.advertised, flow, false);
-            is_ours(&contact.advertised_as(host.as_ref()), flow, uri)
-        })
-    }
-
     /// Returns a target for the trunk whose address a URI names, if calls from `from` may reach it.
     pub(super) fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
         let parsed = Uri::parse(uri).ok().filter(Uri::is_sip)?;
@@ -434,12 +423,20 @@ pub(crate) fn with_request_uri(uri: &str, invite: &Message) -> Option<Message> {
 }
 
 /// Returns whether a URI is ours to route: a `tel:` URI, or a SIP URI at our address or name.
-fn is_ours(contact: &OurContact, flow: Flow, uri: &str) -> bool {
-    let Ok(parsed) = Uri::parse(uri) else { return false };
-    let port = parsed.port.unwrap_or(flow.transport.default_port());
-    let is_at = |at: Flow| parsed.host_ip() == Some(at.local.ip()) && port == at.local.port();
-    let is_here = is_at(flow) || is_at(contact.flow) || contact.has_name_of(&parsed);
-    parsed.scheme.eq_ignore_ascii_case("tel") || (parsed.is_sip() && is_here)
+/// The caller and each target may know us by another one.
+fn is_ours(routing: &Routing, record: &CallRecord, uri: &str) -> bool {
+    let (Ok(parsed), admission) = (Uri::parse(uri), &record.admission) else { return false };
+    let is_here = |(flow, trunk): (Flow, &Name)| {
+        let host = routing.terms_in(record, trunk).and_then(|terms| terms.advertise);
+        let contact =
+            OurContact::new(&admission.advertised, flow, false).advertised_as(host.as_ref());
+        let port = parsed.port.unwrap_or(flow.transport.default_port());
+        let is_at = |at: Flow| parsed.host_ip() == Some(at.local.ip()) && port == at.local.port();
+        is_at(flow) || is_at(contact.flow) || contact.has_name_of(&parsed)
+    };
+    let targets = record.targets.iter().map(|target| (target.flow, &target.trunk));
+    let mut peers = [(admission.flow, &admission.trunk)].into_iter().chain(targets);
+    parsed.scheme.eq_ignore_ascii_case("tel") || (parsed.is_sip() && peers.any(is_here))
 }
 
 /// Returns the contacts of a 3xx by descending q-value, and in message order within one q-value.

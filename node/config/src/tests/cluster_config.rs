@@ -456,3 +456,39 @@ fn push_services_are_supported_only_with_a_webhook() {
     assert!(providers("providers = ['fcm']").is_err());
     assert!(providers("url = 'https://user:secret@h/p'").is_err());
 }
+
+#[test]
+fn wildcards_are_accepted_from_a_server_by_default_and_from_a_client_on_request() {
+    for (key, expected) in [
+        ("", (true, false)),
+        ("tls_wildcards = true", (true, true)),
+        ("tls_wildcards = false", (false, false)),
+    ] {
+        let found =
+            trunk(&format!("address = 'a.example'\nauth = ['certificate']\n{key}")).unwrap();
+        let client = found.policy.proof.by_certificate.unwrap();
+        assert_eq!((found.tls.server.wildcards, client.wildcards), expected, "{key}");
+        assert_eq!(found.tls.server.name.as_deref(), Some("a.example"));
+    }
+}
+
+#[test]
+fn the_local_side_and_the_pins_of_a_trunk_are_validated() {
+    let pin = format!("tls_fingerprints = ['{}']", ["AB"; 32].join(":"));
+    let keys =
+        format!("{ADDRESS}\n{pin}\nlocal = ['192.0.2.0/24', '10.0.0.1:5070']\nadvertise = '::1'");
+    let found = trunk(&keys).unwrap();
+    assert_eq!(found.tls.server.fingerprints, [[0xab; 32]]);
+    assert_eq!(found.policy.local.advertise.as_deref(), Some("[::1]"));
+    let ports: Vec<_> = found.policy.local.addresses.iter().map(|it| it.port).collect();
+    assert_eq!(ports, [None, Some(5070)]);
+    for (keys, expected) in [
+        ("tls_fingerprints = ['AB:CD']", "a SHA-256 fingerprint"),
+        (&format!("{pin}\ntls_ca = '/ca.pem'"), "remove either tls_ca or tls_fingerprints"),
+        ("local = ['eth0']", "a local address"),
+        ("advertise = 'sbc.example;lr'", "a host"),
+    ] {
+        let error = trunk(&format!("{ADDRESS}\n{keys}")).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -329,6 +329,15 @@ fn a_listener_can_advertise_a_public_address() {
 }
 
 #[test]
+fn a_listener_can_advertise_a_host_name_to_peers_outside_its_networks() {
+    let listener = "[[sip.listener]]\naddress = '127.0.0.11'\nadvertise = 'sbc.example.com'\n\
+        local_networks = ['10.1.0.0/16']\n";
+    let found = load(&format!("{VALID}{listener}")).unwrap().sip.listeners.remove(0);
+    assert_eq!((found.advertised, found.via_host.as_deref()), (None, Some("sbc.example.com:5060")));
+    assert!(found.is_inside([10, 1, 0, 9].into()) && !found.is_inside([10, 2, 0, 9].into()));
+}
+
+#[test]
 fn a_listener_can_have_a_host_name_for_contact() {
     let with = |host: &str| {
         let listener = "[[sip.listener]]\naddress = '127.0.0.11:5060'";

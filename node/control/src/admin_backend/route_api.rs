@@ -8,11 +8,12 @@ use std::sync::Arc;
 use holdline_api::{CallMoveView, ReroutedView};
 use holdline_call::{CallEngine, CallOptions, RouteExplanation, TestedCall, USERS};
 use holdline_model::{Cdr, Cidr, ClockReading, Flow, Millis};
-use holdline_routing::{Destination, Listeners, Routing};
+use holdline_routing::{Destination, Routing};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
 use holdline_switch::directory::StateDirectory;
 use holdline_switch::names::KnownNames;
+use holdline_switch::network;
 
 use super::api::NodeApi;
 use crate::error::ClusterApiError;
@@ -38,9 +39,7 @@ impl NodeApi {
                 Arc::new(directory),
             )
             .with_names(Arc::new(KnownNames(self.locator.clone())));
-        let listeners_by_node =
-            self.table.load().listeners().map(|(_, listeners)| listeners.to_vec()).collect();
-        engine.set_listeners(Arc::new(Listeners::new(listeners_by_node)));
+        engine.set_listeners(Arc::new(network::listeners(&self.table.load(), &self.ports)));
         let ClockReading { now, offset } = self.clock.read();
         engine.set_utc_offset(offset);
         self.read(move |state| {

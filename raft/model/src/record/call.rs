@@ -382,7 +382,7 @@ pub struct Target {
 
 impl Target {
     /// The trunk name that stands for all registered users.
-    pub const USERS: &str = "users";
+    pub const USERS: &str = crate::flow::USERS;
 
     /// The party number of a call's first callee. An originated call's caller has the one before.
     pub const CALLEE: u8 = 1;
