@@ -24,7 +24,7 @@ use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallRecord, Cause, Epoch, Flow, LegId, Millis, Name, Presentation, SlotId, Step,
+    Admit, CallId, CallRecord, Cause, Epoch, LegId, Millis, Name, Presentation, SlotId, Step,
     StirResult, Target, Verification, limits,
 };
 use holdline_registrar::{LocatedUri, Registrar, USERS};
@@ -39,7 +39,8 @@ use crate::environment::Environment;
 use crate::{DropReason, RejectReason, caller_id, diversion, session_timer};
 
 pub(crate) use emergency::is_emergency;
-pub(crate) use numbers::holder;
+use numbers::Callee;
+pub(crate) use numbers::{calling_user, holder};
 pub(crate) use originate::synthetic_invite;
 pub use originate::{Originate, Party};
 pub(crate) use redirect::with_request_uri;
@@ -206,11 +207,11 @@ impl<'r> Router<'r> {
         } else if self.is_routed_emergency(now, (&caller, &numbers), dialled) {
             self.by_trunks(now, request, &caller, &mut numbers)?
         } else {
-            match self.locate_callee(now, &numbers.screened, dialled) {
+            let (env, registrar) = (self.env, self.registrar);
+            let callee = Callee { env, registrar, call: &numbers.screened, uri: dialled };
+            match callee.locate(now) {
                 LocatedUri::Foreign => self.by_trunks(now, request, &caller, &mut numbers)?,
-                LocatedUri::Targets(_)
-                    if !self.reaches_callee(&caller.trunk, &numbers.screened, dialled) =>
-                {
+                LocatedUri::Targets(_) if !callee.is_reached_from(&caller.trunk) => {
                     return Err(TRANSIT);
                 }
                 LocatedUri::Targets(targets) => {
@@ -244,16 +245,6 @@ impl<'r> Router<'r> {
             is_on_behalf: false,
             numbers,
         })
-    }
-
-    /// Looks up the bindings for a call to a registered user.
-    fn locate(&self, now: Millis, uri: &str) -> LocatedUri {
-        let is_taken = |ip| self.env.is_reserved(ip);
-        let source = |flow: Flow| match self.env.addresses.lost.contains(&flow.local) {
-            true => self.env.addresses.moved(&self.env.listeners, flow).map(|moved| moved.local),
-            false => Some(flow.local),
-        };
-        self.registrar.locate(now, uri, &is_taken, &source)
     }
 
     /// Resolves the caller against the active configuration. Returns `None` if the trunk has been
@@ -335,13 +326,6 @@ impl<'r> Router<'r> {
                 )))
             }
         }
-    }
-
-    /// Returns whether calls from `from` (a trunk or [`USERS`]) may reach the registered user
-    /// `uri`.
-    pub(crate) fn reaches_user(&self, from: &Name, uri: &str) -> bool {
-        let tenant = || self.registrar.tenant_of(uri).unwrap_or_default();
-        self.env.routing.trunk(from).is_none_or(|trunk| trunk.reaches(&tenant()))
     }
 
     /// Builds the admission of a routed call. Returns it with the INVITE as it is stored.

@@ -1,9 +1,9 @@
 //! The engine's part in calls to and from our own numbers. Routing decides where a number leads.
 
-use holdline_model::{Aor, Millis, Name, Target};
+use holdline_model::{Aor, Flow, Millis, Name, Target};
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{Routing, ScreenedCall, Trunk, Trust, with_number};
-use holdline_sip::message::{Message, Uri};
+use holdline_sip::message::Uri;
 
 use super::{CallNumbers, Caller, Router};
 use crate::environment::Environment;
@@ -47,10 +47,22 @@ impl Router<'_> {
             self.env.routing.accept_portability(&uri, &origin, screened, self.steps);
         }
     }
+}
 
+/// The registered user, if any, whom a call to `uri` is for.
+#[derive(Debug)]
+pub(super) struct Callee<'a> {
+    pub(super) env: &'a Environment,
+    pub(super) registrar: &'a Registrar,
+    pub(super) call: &'a ScreenedCall,
+    pub(super) uri: &'a str,
+}
+
+impl Callee<'_> {
     /// Looks up the bindings for a call to `uri`: those of the user who has its number, or else of
     /// the user that it names.
-    pub(super) fn locate_callee(&self, now: Millis, call: &ScreenedCall, uri: &str) -> LocatedUri {
+    pub(super) fn locate(&self, now: Millis) -> LocatedUri {
+        let Self { call, uri, .. } = *self;
         let (mut located, is_pbx) = match call.user() {
             Some(user) => {
                 let name = format!("sip:{}", user.aor);
@@ -58,14 +70,14 @@ impl Router<'_> {
                 if user.owner.is_some() && self.registrar.tenant_of(&name) != user.owner {
                     return LocatedUri::Unknown;
                 }
-                match self.locate(now, &name) {
+                match self.bindings(now, &name) {
                     LocatedUri::Foreign => return LocatedUri::Unknown,
                     located => (located, user.is_pbx),
                 }
             }
             // The forwarded number is not that of a user at the domain that the caller dialed.
             None if call.forward.is_some() => return LocatedUri::Foreign,
-            None => (self.locate(now, uri), false),
+            None => (self.bindings(now, uri), false),
         };
         if let LocatedUri::Targets(targets) = &mut located {
             targets.iter_mut().for_each(|target| address_pbx(target, uri, is_pbx));
@@ -73,21 +85,35 @@ impl Router<'_> {
         located
     }
 
-    /// Returns whether calls from `from` may reach the user that [`Router::locate_callee`] found.
-    pub(super) fn reaches_callee(&self, from: &Name, call: &ScreenedCall, uri: &str) -> bool {
-        match call.user() {
-            Some(user) => {
-                user.owner.is_some() || self.reaches_user(from, &format!("sip:{}", user.aor))
-            }
-            None => self.reaches_user(from, uri),
-        }
+    fn bindings(&self, now: Millis, uri: &str) -> LocatedUri {
+        let is_taken = |ip| self.env.is_reserved(ip);
+        let source = |flow: Flow| match self.env.addresses.lost.contains(&flow.local) {
+            true => self.env.addresses.moved(&self.env.listeners, flow).map(|moved| moved.local),
+            false => Some(flow.local),
+        };
+        self.registrar.locate(now, uri, &is_taken, &source)
     }
 
-    /// Returns the user who places a call with one of its numbers in From.
-    pub(super) fn calling_user(&self, caller: &Caller, invite: &Message) -> Option<Aor> {
-        let holder = || holder(self.env, self.registrar, &caller.tenant, invite.from().uri);
-        (caller.trunk.as_str() == USERS).then(holder)?
+    /// Returns whether calls from `from` (a trunk or [`USERS`]) may reach the user.
+    pub(super) fn is_reached_from(&self, from: &Name) -> bool {
+        let Some(trunk) = self.env.routing.trunk(from) else { return true };
+        let tenant = match self.call.user() {
+            Some(user) if user.owner.is_some() => return true,
+            Some(user) => self.registrar.tenant_of(&format!("sip:{}", user.aor)),
+            None => self.registrar.tenant_of(self.uri),
+        };
+        trunk.reaches(&tenant.unwrap_or_default())
     }
+}
+
+/// Returns the user who places a call with one of its numbers in `from`.
+pub(crate) fn calling_user(
+    env: &Environment,
+    users: &Registrar,
+    caller: &Caller,
+    from: &str,
+) -> Option<Aor> {
+    (caller.trunk.as_str() == USERS).then(|| holder(env, users, &caller.tenant, from))?
 }
 
 /// Returns the user who receives the calls to the number in `from`, and may therefore call with it.

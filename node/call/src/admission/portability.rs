@@ -17,22 +17,25 @@ use super::{Caller, Router};
 use crate::caller_id::without_parameters;
 use crate::controller::Redirected;
 
-impl Router<'_> {
-    /// Returns the result of a lookup that a contact from the target `from` holds, if it is one.
-    pub(super) fn lookup_result(
-        &self,
-        record: &CallRecord,
-        from: &Target,
-        contact: &str,
-    ) -> Option<RouteBy> {
+/// A call, and its target that has responded with a redirect.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lookup<'a> {
+    pub(super) record: &'a CallRecord,
+    pub(super) from: &'a Target,
+}
+
+impl Lookup<'_> {
+    /// Returns the result of a lookup that a contact holds, if it is one.
+    pub(super) fn result(self, router: &Router<'_>, contact: &str) -> Option<RouteBy> {
+        let Self { record, from } = self;
         let admission = &record.admission;
         let server =
-            self.env.routing.trunk(&from.trunk).filter(|_| !admission.demand.is_emergency)?;
+            router.env.routing.trunk(&from.trunk).filter(|_| !admission.demand.is_emergency)?;
         let (rules, called) = (&server.policy.inbound, &admission.demand.called);
         let result = Routing::portability(contact, called, rules);
         if !from.is_lookup {
             // An ordinary redirect server may look numbers up too, and leave the routing to us.
-            let named = self.trunk_of(admission.flow, contact, &admission.trunk);
+            let named = router.trunk_of(admission.flow, contact, &admission.trunk);
             let is_ours = named.is_none_or(|named| named.trunk == from.trunk);
             let is_same =
                 [called, &Routing::number(&from.uri)].contains(&&Routing::number(contact));
@@ -49,16 +52,17 @@ impl Router<'_> {
     }
 
     /// Routes a call again with the result of its lookup. Without targets, the lookup has failed.
-    pub(super) fn ported(
-        &mut self,
+    pub(super) fn route(
+        self,
+        router: &mut Router<'_>,
         now: Millis,
-        (record, from): (&CallRecord, &Target),
         (caller, invite): (&Caller, &Message),
         result: &RouteBy,
     ) -> Redirected {
-        let (routing, admission) = (Arc::clone(&self.env.routing), &record.admission);
+        let Self { record, from } = self;
+        let (routing, admission) = (Arc::clone(&router.env.routing), &record.admission);
         let number = if let RouteBy::Ported(number) = result { number.as_deref() } else { None };
-        let origin = self.origin(now, caller, &admission.demand.caller);
+        let origin = router.origin(now, caller, &admission.demand.caller);
         let routed = CallOrigin { tenant: &admission.tenant, route_by: Some(result), ..origin };
         if let Some(Err(cause)) = number.map(|number| routing.check_barring(number, &routed)) {
             return Redirected::Rejected(cause);
@@ -73,8 +77,8 @@ impl Router<'_> {
             is_emergency: false,
             origin: routed,
         };
-        let found = match self.selector.choose(&routing, &*self.env.names, &request) {
-            TrunkChoice::Targets(found) => self.env.reached_from(admission.flow, found),
+        let found = match router.selector.choose(&routing, &*router.env.names, &request) {
+            TrunkChoice::Targets(found) => router.env.reached_from(admission.flow, found),
             TrunkChoice::Rejected(cause) => return Redirected::Rejected(cause),
             TrunkChoice::NoRoute
             | TrunkChoice::NoTransit
@@ -86,13 +90,13 @@ impl Router<'_> {
         let diversions = || from.fields.iter().filter(|it| it.starts_with("Diversion:")).cloned();
         let mut targets = Vec::new();
         for target in found {
-            if target.trunk != from.trunk && self.may_receive_invite(record, &target) {
+            if target.trunk != from.trunk && router.may_receive_invite(record, &target) {
                 let (uri, redirects) = (with_portability(&target.uri, number), from.redirects);
                 let target = Target { uri, redirects, fields: diversions().collect(), ..target };
-                targets.extend(self.further(rewriter, target));
+                targets.extend(router.further(rewriter, target));
             }
         }
-        let mut targets = self.finished(now, record, targets, invite);
+        let mut targets = router.finished(now, record, targets, invite);
         targets.truncate(limits::MAX_TARGETS.saturating_sub(record.targets.len()));
         Redirected::Targets(targets)
     }

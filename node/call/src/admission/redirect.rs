@@ -37,6 +37,8 @@ use holdline_routing::{
 };
 use holdline_sip::message::{Address, Builder, HeaderName, Message, ReceivedRequest, Uri};
 
+use super::numbers::Callee;
+use super::portability::Lookup;
 use super::rewrite::Rewriter;
 use super::stir::StirCall;
 use super::{CallNumbers, Caller, Destinations, Router, Unroutable};
@@ -95,9 +97,10 @@ impl Router<'_> {
         else {
             return Redirected::Targets(targets);
         };
-        let result = contacts(message).first().and_then(|it| self.lookup_result(record, from, it));
+        let lookup = Lookup { record, from };
+        let result = contacts(message).first().and_then(|it| lookup.result(self, it));
         match result.filter(|_| !is_over) {
-            Some(result) => return self.ported(now, (record, from), (&caller, &invite), &result),
+            Some(result) => return lookup.route(self, now, (&caller, &invite), &result),
             None if from.is_lookup => return Redirected::Targets(targets),
             None => {}
         }
@@ -286,11 +289,11 @@ impl Router<'_> {
             return self.env.reached_from(flow, target.into_iter().collect());
         }
         let is_emergency = self.is_routed_emergency(now, (caller, numbers), uri);
-        match self.locate_callee(now, &numbers.screened, routed) {
+        let (env, registrar) = (self.env, self.registrar);
+        let callee = Callee { env, registrar, call: &numbers.screened, uri: routed };
+        match callee.locate(now) {
             LocatedUri::Targets(_) | LocatedUri::Absent if is_emergency => {}
-            LocatedUri::Targets(targets)
-                if self.reaches_callee(from, &numbers.screened, routed) =>
-            {
+            LocatedUri::Targets(targets) if callee.is_reached_from(from) => {
                 return targets;
             }
             LocatedUri::Targets(_) => return Vec::new(),

@@ -11,7 +11,7 @@ use holdline_routing::{Route, Routing, ScreenedCall, with_number};
 use holdline_sip::message::Message;
 
 use super::rewrite::Rewriter;
-use super::{Caller, Router};
+use super::{Caller, Router, calling_user};
 use crate::USERS;
 
 impl Router<'_> {
@@ -26,7 +26,7 @@ impl Router<'_> {
         (caller, screened, replaces): (&Caller, &ScreenedCall, bool),
     ) {
         let routing = &*self.env.routing;
-        let calling_user = self.calling_user(caller, invite);
+        let calling_user = calling_user(self.env, self.registrar, caller, invite.from().uri);
         let is_plain = screened.rejection.is_none() && calling_user.is_none();
         if routing.version() == 0 && !routing.has_rules() && is_plain {
             return;

@@ -4,14 +4,13 @@
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
 use holdline_model::{CallId, CallIdentifier, IdentifierKind, LegId, Millis, Name, SlotId};
-use holdline_registrar::USERS;
 use holdline_routing::Routing;
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::CallEngine;
 use super::identify::Identified;
 use super::rejected_invites::Rejected;
-use crate::admission::{Caller, IdentifiedCall, holder, is_emergency, named_dialogs};
+use crate::admission::{Caller, IdentifiedCall, calling_user, is_emergency, named_dialogs};
 use crate::capacity::Originator;
 use crate::controller::{CallInput, NO_DIALOG};
 use crate::{DropReason, RejectReason, session_timer};
@@ -187,9 +186,8 @@ impl CallEngine {
     /// Returns whether this node has capacity for another call from this caller.
     fn has_capacity(&self, now: Millis, invite: &Message, caller: &Caller) -> bool {
         let from = invite.from().uri;
-        let user = (caller.trunk.as_str() == USERS)
-            .then(|| holder(&self.env, &self.registrar, &caller.tenant, from));
-        let user = user.flatten().map(|aor| format!("sip:{aor}"));
+        let user = calling_user(&self.env, &self.registrar, caller, from);
+        let user = user.map(|aor| format!("sip:{aor}"));
         let originator = self.originator(&caller.trunk, user.as_deref().unwrap_or(from));
         self.env.capacity.has_capacity(&originator)
             || is_emergency(&self.env, now, caller, invite)
