@@ -92,7 +92,7 @@ impl Router<'_> {
     fn sender_of(&self, call: &IdentifiedCall) -> Option<Aor> {
         let (caller, message) = (&call.caller, &call.request.message);
         let by_name = || self.registrar.placed_by(&caller.trunk, message.from().uri);
-        self.calling_user(caller, message).or_else(by_name)
+        super::calling_user(self.env, self.registrar, caller, message.from().uri).or_else(by_name)
     }
 
     /// Admits a subscription to the dialogs of a user, who must belong to the subscriber's tenant.
