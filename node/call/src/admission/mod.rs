@@ -41,6 +41,7 @@ use crate::{DropReason, RejectReason, caller_id, diversion, session_timer};
 pub(crate) use emergency::is_emergency;
 use numbers::Callee;
 pub(crate) use numbers::{calling_user, holder};
+pub(crate) use on_behalf::OnBehalf;
 pub(crate) use originate::synthetic_invite;
 pub use originate::{Originate, Party};
 pub(crate) use redirect::with_request_uri;

@@ -47,7 +47,11 @@ struct Order<'a> {
     from: &'a str,
 }
 
-impl Router<'_> {
+/// Plans parties at another party's expense.
+#[derive(Debug)]
+pub(crate) struct OnBehalf<'r, 'a>(pub(crate) &'r mut Router<'a>);
+
+impl OnBehalf<'_, '_> {
     /// Plans the target of a REFER. `other` is the call that its Replaces names, if that exists.
     pub(crate) fn referred(
         &mut self,
@@ -56,7 +60,7 @@ impl Router<'_> {
         leg: LegId,
         refer: &Message,
     ) -> Result<Dial, Cause> {
-        self.present(record, leg);
+        self.0.present(record, leg);
         let payer = self.payer(record, leg)?;
         let (side, stays) =
             record.side_of(leg).zip(record.opposite(leg)).ok_or(denied("the call has changed"))?;
@@ -86,7 +90,12 @@ impl Router<'_> {
                 let unknown = || denied("Replaces names no established call of the transferor");
                 let is_allowed = |other: &&CallRecord| {
                     other.call != record.call
-                        && authorized(&name, other, (&payer.caller, &payer.account), self.registrar)
+                        && authorized(
+                            &name,
+                            other,
+                            (&payer.caller, &payer.account),
+                            self.0.registrar,
+                        )
                 };
                 let other = other.filter(is_allowed).ok_or_else(unknown)?;
                 let (far, _) = name.other_dialog(other).ok_or_else(unknown)?;
@@ -120,7 +129,7 @@ impl Router<'_> {
                 Vec::new(),
             )
         };
-        let (mut dial, charge) = self.on_behalf(now, record, &payer, order, &diversion)?;
+        let (mut dial, charge) = self.plan(now, record, &payer, order, &diversion)?;
         dial.transfer = Some(Box::new(Transfer { leg, refer, charge: Some(charge) }));
         Ok(Dial { side, ..dial })
     }
@@ -135,15 +144,15 @@ impl Router<'_> {
     ) -> Option<Dial> {
         let leg = other.end_leg(far)?;
         let takes_refer = !other.dialog(leg)?.lacks_refer;
-        let takes_replaces = match self.env.routing.trunk(other.trunk_of(leg)?).map(|it| &it.policy)
-        {
-            Some(policy) if policy.refer == ReferPolicy::Auto => {
-                takes_refer && policy.trust == Trust::Internal
-            }
-            Some(policy) => policy.refer == ReferPolicy::Relay,
-            None => takes_refer && !other.target(leg).is_some_and(link::is_link),
-        };
-        let local = self.env.listeners.address_for(near.local, Transport::Udp, near.local, &[]);
+        let takes_replaces =
+            match self.0.env.routing.trunk(other.trunk_of(leg)?).map(|it| &it.policy) {
+                Some(policy) if policy.refer == ReferPolicy::Auto => {
+                    takes_refer && policy.trust == Trust::Internal
+                }
+                Some(policy) => policy.refer == ReferPolicy::Relay,
+                None => takes_refer && !other.target(leg).is_some_and(link::is_link),
+            };
+        let local = self.0.env.listeners.address_for(near.local, Transport::Udp, near.local, &[]);
         let target = link::target(local.filter(|_| !takes_replaces)?, other, far.other());
         let offer =
             Some(link::resumed(&record.leg(stays)?.sdp.remote)).filter(|it| !it.is_empty())?;
@@ -153,14 +162,14 @@ impl Router<'_> {
             side: far,
             invite: invite.message.bytes().clone(),
             targets: vec![target],
-            answer_by: now + self.env.options.answer_timeout,
+            answer_by: now + self.0.env.options.answer_timeout,
             transfer: None,
         })
     }
 
     /// Returns whether a 3xx on this leg forwards the call at its sender's expense.
     pub(super) fn is_forwarding(&self, record: &CallRecord, leg: LegId) -> bool {
-        let is_forwarder = |target: &Target| match self.env.routing.trunk(&target.trunk) {
+        let is_forwarder = |target: &Target| match self.0.env.routing.trunk(&target.trunk) {
             Some(trunk) => trunk.policy.redirect == RedirectPolicy::Forward,
             None => target.trunk.as_str() == USERS,
         };
@@ -222,9 +231,11 @@ impl Router<'_> {
             let (uri, named) = (as_request_uri(&contact), NamedDialogs::default());
             let order = Order { kind: TransferKind::Forward, uri, named, invite: &invite, from };
             let planned =
-                self.on_behalf(now, record, &payer, order, &|_| (fields.clone(), removed.clone()));
+                self.plan(now, record, &payer, order, &|_| (fields.clone(), removed.clone()));
             outcome = planned.and_then(|(dial, charge)| {
-                let mut earlier = before.iter().map(|it| &it.charge.from).chain([&payer.account]);
+                let dialed = (record.phase == Phase::Inviting).then_some(&record.admission.to);
+                let earlier = before.iter().flat_map(|it| [&it.charge.from, &it.charge.to]);
+                let mut earlier = earlier.chain(dialed).chain([&payer.account]);
                 let is_loop = earlier.any(|it| Routing::number(it) == Routing::number(&charge.to));
                 let transfer = Some(Box::new(Transfer { leg, refer: None, charge: Some(charge) }));
                 let dial = Dial { invite: bytes::Bytes::new(), transfer, ..dial };
@@ -239,7 +250,7 @@ impl Router<'_> {
 
     /// Resolves a trunk's redirect for a party that is not the caller's own. Only further targets for
     /// the same number are followed, such as those of a signing service.
-    pub(super) fn redirected_on_behalf(
+    pub(super) fn redirected(
         &mut self,
         now: Millis,
         (record, charge): (&CallRecord, &Charge),
@@ -251,7 +262,7 @@ impl Router<'_> {
         (admission.tenant, admission.trunk) = (charge.tenant.clone(), charge.trunk.clone());
         (admission.to, admission.demand) = (charge.to.clone(), charge.demand.clone());
         admission.caller_id = from.from.clone()?;
-        let mut targets = match self.contacts_of(now, &own, from, redirect, false) {
+        let mut targets = match self.0.contacts_of(now, &own, from, redirect, false) {
             Redirected::Targets(targets) => targets,
             rejected @ Redirected::Rejected(_) => return Some(rejected),
             Redirected::Number { .. } | Redirected::Forward(_) => return None,
@@ -274,22 +285,22 @@ impl Router<'_> {
         let trunk = record.trunk_of(leg).ok_or(denied("the call has changed"))?.clone();
         let user = record.user_of(leg).map(|user| format!("sip:{}", user.as_str()));
         let account = user.unwrap_or_else(|| uri_of(record, leg).to_owned());
-        let tenant = match self.env.routing.trunk(&trunk) {
+        let tenant = match self.0.env.routing.trunk(&trunk) {
             Some(known) => known.sends_calls().then(|| known.tenant.clone()),
-            None => self.registrar.tenant_of(&account).filter(|_| trunk.as_str() == USERS),
+            None => self.0.registrar.tenant_of(&account).filter(|_| trunk.as_str() == USERS),
         };
         let tenant = tenant.ok_or(denied("the party may not place calls"))?;
         let first = record.target(leg).map_or(record.admission.flow, |target| target.flow);
         let (addresses, flow) =
-            (&self.env.addresses, record.dialog(leg).map_or(first, |it| it.flow));
-        let moved = addresses.moved(&self.env.listeners, flow);
+            (&self.0.env.addresses, record.dialog(leg).map_or(first, |it| it.flow));
+        let moved = addresses.moved(&self.0.env.listeners, flow);
         let flow = moved.filter(|_| addresses.lost.contains(&flow.local)).unwrap_or(flow);
         Ok(Payer { leg, caller: Caller { tenant, trunk }, account, flow })
     }
 
     /// Routes an order as the payer's own call. `edits` returns the header fields that a target has
     /// added and removed before any rule is applied.
-    fn on_behalf(
+    fn plan(
         &mut self,
         now: Millis,
         record: &CallRecord,
@@ -301,14 +312,14 @@ impl Router<'_> {
         let request = synthetic_invite(payer.flow, (&payer.account, uri), &[], None)?;
         let call =
             IdentifiedCall { request, slot: record.call.slot, caller: payer.caller.clone(), named };
-        let mut destinations = self.route(now, &call).map_err(|it| it.cause())?;
+        let mut destinations = self.0.route(now, &call).map_err(|it| it.cause())?;
         // From is not the payer's, so the payer's number must not replace it.
         (destinations.is_on_behalf, destinations.numbers.screened.caller) = (true, None);
         // A forwarded INVITE keeps its Request-URI, to which the caller's signature refers (RFC 8946).
         let received_to = destinations.numbers.screened.uri.as_ref().map(|_| uri.to_owned());
         destinations.numbers.screened.uri.get_or_insert_with(|| uri.to_owned());
         for target in &mut destinations.targets {
-            let (to, is_withheld) = (self.env.routing.trust(&target.trunk), is_withheld(invite));
+            let (to, is_withheld) = (self.0.env.routing.trust(&target.trunk), is_withheld(invite));
             let between = TrustBoundary { from: Trust::Trusted, to, is_withheld };
             let is_allowed = |field: &String| {
                 field
@@ -322,10 +333,10 @@ impl Router<'_> {
         let message = with_from(invite, from).ok_or(denied("the INVITE cannot be composed"))?;
         let request = ReceivedRequest { flow: payer.flow, message };
         if kind == TransferKind::Forward {
-            self.inherit_verification(record);
+            self.0.inherit_verification(record);
         }
-        let admitted = self.dialable(now, record.call, request, destinations);
-        self.verification = None;
+        let admitted = self.0.dialable(now, record.call, request, destinations);
+        self.0.verification = None;
         let (mut admit, filtered) = admitted?;
         // A forwarded INVITE stays as it is stored, so what this party may not see is removed per target.
         let names = invite.headers().map(|header| header.raw_name);

@@ -38,6 +38,7 @@ use holdline_routing::{
 use holdline_sip::message::{Address, Builder, HeaderName, Message, ReceivedRequest, Uri};
 
 use super::numbers::Callee;
+use super::on_behalf::OnBehalf;
 use super::portability::Lookup;
 use super::rewrite::Rewriter;
 use super::stir::StirCall;
@@ -57,8 +58,8 @@ impl Router<'_> {
         message: &Message,
     ) -> Option<Redirected> {
         self.present(record, leg);
-        if self.is_forwarding(record, leg) {
-            return Some(Redirected::Forward(self.forwarded(now, record, leg, message)));
+        if OnBehalf(self).is_forwarding(record, leg) {
+            return Some(Redirected::Forward(OnBehalf(self).forwarded(now, record, leg, message)));
         }
         // Otherwise it is a retransmission, or the switch has dialed this party by itself.
         let party = record.charged_party(leg);
@@ -71,7 +72,7 @@ impl Router<'_> {
             return None;
         }
         if let Some(party) = party {
-            return self.redirected_on_behalf(now, (record, &party.charge), from, message);
+            return OnBehalf(self).redirected(now, (record, &party.charge), from, message);
         }
         let version = record.terms().map_or(0, |terms| terms.decision.version);
         let is_over = version != self.env.routing.version();

@@ -49,7 +49,7 @@ use holdline_sip::message::{
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 
-use crate::admission::{IdentifiedCall, Router, Unroutable};
+use crate::admission::{IdentifiedCall, OnBehalf, Router, Unroutable};
 use crate::controller::{
     Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, Referred, StandaloneInput, is_redirection,
 };
@@ -815,7 +815,12 @@ impl CallEngine {
         let Some(record) = self.record(id).cloned() else { return };
         let named = request.message.header(HeaderName::ReferTo).and_then(replaces::replaces_in);
         let other = named.and_then(|it| self.find_call(DialogName::of_replaces(&it)?.call()?));
-        let party = self.router().referred(now, (&record, other.as_ref()), leg, &request.message);
+        let party = OnBehalf(&mut self.router()).referred(
+            now,
+            (&record, other.as_ref()),
+            leg,
+            &request.message,
+        );
         let event = CallEvent::Referred(Box::new(Referred { leg, request, party }));
         self.feed(now, id, CallInput::Event(event));
     }
