@@ -301,6 +301,14 @@ impl Standalone {
                 self.leg(cx, leg).serve(key, request, None);
                 return self.accept(cx, key);
             }
+            // The subscriber has responded to this final NOTIFY.
+            Some(SubscriptionState::Ended(
+                SubscriptionEnd::Expired | SubscriptionEnd::Terminated,
+            )) if cseq == seen => {
+                let mut leg = self.leg(cx, leg);
+                leg.serve(key, request, None);
+                return leg.respond_with(key, 200);
+            }
             Some(SubscriptionState::Pending | SubscriptionState::Ended(_)) | None => {
                 Some(NO_DIALOG)
             }
