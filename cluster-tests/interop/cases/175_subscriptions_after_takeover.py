@@ -53,7 +53,7 @@ def run(t):
     mailbox, got = subscribe(phone, me, f"sip:{me[0]}@{me[1]}", "message-summary", accept)
     notifier = callee_leg(server, got, "vm")
 
-    caller = t.ua("a", port=5062, node=f"{t.network}.12")
+    caller = t.ua("a", port=5062, node=(f"{t.network}.12", 5060))
     out = caller.invite(f"sip:{other[0]}@{other[1]}", body=sdp())
     ringing = colleague.expect("INVITE")
     expect_lamp(lamp, ["early"])

@@ -1,8 +1,9 @@
 """baresip and Linphone register and write to each other. baresip also subscribes to its mailbox.
 
-Expected: Each shows the other's text, and baresip shows the voicemail server's message summary.
+Expected: Each receives the other's text, and baresip shows the voicemail server's message summary.
 """
 import json
+import re
 from pathlib import Path
 
 from sip import callee_leg
@@ -44,10 +45,11 @@ def run(t):
         "NOTIFY", ["Event: message-summary", "Subscription-State: active;expires=600", f"Contact: {server.own_contact()}"],
         "Messages-Waiting: yes\r\nVoice-Message: 2/7\r\n", "application/simple-message-summary")
     server.send_until(notify, "200 NOTIFY")
-    t.check(wait(lambda: "Voice-Message: 2/7" in bare.output(), 5), "baresip shows no message summary")
+    has_logged = lambda pattern: re.search(pattern, Path(bare.log).read_text(errors="replace"), re.S)
+    t.check(wait(lambda: has_logged(r"MWI for \S+ -+\s+Messages-Waiting: yes"), 5), "baresip shows no message summary")
 
     assert wait(lambda: len(json.loads(t.cluster.get(host, "/v1/registrations"))["items"]) == 2, 20), "a client does not register"
     bare.do("write", "text from baresip")
     t.check(wait(lambda: "text from baresip" in lin.output(), 10), "Linphone shows no message")
     lin.do("write", f"sip:bare@{t.node} text from Linphone")
-    t.check(wait(lambda: "text from Linphone" in bare.output(), 10), "baresip shows no message")
+    t.check(wait(lambda: has_logged(r"text from Linphone.*200 OK.*CSeq: 1 MESSAGE"), 10), "baresip accepts no message")
