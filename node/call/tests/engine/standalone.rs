@@ -491,3 +491,60 @@ fn crash_points_of_a_busy_lamp() {
         world.assert_ends_within(80);
     });
 }
+
+/// The driver checks that messages follow their commits, and that no timer spins.
+#[test]
+fn random_requests_failures_and_takeovers_leave_nothing_behind() {
+    use rand::{RngExt as _, SeedableRng as _};
+
+    type Status = fn(&str, &Message) -> Option<u16>;
+    let statuses: [Status; 6] = [
+        |_, _| Some(200),
+        |_, _| Some(200),
+        |_, _| None,
+        |_, _| Some(100),
+        |_, _| Some(481),
+        |_, _| Some(503),
+    ];
+    for seed in 0..40 {
+        println!("seed {seed}");
+        let (mut rng, mut world) = (rand_chacha::ChaCha20Rng::seed_from_u64(seed), World::new());
+        let (lamp, mut phone) = (watch(&mut world), world.agent(BOB, "bob", "bob"));
+        world.request(&mut phone, "SUBSCRIBE", MAILBOX, "");
+        let server =
+            Agent::notifier(VOICEMAIL, &world.requests_at(VOICEMAIL, "SUBSCRIBE")[0].message());
+        let mut dialogs =
+            [(lamp, "SUBSCRIBE", LAMP), (phone, "SUBSCRIBE", MAILBOX), (server, "NOTIFY", WAITING)];
+        world.is_unreliable = true;
+        for _ in 0..40 {
+            let expires = ["0", "2", "600", "600", "4294967295", "x"][rng.random_range(0..6)];
+            match rng.random_range(0..8) {
+                0 => world.status = statuses[rng.random_range(0..6)],
+                1 => world.deaths.push(world.steps + rng.random_range(1..5)),
+                2 => _ = world.call_to(&aor("bob")),
+                3 => world.wait(rng.random_range(0..20_000)),
+                4 => {
+                    let (method, fields) =
+                        [("MESSAGE", TEXT), ("NOTIFY", WAITING), ("SUBSCRIBE", MAILBOX)]
+                            [rng.random_range(0..3)];
+                    let mut agent =
+                        world.agent(CARRIER, "x", ["bob", "+1555"][rng.random_range(0..2)]);
+                    let text = world.compose(&mut agent, method, fields, "");
+                    world.deliver(CARRIER, &text);
+                }
+                _ => {
+                    let (agent, method, fields) = &mut dialogs[rng.random_range(0..3)];
+                    // Only the switch's own subscription has a maximum that the test can wait for.
+                    let expires = if *fields == LAMP || expires.len() < 4 { expires } else { "60" };
+                    let text = world.compose(agent, method, &fields.replace("600", expires), "");
+                    // Not every mutation is a valid message.
+                    if Message::parse(text.clone().into()).is_ok() {
+                        world.deliver(agent.at, &text);
+                    }
+                }
+            }
+        }
+        world.assert_ends_within(3_800);
+        assert!(!world.lamps(ALICE).is_empty());
+    }
+}

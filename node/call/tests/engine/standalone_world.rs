@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use holdline_call::{CallEngine, CallOptions, Input, Output, RegistrarOptions};
+use holdline_call::{CallEngine, CallOptions, Input, Output, RegistrarOptions, Undecided};
 use holdline_kit::consensus::IDENTIFIER_KEY;
 use holdline_model::{
     Aor, CallIdentifier, Command, StandaloneRecord, State as _, SubscriptionBounds,
@@ -63,6 +63,8 @@ pub(super) struct World {
     pub(super) steps: usize,
     /// The steps before which the owner dies.
     pub(super) deaths: Vec<usize>,
+    /// Whether some proposals are lost, and the outcome of some others is unknown.
+    pub(super) is_unreliable: bool,
     /// The last request that was given to [`World::transact`].
     pub(super) last_request: String,
     branches: u32,
@@ -152,6 +154,7 @@ impl World {
             status: |_, _| Some(200),
             steps: 0,
             deaths: Vec::new(),
+            is_unreliable: false,
             last_request: String::new(),
             branches: 0,
         }
@@ -293,12 +296,10 @@ impl World {
                 if self.dies() {
                     return false;
                 }
-                let call = command.id;
-                Input::Decided {
-                    call,
-                    step,
-                    outcome: Ok(self.state.apply(&Command::Standalone(command))),
-                }
+                let (call, fate) =
+                    (command.id, if self.is_unreliable { self.steps % 5 } else { 4 });
+                let reply = (fate > 0).then(|| self.state.apply(&Command::Standalone(command)));
+                Input::Decided { call, step, outcome: reply.filter(|_| fate > 1).ok_or(Undecided) }
             }
             Output::CatchUp { ticket } => Input::CaughtUp { ticket, is_current: true },
             other => panic!("unexpected: {other:?}"),
