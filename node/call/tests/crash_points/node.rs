@@ -129,7 +129,8 @@ impl ModelNode {
 }
 
 /// Returns trunk health as seen by a node: all up for node 1 and all down for the others. This
-/// shows that the admitting node fixes the target order and later owners keep it.
+/// shows that the admitting node fixes the target order and later owners keep it. The server for
+/// portability lookups has no health, because a node that sees it down does not ask it.
 fn trunks_seen_by(id: NodeId, routing: &Routing) -> Arc<TrunksView> {
     let health = TrunkHealth {
         state: if id.0 == 1 { TrunkState::Up } else { TrunkState::Down { until: None } },
@@ -139,7 +140,10 @@ fn trunks_seen_by(id: NodeId, routing: &Routing) -> Arc<TrunksView> {
         quality: None,
         calls: 0,
     };
-    let trunks = routing.trunks().iter().map(|trunk| (trunk.name.clone(), health.clone()));
+    let route = routing.route(&format!("tel:{}", super::script::NUMBER), &Default::default());
+    let lookup = route.and_then(|route| route.portability_lookup.as_ref());
+    let trunks = routing.trunks().iter().filter(|trunk| Some(&trunk.name) != lookup);
+    let trunks = trunks.map(|trunk| (trunk.name.clone(), health.clone()));
     Arc::new(TrunksView { trunks: trunks.collect(), ..TrunksView::default() })
 }
 
