@@ -168,7 +168,7 @@ impl Handlers {
             }
         }
         if !cx.is_finished() {
-            transfer::send_notify(cx, Some(resend_at));
+            self.transfers.recover(cx, resend_at);
         }
         self.liveness.start(cx, true);
         Ok(())
@@ -194,7 +194,7 @@ impl Handlers {
             }
             (Method::Ack, true) => self.reinvites.on_ack(cx, leg, request),
             (Method::Cancel, true) => reinvite::on_cancel(cx, leg, &request),
-            _ if transfer::is_retransmission(cx, leg, &request) => {}
+            _ if transfer::is_retransmission(cx, leg, &request) => self.transfers.on_accepted(),
             _ if self.relay.is_retransmission(cx, leg, &request) => {}
             _ => match self.relay.check_order(cx, leg, &request.message) {
                 Some(rejection) => cx.out.reject(&request, rejection),
@@ -854,6 +854,7 @@ impl Handlers {
             self.dialer.next_deadline(record),
             self.liveness.next_deadline(record),
             self.join.next_deadline(),
+            self.transfers.next_deadline(),
             self.relocator.next_deadline(),
         ];
         answer.chain(own).flatten().min()

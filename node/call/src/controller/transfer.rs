@@ -41,11 +41,37 @@ const SUBSCRIPTION_S: u32 = 600;
 const FORBIDDEN: Rejection = (ErrorResponse::Forbidden, RejectReason::Transfer);
 const PENDING: Rejection = (ErrorResponse::Pending, RejectReason::Overlapping);
 
-/// The unreplicated state of transfers: the INVITE of a link whose outcome is not yet known.
+/// The unreplicated state of transfers.
 #[derive(Debug, Default)]
-pub(super) struct Transfers(Option<Box<(LegId, ReceivedRequest)>>);
+pub(super) struct Transfers {
+    /// The INVITE of a link whose outcome is not yet known.
+    link: Option<Box<(LegId, ReceivedRequest)>>,
+    /// No NOTIFY is sent before this time, unless the REFER is retransmitted.
+    notify_at: Option<Millis>,
+}
 
 impl Transfers {
+    /// Continues notifying where a previous owner stopped. If that never got to a NOTIFY, it may not
+    /// have sent the 202 either, which the NOTIFYs and the BYE must not overtake. The transferor then
+    /// retransmits within T2.
+    pub(super) fn recover(&mut self, cx: &mut Scope<'_>, resend_at: Millis) {
+        let timers = cx.env.options.timers;
+        let is_new = |it: &Referral| it.is_open && it.notified == 0 && it.notice.is_none();
+        if cx.record.referral().is_some_and(is_new) {
+            self.notify_at = Some(resend_at.plus_ms((timers.t2_ms() + timers.t1_ms()).into()));
+        }
+        send_notify(cx, Some(resend_at));
+    }
+
+    /// Notes that the 202 has been sent again.
+    pub(super) const fn on_accepted(&mut self) {
+        self.notify_at = None;
+    }
+
+    pub(super) const fn next_deadline(&self) -> Option<Millis> {
+        self.notify_at
+    }
+
     /// Handles the INVITE of a link, or its retransmission. It gets no provisional response, so it is
     /// retransmitted until any owner knows the outcome.
     pub(super) fn on_link(
@@ -60,7 +86,7 @@ impl Transfers {
                 && record.dialog(*leg).is_some_and(|it| it.call_id == request.message.call_id())
         };
         if let Some(leg) = record.legs.iter().map(|leg| leg.id).find(is_it) {
-            self.0 = Some(Box::new((leg, *request)));
+            self.link = Some(Box::new((leg, *request)));
             return self.answer_link(cx);
         }
         if record.phase == Phase::Answered {
@@ -80,7 +106,7 @@ impl Transfers {
         let record = cx.record;
         let is_decided =
             |leg: LegId| record.leg(leg).is_none_or(|it| it.state != LegState::Joining);
-        if let Some(held) = self.0.take_if(|held| is_decided(held.0)) {
+        if let Some(held) = self.link.take_if(|held| is_decided(held.0)) {
             let leg = record.leg(held.0).filter(|leg| leg.state == LegState::Connected);
             respond_to_link(cx, &held.1, leg.map(|leg| &*leg.sdp.local));
         }
@@ -90,10 +116,11 @@ impl Transfers {
     /// `false` if there is nothing to propose.
     pub(super) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
         self.answer_link(cx);
+        self.notify_at.take_if(|at| *at <= cx.now);
         let record = cx.record;
         if let Some(referral) = record.referral().filter(|it| it.is_open && it.notice.is_none()) {
             let (leg, status) = (referral.leg, progress(record, referral));
-            if status > referral.notified && !cx.is_relaying_to(leg) {
+            if status > referral.notified && self.notify_at.is_none() && !cx.is_relaying_to(leg) {
                 let notice = Notice { request: cx.next_request(leg), status };
                 cx.propose(CallChange::Notify(notice), None);
                 return true;

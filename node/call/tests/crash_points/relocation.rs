@@ -79,7 +79,9 @@ pub(crate) fn violations(world: &World) -> Vec<String> {
             found.push(format!("{name} is left connected or ringing"));
         }
     }
-    match world.consensus.cdrs.as_slice() {
+    let own: Vec<&Cdr> =
+        world.consensus.cdrs.iter().filter(|it| it.details.kind.is_none()).collect();
+    match own.as_slice() {
         // The owner crashed before it had admitted the call.
         [] if dialogs.len() == 1
             && dialogs[0]
@@ -112,7 +114,7 @@ fn lacks_sdp_answer(world: &World) -> bool {
 
 fn has_late_reinvite(world: &World) -> bool {
     let plans = world.script().callers.iter().flat_map(|(_, plan)| &plan.in_dialog);
-    plans.flat_map(|it| it.requests).any(|it| !it.has_offer)
+    plans.flat_map(|it| it.requests).any(|it| it.method == UaMethod::Invite && !it.has_offer)
 }
 
 /// Returns whether both peers accepted the move, and had time to exchange SDP before the call ended.

@@ -535,14 +535,14 @@ scripts! {
     ))),
     // The transferor hangs up as soon as it has the 202.
     transferor_hangs_up: connects([0, 2], passed_on(call(
-        hangs_up(35_000),
+        hangs_up(30_000),
         &[CalleeScript { hang_up: When::ms(1_100), ..answers_and_sends(&[REFER]) }, responds(200, 15_000)],
     ))),
     race_transferor_hangs_up_busy: race(passed_on(call(
         waits(),
         &[CalleeScript { hang_up: When::ms(1_100), ..answers_and_sends(&[REFER]) }, responds(486, 3_000)],
     ))),
-    race_transfer_bye: race(passed_on(call(hangs_up(1_300), &[answers_and_sends(&[REFER]), ANSWERS]))),
+    transferee_hangs_up: passed_on(call(hangs_up(20_000), &[answers_and_sends(&[REFER]), RINGS])),
     forwarded: connects([0, 2], passed_on(plain(&[FORWARDS, ANSWERS]))),
     forwarded_cancel: passed_on(call(cancels(9_000), &[FORWARDS, RINGS])),
     race_replace_bye: race(replaced(Side::Callee, call(hangs_up(1_995), &[ANSWERS, ANSWERS]))),

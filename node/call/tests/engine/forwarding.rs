@@ -125,6 +125,7 @@ fn each_diversion_is_listed_and_a_loop_is_stopped() {
         forward(world, &phones[0], "<sip:alice@example.com>");
         let alice = world.expect_sent(&format!("INVITE > {}", PHONES[2]));
         world.respond(&alice, 180, "");
+        world.pass(1_000);
         forward(world, &alice, &format!("<sip:{last}@example.com>"));
         let sent = world.expect_sent(sent).message();
         assert_eq!(
