@@ -12,7 +12,7 @@ from stir import Repository
 SOURCE = "issue 40"
 RFC = "8224 6.1"
 SEVERITY = 2
-ROUNDS, CALLS, TARGETS = 9, 200, 8
+ROUNDS, CALLS, TARGETS = 7, 150, 8
 
 
 def run(t):

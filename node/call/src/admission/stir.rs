@@ -45,6 +45,17 @@ pub(super) struct StirCall<'a> {
     to: &'a str,
     /// Targets with the same claims share a signature, so failover targets cost no more CPU.
     signed: Vec<(Claims, Option<String>)>,
+    /// The previous signed target, before and after. The next one usually needs the same edits.
+    previous: Option<(SigningInput, [Vec<String>; 2])>,
+}
+
+/// Everything about a target that its signature depends on.
+#[derive(Debug, PartialEq, Eq)]
+struct SigningInput {
+    /// From, To, the called number, and the trunk's default caller ID.
+    numbers: [String; 4],
+    /// The added and the removed header fields.
+    edits: [Vec<String>; 2],
 }
 
 /// The party of an existing call that is presented to a further destination.
@@ -60,7 +71,17 @@ impl<'a> StirCall<'a> {
     pub(super) fn of(id: CallId, admission: &'a Admission, invite: &'a Message) -> Self {
         let Admission { tenant, trunk, caller_id, demand, to, .. } = admission;
         let caller = &demand.caller;
-        Self { id, invite, tenant, trunk, caller_id, caller, to, signed: Vec::new() }
+        Self {
+            id,
+            invite,
+            tenant,
+            trunk,
+            caller_id,
+            caller,
+            to,
+            signed: Vec::new(),
+            previous: None,
+        }
     }
 }
 
@@ -122,8 +143,17 @@ impl StirEditor<'_> {
     ) {
         let Admit { tenant, trunk, caller_id, demand, to, targets, terms, .. } = admit;
         let caller = &demand.caller;
-        let mut call =
-            StirCall { id, invite, tenant, trunk, caller_id, caller, to, signed: Vec::new() };
+        let mut call = StirCall {
+            id,
+            invite,
+            tenant,
+            trunk,
+            caller_id,
+            caller,
+            to,
+            signed: Vec::new(),
+            previous: None,
+        };
         *targets = std::mem::take(targets)
             .into_iter()
             .map(|target| self.target(now, &mut call, target))
@@ -161,7 +191,7 @@ impl StirEditor<'_> {
             self.stamp(call, &mut draft);
         }
         if signs {
-            self.sign(now, call, &mut draft);
+            self.sign_like_previous(now, call, &mut draft);
         }
         draft.target
     }
@@ -196,6 +226,29 @@ impl StirEditor<'_> {
             .map(|it| it.result)
             .filter(|it| is_network && matches!(it, StirResult::A | StirResult::B | StirResult::C));
         draft.set("Attestation-Info", attestation.iter().map(|it| it.as_str().into()).collect());
+    }
+
+    fn sign_like_previous(
+        &mut self,
+        now: Millis,
+        call: &mut StirCall<'_>,
+        draft: &mut DraftInvite<'_>,
+    ) {
+        let edits = |it: &Target| [it.fields.clone(), it.removed_fields.clone()];
+        let trunk = self.env.routing.trunk(&draft.target.trunk);
+        let default = trunk.and_then(|it| it.policy.outbound.default_caller_id.clone());
+        let called = Routing::number(&draft.target.uri);
+        let numbers = [draft.from.clone(), draft.to.clone(), called, default.unwrap_or_default()];
+        let input = SigningInput { numbers, edits: edits(&draft.target) };
+        match &call.previous {
+            Some((previous, result)) if *previous == input && !self.steps.is_recording() => {
+                [draft.target.fields, draft.target.removed_fields] = result.clone();
+            }
+            Some(_) | None => {
+                self.sign(now, call, draft);
+                call.previous = Some((input, edits(&draft.target)));
+            }
+        }
     }
 
     fn sign(&mut self, now: Millis, call: &mut StirCall<'_>, draft: &mut DraftInvite<'_>) {

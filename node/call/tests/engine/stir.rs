@@ -222,6 +222,7 @@ fn one_signature_serves_all_targets_and_a_successor() {
     world.commit_held();
     let first = world.expect_sent("INVITE > target0");
     world.take_over();
+    world.pass(5);
     assert_eq!(world.expect_sent("INVITE > target0"), first);
     world.receive(target(0), response(&first.message(), 503, ""));
     let second = world.expect_sent("INVITE > target1").message();
