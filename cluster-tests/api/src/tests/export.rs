@@ -26,6 +26,23 @@ async fn an_export_has_one_line_per_cdr() {
 }
 
 #[tokio::test]
+async fn a_tenant_is_not_shown_a_carriers_address_or_prefix() {
+    let mut setup = Setup::default();
+    for cdr in &mut setup.cdrs {
+        cdr.details.callee_address = "198.51.100.77:5060".parse().ok();
+        cdr.details.sent_callee = Some("7701#4930".to_owned());
+    }
+    let cluster = setup.start();
+    let secret = cluster.grant("bill", holdline_model::access::AccessRole::Billing, Some("acme"));
+    for path in ["/v1/cdrs", "/v1/cdrs/export", "/v1/cdrs/export?format=csv"] {
+        let shown = |body: &str| ["acme", "198.51.100.77", "7701#"].map(|it| body.contains(it));
+        assert_eq!(shown(&get(&cluster, path).await.body), [true; 3], "{path}");
+        let own = send_as(&cluster, &secret, request(&format!("GET {path}"))).await;
+        assert_eq!(shown(&own.body), [true, false, false], "{path}");
+    }
+}
+
+#[tokio::test]
 async fn an_export_can_be_resumed_and_filtered() {
     let cluster = TestCluster::of(1);
     for (query, expected) in [

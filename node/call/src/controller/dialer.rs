@@ -762,7 +762,7 @@ fn lookup_failed(
 }
 
 /// An edge proxy has lost its flow to the device (RFC 5626 section 11.5).
-const FLOW_FAILED: u16 = 430;
+pub(super) const FLOW_FAILED: u16 = 430;
 
 /// Identifies a registered device among a call's targets. Each redirect numbers its devices anew.
 type Device = (u8, u8);

@@ -104,8 +104,9 @@ pub(super) fn on_unsent(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, metho
     match (kind, method) {
         (_, Method::Cancel | Method::Ack) => {}
         (RequestKind::Relayed(cseq), _) => _ = relay::fail(cx, leg, cseq),
-        (RequestKind::Own(cseq), Method::Invite) if relocation::is_moving(cx, leg) => {
-            cx.push(CallEvent::OfferLost(leg, cseq));
+        (RequestKind::Own(cseq), Method::Invite) => {
+            let status = if relocation::is_moving(cx, leg) { 408 } else { dialer::FLOW_FAILED };
+            cx.push(CallEvent::OfferLost(leg, cseq, status));
         }
         _ => {}
     }
@@ -376,7 +377,9 @@ impl Handlers {
             (RequestKind::Invite, _) => gave_up(cx, Unconfirmed::Cancel),
             (RequestKind::Bye(_) | RequestKind::Fork(_), _) => gave_up(cx, Unconfirmed::Bye),
             (_, Method::Cancel) => {}
-            (RequestKind::Own(cseq), Method::Invite) => cx.push(CallEvent::OfferLost(leg, cseq)),
+            (RequestKind::Own(cseq), Method::Invite) => {
+                cx.push(CallEvent::OfferLost(leg, cseq, 408))
+            }
             (RequestKind::Own(cseq), Method::Notify) => {
                 cx.push(CallEvent::Notified(leg, cseq, 408))
             }
@@ -441,7 +444,7 @@ impl Handlers {
                 }
             }
             CallEvent::Gone(leg, status) => hangup::on_gone(cx, &mut self.liveness, leg, status),
-            CallEvent::OfferLost(leg, cseq) => join::on_lost(cx, leg, cseq),
+            CallEvent::OfferLost(leg, cseq, status) => join::on_lost(cx, leg, cseq, status),
             CallEvent::Seen(leg, flow) => relocation::follow_peer(cx, leg, flow),
             CallEvent::HangUp => match cx.record.phase {
                 Phase::Inviting => dialer::cancel(cx, CancelCause::Admin, Some(event)),
@@ -696,11 +699,11 @@ impl Handlers {
     /// Acts on the committed outcome of our own re-INVITE.
     fn on_offer_answered(&mut self, cx: &mut Scope<'_>, change: &OfferAnswered, commit: &Commit) {
         let (record, leg, status) = (cx.record, change.leg, change.status);
-        if !matches!(status, 481 | 408) {
+        if !matches!(status, 481 | 408 | dialer::FLOW_FAILED) {
             self.liveness.mark_active(record, leg);
             self.bridge.on_activity(record, leg, &Method::Invite);
         }
-        if !matches!(status, 481 | 408 | 491 | 500) {
+        if !matches!(status, 481 | 408 | dialer::FLOW_FAILED | 491 | 500) {
             // The peer has the dialog, and no other INVITE in progress.
             self.reinvites.mark_acked(cx, leg);
             if leg == LegId::Inbound {

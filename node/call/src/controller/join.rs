@@ -255,12 +255,12 @@ pub(super) fn on_response(
     cx.propose(change, Some(CallEvent::Response(leg, kind, response)));
 }
 
-/// Proposes that our re-INVITE has failed without a response.
-pub(super) fn on_lost(cx: &mut Scope<'_>, leg: LegId, cseq: u32) {
+/// Proposes that our re-INVITE has failed without a response, as if with this status.
+pub(super) fn on_lost(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
     cx.leg(leg).leg.finish(RequestKind::Own(cseq));
     if cx.record.leg(leg).and_then(LegRecord::offer).is_some_and(|it| it.request.cseq == cseq) {
         let (sdp, target, session_by) = Default::default();
-        let change = OfferAnswered { leg, status: 408, sdp, target, session_by };
+        let change = OfferAnswered { leg, status, sdp, target, session_by };
         cx.propose(CallChange::OfferAnswered(Box::new(change)), None);
     }
 }

@@ -66,8 +66,8 @@ pub(crate) enum CallEvent {
     AckMissing(LegId, Served),
     /// A peer no longer has its dialog (481), or has stopped responding (408).
     Gone(LegId, u16),
-    /// Our own re-INVITE with this CSeq number could not be sent, or got no response.
-    OfferLost(LegId, u32),
+    /// Our own re-INVITE with this CSeq number could not be sent (430), or got no response (408).
+    OfferLost(LegId, u32, u16),
     /// A request from the peer of a leg that is being moved has arrived on this flow.
     Seen(LegId, Flow),
     /// An administrator hangs up.
@@ -100,7 +100,7 @@ impl CallEvent {
             (Self::AckMissing(leg, key), Self::AckMissing(other_leg, other)) => {
                 (leg, key) == (other_leg, other)
             }
-            (Self::OfferLost(one, _), Self::OfferLost(other, _))
+            (Self::OfferLost(one, ..), Self::OfferLost(other, ..))
             | (Self::Seen(one, _), Self::Seen(other, _)) => one == other,
             _ => discriminant(self) == discriminant(other),
         }

@@ -131,6 +131,66 @@ fn a_failed_transfer_leaves_the_call_intact_and_may_be_repeated() {
     world.expect(["491 REFER > caller"]);
 }
 
+/// The connection may have died with one of our nodes, and the peer may take a minute to reconnect.
+#[test]
+fn a_transferee_that_has_no_connection_keeps_its_call() {
+    let (mut world, _, ok) = connected(|_| {});
+    let carol = start(&mut world, &ok);
+    world.respond(&carol, 200, &sdp("carol", 5000));
+    let [offer] = world.expect(["INVITE > target0"]);
+    world.input(holdline_call::Input::Unsent { message: offer.message() });
+    world.expect(["ACK > target1", "BYE > target1", "NOTIFY > caller"]);
+    world.pass(100_000);
+    assert_eq!(world.engine.live_calls(), 1);
+}
+
+#[test]
+fn each_party_pays_for_where_it_has_passed_the_call() {
+    let (mut world, bob, ok) =
+        connected(|it| it[2].policy.redirect = holdline_routing::RedirectPolicy::Forward);
+    let carol = start(&mut world, &ok);
+    let moved = String::from_utf8(response(&carol.message(), 302, "").into()).unwrap();
+    world.receive(target(1), moved.replace("sip:bob@198.51.100.2:5060", "sip:+44777@192.0.2.1"));
+    let [_, dave] = world.expect(["ACK > target1", "INVITE > target1"]);
+    assert_eq!(values(&dave.message(), "Diversion").len(), 2);
+    world.respond(&dave, 200, &sdp("dave", 5000));
+    let [offer] = world.expect(["INVITE > target0"]);
+    world.respond(&offer, 200, SDP);
+    let done = world.expect_sent("NOTIFY > caller");
+    assert_eq!(body(&done), "SIP/2.0 200 OK\r\n");
+    world.respond(&done, 200, "");
+    world.sent();
+
+    // Dave transfers Bob in turn, which ends Dave's own leg.
+    world.pass(400);
+    let refer = request_from_callee("REFER", 1, &dave.message())
+        .replace("UDP 198.51.100.1", "UDP 198.51.100.2");
+    world.receive(
+        target(1),
+        refer.replacen("\r\n", "\r\nRefer-To: <tel:+44888>\r\nRefer-Sub: false\r\n", 1),
+    );
+    let erin = world.expect_sent("INVITE > target1");
+    world.respond(&erin, 200, &sdp("erin", 6000));
+    let offer = world.expect_sent("INVITE > target0");
+    world.respond(&offer, 200, SDP);
+    world.pass(2_000);
+    world.receive(target(0), request_from_callee("BYE", 1, &bob));
+    let billed = world
+        .state
+        .cdrs
+        .iter()
+        .map(|it| (it.trunk_in.as_str(), it.callee(), it.cause.status, it.duration_ms));
+    assert_eq!(
+        billed.collect::<Vec<_>>(),
+        [
+            ("pbx", "+44555", 302, 0),
+            ("carrier-b", "+44777", 200, 400),
+            ("pbx", "+1555", 200, 2_400),
+            ("carrier-b", "+44888", 200, 2_000),
+        ]
+    );
+}
+
 #[test]
 fn the_call_ends_if_the_transfer_fails_after_the_transferor_has_hung_up() {
     let (mut world, bob, ok) = connected(|_| {});
