@@ -259,6 +259,13 @@ fn rate_decks_order_and_exclude_trunks() {
         let request = TrunkRequest { origin, ..request(uri) };
         assert_eq!(chosen(&mut selector(&[]), &routing, &request), want, "{uri}");
     }
+    // A ported number is rated by its routing number, and a parameter in the URI alone is ignored.
+    let (uri, ported) = ("sip:+4940;rn=+331@h", crate::RouteBy::Ported(Some("+331".into())));
+    for (route_by, want) in [(Some(&ported), "b a spare"), (None, "a")] {
+        let origin = CallOrigin { route_by, ..CallOrigin::default() };
+        let request = TrunkRequest { origin, ..request(uri) };
+        assert_eq!(chosen(&mut selector(&[]), &routing, &request), want);
+    }
 }
 
 #[test]
