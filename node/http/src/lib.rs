@@ -128,8 +128,7 @@ impl Client {
         let status = response.status().as_u16();
         let body = match self.max_body_bytes {
             0 => Vec::new(),
-            // The reader fails once it has reached its limit, even at the end of the body.
-            max => response.into_body().into_with_config().limit(max + 1).read_to_vec()?,
+            max => response.into_body().into_with_config().limit(max).read_to_vec()?,
         };
         Ok(Response { status, body })
     }
