@@ -247,7 +247,7 @@ transport = "sctp" # "sctp" is not one of udp, tcp, tls
 credentials = { username = "u", password = 4711 } # password: expected a string in quotes
 [[trunk]] # the required key "address" is missing
 name = "carrier-b"
-redirect = "folow" # "folow" is not one of relay, follow; did you mean "follow"?
+redirect = "folow" # "folow" is not one of relay, follow, forward; did you mean "follow"?
 credentials = { username = "u", password = "<unchanged>" } # there is no current secret
 [[route]]
 prefix = 49 # route.prefix: expected a string in quotes, found an integer

@@ -57,7 +57,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<PushConfig> {
         /// The CA certificates for verifying the webhook, in PEM. The file must exist on every node.
         tls_ca: ty::absolute_path(), defaults_to("the public CAs");
     }
-    for key in ["providers", "secret", "token", "tls_ca"] {
+    for key in ["secret", "token", "tls_ca"] {
         table.requires(key, "url");
     }
     if url.is_some() {

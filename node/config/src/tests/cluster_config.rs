@@ -453,7 +453,7 @@ fn push_services_are_supported_only_with_a_webhook() {
     assert_eq!(providers("wait_ms = 5000").unwrap().len(), 0);
     assert_eq!(providers("url = 'https://h/p'").unwrap(), ["apns", "fcm", "webpush"]);
     assert_eq!(providers("url = 'https://h/p'\nproviders = ['APNS.dev']").unwrap(), ["apns.dev"]);
-    assert!(providers("providers = ['fcm']").is_err());
+    assert_eq!(providers("providers = ['fcm']").unwrap().len(), 0);
     assert!(providers("url = 'https://user:secret@h/p'").is_err());
 }
 
