@@ -150,6 +150,11 @@ impl ServerCertVerifier for SipVerifier {
         }
         let mut why = match chain {
             _ if !self.policy.fingerprints.is_empty() => "it is not in tls_fingerprints".to_owned(),
+            Err(webpki::Error::UnsupportedCertVersion | webpki::Error::CaUsedAsEndEntity) => {
+                "it is self-signed or of version 1, and is expired or not from a trusted CA; put its \
+                 issuer into tls_ca, or pin it with tls_fingerprints"
+                    .to_owned()
+            }
             Err(error) => format!(
                 "its chain is not valid ({error}); put its CA and any missing intermediate into \
                  tls_ca, or pin it with tls_fingerprints"
