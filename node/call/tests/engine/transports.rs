@@ -26,7 +26,11 @@ fn inviting(from: Transport, to: Transport) -> (World, holdline_sip::message::Me
     world.receive_over(flow_over(from), over(from, &invite("1")));
     let sent = world.sent();
     assert_eq!(sent.len(), 2, "expected a 100 and an INVITE");
-    assert_eq!(sent[0].flow, flow_over(from), "responses use the caller's connection");
+    assert_eq!(
+        sent[0].flow,
+        flow_over(from).of_trunk("pbx"),
+        "responses use the caller's connection"
+    );
     assert_eq!(sent[1].flow, Flow::new(to, switch(), target(0)).of_trunk("carrier-a"));
     let invite = sent[1].message();
     (world, invite)
@@ -70,7 +74,7 @@ fn requests_to_the_caller_reuse_its_connection_and_are_not_retransmitted() {
     let (mut world, invite) = inviting(Transport::Tls, Transport::Udp);
     world.receive(target(0), response(&invite, 200, SDP));
     let ok = world.sent().remove(0);
-    assert_eq!(ok.flow, flow_over(Transport::Tls));
+    assert_eq!(ok.flow, flow_over(Transport::Tls).of_trunk("pbx"));
     let contact = ok.message().header(HeaderName::Contact).unwrap().to_vec();
     assert_eq!(contact, b"<sip:192.0.2.1:5060;transport=tls>");
     let ack = request_from_caller("ACK", 1, &ok.message(), "");
@@ -78,7 +82,7 @@ fn requests_to_the_caller_reuse_its_connection_and_are_not_retransmitted() {
     let hang_up = holdline_call::Input::HangUp { call: world.call() };
     world.input(hang_up);
     let bye = world.sent().into_iter().find(|sent| sent.flow.transport == Transport::Tls).unwrap();
-    assert_eq!(bye.flow, flow_over(Transport::Tls));
+    assert_eq!(bye.flow, flow_over(Transport::Tls).of_trunk("pbx"));
     assert_eq!(bye.message().top_via().transport, "TLS");
     world.pass(8_000);
     assert!(world.sent().iter().all(|sent| sent.flow.transport == Transport::Udp));
