@@ -169,4 +169,5 @@ async fn a_registration_with_a_carrier_moves_to_a_surviving_address() {
     assert_eq!(line(0, "Call-ID"), line(last, "Call-ID"));
     assert_ne!(line(0, "CSeq"), line(last, "CSeq"));
     assert!(line(last, ">;expires=0").is_some_and(|it| it.contains(&first)), "{requests:?}");
+    cluster.pass().unwrap();
 }
