@@ -55,10 +55,19 @@ async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
         sleep(Duration::from_millis(5)).await;
     }
     cluster.kill(3).unwrap();
+    // The command would repeat the import at another node.
+    import.kill().unwrap();
     import.wait().unwrap();
     cluster.restart(3).unwrap();
-    has_gauge(&cluster, 3, (ENTRIES, 1)).await;
-    assert_eq!(cli(&cluster, "number export").lines().count(), 2);
+    cluster.leader().await.unwrap();
+    let entries = cli(&cluster, "number export").lines().count() - 1;
+    // The import completes only if this test stalls for a second before the kill.
+    assert!([1, 100_001].contains(&entries), "{entries} entries");
+    println!("{entries} entries after the kill");
+    has_gauge(&cluster, 3, (ENTRIES, entries)).await;
+    if entries > 1 {
+        cli(&cluster, "number remove +4960XXXXXXXXX");
+    }
 
     let file = write_numbers(&cluster, 5_000);
     assert!(cli(&cluster, &format!("number import {file}")).contains("9500 added"));
@@ -94,7 +103,7 @@ async fn a_million_numbers_are_imported_at_200_cps() {
     cli(&cluster, &format!("number import {file} --url {}", cluster.admin(1).url()));
     let (imported, after) = (began.elapsed(), commits(&cluster).await);
     let began = Instant::now();
-    cli(&cluster, "number add +4960500000001 trunk:sipp-callee");
+    cli(&cluster, "number add +4930555102 trunk:sipp-callee");
     let (added, is_loaded) = (began.elapsed(), started.elapsed().as_secs() < SECONDS.into());
     let (usual, beside) = (p99(&warm, &before), p99(&before, &after));
     println!(

@@ -64,11 +64,11 @@ async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
     let nav = html(&console, TOKEN, "home", "nav").await;
     let sections = attributes(&nav, "href").into_iter().zip(attributes(&nav, "data-key"));
     for (role, tenant, keys, may_act) in [
-        (Admin, None, "onctslfau", true),
-        (Operator, None, "onctslfa", true),
+        (Admin, None, "onctdbslfau", true),
+        (Operator, None, "onctdbslfa", true),
         (Viewer, None, "ontsfa", false),
         (Billing, None, "cs", false),
-        (Admin, Some("acme"), "ctsu", false),
+        (Admin, Some("acme"), "ctdbsu", false),
         (Viewer, Some("acme"), "ts", false),
     ] {
         let token = cluster.grant(keys, role, tenant);
