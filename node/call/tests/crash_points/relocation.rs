@@ -141,6 +141,8 @@ fn is_excused(world: &World, dialog: &Dialog<'_>, anomaly: &Anomaly, is_stuck: b
         // After a drain, too, responses come from the new address. The world checks that nothing else
         // differs.
         Anomaly::WrongSource(_) | Anomaly::Altered(_) => world.takeovers > 0,
+        // The REFER was sent to the lost address.
+        Anomaly::Unanswered(UaMethod::Refer) => !world.losses.is_empty(),
         Anomaly::TagChanged => world.script().callees.len() > 1,
         Anomaly::Misaddressed(ACK) => !world.losses.is_empty() && was_told_to_retry(world),
         // A known limitation: the 2xx to a re-INVITE that no owner committed is acknowledged without

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use holdline_kit::driver::{self, *};
 use holdline_model::limit::{Dimension, LimitConfig};
-use holdline_model::{Disposition, EndReason, TransferKind};
+use holdline_model::{EndReason, TransferKind};
 use holdline_routing::{Barring, Conditions, DiversionPolicy, NumberSet, Routing};
 use holdline_sip::message::Message;
 
@@ -128,10 +128,11 @@ fn each_diversion_is_listed_and_a_loop_is_stopped() {
         world.pass(1_000);
         forward(world, &alice, &format!("<sip:{last}@example.com>"));
         let sent = world.expect_sent(sent).message();
-        assert_eq!(
-            (world.state.cdrs[0].disposition, world.state.cdrs.len() > 1),
-            (Disposition::Failed, last == "bob")
-        );
+        let ended: Vec<_> =
+            world.state.cdrs.iter().map(|it| (it.callee(), it.cause.status)).collect();
+        let expected: &[_] =
+            if last == "bob" { &[("bob", 480), ("alice", 480)] } else { &[("alice", 302)] };
+        assert_eq!(ended, expected);
         if last == "bob" {
             continue;
         }
