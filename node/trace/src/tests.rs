@@ -362,6 +362,21 @@ fn an_originated_call_shows_each_party_in_its_own_column() {
 }
 
 #[test]
+fn a_tenant_does_not_see_the_messages_of_a_caller_that_its_number_has_forwarded() {
+    for has_foreign_caller in [false, true] {
+        let mut node = TracingNode::new(TraceOptions::default());
+        let (mut admit, mut terms) = (admit(1), holdline_model::CallTerms::default());
+        terms.decision.has_foreign_caller = has_foreign_caller;
+        admit.terms = Some(terms.into());
+        let admitted = Box::new(AdmittedCall::new(id(1), &admit));
+        node.round([Observation::Received(flow(7), admit.invite), Observation::Began(admitted)]);
+        node.end(1, 486, "Busy");
+        let rows = ladder(&[&node], 1).for_tenant().rows;
+        assert_eq!(rows.iter().all(|row| row.message.is_none()), has_foreign_caller);
+    }
+}
+
+#[test]
 fn a_tenant_sees_only_the_arrows_of_the_callee_leg() {
     let shows = |it: &Ladder| {
         ["180 X", "secret", "192.0.2.8", "selected"].map(|word| format!("{it:?}").contains(word))

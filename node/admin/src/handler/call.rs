@@ -27,7 +27,14 @@ pub(crate) async fn show(
     if let Some((record, slot)) = options.api.call(call).await?
         && caller.can_see(&record.admission.tenant)
     {
-        return Ok(Json(CallDetailView::new(&record, slot.as_ref())));
+        let mut view = CallDetailView::new(&record, slot.as_ref());
+        // A tenant's number has forwarded this call, but its inbound leg is not that tenant's.
+        if caller.tenant.is_some()
+            && record.terms().is_some_and(|it| it.decision.has_foreign_caller)
+        {
+            (view.caller.peer, view.caller.dialog) = (None, None);
+        }
+        return Ok(Json(view));
     }
     let cdr = options.api.cdr_of(call).await?.filter(|cdr| caller.can_see(&cdr.tenant));
     let cdr = cdr.ok_or(ClusterApiError::UnknownCall(call))?;

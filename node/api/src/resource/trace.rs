@@ -105,7 +105,7 @@ impl From<&CallSummary> for TracedCallView {
 }
 
 impl From<Ladder> for TraceView {
-    fn from(Ladder { call, participants, rows, verdict }: Ladder) -> Self {
+    fn from(Ladder { call, participants, rows, verdict, .. }: Ladder) -> Self {
         let first = rows.first().map_or(call.started, |row| row.at);
         let gaps = rows.iter().filter(|row| row.kind == RowKind::Gap).map(|row| row.text.clone());
         let view = |row: LadderRow| TraceRowView {

@@ -51,7 +51,7 @@ impl Router<'_> {
             }
         }
         admit.terms = Some(Arc::new(CallTerms {
-            decision: decision(routing, route, admit, invite, screened),
+            decision: decision(routing, route, admit, invite, (caller, screened)),
             max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
             rejection,
             calling_user,
@@ -67,7 +67,7 @@ fn decision(
     route: Option<&Route>,
     admit: &mut Admit,
     invite: &Message,
-    screened: &ScreenedCall,
+    (sender, screened): (&Caller, &ScreenedCall),
 ) -> RouteDecision {
     let caller = &mut admit.demand.caller;
     caller.truncate(caller.floor_char_boundary(limits::MAX_LIMIT_TEXT));
@@ -84,6 +84,7 @@ fn decision(
         version: routing.version(),
         route: route.map(|route| route.id().into()),
         is_emergency: admit.demand.is_emergency,
+        has_foreign_caller: !screened.is_paid_by(&sender.tenant),
         verification: None,
         attestation: None,
         received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),

@@ -102,6 +102,7 @@ fn the_owner_pays_for_forwarding_to_an_outside_number_and_its_barring_applies() 
     assert!(values(&sent[1], "Diversion")[0].contains("+4930500"), "{:?}", sent[1]);
     let record = world.record();
     assert_eq!(record.admission.tenant.as_str(), "acme");
+    assert!(record.terms().unwrap().decision.has_foreign_caller);
     assert_eq!(record.admission.demand.called, "+33123");
     assert!(record.terms().unwrap().decision.received_to.as_ref().unwrap().contains("+4930500"));
     assert_eq!(outcome(&dial(&mut world, "+4930501")), "403");

@@ -28,6 +28,8 @@ pub struct Ladder {
     pub rows: Vec<LadderRow>,
     /// `None` while the call is active.
     pub verdict: Option<TraceVerdict>,
+    /// Whether the inbound leg belongs to another tenant than the call, or that is unknown.
+    has_foreign_caller: bool,
 }
 
 /// An arrow for a SIP message, or a note.
@@ -87,6 +89,14 @@ impl Ladder {
                 nodes.push(*node);
             }
         }
+        let has_foreign_caller = entries.iter().find_map(|(_, entry)| {
+            if let TraceEvent::Routed(route) = &entry.event {
+                return Some(route.has_foreign_caller);
+            }
+            // The first owner's trace, which has the routing decision, is missing.
+            matches!(entry.event, TraceEvent::TakenOver(..)).then_some(true)
+        });
+        let has_foreign_caller = has_foreign_caller.unwrap_or(false);
         let (_, first) = entries.first()?;
         let mut builder = LadderBuilder { at: first.at, node: 1, ..LadderBuilder::default() };
         builder.column(ParticipantRole::Caller, call.trunk.as_deref().unwrap_or("caller"), None);
@@ -122,11 +132,12 @@ impl Ladder {
         if let Some((verdict, slow)) = verdict.as_mut().zip(slow.first()) {
             verdict.text += &verdict::slow_trunk(&participants[*slow].name);
         }
-        Some(Self { call, participants, rows, verdict })
+        Some(Self { call, participants, rows, verdict, has_foreign_caller })
     }
 
     /// Restricts the ladder to what the caller's tenant may see. It removes routing and limit
     /// decisions. An outbound leg belongs to a carrier or another tenant, so only its arrows remain.
+    /// The same holds for the inbound leg of a call that one of its numbers has forwarded.
     #[must_use]
     pub fn for_tenant(mut self) -> Self {
         self.rows.retain(|row| row.kind != RowKind::Decision);
@@ -137,12 +148,12 @@ impl Ladder {
         };
         let mut is_originated = false;
         for row in &mut self.rows {
-            let hidden = row.message.take_if(is_outbound);
+            let hidden = row.message.take_if(|it| self.has_foreign_caller || is_outbound(it));
             is_originated |= hidden.is_some_and(|it| it.leg == Side::Caller);
         }
         self.participants
             .iter_mut()
-            .skip(usize::from(!is_originated))
+            .skip(usize::from(!is_originated && !self.has_foreign_caller))
             .for_each(|it| it.address = None);
         self
     }

@@ -244,8 +244,13 @@ impl Recorder {
             .as_ref()
             .map(|it| it.applicable_limits(&request, &demand, trunks))
             .unwrap_or_default();
-        let route =
-            RouteTaken { route: decision.route, version: decision.version, targets, limits };
+        let route = RouteTaken {
+            route: decision.route,
+            version: decision.version,
+            targets,
+            limits,
+            has_foreign_caller: decision.has_foreign_caller,
+        };
         self.add(trace, at, TraceEvent::Routed(Box::new(route)));
     }
 

@@ -32,6 +32,8 @@ pub struct RouteDecision {
     pub route: Option<Name>,
     /// Whether the call was routed as an emergency call.
     pub is_emergency: bool,
+    /// Whether the call's tenant has forwarded it for a caller of another tenant.
+    pub has_foreign_caller: bool,
     /// The STIR/SHAKEN verification, unless the call was not verified.
     pub verification: Option<Box<Verification>>,
     /// The attestation with which the switch signed the call for its first signing trunk.

@@ -743,6 +743,7 @@ pub(crate) fn terms() -> CallTerms {
     let alive = Some(DialogKeepalive { interval: seconds(10), failures: 3.try_into().unwrap() });
     CallTerms {
         decision: RouteDecision {
+            has_foreign_caller: true,
             version: 7,
             route: Some("r".into()),
             is_emergency: true,
