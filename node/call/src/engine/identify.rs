@@ -5,19 +5,22 @@
 //!
 //! Invariant: the challenge to an unknown source does not reveal whether a user or a trunk exists.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use holdline_leg::reply::ErrorResponse;
-use holdline_model::{Aor, Millis, SlotId, UserRecord};
-use holdline_registrar::{ChallengeScope, CheckedRequest, CredentialVerdict, USERS, hash_request};
+use holdline_model::{Aor, Epoch, Millis, SlotId, UserRecord};
+use holdline_registrar::{
+    ChallengeScope, CheckedRequest, CredentialVerdict, Registrar, USERS, hash_request,
+};
 use holdline_routing::{PeerSecret, Routing, Trunk};
 use holdline_sip::digest::{Algorithms, Credentials, NonceUse};
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 use rand::Rng as _;
+use rand_chacha::ChaCha20Rng;
 
-use super::CallEngine;
-use super::read_barrier::AwaitingApply;
+use super::read_barrier::{AwaitingApply, ReadBarrier};
 use crate::admission::{Caller, holder, with_request_uri};
+use crate::controller::Outbox;
 use crate::environment::Environment;
 use crate::{Authentication, DropReason, Event, RejectReason};
 
@@ -40,7 +43,20 @@ enum Checked {
     Answered,
 }
 
-impl CallEngine {
+/// The parts of an engine that identify a sender.
+#[derive(Debug)]
+pub(crate) struct Authenticator<'a> {
+    pub(super) env: &'a Environment,
+    pub(super) registrar: &'a mut Registrar,
+    pub(super) slots: &'a BTreeMap<SlotId, Epoch>,
+    pub(super) read_barrier: &'a mut ReadBarrier,
+    /// Whether the request has been identified before, and has since waited for a rate limit.
+    pub(super) is_retry: bool,
+    pub(super) rng: &'a mut ChaCha20Rng,
+    pub(super) out: &'a mut Outbox,
+}
+
+impl Authenticator<'_> {
     /// Identifies the sender of a request. Returns `None` after challenging, rejecting or dropping
     /// the request, or after holding it at the read barrier.
     pub(crate) fn identify(
@@ -51,15 +67,15 @@ impl CallEngine {
         is_current: bool,
     ) -> Option<Identified> {
         let Some(epoch) = self.slots.get(&slot).copied() else {
-            self.dropped(DropReason::NotOwner);
+            self.out.dropped(DropReason::NotOwner);
             return None;
         };
-        let (message, routing) = (&request.message, Arc::clone(&self.env.routing));
+        let (message, routing) = (&request.message, &*self.env.routing);
         // Devices keep registrar and proxy credentials apart, and send the latter preemptively.
         let as_registrar = matches!(message.method(), Method::Register | Method::Options);
         let scope = ChallengeScope { realm: "", slot, epoch, as_registrar };
-        let (source, aor) = (source_of(&self.env, &routing, request), self.claimed_user(message));
-        let named = named_in(&self.env, &routing, request);
+        let (source, aor) = (source_of(self.env, request), self.claimed_user(message));
+        let named = named_in(self.env, request);
         let mut checked = match &named {
             Some(named) => self.check_trunk(now, scope, request, named),
             None => Checked::Absent(Authentication::Challenged),
@@ -85,14 +101,14 @@ impl CallEngine {
             matches!(message.method(), Method::Message | Method::Notify | Method::Subscribe);
         if let Checked::Valid(Identified { nonce: Some(NonceUse::Retransmission), .. }) = checked
             && has_record
-            && !self.held.is_retrying()
+            && !self.is_retry
         {
             checked = Checked::Invalid(Authentication::Replayed);
         }
         let why = match (checked, source) {
             (Checked::Valid(identified), _) => {
                 if identified.nonce == Some(NonceUse::First) {
-                    self.event(Event::Authenticated { outcome: Authentication::Verified });
+                    self.out.event(Event::Authenticated { outcome: Authentication::Verified });
                 }
                 return Some(identified);
             }
@@ -104,7 +120,7 @@ impl CallEngine {
                 if aor.is_some() && !is_current && self.read_barrier.has_capacity() =>
             {
                 let request = Box::new(request.clone());
-                self.catch_up_before(AwaitingApply::Unverified { request, slot });
+                self.read_barrier.hold(self.out, AwaitingApply::Unverified { request, slot });
                 return None;
             }
             (Checked::Absent(why) | Checked::Invalid(why), _) => why,
@@ -115,38 +131,16 @@ impl CallEngine {
         let realm = (of_source.filter(|_| !is_user()).map(|secret| secret.realm.as_str()))
             .or(aor.as_ref().map(Aor::domain))
             .or(named.as_ref().map(|(credentials, ..)| credentials.realm.as_str()))
-            .or_else(|| any_source(&routing, message).map(|secret| secret.realm.as_str()));
+            .or_else(|| any_source(routing, message).map(|secret| secret.realm.as_str()));
         match realm {
             Some(realm) => {
                 self.send_challenge(now, &ChallengeScope { realm, ..scope }, request, why)
             }
-            None => self.reject(request, ErrorResponse::Forbidden, RejectReason::UnknownSource),
+            None => {
+                self.out.reject(request, (ErrorResponse::Forbidden, RejectReason::UnknownSource))
+            }
         }
         None
-    }
-
-    /// Returns the trunk that a request's credentials name. They are not verified.
-    pub(crate) fn named_trunk(&self, request: &ReceivedRequest) -> Option<&Trunk> {
-        named_in(&self.env, &self.env.routing, request).map(|(_, trunk, _)| trunk)
-    }
-
-    /// Returns the trunk that a request would be identified as, without verifying any credentials.
-    pub(crate) fn claimed_trunk(&self, request: &ReceivedRequest) -> Option<&Trunk> {
-        self.named_trunk(request).or_else(|| source_of(&self.env, &self.env.routing, request))
-    }
-
-    /// Removes the technical prefix of the caller's trunk from the Request-URI.
-    pub(crate) fn without_tech_prefix(
-        &self,
-        caller: &Caller,
-        request: ReceivedRequest,
-    ) -> ReceivedRequest {
-        let (trunk, uri) = (self.env.routing.trunk(&caller.trunk), request.message.request_uri());
-        let uri = trunk.zip(uri).and_then(|(trunk, uri)| trunk.without_tech_prefix(uri));
-        match uri.and_then(|uri| with_request_uri(&uri, &request.message)) {
-            Some(message) => ReceivedRequest { message, ..request },
-            None => request,
-        }
     }
 
     /// Sends a stateless challenge with the algorithms of the trunk or domain that it is for.
@@ -159,7 +153,8 @@ impl CallEngine {
     ) {
         let salt = self.rng.next_u64();
         let of_domain = self.registrar.algorithms(scope.realm);
-        let trunk = self.claimed_trunk(request).and_then(|it| it.policy.proof.by_digest.as_ref());
+        let trunk =
+            claimed_trunk(self.env, request).and_then(|it| it.policy.proof.by_digest.as_ref());
         // A wrong password must not reveal that its login is a trunk's.
         let trunk = trunk.filter(|secret| {
             why == Authentication::Stale || of_domain.is_none() || *secret.realm == *scope.realm
@@ -171,7 +166,7 @@ impl CallEngine {
         let default = Algorithms::default();
         let algorithms = trunk.map(|secret| &secret.algorithms).or(of_domain).unwrap_or(&default);
         let bytes = self.registrar.challenge(now, scope, request, (algorithms, salt), why);
-        self.event(Event::Authenticated { outcome: why });
+        self.out.event(Event::Authenticated { outcome: why });
         if matches!(why, Authentication::Wrong { .. }) {
             self.out.register_failed(request, scope.status(), "wrong_password");
         }
@@ -185,7 +180,7 @@ impl CallEngine {
 
     /// Returns whether From has a number of `user`, who may then use it in place of its name.
     fn may_present(&self, user: &UserRecord, request: &Message) -> bool {
-        let holder = || holder(&self.env, &self.registrar, &user.tenant, request.from().uri);
+        let holder = || holder(self.env, self.registrar, &user.tenant, request.from().uri);
         matches!(request.method(), Method::Invite | Method::Message)
             && holder().as_ref() == Some(&user.aor)
     }
@@ -247,7 +242,7 @@ impl CallEngine {
                 valid(request, caller, nonce)
             }
             Ok(CheckedRequest::Verified(..)) => {
-                self.reject(request, ErrorResponse::Forbidden, RejectReason::OtherUser);
+                self.out.reject(request, (ErrorResponse::Forbidden, RejectReason::OtherUser));
                 Checked::Answered
             }
             Ok(CheckedRequest::Missing) => Checked::Absent(Authentication::Challenged),
@@ -258,7 +253,7 @@ impl CallEngine {
                 Checked::Invalid(Authentication::Wrong { issued_to })
             }
             Err(_) => {
-                self.dropped(DropReason::Unreadable);
+                self.out.dropped(DropReason::Unreadable);
                 Checked::Answered
             }
         }
@@ -268,28 +263,43 @@ impl CallEngine {
 /// Credentials, and the trunk that they name.
 type Named<'a> = (Credentials, &'a Trunk, &'a PeerSecret);
 
-fn named_in<'a>(
-    env: &Environment,
-    routing: &'a Routing,
-    request: &ReceivedRequest,
-) -> Option<Named<'a>> {
+/// Returns the trunk that a request's credentials name. They are not verified.
+pub(super) fn named_in<'a>(env: &'a Environment, request: &ReceivedRequest) -> Option<Named<'a>> {
     let uri = request.message.request_uri().unwrap_or_default();
     Credentials::all_in(&request.message).find_map(|credentials| {
         let sender = env.sender(request.flow);
-        let (trunk, secret) = routing.named_by(&credentials, &sender, &*env.names, uri)?;
+        let (trunk, secret) = env.routing.named_by(&credentials, &sender, &*env.names, uri)?;
         Some((credentials, trunk, secret))
     })
 }
 
-fn source_of<'a>(
-    env: &Environment,
-    routing: &'a Routing,
+/// Returns the trunk that a request would be identified as, without verifying any credentials.
+pub(super) fn claimed_trunk<'a>(
+    env: &'a Environment,
     request: &ReceivedRequest,
 ) -> Option<&'a Trunk> {
+    named_in(env, request).map(|(_, trunk, _)| trunk).or_else(|| source_of(env, request))
+}
+
+/// Removes the technical prefix of the caller's trunk from the Request-URI.
+pub(super) fn without_tech_prefix(
+    routing: &Routing,
+    caller: &Caller,
+    request: ReceivedRequest,
+) -> ReceivedRequest {
+    let (trunk, uri) = (routing.trunk(&caller.trunk), request.message.request_uri());
+    let uri = trunk.zip(uri).and_then(|(trunk, uri)| trunk.without_tech_prefix(uri));
+    match uri.and_then(|uri| with_request_uri(&uri, &request.message)) {
+        Some(message) => ReceivedRequest { message, ..request },
+        None => request,
+    }
+}
+
+fn source_of<'a>(env: &'a Environment, request: &ReceivedRequest) -> Option<&'a Trunk> {
     let uri = request.message.request_uri().unwrap_or_default();
     let sender = env.sender(request.flow);
-    let trunk = routing.source_of(&sender, &*env.names, uri)?;
-    routing.account_called(trunk, (&sender, &*env.names), &request.message)
+    let trunk = env.routing.source_of(&sender, &*env.names, uri)?;
+    env.routing.account_called(trunk, (&sender, &*env.names), &request.message)
 }
 
 /// Returns the secret whose realm is used for an unknown source: that of a trunk which may be at any

@@ -7,6 +7,7 @@ use holdline_model::{Millis, Name};
 use holdline_sip::message::{Method, ReceivedRequest};
 
 use super::CallEngine;
+use super::identify::{claimed_trunk, without_tech_prefix};
 use crate::Input;
 use crate::admission::{Caller, is_emergency};
 
@@ -42,7 +43,7 @@ impl CallEngine {
         }
         let is_verified = || self.registrar.verifies_source(now, flow.peer.ip(), message);
         let request = ReceivedRequest { flow: *flow, message: message.clone() };
-        let trunk = self.claimed_trunk(&request);
+        let trunk = claimed_trunk(&self.env, &request);
         let (tenant, trunk) =
             match trunk.filter(|_| self.env.source(*flow).is_some() || is_verified()) {
                 Some(trunk) => (trunk.tenant.clone(), trunk.name.clone()),
@@ -61,7 +62,7 @@ impl CallEngine {
         }
         let to = message.request_uri().unwrap_or_default();
         let caller = Caller { tenant, trunk };
-        let dialed = self.without_tech_prefix(&caller, request).message;
+        let dialed = without_tech_prefix(&self.env.routing, &caller, request).message;
         let is_emergency = is_emergency(&self.env, now, &caller, &dialed);
         Some(NewCall { tenant: caller.tenant, from: message.from().uri, to, is_emergency })
     }

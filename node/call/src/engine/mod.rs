@@ -61,6 +61,7 @@ use crate::{
 };
 
 use call_table::CallTable;
+use identify::Authenticator;
 pub use load_shedding::NewCall;
 use rate_limited::HeldRequests;
 use read_barrier::{AwaitingApply, ReadBarrier};
@@ -754,7 +755,7 @@ impl CallEngine {
                 }
             }
             Err(Unroutable::NoUser(_)) if !is_current && self.read_barrier.has_capacity() => {
-                self.catch_up_before(AwaitingApply::Call(Box::new(call)));
+                self.read_barrier.hold(&mut self.out, AwaitingApply::Call(Box::new(call)));
             }
             Err(Unroutable::NoUser(rejection) | Unroutable::Rejected(rejection)) => {
                 self.out.reject(&call.request, rejection)
@@ -840,6 +841,19 @@ impl CallEngine {
 
     fn split(&mut self, now: Millis) -> (&mut CallTable, Ctx<'_>) {
         (&mut self.calls, Ctx { now, env: &self.env, users: &self.registrar, out: &mut self.out })
+    }
+
+    fn authenticator(&mut self) -> Authenticator<'_> {
+        let Self { env, registrar, slots, read_barrier, held, rng, out, .. } = self;
+        Authenticator {
+            env,
+            registrar,
+            slots,
+            read_barrier,
+            is_retry: held.is_retrying(),
+            rng,
+            out,
+        }
     }
 
     fn router(&mut self) -> Router<'_> {

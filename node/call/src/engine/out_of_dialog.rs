@@ -8,7 +8,7 @@ use holdline_routing::Routing;
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::CallEngine;
-use super::identify::Identified;
+use super::identify::{Identified, without_tech_prefix};
 use super::rejected_invites::Rejected;
 use crate::admission::{Caller, IdentifiedCall, calling_user, is_emergency, named_dialogs};
 use crate::capacity::Originator;
@@ -99,7 +99,7 @@ impl CallEngine {
         let is_allowed = if self.env.source(request.flow).is_some() {
             self.allows_from(now, slot, Operation::Options, request)
         } else {
-            self.identify(now, request, slot, is_current).is_some_and(
+            self.authenticator().identify(now, request, slot, is_current).is_some_and(
                 |Identified { caller, .. }| {
                     self.allows(
                         now,
@@ -158,10 +158,12 @@ impl CallEngine {
         if self.is_held_or_shed(now, &request) {
             return;
         }
-        let Some(Identified { caller, .. }) = self.identify(now, &request, slot, is_current) else {
+        let Some(Identified { caller, .. }) =
+            self.authenticator().identify(now, &request, slot, is_current)
+        else {
             return;
         };
-        let request = self.without_tech_prefix(&caller, request);
+        let request = without_tech_prefix(&self.env.routing, &caller, request);
         if let Some((error, reason)) = self.check_invite(now, &request, &caller) {
             self.reject(&request, error, reason);
             return;

@@ -21,6 +21,7 @@ use holdline_sip::message::{Message, Method, ReceivedRequest};
 use super::CallEngine;
 use super::rejected_invites::{self, Rejected};
 use crate::admission::IdentifiedCall;
+use crate::controller::Outbox;
 use crate::{DropReason, Output, RejectReason};
 
 /// The requests that wait for this node to catch up with the log.
@@ -71,6 +72,15 @@ impl ReadBarrier {
         !self.waiting.is_full()
     }
 
+    /// Holds a request until this node has applied everything committed so far. The caller must
+    /// have checked [`ReadBarrier::has_capacity`].
+    pub(crate) fn hold(&mut self, out: &mut Outbox, waiting: AwaitingApply) {
+        let ticket = rejected_invites::key(&waiting.request().message);
+        if self.waiting.push(ticket, waiting).is_ok() {
+            out.outputs.push_back(Output::CatchUp { ticket });
+        }
+    }
+
     /// Drops the requests of a lost slot. Their retransmissions reach the new owner.
     pub(crate) fn lost(&mut self, slot: SlotId) {
         self.waiting.take_if(|_, waiting| waiting.slot() == slot);
@@ -78,15 +88,6 @@ impl ReadBarrier {
 }
 
 impl CallEngine {
-    /// Holds a request until this node has applied everything committed so far. The caller must
-    /// have checked [`ReadBarrier::has_capacity`].
-    pub(crate) fn catch_up_before(&mut self, waiting: AwaitingApply) {
-        let ticket = rejected_invites::key(&waiting.request().message);
-        if self.read_barrier.waiting.push(ticket, waiting).is_ok() {
-            self.out.outputs.push_back(Output::CatchUp { ticket });
-        }
-    }
-
     /// Resumes a held request, or rejects it with 503 if this node failed to catch up.
     pub(crate) fn caught_up(&mut self, now: Millis, ticket: u64, is_current: bool) {
         let Some(waiting) = self.read_barrier.waiting.pop(&ticket) else {

@@ -11,6 +11,7 @@ use holdline_registrar::{
 use holdline_sip::message::ReceivedRequest;
 
 use super::CallEngine;
+use super::identify::named_in;
 use super::read_barrier::AwaitingApply;
 use crate::{CallOptions, DropReason, Event, Output, RejectReason, Undecided};
 
@@ -57,17 +58,19 @@ impl CallEngine {
                 if !is_current && self.read_barrier.has_capacity() =>
             {
                 let request = Box::new(request);
-                self.catch_up_before(AwaitingApply::Unverified { request, slot });
+                self.read_barrier.hold(&mut self.out, AwaitingApply::Unverified { request, slot });
             }
             // The right password of a trunk must not count as a wrong one, which would get it banned.
             RegisterVerdict::Challenge(Authentication::Wrong { .. })
-                if self.named_trunk(&request).is_some() =>
+                if named_in(&self.env, &request).is_some() =>
             {
-                if self.identify(now, &request, slot, true).is_some() {
+                if self.authenticator().identify(now, &request, slot, true).is_some() {
                     self.reject(&request, ErrorResponse::Forbidden, RejectReason::NotAUser);
                 }
             }
-            RegisterVerdict::Challenge(why) => self.send_challenge(now, &scope, &request, why),
+            RegisterVerdict::Challenge(why) => {
+                self.authenticator().send_challenge(now, &scope, &request, why)
+            }
             RegisterVerdict::OtherUser => {
                 self.reject(&request, ErrorResponse::Forbidden, RejectReason::OtherUser);
             }

@@ -53,26 +53,31 @@ pub struct RouteExplanation {
     pub limits: Vec<String>,
 }
 
-impl CallEngine {
-    /// Routes `call` as if it had arrived on `flow` and been authenticated. This consumes the
+impl TestedCall {
+    /// A URI suffix that stands for the local address at which the call arrives.
+    pub const HERE: &str = "@here.invalid";
+
+    /// Routes the call as if it had arrived on `flow` and been authenticated. This consumes the
     /// engine, so create one for the purpose.
     #[must_use]
-    pub fn test_route(
-        mut self,
+    pub fn explain(
+        &self,
+        mut engine: CallEngine,
         now: Millis,
         flow: Flow,
         view: &TrunksView,
-        call: &TestedCall,
     ) -> RouteExplanation {
-        self.steps = Steps::recording();
-        self.selector.set_view(Arc::new(view.clone()));
-        self.env.options.pop = call.pop.clone().unwrap_or(self.env.options.pop);
-        let mut found =
-            RouteExplanation { version: self.env.routing.version(), ..RouteExplanation::default() };
-        match self.route_tested(
-            call.at.map_or(now, |at| self.env.utc_offset.to_cluster(at)),
+        engine.steps = Steps::recording();
+        engine.selector.set_view(Arc::new(view.clone()));
+        engine.env.options.pop = self.pop.clone().unwrap_or(engine.env.options.pop);
+        let mut found = RouteExplanation {
+            version: engine.env.routing.version(),
+            ..RouteExplanation::default()
+        };
+        match self.route(
+            &mut engine,
+            self.at.map_or(now, |at| engine.env.utc_offset.to_cluster(at)),
             flow,
-            call,
         ) {
             Ok(record) if record.targets.is_empty() => {
                 (found.rejection, found.record) = (Some(rejection_of(&record).0), Some(record));
@@ -80,34 +85,30 @@ impl CallEngine {
             Ok(record) => {
                 let headers = (0..).map(|attempt| headers(&record, attempt).unwrap_or_default());
                 found.targets = record.targets.iter().cloned().zip(headers).collect();
-                if let Some(longest) =
-                    record.terms().map_or(self.env.options.max_call_duration, |it| it.max_duration)
+                if let Some(longest) = record
+                    .terms()
+                    .map_or(engine.env.options.max_call_duration, |it| it.max_duration)
                 {
-                    self.steps.record(|| format!("maximum duration {} s", longest.as_secs()));
+                    engine.steps.record(|| format!("maximum duration {} s", longest.as_secs()));
                 }
                 found.record = Some(record);
             }
             Err(cause) => found.rejection = Some(cause),
         }
-        RouteExplanation { steps: self.steps.into_sentences(), ..found }
+        RouteExplanation { steps: engine.steps.into_sentences(), ..found }
     }
 
     /// Returns the record that would be proposed for a call, or the cause of its stateless rejection.
-    fn route_tested(
-        &mut self,
-        now: Millis,
-        flow: Flow,
-        call: &TestedCall,
-    ) -> Result<CallRecord, Cause> {
-        let [from, to] = [&call.from, &call.to]
-            .map(|uri| uri.replace(TestedCall::HERE, &format!("@{}", flow.local)));
-        let request = synthetic_invite(flow, (&from, &to), &call.headers, None)?;
-        let trunk = call.trunk.clone().unwrap_or_else(|| USERS.into());
-        let tenant = self.registrar.tenant_of(&call.from).unwrap_or_else(|| call.tenant.clone());
-        let mut router = self.router();
+    fn route(&self, engine: &mut CallEngine, now: Millis, flow: Flow) -> Result<CallRecord, Cause> {
+        let [from, to] =
+            [&self.from, &self.to].map(|uri| uri.replace(Self::HERE, &format!("@{}", flow.local)));
+        let request = synthetic_invite(flow, (&from, &to), &self.headers, None)?;
+        let trunk = self.trunk.clone().unwrap_or_else(|| USERS.into());
+        let tenant = engine.registrar.tenant_of(&self.from).unwrap_or_else(|| self.tenant.clone());
+        let mut router = engine.router();
         if let Some(Caller { tenant, .. }) = router.caller_now(&trunk, &tenant) {
             let source =
-                call.trunk.as_ref().map_or("a user".to_owned(), |it| format!("trunk \"{it}\""));
+                self.trunk.as_ref().map_or("a user".to_owned(), |it| format!("trunk \"{it}\""));
             router.steps.record(|| {
                 format!("call from {source}, tenant {tenant}, at PoP {}", router.env.options.pop)
             });
@@ -125,11 +126,6 @@ impl CallEngine {
             &admission.map_err(Unroutable::cause)?.0,
         ))
     }
-}
-
-impl TestedCall {
-    /// A URI suffix that stands for the local address at which the call arrives.
-    pub const HERE: &str = "@here.invalid";
 }
 
 /// Returns the headers of the INVITE to a target, omitting values that differ for every call.

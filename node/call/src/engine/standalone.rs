@@ -11,7 +11,7 @@ use holdline_registrar::hash_request;
 use holdline_sip::message::{HeaderName, Method, ReceivedRequest};
 
 use super::CallEngine;
-use super::identify::Identified;
+use super::identify::{Identified, without_tech_prefix};
 use super::read_barrier::AwaitingApply;
 use super::timers::Timers;
 use crate::admission::{IdentifiedCall, NamedDialogs, Unroutable};
@@ -159,7 +159,9 @@ impl CallEngine {
         if self.is_held_or_shed(now, &request) {
             return;
         }
-        let Some(Identified { caller, .. }) = self.identify(now, &request, slot, is_current) else {
+        let Some(Identified { caller, .. }) =
+            self.authenticator().identify(now, &request, slot, is_current)
+        else {
             return;
         };
         let is_message = *request.message.method() == Method::Message;
@@ -185,7 +187,7 @@ impl CallEngine {
             return self.dropped(DropReason::Absorbed);
         }
         let received = call.request.clone();
-        call.request = self.without_tech_prefix(&call.caller, call.request);
+        call.request = without_tech_prefix(&self.env.routing, &call.caller, call.request);
         let routed = self.router().standalone(now, (id, epoch), &mut call);
         (call.request, call.named) = (received, NamedDialogs::default());
         match routed {
@@ -198,7 +200,7 @@ impl CallEngine {
                 self.feed_standalone(now, id, StandaloneInput::Initial(call.request));
             }
             Err(Unroutable::NoUser(_)) if !is_current && self.read_barrier.has_capacity() => {
-                self.catch_up_before(AwaitingApply::Call(Box::new(call)));
+                self.read_barrier.hold(&mut self.out, AwaitingApply::Call(Box::new(call)));
             }
             Err(Unroutable::NoUser(rejection) | Unroutable::Rejected(rejection)) => {
                 self.out.reject(&call.request, rejection);

@@ -212,7 +212,7 @@ fn a_route_test_explains_the_number_table() {
     let (from, to) = ("sip:1@c".to_owned(), "tel:+4930400".to_owned());
     let call = TestedCall { from, to, trunk: Some("carrier".into()), ..TestedCall::default() };
     let found =
-        engine.test_route(now, Flow::udp(addr(OURS), addr(CARRIER)), &TrunksView::default(), &call);
+        call.explain(engine, now, Flow::udp(addr(OURS), addr(CARRIER)), &TrunksView::default());
     let steps = found.steps.join("\n");
     assert!(steps.contains("+4930400 is forwarded to +4930150"), "{steps}");
     assert!(steps.contains("+4930150 of tenant acme routes to pbx:alice@example.com"), "{steps}");

@@ -339,7 +339,7 @@ fn a_route_test_explains_the_call_without_using_a_trial_call() {
     };
     let view =
         TrunksView { trunks: [("carrier-a".into(), health)].into(), ..TrunksView::default() };
-    let found = tester().test_route(START, Flow::udp(switch(), caller()), &view, &tested("069123"));
+    let found = tested("069123").explain(tester(), START, Flow::udp(switch(), caller()), &view);
     let steps = [
         "call from trunk \"pbx\", tenant acme, at PoP fra",
         "inbound rules: caller 030555 → +4930555",
@@ -366,6 +366,6 @@ fn a_route_test_explains_the_call_without_using_a_trial_call() {
 fn the_service_urn_of_an_emergency_call_stays_in_to() {
     let call = TestedCall { to: "urn:service:sos".into(), ..tested("") };
     let found =
-        tester().test_route(START, Flow::udp(switch(), caller()), &TrunksView::default(), &call);
+        call.explain(tester(), START, Flow::udp(switch(), caller()), &TrunksView::default());
     assert!(found.targets[0].1.iter().any(|field| field == "To: <urn:service:sos>"));
 }

@@ -43,7 +43,7 @@ impl NodeApi {
         let ClockReading { now, offset } = self.clock.read();
         engine.set_utc_offset(offset);
         self.read(move |state| {
-            let mut found = engine.test_route(now, flow, &view, &call);
+            let mut found = call.explain(engine, now, flow, &view);
             if let Some(record) = &found.record {
                 found.limits = state.limits(|table| table.applicable_limits(record))?;
             }
