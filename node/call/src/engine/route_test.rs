@@ -74,11 +74,8 @@ impl TestedCall {
             version: engine.env.routing.version(),
             ..RouteExplanation::default()
         };
-        match self.route(
-            &mut engine,
-            self.at.map_or(now, |at| engine.env.utc_offset.to_cluster(at)),
-            flow,
-        ) {
+        let at = self.at.map_or(now, |at| engine.env.utc_offset.to_cluster(at));
+        match self.route(&mut engine, at, flow) {
             Ok(record) if record.targets.is_empty() => {
                 (found.rejection, found.record) = (Some(rejection_of(&record).0), Some(record));
             }
