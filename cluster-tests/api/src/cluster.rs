@@ -11,7 +11,10 @@ use holdline_control::{CallFilter, CallQuery, ConfigChange};
 use holdline_guard::BanScope;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
 use holdline_model::alarm::{AlarmCommand, AlarmReview, Silence};
-use holdline_model::{CallId, Cdr, CdrRetention, CdrSink, Phase, State as _};
+use holdline_model::{
+    CallId, CallRecord, Cdr, CdrRetention, CdrSink, Phase, StandaloneChange, StandaloneCommand,
+    StandaloneRecord, State as _, Subscription, SubscriptionBounds, SubscriptionState,
+};
 use holdline_storage::MemoryEngine;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
@@ -219,6 +222,29 @@ impl TestCluster {
         ] {
             self.block_on(self.api.change_alarms(command)).unwrap();
         }
+    }
+
+    /// Stores a relayed subscription between the parties of an established call.
+    pub fn subscribe_like(&self, call: CallId) {
+        let (state, id) = (self.raft.state(), CallId { nonce: !call.nonce, ..call });
+        let subscription = Subscription {
+            event: "message-summary".to_owned(),
+            state: SubscriptionState::Active,
+            watch: None,
+        };
+        let record = StandaloneRecord {
+            call: CallRecord { call: id, ..state.call(call).unwrap().unwrap() },
+            subscription: Some(subscription),
+            expires: self.api.clock().now.plus_ms(DAY_MS),
+        };
+        let change =
+            StandaloneChange::Create(record, SubscriptionBounds { per_user: 1, per_tenant: 1 });
+        let command = StandaloneCommand { id, epoch: state.slot(id.slot).unwrap().epoch, change };
+        let command = holdline_model::Command::Standalone(Box::new(command));
+        assert_eq!(
+            self.block_on(self.raft.propose(&command)).unwrap(),
+            holdline_model::Reply::Done
+        );
     }
 
     /// Places a call from trunk `carrier-a` to trunk `a`, which responds with `status`: 180 leaves

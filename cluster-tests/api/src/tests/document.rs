@@ -81,6 +81,7 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     // A failed change creates an audit entry, but no version.
     assert!(put(&cluster, "/v1/limits", "{").await.status.is_client_error());
     let call = cluster.call("49691", 200);
+    cluster.subscribe_like(call);
     (cluster, call)
 }
 

@@ -17,7 +17,7 @@ pub(crate) enum SubscriptionCommand {
     List {
         /// Only subscriptions that this user holds or is watched by: user@domain
         #[arg(long, value_name = "AOR")]
-        user: Option<String>,
+        aor: Option<String>,
         #[command(flatten)]
         page: PageArgs,
     },
@@ -25,11 +25,11 @@ pub(crate) enum SubscriptionCommand {
 
 pub(crate) fn run(
     target: &ClusterTarget,
-    SubscriptionCommand::List { user, page }: &SubscriptionCommand,
+    SubscriptionCommand::List { aor, page }: &SubscriptionCommand,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let query = SubscriptionQuery {
-        user: user.clone(),
+        user: aor.clone(),
         limit: Some(page.limit),
         cursor: page.cursor.clone(),
     };

@@ -30,7 +30,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
             label { "User" input name="user" value=(query.user) placeholder="user@domain"; }
             button.primary { "Show" }
         }
-        (card("Subscriptions", &with_options("subscription list", &filter), &list))
+        (card("Subscriptions", &with_options("subscription list", &[("aor", query.user.trim())]), &list))
     }
 }
 
