@@ -30,7 +30,7 @@ use super::bridge::Bridge;
 use super::liveness::Liveness;
 use super::relay::{self, Relay};
 use super::scope::{CallEvent, NO_DIALOG, Referred, Rejection, Scope, TOO_MANY};
-use super::{hangup, join};
+use super::{hangup, join, relocation};
 use crate::{DropReason, Event, RejectReason, TransferOutcome, link, replaces};
 
 /// The lifetime of the subscription that we announce, in seconds. It covers the longest ringing.
@@ -120,7 +120,7 @@ impl Transfers {
         let record = cx.record;
         if let Some(referral) = record.referral().filter(|it| it.is_open && it.notice.is_none()) {
             let (leg, status) = (referral.leg, progress(record, referral));
-            if status > referral.notified && self.notify_at.is_none() && !cx.is_relaying_to(leg) {
+            if status > referral.notified && self.notify_at.is_none() && !is_busy(cx, leg) {
                 let notice = Notice { request: cx.next_request(leg), status };
                 cx.propose(CallChange::Notify(notice), None);
                 return true;
@@ -131,6 +131,14 @@ impl Transfers {
         hangup::end(cx, liveness, (by, EndReason::TransferFailed.cause(200)), None);
         true
     }
+}
+
+/// Returns whether a NOTIFY must wait. It must not overtake a relayed request. Nor may it follow a
+/// re-INVITE of ours that is pending or due, because a move acknowledges only our latest request.
+fn is_busy(cx: &Scope<'_>, id: LegId) -> bool {
+    let leg = cx.record.leg(id).filter(|leg| !leg.is_leaving());
+    cx.is_relaying_to(id)
+        || leg.is_some_and(|leg| leg.offer().is_some() || relocation::is_moving(cx, id))
 }
 
 fn respond_to_link(cx: &mut Scope<'_>, request: &ReceivedRequest, answer: Option<&[u8]>) {
