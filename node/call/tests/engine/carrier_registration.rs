@@ -457,3 +457,17 @@ fn a_call_from_a_carrier_with_two_accounts_belongs_to_the_one_that_it_names() {
         assert_eq!(world.record().admission.trunk.as_str(), trunk, "{uri}");
     }
 }
+
+#[test]
+fn naming_an_account_does_not_outweigh_a_more_specific_source() {
+    let sources = vec!["198.51.100.0/24".parse().unwrap()];
+    let carrier = Trunk { sources, ..account("carrier", "acme") };
+    let customer = "198.51.100.77:5060".parse().unwrap();
+    let (mut world, _) = registered(&[carrier, driver::trunk("customer", customer)]);
+    let invite = "INVITE sip:+49305550100@192.0.2.2 SIP/2.0\r\n\
+                  Via: SIP/2.0/UDP 198.51.100.77;branch=z9hG4bK1\r\nFrom: <sip:1@c>;tag=1\r\n\
+                  To: <sip:acme@carrier.test>\r\nCall-ID: in\r\nCSeq: 1 INVITE\r\n\
+                  Contact: <sip:1@198.51.100.77>\r\nContent-Length: 0\r\n\r\n";
+    world.receive(customer, invite.to_owned());
+    assert_eq!(world.record().admission.trunk.as_str(), "customer");
+}

@@ -103,18 +103,19 @@ impl Routing {
         request: &Message,
     ) -> Option<&'a Trunk> {
         let claim = trunk.claims(sender, names);
+        // The sender chooses what its request names, so that must not outweigh a more specific source.
+        let is_equal = |other: &&Trunk| other.claims(sender, names) == claim;
         let accounts = self.trunks.iter().filter_map(|it| Some((it, it.policy.account.as_ref()?)));
-        let mut accounts = accounts.filter(|(it, _)| it.claims(sender, names).is_some());
+        let mut accounts = accounts.filter(|(it, _)| is_equal(it));
         let named = accounts.clone().filter_map(|(it, of)| Some((of.named_by(request)?, it)));
         if let Some((_, named)) = named.max_by_key(|(rank, _)| *rank) {
             return Some(named);
         }
-        let is_equal = |other: &&Trunk| other.claims(sender, names) == claim;
         if trunk.policy.account.is_none() {
             return Some(trunk);
         }
         let plain = self.trunks.iter().filter(|it| it.policy.account.is_none()).find(is_equal);
-        let is_shared = accounts.any(|(it, _)| it.tenant != trunk.tenant && is_equal(&it));
+        let is_shared = accounts.any(|(it, _)| it.tenant != trunk.tenant);
         plain.or((!is_shared).then_some(trunk))
     }
 }
