@@ -154,9 +154,12 @@ fn trunks_at_one_address_are_distinguished_by_port_prefix_or_login() {
 }
 
 #[test]
-fn a_phone_is_offered_md5_alone_unless_its_domain_lists_algorithms() {
+fn md5_is_offered_first_or_alone_unless_the_domain_lists_algorithms() {
     let register = request("REGISTER", "sip:example.com", "sip:alice@example.com", 1);
-    let register = register.replacen("\r\n", "\r\nUser-Agent: phone\r\n", 1);
+    let from = |agent| register.replacen("\r\n", &format!("\r\nUser-Agent: {agent}\r\n"), 1);
+    let offered = challenges(&World::new().answer(&from("phone")));
+    assert!(offered.len() == 2 && offered[0].contains("=MD5"), "{offered:?}");
+    let register = from("baresip v1.0.0 (x86_64/linux)");
     let offered = challenges(&World::new().answer(&register));
     assert!(offered.len() == 1 && offered[0].contains("=MD5"), "{offered:?}");
     let mut world = World::with(|options| {

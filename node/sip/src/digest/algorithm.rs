@@ -64,18 +64,25 @@ impl Algorithms {
 
     /// Returns the algorithms to offer in the challenge to `request`.
     ///
-    /// The default for a phone or PBX is MD5 alone. Many of them give up if any challenge names
-    /// another algorithm, whatever its position (baresip 1.0, Twinkle 1.10), and their names are
-    /// too varied to list. Only a request without User-Agent is also offered SHA-256.
+    /// The default is MD5 and then SHA-256, because many devices read only the first challenge. A
+    /// client that is known to give up on SHA-256 in any position is offered MD5 alone.
     #[must_use]
     pub fn offered(&self, request: &Message) -> &[Algorithm] {
+        let agent = request.header(HeaderName::UserAgent).unwrap_or_default();
+        let is_named = |name: &&str| {
+            agent.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()))
+        };
         match self.0.as_slice() {
-            [] if request.header(HeaderName::UserAgent).is_some() => &[Algorithm::Md5],
+            [] if MD5_ONLY_AGENTS.iter().any(is_named) => &[Algorithm::Md5],
             [] => &[Algorithm::Md5, Algorithm::Sha256],
             configured => configured,
         }
     }
 }
+
+/// How the User-Agent begins of clients that fail if SHA-256 is offered at all. This was observed with
+/// baresip 1.0 and Twinkle 1.10.
+const MD5_ONLY_AGENTS: [&str; 2] = ["baresip", "Twinkle"];
 
 /// Returns the logins that a device may send instead of `user`. The login is part of the HA1, so
 /// each needs its own hashes. sipsak sends the second form by default.
