@@ -103,7 +103,7 @@ impl From<ClusterApiError> for Problem {
                 "correct the request, or remove resources that are no longer needed",
             ),
             ClusterApiError::Numbers(NumberError { cause: NumberCause::NotFound(_), .. }) => {
-                NotFound::problem(detail, "GET /v1/numbers lists the numbers")
+                NotFound::problem(detail, "list the numbers to see which exist")
             }
             ClusterApiError::Numbers(_) => InvalidNumbers::problem(
                 detail,

@@ -45,7 +45,7 @@ fn record(disposition: &str, duration_ms: u64) -> CdrView {
             "callee_call_id": "b", "disposition": "{disposition}", "hangup_by": "caller",
             "status": 200, "started_at": "", "admitted_at": "", "answered_at": null, "ended_at": "",
             "duration_ms": {duration_ms}, "owners": [], "takeovers": 0, "tenant": "t",
-            "relocation": "none",
+            "relocation": "none", "kind": "call",
             "trunk_in": "in", "from": "sip:1@h", "cause": "", "emergency": false, "attempts": []}}"#
     );
     serde_json::from_str(&text).unwrap()

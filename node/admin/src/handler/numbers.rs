@@ -120,7 +120,7 @@ pub(crate) async fn show(
         table.get(wanted.first).filter(|it| wanted.last <= it.range.last).map(NumberView::from)
     });
     found.await?.filter(|it| caller.can_see(&it.tenant)).map(Json).ok_or_else(|| {
-        NotFound::problem(format!("no entry has {wanted}"), "GET /v1/numbers lists the numbers")
+        NotFound::problem(format!("no entry has {wanted}"), "list the numbers to see which exist")
     })
 }
 
