@@ -8,12 +8,11 @@ use holdline_model::{
     Admit, Aor, CallId, CallRecord, Epoch, LegId, Millis, Name, StandaloneRecord, Step,
     Subscription, SubscriptionState, Target, Watch,
 };
-use holdline_registrar::USERS;
 use holdline_routing::Trust;
 use holdline_sip::message::{HeaderName, Method};
 
 use super::{Destinations, IdentifiedCall, NamedDialogs, Router, TRANSIT, Unroutable};
-use crate::controller::{DIALOG_INFO, token_and};
+use crate::controller::{DIALOG_INFO, event_package, token_and};
 use crate::{DropReason, RejectReason};
 
 const BAD_EVENT: Unroutable =
@@ -28,8 +27,9 @@ impl Router<'_> {
         call: &mut IdentifiedCall,
     ) -> Result<StandaloneRecord, Unroutable> {
         let message = call.request.message.clone();
-        let (package, event_id) = token_and(&message, HeaderName::Event, "id");
         let method = message.method();
+        let package = event_package(&message).ok_or(BAD_EVENT)?;
+        let (_, event_id) = token_and(&message, HeaderName::Event, "id");
         let is_subscribe = *method == Method::Subscribe;
         let is_lamp = is_subscribe && package.eq_ignore_ascii_case(DIALOG_EVENT);
         let is_mailbox = package.eq_ignore_ascii_case(MESSAGE_SUMMARY_EVENT);
@@ -167,22 +167,24 @@ impl Router<'_> {
         is_lamp: bool,
     ) -> Result<Admit, Unroutable> {
         let (method, caller) = (call.request.message.method(), &call.caller);
-        // A user may call and write to the users of any tenant, but not watch or signal them.
-        let is_foreign = |target: &Target| match &target.user {
-            Some(user) => {
-                (is_lamp || caller.trunk.as_str() == USERS)
-                    && self.tenant_of(user).as_ref() != Some(&caller.tenant)
-            }
-            None => {
-                is_lamp
-                    && self
-                        .env
-                        .routing
-                        .trunk(&target.trunk)
-                        .is_none_or(|it| it.tenant != caller.tenant)
-            }
+        let (routing, screened) = (&self.env.routing, &destinations.numbers.screened);
+        // Anyone may call and write to the numbers in the table, and a user to the users of any
+        // tenant, but not watch or signal them.
+        let transit = routing.trunk(&caller.trunk).filter(|_| !is_lamp);
+        let is_open = |tenant: &Name| {
+            *tenant == caller.tenant || transit.is_some_and(|it| it.reaches(tenant))
         };
-        if *method != Method::Message && destinations.targets.iter().any(is_foreign) {
+        let is_allowed = |target: &Target| match &target.user {
+            Some(user) => self.tenant_of(user).is_some_and(|it| is_open(&it)),
+            None if is_lamp || screened.is_own_number() && screened.payer().is_none() => {
+                routing.trunk(&target.trunk).is_some_and(|it| is_open(&it.tenant))
+            }
+            None => true,
+        };
+        if *method != Method::Message
+            && !(screened.payer().is_none_or(is_open)
+                && destinations.targets.iter().all(is_allowed))
+        {
             return Err(TRANSIT);
         }
         if *method == Method::Notify {

@@ -53,7 +53,7 @@ pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of}
 use handlers::{Commit, Handlers};
 use scope::{Agenda, CallLeg, Scope};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Rejection as Rejected};
-pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput, token_and};
+pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput, event_package, token_and};
 
 /// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding
 /// load to a cluster that is already slow.

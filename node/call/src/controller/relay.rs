@@ -221,9 +221,8 @@ fn check(cx: &mut Scope<'_>, from: LegId, request: &Message) -> Option<Rejection
 /// Returns whether a peer may send this NOTIFY. Phones treat some events as commands, such as
 /// auto-answer or reboot, so only trusted trunks may send events outside [`INFORMING`].
 fn may_notify(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
-    let event = request.header(HeaderName::Event).unwrap_or_default();
-    let event = event.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
-    INFORMING.iter().any(|known| event.eq_ignore_ascii_case(known.as_bytes()))
+    let event = super::event_package(request).unwrap_or_default();
+    INFORMING.iter().any(|known| event.eq_ignore_ascii_case(known))
         || cx.env.routing.trust_in(cx.record, cx.view(from).trunk()) == Trust::Internal
 }
 

@@ -259,6 +259,76 @@ fn a_number_of_the_table_stands_for_its_user() {
 }
 
 #[test]
+fn only_its_tenant_and_trunks_with_transit_may_signal_or_subscribe_to_a_number_of_the_table() {
+    let (foreign, eve) = ((FOREIGN, "x"), (EVE, "eve"));
+    for target in
+        ["user:bob@example.com", "pbx:bob@example.com", "trunk:backup", "number:+15550100"]
+    {
+        for (from, has_transit, method, fields, expected) in [
+            (foreign, false, "NOTIFY", WAITING, 403),
+            (foreign, false, "SUBSCRIBE", MAILBOX, 403),
+            (foreign, false, "MESSAGE", TEXT, 200),
+            (foreign, true, "NOTIFY", WAITING, 200),
+            (foreign, true, "SUBSCRIBE", MAILBOX, 200),
+            (foreign, true, "SUBSCRIBE", LAMP, 403),
+            (eve, false, "NOTIFY", WAITING, 403),
+            (eve, false, "SUBSCRIBE", MAILBOX, 403),
+            ((ALICE, "alice"), false, "NOTIFY", WAITING, 200),
+            ((VOICEMAIL, "x"), false, "SUBSCRIBE", MAILBOX, 200),
+        ] {
+            let mut world = World::new();
+            world.engine.set_routing(routing_with(false, has_transit));
+            world.state.put_numbers(&format!("+4930100,acme,{target}"));
+            let response = send(&mut world, from, "+4930100", method, fields);
+            let case = format!("{from:?} {has_transit} {method} {target} {fields}");
+            assert_eq!(status(&response), expected, "{case}");
+            let is_relayed = world.received.iter().any(|it| it.to != addr(from.0));
+            assert_eq!(is_relayed, expected == 200, "{case}");
+        }
+    }
+}
+
+/// Event headers that pass a check of the first event alone.
+const TWO_EVENTS: [&str; 3] = [
+    "Event: message-summary\r\nEvent: check-sync\r\n",
+    "Event: message-summary\r\no: check-sync\r\n",
+    "Event: message-summary;a=b, check-sync\r\n",
+];
+
+#[test]
+fn a_second_event_does_not_reach_a_phone_outside_or_within_a_call() {
+    for fields in TWO_EVENTS {
+        let mut world = World::new();
+        for method in ["NOTIFY", "SUBSCRIBE"] {
+            let response = send(&mut world, (CARRIER, "x"), "bob", method, fields);
+            assert_eq!(status(&response), 489, "{method} {fields}");
+        }
+        let mut call = world.call_to(&aor("bob"));
+        world.answer_at(BOB, &mut call);
+        let in_call = fields.replace("message-summary", "refer");
+        assert_eq!(status(&world.request(&mut call.0, "NOTIFY", &in_call, "")), 489, "{in_call}");
+        assert!(world.requests_at(BOB, "NOTIFY").is_empty());
+    }
+}
+
+#[test]
+fn a_subscription_carries_only_its_own_event() {
+    let mut world = World::new();
+    let mut alice = world.agent(ALICE, "alice", "+1555");
+    assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", MAILBOX, "")), 200);
+    let subscribe = world.requests_at(CARRIER, "SUBSCRIBE").remove(0).message();
+    let mut notifier = Agent::notifier(CARRIER, &subscribe);
+    for event in TWO_EVENTS.into_iter().chain(["Event: check-sync\r\n"]) {
+        let fields = format!("{event}Subscription-State: active\r\n");
+        assert_eq!(status(&world.request(&mut notifier, "NOTIFY", &fields, "")), 489, "{event}");
+    }
+    assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", LAMP, "")), 489);
+    assert_eq!(status(&world.request(&mut notifier, "NOTIFY", WAITING, "yes")), 200);
+    assert_eq!(world.requests_at(ALICE, "NOTIFY").len(), 1);
+    assert_eq!(world.requests_at(CARRIER, "SUBSCRIBE").len(), 1);
+}
+
+#[test]
 fn a_fetch_gets_the_current_state_once() {
     let mut world = World::new();
     world.call_to(&aor("bob"));

@@ -32,6 +32,11 @@ pub(super) const FOREIGN: &str = "198.51.100.4:5060";
 pub(super) const PER_USER: u32 = 3;
 
 pub(super) fn routing(has_voicemail: bool) -> Arc<Routing> {
+    routing_with(has_voicemail, false)
+}
+
+/// With `has_transit`, the foreign trunk may reach the tenant of the others.
+pub(super) fn routing_with(has_voicemail: bool, has_transit: bool) -> Arc<Routing> {
     let peers =
         [("carrier", CARRIER), ("backup", BACKUP), ("voicemail", VOICEMAIL), ("foreign", FOREIGN)];
     let mut trunks: Vec<Trunk> = peers.map(|(name, at)| driver::trunk(name, addr(at))).into();
@@ -39,6 +44,9 @@ pub(super) fn routing(has_voicemail: bool) -> Arc<Routing> {
     trunks[2].policy.credentials = Some(TrunkCredentials::new("us", secret));
     (trunks[2].policy.is_voicemail, trunks[2].policy.trust) = (has_voicemail, Trust::Internal);
     trunks[3].tenant = "other".into();
+    if has_transit {
+        trunks[3].policy.transit = vec!["acme".into()];
+    }
     let route = Route {
         prefix: "+".to_owned(),
         trunks: vec!["carrier".into(), "backup".into()],

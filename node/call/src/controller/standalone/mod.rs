@@ -293,6 +293,9 @@ impl Standalone {
             Some(SubscriptionState::Active) if cseq < seen => {
                 Some((ErrorResponse::InternalError, RejectReason::OldCSeq))
             }
+            Some(SubscriptionState::Active) if !self.is_subscribed_to(&request.message) => {
+                Some((ErrorResponse::BadEvent, RejectReason::BadEvent))
+            }
             Some(SubscriptionState::Active) => {
                 let now_ns = cx.now.0.saturating_mul(1_000_000);
                 (!self.requests.take(now_ns, REQUESTS)).then_some(TOO_MANY)
@@ -422,6 +425,12 @@ impl Standalone {
         self.record.subscription.as_ref().map(|it| it.state)
     }
 
+    /// Returns whether a request is for the event package that the subscription was admitted for.
+    fn is_subscribed_to(&self, request: &Message) -> bool {
+        let ours = self.record.subscription.as_ref().and_then(|it| it.event.split(';').next());
+        ours.zip(event_package(request)).is_some_and(|(ours, its)| ours.eq_ignore_ascii_case(its))
+    }
+
     /// Removes the headers that may not pass from one leg to another.
     fn filter(&self, cx: &Ctx<'_>, [from, to]: [LegId; 2], message: Message) -> Option<Message> {
         filter_headers(message, || {
@@ -464,6 +473,14 @@ impl Standalone {
 /// 4.1.2.2 and 4.2.2).
 const fn ends_subscription(status: u16) -> bool {
     matches!(status, 404 | 405 | 410 | 416 | 480..=485 | 489 | 501 | 604)
+}
+
+/// Returns the event package of a request, which is empty without an Event header. Returns `None` if
+/// it names several, because its recipient might act on another one than the switch has checked.
+pub(crate) fn event_package(message: &Message) -> Option<&str> {
+    let mut values = message.header_values(HeaderName::Event);
+    let is_list = values.next().is_some_and(|it| it.contains(&b',')) || values.next().is_some();
+    (!is_list).then(|| token_and(message, HeaderName::Event, "").0)
 }
 
 /// Splits the value of a header such as Event into its first token and one of its parameters.
