@@ -305,6 +305,18 @@ async fn a_host_that_hangs_does_not_delay_another() {
     assert!(pki.server.requests.lock().len() <= 9);
 }
 
+#[test]
+fn ports_and_subdomains_do_not_raise_a_share_of_the_downloads() {
+    for (url, host, domain) in [
+        ("https://evil.example:20001/a", "evil.example", "*.evil.example"),
+        ("https://u:p@A.b.Evil.example.:20002?a", "a.b.evil.example", "*.evil.example"),
+        ("https://192.0.2.1:8443/a", "192.0.2.1", "*.192.0.2.1"),
+        ("https://[2001:db8::1]:8443/a", "2001:db8::1", "*.2001:db8::1"),
+    ] {
+        assert_eq!(verifier::host_and_domain(url), (host.to_owned(), domain.to_owned()));
+    }
+}
+
 #[tokio::test]
 async fn a_full_cache_evicts_what_expires_first() {
     let cache = cache::Cache::new(2);

@@ -1,9 +1,10 @@
 //! Fetches, validates and caches the certificates of other signers (RFC 8224 section 6.2).
 //!
 //! Invariant: a peer chooses the URLs, so each download is bounded in time and size, and one host
-//! can occupy only a small share of the downloads that may run at once.
+//! or domain can occupy only a small share of the downloads that may run at once.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -199,9 +200,14 @@ impl Verifier {
         pool: &Semaphore,
         deadline: Instant,
     ) -> Result<Vec<u8>, String> {
-        let host = self.downloads_of(url);
+        let (host, domain) = host_and_domain(url);
+        let host = self.downloads_of(host, MAX_DOWNLOADS_PER_HOST);
+        // New URLs in a domain must not keep a trusted download from the same domain waiting.
+        let is_new = std::ptr::eq(pool, &raw const self.downloads);
+        let domain = if is_new { domain } else { format!("trusted {domain}") };
+        let domain = self.downloads_of(domain, MAX_DOWNLOADS_PER_DOMAIN);
         let download = async {
-            let _permits = (host.acquire().await, pool.acquire().await);
+            let _permits = (host.acquire().await, domain.acquire().await, pool.acquire().await);
             let timeout = deadline.saturating_duration_since(Instant::now());
             Client { timeout, max_body_bytes, ..self.client.clone() }.send(Request::get(url)).await
         };
@@ -213,18 +219,29 @@ impl Verifier {
         }
     }
 
-    /// Returns the semaphore of a URL's host, which exists while a download uses it.
-    fn downloads_of(&self, url: &str) -> Arc<Semaphore> {
-        let authority = url.split(['/', '?', '#']).nth(2).unwrap_or_default();
-        let host = authority.rsplit('@').next().unwrap_or_default().to_ascii_lowercase();
+    /// Returns the semaphore of a host or a domain, which exists while a download uses it.
+    fn downloads_of(&self, name: String, max: usize) -> Arc<Semaphore> {
         let mut hosts = self.downloads_by_host.lock();
         hosts.retain(|_, semaphore| semaphore.strong_count() > 0);
-        hosts.get(&host).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let semaphore = Arc::new(Semaphore::new(MAX_DOWNLOADS_PER_HOST));
-            hosts.insert(host, Arc::downgrade(&semaphore));
+        hosts.get(&name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let semaphore = Arc::new(Semaphore::new(max));
+            hosts.insert(name, Arc::downgrade(&semaphore));
             semaphore
         })
     }
+}
+
+/// Returns a URL's host without its port, and a name for all hosts with the same last two labels.
+pub(crate) fn host_and_domain(url: &str) -> (String, String) {
+    let authority = url.split(['/', '?', '#']).nth(2).unwrap_or_default();
+    let host = authority.rsplit('@').next().unwrap_or_default();
+    let end = if host.starts_with('[') { ']' } else { ':' };
+    let host = host.split(end).next().unwrap_or_default().trim_matches(['[', '.']);
+    let host = host.to_ascii_lowercase();
+    let is_name = host.parse::<IpAddr>().is_err();
+    let dot = host.rmatch_indices('.').nth(1).filter(|_| is_name);
+    let domain = format!("*.{}", dot.map_or(host.as_str(), |(at, _)| &host[at + 1..]));
+    (host, domain)
 }
 
 impl Credential {
@@ -263,6 +280,8 @@ const MAX_LIST_BYTES: u64 = 2 << 20;
 const MAX_DOWNLOADS: usize = 256;
 const MAX_TRUSTED_DOWNLOADS: usize = 32;
 const MAX_DOWNLOADS_PER_HOST: usize = 8;
+/// Subdomains cost nothing, but unrelated signers may share a domain such as a cloud provider's.
+const MAX_DOWNLOADS_PER_DOMAIN: usize = 64;
 
 /// How long a failure is remembered, from the start of the download. Calls fail at once meanwhile.
 /// It is longer than the longest fetch timeout.

@@ -71,6 +71,9 @@ impl CallEnding {
             (Answered, ..) if end.ack_timed_out => "ack_timeout",
             (Answered, ..) => "session_lost",
             (_, HangupBy::Caller, _) => "canceled",
+            (Routing, _, 428 | 436..=438) if end.cause.text.starts_with("STIR/SHAKEN") => {
+                "not_verified"
+            }
             (Routing, ..) if record.terms().is_some_and(|it| it.rejection.is_some()) => "barred",
             (Routing, ..) => "no_route",
             _ if matches!(record.cancel, Some(CancelCause::AddressLost)) => "address_lost",

@@ -340,6 +340,30 @@ fn a_trunk_that_never_rings_is_blamed_when_the_caller_cancels() {
 }
 
 #[test]
+fn the_verdict_names_a_failed_verification() {
+    use holdline_model::{CdrId, EndReason, EndState, HangupBy};
+    for status in [428, 436, 437, 438] {
+        let admit = Admit { targets: Vec::new(), ..admit(1) };
+        let mut record = CallRecord::admitted(id(1), Step(0), Epoch(0), Millis(0), &admit);
+        record.end = Some(Box::new(EndState {
+            at: Millis(1),
+            by: HangupBy::Switch,
+            cause: EndReason::NotVerified.cause_with(status, "why"),
+            response: bytes::Bytes::new(),
+            ack_timed_out: false,
+            cdr: CdrId { index: 1, position: 0 },
+        }));
+        let ended = TraceEvent::Ended(Box::new(CallEnding::of(&record).unwrap()));
+        let mut node = TracingNode::new(TraceOptions::default());
+        node.begin(1);
+        node.round([Observation::Call(id(1), ended)]);
+        let verdict = ladder(&[&node], 1).verdict.unwrap();
+        assert_eq!(verdict.blame, Blame::Caller);
+        assert!(verdict.text.contains("STIR/SHAKEN verification failed: why"), "{verdict:?}");
+    }
+}
+
+#[test]
 fn an_originated_call_shows_each_party_in_its_own_column() {
     let mut node = TracingNode::new(TraceOptions::default());
     let signing_key = holdline_model::IdentifierKey::new([7; 16]).for_call(id(1));

@@ -340,7 +340,9 @@ impl<'r> Router<'r> {
         let Destinations { caller, reached, mut targets, otherwise, is_on_behalf, numbers } =
             destinations;
         let CallNumbers { caller: calling, screened } = numbers;
-        targets.iter_mut().for_each(|target| target.fields.extend(numbers::diversion(&screened)));
+        for target in &mut targets {
+            target.fields.extend(numbers::diversion(self.env, &screened, target.flow));
+        }
         // The entry that forms the cluster creates both the key and the slots.
         let key = self.registrar.directory.identifier_key();
         let key = key.ok_or(Unroutable::Dropped(DropReason::NotOwner))?;

@@ -129,9 +129,11 @@ pub(crate) fn holder(
 }
 
 /// Returns the Diversion header for a call that the number table forwards to an outside number.
-pub(super) fn diversion(call: &ScreenedCall) -> Option<String> {
+/// It names the number at our address, as the target knows it.
+pub(super) fn diversion(env: &Environment, call: &ScreenedCall, to: Flow) -> Option<String> {
     let (number, _) = call.forward.as_ref()?.off_net.as_ref()?;
-    Some(format!("Diversion: <tel:{number}>;reason=unconditional;counter=1"))
+    let ours = env.listeners.contact(to, None).flow.local;
+    Some(format!("Diversion: <sip:{number}@{ours};user=phone>;reason=unconditional;counter=1"))
 }
 
 /// Puts the called number into the contact of a PBX, and into every bulk number contact (RFC 6140

@@ -6,15 +6,17 @@
 //! Invariant: an Identity header is created once and committed with its target. ECDSA signatures are
 //! random, so a successor could not create the same one again.
 
+use holdline_leg::header_policy::is_named;
 use holdline_model::{
     Admission, Admit, Attestation, CallId, CallRecord, Controller, LegId, Millis, Name, Phase,
     Side, StirResult, Target, Trust, Verification,
 };
-use holdline_routing::{Routing, ScreenedCall, Steps, VerifyPolicy};
+use holdline_routing::{Routing, ScreenedCall, Steps, Trunk, VerifyPolicy};
 use holdline_sip::message::{Message, Method};
 
 use super::Router;
 use super::rewrite::{ASSERTING, DraftInvite, items};
+use super::transfer::uri_of;
 use crate::Event;
 use crate::controller::Outbox;
 use crate::environment::Environment;
@@ -38,6 +40,8 @@ pub(super) struct StirCall<'a> {
     invite: &'a Message,
     tenant: &'a Name,
     trunk: &'a Name,
+    /// Whether a number of `tenant` forwards another tenant's call.
+    has_foreign_caller: bool,
     /// The default From.
     caller_id: &'a str,
     /// The calling number and the called URI, as routed.
@@ -63,6 +67,8 @@ struct SigningInput {
 pub(crate) struct Presented {
     /// Its trunk. Forwarding or transferring a call does not raise that trunk's attestation.
     trunk: Option<Name>,
+    /// The tenant of that trunk, or of the user.
+    tenant: Option<Name>,
     /// The number for which the call arrived.
     called: String,
 }
@@ -76,6 +82,8 @@ impl<'a> StirCall<'a> {
             invite,
             tenant,
             trunk,
+            // A redirected call has a presented party, whose tenant is known.
+            has_foreign_caller: false,
             caller_id,
             caller,
             to,
@@ -104,9 +112,16 @@ impl Router<'_> {
             Controller::Bridge | Controller::Originate(_) => record.end_leg(Side::Caller),
         };
         let trunk = stays.and_then(|leg| record.trunk_of(leg)).cloned();
+        let tenant = match trunk.as_ref().and_then(|name| self.env.routing.trunk(name)) {
+            Some(trunk) => Some(trunk.tenant.clone()),
+            None => stays.and_then(|leg| {
+                let user = record.user_of(leg).map(|user| format!("sip:{}", user.as_str()));
+                self.registrar.tenant_of(user.as_deref().unwrap_or_else(|| uri_of(record, leg)))
+            }),
+        };
         let received = record.terms().and_then(|it| it.decision.received_to.as_ref());
         let called = Routing::number(received.unwrap_or(&record.admission.to));
-        self.presented = Some(Presented { trunk, called });
+        self.presented = Some(Presented { trunk, tenant, called });
     }
 
     /// Continues with the verification of an existing call, for its redirects.
@@ -148,6 +163,7 @@ impl StirEditor<'_> {
             invite,
             tenant,
             trunk,
+            has_foreign_caller: terms.as_ref().is_some_and(|it| it.decision.has_foreign_caller),
             caller_id,
             caller,
             to,
@@ -177,9 +193,14 @@ impl StirEditor<'_> {
         let routing = &self.env.routing;
         let stir = |name| routing.trunk(name).map(|it| it.policy.stir).unwrap_or_default();
         let signs = stir(&target.trunk).sign && *call.invite.method() == Method::Invite;
-        // We replace the result of a peer whose calls we verify. A user's From has no parameters.
+        // We replace the result of a peer whose calls we verify, and remove a customer's. A user's From
+        // has no parameters.
+        let is_customer = |it: &Trunk| {
+            it.policy.trust != Trust::Internal && it.policy.stir.strongest() != Attestation::C
+        };
         let stamps = stir(call.trunk).verify != VerifyPolicy::Off
             || routing.trunk(call.trunk).is_some_and(|it| it.policy.trust == Trust::Untrusted)
+            || self.origin(call).is_some_and(is_customer)
             || self.verification.is_some();
         if !signs && !stamps {
             return target;
@@ -194,6 +215,12 @@ impl StirEditor<'_> {
             self.sign_like_previous(now, call, &mut draft);
         }
         draft.target
+    }
+
+    /// Returns the trunk of the party that the INVITE presents, unless that is a user.
+    fn origin(&self, call: &StirCall<'_>) -> Option<&Trunk> {
+        let name = self.presented.map_or(Some(call.trunk), |it| it.trunk.as_ref());
+        self.env.routing.trunk(name?)
     }
 
     /// Replaces `verstat` in all headers that present the caller.
@@ -273,7 +300,7 @@ impl StirEditor<'_> {
         });
         let Some(identity) = identity else { return };
         let mut all = values(draft, IDENTITY);
-        // A new assertion of the caller replaces an earlier one, which is for another number.
+        // A new assertion of the caller replaces an earlier one, which does not stand.
         if kind != "div" && Passports::parse(&all).has_base() {
             all.clear();
         }
@@ -296,16 +323,21 @@ impl StirEditor<'_> {
         let dest = called.iter().find_map(|it| number::canonical(it, &[&routed, &called[1]]))?;
         let passports = Passports::parse(values(draft, IDENTITY));
         let base = passports.bases.iter().find(|it| number::is_format_of(orig, &it.claims.orig));
-        let (kind, orig) = match base {
-            Some(base) => {
-                let signed_for = &passports.chain(base).pop()?.claims.dest;
-                (Kind::Div(self.diverted_from(call, signed_for, dest)?), base.claims.orig.as_str())
-            }
-            None if passports.malformed.is_some() => return None,
-            None => {
-                let (attest, origid) = (self.attestation(call, orig), call.id.origid());
-                (Kind::Shaken { attest, origid }, orig)
-            }
+        let attest = self.attestation(call, orig);
+        // A customer must not avoid our signature by sending one that nobody has checked.
+        let is_relayed = attest == Attestation::C || is_signed_by_service(&draft.target);
+        let stands = is_relayed
+            || self.verification.is_some_and(|it| it.failure.is_none())
+            || self.origin(call).is_some_and(|it| it.policy.trust == Trust::Internal);
+        let div = base.and_then(|base| {
+            let signed_for = &passports.chain(base).pop()?.claims.dest;
+            Some((self.diverted_from(call, signed_for, dest)?, base.claims.orig.as_str()))
+        });
+        let (kind, orig) = match div {
+            Some((from, orig)) if stands || attest != Attestation::A => (Kind::Div(from), orig),
+            None if base.is_some() && stands => return None,
+            None if passports.malformed.is_some() && is_relayed => return None,
+            Some(_) | None => (Kind::Shaken { attest, origid: call.id.origid() }, orig),
         };
         Some(Claims { kind, orig: orig.into(), dest: vec![dest.into()], iat: utc.0 / 1_000 })
     }
@@ -313,12 +345,13 @@ impl StirEditor<'_> {
     fn attestation(&self, call: &StirCall<'_>, orig: &str) -> Attestation {
         let presented = self.presented.and_then(|it| it.trunk.as_ref());
         let trunks = [call.trunk].into_iter().chain(presented);
-        let limits = trunks.filter_map(|name| self.env.routing.trunk(name)).map(|trunk| {
-            // A tenant may have forwarded another's call, whose From proves nothing.
-            let is_own = trunk.tenant == *call.tenant;
-            trunk.policy.stir.strongest().max(if is_own { Attestation::A } else { Attestation::B })
-        });
-        limits.fold(if self.owns(call, orig) { Attestation::A } else { Attestation::B }, Ord::max)
+        let trunks = trunks.filter_map(|name| self.env.routing.trunk(name));
+        // A tenant may have forwarded another's call, whose From proves nothing.
+        let is_own = !call.has_foreign_caller
+            && trunks.clone().all(|it| it.tenant == *call.tenant)
+            && self.presented.is_none_or(|it| it.tenant.as_ref() == Some(call.tenant));
+        let best = if is_own && self.owns(call, orig) { Attestation::A } else { Attestation::B };
+        trunks.map(|it| it.policy.stir.strongest()).fold(best, Ord::max)
     }
 
     /// Returns the number from which a signed call is diverted to `dest`, if we vouch for that.
@@ -343,6 +376,12 @@ impl StirEditor<'_> {
     fn owns(&self, call: &StirCall<'_>, digits: &str) -> bool {
         self.env.numbers.owns(call.tenant, &format!("+{digits}"))
     }
+}
+
+/// Returns whether a redirect has supplied the target with a signature for the caller.
+fn is_signed_by_service(target: &Target) -> bool {
+    let fields = target.fields.iter().filter_map(|field| field.split_once(": "));
+    Passports::parse(fields.filter(|it| is_named(it.0, IDENTITY)).map(|it| it.1)).has_base()
 }
 
 /// Returns the `verstat` for one identity. Only the signed number itself has passed, and not one that

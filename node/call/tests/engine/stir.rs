@@ -12,8 +12,8 @@ use holdline_call::{Input, Output, Query, RegistrarOptions};
 use holdline_kit::consensus::IDENTIFIER_KEY;
 use holdline_model::{Attestation, Cause, Listener, Millis, StirResult, Transport, Trust};
 use holdline_routing::{
-    Conditions, Listeners, NumberEdit, NumberRule, RedirectPolicy, Route, Routing, Signed,
-    StirKeys, Trunk, VerifyPolicy, VerifyTimes,
+    Conditions, DiversionPolicy, Listeners, NumberEdit, NumberRule, RedirectPolicy, Route, Routing,
+    Signed, StirKeys, Trunk, VerifyPolicy, VerifyTimes,
 };
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 
 use super::driver::*;
 use super::redirects::moved;
+use super::registrar_world as users;
 
 const URL: &str = "https://certs.example/a.pem";
 const ORIG: &str = "12025550100";
@@ -243,7 +244,10 @@ fn an_invite_that_the_signature_makes_large_uses_tcp() {
 
 #[test]
 fn a_signed_call_keeps_its_signature_and_gets_a_div_when_it_is_retargeted() {
-    let (mut world, _) = signing(|trunks| trunks[1].policy.redirect = RedirectPolicy::Follow);
+    let (mut world, _) = signing(|trunks| {
+        trunks[0].policy.stir.attestation = Some(Attestation::C);
+        trunks[1].policy.redirect = RedirectPolicy::Follow;
+    });
     let first = forwarded(&mut world, signed_call("1", &valid()));
     assert_eq!(claims(&first).len(), 1);
     assert_eq!(claims(&first)[0]["origid"], "o1");
@@ -268,7 +272,81 @@ fn a_customer_gets_a_div_only_for_its_own_number() {
         });
         let invite = forwarded(&mut world, call("1", "+13125550000", "+12025550155", &theirs));
         assert_eq!(claims(&invite).len(), count, "{diverted_at}");
+        assert_eq!(claims(&invite)[0]["origid"] == "o1", count == 2, "or else ours replaces it");
     }
+}
+
+#[test]
+fn a_customer_cannot_avoid_our_signature_but_a_carriers_passes_unchanged() {
+    type Change = fn(&mut Vec<Trunk>);
+    let cases: [(Change, [bool; 2]); 6] = [
+        (|_| {}, [false, false]),
+        (|it| it[0].policy.trust = Trust::Untrusted, [false, false]),
+        (|it| it[0].policy.trust = Trust::Internal, [true, false]),
+        (
+            |it| {
+                it[0].policy.stir.verify = VerifyPolicy::Pass;
+                it[0].policy.stir.attestation = Some(Attestation::A);
+            },
+            [true, false],
+        ),
+        (|it| it[0].policy.stir.attestation = Some(Attestation::C), [true, true]),
+        (|it| it[1].policy.stir.sign = false, [true, true]),
+    ];
+    for (index, (change, kept)) in cases.into_iter().enumerate() {
+        for (field, is_kept) in [valid(), "Identity: junk\r\n".to_owned()].iter().zip(kept) {
+            let (mut world, _) = signing(change);
+            let invite = forwarded(&mut world, signed_call("1", field));
+            let [sent] = &values(&invite, "Identity")[..] else { panic!("{index}: {invite:?}") };
+            assert_eq!(*field == format!("Identity: {sent}\r\n"), is_kept, "{index}: {field}");
+            assert_eq!(sent.contains("ours.pem"), !is_kept, "{index}: {field}");
+        }
+    }
+}
+
+/// Returns the INVITE to the carrier after the user `+ORIG` of `tenant` has called `to`. `acme` owns
+/// that number, and forwards [`DEST`] by the number table and `bob` by a 302.
+fn forwarded_for_user(tenant: &str, to: &str) -> Message {
+    let mut world = users::World::of(|_| {}, |engine| engine.set_stir(Arc::new(Keys::default())));
+    let mut trunks = users::routing().trunks().to_vec();
+    (trunks[0].policy.stir.sign, trunks[0].policy.diversion) = (true, DiversionPolicy::Both);
+    let routes = vec![Route { trunks: vec!["carrier".into()], ..Route::default() }];
+    world.engine.set_routing(Arc::new(Routing::new(trunks, routes).unwrap().with_version(1)));
+    let numbers = format!("+{ORIG},acme,trunk:carrier\n+{DEST},acme,number:+12025550155");
+    world.state.put_numbers(&numbers);
+    world.state.put_user(users::aor("+12025550100"), tenant, users::PASSWORD);
+    let bob = users::addr("203.0.113.6:5060");
+    world.state.bind(users::aor("bob"), switch(), &[(bob, 1_000)]);
+    let mut device = users::Device { user: "+12025550100", ..users::Device::new() };
+    let uri = format!("sip:{to}@example.com");
+    let challenge = world.answer(&device.invite(&uri));
+    device.challenged(&challenge);
+    let invite = world.receive(&device.invite(&uri)).into_iter().find(Message::is_request).unwrap();
+    if to != "bob" {
+        return invite;
+    }
+    let world: &mut World = &mut world;
+    world.receive(bob, moved(&invite, "sip:+12025550155@example.com"));
+    world.expect_sent("INVITE > target0").message()
+}
+
+#[test]
+fn a_forwarded_user_of_another_tenant_gets_at_most_b() {
+    for to in ["+12025550101", "bob"] {
+        for (tenant, attest) in [("acme", "A"), ("beta", "B")] {
+            let signed = &claims(&forwarded_for_user(tenant, to))[0];
+            assert_eq!(signed["orig"]["tn"], ORIG);
+            assert_eq!(signed["attest"], attest, "{tenant} calls {to}");
+        }
+    }
+}
+
+#[test]
+fn the_history_names_a_forwarding_number_at_our_address() {
+    let invite = forwarded_for_user("acme", "+12025550101");
+    let ours = format!("<sip:+{DEST}@{};user=phone>;", users::OURS);
+    assert!(values(&invite, "Diversion")[0].starts_with(&ours), "{invite:?}");
+    assert_eq!(values(&invite, "History-Info")[0], format!("{ours}index=1"));
 }
 
 #[test]
@@ -335,12 +413,20 @@ fn only_the_signed_number_is_marked_as_passed() {
 }
 
 #[test]
-fn verstat_is_relayed_only_from_a_trusted_trunk() {
-    for (trust, count) in [(Trust::Trusted, 1), (Trust::Untrusted, 0)] {
-        let (mut world, _) = world(|trunks, _| trunks[0].policy.trust = trust);
+fn verstat_is_relayed_only_from_a_carrier_or_a_trunk_that_is_marked_as_trusted() {
+    let carrier = Some(Attestation::C);
+    for (trust, attestation, count) in [
+        (Trust::Internal, None, 1),
+        (Trust::Trusted, carrier, 1),
+        (Trust::Trusted, None, 0),
+        (Trust::Untrusted, carrier, 0),
+    ] {
+        let (mut world, _) = world(|trunks, _| {
+            (trunks[0].policy.trust, trunks[0].policy.stir.attestation) = (trust, attestation);
+        });
         let from = format!("+{ORIG};verstat=TN-Validation-Passed");
         let invite = forwarded(&mut world, call("1", &from, "+12025550101", ""));
-        assert_eq!(verstat(&invite, "From").len(), count, "{trust:?}");
+        assert_eq!(verstat(&invite, "From").len(), count, "{trust:?} {attestation:?}");
     }
 }
 

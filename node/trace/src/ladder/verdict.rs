@@ -31,6 +31,11 @@ pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) 
             Trunk,
             "{peer} had not started ringing when the call was canceled; check that it is reachable, and see {show}",
         ),
+        "not_verified" if ending.status == 436 => (
+            Caller,
+            "the signer's certificate is unavailable, so the call was rejected with 436 \
+             ({detail}); check that this node can reach the URL in the Identity header",
+        ),
         "rejected" => rejected(ending.status),
         "session_lost" if ending.detail.contains("caller") => (Caller, PEER_GONE),
         "session_lost" if ending.detail.contains("callee") => (Trunk, PEER_GONE),
@@ -148,6 +153,11 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
         "barred" => (
             Configuration,
             "a rule rejected the call with {status} ({detail}); `holdline route test` shows each step",
+        ),
+        "not_verified" => (
+            Caller,
+            "the inbound trunk's `stir.verify` rejected the call with {status} ({detail}); send \
+             this trace to that carrier, or set `stir.verify = \"pass\"` to accept such calls",
         ),
         "trunk_full" => (
             Configuration,
