@@ -60,6 +60,8 @@ pub(crate) struct Router<'a> {
     pub(crate) verification: Option<Verification>,
     /// Set if an existing call is redirected, forwarded or transferred.
     pub(crate) presented: Option<stir::Presented>,
+    /// Set while a party is planned for a caller that transfers or forwards a call.
+    pub(crate) is_on_behalf: bool,
 }
 
 /// The origin of a new call.
@@ -276,7 +278,10 @@ impl<'r> Router<'r> {
         if is_user && !routing.is_emergency_call(&call) {
             call.dialled_by = Some(Rules::NONE);
         }
-        let screened = routing.screen(&call, self.steps);
+        let screened = match self.is_on_behalf {
+            true => routing.screen_on_behalf(&call, self.steps),
+            false => routing.screen(&call, self.steps),
+        };
         CallNumbers { caller: screened.caller.clone().unwrap_or(number), screened }
     }
 

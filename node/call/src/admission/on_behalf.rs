@@ -17,6 +17,7 @@ use holdline_model::{
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust};
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest, Uri};
 
+use super::numbers::holder;
 use super::redirect::contacts;
 use super::transfer::{authorized, replaced, uri_of};
 use super::{Caller, IdentifiedCall, NamedDialogs, Router, synthetic_invite};
@@ -30,8 +31,11 @@ use crate::{USERS, caller_id, link};
 struct Payer {
     leg: LegId,
     caller: Caller,
-    /// The From URI of a call that it would place itself.
+    /// The URI under which it is billed.
     account: String,
+    /// The From URI of a call that it would place itself. For a user, this has the user's number if
+    /// the call was to or from it.
+    calling: String,
     /// Its flow, from a local address that still works.
     flow: Flow,
 }
@@ -262,7 +266,8 @@ impl OnBehalf<'_, '_> {
         (admission.tenant, admission.trunk) = (charge.tenant.clone(), charge.trunk.clone());
         (admission.to, admission.demand) = (charge.to.clone(), charge.demand.clone());
         admission.caller_id = from.from.clone()?;
-        let mut targets = match self.0.contacts_of(now, &own, from, redirect, false) {
+        let mut targets = match self.as_payer(|it| it.contacts_of(now, &own, from, redirect, false))
+        {
             Redirected::Targets(targets) => targets,
             rejected @ Redirected::Rejected(_) => return Some(rejected),
             Redirected::Number { .. } | Redirected::Forward(_) => return None,
@@ -281,6 +286,14 @@ impl OnBehalf<'_, '_> {
         Some(Redirected::Targets(targets))
     }
 
+    /// Runs a step of routing in which the payer's caller ID screening does not apply.
+    fn as_payer<T>(&mut self, step: impl FnOnce(&mut Router<'_>) -> T) -> T {
+        self.0.is_on_behalf = true;
+        let result = step(self.0);
+        self.0.is_on_behalf = false;
+        result
+    }
+
     fn payer(&self, record: &CallRecord, leg: LegId) -> Result<Payer, Cause> {
         let trunk = record.trunk_of(leg).ok_or(denied("the call has changed"))?.clone();
         let user = record.user_of(leg).map(|user| format!("sip:{}", user.as_str()));
@@ -295,7 +308,11 @@ impl OnBehalf<'_, '_> {
             (&self.0.env.addresses, record.dialog(leg).map_or(first, |it| it.flow));
         let moved = addresses.moved(&self.0.env.listeners, flow);
         let flow = moved.filter(|_| addresses.lost.contains(&flow.local)).unwrap_or(flow);
-        Ok(Payer { leg, caller: Caller { tenant, trunk }, account, flow })
+        let (uri, user) = (uri_of(record, leg), record.user_of(leg));
+        let has_number =
+            user.is_some() && holder(self.0.env, self.0.registrar, &tenant, uri) == user;
+        let calling = if has_number { uri.to_owned() } else { account.clone() };
+        Ok(Payer { leg, caller: Caller { tenant, trunk }, account, calling, flow })
     }
 
     /// Routes an order as the payer's own call. `edits` returns the header fields that a target has
@@ -309,10 +326,10 @@ impl OnBehalf<'_, '_> {
         edits: &dyn Fn(&Target) -> (Vec<String>, Vec<String>),
     ) -> Result<(Dial, Charge), Cause> {
         let Order { kind, uri, named, invite, from } = order;
-        let request = synthetic_invite(payer.flow, (&payer.account, uri), &[], None)?;
+        let request = synthetic_invite(payer.flow, (&payer.calling, uri), &[], None)?;
         let call =
             IdentifiedCall { request, slot: record.call.slot, caller: payer.caller.clone(), named };
-        let mut destinations = self.0.route(now, &call).map_err(|it| it.cause())?;
+        let mut destinations = self.as_payer(|it| it.route(now, &call)).map_err(|it| it.cause())?;
         // From is not the payer's, so the payer's number must not replace it.
         (destinations.is_on_behalf, destinations.numbers.screened.caller) = (true, None);
         // A forwarded INVITE keeps its Request-URI, to which the caller's signature refers (RFC 8946).
@@ -335,7 +352,7 @@ impl OnBehalf<'_, '_> {
         if kind == TransferKind::Forward {
             self.0.inherit_verification(record);
         }
-        let admitted = self.0.dialable(now, record.call, request, destinations);
+        let admitted = self.as_payer(|it| it.dialable(now, record.call, request, destinations));
         self.0.verification = None;
         let (mut admit, filtered) = admitted?;
         // A forwarded INVITE stays as it is stored, so what this party may not see is removed per target.

@@ -86,7 +86,14 @@ impl Lookup<'_> {
             | TrunkChoice::AllDown { .. } => Vec::new(),
         };
         let route = routing.route(request.uri, &routed);
-        let rewriter = Rewriter { routing: &routing, route, record, invite, origin };
+        let rewriter = Rewriter {
+            routing: &routing,
+            route,
+            record,
+            invite,
+            origin,
+            is_on_behalf: router.is_on_behalf,
+        };
         let diversions = || from.fields.iter().filter(|it| it.starts_with("Diversion:")).cloned();
         let mut targets = Vec::new();
         for target in found {

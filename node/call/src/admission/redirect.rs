@@ -146,8 +146,14 @@ impl Router<'_> {
             if is_same && !is_over {
                 let origin = self.origin(now, &caller, &numbers.caller);
                 let route = routing.route(to, &numbers.screened.routed(origin));
-                let rewriter =
-                    Rewriter { routing: &routing, route, record, invite: &invite, origin };
+                let rewriter = Rewriter {
+                    routing: &routing,
+                    route,
+                    record,
+                    invite: &invite,
+                    origin,
+                    is_on_behalf: self.is_on_behalf,
+                };
                 targets
                     .extend(found.into_iter().filter_map(|target| self.further(rewriter, target)));
             } else if targets.is_empty() && !found.is_empty() {

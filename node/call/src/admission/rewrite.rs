@@ -28,6 +28,8 @@ pub(crate) struct Rewriter<'a> {
     pub(crate) invite: &'a Message,
     /// The caller, whose tenant differs from the record's if a number has forwarded the call.
     pub(crate) origin: CallOrigin<'a>,
+    /// Whether From presents another party than the caller, and was screened when that party called.
+    pub(crate) is_on_behalf: bool,
 }
 
 /// The INVITE for one target while rules are being applied.
@@ -62,8 +64,14 @@ impl Rewriter<'_> {
         let mut draft = DraftInvite { invite, target, from: shown, to: dialed };
         for (stage, rules) in stages {
             let before = number_in(&draft.from);
+            let keeps_caller = self.is_on_behalf && stage == RuleStage::Inbound;
             // An INVITE with Replaces has no route: it goes to a Contact rather than a number.
-            draft.identities((stage, &self.origin_at(stage)), rules, self.route.is_some());
+            draft.identities(
+                (stage, &self.origin_at(stage)),
+                rules,
+                self.route.is_some(),
+                keeps_caller,
+            );
             let after = number_in(&draft.from);
             if after != before {
                 steps.record(|| {
@@ -117,24 +125,33 @@ impl Rewriter<'_> {
 }
 
 impl DraftInvite<'_> {
-    /// Rewrites the numbers and hosts in From, To and the asserted identity headers.
+    /// Rewrites the numbers and hosts in From, To and the asserted identity headers. With
+    /// `keeps_caller`, screening leaves From alone and only removes asserted identities.
     fn identities(
         &mut self,
         (stage, origin): (RuleStage, &CallOrigin<'_>),
         rules: &Rules,
         is_routed: bool,
+        keeps_caller: bool,
     ) {
         let calling = |identity: &str, host: &Option<String>| {
             let number = number_in(identity);
             let shown = rules.calling(stage, &number, origin)?;
+            if keeps_caller && shown != rules.translated_caller(&number) {
+                return None;
+            }
             rewritten(identity, &shown, host.as_deref(), rules.caller_ids.is_some())
         };
         let hosts = &rules.hosts;
         let is_anonymous = caller_id::is_anonymous(&self.from)
             && number_in(&self.from).eq_ignore_ascii_case("anonymous");
-        // A disallowed caller ID gets this far only on an emergency call, so keep the number.
-        let as_it_is =
-            || rewritten(&self.from, &number_in(&self.from), hosts.from.as_deref(), false);
+        // A disallowed caller ID gets this far only on an emergency call or with `keeps_caller`.
+        let as_it_is = || {
+            let number = number_in(&self.from);
+            let translated = keeps_caller.then(|| rules.translated_caller(&number));
+            let shown = translated.as_deref().unwrap_or(number.as_str());
+            rewritten(&self.from, shown, hosts.from.as_deref(), false)
+        };
         if let Some(from) =
             calling(&self.from, &hosts.from).or_else(as_it_is).filter(|_| !is_anonymous)
         {

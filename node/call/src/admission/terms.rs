@@ -38,7 +38,14 @@ impl Router<'_> {
         let (mut rejection, mut longest) = (screened.rejection.clone(), None);
         if routing.has_rules() {
             let record = CallRecord::admitted(id, Step(0), Epoch(0), now, admit);
-            let rewriter = Rewriter { routing, route, record: &record, invite, origin };
+            let rewriter = Rewriter {
+                routing,
+                route,
+                record: &record,
+                invite,
+                origin,
+                is_on_behalf: self.is_on_behalf,
+            };
             longest = rewriter.max_duration().filter(|_| !screened.is_emergency);
             match rewriter.all(self.steps) {
                 Some(targets) => admit.targets = targets,

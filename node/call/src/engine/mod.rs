@@ -859,7 +859,16 @@ impl CallEngine {
     fn router(&mut self) -> Router<'_> {
         let Self { env, registrar, selector, steps, out, .. } = self;
         env.numbers = registrar.directory.numbers();
-        Router { env, registrar, selector, steps, out, verification: None, presented: None }
+        Router {
+            env,
+            registrar,
+            selector,
+            steps,
+            out,
+            verification: None,
+            presented: None,
+            is_on_behalf: false,
+        }
     }
 
     fn event(&mut self, event: Event) {

@@ -73,6 +73,19 @@ fn charged(world: &World) -> Vec<&Cdr> {
 }
 
 #[test]
+fn the_transferors_screening_neither_rejects_nor_replaces_the_other_partys_number() {
+    for default in [None, Some("+4930100")] {
+        let (mut world, _, ok) = connected(|_| {});
+        world.engine.set_routing(routing_with(|trunks| {
+            trunks[0].policy.inbound.caller_ids = Some(NumberSet::from_iter(["+4930*"]));
+            trunks[0].policy.inbound.default_caller_id = default.map(str::to_owned);
+        }));
+        let carol = start(&mut world, &ok).message();
+        assert_eq!(carol.from().uri, "sip:+1555@192.0.2.1", "{default:?}");
+    }
+}
+
+#[test]
 fn a_blind_transfer_notifies_the_transferor_and_is_billed_to_it() {
     let (mut world, bob, ok) = connected(|_| {});
     world.pass(10_000);

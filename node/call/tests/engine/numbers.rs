@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use holdline_call::{TestedCall, USERS};
 use holdline_model::Flow;
-use holdline_routing::{Barring, Conditions, Route, Routing, Rules, TrunksView};
-use holdline_sip::message::Message;
+use holdline_routing::{Barring, Conditions, RedirectPolicy, Route, Routing, Rules, TrunksView};
+use holdline_sip::message::{Message, Method};
 
 use super::driver::{self, values};
 use super::registrar_world::*;
@@ -15,6 +15,14 @@ const OFFICE: &str = "198.51.100.9:5060";
 /// The carrier belongs to a tenant of its own and has no `transit`. `alice`, `bob` and the trunk
 /// `office` belong to `acme`.
 fn world_with(change: impl FnOnce(&mut [holdline_routing::Trunk], &mut Vec<Route>)) -> World {
+    ruled_world(Rules::default(), change)
+}
+
+/// Like [`world_with`], with inbound rules for the users of `acme`.
+fn ruled_world(
+    users: Rules,
+    change: impl FnOnce(&mut [holdline_routing::Trunk], &mut Vec<Route>),
+) -> World {
     let mut trunks =
         [("carrier", CARRIER), ("office", OFFICE)].map(|it| driver::trunk(it.0, addr(it.1)));
     trunks[0].tenant = "telco".into();
@@ -27,13 +35,29 @@ fn world_with(change: impl FnOnce(&mut [holdline_routing::Trunk], &mut Vec<Route
         status: 403,
         ..Barring::default()
     };
-    let routing = Routing::new(trunks.into(), routes).unwrap().with_barrings(vec![premium]);
+    let barred = |name: &str, number: &str, when| Barring {
+        name: name.into(),
+        callees: Some([number].into_iter().collect()),
+        when,
+        ..premium.clone()
+    };
+    let from = |trunk: &str| Conditions { trunks: vec![trunk.into()], ..Conditions::default() };
+    let callers = Some(["+4930200"].into_iter().collect());
+    let barrings = vec![
+        barred("carrier", "+34*", from("carrier")),
+        barred("users", "+35*", from(USERS)),
+        barred("caller", "+36*", Conditions { callers, ..Conditions::default() }),
+        premium.clone(),
+    ];
+    let routing = Routing::new(trunks.into(), routes).unwrap().with_barrings(barrings);
+    let routing = routing.with_user_rules([("acme".into(), users)]);
     let mut world = World::new();
     world.engine.set_routing(Arc::new(routing.with_emergency_numbers(vec!["+4930110".into()])));
     world.state.put_numbers(
         "+49301XX,acme,pbx:alice@example.com\n+4930200,acme,user:alice@example.com\n\
          +4930300,acme,trunk:office\n+4930400,acme,number:+4930150\n+4930500,acme,number:+33123\n\
          +4930501,acme,number:+49900123\n+4930600,acme,number:+4930600\n\
+         +4930502,acme,number:+34123\n+4930503,acme,number:+35123\n\
          +4930700,acme,trunk:gone\n+4930701,beta,trunk:office\n+4930702,beta,user:alice@example.com\n\
          +4930703,acme,user:gone@example.com\n+4930800,acme,user:bob@example.com",
     );
@@ -107,6 +131,78 @@ fn the_owner_pays_for_forwarding_to_an_outside_number_and_its_barring_applies() 
     assert!(record.terms().unwrap().decision.received_to.as_ref().unwrap().contains("+4930500"));
     assert_eq!(outcome(&dial(&mut world, "+4930501")), "403");
     assert!(outcome(&dial(&mut world, "+49900123")).starts_with("sip:"), "telco is not barred");
+}
+
+#[test]
+fn the_outside_number_of_a_forward_is_barred_as_for_the_owners_users() {
+    assert_eq!(outcome(&dial(&mut world(), "+34123")), "403");
+    assert_eq!(outcome(&dial(&mut world(), "+4930502")), "sip:+34123@198.51.100.1:5060");
+    assert_eq!(outcome(&dial(&mut world(), "+4930503")), "403");
+}
+
+/// Returns a world in which the users of `acme` and its office may present only its numbers.
+fn screening(default: Option<&str>) -> World {
+    let rules = Rules {
+        caller_ids: Some([Rules::OWNED].into_iter().collect()),
+        default_caller_id: default.map(str::to_owned),
+        ..Rules::default()
+    };
+    let mut world = ruled_world(rules.clone(), |trunks, _| {
+        let office = &mut trunks[1].policy;
+        (office.inbound, office.redirect) = (rules, RedirectPolicy::Forward);
+        office.transit = vec!["telco".into()];
+    });
+    Device::new().sign_in(&mut world);
+    world
+}
+
+/// Lets `peer` forward the INVITE in `sent` to a number. Returns the caller ID of the new INVITE.
+fn forwarded(world: &mut World, sent: &[Message], peer: &str, to: &str) -> Option<String> {
+    let is_invite = |it: &&Message| it.is_request() && *it.method() == Method::Invite;
+    let invite = sent.iter().find(is_invite).unwrap();
+    let moved = String::from_utf8(driver::response(invite, 302, "").into()).unwrap();
+    let moved = moved
+        .replace("Contact: <sip:bob@198.51.100.1:5060", &format!("Contact: <sip:{to}@example.com"));
+    let sent = world.receive_from(peer, &moved);
+    sent.iter().find(is_invite).map(|it| Routing::number(it.from().uri))
+}
+
+#[test]
+fn a_screened_phone_or_pbx_forwards_a_call_with_the_callers_number() {
+    for default in [None, Some("+4930100")] {
+        for (number, peer) in [("+4930200", PHONE), ("alice", PHONE), ("+4930300", OFFICE)] {
+            for (to, expected) in [("+33155", Some("1")), ("+49900123", None)] {
+                let mut world = screening(default);
+                let sent = match number {
+                    "alice" => {
+                        let invite = from_carrier("INVITE", number, "a");
+                        world.receive_from(OFFICE, &invite.replace("sip:1@c", "sip:+4930117@c"))
+                    }
+                    _ => dial(&mut world, number),
+                };
+                let expected = expected.map(|it| if number == "alice" { "+4930117" } else { it });
+                let shown = forwarded(&mut world, &sent, peer, to);
+                assert_eq!(shown.as_deref(), expected, "{default:?} {number} {to}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_phone_forwards_under_the_barring_of_the_number_at_which_it_was_reached() {
+    for (number, is_allowed) in [("+4930200", false), ("+4930117", true)] {
+        let mut world = screening(None);
+        let sent = dial(&mut world, number);
+        assert_eq!(forwarded(&mut world, &sent, PHONE, "+36123").is_some(), is_allowed, "{number}");
+    }
+}
+
+#[test]
+fn a_pbx_cannot_present_a_foreign_number_by_having_its_call_forwarded() {
+    let mut world = screening(Some("+4930100"));
+    let invite = from_carrier("INVITE", "+4930200", "a").replace("example.com", OURS);
+    let sent = world.receive_from(OFFICE, &invite);
+    assert_eq!(forwarded(&mut world, &sent, PHONE, "+33155").as_deref(), Some("+4930100"));
 }
 
 #[test]

@@ -126,7 +126,9 @@ impl Routing {
                 steps.record(|| format!("the call to {next} belongs to tenant {tenant}"));
                 let off_net = Some((number, tenant.into()));
                 call.forward = Some(Forward { uri: forwarded(uri, *next), off_net });
-                self.check_barring(&next.to_string(), &CallOrigin { tenant, ..*origin })?;
+                // The owner has chosen this number, not the trunk that the call came from.
+                let owner = CallOrigin { tenant, trunk: Target::USERS, ..*origin };
+                self.check_barring(&next.to_string(), &owner)?;
             }
         }
         Ok(())

@@ -87,6 +87,21 @@ impl Routing {
 
     /// Applies the inbound rules and call barring, and decides whether this is an emergency call.
     pub fn screen(&self, call: &InboundCall<'_>, steps: &mut Steps) -> ScreenedCall {
+        self.screened(call, false, steps)
+    }
+
+    /// Like [`Routing::screen`], for a call that the caller transfers or forwards. That call presents
+    /// another party, so it is not rejected for its caller ID.
+    pub fn screen_on_behalf(&self, call: &InboundCall<'_>, steps: &mut Steps) -> ScreenedCall {
+        self.screened(call, true, steps)
+    }
+
+    fn screened(
+        &self,
+        call: &InboundCall<'_>,
+        is_on_behalf: bool,
+        steps: &mut Steps,
+    ) -> ScreenedCall {
         if !self.has_rules() {
             let is_emergency = self.is_emergency(call.uri, &call.origin);
             return ScreenedCall { is_emergency, ..ScreenedCall::default() };
@@ -94,6 +109,7 @@ impl Routing {
         let rules = self.inbound_rules(call.origin.trunk, call.origin.tenant);
         let received = call.origin.caller;
         let shown = rules.calling(RuleStage::Inbound, received, &call.origin);
+        let shown = shown.or_else(|| is_on_behalf.then(|| rules.translated_caller(received)));
         let origin = CallOrigin { caller: shown.as_deref().unwrap_or(received), ..call.origin };
         let caller = (origin.caller != received).then(|| origin.caller.to_owned());
         if let Some(caller) = &caller {
