@@ -34,6 +34,12 @@ pub(crate) async fn show(
         {
             (view.caller.peer, view.caller.dialog) = (None, None);
         }
+        // Another tenant has forwarded or transferred the call, and the new leg belongs to that tenant.
+        if record.charged().iter().any(|party| !caller.can_see(&party.charge.tenant)) {
+            (view.callee.peer, view.callee.dialog) = (None, None);
+            view.callee.call_id.clear();
+            view.targets.clear();
+        }
         return Ok(Json(view));
     }
     let cdr = options.api.cdr_of(call).await?.filter(|cdr| caller.can_see(&cdr.tenant));

@@ -254,7 +254,7 @@ impl PageWriter<'_> {
     /// repeated after a concurrent change can reuse the pages that it has staged.
     fn ends_before(&self, number: PhoneNumber) -> bool {
         self.page.bytes() >= PAGE_BYTES
-            || (self.page.rows.len() >= MIN_ROWS && mix(number.0) % USUAL_ROWS == 0)
+            || (self.page.rows.len() >= MIN_ROWS && mix(number.0).is_multiple_of(USUAL_ROWS))
     }
 
     fn end_page(&mut self) {
