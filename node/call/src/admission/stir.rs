@@ -324,7 +324,7 @@ impl StirEditor<'_> {
         let passports = Passports::parse(values(draft, IDENTITY));
         let base = passports.bases.iter().find(|it| number::is_format_of(orig, &it.claims.orig));
         let attest = self.attestation(call, orig);
-        // A customer must not avoid our signature by sending one that nobody has checked.
+        // A customer must not avoid our signature by sending an unverified one.
         let is_relayed = attest == Attestation::C || is_signed_by_service(&draft.target);
         let stands = is_relayed
             || self.verification.is_some_and(|it| it.failure.is_none())
