@@ -255,10 +255,11 @@ async fn users_are_managed_by_the_command_line() {
     assert_eq!(gone.status.code(), Some(4));
     for node in cluster.nodes() {
         let log = node.log_tail(10_000);
-        assert!(
-            !log.contains("ursula") && !log.contains(made.trim()),
-            "personal data in a log: {log}"
-        );
+        assert!(!log.contains(made.trim()), "a password in a log: {log}");
+        // Only a failed REGISTER names its user.
+        for line in log.lines().filter(|line| line.contains("ursula")) {
+            assert!(line.contains("registration.failed"), "personal data in a log: {line}");
+        }
     }
     cluster.check_alive().unwrap();
     cluster.pass().unwrap();

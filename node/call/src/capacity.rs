@@ -170,7 +170,7 @@ fn bytes_of(record: &CallRecord) -> usize {
     let end = record.end.as_ref().map_or(0, |end| end.response.len());
     let otherwise = record.admission.redirect.as_ref().map_or(0, |left| left.len());
     let fields: usize = record.targets.iter().map(|it| it.edited_bytes()).sum();
-    let charged = record.charged().len() * size_of::<holdline_model::ChargedParty>();
+    let charged = size_of_val(record.charged());
     CALL_BYTES
         + charged
         + fields

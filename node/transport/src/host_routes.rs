@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdline_model::Cidr;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// The routes of this host. Results are cached for [`LIFETIME`].
 #[derive(Debug, Default)]

@@ -19,6 +19,7 @@ pub(crate) struct CallEnding {
 
 impl CallEnding {
     /// Returns how a command ends the call, or a party that leaves it.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other changes end only a transferor's leg")]
     pub(crate) fn of(command: &CallCommand) -> Self {
         let (by, cause, disposition, q850) = match &command.change {
             CallChange::End(it) => (it.by, it.cause.clone(), Disposition::Answered, it.q850),

@@ -190,6 +190,7 @@ impl CommitFirst {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "it is one match over the changes")]
 fn record(call: &mut Committed, change: &CallChange) {
     match change {
         CallChange::Admit(admit) => {

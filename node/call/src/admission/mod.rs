@@ -335,6 +335,7 @@ impl<'r> Router<'r> {
     }
 
     /// Builds the admission of a routed call. Returns it with the INVITE as it is stored.
+    #[expect(clippy::too_many_lines, reason = "much of it is the list of the entry's fields")]
     pub(crate) fn admission(
         &mut self,
         now: Millis,

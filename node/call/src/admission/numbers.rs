@@ -70,10 +70,11 @@ impl Callee<'_> {
                 if user.owner.is_some() && self.registrar.tenant_of(&name) != user.owner {
                     return LocatedUri::Unknown;
                 }
-                match self.bindings(now, &name) {
-                    LocatedUri::Foreign => return LocatedUri::Unknown,
-                    located => (located, user.is_pbx),
+                let located = self.bindings(now, &name);
+                if matches!(located, LocatedUri::Foreign) {
+                    return LocatedUri::Unknown;
                 }
+                (located, user.is_pbx)
             }
             // The forwarded number is not that of a user at the domain that the caller dialed.
             None if call.forward.is_some() => return LocatedUri::Foreign,

@@ -26,6 +26,9 @@ use crate::diversion::{DIVERSION, HISTORY_INFO, Hop};
 use crate::replaces::{self, DialogName};
 use crate::{USERS, caller_id, link};
 
+/// The headers to add to the INVITE to one target, and the names of those to remove.
+type HeaderEdits = (Vec<String>, Vec<String>);
+
 /// The party that asks for another.
 #[derive(Debug)]
 struct Payer {
@@ -323,7 +326,7 @@ impl OnBehalf<'_, '_> {
         record: &CallRecord,
         payer: &Payer,
         order: Order<'_>,
-        edits: &dyn Fn(&Target) -> (Vec<String>, Vec<String>),
+        edits: &dyn Fn(&Target) -> HeaderEdits,
     ) -> Result<(Dial, Charge), Cause> {
         let Order { kind, uri, named, invite, from } = order;
         let request = synthetic_invite(payer.flow, (&payer.calling, uri), &[], None)?;

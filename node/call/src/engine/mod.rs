@@ -229,6 +229,7 @@ impl CallEngine {
     /// Handles one input. Drain [`CallEngine::poll`] afterwards.
     ///
     /// This never fails: unusable input is dropped and reported as an [`Event`].
+    #[expect(clippy::too_many_lines, reason = "it is one exhaustive match over the inputs")]
     pub fn handle(&mut self, now: Millis, input: Input) {
         match input {
             Input::Gained { slot, epoch, calls } => self.gained(now, slot, epoch, calls),

@@ -515,7 +515,6 @@ fn at_every_step(carol: ReferPolicy, rejecting: Option<SocketAddr>, check: impl 
     let steps = usize::MAX - run(usize::MAX).steps_left;
     assert!(steps > 10, "only {steps} steps");
     for step in (1..=steps).chain([usize::MAX]) {
-        println!("the owner dies at step {step} of {steps}");
         check(run(step));
     }
 }

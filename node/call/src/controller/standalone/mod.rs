@@ -277,10 +277,10 @@ impl Standalone {
             view.dialog().is_some() && view.is_dialog_of(&request.message)
         };
         let Some(leg) = leg.filter(is_ours).filter(|_| method == expected) else {
-            return match method {
-                Method::Ack => cx.out.dropped(DropReason::StrayAck),
-                _ => cx.out.reject(&request, NO_DIALOG),
-            };
+            if matches!(method, Method::Ack) {
+                return cx.out.dropped(DropReason::StrayAck);
+            }
+            return cx.out.reject(&request, NO_DIALOG);
         };
         let key = Served::Other(cseq);
         let state = &*self.leg(cx, leg).leg;
