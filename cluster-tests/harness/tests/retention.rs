@@ -33,8 +33,12 @@ async fn finish_calls(stage: &mut Stage, count: usize) {
 
 async fn wait_purged(stage: &Stage, count: u64, within: Duration) {
     let deadline = Instant::now() + within;
-    while retention(stage).await.purged != count {
-        assert!(Instant::now() < deadline, "{:?}", retention(stage).await);
+    loop {
+        // The read fails during the election that may follow a suspension of all nodes.
+        match stage.cluster.any_admin().unwrap().fetch(api::get_cdr_retention()).await {
+            Ok(shown) if shown.purged == count => return,
+            other => assert!(Instant::now() < deadline, "{other:?}"),
+        }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
