@@ -132,6 +132,7 @@ async fn circuit_breaker_opens_and_later_calls_skip_the_dead_trunk() {
 
 /// The carrier accepts every REGISTER. Each node is in a PoP of its own, so its address dies with it.
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the carrier ends with the runtime of the test")]
 async fn a_registration_with_a_carrier_moves_to_a_surviving_address() {
     let site = holdline_cluster_tests::cluster::Site::claim(3).unwrap();
     let address = site.address(60, 5060);
