@@ -8,11 +8,12 @@ use holdline_model::number::{NumberEdit, NumberTable, NumberTarget, PageId, Phon
 
 #[test]
 #[ignore = "needs an optimized build; run with make chaos"]
+#[expect(clippy::disallowed_methods, reason = "the test measures real time")]
 fn a_lookup_among_a_million_numbers_takes_under_5_microseconds() {
     const ENTRIES: u64 = 1_000_000;
     // Every entry has its own user, which is the largest table. Every tenth is a range.
     let edit = |row: u64| NumberEdit {
-        range: format!("+49{:09}{}", row * 97, if row % 10 == 0 { "X" } else { "7" })
+        range: format!("+49{:09}{}", row * 97, if row.is_multiple_of(10) { "X" } else { "7" })
             .parse()
             .unwrap(),
         assignment: Some(("acme", NumberTarget::User(format!("u{row}@example.com").into()))),
