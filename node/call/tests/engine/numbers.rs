@@ -56,8 +56,8 @@ fn ruled_world(
     world.state.put_numbers(
         "+49301XX,acme,pbx:alice@example.com\n+4930200,acme,user:alice@example.com\n\
          +4930300,acme,trunk:office\n+4930400,acme,number:+4930150\n+4930500,acme,number:+33123\n\
-         +4930501,acme,number:+49900123\n+4930600,acme,number:+4930600\n\
-         +4930502,acme,number:+34123\n+4930503,acme,number:+35123\n\
+         +4930501,acme,number:+49900123\n+4930502,acme,number:+34123\n\
+         +4930503,acme,number:+35123\n+4930600,acme,number:+4930600\n\
          +4930700,acme,trunk:gone\n+4930701,beta,trunk:office\n+4930702,beta,user:alice@example.com\n\
          +4930703,acme,user:gone@example.com\n+4930800,acme,user:bob@example.com",
     );
