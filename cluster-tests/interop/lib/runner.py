@@ -219,7 +219,7 @@ def is_selected(case, selector):
 
 def main():
     parser = argparse.ArgumentParser(prog="run.sh", description=__doc__)
-    parser.add_argument("binary", nargs="?", default="target/debug/holdline", help="the binary to test (default: %(default)s)")
+    parser.add_argument("binary", nargs="?", default="target/debug/holdline", help="the binary to test (default: target/debug/holdline)")
     parser.add_argument("cases", nargs="*", help="case numbers, ranges (01-78) or parts of names (default: all)")
     parser.add_argument("--list", action="store_true", help="print the cases as a Markdown table instead of running them")
     parser.add_argument("--strict", action="store_true", help="treat ABSENT as a failure")

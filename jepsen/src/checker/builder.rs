@@ -139,7 +139,7 @@ impl HistoryBuilder {
                 "admitted_at": admitted_at, "ended_at": "", "duration_ms": duration_ms, "takeovers": 0,
                 "owners": [{"node": 1, "epoch": 1, "since": "", "reason": "formed"}],
                 "tenant": "t", "trunk_in": "in", "from": "sip:1@h", "cause": "", "emergency": false,
-                "attempts": [], "relocation": "none",
+                "attempts": [], "relocation": "none", "kind": "call",
             }),
         )
     }
