@@ -102,6 +102,13 @@ fn a_barred_routing_number_rejects_the_call_and_does_not_fall_back() {
 }
 
 #[test]
+fn a_routing_number_without_a_route_is_relayed_on_the_route_of_the_called_number() {
+    let ported = "+12025550123;npdi;rn=+999";
+    let invite = dial(&mut world_with(true, |_, _| {}), ported, "INVITE > target0");
+    assert_eq!(invite.request_uri().unwrap(), format!("sip:{ported}@198.51.100.1:5060"));
+}
+
+#[test]
 fn only_a_trusted_sender_is_believed() {
     let ported = "+12025550123;npdi;rn=+13035550000";
     let invite = dial(&mut world_with(true, |_, _| {}), ported, "INVITE > target1");

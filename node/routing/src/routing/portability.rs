@@ -32,7 +32,13 @@ impl Routing {
             steps.record(|| format!("the number is ported: routing by {number}"));
             call.rejection = self.check_barring(number, origin).err();
         }
-        call.route_by = Some(RouteBy::Ported(number));
+        let mut route_by = RouteBy::Ported(number);
+        let ported = CallOrigin { route_by: Some(&route_by), ..*origin };
+        if route_by != RouteBy::Ported(None) && self.route(uri, &ported).is_none() {
+            steps.record(|| "no route matches it: routing by the called number".to_owned());
+            route_by = RouteBy::Ported(None);
+        }
+        call.route_by = Some(route_by);
     }
 
     /// Returns `None` if a URI shows no lookup, and otherwise its routing number if it has one.
