@@ -81,7 +81,7 @@ async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
 #[tokio::test]
 #[ignore = "needs an optimized build and an idle machine; run with make chaos"]
 async fn a_million_numbers_are_imported_at_200_cps() {
-    const SECONDS: u32 = 70;
+    const SECONDS: u32 = 110;
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
     let (entries, rate) =
         (size("HOLDLINE_NUMBERS", 1_000_000) as usize, size("HOLDLINE_NUMBER_CALLS", 200));
