@@ -1,0 +1,1 @@
+//! The connectors that write CDRs to PostgreSQL, S3, Kafka and HTTPS.
