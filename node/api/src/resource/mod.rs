@@ -5,6 +5,7 @@ mod audit;
 mod call;
 mod cdr;
 mod cdr_csv;
+mod cdr_summary;
 mod cluster;
 mod config;
 mod deck;
@@ -29,6 +30,7 @@ pub use audit::*;
 pub use call::*;
 pub use cdr::*;
 pub use cdr_csv::*;
+pub use cdr_summary::*;
 pub use cluster::*;
 pub use config::*;
 pub use deck::*;
@@ -61,6 +63,7 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
         audit::ENDPOINTS,
         call::ENDPOINTS,
         cdr::ENDPOINTS,
+        cdr_summary::ENDPOINTS,
         cluster::ENDPOINTS,
         config::ENDPOINTS,
         deck::ENDPOINTS,

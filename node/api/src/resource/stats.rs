@@ -30,6 +30,24 @@ pub struct StatsView {
     pub rows: Vec<StatsRowView>,
     /// The number of rows omitted because of `limit`.
     pub omitted: usize,
+    /// The rejected calls among `total`, by tenant, inbound trunk and reason, most frequent first.
+    /// At most `limit` are listed.
+    pub rejections: Vec<RejectedCallsView>,
+}
+
+/// The calls from one inbound trunk that Holdline rejected for one reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RejectedCallsView {
+    /// The caller's tenant.
+    pub tenant: String,
+    /// The inbound trunk, or `users`.
+    pub trunk_in: String,
+    /// The reason, such as `limited` or `no_route`.
+    pub reason: String,
+    /// The SIP status that the callers received.
+    pub status: u16,
+    /// The number of calls.
+    pub count: u64,
 }
 
 /// What a row of statistics is about. Dimensions that it is not grouped by are `null`.
@@ -80,6 +98,8 @@ pub struct CallStatsView {
     pub attempts: u64,
     /// Attempts without a final status yet. They are not included in any ratio.
     pub pending: u64,
+    /// Attempts that Holdline rejected before it dialed anybody. They are included in every ratio.
+    pub rejected: u64,
     /// Attempts that received a 2xx.
     pub answered: u64,
     /// Answer-seizure ratio (ITU-T E.425), 0 to 100.
@@ -175,6 +195,7 @@ impl From<&StatsReport> for StatsView {
             total: (&report.total).into(),
             rows: report.rows.iter().map(Into::into).collect(),
             omitted: report.omitted,
+            rejections: Vec::new(),
         }
     }
 }
@@ -228,6 +249,7 @@ impl From<&CallStats> for CallStatsView {
         Self {
             attempts: tally.attempts(),
             pending: tally.pending,
+            rejected: 0,
             answered: tally.answered(),
             asr_percent: tally.asr().percent(),
             ner_percent: tally.ner().percent(),
