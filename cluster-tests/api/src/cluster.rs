@@ -268,8 +268,9 @@ impl TestCluster {
             _ => Phase::Finished,
         };
         let (state, number) = (CallFilter::In(phase), Some(number.parse().unwrap()));
+        let criteria = holdline_model::CallCriteria { number, ..Default::default() };
         let (query, mut found) =
-            (CallQuery { state, number, limit: 1, ..Default::default() }, None);
+            (CallQuery { state, criteria, limit: 1, ..Default::default() }, None);
         wait_until("the call is committed", || {
             found = self.block_on(self.api.calls(&query)).unwrap().items.pop();
             found.is_some()

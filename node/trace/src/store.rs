@@ -195,7 +195,7 @@ impl NodeTraces {
                 self.summaries = newest_first(self.summaries.drain(..).chain(more));
                 self.summaries.truncate(search.limit);
                 let last = self.summaries.last().filter(|_| self.summaries.len() == search.limit);
-                return last.map_or(Millis(0), |last| last.started);
+                return last.map_or(search.from, |last| last.started);
             }
             // The block was selected by a hash collision in the index.
             (TraceRequest::SearchTraces(_), RingBlock::Entries(_) | RingBlock::Loss(_)) => {}

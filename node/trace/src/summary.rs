@@ -1,7 +1,9 @@
 //! Trace summaries, which are all that a search reads. A summary is rewritten when its call starts,
 //! changes owner or ends.
 
-use holdline_model::{CallId, Millis, Name};
+use std::net::IpAddr;
+
+use holdline_model::{CallCriteria, CallId, Millis, Name, SearchedCall};
 use serde::{Deserialize, Serialize};
 
 use crate::keys::IndexTerm;
@@ -34,6 +36,10 @@ pub struct CallSummary {
     pub status: Option<u16>,
     /// See [`crate::CallEnding::is_failure`].
     pub is_failure: bool,
+    /// The cause and the detail of the [`crate::CallEnding`], if the call was rejected at admission.
+    pub rejection: Option<(Name, Name)>,
+    /// The caller's address.
+    pub source: Option<IpAddr>,
 }
 
 /// The conditions of a trace search.
@@ -48,6 +54,12 @@ pub struct TraceSearch {
     pub tenant: Option<Name>,
     /// Matches only failed calls.
     pub failed: bool,
+    /// Matches only calls that were rejected at admission.
+    pub rejected: bool,
+    /// Further conditions. A summary has no outbound trunks, and only the caller's address.
+    pub criteria: CallCriteria,
+    /// Matches only traces that started at this time or later.
+    pub from: Millis,
     /// Matches only traces before this [`CallSummary::position`].
     pub before: Option<(Millis, TraceId)>,
     /// Maximum number of results. The newest are returned.
@@ -120,6 +132,18 @@ impl CallSummary {
     }
 }
 
+impl<'a> From<&'a CallSummary> for SearchedCall<'a> {
+    fn from(summary: &'a CallSummary) -> Self {
+        Self {
+            numbers: [summary.from.as_str(), summary.to.as_str()],
+            trunk_in: summary.trunk.as_ref(),
+            trunks_out: Vec::new(),
+            status: summary.status,
+            addresses: [summary.source, None],
+        }
+    }
+}
+
 impl TraceSearch {
     /// Returns whether a summary meets all conditions.
     #[must_use]
@@ -129,6 +153,9 @@ impl TraceSearch {
             || summary.ids().any(|id| Some(id) == self.call)
             || summary.texts().any(|it| Some(it.trim_start_matches('+')) == text);
         is_named
+            && self.criteria.matches(summary)
+            && summary.started >= self.from
+            && (!self.rejected || summary.rejection.is_some())
             && (self.tenant.is_none() || self.tenant == summary.tenant)
             && (!self.failed || summary.is_failure)
             && self.before.is_none_or(|before| summary.position() < before)
@@ -139,7 +166,7 @@ impl TraceSearch {
         let names = [self.call.map(IndexTerm::Call), self.text.as_deref().map(IndexTerm::Text)];
         match (names, &self.tenant) {
             ([None, None], Some(tenant)) => vec![IndexTerm::Tenant(tenant)],
-            ([None, None], None) if self.failed => vec![IndexTerm::Failed],
+            ([None, None], None) if self.failed || self.rejected => vec![IndexTerm::Failed],
             ([None, None], None) => vec![IndexTerm::Summaries],
             _ => names.into_iter().flatten().collect(),
         }

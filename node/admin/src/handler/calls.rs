@@ -27,7 +27,7 @@ pub(crate) async fn list(
     caller: Caller,
     QueryParams(query): QueryParams<CallsQuery>,
 ) -> Result<Json<PageView<CallView>>, Problem> {
-    let mut query = read(query)?;
+    let mut query = read(query, &caller)?;
     query.tenant = caller.resolve_tenant(query.tenant)?;
     let page = options.api.calls(&query).await?;
     let slots: BTreeMap<_, _> =
@@ -37,14 +37,14 @@ pub(crate) async fn list(
     Ok(Json(PageView { items, next: page.next.map(|call| call.to_string()) }))
 }
 
-fn read(query: CallsQuery) -> Result<CallQuery, Problem> {
+fn read(query: CallsQuery, caller: &Caller) -> Result<CallQuery, Problem> {
     let after = query.cursor.as_deref();
     let after = after.map(|text| params::parse::<CallId>("cursor", text, EXAMPLE)).transpose()?;
     Ok(CallQuery {
         state: query.state.into(),
-        trunk: query.trunk.map(Into::into),
+        criteria: params::criteria(caller, [&query.number, &query.trunk, &None, &query.address])?,
         tenant: query.tenant.map(Into::into),
-        number: params::number("number", query.number.as_deref())?,
+        call_id: query.call_id,
         after,
         limit: params::limit(query.limit)?,
     })

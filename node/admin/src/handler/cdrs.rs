@@ -31,26 +31,16 @@ pub(crate) async fn list(
     headers: HeaderMap,
     QueryParams(query): QueryParams<CdrsQuery>,
 ) -> Result<Response, Problem> {
-    let (reverse, number) = (query.reverse, params::number("number", query.number.as_deref())?);
-    let mut query = read(query, options.api.now())?;
+    let criteria =
+        params::criteria(&caller, [&query.number, &query.trunk, &query.status, &query.address])?;
+    let reverse = query.reverse;
+    let mut query = CdrQuery { criteria, ..read(query, options.api.now())? };
     query.tenant = caller.resolve_tenant(query.tenant)?;
     let (api, cursor, limit) = (&*options.api, query.after, query.limit);
     let ended_from = query.ended_from;
-    let page = match number {
-        None if reverse => api.newest_cdrs(&[query], cursor, limit).await?,
-        None => api.cdrs(&query).await?,
-        Some(_) if reverse && query.caller.is_none() && query.callee.is_none() => {
-            let from = CdrQuery { caller: number.clone(), ..query.clone() };
-            api.newest_cdrs(&[from, CdrQuery { callee: number, ..query }], cursor, limit).await?
-        }
-        Some(_) => {
-            let detail =
-                "number requires reverse=true and cannot be combined with caller or callee";
-            return Err(BadRequest::problem(
-                detail,
-                "add reverse=true, or filter by caller or callee instead",
-            ));
-        }
+    let page = match reverse {
+        true => api.newest_cdrs(&by_index(query), cursor, limit).await?,
+        false => api.cdrs(&query).await?,
     };
     let items: Vec<_> =
         page.items.iter().map(|cdr| CdrView::of(cdr, caller.tenant.is_some())).collect();
@@ -62,6 +52,18 @@ pub(crate) async fn list(
         return Ok((header, lines(&items, next.as_deref())).into_response());
     }
     Ok((header, Json(CdrPageView { items, next, lost })).into_response())
+}
+
+/// Splits a search for a number on either side into two that the index serves.
+fn by_index(mut query: CdrQuery) -> Vec<CdrQuery> {
+    let is_free = query.caller.is_none() && query.callee.is_none();
+    match query.criteria.number.take_if(|_| is_free) {
+        None => vec![query],
+        number => vec![
+            CdrQuery { caller: number.clone(), ..query.clone() },
+            CdrQuery { callee: number, ..query },
+        ],
+    }
 }
 
 fn read(query: CdrsQuery, now: holdline_model::Millis) -> Result<CdrQuery, Problem> {

@@ -33,12 +33,20 @@ pub(crate) async fn list(
     let text = query.q.as_deref().map(str::trim).filter(|text| !text.is_empty());
     let of_leg = |text: &str| CallIdentifier::from_tag(text.as_bytes()).map(|token| token.call);
     let limit = params::limit(query.limit)?;
+    let (from, to) = params::period(query.from.as_deref(), query.to.as_deref())?;
+    let cursor = query.cursor.as_deref().map(position).transpose()?;
     let search = TraceSearch {
         call: text.and_then(|text| text.parse().ok().or_else(|| of_leg(text))),
         text: text.map(str::to_owned),
-        tenant: caller.resolve_tenant(None)?,
+        tenant: caller.resolve_tenant(query.tenant.as_deref().map(Into::into))?,
         failed: query.failed.unwrap_or(false),
-        before: query.cursor.as_deref().map(position).transpose()?,
+        rejected: query.rejected.unwrap_or(false),
+        criteria: params::criteria(
+            &caller,
+            [&query.number, &query.trunk, &query.status, &query.address],
+        )?,
+        from: from.unwrap_or(Millis(0)),
+        before: cursor.into_iter().chain(to.map(|to| (to, TraceId(0)))).min(),
         limit,
     };
     let gathered = options.api.traces(&TraceRequest::SearchTraces(search), &[]).await;

@@ -352,6 +352,10 @@ pub struct CallsQuery {
     pub tenant: Option<String>,
     /// Only calls from or to this number; a trailing * matches a prefix
     pub number: Option<String>,
+    /// Only calls from or to this IP address or CIDR prefix; not for a tenant's token
+    pub address: Option<String>,
+    /// Only the call with this Call-ID on either leg
+    pub call_id: Option<String>,
     /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     pub limit: Option<usize>,

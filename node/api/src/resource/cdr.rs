@@ -274,6 +274,16 @@ pub struct ExportQuery {
     pub caller: Option<String>,
     /// Only calls to this number; a trailing * matches a prefix
     pub callee: Option<String>,
+    /// Only calls from or to this number; a trailing * matches a prefix
+    pub number: Option<String>,
+    /// Only calls that arrived on this trunk or were offered to it
+    pub trunk: Option<String>,
+    /// Only calls with this final status: 486, a class such as 5xx, or `failed` for 300 and above
+    pub status: Option<String>,
+    /// Only calls from or to this IP address or CIDR prefix; not for a tenant's token
+    pub address: Option<String>,
+    /// Only the call with this Call-ID on either leg
+    pub call_id: Option<String>,
     /// Maximum number of CDRs; unlimited if omitted
     pub limit: Option<u64>,
 }
@@ -308,8 +318,14 @@ pub struct CdrsQuery {
     /// Return the newest CDRs first
     #[serde(default)]
     pub reverse: bool,
-    /// Only calls from or to this number; requires `reverse`, and excludes `caller` and `callee`
+    /// Only calls from or to this number; a trailing * matches a prefix
     pub number: Option<String>,
+    /// Only calls that arrived on this trunk or were offered to it
+    pub trunk: Option<String>,
+    /// Only calls with this final status: 486, a class such as 5xx, or `failed` for 300 and above
+    pub status: Option<String>,
+    /// Only calls from or to this IP address or CIDR prefix; not for a tenant's token
+    pub address: Option<String>,
     /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     pub limit: Option<usize>,

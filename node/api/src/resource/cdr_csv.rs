@@ -49,11 +49,13 @@ impl CdrView {
             self.caller_address.as_deref().unwrap_or_default(),
             self.callee_address.as_deref().unwrap_or_default(),
         ];
-        columns.map(column).join(",")
+        columns.map(csv_field).join(",")
     }
 }
 
-fn column(value: &str) -> String {
+/// Returns a value as a CSV field that a spreadsheet does not evaluate as a formula.
+#[must_use]
+pub fn csv_field(value: &str) -> String {
     let value = value.replace(['\r', '\n'], " ");
     // Prevents formula injection in spreadsheets: the caller controls some of these values.
     let value = match value.starts_with(['=', '+', '-', '@', '\t']) {
@@ -75,7 +77,7 @@ mod tests {
             ("=HYPERLINK(1)", "'=HYPERLINK(1)"),
             ("plain", "plain"),
         ] {
-            assert_eq!(column(value), expected);
+            assert_eq!(csv_field(value), expected);
         }
     }
 }

@@ -46,6 +46,12 @@ pub struct TracedCallView {
     pub call_id: String,
     /// The final SIP status; `null` while the call is active, or if its end was not traced.
     pub status: Option<u16>,
+    /// Why the call was rejected before admission, such as `limited`; `null` if it was not.
+    pub rejection: Option<String>,
+    /// What rejected it, such as the name of a limit; `null` if the reason has no details.
+    pub rejected_by: Option<String>,
+    /// The IP address from which the call came.
+    pub caller_address: Option<String>,
 }
 
 /// The ladder diagram of one call, merged from all nodes.
@@ -100,6 +106,13 @@ impl From<&CallSummary> for TracedCallView {
             to: printable(&call.to),
             call_id: printable(&call.call_id),
             status: call.status,
+            rejection: call.rejection.as_ref().map(|(cause, _)| printable(cause)),
+            rejected_by: call
+                .rejection
+                .as_ref()
+                .map(|it| printable(&it.1))
+                .filter(|it| !it.is_empty()),
+            caller_address: call.source.map(|it| it.to_string()),
         }
     }
 }
@@ -139,6 +152,22 @@ pub struct TracesQuery {
     pub q: Option<String>,
     /// Only calls that failed
     pub failed: Option<bool>,
+    /// Only calls that were rejected before admission, and so have no CDR
+    pub rejected: Option<bool>,
+    /// Only calls that started at or after this time: RFC 3339, a date, or Unix milliseconds
+    pub from: Option<String>,
+    /// Only calls that started before this time
+    pub to: Option<String>,
+    /// Only this tenant's calls
+    pub tenant: Option<String>,
+    /// Only calls from or to this number; a trailing * matches a prefix
+    pub number: Option<String>,
+    /// Only calls that arrived on this trunk
+    pub trunk: Option<String>,
+    /// Only calls with this final status: 486, a class such as 5xx, or `failed` for 300 and above
+    pub status: Option<String>,
+    /// Only calls from this IP address or CIDR prefix; not for a tenant's token
+    pub address: Option<String>,
     /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     pub limit: Option<usize>,

@@ -44,6 +44,12 @@ pub(crate) struct CallListArgs {
     /// Only calls from or to this number. A trailing * matches a prefix
     #[arg(long, value_name = "NUMBER")]
     number: Option<String>,
+    /// Only calls from or to this IP address or CIDR prefix
+    #[arg(long, value_name = "ADDRESS")]
+    address: Option<String>,
+    /// Only the call with this SIP Call-ID on either leg
+    #[arg(long)]
+    call_id: Option<String>,
     #[command(flatten)]
     page: PageArgs,
 }
@@ -63,9 +69,17 @@ pub(crate) fn run(
 }
 
 fn list(target: &ClusterTarget, args: &CallListArgs, output: &mut Console) -> Result<(), CliError> {
-    let CallListArgs { state, trunk, tenant, number, page } = args.clone();
-    let query =
-        CallsQuery { state, trunk, tenant, number, limit: Some(page.limit), cursor: page.cursor };
+    let CallListArgs { state, trunk, tenant, number, address, call_id, page } = args.clone();
+    let query = CallsQuery {
+        state,
+        trunk,
+        tenant,
+        number,
+        address,
+        call_id,
+        limit: Some(page.limit),
+        cursor: page.cursor,
+    };
     let Some(page) = target.fetch(api::list_calls(&query), output)? else { return Ok(()) };
     let header = ["ID", "STATE", "NODE", "FROM", "TO", "TRUNKS", "STARTED"];
     paged::print(&page, (&header, &[2]), |call| vec![row(call)], output)

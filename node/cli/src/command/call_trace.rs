@@ -87,7 +87,12 @@ pub(super) fn run(
 
 fn search(args: &TraceArgs) -> Request<TracesView> {
     let (q, limit) = (args.call.clone(), Some(if args.call.is_some() { 5 } else { 50 }));
-    api::list_traces(&TracesQuery { q, failed: args.failed.then_some(true), limit, cursor: None })
+    api::list_traces(&TracesQuery {
+        q,
+        failed: args.failed.then_some(true),
+        limit,
+        ..TracesQuery::default()
+    })
 }
 
 fn list(target: &ClusterTarget, args: &TraceArgs, output: &mut Console) -> Result<(), CliError> {

@@ -56,15 +56,9 @@ pub(crate) enum CdrCommand {
 pub(crate) struct CdrListArgs {
     #[command(flatten)]
     filter: CdrFilterArgs,
-    /// Only the call with this SIP Call-ID on either leg
-    #[arg(long)]
-    call_id: Option<String>,
-    /// List the newest first
+    /// List the newest first, as --number does too
     #[arg(long)]
     reverse: bool,
-    /// Only calls from or to this number, newest first. A trailing * matches a prefix
-    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["caller", "callee"])]
-    number: Option<String>,
     #[command(flatten)]
     page: PageArgs,
 }
@@ -92,7 +86,7 @@ fn list(
     args: &CdrListArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let CdrListArgs { filter, call_id, reverse, number, page } = args.clone();
+    let CdrListArgs { filter, reverse, page } = args.clone();
     let (from, to) = filter.period.query();
     let query = CdrsQuery {
         since: None,
@@ -101,9 +95,12 @@ fn list(
         tenant: filter.tenant,
         caller: filter.caller,
         callee: filter.callee,
-        call_id,
-        reverse: reverse || number.is_some(),
-        number,
+        call_id: filter.call_id,
+        reverse: reverse || filter.number.is_some(),
+        number: filter.number,
+        trunk: filter.trunk,
+        status: filter.status,
+        address: filter.address,
         limit: Some(page.limit),
         cursor: page.cursor,
     };

@@ -149,10 +149,35 @@ impl CdrDownload<'_> {
     }
 
     fn query(&self) -> ExportQuery {
-        let CdrFilterArgs { period, tenant, caller, callee } = self.args.filter.clone();
+        let CdrFilterArgs {
+            period,
+            tenant,
+            caller,
+            callee,
+            number,
+            trunk,
+            status,
+            address,
+            call_id,
+        } = self.args.filter.clone();
         let ((from, to), after, limit) = (period.query(), self.after.clone(), Some(BATCH_SIZE));
         let format = self.args.format;
-        ExportQuery { format, after, since: None, from, to, tenant, caller, callee, limit }
+        ExportQuery {
+            format,
+            after,
+            since: None,
+            from,
+            to,
+            tenant,
+            caller,
+            callee,
+            number,
+            trunk,
+            status,
+            address,
+            call_id,
+            limit,
+        }
     }
 
     /// Warns when the export crosses a restore, because the consumer may already have billed some

@@ -64,6 +64,21 @@ pub(crate) struct CdrFilterArgs {
     /// Only calls to this number. A trailing * matches a prefix
     #[arg(long, value_name = "NUMBER")]
     pub(crate) callee: Option<String>,
+    /// Only calls from or to this number. A trailing * matches a prefix
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) number: Option<String>,
+    /// Only calls that arrived on this trunk or were offered to it
+    #[arg(long, value_name = "NAME")]
+    pub(crate) trunk: Option<String>,
+    /// Only calls with this final status: 486, a class such as 5xx, or `failed` for 300 and above
+    #[arg(long, value_name = "STATUS")]
+    pub(crate) status: Option<String>,
+    /// Only calls from or to this IP address or CIDR prefix
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) address: Option<String>,
+    /// Only the call with this SIP Call-ID on either leg
+    #[arg(long)]
+    pub(crate) call_id: Option<String>,
 }
 
 #[cfg(test)]

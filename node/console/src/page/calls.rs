@@ -35,7 +35,8 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
 /// no CDR.
 pub(super) async fn failed(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let (q, cursor) = (given(query.number.trim()), given(&query.cursor));
-    let wanted = TracesQuery { q, failed: Some(true), limit: Some(50), cursor };
+    let wanted =
+        TracesQuery { q, failed: Some(true), limit: Some(50), cursor, ..Default::default() };
     let traces = user.read(api::list_traces(&wanted)).await;
     let list = render(&traces, |traces| {
         html! {

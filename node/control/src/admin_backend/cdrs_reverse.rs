@@ -66,8 +66,9 @@ impl NodeApi {
     ) -> Result<Option<BTreeMap<CdrId, Cdr>>, ClusterApiError> {
         let mut found = BTreeMap::new();
         for query in queries {
-            let query =
-                CdrQuery { after, limit: max_records, scan_limit: max_records, ..query.clone() };
+            let scan_limit =
+                max_records.max(if query.criteria.is_empty() { 0 } else { FILTERED_CHUNK });
+            let query = CdrQuery { after, limit: max_records, scan_limit, ..query.clone() };
             let page = self.cdrs(&query).await?;
             if page.next.is_some_and(|next| next < before) {
                 return Ok(None);
@@ -81,3 +82,5 @@ impl NodeApi {
 /// The maximum number of windows per page, and of records per window.
 const WINDOWS: usize = 64;
 const CHUNK: usize = 128;
+/// The maximum number of records per window if most of them may not match.
+const FILTERED_CHUNK: usize = 1_024;

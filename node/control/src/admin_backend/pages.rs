@@ -1,7 +1,7 @@
 //! Queries for calls, and pages of results. CDRs are queried with [`holdline_storage::CdrQuery`].
 
-use holdline_api::{CallState, number_of};
-use holdline_model::{CallId, CallRecord, Name, NumberPattern, Phase};
+use holdline_api::CallState;
+use holdline_model::{CallCriteria, CallId, CallRecord, Name, Phase, Side};
 
 /// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,12 +29,12 @@ pub enum CallFilter {
 pub struct CallQuery {
     /// Only calls in this state.
     pub state: CallFilter,
-    /// Only calls from or to this trunk.
-    pub trunk: Option<Name>,
     /// Only this tenant's calls.
     pub tenant: Option<Name>,
-    /// Only calls whose calling or called number matches.
-    pub number: Option<NumberPattern>,
+    /// Only calls that meet these criteria.
+    pub criteria: CallCriteria,
+    /// Only the call with this id, or with this Call-ID on either leg.
+    pub call_id: Option<String>,
     /// Only calls with a higher id.
     pub after: Option<CallId>,
     /// The maximum page size.
@@ -50,18 +50,14 @@ impl CallQuery {
             CallFilter::In(phase) => call.phase == phase,
             CallFilter::Any => true,
         };
-        let target = call.targets.get(usize::from(call.attempt)).map(|target| &target.trunk);
-        let numbers = [number_of(&call.admission.from), number_of(&call.admission.to)];
+        let has_id = |id: &String| {
+            id.parse::<CallId>().is_ok_and(|id| id == call.call)
+                || [Side::Caller, Side::Callee].into_iter().any(|side| call.call_id(side) == *id)
+        };
         state
-            && self
-                .number
-                .as_ref()
-                .is_none_or(|pattern| numbers.iter().any(|it| pattern.matches(it)))
             && self.tenant.as_ref().is_none_or(|tenant| call.admission.tenant == *tenant)
-            && self
-                .trunk
-                .as_ref()
-                .is_none_or(|trunk| call.admission.trunk == *trunk || target == Some(trunk))
+            && self.criteria.matches(call)
+            && self.call_id.as_ref().is_none_or(has_id)
     }
 }
 

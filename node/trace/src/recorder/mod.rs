@@ -162,8 +162,8 @@ impl Recorder {
             Some(_) | None => {
                 let trace = self.keys.trace(head.call_id, head.from_tag, flow.peer.ip());
                 match head.is_initial_invite() {
-                    true => self.open(trace, at)?.saw(&bytes),
-                    false => self.traces.get_mut(&trace)?.saw(&bytes),
+                    true => self.open(trace, at)?.saw(&bytes, flow.peer.ip()),
+                    false => self.traces.get_mut(&trace)?.saw(&bytes, flow.peer.ip()),
                 }
                 (trace, Side::Caller)
             }

@@ -1,5 +1,7 @@
 //! The state of a trace that may still receive entries, and the decision whether to keep it.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::{CallId, Millis, Name, limits};
@@ -46,7 +48,8 @@ impl OpenTrace {
         Self { summary, has_changed: true, ..Self::default() }
     }
 
-    pub(super) fn saw(&mut self, message: &Bytes) {
+    pub(super) fn saw(&mut self, message: &Bytes, peer: IpAddr) {
+        self.summary.source.get_or_insert(peer);
         if self.summary.call_id.is_empty() {
             self.first_message.get_or_insert_with(|| message.clone());
         }
@@ -76,7 +79,7 @@ impl OpenTrace {
         summary.aliases.extend(received.map(|uri| Routing::number(uri).into()));
         summary.aliases.extend(Some(before).filter(|it| !it.is_empty() && *it != summary.to));
         summary.aliases.truncate(MAX_CALLS);
-        (summary.status, summary.is_failure) = (None, false);
+        (summary.status, summary.is_failure, summary.rejection) = (None, false, None);
         summary.calls.retain(|call| *call != admitted.call);
         summary.calls.push(admitted.call);
         (summary.calls.len() > MAX_CALLS).then(|| summary.calls.remove(0))
@@ -84,6 +87,9 @@ impl OpenTrace {
 
     pub(super) fn end(&mut self, ending: &CallEnding) {
         (self.summary.status, self.summary.is_failure) = (Some(ending.status), ending.is_failure());
+        let is_rejected = ending.phase == EndingPhase::Admission && ending.is_failure();
+        self.summary.rejection =
+            is_rejected.then(|| (Name::from(&*ending.cause), ending.detail.clone()));
         (self.is_active, self.has_changed) = (false, true);
     }
 

@@ -132,14 +132,14 @@ impl Cdr {
 }
 
 /// Returns the part of a URI between the scheme and the `@` or the first parameter.
-fn user_of(uri: &str) -> &str {
+pub(crate) fn user_of(uri: &str) -> &str {
     let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
     let rest = rest.split_once('@').map_or(rest, |(user, _)| user);
     rest.split_once(';').map_or(rest, |(user, _)| user)
 }
 
 /// Matches one number exactly, or all numbers with a prefix (`+4930*`).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NumberPattern {
     text: String,
     is_prefix: bool,

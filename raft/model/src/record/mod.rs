@@ -30,6 +30,7 @@ pub use call::{
     Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,
     SessionTimer, Target,
 };
+pub(crate) use cdr::user_of;
 pub use cdr::{Cause, Cdr, CdrDetails, Disposition, HangupBy, InvalidPattern, NumberPattern};
 pub use cdr_range::{CdrRange, LostCdrs};
 pub use cdr_retention::{CdrCutoff, CdrRetention, CdrSink, PendingRetention};

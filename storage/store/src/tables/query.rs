@@ -1,7 +1,8 @@
 //! Queries and pages for cursor-based pagination.
 
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, LocationRecord, Millis, Name, NumberPattern, UserRecord,
+    Aor, CallCriteria, CallId, CallRecord, Cdr, CdrId, LocationRecord, Millis, Name, NumberPattern,
+    UserRecord,
 };
 
 /// A page of calls, ordered by ID.
@@ -45,6 +46,8 @@ pub struct CdrQuery {
     pub callee: Option<NumberPattern>,
     /// Only calls with this Call-ID on either leg, or with this ID.
     pub call_id: Option<String>,
+    /// Further filters, which no index serves.
+    pub criteria: CallCriteria,
     /// The maximum number of CDRs per page.
     pub limit: usize,
     /// The maximum number of CDRs examined per page. A selective filter ends the page early, with a
@@ -71,6 +74,7 @@ impl Default for CdrQuery {
             caller: None,
             callee: None,
             call_id: None,
+            criteria: CallCriteria::default(),
             limit: 100,
             scan_limit: 10_000,
         }
@@ -86,6 +90,7 @@ impl CdrQuery {
             && self.tenant.as_ref().is_none_or(|tenant| cdr.tenant == *tenant)
             && self.caller.as_ref().is_none_or(|caller| caller.matches(cdr.caller()))
             && self.callee.as_ref().is_none_or(|callee| callee.matches(cdr.callee()))
+            && self.criteria.matches(cdr)
             && self.call_id.as_ref().is_none_or(|id| {
                 cdr.caller_call_id == *id
                     || cdr.callee_call_id == *id

@@ -87,7 +87,6 @@ fn any_query() -> impl Strategy<Value = CdrQuery> {
         5_usize..200,
     )
         .prop_map(|(from, to, tenant, caller, callee, call_id, limit, scan_limit)| CdrQuery {
-            after: None,
             ended_from: from.map(Millis),
             ended_before: to.map(Millis),
             tenant: tenant.map(Into::into),
@@ -96,6 +95,7 @@ fn any_query() -> impl Strategy<Value = CdrQuery> {
             call_id: call_id.map(str::to_owned),
             limit,
             scan_limit,
+            ..CdrQuery::default()
         })
 }
 

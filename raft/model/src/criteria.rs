@@ -1,0 +1,175 @@
+//! The criteria of a call search. They mean the same for active calls, CDRs and traces.
+
+use std::net::IpAddr;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{CallRecord, Cdr, Cidr, Name, NumberPattern, Side};
+
+/// Selects calls. A call must meet every criterion that is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CallCriteria {
+    /// The calling or the called number.
+    pub number: Option<NumberPattern>,
+    /// The inbound trunk, or an outbound trunk that was tried.
+    pub trunk: Option<Name>,
+    /// Whether `trunk` ignores outbound trunks, so that a search does not reveal them.
+    pub hides_outbound: bool,
+    /// The final status. A call that has none yet does not match.
+    pub status: Option<StatusPattern>,
+    /// The address of the caller or of the callee.
+    pub address: Option<Cidr>,
+}
+
+/// What [`CallCriteria`] examines of one call.
+#[derive(Clone, Debug, Default)]
+pub struct SearchedCall<'a> {
+    pub numbers: [&'a str; 2],
+    pub trunk_in: Option<&'a Name>,
+    pub trunks_out: Vec<&'a Name>,
+    pub status: Option<u16>,
+    pub addresses: [Option<IpAddr>; 2],
+}
+
+impl CallCriteria {
+    /// Returns whether every call matches.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.number.is_none()
+            && self.trunk.is_none()
+            && self.status.is_none()
+            && self.address.is_none()
+    }
+
+    /// Returns whether a call meets the criteria.
+    pub fn matches<'a>(&self, call: impl Into<SearchedCall<'a>>) -> bool {
+        if self.is_empty() {
+            return true;
+        }
+        let SearchedCall { numbers, trunk_in, trunks_out, status, addresses } = call.into();
+        let uses = |trunk| {
+            trunk_in == Some(trunk) || (!self.hides_outbound && trunks_out.contains(&trunk))
+        };
+        self.number.as_ref().is_none_or(|number| numbers.iter().any(|it| number.matches(it)))
+            && self.trunk.as_ref().is_none_or(uses)
+            && self.status.is_none_or(|wanted| status.is_some_and(|it| wanted.matches(it)))
+            && self.address.is_none_or(|net| addresses.iter().flatten().any(|it| net.contains(*it)))
+    }
+}
+
+impl<'a> From<&'a Cdr> for SearchedCall<'a> {
+    fn from(cdr: &'a Cdr) -> Self {
+        let addresses = [cdr.details.caller_address, cdr.details.callee_address];
+        Self {
+            numbers: [cdr.caller(), cdr.callee()],
+            trunk_in: Some(&cdr.trunk_in),
+            trunks_out: cdr.attempts.iter().map(|it| &it.trunk).chain(&cdr.trunk_out).collect(),
+            status: Some(cdr.cause.status),
+            addresses: addresses.map(|address| address.map(|it| it.ip())),
+        }
+    }
+}
+
+impl<'a> From<&'a CallRecord> for SearchedCall<'a> {
+    fn from(call: &'a CallRecord) -> Self {
+        let (admission, target) = (&call.admission, call.targets.get(usize::from(call.attempt)));
+        Self {
+            numbers: [admission.from.as_str(), admission.to.as_str()].map(crate::record::user_of),
+            trunk_in: Some(&admission.trunk),
+            trunks_out: target
+                .map(|it| &it.trunk)
+                .into_iter()
+                .chain(call.trunk(Side::Callee))
+                .collect(),
+            status: call.end.as_ref().map(|end| end.cause.status),
+            addresses: [Some(admission.flow.peer.ip()), target.map(|it| it.flow.peer.ip())],
+        }
+    }
+}
+
+/// Matches one SIP status (`486`), a class (`5xx`), or every status from 300 on (`failed`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StatusPattern {
+    first: u16,
+    last: u16,
+}
+
+impl StatusPattern {
+    const fn matches(self, status: u16) -> bool {
+        self.first <= status && status <= self.last
+    }
+}
+
+impl FromStr for StatusPattern {
+    type Err = InvalidStatusPattern;
+
+    fn from_str(text: &str) -> Result<Self, InvalidStatusPattern> {
+        let (first, last) = match (text, text.strip_suffix("xx")) {
+            ("failed", _) => (300, 699),
+            (_, Some(class)) => {
+                let first = u16::from(class.parse::<u8>().map_err(|_| InvalidStatusPattern)?) * 100;
+                (first, first + 99)
+            }
+            (_, None) => text.parse().map(|it| (it, it)).map_err(|_| InvalidStatusPattern)?,
+        };
+        (200..700).contains(&first).then_some(Self { first, last }).ok_or(InvalidStatusPattern)
+    }
+}
+
+/// The text is not a valid [`StatusPattern`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a final SIP status (486), a class (5xx), or the word failed")]
+pub struct InvalidStatusPattern;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_pattern_is_a_status_a_class_or_all_failures() {
+        for (text, expected) in [
+            ("486", vec![486]),
+            ("2xx", vec![200]),
+            ("5xx", vec![500, 599]),
+            ("failed", vec![300, 486, 500, 599, 603]),
+        ] {
+            let pattern: StatusPattern = text.parse().unwrap();
+            let mut statuses = vec![200, 300, 486, 500, 599, 603];
+            statuses.retain(|it| pattern.matches(*it));
+            assert_eq!(statuses, expected, "{text}");
+        }
+        for text in ["", "xx", "180", "1xx", "7xx", "255xx", "700", "48x", "busy"] {
+            assert_eq!(text.parse::<StatusPattern>(), Err(InvalidStatusPattern), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_call_must_meet_every_criterion_and_hidden_trunks_do_not_match() {
+        let (office, carrier) = (Name::from("office"), Name::from("carrier"));
+        let call = SearchedCall {
+            numbers: ["+4930", "+4420"],
+            trunk_in: Some(&office),
+            trunks_out: vec![&carrier],
+            status: None,
+            addresses: [None, Some([192, 0, 2, 7].into())],
+        };
+        let all = CallCriteria {
+            number: "+44*".parse().ok(),
+            trunk: Some(carrier.clone()),
+            address: "192.0.2.0/24".parse().ok(),
+            ..CallCriteria::default()
+        };
+        assert!(all.matches(call.clone()));
+        for other in [
+            CallCriteria { number: "+44".parse().ok(), ..all.clone() },
+            CallCriteria { hides_outbound: true, ..all.clone() },
+            CallCriteria { status: "2xx".parse().ok(), ..all.clone() },
+            CallCriteria { address: "192.0.2.8".parse().ok(), ..all.clone() },
+        ] {
+            assert!(!other.matches(call.clone()), "{other:?}");
+        }
+        let inbound = CallCriteria { trunk: Some(office.clone()), hides_outbound: true, ..all };
+        assert!(inbound.matches(call));
+    }
+}
