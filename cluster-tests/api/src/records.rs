@@ -46,6 +46,7 @@ pub fn cdr_at(n: u32, started_at: Millis) -> Cdr {
         caller_call_id: format!("call-{n}@office"),
         callee_call_id: "hl…c".to_owned(),
         details: holdline_model::CdrDetails::default(),
+        rating: holdline_model::Rating::default(),
         started_at,
         admitted_at: started_at.plus_ms(2),
         answered_at: answered.then(|| started_at.plus_ms(2500)),

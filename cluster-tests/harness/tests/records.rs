@@ -42,6 +42,7 @@ fn record(id: CdrId) -> Cdr {
         caller_call_id: format!("{number:032x}@192.0.2.1"),
         callee_call_id: format!("hl{number:020x}c"),
         details: holdline_model::CdrDetails::default(),
+        rating: holdline_model::Rating::default(),
         started_at: at,
         admitted_at: at,
         answered_at: None,

@@ -140,6 +140,9 @@ impl HistoryBuilder {
                 "owners": [{"node": 1, "epoch": 1, "since": "", "reason": "formed"}],
                 "tenant": "t", "trunk_in": "in", "from": "sip:1@h", "cause": "", "emergency": false,
                 "attempts": [], "relocation": "none", "kind": "call",
+                "record_type": "cdr", "caller": "", "callee": "", "received_caller": "",
+                "received_callee": "", "pop": "", "rating": "no_deck", "ack_missing": false,
+                "answered_after_cancel": false,
             }),
         )
     }

@@ -51,6 +51,8 @@ enums! {
         Disposition::Failed,
         Disposition::Canceled,
     ].map(Disposition::as_str);
+    CdrRating = ["rated", "free", "unpriced", "no_deck"];
+    RecordType = ["cdr", "interim"];
     CdrKind = ["call", "transfer", "forward"];
     CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced, CancelCause::AddressLost].map(cancel_reason);
     HangupSide = [

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use holdline_model::Currency;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Serialize};
 
@@ -84,11 +85,6 @@ pub enum DateOrder {
     MonthFirst,
 }
 
-/// An ISO 4217 currency code: three upper-case letters.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "String")]
-pub struct Currency(String);
-
 /// The offset of a time zone from UTC.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -99,9 +95,6 @@ pub struct ZoneOffset {
 /// An invalid value in a layout.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum LayoutError {
-    /// An invalid [`Currency`].
-    #[error("{0:?} is not a currency code: use three letters, such as EUR")]
-    Currency(String),
     /// An invalid [`ZoneOffset`].
     #[error("{0:?} is not a UTC offset: write it as +01:00")]
     Offset(String),
@@ -154,39 +147,6 @@ impl FromStr for DateOrder {
 
     fn from_str(text: &str) -> Result<Self, LayoutError> {
         Self::deserialize(text.replace('-', "_").into_deserializer()).map_err(LayoutError::Word)
-    }
-}
-
-impl Currency {
-    /// Returns the currency code.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Display for Currency {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl FromStr for Currency {
-    type Err = LayoutError;
-
-    fn from_str(text: &str) -> Result<Self, LayoutError> {
-        match text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_alphabetic()) {
-            true => Ok(Self(text.to_ascii_uppercase())),
-            false => Err(LayoutError::Currency(text.to_owned())),
-        }
-    }
-}
-
-impl TryFrom<String> for Currency {
-    type Error = LayoutError;
-
-    fn try_from(text: String) -> Result<Self, LayoutError> {
-        text.parse()
     }
 }
 

@@ -18,17 +18,17 @@ mod import;
 mod jurisdiction;
 mod layout;
 mod prefix;
-mod price;
 mod table;
 mod tariff;
 
 pub use encoding::{CorruptRates, rates_id};
+pub use holdline_model::{Currency, InvalidPrice, Price};
 pub use import::{
     DeckImport, ImportError, ImportReport, MAX_FILE_BYTES, RowError, RowProblem, import,
 };
 pub use jurisdiction::Jurisdiction;
-pub use layout::{Column, Currency, DateOrder, DeckLayout, Headings, LayoutError, ZoneOffset};
+pub use layout::{Column, DateOrder, DeckLayout, Headings, LayoutError, ZoneOffset};
 pub use prefix::DialPrefix;
-pub use price::{InvalidPrice, Price};
+
 pub use table::{DeckRate, MAX_RATES, RateChanges, RateTable};
 pub use tariff::{RateStatus, Tariff};

@@ -1,6 +1,6 @@
 //! The prices and billing rules of a prefix.
 
-use holdline_model::Millis;
+use holdline_model::{Millis, RateTerms};
 
 use crate::{Jurisdiction, Price};
 
@@ -50,20 +50,23 @@ impl Tariff {
         }
     }
 
+    /// Returns the prices and increments for a call.
+    #[must_use]
+    pub const fn terms(&self, jurisdiction: Jurisdiction) -> RateTerms {
+        let Self { connect_fee, minimum_s, increment_s, .. } = *self;
+        RateTerms { per_minute: self.rate(jurisdiction), connect_fee, minimum_s, increment_s }
+    }
+
     /// Returns the billed duration of a call that lasted `seconds`.
     #[must_use]
     pub fn billed_s(&self, seconds: u32) -> u64 {
-        let (minimum, step) = (u64::from(self.minimum_s), u64::from(self.increment_s.max(1)));
-        match u64::from(seconds) {
-            0 => 0,
-            seconds => minimum + seconds.saturating_sub(minimum).next_multiple_of(step),
-        }
+        self.terms(Jurisdiction::Indeterminate).billed_seconds(u64::from(seconds) * 1_000)
     }
 
     /// Returns the price of a call that lasted `seconds`, including the connect fee.
     #[must_use]
     pub fn price(&self, jurisdiction: Jurisdiction, seconds: u32) -> Price {
-        let time = self.rate(jurisdiction).scaled(self.billed_s(seconds), 60);
-        Price(time.0.saturating_add(if seconds == 0 { 0 } else { self.connect_fee.0 }))
+        let amount = self.terms(jurisdiction).charge(u64::from(seconds) * 1_000);
+        Price(u64::try_from(amount.0).unwrap_or(u64::MAX))
     }
 }

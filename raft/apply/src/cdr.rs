@@ -2,8 +2,8 @@
 
 use holdline_model::{
     CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, ChargedParty, Disposition,
-    EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Side, SlotRecord, State, Target,
-    TrunkAttempt, limits,
+    EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Rating, RouteDecision, Side, SlotRecord,
+    State, Target, TrunkAttempt, limits,
 };
 
 use crate::LogPosition;
@@ -50,6 +50,8 @@ pub(crate) fn compose(
     let answered_at = record.answer.as_ref().map(|answer| answer.at);
     let utc_offset = admission.utc_offset;
     let started_at = utc_offset.to_utc(admission.at);
+    let duration_ms = answered_at.map_or(0, |answered| ending.at.since(answered));
+    let decision = record.terms().map(|terms| &terms.decision);
     let is_own = |it: &&TrunkAttempt| record.charged_party(LegId::Outbound(it.target)).is_none();
     Cdr {
         id: CdrId { index: position.index, position: position.position },
@@ -66,14 +68,14 @@ pub(crate) fn compose(
         answered_at: answered_at.map(|at| utc_offset.to_utc(at)),
         ended_at: utc_offset.to_utc(ending.at),
         utc_offset,
-        duration_ms: answered_at.map_or(0, |answered| ending.at.since(answered)),
+        duration_ms,
         disposition: ending.disposition,
         cause: ending.cause.clone(),
         hangup_by: ending.by,
         takeovers: takeovers(slot, record.admit_epoch),
         relocation: record.relocation(),
         owners: owners_since(record, slot, record.admit_epoch),
-        decision: record.terms().map(|terms| terms.decision.clone()),
+        decision: decision.cloned(),
         pop: admission.demand.pop.clone(),
         attempts: record.attempts.iter().filter(is_own).cloned().collect(),
         details: CdrDetails {
@@ -82,7 +84,14 @@ pub(crate) fn compose(
             q850: ending.q850,
             ..CdrDetails::of_callee(record, callee)
         },
+        rating: rating(record, callee, decision, duration_ms),
     }
+}
+
+/// Writes a CDR. Every CDR passes through here, exactly once.
+pub(crate) fn put<S: State>(state: &mut S, mut cdr: Cdr) -> Result<(), S::Error> {
+    cdr.normalize();
+    state.put_cdr(&cdr)
 }
 
 /// Returns the positions in [`CallRecord::charged`] of the parties that have no CDR yet.
@@ -104,7 +113,7 @@ pub(crate) fn put_charged<S: State>(
     let offsets = (0_u32..).step_by(limits::MAX_BATCH_COMMANDS).skip(1);
     for (party, offset) in parties.filter(|party| !party.is_active).zip(offsets) {
         let position = LogPosition { position: position.position + offset, ..position };
-        state.put_cdr(&of_party(compose(position, record, slot, ending), record, slot, party))?;
+        put(state, of_party(compose(position, record, slot, ending), record, slot, party))?;
     }
     Ok(())
 }
@@ -115,6 +124,7 @@ fn of_party(call: Cdr, record: &CallRecord, slot: &SlotRecord, party: &ChargedPa
     let started_at = call.utc_offset.to_utc(party.started_at);
     let answered_at = party.answer.map(|(_, at)| call.utc_offset.to_utc(at));
     let ended_at = call.ended_at.max(answered_at.unwrap_or(started_at));
+    let duration_ms = answered_at.map_or(0, |answered| ended_at.since(answered));
     let (disposition, cause) = match (answered_at, call.disposition) {
         (Some(_), _) => (Disposition::Answered, call.cause.clone()),
         // The call has ended while the party was ringing.
@@ -157,7 +167,8 @@ fn of_party(call: Cdr, record: &CallRecord, slot: &SlotRecord, party: &ChargedPa
         admitted_at: started_at,
         answered_at,
         ended_at,
-        duration_ms: answered_at.map_or(0, |answered| ended_at.since(answered)),
+        duration_ms,
+        rating: rating(record, Some(leg), charge.decision.as_ref(), duration_ms),
         disposition,
         cause,
         hangup_by,
@@ -167,6 +178,16 @@ fn of_party(call: Cdr, record: &CallRecord, slot: &SlotRecord, party: &ChargedPa
         attempts: attempts.collect(),
         ..call
     }
+}
+
+fn rating(
+    record: &CallRecord,
+    callee: Option<LegId>,
+    decision: Option<&RouteDecision>,
+    duration_ms: u64,
+) -> Rating {
+    let cost_rate = callee.and_then(|leg| record.target(leg)?.cost.clone());
+    Rating::new(decision, cost_rate, duration_ms)
 }
 
 fn call_id(record: &CallRecord, callee: Option<LegId>) -> String {

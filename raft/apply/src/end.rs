@@ -3,8 +3,8 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, End, EndReason, HangupBy, Reply, SlotRecord, limits,
-    mutant,
+    CallChange, CallCommand, CallRecord, End, EndReason, HangupBy, Phase, Reply, SlotRecord,
+    limits, mutant,
 };
 
 use crate::cdr::{self, CallEnding};
@@ -20,23 +20,20 @@ pub(crate) fn apply<S: LimitState>(
 ) -> Result<ApplyOutcome, S::Error> {
     let at = command.at;
     let mut ending = CallEnding::of(command);
-    let mut is_billed = true;
     if let CallChange::End(end) = &command.change {
         estimate(state, &record, end, &mut ending)?;
-        is_billed = !end.ack_timed_out;
     }
     let mut cdr = cdr::compose(position, &record, slot, &ending);
-    if !is_billed {
-        cdr.duration_ms = 0;
-    }
+    cdr.rating.is_ack_missing = record.phase == Phase::Answered;
+    let id = cdr.id;
     let charged = cdr::active_parties(&record);
     let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);
     if !(mutant::is("cdr-on-the-owner-only") && elsewhere()) {
-        state.put_cdr(&cdr)?;
+        cdr::put(state, cdr)?;
     }
     state.put_expiry(at.plus_ms(limits::TOMBSTONE_MS), record.call)?;
     state.limits(|table| table.untrack_call(record.call))?;
-    record.change(&command.change, at, cdr.id);
+    record.change(&command.change, at, id);
     record.assert_consistent();
     cdr::put_charged(state, position, (&record, slot), &charged, &ending)?;
     if mutant::is("no-tombstone") && record.answer.is_some() {
@@ -44,7 +41,7 @@ pub(crate) fn apply<S: LimitState>(
     } else {
         standalone::put_call(state, record, actions)?;
     }
-    Ok(Ok(Reply::Ended(cdr.id)))
+    Ok(Ok(Reply::Ended(id)))
 }
 
 /// Dates the end back to an outage, unless a BYE shows that the call outlasted it. A restored call

@@ -50,6 +50,9 @@ fn cdr_reference_is_current() {
     for column in &columns {
         assert!(cdr_fields[column].is_object(), "the CSV column {column} is not a CDR field");
     }
+    for field in cdr_fields.as_object().unwrap().keys() {
+        assert!(columns.contains(&field.as_str()), "the CDR field {field} is not in CSV_HEADER");
+    }
     let mut page = format!("\n## Fields\n\n{}", fields("CdrView", &columns));
     write!(page, "\n### Items of `attempts`\n\n{}", fields("AttemptView", &[])).unwrap();
     page += "\nThe times of an attempt are relative to the call's `started_at`.\n";

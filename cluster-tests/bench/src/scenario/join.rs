@@ -193,6 +193,7 @@ fn cdr(n: u64, count: u64, now: Millis) -> Cdr {
         caller_call_id: format!("{:016x}@192.0.2.17", mix(hash)),
         callee_call_id: format!("hl0000{hash:016x}c"),
         details: holdline_model::CdrDetails::default(),
+        rating: holdline_model::Rating::default(),
         started_at,
         admitted_at: started_at,
         answered_at: Some(answered_at),

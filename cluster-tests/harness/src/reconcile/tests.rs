@@ -46,6 +46,9 @@ fn record(disposition: &str, duration_ms: u64) -> CdrView {
             "status": 200, "started_at": "", "admitted_at": "", "answered_at": null, "ended_at": "",
             "duration_ms": {duration_ms}, "owners": [], "takeovers": 0, "tenant": "t",
             "relocation": "none", "kind": "call",
+            "record_type": "cdr", "caller": "", "callee": "", "received_caller": "",
+            "received_callee": "", "pop": "", "rating": "no_deck", "ack_missing": false,
+            "answered_after_cancel": false,
             "trunk_in": "in", "from": "sip:1@h", "cause": "", "emergency": false, "attempts": []}}"#
     );
     serde_json::from_str(&text).unwrap()

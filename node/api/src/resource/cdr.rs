@@ -34,7 +34,7 @@ pub struct CdrView {
     pub trunk_out: Option<String>,
     /// The caller's URI.
     pub from: String,
-    /// The called URI.
+    /// The called URI, with the number as it was routed.
     pub to: String,
     /// The Call-ID of the caller's leg.
     pub caller_call_id: String,
@@ -48,8 +48,7 @@ pub struct CdrView {
     pub answered_at: Option<Timestamp>,
     /// When the call ended.
     pub ended_at: Timestamp,
-    /// The billable duration, from answer to end; 0 if the call was not answered or the answer was
-    /// never acknowledged.
+    /// The billable duration, from answer to end; 0 if the call was not answered.
     pub duration_ms: u64,
     /// The outcome of the call.
     #[schema(value_type = enums::CdrDisposition)]
@@ -104,6 +103,72 @@ pub struct CdrView {
     /// The attestation with which Holdline signed the call for the first of its signing trunks;
     /// `null` if it signed nothing, or only a diversion.
     pub stir_signed: Option<String>,
+    /// `cdr`, or `interim` for a record of a call that is still active. An interim record is not a
+    /// CDR, and must not be billed.
+    #[schema(value_type = enums::RecordType)]
+    pub record_type: String,
+    /// The calling number after number rules, without punctuation.
+    pub caller: String,
+    /// The called number as it was routed and rated: after number rules, without punctuation.
+    pub callee: String,
+    /// The calling number exactly as received.
+    pub received_caller: String,
+    /// The called number exactly as received.
+    pub received_callee: String,
+    /// The PoP at which the call arrived.
+    pub pop: String,
+    /// The post-dial delay, from `started_at` to the first ringing or the answer; `null` if there was
+    /// neither.
+    pub pdd_ms: Option<u64>,
+    /// Whether the call ended before the caller had acknowledged the answer. It is billed anyway.
+    pub ack_missing: bool,
+    /// Whether the callee answered after the call had been canceled, so that the carrier bills its
+    /// first increment.
+    pub answered_after_cancel: bool,
+    /// `rated`; `free` for an emergency call or a call within the tenant; `unpriced` if the sell deck
+    /// has no rate; or `no_deck` if the tenant has no sell deck.
+    #[schema(value_type = enums::CdrRating)]
+    pub rating: String,
+    /// The duration after the increments of the sell rate; `null` if `price` is.
+    pub billed_seconds: Option<u64>,
+    /// What the tenant pays, as an exact decimal; `null` if `rating` is `unpriced` or `no_deck`.
+    pub price: Option<String>,
+    /// The currency of `price` and `cost`, such as `EUR`.
+    pub currency: Option<String>,
+    /// The name of the sell deck; `null`, like the following fields, if it gave no rate.
+    pub sell_deck: Option<String>,
+    /// The version of the sell deck: the id of its rates.
+    pub sell_deck_version: Option<String>,
+    /// The prefix that matched in the sell deck, without a `+`.
+    pub sell_prefix: Option<String>,
+    /// The price per minute in the sell deck.
+    pub sell_rate: Option<String>,
+    /// The fee for an answered call in the sell deck.
+    pub sell_connect_fee: Option<String>,
+    /// The minimum billed duration in the sell deck.
+    pub sell_minimum_s: Option<u16>,
+    /// The billing increment in the sell deck.
+    pub sell_increment_s: Option<u16>,
+    /// What the carrier charges, as an exact decimal; `null` if `trunk_out` has no rate.
+    pub cost: Option<String>,
+    /// The duration after the increments of the carrier's rate.
+    pub cost_seconds: Option<u64>,
+    /// The name of the carrier's deck; `null`, like the following fields, if it gave no rate.
+    pub cost_deck: Option<String>,
+    /// The version of the carrier's deck: the id of its rates.
+    pub cost_deck_version: Option<String>,
+    /// The prefix that matched in the carrier's deck, without a `+`.
+    pub cost_prefix: Option<String>,
+    /// The price per minute in the carrier's deck.
+    pub cost_rate: Option<String>,
+    /// The fee for an answered call in the carrier's deck.
+    pub cost_connect_fee: Option<String>,
+    /// The minimum billed duration in the carrier's deck.
+    pub cost_minimum_s: Option<u16>,
+    /// The billing increment in the carrier's deck.
+    pub cost_increment_s: Option<u16>,
+    /// The rate at which `cost` was converted from the currency of the carrier's deck, if it was.
+    pub cost_exchange_rate: Option<String>,
     /// Each INVITE that was sent for it, in order.
     pub attempts: Vec<AttemptView>,
 }
@@ -207,10 +272,17 @@ impl From<&TrunkAttempt> for AttemptView {
     }
 }
 
+fn text(value: Option<impl ToString>) -> Option<String> {
+    value.map(|it| it.to_string())
+}
+
 impl From<&Cdr> for CdrView {
+    #[expect(clippy::too_many_lines, reason = "one line for each field")]
     fn from(cdr: &Cdr) -> Self {
         let stir = cdr.decision.as_ref().and_then(|it| StirView::new(cdr.call, it));
         let stir = stir.unwrap_or_default();
+        let (rating, (received_caller, received_callee)) = (&cdr.rating, cdr.received_numbers());
+        let (sell, cost) = (cdr.pricing().rate(), rating.cost_rate.as_deref());
         Self {
             id: cdr.id.to_string(),
             call: cdr.call.to_string(),
@@ -247,6 +319,36 @@ impl From<&Cdr> for CdrView {
             stir_failure: stir.failure,
             stir_origid: stir.origid,
             stir_signed: stir.signed,
+            record_type: "cdr".to_owned(),
+            caller: cdr.caller().to_owned(),
+            callee: cdr.callee().to_owned(),
+            received_caller: received_caller.to_owned(),
+            received_callee: received_callee.to_owned(),
+            pop: cdr.pop.to_string(),
+            pdd_ms: cdr.pdd_ms(),
+            ack_missing: rating.is_ack_missing,
+            answered_after_cancel: rating.is_answered_late,
+            rating: cdr.pricing().as_str().to_owned(),
+            billed_seconds: rating.billed_seconds,
+            price: text(rating.price),
+            currency: text(cdr.currency()),
+            sell_deck: text(sell.map(|it| &it.deck)),
+            sell_deck_version: text(sell.map(|it| it.version)),
+            sell_prefix: text(sell.map(|it| &it.prefix)),
+            sell_rate: text(sell.map(|it| it.terms.per_minute)),
+            sell_connect_fee: text(sell.map(|it| it.terms.connect_fee)),
+            sell_minimum_s: sell.map(|it| it.terms.minimum_s),
+            sell_increment_s: sell.map(|it| it.terms.increment_s),
+            cost: text(rating.cost),
+            cost_seconds: rating.cost_seconds,
+            cost_deck: text(cost.map(|it| &it.deck)),
+            cost_deck_version: text(cost.map(|it| it.version)),
+            cost_prefix: text(cost.map(|it| &it.prefix)),
+            cost_rate: text(cost.map(|it| it.terms.per_minute)),
+            cost_connect_fee: text(cost.map(|it| it.terms.connect_fee)),
+            cost_minimum_s: cost.map(|it| it.terms.minimum_s),
+            cost_increment_s: cost.map(|it| it.terms.increment_s),
+            cost_exchange_rate: text(cost.and_then(|it| it.exchange_rate)),
             attempts: cdr.attempts.iter().map(Into::into).collect(),
         }
     }

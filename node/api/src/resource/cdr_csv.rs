@@ -1,55 +1,37 @@
 //! CDRs as CSV (RFC 4180).
 
+use serde_json::Value;
+
 use super::CdrView;
 
-/// The header line.
-pub const CSV_HEADER: &str = "id,call,tenant,trunk_in,trunk_out,from,to,caller_call_id,\
-                              callee_call_id,started_at,admitted_at,answered_at,ended_at,duration_ms,\
-                              disposition,status,cause,hangup_by,owners,takeovers,relocation,\
-                              stir_result,stir_signed,kind,\
-                              diverted_by,q850_cause,sent_caller,sent_callee,caller_address,\
-                              callee_address\n";
+/// The header line. It names every field of [`CdrView`].
+pub const CSV_HEADER: &str = "\
+    id,call,tenant,trunk_in,trunk_out,from,to,caller_call_id,callee_call_id,started_at,\
+    admitted_at,answered_at,ended_at,duration_ms,disposition,status,cause,hangup_by,owners,\
+    takeovers,relocation,stir_result,stir_signed,kind,diverted_by,q850_cause,sent_caller,\
+    sent_callee,caller_address,callee_address,config_version,route,emergency,stir_failure,\
+    stir_origid,record_type,caller,callee,received_caller,received_callee,pop,pdd_ms,\
+    ack_missing,answered_after_cancel,rating,billed_seconds,price,currency,sell_deck,\
+    sell_deck_version,sell_prefix,sell_rate,sell_connect_fee,sell_minimum_s,sell_increment_s,cost,\
+    cost_seconds,cost_deck,cost_deck_version,cost_prefix,cost_rate,cost_connect_fee,\
+    cost_minimum_s,cost_increment_s,cost_exchange_rate,attempts\n";
 
 impl CdrView {
     /// Returns the CDR as one CSV line, without a line ending, with the columns of [`CSV_HEADER`].
-    /// Absent values are empty, `owners` is written as `1>3`, and line breaks in values become
-    /// spaces.
+    /// Absent values are empty, `owners` is written as `1>3`, `attempts` as JSON, and line breaks in
+    /// values become spaces.
     #[must_use]
     pub fn csv(&self) -> String {
-        let owners: Vec<_> = self.owners.iter().map(|owner| owner.node.to_string()).collect();
-        let columns = [
-            &self.id,
-            &self.call,
-            &self.tenant,
-            &self.trunk_in,
-            self.trunk_out.as_deref().unwrap_or_default(),
-            &self.from,
-            &self.to,
-            &self.caller_call_id,
-            &self.callee_call_id,
-            &self.started_at,
-            &self.admitted_at,
-            self.answered_at.as_deref().unwrap_or_default(),
-            &self.ended_at,
-            &self.duration_ms.to_string(),
-            &self.disposition,
-            &self.status.to_string(),
-            &self.cause,
-            &self.hangup_by,
-            &owners.join(">"),
-            &self.takeovers.to_string(),
-            &self.relocation,
-            self.stir_result.as_deref().unwrap_or_default(),
-            self.stir_signed.as_deref().unwrap_or_default(),
-            &self.kind,
-            self.diverted_by.as_deref().unwrap_or_default(),
-            &self.q850_cause.map(|cause| cause.to_string()).unwrap_or_default(),
-            self.sent_caller.as_deref().unwrap_or_default(),
-            self.sent_callee.as_deref().unwrap_or_default(),
-            self.caller_address.as_deref().unwrap_or_default(),
-            self.callee_address.as_deref().unwrap_or_default(),
-        ];
-        columns.map(csv_field).join(",")
+        let fields = serde_json::to_value(self).unwrap_or_default();
+        let cells = CSV_HEADER.trim_end().split(',').map(|name| match &fields[name] {
+            _ if name == "owners" => {
+                self.owners.iter().map(|it| it.node.to_string()).collect::<Vec<_>>().join(">")
+            }
+            Value::Null => String::new(),
+            Value::String(text) => csv_field(text),
+            other => csv_field(&other.to_string()),
+        });
+        cells.collect::<Vec<_>>().join(",")
     }
 }
 
@@ -58,7 +40,10 @@ impl CdrView {
 pub fn csv_field(value: &str) -> String {
     let value = value.replace(['\r', '\n'], " ");
     // Prevents formula injection in spreadsheets: the caller controls some of these values.
-    let value = match value.starts_with(['=', '+', '-', '@', '\t']) {
+    // An E.164 number or a negative amount is harmless, and must stay as it is.
+    let is_number = value.bytes().skip(1).all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let is_signed = value.starts_with(['+', '-']);
+    let value = match value.starts_with(['=', '@', '\t']) || (is_signed && !is_number) {
         true => format!("'{value}"),
         false => value,
     };
@@ -75,6 +60,8 @@ mod tests {
             ("Smith, \"Bob\"", "\"Smith, \"\"Bob\"\"\""),
             ("two\r\nlines", "two  lines"),
             ("=HYPERLINK(1)", "'=HYPERLINK(1)"),
+            ("+4930123", "+4930123"),
+            ("+1+cmd", "'+1+cmd"),
             ("plain", "plain"),
         ] {
             assert_eq!(csv_field(value), expected);

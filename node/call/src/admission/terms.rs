@@ -96,6 +96,7 @@ fn decision(
         attestation: None,
         received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),
         received_to: received_to.map(str::to_owned),
+        ..RouteDecision::default()
     }
 }
 

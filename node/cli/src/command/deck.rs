@@ -141,7 +141,7 @@ impl LayoutArgs {
         });
         DeckLayout {
             columns: columns.collect(),
-            currency: currency.clone(),
+            currency: *currency,
             dates,
             utc_offset,
             country_code,

@@ -134,8 +134,7 @@ impl DeckConfig {
             let problem = format!("trunk \"{trunk}\" already has the deck \"{}\"", other.name);
             return Some(invalid(problem, "remove it from the `trunks` of one deck"));
         }
-        let currency =
-            |deck: &Self| deck.layout.currency.clone().filter(|_| deck.exchange_rate.is_none());
+        let currency = |deck: &Self| deck.layout.currency.filter(|_| deck.exchange_rate.is_none());
         let (own, others) = currency(self).zip(currency(other)).filter(|(a, b)| a != b)?;
         let uses = |group: &TrunkGroup, deck: &Self| {
             group.members.iter().any(|member| deck.trunks.contains(&member.trunk))

@@ -238,13 +238,13 @@ impl SheetSurvey {
         report: &mut ImportReport,
     ) -> Result<Option<Currency>, ImportError> {
         let heading = header.heading(rate);
-        if let Some(expected) = report.layout.currency.clone() {
+        if let Some(expected) = report.layout.currency {
             return match CellWords::of(heading).currency().filter(|found| *found != expected) {
                 Some(found) => Err(ImportError::OtherCurrency { found, expected }),
                 None => Ok(Some(expected)),
             };
         }
-        let found = (vocabulary::currency(heading).or_else(|| self.currency.clone()))
+        let found = (vocabulary::currency(heading).or(self.currency))
             .or_else(|| header.preamble.iter().find_map(|row| vocabulary::currency(&row.text())))
             .or_else(|| "USD".parse().ok().filter(|_| header.has(Column::Interstate)));
         match &found {
@@ -253,7 +253,7 @@ impl SheetSurvey {
                 .warnings
                 .push("the file does not state a currency: use --currency".to_owned()),
         }
-        report.layout.currency.clone_from(&found);
+        report.layout.currency = found;
         Ok(found)
     }
 }

@@ -73,7 +73,7 @@ pub fn import(
     let conventions = Conventions::of(&text, &header, &mut report)?;
     let mut parser = RowParser::new(&header, &conventions, &mut report);
     let mut builder = TableBuilder::default();
-    builder.table.currency.clone_from(&conventions.currency);
+    builder.table.currency = conventions.currency;
     builder.table.has_jurisdictions =
         header.has(Column::Interstate) || header.has(Column::Intrastate);
     // Reserve up front: growing by doubling could need twice the memory.

@@ -231,7 +231,7 @@ impl<'a> RowParser<'a> {
         }
         match cell.parse().ok().or_else(|| vocabulary::currency(cell)) {
             Some(found) if found != *expected => {
-                Err(RowError::new(row.line, cell, RowProblem::Currency(expected.clone())))
+                Err(RowError::new(row.line, cell, RowProblem::Currency(*expected)))
             }
             _ => Ok(()),
         }

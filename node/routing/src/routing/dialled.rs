@@ -1,8 +1,7 @@
 //! Extracts the dialed number from a `sip:`, `sips:` or `tel:` Request-URI (RFC 3261 section 19.1,
 //! RFC 3966 section 3).
 
-use std::borrow::Cow;
-
+use holdline_model::normalized;
 use holdline_sip::message::Uri;
 
 /// The part of a Request-URI that routing uses.
@@ -24,7 +23,7 @@ impl<'a> Dialled<'a> {
     /// parameters.
     pub(super) fn number(&self) -> String {
         let number = self.user.split_once(';').map_or(self.user, |(number, _)| number);
-        plain(number).chars().filter(|c| !matches!(c, '-' | '.' | '(' | ')')).collect()
+        normalized(number)
     }
 
     /// Returns the user part to forward, with `strip` leading characters of the number removed.
@@ -56,33 +55,6 @@ pub fn with_number(uri: &str, number: &str) -> String {
     let old = user.split(';').next().unwrap_or_default();
     let at = if user.is_empty() { "@" } else { "" };
     format!("{scheme}:{number}{at}{}", rest.strip_prefix(old).unwrap_or(rest))
-}
-
-/// Decodes unnecessary escapes (RFC 3261 section 19.1.2). A carrier reads `%2B1900` as `+1900`, so
-/// routes and limits must do the same.
-#[must_use]
-pub fn plain(text: &str) -> Cow<'_, str> {
-    let mut parts = text.split('%');
-    let first = parts.next().unwrap_or_default();
-    if first.len() == text.len() {
-        return Cow::Borrowed(text);
-    }
-    let mut plain = first.to_owned();
-    for part in parts {
-        let escaped = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        let is_needless = |byte: &u8| byte.is_ascii_alphanumeric() || b"+*-.()".contains(byte);
-        match escaped.filter(is_needless) {
-            Some(byte) => {
-                plain.push(char::from(byte));
-                plain.push_str(part.get(2..).unwrap_or_default());
-            }
-            None => {
-                plain.push('%');
-                plain.push_str(part);
-            }
-        }
-    }
-    Cow::Owned(plain)
 }
 
 #[cfg(test)]

@@ -58,7 +58,8 @@ pub use select::{Selector, TrunkChoice, TrunkRequest};
 pub(crate) use trunk::ServerSelection;
 pub use trunk::{Trunk, TrunkProxy};
 
-pub use dialled::{plain, with_number};
+pub use dialled::with_number;
+pub use holdline_model::plain;
 pub use parameters::{Author, relayed_parameters, with_user_phone};
 
 /// All trunks, trunk groups and routes of one configuration version.

@@ -43,6 +43,7 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
         caller_call_id: String::new(),
         callee_call_id: String::new(),
         details: holdline_model::CdrDetails::default(),
+        rating: holdline_model::Rating::default(),
         started_at,
         admitted_at: started_at,
         answered_at: (status == 200).then_some(over_at),

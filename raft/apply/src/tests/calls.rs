@@ -104,8 +104,8 @@ fn the_entry_that_ends_a_call_bills_it_from_answer_to_end() {
 }
 
 #[test]
-fn a_call_whose_ack_timed_out_is_billed_with_no_duration() {
-    for (ack_timed_out, duration_ms) in [(false, 32_000), (true, 0)] {
+fn a_call_whose_ack_timed_out_is_billed_and_flagged() {
+    for ack_timed_out in [false, true] {
         let mut cluster = Cluster::new();
         cluster.call(1, 1, 2_000, admit());
         cluster.call(1, 2, 5_000, answer());
@@ -115,7 +115,7 @@ fn a_call_whose_ack_timed_out_is_billed_with_no_duration() {
         }
         assert!(matches!(cluster.call(1, 3, 37_000, end), Reply::Ended(_)));
         let cdr = &cluster.state.cdrs[0];
-        assert_eq!(cdr.duration_ms, duration_ms);
+        assert_eq!((cdr.duration_ms, cdr.rating.is_ack_missing), (32_000, true));
         assert_eq!((cdr.answered_at, cdr.ended_at), (Some(Millis(5_000)), Millis(37_000)));
         assert_eq!(cdr.disposition, Disposition::Answered);
     }

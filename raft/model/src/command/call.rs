@@ -377,7 +377,7 @@ pub struct End {
     /// The cause for the CDR.
     pub cause: Cause,
     /// Whether the call ends because the caller never acknowledged the 2xx (RFC 3261 section
-    /// 13.3.1.4). Such a call is billed with a duration of 0.
+    /// 13.3.1.4).
     pub ack_timed_out: bool,
     /// The ends that need a BYE, each with its CSeq number.
     pub byes: Vec<(LegId, u32)>,

@@ -378,6 +378,8 @@ pub struct Target {
     /// Numbers the party that the target belongs to. All targets of a party share a Call-ID and our
     /// tag.
     pub party: u8,
+    /// The rate that the carrier charges, if the trunk has a rate deck.
+    pub cost: Option<Arc<crate::Rate>>,
 }
 
 impl Target {
@@ -406,6 +408,7 @@ impl Target {
             redirects: 0,
             asleep: None,
             party: Self::CALLEE,
+            cost: None,
         }
     }
 

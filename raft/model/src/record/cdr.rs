@@ -43,8 +43,7 @@ pub struct Cdr {
     pub ended_at: Millis,
     /// The offset with which the times in this record were converted to UTC.
     pub utc_offset: UtcOffset,
-    /// The time from answer to end, in milliseconds. It is 0 if the call was not answered or if the
-    /// caller never acknowledged the 2xx.
+    /// The time from answer to end, in milliseconds. It is 0 if the call was not answered.
     pub duration_ms: u64,
     /// The outcome of the call.
     pub disposition: Disposition,
@@ -66,6 +65,8 @@ pub struct Cdr {
     pub attempts: TrunkAttempts,
     /// What was exchanged with the peers.
     pub details: CdrDetails,
+    /// The price and the cost.
+    pub rating: crate::Rating,
 }
 
 /// The facts with which a CDR is matched against a carrier's records.
@@ -129,6 +130,48 @@ impl Cdr {
     pub fn callee(&self) -> &str {
         user_of(&self.to)
     }
+
+    /// Returns the calling and called numbers as received.
+    #[must_use]
+    pub fn received_numbers(&self) -> (&str, &str) {
+        let (from, to) = self.received();
+        (user_of(from), user_of(to))
+    }
+
+    /// Returns the post-dial delay: the time from the start to the first ringing or the answer.
+    #[must_use]
+    pub fn pdd_ms(&self) -> Option<u64> {
+        let rang = self.attempts.iter().filter_map(|it| it.rang_ms).map(u64::from);
+        rang.chain(self.answered_at.map(|at| at.since(self.started_at))).min()
+    }
+
+    /// Writes the numbers in `from` and `to` as they were routed, and keeps the URIs as received.
+    pub fn normalize(&mut self) {
+        if let Some(from) = with_normalized_number(&self.from) {
+            let received = std::mem::replace(&mut self.from, from);
+            self.decision.get_or_insert_default().received_from.get_or_insert(received);
+        }
+        if let Some(to) = with_normalized_number(&self.to) {
+            let received = std::mem::replace(&mut self.to, to);
+            self.decision.get_or_insert_default().received_to.get_or_insert(received);
+        }
+    }
+}
+
+/// Returns a URI with its phone number normalized, or `None` if that changes nothing. The dots and
+/// hyphens of a name or an IP address are not separators.
+fn with_normalized_number(uri: &str) -> Option<String> {
+    let (scheme, rest) = uri.split_once(':')?;
+    let (user, has_user) = (user_of(uri), rest.contains('@') || scheme.eq_ignore_ascii_case("tel"));
+    if !has_user || !user.contains(['-', '.', '(', ')', '%']) {
+        return None;
+    }
+    let number = crate::normalized(user);
+    let digits = number.trim_end_matches("%23").trim_start_matches('+');
+    let is_digit = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'*' | b'#');
+    let is_number = !digits.is_empty() && digits.bytes().all(is_digit);
+    let rest = rest.strip_prefix(user).filter(|_| is_number && number != user)?;
+    Some(format!("{scheme}:{number}{rest}"))
 }
 
 /// Returns the part of a URI between the scheme and the `@` or the first parameter.
@@ -267,6 +310,20 @@ mod tests {
             ("", ""),
         ] {
             assert_eq!(user_of(uri), number, "{uri}");
+        }
+    }
+
+    #[test]
+    fn only_phone_numbers_are_normalized() {
+        for (uri, normalized) in [
+            ("sip:+8-8(2)1234567@h;user=phone", Some("sip:+8821234567@h;user=phone")),
+            ("sip:%2B8%382.1;isub=1-2@h", Some("sip:+8821;isub=1-2@h")),
+            ("tel:+1-201-555-0123", Some("tel:+12015550123")),
+            ("sip:+8821234567@h", None),
+            ("sip:mary-ann.smith@h", None),
+            ("sip:192.0.2.1", None),
+        ] {
+            assert_eq!(with_normalized_number(uri).as_deref(), normalized, "{uri}");
         }
     }
 

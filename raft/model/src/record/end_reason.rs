@@ -48,7 +48,7 @@ end_reasons! {
     TestCompleted = "test call completed",
     /// Neither side refreshed the session before its RFC 4028 timer expired (status 408).
     SessionExpired = "session expired",
-    /// The caller did not acknowledge the 2xx response within 32 s (status 408). The duration is 0.
+    /// The caller did not acknowledge the 2xx response within 32 s (status 408). The answered time is billed.
     AckTimeout = "ACK timeout",
     /// The 2xx response to a re-INVITE was not acknowledged (status 408).
     ReinviteAckTimeout = "re-INVITE ACK timeout",

@@ -14,6 +14,7 @@ mod leg;
 mod location;
 mod node;
 mod outage;
+mod rating;
 mod roster;
 mod sdp;
 mod session;
@@ -45,6 +46,7 @@ pub use location::{
 };
 pub use node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
 pub use outage::{Outage, ServiceHistory};
+pub use rating::{Pricing, Rate, RateTerms, Rating};
 pub use roster::{MemberState, Roster, RosterEntry};
 pub use sdp::Sdp;
 pub use session::{

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Aor, Attestation, Cause, Name, Verification};
+use crate::{Aor, Attestation, Cause, Currency, Name, Pricing, Verification};
 
 /// The settings that the configuration determined for a call, apart from its targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +42,10 @@ pub struct RouteDecision {
     pub received_from: Option<String>,
     /// The called URI as received, if number rules changed it.
     pub received_to: Option<String>,
+    /// What the tenant pays for the call.
+    pub pricing: Pricing,
+    /// The billing currency, if the configuration names one.
+    pub currency: Option<Currency>,
 }
 
 /// The settings of a trunk for the duration of one call. Passwords are not included.

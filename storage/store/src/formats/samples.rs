@@ -177,6 +177,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
             diverted_by: Some("sip:d@h".to_owned()),
             q850: Some(17),
         },
+        rating: holdline_model::Rating::new(Some(&terms().decision), Some(rate()), 3000),
         started_at: Millis(1000),
         admitted_at: Millis(1001),
         answered_at: Some(Millis(2000)),
@@ -216,7 +217,20 @@ pub(crate) fn target() -> Target {
             registered_at: Millis(1000),
         })),
         party: 3,
+        cost: Some(rate()),
     }
+}
+
+fn rate() -> std::sync::Arc<holdline_model::Rate> {
+    use holdline_model::{Price, Rate, RateTerms};
+    let (per_minute, connect_fee) = (Price::from_millionths(4_200), Price::from_millionths(10));
+    std::sync::Arc::new(Rate {
+        deck: "retail".into(),
+        version: holdline_model::deck::RatesId([7; 16]),
+        prefix: "49".into(),
+        terms: RateTerms { per_minute, connect_fee, minimum_s: 30, increment_s: 6 },
+        exchange_rate: Some(Price::ONE),
+    })
 }
 
 fn best() -> BranchFailure {
@@ -756,6 +770,8 @@ pub(crate) fn terms() -> CallTerms {
             attestation: Some(Attestation::B),
             received_from: None,
             received_to: Some("t".into()),
+            pricing: holdline_model::Pricing::Rated(rate()),
+            currency: "EUR".parse().ok(),
         },
         max_duration: Some(seconds(60)),
         calling_user: "a@h".parse().ok(),

@@ -1,0 +1,36 @@
+//! The one form of a number that routes, limits, rate decks and CDRs all use.
+
+use std::borrow::Cow;
+
+/// Returns a number without visual separators (RFC 3966 section 5.1.1) and unnecessary escapes.
+#[must_use]
+pub fn normalized(number: &str) -> String {
+    plain(number).chars().filter(|c| !matches!(c, '-' | '.' | '(' | ')')).collect()
+}
+
+/// Decodes unnecessary escapes (RFC 3261 section 19.1.2). A carrier reads `%2B1900` as `+1900`, so
+/// routes and limits must do the same.
+#[must_use]
+pub fn plain(text: &str) -> Cow<'_, str> {
+    let mut parts = text.split('%');
+    let first = parts.next().unwrap_or_default();
+    if first.len() == text.len() {
+        return Cow::Borrowed(text);
+    }
+    let mut plain = first.to_owned();
+    for part in parts {
+        let escaped = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        let is_needless = |byte: &u8| byte.is_ascii_alphanumeric() || b"+*-.()".contains(byte);
+        match escaped.filter(is_needless) {
+            Some(byte) => {
+                plain.push(char::from(byte));
+                plain.push_str(part.get(2..).unwrap_or_default());
+            }
+            None => {
+                plain.push('%');
+                plain.push_str(part);
+            }
+        }
+    }
+    Cow::Owned(plain)
+}

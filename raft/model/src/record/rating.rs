@@ -1,0 +1,189 @@
+//! Rates, and the amounts that they yield for a call.
+//!
+//! The owner of a call looks its rates up once, and commits them with the admission. Apply computes
+//! the amounts from them when it writes a CDR, so neither a takeover nor a new deck changes a price.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::deck::RatesId;
+use crate::{Admit, CallRecord, Cdr, Charge, Currency, Money, Name, Price, RouteDecision};
+
+/// How the duration of a call is converted to an amount.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateTerms {
+    /// The price of 60 billed seconds.
+    pub per_minute: Price,
+    /// The fixed fee for an answered call.
+    pub connect_fee: Price,
+    /// The minimum billed duration.
+    pub minimum_s: u16,
+    /// The billing increment after the minimum.
+    pub increment_s: u16,
+}
+
+/// The row of a rate deck that applies to a call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rate {
+    /// The name of the deck.
+    pub deck: Name,
+    /// The version of the deck: the ID of its rates.
+    pub version: RatesId,
+    /// The matched prefix, without a `+`.
+    pub prefix: Name,
+    /// The prices, in the deck's currency, and the increments.
+    pub terms: RateTerms,
+    /// Converts the deck's currency to the billing currency, if they differ.
+    pub exchange_rate: Option<Price>,
+}
+
+/// What the tenant pays for a call.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pricing {
+    /// The tenant has no sell deck.
+    #[default]
+    NoDeck,
+    /// The call is free by rule: an emergency call, or a call within the tenant.
+    Free,
+    /// The tenant's sell deck has no rate for the call.
+    Unpriced,
+    /// The call is charged at this rate.
+    Rated(Arc<Rate>),
+}
+
+/// The amounts of a CDR, in the currency of its [`RouteDecision`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rating {
+    /// The duration after the increments of the sell rate, or `None` without one.
+    pub billed_seconds: Option<u64>,
+    /// What the tenant pays, or `None` if the call has no price.
+    pub price: Option<Money>,
+    /// The rate of the outbound trunk, or `None` if it has no deck.
+    pub cost_rate: Option<Arc<Rate>>,
+    /// The duration after the increments of that rate.
+    pub cost_seconds: Option<u64>,
+    /// What the carrier charges.
+    pub cost: Option<Money>,
+    /// Whether the call ended before the caller had acknowledged the 2xx.
+    pub is_ack_missing: bool,
+    /// Whether the callee answered a call that had already been canceled.
+    pub is_answered_late: bool,
+}
+
+impl RateTerms {
+    /// Returns the billed duration of a call that lasted `ms`. A started second counts in full.
+    #[must_use]
+    pub fn billed_seconds(&self, ms: u64) -> u64 {
+        let (minimum, step) = (u64::from(self.minimum_s), u64::from(self.increment_s.max(1)));
+        match ms.div_ceil(1_000) {
+            0 => 0,
+            seconds => minimum + seconds.saturating_sub(minimum).next_multiple_of(step),
+        }
+    }
+
+    /// Returns the amount for a call that lasted `ms`, including the connect fee. It is rounded half
+    /// up, once, to twelve places.
+    #[must_use]
+    pub fn charge(&self, ms: u64) -> Money {
+        match self.billed_seconds(ms) {
+            0 => Money::ZERO,
+            seconds => Money::from(self.per_minute).scaled(seconds, 60) + self.connect_fee.into(),
+        }
+    }
+}
+
+impl Rate {
+    /// Returns the billed duration of a call that lasted `ms`.
+    #[must_use]
+    pub fn billed_seconds(&self, ms: u64) -> u64 {
+        self.terms.billed_seconds(ms)
+    }
+
+    /// Returns the amount for a call that lasted `ms`, in the billing currency.
+    #[must_use]
+    pub fn charge(&self, ms: u64) -> Money {
+        let amount = self.terms.charge(ms);
+        self.exchange_rate.map_or(amount, |rate| amount.scaled(rate.0, Price::ONE.0))
+    }
+}
+
+impl Pricing {
+    /// Returns the sell rate, if the call has one.
+    #[must_use]
+    pub fn rate(&self) -> Option<&Rate> {
+        match self {
+            Self::Rated(rate) => Some(rate),
+            Self::NoDeck | Self::Free | Self::Unpriced => None,
+        }
+    }
+
+    /// Returns the name used in the API and in metrics.
+    #[must_use]
+    pub const fn as_str(&self) -> &'static str {
+        match self {
+            Self::NoDeck => "no_deck",
+            Self::Free => "free",
+            Self::Unpriced => "unpriced",
+            Self::Rated(_) => "rated",
+        }
+    }
+}
+
+impl Rating {
+    /// Rates a call that lasted `ms`.
+    #[must_use]
+    pub fn new(decision: Option<&RouteDecision>, cost_rate: Option<Arc<Rate>>, ms: u64) -> Self {
+        let (billed_seconds, price) = match decision.map(|it| &it.pricing) {
+            Some(Pricing::Rated(rate)) => (Some(rate.billed_seconds(ms)), Some(rate.charge(ms))),
+            Some(Pricing::Free) => (Some(0), Some(Money::ZERO)),
+            Some(Pricing::NoDeck | Pricing::Unpriced) | None => (None, None),
+        };
+        Self {
+            billed_seconds,
+            price,
+            cost_seconds: cost_rate.as_ref().map(|rate| rate.billed_seconds(ms)),
+            cost: cost_rate.as_ref().map(|rate| rate.charge(ms)),
+            cost_rate,
+            ..Self::default()
+        }
+    }
+}
+
+impl Admit {
+    /// Returns the rate at which the tenant pays for the call.
+    #[must_use]
+    pub fn sell_rate(&self) -> Option<&Rate> {
+        self.terms.as_ref()?.decision.pricing.rate()
+    }
+}
+
+impl CallRecord {
+    /// Returns the rate at which the tenant pays for the call.
+    #[must_use]
+    pub fn sell_rate(&self) -> Option<&Rate> {
+        self.terms()?.decision.pricing.rate()
+    }
+}
+
+impl Charge {
+    /// Returns the rate at which the payer pays for the party.
+    #[must_use]
+    pub fn sell_rate(&self) -> Option<&Rate> {
+        self.decision.as_ref()?.pricing.rate()
+    }
+}
+
+impl Cdr {
+    /// Returns how the call was priced.
+    #[must_use]
+    pub fn pricing(&self) -> &Pricing {
+        self.decision.as_ref().map_or(&Pricing::NoDeck, |it| &it.pricing)
+    }
+
+    /// Returns the currency of the price and the cost.
+    #[must_use]
+    pub fn currency(&self) -> Option<Currency> {
+        self.decision.as_ref()?.currency
+    }
+}
