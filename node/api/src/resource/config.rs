@@ -172,6 +172,8 @@ pub const BARRINGS: ResourceKind = ResourceKind {
 };
 pub const TENANTS: ResourceKind =
     ResourceKind { path: "/v1/tenants/{name}", read: VIEW, write: ADMINISTER };
+pub const FRAUD_RULES: ResourceKind =
+    ResourceKind { path: "/v1/fraud/rules/{name}", read: VIEW, write: OPERATE };
 pub const DOMAINS: ResourceKind =
     ResourceKind { path: "/v1/domains/{name}", read: VIEW, write: ADMINISTER };
 pub const CONCURRENT_LIMITS: ResourceKind =

@@ -20,6 +20,7 @@ mod route;
 mod slot;
 mod stats;
 mod subscription;
+mod tenant;
 mod token;
 mod trace;
 mod trunk;
@@ -45,6 +46,7 @@ pub use route::*;
 pub use slot::*;
 pub use stats::*;
 pub use subscription::*;
+pub use tenant::*;
 pub use token::*;
 pub use trace::*;
 pub use trunk::*;
@@ -78,6 +80,7 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
         slot::ENDPOINTS,
         stats::ENDPOINTS,
         subscription::ENDPOINTS,
+        tenant::ENDPOINTS,
         token::ENDPOINTS,
         trace::ENDPOINTS,
         trunk::ENDPOINTS,
@@ -107,6 +110,7 @@ impl Right {
             "route" => ROUTES.write,
             "trunk_group" => GROUPS.write,
             "barring" => BARRINGS.write,
+            "fraud_rule" => FRAUD_RULES.write,
             "deck" => put_deck::ENDPOINT.right,
             "limits" => set_limits::ENDPOINT.right,
             _ => set_config::ENDPOINT.right,

@@ -46,6 +46,7 @@ mod stats;
 mod status;
 mod subscription;
 mod support_bundle;
+mod tenant;
 mod top;
 mod trunk;
 mod upgrade;
@@ -131,9 +132,9 @@ pub(crate) enum CliCommand {
     /// Manage carrier rate decks for least-cost routing (LCR)
     #[command(subcommand)]
     Deck(deck::RateDeckCommand),
-    /// Manage tenants
+    /// Manage and suspend tenants (customers)
     #[command(subcommand)]
-    Tenant(resource::SectionCommand),
+    Tenant(tenant::TenantCommand),
     /// Manage the SIP domains in which users register
     #[command(subcommand)]
     Domain(resource::SectionCommand),
@@ -290,7 +291,7 @@ pub(super) fn run(
         CliCommand::Healthcheck { live } => healthcheck::run(target, live, output),
         CliCommand::Dev(args) => dev::run(&args, output),
         CliCommand::Group(it) => resource::run(target, resource::GROUPS, &it, output),
-        CliCommand::Tenant(it) => resource::run(target, resource::TENANTS, &it, output),
+        CliCommand::Tenant(it) => tenant::run(target, &it, output),
         CliCommand::Barring(it) => resource::run(target, resource::BARRINGS, &it, output),
         CliCommand::Domain(it) => resource::run(target, resource::DOMAINS, &it, output),
         CliCommand::SupportBundle { file } => support_bundle::run(target, &file, output),
@@ -365,7 +366,8 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Route a prefix to one trunk, with failover to another", "route add +49 trunks=a,b"),
     ("Route all other numbers to a trunk group", "route add any group=lcr"),
     ("Explain the routing of a call from a PBX", "route test +4930123456 --trunk office"),
-    ("Add a customer", "tenant add acme"),
+    ("Add a customer, or change its limits", "tenant set acme cps=10 channels=30"),
+    ("Stop all calls of a customer", "tenant suspend acme --hang-up --reason unpaid"),
     ("Accept registrations for a domain", "domain add example.com tenant=acme"),
     ("Add a user with a generated password", "user add alice@example.com --generate"),
     ("Ring a user for a number", "number add +4930555100 user:alice@example.com"),
