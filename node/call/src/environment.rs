@@ -28,6 +28,8 @@ pub(crate) struct Environment {
     pub(crate) trunks: Arc<holdline_routing::TrunksView>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) addresses: Arc<Addresses>,
+    /// See [`crate::Input::Revoked`].
+    pub(crate) revocations: Arc<std::collections::BTreeMap<holdline_model::Name, u64>>,
     pub(crate) without_tcp: WithoutTcp,
     pub(crate) capacity: Arc<CallCapacity>,
     pub(crate) utc_offset: UtcOffset,
@@ -47,6 +49,7 @@ impl Environment {
             trunks: Arc::default(),
             listeners: Arc::default(),
             addresses: Arc::default(),
+            revocations: Arc::default(),
             without_tcp: WithoutTcp::default(),
             capacity: Arc::default(),
             utc_offset: UtcOffset::default(),

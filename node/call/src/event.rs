@@ -189,6 +189,10 @@ pub enum RejectReason {
     TooManyCalls,
     /// The per-user call limit or a call memory limit is reached: 503.
     NoCapacity,
+    /// The tenant's prepaid balance or credit limit does not cover the minimum charge: 402.
+    NoBalance,
+    /// The tenant has reached its maximum spend for the day: 402.
+    DailyLimit,
     /// The message exceeds the size limit for non-trunk sources, or header rules made it too large:
     /// 513.
     TooLong,
@@ -317,6 +321,16 @@ pub enum Unconfirmed {
 }
 
 impl RejectReason {
+    /// Returns the reason for a call that a limit has rejected in apply.
+    #[must_use]
+    pub const fn of_limit(shortage: LimitReason) -> Self {
+        match shortage {
+            LimitReason::Balance => Self::NoBalance,
+            LimitReason::DailyLimit => Self::DailyLimit,
+            _ => Self::Limited,
+        }
+    }
+
     /// Returns the metric label value.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -353,6 +367,8 @@ impl RejectReason {
             Self::BadEvent => "bad_event",
             Self::TooManySubscriptions => "too_many_subscriptions",
             Self::Limited => "limited",
+            Self::NoBalance => "no_balance",
+            Self::DailyLimit => "daily_limit",
             Self::TrunksDown => "trunks_down",
             Self::Transit => "transit",
             Self::Transfer => "transfer",

@@ -71,6 +71,8 @@ pub enum Input {
     },
     /// The cluster's recent outages. The calls that they affect are probed.
     Outages(Arc<[Outage]>),
+    /// For each tenant, the log index at which the reservations of its calls were last revoked.
+    Revoked(Arc<std::collections::BTreeMap<holdline_model::Name, u64>>),
     /// The addresses that calls must leave, and the one that they move to.
     Addresses(Arc<Addresses>),
     /// The current trunk health, used for new calls.

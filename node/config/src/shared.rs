@@ -13,6 +13,7 @@ pub(crate) mod push;
 mod registrar;
 pub(crate) mod route;
 mod rules;
+mod spend;
 mod stir;
 pub(crate) mod tenant;
 mod trace;

@@ -125,6 +125,9 @@ pub fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
         }
         // RFC 3261 section 14.2 requires a value between 0 and 10 seconds.
         ErrorResponse::Overlapping => builder.header(HeaderName::RetryAfter, "1"),
+        ErrorResponse::Limited { retry_after_ms: 0, status } if !matches!(status, 429 | 503) => {
+            builder
+        }
         ErrorResponse::Limited { retry_after_ms, .. } => {
             let seconds = retry_after_ms.div_ceil(1_000).max(1);
             builder.header(HeaderName::RetryAfter, seconds.to_string())

@@ -13,7 +13,7 @@
 //! Invariant: a shard receives the recorded outages and the lost addresses before the calls that
 //! they affect.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use futures::stream::{self, StreamExt};
 use holdline_call::{Addresses, Input};
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{
-    Command, Epoch, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
+    Command, Epoch, Name, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
 };
 use holdline_raft::{Action, AppliedEffect, Lease, RaftHandle, Subscription};
 use holdline_routing::Listeners;
@@ -109,6 +109,7 @@ struct SentToShards {
     listeners: Arc<Listeners>,
     addresses: Arc<Addresses>,
     outages: KnownOutages,
+    revocations: Arc<BTreeMap<Name, u64>>,
 }
 
 /// Runs until `stop` is cancelled.
@@ -221,6 +222,17 @@ impl SlotReconciler {
         }
     }
 
+    /// Passes the revocations of reservations to the shards if they have changed. If the state cannot be
+    /// read, a call still finds a lower limit at its next renewal.
+    async fn follow_revocations(&self, sent: &mut Arc<BTreeMap<Name, u64>>) {
+        let read = self.state.limits(|table| table.accounts().revocations()).ok();
+        if let Some(revocations) = read.filter(|it| *it != **sent) {
+            *sent = Arc::new(revocations);
+            let sent = &*sent;
+            self.broadcast(|| ToShard::Engine(Input::Revoked(Arc::clone(sent)))).await;
+        }
+    }
+
     async fn reconcile(&self, holdings: &mut OwnedSlots, sent: &mut SentToShards) {
         let slots = self.state.slots();
         let nodes = self.state.nodes();
@@ -229,6 +241,7 @@ impl SlotReconciler {
         // Read after the slots, so that it includes an outage that was recorded with their move.
         self.follow_outages(&mut sent.outages).await;
         self.follow_listeners(&mut sent.listeners).await;
+        self.follow_revocations(&mut sent.revocations).await;
         self.follow_addresses(&mut sent.addresses).await;
         let changes = holdings.follow(self.me, is_live, &slots);
         let gained =
@@ -436,13 +449,14 @@ impl SlotReconciler {
     }
 }
 
-/// Returns whether an action may change the slots, their addresses or the outages.
+/// Returns whether an action may change the slots, their addresses, the outages or the revocations.
 const fn concerns_slots(action: Action) -> bool {
     match action {
         Action::SlotMoved { .. }
         | Action::NodeChanged(_)
         | Action::PreferredOwnersChanged
         | Action::Formed
+        | Action::ReservationsRevoked
         | Action::OutageRecorded => true,
         Action::CallsChanged(_)
         | Action::ConfigChanged(_)

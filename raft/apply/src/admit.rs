@@ -4,16 +4,16 @@
 //! INVITE for a while, so that a retransmission is rejected too.
 
 use holdline_limit::LimitState;
-use holdline_model::limit::{Demand, LimitPermit, LimitVerdict};
+use holdline_model::limit::{Demand, LimitVerdict};
 use holdline_model::{
     Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Side, Step, Target, limits,
 };
 
-use crate::{Action, ApplyOutcome, merged, standalone};
+use crate::{Action, ApplyOutcome, LogPosition, merged, standalone};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
-    proposer: NodeId,
+    (proposer, position): (NodeId, LogPosition),
     command: &CallCommand,
     admit: &Admit,
     existing: Option<&CallRecord>,
@@ -41,6 +41,7 @@ pub(crate) fn apply<S: LimitState>(
         let verdict = table.admit(proposer, command.at, command.call, admit);
         if let LimitVerdict::Admitted(permit) = &verdict {
             record.set_permit(permit);
+            table.accounts_mut().follow(&mut record, command.at, position.index, false);
             table.track_call(&record);
             table.invites().insert(&record);
         }
@@ -48,16 +49,21 @@ pub(crate) fn apply<S: LimitState>(
     })?;
     match verdict {
         LimitVerdict::Rejected(rejection) => Ok(Ok(Reply::Limited(rejection))),
-        LimitVerdict::Admitted(permit) => {
+        LimitVerdict::Admitted(_) => {
+            let reply = admitted(&record);
             standalone::put_call(state, record, actions)?;
-            Ok(Ok(admitted(&permit)))
+            Ok(Ok(reply))
         }
     }
 }
 
 /// Returns the reply to an admission. It is `Done` unless the limits impose conditions.
-fn admitted(permit: &LimitPermit) -> Reply {
-    if permit.is_plain() { Reply::Done } else { Reply::Admitted(permit.clone()) }
+fn admitted(record: &CallRecord) -> Reply {
+    let permit = Some(&record.admission.permit).filter(|it| !it.is_plain()).cloned();
+    match record.funds.clone() {
+        Some(funds) => Reply::Reserved(funds, permit),
+        None => permit.map_or(Reply::Done, Reply::Admitted),
+    }
 }
 
 /// Returns the original reply for a duplicate admission, and rejects a different call with the same
@@ -67,7 +73,7 @@ fn repeated(existing: &CallRecord, command: &CallCommand, admit: &Admit) -> Appl
         && existing.admission.from_tag == admit.from_tag
         && existing.admission.cseq == admit.cseq;
     if same {
-        Ok(admitted(&existing.admission.permit))
+        Ok(admitted(existing))
     } else {
         Err(Rejection::WrongPhase { call: command.call, phase: existing.phase })
     }

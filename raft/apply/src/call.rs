@@ -29,7 +29,14 @@ pub(crate) fn apply<S: LimitState>(
     }
     let record = state.call(command.call)?;
     if let CallChange::Admit(admission) = &command.change {
-        return admit::apply(state, slot.owner, command, admission, record.as_ref(), actions);
+        return admit::apply(
+            state,
+            (slot.owner, position),
+            command,
+            admission,
+            record.as_ref(),
+            actions,
+        );
     }
     let Some(mut record) = record else {
         return Ok(Err(Rejection::UnknownCall { call: command.call }));
@@ -64,17 +71,23 @@ pub(crate) fn apply<S: LimitState>(
     }
     if let CallChange::Dial(dial) = &command.change
         && let Some(charge) = dial.transfer.as_ref().and_then(|it| it.charge.as_ref())
-        && let Some(rejection) =
-            state.limits(|table| table.charge(slot.owner, command.at, charge))?
+        && let Some(rejection) = state.limits(|table| {
+            table.charge(slot.owner, (command.at, record.admission.utc_offset), charge)
+        })?
     {
         return Ok(Ok(Reply::Limited(rejection)));
     }
     if !charged.is_empty() {
         cdr::put_charged(state, position, (&record, &slot), &charged, &CallEnding::of(command))?;
     }
-    state.limits(|table| table.update_call(&record))?;
+    let renews = matches!(command.change, CallChange::Reserve);
+    state.limits(|table| {
+        table.update_call(&record);
+        table.accounts_mut().follow(&mut record, command.at, position.index, renews);
+    })?;
+    let reply = first_reply(&record);
     standalone::put_call(state, record, actions)?;
-    Ok(Ok(Reply::Done))
+    Ok(Ok(reply))
 }
 
 fn stale(slot: &SlotRecord, command: &CallCommand) -> Option<Rejection> {
@@ -101,7 +114,11 @@ fn repeated_or_gap(record: &CallRecord, command: &CallCommand) -> Option<ApplyOu
 
 /// Returns the reply that the last committed step received.
 fn first_reply(record: &CallRecord) -> Reply {
-    record.end.as_ref().map_or(Reply::Done, |end| Reply::Ended(end.cdr))
+    match (&record.end, &record.funds) {
+        (Some(end), _) => Reply::Ended(end.cdr),
+        (None, Some(funds)) => Reply::Reserved(funds.clone(), None),
+        (None, None) => Reply::Done,
+    }
 }
 
 /// Returns whether a change is allowed in the state of a call.
@@ -155,7 +172,7 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         CallChange::Retargeted { leg, .. } => is_established && record.dialog(*leg).is_some(),
         CallChange::Offer(it) => is_active && record.dialog(it.request.to).is_some(),
         CallChange::OfferAnswered(it) => record.leg(it.leg).and_then(LegRecord::offer).is_some(),
-        CallChange::Updated(_) | CallChange::Pracked(_) => is_active,
+        CallChange::Updated(_) | CallChange::Pracked(_) | CallChange::Reserve => is_active,
     }
 }
 
@@ -222,6 +239,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         | CallChange::Notified(_)
         | CallChange::Left(_)
         | CallChange::Relocated(_)
+        | CallChange::Reserve
         | CallChange::Verified(_) => None,
     }
 }

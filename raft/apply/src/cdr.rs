@@ -1,9 +1,11 @@
 //! Builds the CDRs of a call: its own, and one for each party that another party pays for.
 
+use holdline_limit::LimitState;
+use holdline_model::balance::Reservation;
 use holdline_model::{
     CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, ChargedParty, Disposition,
     EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Rating, RouteDecision, Side, SlotRecord,
-    State, Target, TrunkAttempt, limits,
+    Target, TrunkAttempt, limits,
 };
 
 use crate::LogPosition;
@@ -88,8 +90,14 @@ pub(crate) fn compose(
     }
 }
 
-/// Writes a CDR. Every CDR passes through here, exactly once.
-pub(crate) fn put<S: State>(state: &mut S, mut cdr: Cdr) -> Result<(), S::Error> {
+/// Writes a CDR. Every CDR passes through here, exactly once. Its price is charged to the tenant, for
+/// which the call may have `reserved` money.
+pub(crate) fn put<S: LimitState>(
+    state: &mut S,
+    mut cdr: Cdr,
+    reserved: Option<&Reservation>,
+) -> Result<(), S::Error> {
+    state.limits(|table| table.accounts_mut().charge(&mut cdr, reserved))?;
     cdr.normalize();
     state.put_cdr(&cdr)
 }
@@ -102,7 +110,7 @@ pub(crate) fn active_parties(record: &CallRecord) -> Vec<usize> {
 
 /// Writes the CDRs of the parties that were `active` before a change and no longer are. Their IDs
 /// continue above the positions that the commands of the entry can have.
-pub(crate) fn put_charged<S: State>(
+pub(crate) fn put_charged<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     (record, slot): (&CallRecord, &SlotRecord),
@@ -113,7 +121,8 @@ pub(crate) fn put_charged<S: State>(
     let offsets = (0_u32..).step_by(limits::MAX_BATCH_COMMANDS).skip(1);
     for (party, offset) in parties.filter(|party| !party.is_active).zip(offsets) {
         let position = LogPosition { position: position.position + offset, ..position };
-        put(state, of_party(compose(position, record, slot, ending), record, slot, party))?;
+        let cdr = of_party(compose(position, record, slot, ending), record, slot, party);
+        put(state, cdr, record.reservation(Some(party.tried.start)))?;
     }
     Ok(())
 }

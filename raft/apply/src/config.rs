@@ -37,8 +37,14 @@ pub(crate) fn set<S: LimitState>(
             return Ok(Err(out_of_bounds(what)));
         }
     }
+    if let Err(rejection) = state.limits(|it| it.accounts().check_limits(&set.spend_limits))? {
+        return Ok(Err(rejection));
+    }
     if let Err(rejection) = set_limits_and_retention(state, set)? {
         return Ok(Err(rejection));
+    }
+    if state.limits(|table| table.accounts_mut().set_limits(&set.spend_limits, position.index))? {
+        actions.push(Action::ReservationsRevoked);
     }
     follow_trunks(state, set)?;
     state.put_config(new)?;

@@ -22,6 +22,8 @@ pub(crate) fn apply<S: LimitState>(
     let mut ending = CallEnding::of(command);
     if let CallChange::End(end) = &command.change {
         estimate(state, &record, end, &mut ending)?;
+        let ran_out_at = state.limits(|table| table.accounts().ran_out_at(&record, ending.at))?;
+        ending.at = ran_out_at.unwrap_or(ending.at);
     }
     let mut cdr = cdr::compose(position, &record, slot, &ending);
     cdr.rating.is_ack_missing = record.phase == Phase::Answered;
@@ -29,13 +31,14 @@ pub(crate) fn apply<S: LimitState>(
     let charged = cdr::active_parties(&record);
     let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);
     if !(mutant::is("cdr-on-the-owner-only") && elsewhere()) {
-        cdr::put(state, cdr)?;
+        cdr::put(state, cdr, record.reservation(None))?;
     }
     state.put_expiry(at.plus_ms(limits::TOMBSTONE_MS), record.call)?;
     state.limits(|table| table.untrack_call(record.call))?;
     record.change(&command.change, at, id);
     record.assert_consistent();
     cdr::put_charged(state, position, (&record, slot), &charged, &ending)?;
+    record.funds = None;
     if mutant::is("no-tombstone") && record.answer.is_some() {
         state.delete_call(record.call)?;
     } else {

@@ -21,6 +21,7 @@
 mod access;
 mod admit;
 mod alarm;
+mod balance;
 mod call;
 mod cdr;
 mod cdrs;
@@ -81,6 +82,7 @@ pub fn apply<S: LimitState>(
         Command::ResetLimits(command) => limits::reset(state, position, command)?,
         Command::LeaseTokens(command) => limits::lease(state, command)?,
         Command::LimitTick(command) => limits::tick(state, *command)?,
+        Command::TopUp(command) => balance::top_up(state, position, command, actions)?,
         Command::SetTrunk(command) => cluster::set_trunk(state, position, command)?,
         Command::TrunkRegistration(command) => trunk_registration::set(state, position, command)?,
         Command::AdmitNode(command) => members::admit_node(state, command)?,

@@ -44,6 +44,8 @@ pub enum Action {
     CallsChanged(u64),
     /// An outage was added to the [`holdline_model::ServiceHistory`], or extended.
     OutageRecorded,
+    /// The spend limits of a tenant may no longer cover what its calls have reserved.
+    ReservationsRevoked,
     /// The preferred owners of some slots changed.
     PreferredOwnersChanged,
     /// This version of the cluster configuration became active.

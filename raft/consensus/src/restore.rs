@@ -244,6 +244,7 @@ impl Restore<'_> {
             | Reply::Rejected(_)
             | Reply::At(_)
             | Reply::Admitted(_)
+            | Reply::Reserved(..)
             | Reply::Limited(_)
             | Reply::Leased(_)
             | Reply::Node(_)) => Err(RestoreError::Call { call, reply }),

@@ -1,7 +1,8 @@
 //! The records that storage persists after each batch, so that the limits survive a restart.
 
-use holdline_model::Millis;
+use holdline_model::balance::Account;
 use holdline_model::limit::LimitConfig;
+use holdline_model::{Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::lease::{LeaseKey, TokenLease};
@@ -20,6 +21,8 @@ pub enum LimitRecord {
     Bucket(BucketKey),
     /// One token lease.
     Lease(LeaseKey),
+    /// The account of one tenant.
+    Account(Name),
     /// One remembered rejection.
     Rejection(InviteDigest),
     /// The [`TrunkNames`].
@@ -37,6 +40,8 @@ pub enum TableChange {
     Bucket(BucketKey, Bucket, u64),
     /// A token lease.
     Lease(LeaseKey, TokenLease),
+    /// The account of a tenant.
+    Account(Name, Box<Account>),
     /// A remembered rejection.
     Rejection(InviteDigest, RememberedRejection),
     /// The current and former names of the trunks.

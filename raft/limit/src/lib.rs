@@ -1,4 +1,5 @@
-//! Cluster-wide limits: hierarchical token buckets, per-key rate limits and concurrent call limits.
+//! Cluster-wide limits: hierarchical token buckets, per-key rate limits, concurrent call limits and
+//! spend limits ([`Accounts`]).
 //!
 //! A [`LimitTable`] is the replicated state of all limits. `raft/apply` consults it while applying
 //! the entry that admits a call, so every replica computes the same verdict from the same log.
@@ -38,6 +39,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
+mod accounts;
 mod bucket;
 mod calls;
 mod change;
@@ -57,6 +59,7 @@ mod view;
 #[cfg(test)]
 mod tests;
 
+pub use accounts::Accounts;
 pub use bucket::{Bucket, BucketShape};
 pub use calls::ActiveCall;
 pub use change::{LimitRecord, LimitSettings, TableChange};

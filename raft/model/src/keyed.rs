@@ -38,6 +38,10 @@ pub enum Keyspace {
     IdempotencyKeys = 5,
     /// [`crate::access::IdempotencyExpiry`], newest first.
     IdempotencyExpiry = 6,
+    /// [`crate::balance::LedgerEntry`], by tenant, newest first.
+    Ledger = 75,
+    /// [`crate::balance::TopUpNumber`], by the hash of the tenant and the key.
+    TopUpKeys = 76,
     /// [`crate::ServiceHistory`], under the empty key.
     ServiceHistory = 20,
     /// [`crate::alarm::AlarmTable`], under the empty key.

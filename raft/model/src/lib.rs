@@ -12,6 +12,7 @@
 pub mod access;
 pub mod alarm;
 mod aor;
+pub mod balance;
 mod certificate;
 mod certified;
 mod change;

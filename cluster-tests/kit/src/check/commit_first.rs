@@ -279,6 +279,7 @@ fn record(call: &mut Committed, change: &CallChange) {
         | CallChange::Notified(_)
         | CallChange::Retargeted { .. }
         | CallChange::CseqAdvanced(_)
+        | CallChange::Reserve
         | CallChange::Verified(_) => {}
     }
 }

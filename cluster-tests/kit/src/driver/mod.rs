@@ -181,6 +181,8 @@ impl World {
                 self.input(Input::CallsChanged(Some(user)));
             } else if action == Action::OutageRecorded {
                 self.load_outages();
+            } else if action == Action::ReservationsRevoked {
+                self.input(Input::Revoked(Arc::new(self.state.limits.accounts().revocations())));
             }
         }
     }

@@ -11,6 +11,7 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
 use super::bridge::{self, Bridge};
+use super::budget::Budget;
 use super::dialer::{self, Dialer};
 use super::hangup::{self, Hangup};
 use super::join::{self, Join};
@@ -33,6 +34,7 @@ pub(super) struct Handlers {
     relay: Relay,
     reinvites: Reinvites,
     hangup: Hangup,
+    budget: Budget,
     transfers: Transfers,
 }
 
@@ -857,6 +859,7 @@ impl Handlers {
             self.dialer.next_deadline(record),
             self.liveness.next_deadline(record),
             self.join.next_deadline(),
+            self.budget.next_deadline(record),
             self.transfers.next_deadline(),
             self.relocator.next_deadline(),
         ];
@@ -873,6 +876,7 @@ impl Handlers {
             return true;
         }
         hangup::end_if_expired(cx, &mut self.liveness)
+            || self.budget.act(cx, &mut self.liveness)
             || self.transfers.act(cx, &mut self.liveness)
             || self.relocator.act(cx, &self.bridge)
             || self.dialer.act_on_deadline(cx)

@@ -14,6 +14,7 @@
 //! | `transfer` | whether a REFER is relayed or carried out, and what its sender is notified |
 //! | `relocation` | how legs leave a lost local address |
 //! | `liveness` | when a peer is probed, and when it counts as gone |
+//! | `budget` | when more money is reserved, and when the call ends for lack of it |
 //! | `hangup` | how the call ends |
 //!
 //! Invariant: at most one proposal is in flight.
@@ -22,6 +23,7 @@
 //! triggered it.
 
 mod bridge;
+mod budget;
 mod dialer;
 mod handlers;
 mod hangup;
@@ -280,7 +282,11 @@ impl Call {
                 ctx.out.event(Event::Limited { class, shortage, status });
                 let error = ErrorResponse::Limited { status, retry_after_ms };
                 if is_admission {
-                    return self.not_admitted(ctx, (error, RejectReason::Limited), cause);
+                    return self.not_admitted(
+                        ctx,
+                        (error, RejectReason::of_limit(shortage)),
+                        cause,
+                    );
                 }
                 let (mut cx, handlers) = self.split(ctx);
                 handlers.on_limited(&mut cx, *proposal, (error, cause));
@@ -290,7 +296,15 @@ impl Call {
                 self.record.set_permit(&permit);
                 None
             }
-            Ok(Reply::Ended(cdr)) => Some(cdr),
+            Ok(Reply::Reserved(funds, permit)) => {
+                permit.iter().for_each(|permit| self.record.set_permit(permit));
+                self.record.funds = Some(funds);
+                None
+            }
+            Ok(Reply::Ended(cdr)) => {
+                self.record.funds = None;
+                Some(cdr)
+            }
             Ok(
                 Reply::Done | Reply::Count(_) | Reply::At(_) | Reply::Leased(_) | Reply::Node(_),
             ) => None,

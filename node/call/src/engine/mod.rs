@@ -247,11 +247,11 @@ impl CallEngine {
             }
             Input::Addresses(addresses) => {
                 self.env.addresses = addresses;
-                let slots: Vec<SlotId> = self.slots.keys().copied().collect();
-                match &mut self.suspension {
-                    Some(suspension) => suspension.to_run = slots,
-                    None => slots.into_iter().for_each(|slot| self.run_slot(now, slot)),
-                }
+                self.run_all(now);
+            }
+            Input::Revoked(revocations) => {
+                self.env.revocations = revocations;
+                self.run_all(now);
             }
             Input::Outages(outages) => {
                 self.outages = outages;
@@ -481,6 +481,14 @@ impl CallEngine {
     fn run_slot(&mut self, now: Millis, slot: SlotId) {
         for call in self.calls.of_slot(slot) {
             self.feed(now, call, CallInput::Resume);
+        }
+    }
+
+    fn run_all(&mut self, now: Millis) {
+        let slots: Vec<SlotId> = self.slots.keys().copied().collect();
+        match &mut self.suspension {
+            Some(suspension) => suspension.to_run = slots,
+            None => slots.into_iter().for_each(|slot| self.run_slot(now, slot)),
         }
     }
 

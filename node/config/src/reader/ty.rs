@@ -101,6 +101,21 @@ pub(crate) fn decimal<T: Debug>(
     })
 }
 
+/// An amount of money that is not negative. It may be quoted, which keeps all of its digits.
+pub(crate) fn money() -> impl Type<Output = holdline_model::Money> {
+    scalar("amount", true, |value| {
+        let text = match serde::Deserialize::deserialize(ValueDeserializer::from(value.raw.clone()))
+        {
+            Ok(toml::Value::Integer(number)) => number.to_string(),
+            Ok(toml::Value::Float(number)) => number.to_string(),
+            Ok(toml::Value::String(text)) => text,
+            Ok(_) | Err(_) => return Err(value.mismatch("an amount such as 500 or 12.50")),
+        };
+        let amount = text.parse().ok().filter(|it| *it >= holdline_model::Money::ZERO);
+        amount.ok_or_else(|| is_not(&text, "an amount of 0 or more", "write it as 500 or 12.50"))
+    })
+}
+
 /// An RFC 3339 timestamp, with or without quotes.
 pub(crate) fn timestamp() -> impl Type<Output = holdline_model::Millis> {
     scalar("timestamp", false, |value| match value.raw.get_ref() {

@@ -16,6 +16,7 @@ pub struct TenantConfig {
     pub description: String,
     /// The rules for calls from the tenant's users. Its trunks have their own.
     pub inbound: Rules,
+    pub spend: holdline_model::balance::SpendLimits,
 }
 
 /// A `[[domain]]` table.
@@ -39,7 +40,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<TenantConfig> {
         inbound: rules::ty(RuleStage::Inbound), or_default();
     }
     table.unique("name", name.as_ref());
-    Some(TenantConfig { name: name?, description, inbound })
+    let spend = super::spend::read(table);
+    Some(TenantConfig { name: name?, description, spend, inbound })
 }
 
 pub(super) fn read_domain(table: &Table<'_>) -> Option<DomainConfig> {

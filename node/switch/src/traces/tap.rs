@@ -7,6 +7,7 @@ use bytes::Bytes;
 use holdline_call::{
     Authentication, CallEngine, DropReason, Event, Input, RejectReason, is_loopback_request,
 };
+use holdline_model::balance::PAYMENT_REQUIRED;
 use holdline_model::limit::LimitRejection;
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Relocation, Reply,
@@ -119,9 +120,17 @@ impl TraceTap {
     ) {
         let TappedProposal { call, change, trunk } = proposal;
         match reply {
-            Reply::Limited(LimitRejection { class, status, .. }) if trunk.is_some() => {
-                let ending = CallEnding::rejected(*status, "limited", class.clone());
+            Reply::Limited(LimitRejection { class, shortage, status, .. }) if trunk.is_some() => {
+                let cause = RejectReason::of_limit(*shortage).as_str();
+                let ending = CallEnding::rejected(*status, cause, class.clone());
                 self.ended(now, call, trunk.as_ref(), ending);
+            }
+            Reply::Limited(LimitRejection { class, status: PAYMENT_REQUIRED, .. }) => {
+                self.remark(
+                    now,
+                    call,
+                    format!("the tenant's {class} does not cover the new party"),
+                );
             }
             Reply::Limited(LimitRejection { class, .. }) => {
                 self.remark(now, call, format!("limit {class} is reached on the next trunk"));
@@ -148,7 +157,10 @@ impl TraceTap {
             Event::RequestRejected { reason: RejectReason::Merged, .. } if !self.has_message => {}
             // A rejection by a limit was already recorded when it was decided.
             Event::RequestRejected { reason, method: "INVITE", .. }
-                if *reason != RejectReason::Limited =>
+                if !matches!(
+                    reason,
+                    RejectReason::Limited | RejectReason::NoBalance | RejectReason::DailyLimit
+                ) =>
             {
                 self.rejection = Some(reason.as_str());
             }

@@ -200,6 +200,15 @@ fn not_admitted(cause: &str) -> (Blame, &'static str) {
             Configuration,
             "limit \"{detail}\" was reached, so the call was rejected with {status}; see `holdline limit list`",
         ),
+        "no_balance" => (
+            Caller,
+            "the tenant's balance and credit limit did not cover the call's minimum charge (402); \
+             see `holdline tenant balance`, and top up the account",
+        ),
+        "daily_limit" => (
+            Caller,
+            "the tenant has reached its `daily_limit` (402); wait until midnight UTC, or raise the limit",
+        ),
         "unknown_source" => (
             Caller,
             "the source address belongs to no trunk (403); to allow it, add it to a trunk's `sources`",

@@ -23,6 +23,7 @@ pub(super) fn command(config: ConfigVersion) -> SetConfig {
         config,
         limits: LimitConfig::default(),
         trunks: Vec::new(),
+        spend_limits: std::collections::BTreeMap::new(),
         cdr_keep_ms: limits::DEFAULT_CDR_KEEP_MS,
         if_unconfirmed: false,
         at: Millis(1_000),

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use holdline_model::limit::{
     Demand, LimitPermit, LimitReason, LimitRejection, LimitRequest, LimitVerdict, Operation,
 };
-use holdline_model::{Admit, CallId, CallRecord, Charge, Millis, Name, NodeId};
+use holdline_model::{Admit, CallId, CallRecord, Charge, Millis, Name, NodeId, Rate, UtcOffset};
 
 use super::LimitTable;
 use crate::bucket::Bucket;
@@ -109,7 +109,7 @@ impl LimitTable {
     /// Decides whether to admit a new call, and takes its tokens if so. A rejection is remembered,
     /// so the same INVITE is rejected again no matter which node proposes it.
     pub fn admit(&mut self, node: NodeId, at: Millis, call: CallId, admit: &Admit) -> LimitVerdict {
-        if self.settings.version == 0 {
+        if self.settings.version == 0 && !self.accounts.is_limited(&admit.tenant) {
             return LimitVerdict::Admitted(LimitPermit::default());
         }
         self.advance(node, at);
@@ -121,6 +121,10 @@ impl LimitTable {
         let request = AdmissionRequest::new(admit).request();
         if admit.demand.bypasses_limits() {
             return LimitVerdict::Admitted(LimitPermit::default());
+        }
+        let (payer, utc) = (AdmissionRequest::new(admit), admit.utc_offset.to_utc(at));
+        if let Some(rejection) = self.unaffordable(payer, admit.sell_rate(), utc) {
+            return self.reject(transaction, rejection);
         }
         match self.first_available_target(call, &request, admit).and_then(|first| {
             let mut tokens = self.check_rate_limits(&request)?;
@@ -135,7 +139,16 @@ impl LimitTable {
 
     /// Takes the tokens for a party that is dialed at another party's expense, or returns the
     /// rejection. [`LimitTable::attempt`] checks its concurrent call limits.
-    pub fn charge(&mut self, node: NodeId, at: Millis, charge: &Charge) -> Option<LimitRejection> {
+    pub fn charge(
+        &mut self,
+        node: NodeId,
+        (at, utc_offset): (Millis, UtcOffset),
+        charge: &Charge,
+    ) -> Option<LimitRejection> {
+        let (payer, utc) = (AdmissionRequest::of_charge(charge), utc_offset.to_utc(at));
+        if let Some(rejection) = self.unaffordable(payer, charge.sell_rate(), utc) {
+            return Some(rejection);
+        }
         if self.settings.version == 0 {
             return None;
         }
@@ -143,6 +156,16 @@ impl LimitTable {
             LimitVerdict::Admitted(_) => None,
             LimitVerdict::Rejected(rejection) => Some(rejection),
         }
+    }
+
+    /// Checks the spend limits. Even a throttled emergency call ignores them.
+    fn unaffordable(
+        &mut self,
+        payer: AdmissionRequest<'_>,
+        rate: Option<&Rate>,
+        utc: Millis,
+    ) -> Option<LimitRejection> {
+        self.accounts.rejects(payer.tenant, rate.filter(|_| !payer.demand.is_emergency)?, utc)
     }
 
     /// Describes the limits that apply to a call. Takes no tokens.

@@ -34,6 +34,7 @@ pub struct LimitTable {
     levels: ClassLevels,
     buckets: PerKeyBuckets,
     calls: ActiveCalls,
+    accounts: crate::Accounts,
     invites: InviteIndex,
     users: crate::UserIndex,
     rejections: RecentRejections,
@@ -50,6 +51,7 @@ impl Default for LimitTable {
             levels: ClassLevels::default(),
             buckets: PerKeyBuckets::default(),
             calls: ActiveCalls::default(),
+            accounts: crate::Accounts::default(),
             invites: InviteIndex::default(),
             users: crate::UserIndex::default(),
             rejections: RecentRejections::default(),
@@ -253,6 +255,17 @@ impl LimitTable {
             record.call
         );
         self.calls.insert(&self.plan, record.call, ActiveCall::new(record));
+    }
+
+    /// Returns the balances and spend limits of the tenants.
+    #[must_use]
+    pub const fn accounts(&self) -> &crate::Accounts {
+        &self.accounts
+    }
+
+    /// Like [`LimitTable::accounts`], for apply.
+    pub const fn accounts_mut(&mut self) -> &mut crate::Accounts {
+        &mut self.accounts
     }
 
     /// Returns the index of all stored calls by their INVITE.

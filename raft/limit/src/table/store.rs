@@ -14,14 +14,16 @@ impl LimitTable {
     /// Returns the records that changed since the last call. `None` means that the record was
     /// deleted.
     pub fn take_changes(&mut self) -> Vec<(LimitRecord, Option<TableChange>)> {
-        let dirty = std::mem::take(&mut self.dirty);
+        let mut dirty = std::mem::take(&mut self.dirty);
+        dirty
+            .extend(std::mem::take(&mut self.accounts.dirty).into_iter().map(LimitRecord::Account));
         dirty.into_iter().map(|record| (self.value(&record), record)).map(|(v, r)| (r, v)).collect()
     }
 
     /// Returns whether there are changes to persist.
     #[must_use]
     pub fn is_changed(&self) -> bool {
-        !self.dirty.is_empty()
+        !self.dirty.is_empty() || !self.accounts.dirty.is_empty()
     }
 
     fn value(&self, record: &LimitRecord) -> Option<TableChange> {
@@ -32,6 +34,9 @@ impl LimitTable {
             LimitRecord::Bucket(key) => {
                 let (bucket, check_at_ms) = self.buckets.stored(key)?;
                 TableChange::Bucket(key.clone(), bucket, check_at_ms)
+            }
+            LimitRecord::Account(tenant) => {
+                TableChange::Account(tenant.clone(), Box::new(self.accounts.get(tenant)?.clone()))
             }
             LimitRecord::Lease(key) => {
                 TableChange::Lease(key.clone(), self.leases.get(key)?.clone())
@@ -64,6 +69,7 @@ impl LimitTable {
                 TableChange::Bucket(key, bucket, check_at_ms) => {
                     table.buckets.restore(key, bucket, check_at_ms);
                 }
+                TableChange::Account(tenant, account) => table.accounts.restore(tenant, *account),
                 TableChange::Lease(key, lease) => {
                     table.leases.insert(key, lease);
                 }

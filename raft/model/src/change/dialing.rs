@@ -59,6 +59,7 @@ impl CallRecord {
             end: None,
             merged: Vec::new(),
             transfers: None,
+            funds: None,
         };
         record.legs.extend(inbound.map(LegRecord::new));
         record.start_round(0);

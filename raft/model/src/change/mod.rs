@@ -25,8 +25,8 @@ impl CallRecord {
     /// Applies a change proposed at `at`. `cdr` is the ID of the CDR if the change ends the call.
     pub fn change(&mut self, change: &CallChange, at: Millis, cdr: CdrId) {
         match change {
-            // The record was built from the admission.
-            CallChange::Admit(_) => {}
+            // The record was built from the admission, and the reply has the new reservations.
+            CallChange::Admit(_) | CallChange::Reserve => {}
             CallChange::Dial(dial) => self.dialed(dial, at),
             CallChange::Link(link) => self.linked(link, at),
             CallChange::Notify(notice) => self.notifying(*notice),

@@ -114,6 +114,8 @@ pub enum CallChange {
     Merged(u64),
     /// Records that the call is still up after the outages that ended by this time.
     Verified(Millis),
+    /// Renews the call's reservations. Committed before the paid time ends.
+    Reserve,
     /// Records a NOTIFY with the progress of a transfer. Committed before it is sent.
     Notify(Notice),
     /// Records the status of the final response to that NOTIFY. Committed before the next NOTIFY or
@@ -159,6 +161,7 @@ impl CallChange {
             Self::Relocated { .. } => "Relocated",
             Self::Merged { .. } => "Merged",
             Self::Verified { .. } => "Verified",
+            Self::Reserve => "Reserve",
             Self::Notify { .. } => "Notify",
             Self::Notified { .. } => "Notified",
             Self::Left { .. } => "Left",

@@ -68,6 +68,8 @@ pub enum Command {
     LeaseTokens(LeaseTokens),
     /// Advances the clock of the buckets.
     LimitTick(LimitTick),
+    /// Pays into the account of a tenant.
+    TopUp(Box<crate::balance::TopUp>),
     /// Enables or disables a trunk.
     SetTrunk(SetTrunk),
     /// Changes the registration with a carrier.
@@ -403,6 +405,8 @@ pub struct SetConfig {
     pub config: ConfigVersion,
     /// The limits and emergency numbers of the new version.
     pub limits: LimitConfig,
+    /// The spend limits of the new version, by tenant.
+    pub spend_limits: std::collections::BTreeMap<Name, crate::balance::SpendLimits>,
     /// The trunks of the new version, in document order, for recognizing renamed ones.
     pub trunks: Vec<TrunkIdentity>,
     /// The CDR retention of the new version in milliseconds, or 0 to keep CDRs forever.

@@ -23,6 +23,9 @@ pub enum Reply {
     At(u64),
     /// The call is admitted with conditions from limits, such as a delay or a marking header.
     Admitted(LimitPermit),
+    /// The command took effect, and the call now has these reservations. An admission also has its
+    /// conditions.
+    Reserved(Box<crate::balance::Funds>, Option<LimitPermit>),
     /// A limit rejected the call or its next target. No call record is created or changed.
     Limited(LimitRejection),
     /// Tokens were leased.
@@ -43,6 +46,7 @@ impl Reply {
             | Self::Ended(_)
             | Self::Count(_)
             | Self::Admitted(_)
+            | Self::Reserved(..)
             | Self::Limited(_)
             | Self::Leased(_)
             | Self::Node(_) => None,
@@ -159,6 +163,23 @@ pub enum Rejection {
     /// The configuration of limits is invalid, or the command names an unknown class.
     #[error(transparent)]
     Limits(Box<LimitConfigError>),
+    /// The tenant has a top-up with the same key and another amount.
+    #[error("the key has already been used for a top-up of {amount}")]
+    TopUpKeyUsed {
+        /// The amount of that top-up.
+        amount: crate::Money,
+    },
+    /// The configuration changes the currency of a tenant that has money.
+    #[error(
+        "tenant \"{tenant}\" has a balance or active calls in {currency}, so its currency cannot \
+         change: first bring the balance to zero with `holdline tenant top-up`"
+    )]
+    CurrencyInUse {
+        /// The tenant.
+        tenant: Name,
+        /// The currency of its balance.
+        currency: crate::Currency,
+    },
     /// Tokens were requested by a previous run of the node.
     #[error("node {node} has restarted since it sent this request")]
     StaleIncarnation {

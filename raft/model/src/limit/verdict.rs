@@ -44,10 +44,10 @@ pub struct LimitRejection {
     pub class: Name,
     /// The resource that was exhausted.
     pub shortage: LimitReason,
-    /// The SIP status code of the response: 429 or 503.
+    /// The SIP status code of the response.
     pub status: u16,
-    /// The milliseconds until the bucket has enough tokens, if no other request takes them. At
-    /// least 1.
+    /// The milliseconds until the bucket has enough tokens, if no other request takes them. It is
+    /// 0 if waiting does not help.
     pub retry_after_ms: u64,
 }
 
@@ -58,6 +58,10 @@ pub enum LimitReason {
     Tokens,
     /// The class has reached its ceiling.
     Ceiling,
+    /// The tenant's balance and credit limit do not cover the call.
+    Balance,
+    /// The tenant has reached its maximum spend for the day.
+    DailyLimit,
     /// The concurrent call limit is reached.
     Calls,
     /// The request would have to be delayed for longer than allowed.
@@ -71,6 +75,8 @@ impl LimitReason {
         match self {
             Self::Tokens => "tokens",
             Self::Ceiling => "ceiling",
+            Self::Balance => "balance",
+            Self::DailyLimit => "daily_limit",
             Self::Calls => "calls",
             Self::Queue => "queue",
         }

@@ -66,6 +66,8 @@ pub struct CallRecord {
     pub merged: Vec<u64>,
     /// Set once the switch has transferred or forwarded the call.
     pub transfers: Option<Box<Transfers>>,
+    /// Set while a tenant with spend limits pays for the call.
+    pub funds: Option<Box<crate::balance::Funds>>,
 }
 
 impl CallRecord {

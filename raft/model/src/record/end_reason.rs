@@ -44,6 +44,10 @@ end_reasons! {
     AdminHangup = "hung up by an administrator",
     /// The call reached its configured maximum duration (status 200).
     MaxDuration = "maximum duration reached",
+    /// The tenant's prepaid balance or credit limit was used up during the call (status 402).
+    BalanceExhausted = "balance exhausted",
+    /// The tenant reached its `daily_limit` during the call (status 402).
+    DailyLimitReached = "daily spend limit reached",
     /// Holdline hung up a test call as soon as it was answered (status 200).
     TestCompleted = "test call completed",
     /// Neither side refreshed the session before its RFC 4028 timer expired (status 408).

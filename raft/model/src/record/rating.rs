@@ -59,6 +59,8 @@ pub struct Rating {
     pub billed_seconds: Option<u64>,
     /// What the tenant pays, or `None` if the call has no price.
     pub price: Option<Money>,
+    /// The part of the price that the tenant's spend limits did not cover.
+    pub overrun: Money,
     /// The rate of the outbound trunk, or `None` if it has no deck.
     pub cost_rate: Option<Arc<Rate>>,
     /// The duration after the increments of that rate.

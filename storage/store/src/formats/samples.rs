@@ -3,6 +3,7 @@
 
 pub(crate) mod access;
 pub(crate) mod alarm;
+mod balance;
 mod changes;
 mod deck;
 mod number;
@@ -131,6 +132,7 @@ fn set_config() -> holdline_model::SetConfig {
         config: config_version(),
         limits: holdline_model::limit::LimitConfig::default(),
         trunks: vec![holdline_model::TrunkIdentity { name: "t1".into(), address: "h".into() }],
+        spend_limits: balance::limits(),
         cdr_keep_ms: 2,
         if_unconfirmed: true,
         at: Millis(1_000),
@@ -328,6 +330,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
         best: Some(Box::new(best())),
         cancel: Some(CancelCause::NoAnswer),
         transfers: Some(Box::new(transfer::transfers())),
+        funds: Some(balance::funds()),
         answer: Some(Box::new(AnswerState {
             at: Millis(2000),
             verified_at: Millis(3000),
@@ -549,6 +552,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
     config.per_key.iter_mut().for_each(|each| each.matches = Match::default());
     table.set(&config, Millis(1000)).unwrap();
     table.tick(NodeId(2), Millis(1000));
+    table.accounts_mut().set_limits(&balance::limits(), 3);
     table.lease(&LeaseTokens { class: "all".into(), ..lease_tokens(Millis(1001)) }).unwrap();
     let (_, command) = commands().swap_remove(0);
     let Command::Call(command) = command else { panic!("the first sample must be a call command") };
@@ -564,6 +568,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
         TableChange::Levels(..) => "levels",
         TableChange::Bucket(..) => "bucket",
         TableChange::Lease(..) => "lease",
+        TableChange::Account(..) => "account",
         TableChange::Rejection(..) => "rejection",
         TableChange::Trunks(..) => "trunks",
     };
@@ -617,6 +622,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("reset_limits", Command::ResetLimits(ResetLimits { class: Some("all".into()), at })),
         ("lease_tokens", Command::LeaseTokens(lease_tokens(at))),
         ("limit_tick", Command::LimitTick(LimitTick { node, at })),
+        ("top_up", Command::TopUp(Box::new(balance::top_up()))),
         ("set_format", Command::SetFormat(SetFormat { format: Format(3), at })),
         ("set_config", Command::SetConfig(Box::new(set_config()))),
         ("confirm_config", Command::ConfirmConfig(ConfirmConfig { version: 5, at })),
@@ -679,6 +685,7 @@ pub(crate) fn replies() -> Vec<Reply> {
         Reply::Count(7),
         Reply::At(7),
         Reply::Admitted(permit),
+        Reply::Reserved(balance::funds(), None),
         Reply::Limited(rejection),
         Reply::Leased(grant),
         Reply::Node(NodeId(4)),

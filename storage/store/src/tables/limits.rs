@@ -8,6 +8,7 @@
 //! | `0x02` | length (u8) and name of the limit, key value | a per-key bucket, created on demand |
 //! | `0x03` | node (u64), class | a lease |
 //! | `0x04` | transaction (u128) | a rejection |
+//! | `0x07` | tenant | an account |
 //!
 //! The whole table is also held decoded in memory, because every admission reads it. The counts for
 //! concurrent call limits are rebuilt from the call records when the table is loaded.
@@ -39,6 +40,7 @@ pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
             let key = key.u8(3).u64(lease.node.0);
             [&*key, lease.class.as_bytes()].concat()
         }
+        LimitRecord::Account(tenant) => [&*key.u8(7), tenant.as_bytes()].concat(),
         LimitRecord::Trunks => key.u8(5).to_vec(),
         LimitRecord::Rejection(transaction) => {
             let key = key.u8(4);

@@ -136,6 +136,7 @@ fn session_changes() -> Vec<(&'static str, CallChange)> {
         ("offer", CallChange::Offer(Box::new(offer()))),
         ("offer_answered", CallChange::OfferAnswered(Box::new(answered))),
         ("verified", CallChange::Verified(Millis(3000))),
+        ("reserve", CallChange::Reserve),
     ]
 }
 

@@ -1,0 +1,72 @@
+//! Renews the reservations of a call, and ends the call when its tenant's money has run out.
+//!
+//! Apply decides how much a call may reserve. The paid time is in the record, so a successor enforces
+//! it too.
+
+use holdline_model::balance::{PAYMENT_REQUIRED, Reservation};
+use holdline_model::limit::LimitReason;
+use holdline_model::{CallChange, CallRecord, EndReason, HangupBy, Millis, Phase, Side, limits};
+
+use super::hangup;
+use super::liveness::Liveness;
+use super::scope::Scope;
+
+/// How long a call that ran out of money during an outage waits for a response to its probes.
+const VERIFY_MS: u64 = 4_000;
+
+/// The unreplicated state of a call's spending.
+#[derive(Debug, Default)]
+pub(super) struct Budget {
+    /// When to end the call even if neither peer has responded.
+    verify_by: Option<Millis>,
+}
+
+impl Budget {
+    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+        self.verify_by
+            .or_else(|| record.reservations().iter().filter_map(Reservation::due_at).min())
+    }
+
+    /// Proposes a renewal or the end if one is due. Returns `false` if there is nothing to do.
+    pub(super) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+        let (reservations, now) = (cx.record.reservations(), cx.now);
+        let Some((reason, until)) = reservations.iter().find_map(|it| it.exhausted.zip(it.until))
+        else {
+            self.verify_by = None;
+            let is_due =
+                self.next_deadline(cx.record).is_some_and(|at| at <= now) || is_revoked(cx);
+            if is_due {
+                cx.propose(CallChange::Reserve, None);
+            }
+            return is_due;
+        };
+        // Apply dates the end back to an outage unless the call is known to have survived it, and
+        // the time in between would be free.
+        if now.since(until) > limits::OUTAGE_MS && cx.record.phase == Phase::Confirmed {
+            let Some(verify_by) = self.verify_by else {
+                self.verify_by = Some(now.plus_ms(VERIFY_MS));
+                liveness.verify(cx, now, now);
+                return true;
+            };
+            if now < verify_by && !Side::BOTH.into_iter().any(|side| liveness.is_up(side)) {
+                return false;
+            }
+        }
+        let reason = match reason == LimitReason::DailyLimit {
+            true => EndReason::DailyLimitReached,
+            false => EndReason::BalanceExhausted,
+        };
+        hangup::end(cx, liveness, (HangupBy::Switch, reason.cause(PAYMENT_REQUIRED)), None);
+        true
+    }
+}
+
+/// Returns whether a tenant that pays for the call has lost money or gained a limit since the call's
+/// reservations were checked.
+fn is_revoked(cx: &Scope<'_>) -> bool {
+    let (record, revocations) = (cx.record, &cx.env.revocations);
+    let checked_at = record.funds.as_ref().map_or(0, |funds| funds.checked_at);
+    let mut payers = record.payers().filter(|payer| payer.answered_at.is_some());
+    !revocations.is_empty()
+        && payers.any(|payer| revocations.get(payer.tenant).is_some_and(|at| *at >= checked_at))
+}

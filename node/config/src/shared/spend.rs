@@ -1,0 +1,30 @@
+//! The spend limits of a `[[tenant]]`.
+
+use holdline_model::Money;
+use holdline_model::balance::SpendLimits;
+
+use crate::error::invalid;
+use crate::reader::{Table, keys, ty};
+
+/// Reads the keys into limits that have no currency yet.
+pub(super) fn read(table: &Table<'_>) -> SpendLimits {
+    keys! { table:
+        /// Whether calls are possible only while the balance is positive. It is the same as
+        /// `credit_limit = 0`. Pay in with `holdline tenant top-up`.
+        prepaid: ty::boolean(), or(false);
+        /// How far the balance may fall below zero. New calls are then rejected with 402, and active
+        /// calls are ended.
+        credit_limit: ty::money(), defaults_to("no limit");
+        /// The maximum spend per day, from midnight UTC. It is enforced like `credit_limit`.
+        daily_limit: ty::money(), defaults_to("no limit");
+        /// Raises the alarm `balance_low` when the balance plus the credit limit falls below this
+        /// amount.
+        low_balance: ty::money();
+    }
+    let credit = credit_limit.or(prepaid.then_some(Money::ZERO));
+    if low_balance.is_some() && credit.is_none() {
+        let problem = "the tenant has no limit on its balance";
+        table.error("low_balance", invalid(problem, "set `prepaid = true` or `credit_limit`"));
+    }
+    SpendLimits { currency: None, credit, daily: daily_limit, low_balance }
+}

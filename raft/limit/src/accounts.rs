@@ -1,0 +1,258 @@
+//! Spend limits: the accounts of all tenants, and the rules by which calls reserve from them.
+//!
+//! A call reserves its minimum charge when it is admitted, and more in the entry that records its
+//! answer. From then on its owner renews the reservation before the paid time ends. A renewal takes
+//! only a share of the money that is left, so concurrent calls run out at about the same time. The
+//! entry that writes a CDR charges its price and releases its reservation.
+//!
+//! Invariants:
+//!
+//! - The balance of a tenant is the sum of its top-ups minus the sum of the prices of its CDRs.
+//! - [`Account::reserved`] is the sum of the tenant's reservations in the records of active calls.
+//! - A reservation grows only by money that is available.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdline_model::balance::{
+    Account, PAYMENT_REQUIRED, Payer, RENEW_AHEAD_MS, Reservation, SpendLimits,
+};
+use holdline_model::limit::{LimitReason, LimitRejection};
+use holdline_model::{CallRecord, Cdr, Millis, Money, Name, Rate, Rejection, limits, mutant};
+
+/// How far ahead a call reserves if there is plenty of money. Most calls are shorter, and so need no
+/// renewal.
+const HORIZON_MS: u64 = 300_000;
+
+/// The calls of a tenant together take one part in this many of the available money at a time.
+const SHARES: u64 = 8;
+
+/// The paid time that a call keeps when the limits no longer cover it. The tenant's other calls return
+/// what they hold during that time, so no call ends because of money that is about to be released.
+const SETTLE_MS: u64 = 1_000;
+
+/// The accounts of all tenants that have limits, top-ups or charges.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Accounts {
+    by_tenant: BTreeMap<Name, Account>,
+    /// The accounts that have changed since they were last persisted.
+    pub(crate) dirty: BTreeSet<Name>,
+}
+
+impl Accounts {
+    /// Returns the account of a tenant, unless it has never had limits, top-ups or charges.
+    #[must_use]
+    pub fn get(&self, tenant: &Name) -> Option<&Account> {
+        self.by_tenant.get(tenant)
+    }
+
+    /// Returns all accounts, ordered by tenant.
+    pub fn all(&self) -> impl Iterator<Item = (&Name, &Account)> {
+        self.by_tenant.iter()
+    }
+
+    /// Returns [`Account::revoked_at`] for each tenant whose calls may have to renew at once.
+    #[must_use]
+    pub fn revocations(&self) -> BTreeMap<Name, u64> {
+        let revoked = self.all().filter(|(_, account)| account.revoked_at > 0);
+        revoked.map(|(tenant, account)| (tenant.clone(), account.revoked_at)).collect()
+    }
+
+    pub(crate) fn is_limited(&self, tenant: &Name) -> bool {
+        self.get(tenant).is_some_and(|account| account.limits.is_limited())
+    }
+
+    pub(crate) fn restore(&mut self, tenant: Name, account: Account) {
+        self.by_tenant.insert(tenant, account);
+    }
+
+    fn edit(&mut self, tenant: &Name) -> &mut Account {
+        self.dirty.insert(tenant.clone());
+        self.by_tenant.entry(tenant.clone()).or_default()
+    }
+
+    /// Checks that new limits do not change the currency in which a tenant has money.
+    ///
+    /// # Errors
+    /// [`Rejection::CurrencyInUse`] for the first such tenant.
+    pub fn check_limits(&self, all: &BTreeMap<Name, SpendLimits>) -> Result<(), Rejection> {
+        for (tenant, account) in self.all() {
+            let new = all.get(tenant).and_then(|it| it.currency);
+            let has_money = (account.top_ups > 0 || account.limits.credit.is_some())
+                && (account.balance() != Money::ZERO || account.reservations > 0);
+            if let Some((currency, new)) = account.limits.currency.zip(new)
+                && currency != new
+                && has_money
+            {
+                return Err(Rejection::CurrencyInUse { tenant: tenant.clone(), currency });
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the limits of all tenants by the entry at `index`. Returns whether that revokes
+    /// reservations. A tenant that is no longer configured keeps its balance.
+    pub fn set_limits(&mut self, all: &BTreeMap<Name, SpendLimits>, index: u64) -> bool {
+        let tenants: BTreeSet<Name> = self.by_tenant.keys().chain(all.keys()).cloned().collect();
+        let mut has_revoked = false;
+        for tenant in &tenants {
+            let old = self.get(tenant).map(|account| account.limits).unwrap_or_default();
+            let new = all.get(tenant).copied().unwrap_or_default();
+            let new = SpendLimits { currency: new.currency.or(old.currency), ..new };
+            if new == old {
+                continue;
+            }
+            let account = self.edit(tenant);
+            (account.limits, account.reached) = (new, None);
+            let is_lower = |new: Option<Money>, old: Option<Money>| {
+                new.is_some_and(|new| old.is_none_or(|old| new < old))
+            };
+            if is_lower(new.credit, old.credit) || is_lower(new.daily, old.daily) {
+                (account.revoked_at, has_revoked) = (index, true);
+            } else if !new.is_limited() {
+                account.revoked_at = 0;
+            }
+        }
+        has_revoked
+    }
+
+    /// Adds a top-up by the entry at `index`, and returns the account. A correction that leaves less
+    /// than is reserved revokes the reservations.
+    pub fn top_up(&mut self, tenant: &Name, amount: Money, utc: Millis, index: u64) -> &Account {
+        let account = self.edit(tenant);
+        account.topped_up += amount;
+        account.top_ups = account.top_ups.saturating_add(1);
+        if amount > Money::ZERO {
+            account.reached.take_if(|(reason, _)| *reason == LimitReason::Balance);
+        } else if account.available(utc).is_some_and(|(left, _)| left < Money::ZERO) {
+            account.revoked_at = index;
+        }
+        account
+    }
+
+    /// Returns the rejection of a new call or party whose tenant cannot pay the minimum charge.
+    pub fn rejects(&mut self, tenant: &Name, rate: &Rate, utc: Millis) -> Option<LimitRejection> {
+        let (left, shortage) = self.get(tenant)?.available(utc)?;
+        if rate.charge(1) <= left || rate.is_free() {
+            return None;
+        }
+        let account = self.edit(tenant);
+        account.reached = Some((shortage, account.day(utc)));
+        let class = shortage.as_str().into();
+        Some(LimitRejection { class, shortage, status: PAYMENT_REQUIRED, retry_after_ms: 0 })
+    }
+
+    /// Brings the reservations of a call up to date after a change at `at`, in the entry at `index`:
+    /// reserves for new payers, and extends at the answer. `renews` extends or shortens all that are
+    /// answered.
+    pub fn follow(&mut self, record: &mut CallRecord, at: Millis, index: u64, renews: bool) {
+        let (utc, mut reservations) = (record.admission.utc_offset.to_utc(at), Vec::new());
+        for payer in record.payers() {
+            let held = record.reservation(payer.party);
+            let is_current =
+                |it: &&Reservation| payer.answered_at.is_none() || (it.until.is_some() && !renews);
+            if let Some(held) = held.filter(is_current) {
+                reservations.push(held.clone());
+            } else if held.is_some() || self.is_limited(payer.tenant) {
+                reservations.extend(reserve(self.edit(payer.tenant), &payer, held, (at, utc)));
+            }
+        }
+        if renews || (record.funds.is_none() && !reservations.is_empty()) {
+            record.funds.get_or_insert_default().checked_at = index;
+        }
+        if let Some(funds) = &mut record.funds {
+            funds.reservations = reservations;
+        }
+    }
+
+    /// Returns when the money ran out for a call that ends at `at`, if it is only slightly late. The
+    /// delay of a commit or a takeover is the cluster's, and is not billed. An outage is.
+    #[must_use]
+    pub fn ran_out_at(&self, record: &CallRecord, at: Millis) -> Option<Millis> {
+        let utc = record.admission.utc_offset.to_utc(at);
+        let ends = record.payers().filter_map(|payer| {
+            let held = record.reservation(payer.party).filter(|it| it.paid_ms > 0)?;
+            let until = held.until.filter(|it| (1..=limits::OUTAGE_MS).contains(&at.since(*it)))?;
+            let (left, _) = self.get(payer.tenant)?.available(utc)?;
+            let missing = payer.rate.charge(at.since(payer.answered_at?)) - held.amount;
+            (missing > left).then_some(until)
+        });
+        ends.min()
+    }
+
+    /// Charges the price of a CDR, and releases its reservation. Records in the CDR what the limits did
+    /// not cover.
+    pub fn charge(&mut self, cdr: &mut Cdr, held: Option<&Reservation>) {
+        let price = cdr.rating.price.unwrap_or_default();
+        if price == Money::ZERO && held.is_none() {
+            return;
+        }
+        let (utc, account) = (cdr.ended_at, self.edit(&cdr.tenant));
+        if let Some((left, _)) = account.available(utc) {
+            let covered = held.map_or(Money::ZERO, |it| it.amount) + left.max(Money::ZERO);
+            cdr.rating.overrun = (price - covered).max(Money::ZERO);
+        }
+        release(account, held);
+        account.charged += price;
+        account.overrun += cdr.rating.overrun;
+        account.spend = (account.day(utc), account.spent_on(utc) + price);
+    }
+}
+
+fn release(account: &mut Account, held: Option<&Reservation>) {
+    let Some(held) = held else { return };
+    debug_assert!(account.reservations > 0 && account.reserved >= held.amount, "{account:?}");
+    account.reserved -= held.amount;
+    account.reservations = account.reservations.saturating_sub(1);
+}
+
+/// Replaces the reservation that a payer holds. Returns `None` if the tenant no longer has limits.
+fn reserve(
+    account: &mut Account,
+    payer: &Payer<'_>,
+    held: Option<&Reservation>,
+    (at, utc): (Millis, Millis),
+) -> Option<Reservation> {
+    release(account, held);
+    let (mut left, reason) = account.available(utc)?;
+    if mutant::is("reservations-not-shared") {
+        left += account.reserved;
+    }
+    account.reservations = account.reservations.saturating_add(1);
+    let rate = payer.rate;
+    let (needed_ms, wanted_ms) = payer.answered_at.map_or((1, 1), |answered| {
+        let elapsed_ms = at.since(answered);
+        (elapsed_ms.saturating_add(RENEW_AHEAD_MS + 1), elapsed_ms.saturating_add(HORIZON_MS))
+    });
+    let spare = (left - rate.charge(needed_ms)).max(Money::ZERO);
+    let share = spare.scaled(1, SHARES * u64::from(account.reservations));
+    let budget = left.min(rate.charge(needed_ms) + share);
+    let kept_ms = held.map_or(0, |it| it.paid_ms.min(needed_ms.saturating_add(SETTLE_MS)));
+    let paid_ms = affordable_ms(rate, budget, wanted_ms).max(kept_ms);
+    let paid_ms = rate.billed_seconds(paid_ms).saturating_mul(1_000);
+    let exhausted = (paid_ms < needed_ms && payer.answered_at.is_some()).then_some(reason);
+    if exhausted.is_some() {
+        account.reached = Some((reason, account.day(utc)));
+    } else if held.is_none() {
+        account.reached = None;
+    }
+    let amount = rate.charge(paid_ms);
+    account.reserved += amount;
+    let until = payer.answered_at.map(|answered| answered.plus_ms(paid_ms));
+    Some(Reservation { party: payer.party, amount, paid_ms, until, exhausted })
+}
+
+/// Returns the longest duration up to `most_ms` that costs at most `budget`.
+fn affordable_ms(rate: &Rate, budget: Money, most_ms: u64) -> u64 {
+    if rate.charge(most_ms) <= budget {
+        return most_ms;
+    }
+    let (mut affordable_s, mut too_long_s) = (0, most_ms.div_ceil(1_000));
+    while too_long_s - affordable_s > 1 {
+        let middle_s = affordable_s.midpoint(too_long_s);
+        match rate.charge(middle_s * 1_000) <= budget {
+            true => affordable_s = middle_s,
+            false => too_long_s = middle_s,
+        }
+    }
+    affordable_s * 1_000
+}

@@ -1,0 +1,266 @@
+//! The money of a tenant: its account, its top-ups, and what its active calls have reserved.
+//!
+//! Only apply changes these records, so all nodes share one balance. `raft/limit` has the rules.
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use crate::limit::LimitReason;
+use crate::{CallRecord, Currency, Keyed, Keyspace, Millis, Money, Name, Phase, Rate};
+
+/// How long before its paid time ends a call renews its reservation, in milliseconds. If there is
+/// no more money, that leaves time to send the BYE before the carrier bills another increment.
+pub const RENEW_AHEAD_MS: u64 = 300;
+
+/// The SIP status of a call that is rejected or ended for lack of money.
+pub const PAYMENT_REQUIRED: u16 = 402;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// What the configuration says about the money of a tenant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpendLimits {
+    /// The currency of all amounts.
+    pub currency: Option<Currency>,
+    /// How far the balance may fall below zero. It is zero for a prepaid tenant.
+    pub credit: Option<Money>,
+    /// The maximum spend per UTC day.
+    pub daily: Option<Money>,
+    /// The alarm threshold for the balance plus the credit limit.
+    pub low_balance: Option<Money>,
+}
+
+/// The totals of a tenant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Account {
+    /// The limits in the newest version of the configuration.
+    pub limits: SpendLimits,
+    /// The sum of all top-ups.
+    pub topped_up: Money,
+    /// The number of top-ups.
+    pub top_ups: u64,
+    /// The sum of the prices of all CDRs.
+    pub charged: Money,
+    /// The part of `charged` that the limits did not cover.
+    pub overrun: Money,
+    /// The sum of the reservations of active calls.
+    pub reserved: Money,
+    /// The number of those reservations.
+    pub reservations: u32,
+    /// The latest UTC day with a charge, in days since 1970, and the sum of its charges.
+    pub spend: (u64, Money),
+    /// The limit that last rejected or ended a call, and the day. New money, new limits and the next
+    /// admitted call clear it.
+    pub reached: Option<(LimitReason, u64)>,
+    /// The log index at which the reservations last became invalid, because the limits no longer
+    /// covered them. 0 if that has not happened.
+    pub revoked_at: u64,
+}
+
+/// A payment into an account, or a correction if the amount is negative.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopUp {
+    /// The tenant whose account it changes.
+    pub tenant: Name,
+    /// Identifies the top-up among those of the tenant. A second one with this key has no effect.
+    pub key: String,
+    /// The amount to add.
+    pub amount: Money,
+    /// Free text.
+    pub note: String,
+    /// The name of the API token that made it.
+    pub actor: String,
+    /// The proposer's time, in UTC.
+    pub at: Millis,
+}
+
+/// A top-up that has taken effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LedgerEntry {
+    /// Counts the tenant's top-ups from 1.
+    pub number: u64,
+    /// The top-up as it was first proposed.
+    pub top_up: TopUp,
+    /// The balance after it.
+    pub balance: Money,
+    /// The log index at which it took effect.
+    pub index: u64,
+}
+
+/// The [`LedgerEntry::number`] of the top-up with a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopUpNumber(pub u64);
+
+/// The reservations of a call.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Funds {
+    /// One for each [`Payer`] that has spend limits.
+    pub reservations: Vec<Reservation>,
+    /// The log index at which all of them were last checked against the limits.
+    pub checked_at: u64,
+}
+
+/// Money that is set aside for one CDR.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reservation {
+    /// The [`Payer::party`].
+    pub party: Option<u16>,
+    /// The price of `paid_ms`.
+    pub amount: Money,
+    /// The duration that is paid for: a whole number of billing increments.
+    pub paid_ms: u64,
+    /// The time at which that duration ends, or `None` before the answer.
+    pub until: Option<Millis>,
+    /// The limit that prevented a renewal. The call must end.
+    pub exhausted: Option<LimitReason>,
+}
+
+/// A tenant that pays for a call, or for a party to which it was transferred or forwarded.
+#[derive(Clone, Copy, Debug)]
+pub struct Payer<'a> {
+    /// The first target of the charged party, or `None` for the call itself.
+    pub party: Option<u16>,
+    /// The tenant that pays.
+    pub tenant: &'a Name,
+    /// The sell rate.
+    pub rate: &'a Rate,
+    /// The time from which it pays.
+    pub answered_at: Option<Millis>,
+}
+
+impl Rate {
+    /// Returns whether a call costs nothing, however long it is.
+    #[must_use]
+    pub const fn is_free(&self) -> bool {
+        self.terms.per_minute.0 == 0 && self.terms.connect_fee.0 == 0
+    }
+}
+
+impl SpendLimits {
+    /// Returns whether calls must reserve money.
+    #[must_use]
+    pub const fn is_limited(&self) -> bool {
+        self.credit.is_some() || self.daily.is_some()
+    }
+}
+
+impl Account {
+    /// Returns the number of the UTC day of a date.
+    #[must_use]
+    pub const fn day_of(utc: Millis) -> u64 {
+        utc.0 / DAY_MS
+    }
+
+    /// Returns the top-ups minus the charges.
+    #[must_use]
+    pub fn balance(&self) -> Money {
+        self.topped_up - self.charged
+    }
+
+    /// Returns the day to which a charge at `utc` counts. The clocks of the nodes differ slightly, so
+    /// a day that has begun is not left for the one before. A larger step is a corrected clock.
+    #[must_use]
+    pub const fn day(&self, utc: Millis) -> u64 {
+        let day = Self::day_of(utc);
+        if day + 1 == self.spend.0 { self.spend.0 } else { day }
+    }
+
+    /// Returns the sum of the prices of the calls that ended on the day of `utc`.
+    #[must_use]
+    pub fn spent_on(&self, utc: Millis) -> Money {
+        if self.day(utc) == self.spend.0 { self.spend.1 } else { Money::ZERO }
+    }
+
+    /// Returns what can still be reserved, and the limit that determines it. `None` means unlimited.
+    #[must_use]
+    pub fn available(&self, utc: Millis) -> Option<(Money, LimitReason)> {
+        let SpendLimits { credit, daily, .. } = self.limits;
+        let of_balance = credit.map(|credit| (self.balance() + credit, LimitReason::Balance));
+        let of_day = daily.map(|daily| (daily - self.spent_on(utc), LimitReason::DailyLimit));
+        let (left, reason) = of_balance.into_iter().chain(of_day).min_by_key(|it| it.0)?;
+        Some((left - self.reserved, reason))
+    }
+
+    /// Returns the limit that has rejected or ended a call, unless there has been money since.
+    #[must_use]
+    pub fn reached_limit(&self, utc: Millis) -> Option<LimitReason> {
+        let (reason, day) = self.reached?;
+        (reason != LimitReason::DailyLimit || day == self.day(utc)).then_some(reason)
+    }
+}
+
+impl TopUp {
+    /// The maximum length of a key and of a note, in bytes.
+    pub const MAX_TEXT_BYTES: usize = 255;
+
+    /// The number of top-ups that are kept for each tenant. The key of an older one is forgotten.
+    pub const MAX_KEPT: u64 = 100_000;
+}
+
+impl LedgerEntry {
+    /// Returns the storage key. The entries of a tenant are adjacent, and the newest is first.
+    #[must_use]
+    pub fn key(tenant: &str, number: u64) -> Vec<u8> {
+        [tenant.as_bytes(), &[0], &(!number).to_be_bytes()].concat()
+    }
+}
+
+impl Keyed for LedgerEntry {
+    const KEYSPACE: Keyspace = Keyspace::Ledger;
+}
+
+impl TopUpNumber {
+    /// Returns the storage key. It is a hash, because a client's key may be personal data.
+    #[must_use]
+    pub fn key(top_up: &TopUp) -> [u8; 32] {
+        Sha256::digest([top_up.tenant.as_bytes(), &[0], top_up.key.as_bytes()].concat()).into()
+    }
+}
+
+impl Keyed for TopUpNumber {
+    const KEYSPACE: Keyspace = Keyspace::TopUpKeys;
+}
+
+impl Reservation {
+    /// Returns when the call must renew the reservation, or end if it is exhausted.
+    #[must_use]
+    pub fn due_at(&self) -> Option<Millis> {
+        self.until.map(|until| Millis(until.0.saturating_sub(RENEW_AHEAD_MS)))
+    }
+}
+
+impl CallRecord {
+    /// Returns those who pay for the call and have no CDR yet. Emergency calls and calls at a price of
+    /// zero need no money, and so have no payer.
+    pub fn payers(&self) -> impl Iterator<Item = Payer<'_>> {
+        let is_paid = self.phase != Phase::Finished && !self.admission.demand.is_emergency;
+        let own = self.sell_rate().filter(|_| is_paid).map(|rate| Payer {
+            party: None,
+            tenant: &self.admission.tenant,
+            rate,
+            answered_at: self.answer.as_ref().map(|answer| answer.at),
+        });
+        let parties = self.charged().iter().filter(|it| it.is_active).filter_map(|party| {
+            let charge = &party.charge;
+            Some(Payer {
+                party: Some(party.tried.start),
+                tenant: &charge.tenant,
+                rate: charge.sell_rate().filter(|_| !charge.demand.is_emergency)?,
+                answered_at: party.answer.map(|(_, at)| at),
+            })
+        });
+        own.into_iter().chain(parties).filter(|payer| !payer.rate.is_free())
+    }
+
+    /// Returns the money that is set aside for the call's CDRs.
+    #[must_use]
+    pub fn reservations(&self) -> &[Reservation] {
+        self.funds.as_deref().map_or(&[], |funds| &funds.reservations)
+    }
+
+    /// Returns the reservation of a [`Payer::party`].
+    #[must_use]
+    pub fn reservation(&self, party: Option<u16>) -> Option<&Reservation> {
+        self.reservations().iter().find(|it| it.party == party)
+    }
+}
