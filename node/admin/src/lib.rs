@@ -22,6 +22,7 @@ mod routes;
 mod server;
 pub mod token;
 mod version;
+mod view;
 
 pub use auth::Caller;
 pub use auth::browser::is_address_or_localhost;

@@ -12,7 +12,7 @@ use super::document::DOCUMENT;
 use super::guard::{self, AdminGuard};
 use super::params::shortened;
 use super::{
-    AdminOptions, auth, consistency, handler, idempotency, metered, request_span, version,
+    AdminOptions, auth, consistency, handler, idempotency, metered, request_span, version, view,
 };
 
 /// Returns the admin API as a service.
@@ -32,6 +32,7 @@ pub fn router(options: AdminOptions) -> Router {
         .route_layer(from_fn(consistency::ignore))
         .merge(linearizable_endpoints)
         .route_layer(from_fn_with_state(options.clone(), idempotency::check))
+        .route_layer(from_fn_with_state(options.clone(), view::check))
         .route_layer(from_fn_with_state(options.clone(), metered::check))
         .route_layer(from_fn_with_state(guard, guard::check))
         .merge(Router::from(handler::probes()))

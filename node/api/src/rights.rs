@@ -1,6 +1,6 @@
 //! Role-based access control: who may call an endpoint, and how the call is audited.
 
-use holdline_model::access::AccessRole::{self, Admin, Billing, Operator, Viewer};
+use holdline_model::access::AccessRole::{self, Admin, Billing, Operator, Support, Viewer};
 
 use TenantScope::{AllTenants, OwnTenant};
 
@@ -61,8 +61,9 @@ impl std::fmt::Display for Right {
 }
 
 pub(crate) const ANY: &[AccessRole] = &AccessRole::ALL;
-pub(crate) const VIEWER: &[AccessRole] = &[Viewer, Operator, Admin];
+pub(crate) const VIEWER: &[AccessRole] = &[Viewer, Support, Operator, Admin];
+pub(crate) const SUPPORT: &[AccessRole] = &[Support, Operator, Admin];
 pub(crate) const OPERATOR: &[AccessRole] = &[Operator, Admin];
-pub(crate) const RECORDS: &[AccessRole] = &[Billing, Operator, Admin];
+pub(crate) const RECORDS: &[AccessRole] = &[Billing, Support, Operator, Admin];
 pub(crate) const BILLING: &[AccessRole] = &[Billing, Admin];
 pub(crate) const ADMIN: &[AccessRole] = &[Admin];

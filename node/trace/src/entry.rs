@@ -86,8 +86,6 @@ pub struct RouteTaken {
     pub targets: Vec<(Name, SocketAddr)>,
     /// Descriptions of the limits that apply to the call.
     pub limits: Vec<String>,
-    /// Whether the caller belongs to another tenant than the call.
-    pub has_foreign_caller: bool,
 }
 
 /// The transfer of a slot to this node.

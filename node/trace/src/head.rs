@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use holdline_model::CallIdentifier;
+use holdline_sip::message::reason_phrase;
 
 use crate::{TraceOptions, body};
 
@@ -76,25 +77,72 @@ impl<'a> MessageHead<'a> {
             return None;
         }
         let mut kept = Vec::with_capacity(message.len());
-        for line in HeadLines(message) {
-            let (name, _) = split(line, b':');
-            if !options.credentials && is(name, CREDENTIALS) {
-                kept.extend_from_slice(name);
-                kept.extend_from_slice(b": Redacted\r\n");
-            } else if !(cuts_body && is(name, &["content-length", "l"])) {
-                kept.extend_from_slice(line);
-            }
-        }
-        if cuts_body {
-            kept.extend_from_slice(b"X-Redacted-Body-Length: ");
-            kept.extend_from_slice(self.body.len().to_string().as_bytes());
-            kept.extend_from_slice(b"\r\nContent-Length: 0\r\n\r\n");
-        } else {
-            kept.extend_from_slice(b"\r\n");
+        copy(message, &mut kept, cuts_body, |name| !options.credentials && is(name, CREDENTIALS));
+        if !cuts_body {
             body::mask(self.body, self.content_type, options, &mut kept);
         }
         Some(kept.into())
     }
+
+    /// Returns a copy of a message that we sent, without anything that may have been relayed from the
+    /// other leg: its reason phrase, its body, and all but the header fields that we write ourselves.
+    pub(crate) fn without_relayed(&self, message: &[u8]) -> Bytes {
+        let start = match self.status() {
+            Some(status) => format!("SIP/2.0 {status} {}", reason_phrase(status)).into_bytes(),
+            None => self.start.to_vec(),
+        };
+        let mut kept = [start.as_slice(), b"\r\n"].concat();
+        let mut fields = HeadLines(message);
+        fields.next();
+        // The Contact of a failure response names another destination.
+        let is_ours = self.status().is_none_or(|status| status < 300);
+        let fields = fields.filter(|line| {
+            let (name, _) = split(line, b':');
+            is(name, NOT_RELAYED) || (is_ours && is(name, &["contact", "m"]))
+        });
+        kept.extend(fields.flatten());
+        end_without_body(self.body.len(), &mut kept);
+        kept.into()
+    }
+
+    /// Returns a copy without the header fields and bodies in which phone numbers are encoded.
+    pub(crate) fn without_encoded(&self, message: &[u8]) -> Vec<u8> {
+        let is_sdp = is(split(self.content_type, b';').0, &["application/sdp"]);
+        let cuts_body = !self.body.is_empty() && !is_sdp;
+        let mut kept = Vec::with_capacity(message.len());
+        copy(message, &mut kept, cuts_body, |name| is(name, ENCODED) || is(name, CREDENTIALS));
+        if !cuts_body {
+            kept.extend_from_slice(self.body);
+        }
+        kept
+    }
+}
+
+/// Copies a message up to its body, without the values of the header fields that `is_secret` selects.
+fn copy(message: &[u8], kept: &mut Vec<u8>, cuts_body: bool, is_secret: impl Fn(&[u8]) -> bool) {
+    let mut lines = HeadLines(message);
+    for line in lines.by_ref() {
+        let (name, _) = split(line, b':');
+        if is_secret(name) {
+            kept.extend_from_slice(name);
+            kept.extend_from_slice(b": Redacted\r\n");
+        } else if !(cuts_body && is(name, &["content-length", "l"])) {
+            kept.extend_from_slice(line);
+        }
+    }
+    if cuts_body {
+        end_without_body(lines.0.len(), kept);
+    } else {
+        kept.extend_from_slice(b"\r\n");
+    }
+}
+
+/// Ends the header of a message whose body of `length` bytes is left out.
+fn end_without_body(length: usize, kept: &mut Vec<u8>) {
+    if length > 0 {
+        kept.extend_from_slice(format!("X-Redacted-Body-Length: {length}\r\n").as_bytes());
+    }
+    kept.extend_from_slice(b"Content-Length: 0\r\n\r\n");
 }
 
 /// Iterates over the start line and the header fields, including continuation lines and line
@@ -132,6 +180,17 @@ fn is(name: &[u8], names: &[&str]) -> bool {
 
 const CREDENTIALS: &[&str] =
     &["authorization", "proxy-authorization", "authentication-info", "proxy-authentication-info"];
+
+/// The header fields whose values come from the recipient or from us, or are only tokens and timers.
+#[rustfmt::skip]
+const NOT_RELAYED: &[&str] = &[
+    "via", "v", "from", "f", "to", "t", "call-id", "i", "cseq", "route", "record-route",
+    "max-forwards", "require", "rseq", "rack", "session-expires", "x", "min-se", "expires",
+    "www-authenticate", "proxy-authenticate", "x-redacted-body-length",
+];
+
+/// The header fields that contain phone numbers in Base64 or hexadecimal.
+const ENCODED: &[&str] = &["identity", "y", "user-to-user"];
 
 #[cfg(test)]
 mod tests {

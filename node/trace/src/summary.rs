@@ -24,6 +24,8 @@ pub struct CallSummary {
     pub tenant: Option<Name>,
     /// The inbound trunk.
     pub trunk: Option<Name>,
+    /// Whether the call's tenant has forwarded it for a caller of another tenant.
+    pub has_foreign_caller: bool,
     /// The caller's number.
     pub from: Name,
     /// The dialed number.
@@ -84,6 +86,20 @@ impl CallSummary {
         self.calls.last().copied().unwrap_or(self.trace.as_call())
     }
 
+    /// Returns whether the inbound leg belongs to the call's tenant, whose trunks `is_own` accepts.
+    pub(crate) fn has_own_caller(&self, is_own: impl Fn(&str) -> bool) -> bool {
+        !self.has_foreign_caller && self.trunk.as_deref().is_none_or(is_own)
+    }
+
+    /// Returns what the call's tenant may see. `is_own` returns whether a trunk is the tenant's.
+    #[must_use]
+    pub fn for_tenant(self, is_own: impl Fn(&str) -> bool) -> Self {
+        if self.has_own_caller(is_own) {
+            return self;
+        }
+        Self { trunk: None, call_id: Name::default(), ..self }
+    }
+
     /// Returns the sort key, which is also the pagination cursor.
     #[must_use]
     pub const fn position(&self) -> (Millis, TraceId) {
@@ -100,6 +116,7 @@ impl CallSummary {
             std::mem::swap(self, &mut other);
         }
         self.started = self.started.min(other.started);
+        self.has_foreign_caller |= other.has_foreign_caller;
         if self.calls.is_empty() {
             self.calls = other.calls;
         }

@@ -382,7 +382,11 @@ fn an_originated_call_shows_each_party_in_its_own_column() {
     let ladder = ladder(&[&node], 1);
     let arrows: Vec<_> = ladder.rows.iter().filter_map(|row| Some((row.from, row.to?))).collect();
     assert_eq!(arrows, [(1, 0), (0, 1), (1, 2), (2, 1), (1, 3), (3, 1)]);
-    assert!(ladder.for_tenant().rows.iter().all(|row| row.message.is_none()));
+    assert!(ladder.for_tenant(is_callers_trunk).rows.iter().all(|row| row.message.is_none()));
+}
+
+fn is_callers_trunk(trunk: &str) -> bool {
+    trunk == admit(1).trunk.as_str()
 }
 
 #[test]
@@ -395,7 +399,7 @@ fn a_tenant_does_not_see_the_messages_of_a_caller_that_its_number_has_forwarded(
         let admitted = Box::new(AdmittedCall::new(id(1), &admit));
         node.round([Observation::Received(flow(7), admit.invite), Observation::Began(admitted)]);
         node.end(1, 486, "Busy");
-        let rows = ladder(&[&node], 1).for_tenant().rows;
+        let rows = ladder(&[&node], 1).for_tenant(is_callers_trunk).rows;
         assert_eq!(rows.iter().all(|row| row.message.is_none()), has_foreign_caller);
     }
 }
@@ -406,9 +410,11 @@ fn a_tenant_sees_only_the_arrows_of_the_callee_leg() {
         ["180 X", "secret", "192.0.2.8", "selected"].map(|word| format!("{it:?}").contains(word))
     };
     let ladder = canceled("SIP/2.0 180 X", 0);
+    let reduced = ladder.clone().for_tenant(is_callers_trunk);
+    assert!(texts(&reduced, RowKind::Message).iter().any(|it| *it == "180 Ringing"));
     assert_eq!(
-        [shows(&ladder), shows(&ladder.for_tenant())],
-        [[true; 4], [true, false, false, false]]
+        [shows(&ladder), shows(&ladder.for_tenant(is_callers_trunk))],
+        [[true; 4], [false; 4]]
     );
 }
 

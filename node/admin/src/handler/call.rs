@@ -11,6 +11,7 @@ use holdline_control::ClusterApiError;
 use holdline_model::Phase;
 
 use crate::params::{CallPath, PathParams};
+use crate::view::View;
 use crate::{AdminOptions, Caller};
 
 /// Show a call's legs, owners and deadlines; 32 s after it ends, only the data in its CDR remains
@@ -21,30 +22,18 @@ use crate::{AdminOptions, Caller};
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
     caller: Caller,
+    view: View,
     PathParams(path): PathParams<CallPath>,
 ) -> Result<Json<CallDetailView>, Problem> {
     let call = path.call()?;
     if let Some((record, slot)) = options.api.call(call).await?
         && caller.can_see(&record.admission.tenant)
     {
-        let mut view = CallDetailView::new(&record, slot.as_ref());
-        // A tenant's number has forwarded this call, but its inbound leg is not that tenant's.
-        if caller.tenant.is_some()
-            && record.terms().is_some_and(|it| it.decision.has_foreign_caller)
-        {
-            (view.caller.peer, view.caller.dialog) = (None, None);
-        }
-        // Another tenant has forwarded or transferred the call, and the new leg belongs to that tenant.
-        if record.charged().iter().any(|party| !caller.can_see(&party.charge.tenant)) {
-            (view.callee.peer, view.callee.dialog) = (None, None);
-            view.callee.call_id.clear();
-            view.targets.clear();
-        }
-        return Ok(Json(view));
+        return Ok(Json(view.call_details(&record, slot.as_ref())));
     }
     let cdr = options.api.cdr_of(call).await?.filter(|cdr| caller.can_see(&cdr.tenant));
     let cdr = cdr.ok_or(ClusterApiError::UnknownCall(call))?;
-    Ok(Json(CallDetailView::from(&cdr)))
+    Ok(Json(view.ended_call(&cdr)))
 }
 
 /// Hang up both legs of a call; its CDR records `admin` in `hangup_by`

@@ -11,6 +11,7 @@ use holdline_control::CallQuery;
 use holdline_model::CallId;
 
 use crate::params::{self, QueryParams};
+use crate::view::View;
 use crate::{AdminOptions, Caller};
 
 /// List calls, ordered by id
@@ -25,6 +26,7 @@ use crate::{AdminOptions, Caller};
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
     caller: Caller,
+    view: View,
     QueryParams(query): QueryParams<CallsQuery>,
 ) -> Result<Json<PageView<CallView>>, Problem> {
     let mut query = read(query, &caller)?;
@@ -32,8 +34,7 @@ pub(crate) async fn list(
     let page = options.api.calls(&query).await?;
     let slots: BTreeMap<_, _> =
         options.api.slots().into_iter().map(|slot| (slot.slot, slot)).collect();
-    let view = |call| CallView::new(call, slots.get(&call.call.slot));
-    let items = page.items.iter().map(view).collect();
+    let items = page.items.iter().map(|it| view.call(it, slots.get(&it.call.slot))).collect();
     Ok(Json(PageView { items, next: page.next.map(|call| call.to_string()) }))
 }
 

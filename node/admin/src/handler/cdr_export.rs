@@ -19,7 +19,7 @@ use axum::response::{IntoResponse, Response};
 use futures::stream;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, RecordsGone, Unavailable};
-use holdline_api::{CSV_HEADER, CdrView, ExportFormat, ExportQuery, Problem, RESTORED_HEADER};
+use holdline_api::{CSV_HEADER, ExportFormat, ExportQuery, Problem, RESTORED_HEADER};
 use holdline_control::{CdrQuery, ClusterApiError, NodeApi, Page};
 use holdline_model::{Cdr, CdrId, CdrRange};
 use parking_lot::Mutex;
@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 use super::cdr_loss;
 use crate::params::{self, QueryParams};
+use crate::view::View;
 use crate::{AdminLimits, AdminOptions, Caller};
 
 /// Limits the number of concurrent exports. Clones share the state.
@@ -114,6 +115,7 @@ impl Drop for ExportPermit {
 pub(crate) async fn export(
     State(options): State<AdminOptions>,
     caller: Caller,
+    view: View,
     Extension(exports): Extension<Exports>,
     QueryParams(query): QueryParams<ExportQuery>,
 ) -> Result<Response, Problem> {
@@ -151,7 +153,7 @@ pub(crate) async fn export(
         lost: retention.lost_ranges().collect(),
         pages,
         format: query.format,
-        is_for_tenant: caller.tenant.is_some(),
+        view,
         left: query.limit.unwrap_or(u64::MAX),
         bytes_per_s: exports.limits.export_bytes_per_s,
         free_at: Instant::now(),
@@ -183,7 +185,7 @@ struct CdrExport {
     /// The query for the next page.
     pages: CdrQuery,
     format: ExportFormat,
-    is_for_tenant: bool,
+    view: View,
     /// How many more CDRs may be sent.
     left: u64,
     bytes_per_s: u64,
@@ -234,7 +236,7 @@ impl CdrExport {
         self.left -= items.len() as u64;
         self.ended = next.is_none();
         self.pages.after = next.or(self.pages.after);
-        let lines = lines(self.format, &items, self.is_for_tenant)?;
+        let lines = lines(self.format, &items, &self.view)?;
         holdline_metrics::cdrs_exported_total().increment(items.len() as u64);
         let pause = (lines.len() as u64).saturating_mul(1_000_000) / self.bytes_per_s.max(1);
         // Pause at least as long as the read took, so that an export uses at most half a core.
@@ -244,13 +246,10 @@ impl CdrExport {
     }
 }
 
-fn lines(
-    format: ExportFormat,
-    cdrs: &[Cdr],
-    is_for_tenant: bool,
-) -> Result<Vec<u8>, ClusterApiError> {
+fn lines(format: ExportFormat, cdrs: &[Cdr], view: &View) -> Result<Vec<u8>, ClusterApiError> {
     let mut lines = Vec::with_capacity(cdrs.len() * LINE);
-    for view in cdrs.iter().map(|cdr| CdrView::of(cdr, is_for_tenant)) {
+    for cdr in cdrs {
+        let view = view.cdr(cdr)?;
         match format {
             ExportFormat::Jsonl => serde_json::to_writer(&mut lines, &view)
                 .map_err(|error| ClusterApiError::Unreadable(Box::new(error)))?,

@@ -12,6 +12,7 @@ use holdline_model::CdrId;
 
 use super::cdr_loss;
 use crate::params::{self, QueryParams};
+use crate::view::View;
 use crate::{AdminOptions, Caller};
 
 /// List CDRs in log order
@@ -28,6 +29,7 @@ use crate::{AdminOptions, Caller};
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
     caller: Caller,
+    view: View,
     headers: HeaderMap,
     QueryParams(query): QueryParams<CdrsQuery>,
 ) -> Result<Response, Problem> {
@@ -42,8 +44,7 @@ pub(crate) async fn list(
         true => api.newest_cdrs(&by_index(query), cursor, limit).await?,
         false => api.cdrs(&query).await?,
     };
-    let items: Vec<_> =
-        page.items.iter().map(|cdr| CdrView::of(cdr, caller.tenant.is_some())).collect();
+    let items = page.items.iter().map(|cdr| view.cdr(cdr)).collect::<Result<Vec<_>, _>>()?;
     let next = page.next.map(|id| id.to_string());
     let read = if reverse { (page.next, cursor) } else { (cursor, page.next) };
     let lost = cdr_loss::between(&api.cdr_retention(), read, ended_from);

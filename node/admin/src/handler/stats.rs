@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use holdline_api as api;
-use holdline_api::kind::{BadRequest, Forbidden};
+use holdline_api::kind::BadRequest;
 use holdline_api::{
     CompareParams, Problem, StatsComparisonView, StatsParams, StatsStep, StatsView,
 };
@@ -11,6 +11,7 @@ use holdline_model::Name;
 use holdline_stats::{Dimension, RECENT_MS, Resolution, StatsQuery, Subject};
 
 use crate::params::{self, QueryParams};
+use crate::view::View;
 use crate::{AdminOptions, Caller};
 
 /// Show call statistics: ASR, NER, ACD, PDD and more
@@ -21,16 +22,12 @@ use crate::{AdminOptions, Caller};
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
     caller: Caller,
+    view: View,
     QueryParams(params): QueryParams<StatsParams>,
 ) -> Result<Json<StatsView>, Problem> {
     let query = read(params, &caller)?;
-    if caller.tenant.is_some() && query.names(Dimension::Trunk) {
-        let detail =
-            format!("statistics by outbound trunk require a token for all tenants; {caller}");
-        return Err(Forbidden::problem(detail, "group by destination, trunk_in or pop"));
-    }
     match options.api.stats(query).await? {
-        Ok(report) => Ok(Json((&report).into())),
+        Ok(report) => Ok(Json((&view.stats(report)).into())),
         Err(error) => Err(BadRequest::problem(error.to_string(), error.next_step())),
     }
 }

@@ -12,6 +12,7 @@ use holdline_trace::{GatheredTraces, Ladder, TraceId, TraceRequest, TraceSearch}
 use utoipa::ToSchema;
 
 use crate::params::{self, CallPath, PathParams, QueryParams};
+use crate::view::View;
 use crate::{AdminOptions, Caller};
 
 /// A pcapng file.
@@ -27,6 +28,7 @@ struct PcapBytes(Vec<u8>);
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
     caller: Caller,
+    view: View,
     QueryParams(query): QueryParams<TracesQuery>,
 ) -> Result<Json<TracesView>, Problem> {
     // A + that was not percent-encoded arrives as a space.
@@ -52,7 +54,7 @@ pub(crate) async fn list(
     let gathered = options.api.traces(&TraceRequest::SearchTraces(search), &[]).await;
     let found = gathered.summaries();
     Ok(Json(TracesView {
-        items: found.iter().take(limit).map(TracedCallView::from).collect(),
+        items: found.iter().take(limit).map(|it| TracedCallView::from(&view.trace(it))).collect(),
         next: found.get(limit - 1).map(|last| format!("{}.{}", last.started.0, last.trace.0)),
         since: gathered.nodes.values().filter_map(|node| node.since).min().map(time::format),
         gaps: gathered.gaps(),
@@ -67,9 +69,10 @@ pub(crate) async fn list(
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
     caller: Caller,
+    view: View,
     PathParams(path): PathParams<CallPath>,
 ) -> Result<Json<TraceView>, Problem> {
-    Ok(Json(ladder(&options, &caller, path.call()?).await?.into()))
+    Ok(Json(view.ladder(ladder(&options, &caller, path.call()?).await?).into()))
 }
 
 /// Download a call's trace as pcapng, for Wireshark or sngrep
@@ -83,10 +86,12 @@ pub(crate) async fn show(
 pub(crate) async fn pcap(
     State(options): State<AdminOptions>,
     caller: Caller,
+    view: View,
     PathParams(path): PathParams<CallPath>,
 ) -> Result<impl IntoResponse, Problem> {
     let call = path.call()?;
-    let file = ladder(&options, &caller, call).await?.pcapng().map(PcapBytes).map_err(|error| {
+    let ladder = view.ladder(ladder(&options, &caller, call).await?);
+    let file = ladder.pcapng().map(PcapBytes).map_err(|error| {
         StateUnreadable::problem(
             format!("cannot convert the trace to pcapng: {error}"),
             "request it as JSON",
@@ -106,8 +111,7 @@ async fn ladder(options: &AdminOptions, caller: &Caller, call: CallId) -> Result
     let read = options.api.traces(&question, &found.silent).await;
     let is_seen =
         |ladder: &Ladder| caller.can_see(ladder.call.tenant.as_deref().unwrap_or_default());
-    let ladder = Ladder::new(&read).filter(is_seen).ok_or_else(|| no_trace(call, &read))?;
-    Ok(if caller.tenant.is_some() { ladder.for_tenant() } else { ladder })
+    Ladder::new(&read).filter(is_seen).ok_or_else(|| no_trace(call, &read))
 }
 
 fn no_trace(call: CallId, gathered: &GatheredTraces) -> Problem {

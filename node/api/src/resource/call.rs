@@ -15,9 +15,9 @@ use crate::page::PageView;
 use crate::time::{self, Timestamp};
 
 declare! {
-    show_call(id: &str) -> CallDetailView: GET "/v1/calls/{id}", OPERATOR, OwnTenant, Read;
+    show_call(id: &str) -> CallDetailView: GET "/v1/calls/{id}", SUPPORT, OwnTenant, Read;
     hang_up_call(id: &str) -> (): DELETE "/v1/calls/{id}", OPERATOR, OwnTenant, Change;
-    list_calls() ?CallsQuery -> PageView<CallView>: GET "/v1/calls", OPERATOR, OwnTenant, Read;
+    list_calls() ?CallsQuery -> PageView<CallView>: GET "/v1/calls", SUPPORT, OwnTenant, Read;
 }
 
 /// The summary of a call.
@@ -91,7 +91,7 @@ pub struct CallDetailView {
 }
 
 /// One leg of a call.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LegView {
     /// The leg's Call-ID.
     pub call_id: String,

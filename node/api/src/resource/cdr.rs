@@ -234,17 +234,6 @@ pub struct AttemptView {
 }
 
 impl CdrView {
-    /// Returns a CDR as a reader sees it. A tenant is not shown the carriers' addresses and prefixes.
-    #[must_use]
-    pub fn of(cdr: &Cdr, is_for_tenant: bool) -> Self {
-        let mut view = Self::from(cdr);
-        if is_for_tenant {
-            (view.sent_caller, view.sent_callee) = (None, None);
-            (view.caller_address, view.callee_address) = (None, None);
-        }
-        view
-    }
-
     /// Returns a note such as ` (transfer)` for a list of CDRs. It is empty for a call's own CDR.
     #[must_use]
     pub fn kind_note(&self) -> String {

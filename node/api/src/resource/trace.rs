@@ -9,9 +9,9 @@ use crate::endpoint::{Raw, declare};
 use crate::time::{self, Timestamp};
 
 declare! {
-    list_traces() ?TracesQuery -> TracesView: GET "/v1/traces", OPERATOR, OwnTenant, Read;
-    show_trace(id: &str) -> TraceView: GET "/v1/traces/{id}", OPERATOR, OwnTenant, Read;
-    download_trace(id: &str) -> Raw: GET "/v1/traces/{id}/pcap", OPERATOR, OwnTenant, Read;
+    list_traces() ?TracesQuery -> TracesView: GET "/v1/traces", SUPPORT, OwnTenant, Read;
+    show_trace(id: &str) -> TraceView: GET "/v1/traces/{id}", SUPPORT, OwnTenant, Read;
+    download_trace(id: &str) -> Raw: GET "/v1/traces/{id}/pcap", SUPPORT, OwnTenant, Read;
 }
 
 /// A page of traced calls, newest first.

@@ -134,6 +134,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<OidcConfig> {
 fn read_grant(table: &Table<'_>) -> Option<OidcGrant> {
     let roles = [
         ("viewer", AccessRole::Viewer),
+        ("support", AccessRole::Support),
         ("operator", AccessRole::Operator),
         ("billing", AccessRole::Billing),
         ("admin", AccessRole::Admin),

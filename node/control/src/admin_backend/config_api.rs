@@ -70,6 +70,13 @@ impl NodeApi {
         active.shared.domains.iter().find(|it| it.name == domain)?.tenant.clone()
     }
 
+    /// Returns the names of a tenant's trunks.
+    pub fn trunks_of(&self, tenant: &Name) -> std::collections::BTreeSet<Name> {
+        let active = self.config.borrow();
+        let own = active.shared.trunks.iter().filter(|trunk| trunk.tenant == *tenant);
+        own.map(|trunk| trunk.name.clone()).collect()
+    }
+
     /// Returns the configured tenant that `tenant` is probably a misspelling of.
     pub fn misspelled_tenant(&self, tenant: &Name) -> Option<Name> {
         self.config.borrow().shared.misspelled_tenant(tenant)

@@ -3,6 +3,7 @@
 //! Invariant: no text in a ladder contains terminal control characters.
 
 pub(crate) mod parts;
+mod restricted;
 mod verdict;
 
 use std::collections::HashSet;
@@ -28,8 +29,7 @@ pub struct Ladder {
     pub rows: Vec<LadderRow>,
     /// `None` while the call is active.
     pub verdict: Option<TraceVerdict>,
-    /// Whether the inbound leg belongs to another tenant than the call, or that is unknown.
-    has_foreign_caller: bool,
+    ending: Option<CallEnding>,
 }
 
 /// An arrow for a SIP message, or a note.
@@ -89,14 +89,6 @@ impl Ladder {
                 nodes.push(*node);
             }
         }
-        let has_foreign_caller = entries.iter().find_map(|(_, entry)| {
-            if let TraceEvent::Routed(route) = &entry.event {
-                return Some(route.has_foreign_caller);
-            }
-            // The first owner's trace, which has the routing decision, is missing.
-            matches!(entry.event, TraceEvent::TakenOver(..)).then_some(true)
-        });
-        let has_foreign_caller = has_foreign_caller.unwrap_or(false);
         let (_, first) = entries.first()?;
         let mut builder = LadderBuilder { at: first.at, node: 1, ..LadderBuilder::default() };
         builder.column(ParticipantRole::Caller, call.trunk.as_deref().unwrap_or("caller"), None);
@@ -132,30 +124,7 @@ impl Ladder {
         if let Some((verdict, slow)) = verdict.as_mut().zip(slow.first()) {
             verdict.text += &verdict::slow_trunk(&participants[*slow].name);
         }
-        Some(Self { call, participants, rows, verdict, has_foreign_caller })
-    }
-
-    /// Restricts the ladder to what the caller's tenant may see. It removes routing and limit
-    /// decisions. An outbound leg belongs to a carrier or another tenant, so only its arrows remain.
-    /// The same holds for the inbound leg of a call that one of its numbers has forwarded.
-    #[must_use]
-    pub fn for_tenant(mut self) -> Self {
-        self.rows.retain(|row| row.kind != RowKind::Decision);
-        let is_outbound = |it: &mut CapturedMessage| {
-            MessageHead::read(&it.bytes)
-                .our_tag(it.is_sent)
-                .is_some_and(|tag| tag.party().is_some())
-        };
-        let mut is_originated = false;
-        for row in &mut self.rows {
-            let hidden = row.message.take_if(|it| self.has_foreign_caller || is_outbound(it));
-            is_originated |= hidden.is_some_and(|it| it.leg == Side::Caller);
-        }
-        self.participants
-            .iter_mut()
-            .skip(usize::from(!is_originated && !self.has_foreign_caller))
-            .for_each(|it| it.address = None);
-        self
+        Some(Self { call, participants, rows, verdict, ending: ending.cloned() })
     }
 }
 

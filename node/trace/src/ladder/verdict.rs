@@ -3,6 +3,8 @@
 //! Operators paste the suggested commands into a shell, so these contain only names from the
 //! configuration, never text from the network.
 
+use holdline_sip::message::reason_phrase;
+
 use super::parts::Blame::{self, Callee, Caller, Configuration, NoFault, Switch, Trunk};
 use super::parts::TraceVerdict;
 use super::{MAX_TEXT_BYTES, printable};
@@ -65,6 +67,32 @@ pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) 
         .replace("{show}", &show)
         .replace("{detail}", &ending.detail[..ending.detail.floor_char_boundary(MAX_TEXT_BYTES)]);
     TraceVerdict { failed, blame, text: printable(&format!("{heading}: {sentence}.")) }
+}
+
+/// Returns the verdict for the call's tenant, whose trunks `is_own` accepts. It names no other trunk,
+/// rule or limit, and repeats no peer's reason phrase.
+pub(super) fn for_tenant(mut ending: CallEnding, is_own: impl Fn(&str) -> bool) -> TraceVerdict {
+    let (status, phrase) = (ending.status, reason_phrase(ending.status));
+    if ending.phase == EndingPhase::Registration {
+        return of(&ending, None, 0);
+    }
+    let is_foreign = ending.trunk.take_if(|trunk| !is_own(trunk)).is_some();
+    ending.detail = if ending.cause == "redirected" { "redirected" } else { phrase }.into();
+    let verdict = of(&ending, None, 0);
+    let is_providers = match verdict.blame {
+        NoFault | Caller => false,
+        Callee | Trunk => is_foreign || ending.trunk.is_none() && verdict.blame == Trunk,
+        Configuration | Switch => true,
+    };
+    if !is_providers {
+        return verdict;
+    }
+    let cause = ending.cause.replace('_', " ");
+    let text = format!(
+        "Provider: the call ended with {status} {phrase} ({cause}); for details, send the call's \
+         id to your provider."
+    );
+    TraceVerdict { text, ..verdict }
 }
 
 /// Returns the sentence that a verdict gains if a trunk exceeded its limit on post-dial delay.

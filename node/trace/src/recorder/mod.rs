@@ -244,13 +244,8 @@ impl Recorder {
             .as_ref()
             .map(|it| it.applicable_limits(&request, &demand, trunks))
             .unwrap_or_default();
-        let route = RouteTaken {
-            route: decision.route,
-            version: decision.version,
-            targets,
-            limits,
-            has_foreign_caller: decision.has_foreign_caller,
-        };
+        let route =
+            RouteTaken { route: decision.route, version: decision.version, targets, limits };
         self.add(trace, at, TraceEvent::Routed(Box::new(route)));
     }
 

@@ -58,17 +58,21 @@ pub enum AccessRole {
     Billing,
     /// May do everything.
     Admin,
+    /// May read status, calls, traces and CDRs, with phone numbers masked.
+    Support,
 }
 
 impl AccessRole {
     /// All roles.
-    pub const ALL: [Self; 4] = [Self::Viewer, Self::Operator, Self::Billing, Self::Admin];
+    pub const ALL: [Self; 5] =
+        [Self::Viewer, Self::Support, Self::Operator, Self::Billing, Self::Admin];
 
     /// Returns the name used in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",
+            Self::Support => "support",
             Self::Operator => "operator",
             Self::Billing => "billing",
             Self::Admin => "admin",

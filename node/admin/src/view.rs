@@ -1,0 +1,305 @@
+//! The view: what a restricted token sees of the resources that it may read.
+//!
+//! Handlers select the rows, with [`Caller::resolve_tenant`]. The view selects the fields. A
+//! tenant's token sees only those that [`fields`] lists, so a new field is hidden until it is added
+//! there. A token with the role `support` sees all phone numbers masked ([`mask`]).
+//!
+//! [`check`] applies the view to every request and response. It cannot filter a body that is not
+//! JSON, nor tell whose leg a field describes, so handlers also build calls, CDRs and ladders with
+//! the methods of [`View`].
+
+mod fields;
+mod filter;
+mod mask;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{FromRequestParts, MatchedPath, Query, Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, Uri, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use holdline_api::kind::{Forbidden, StateUnreadable};
+use holdline_api::{CallDetailView, CallView, CdrView, LegView, MEDIA_TYPE, Problem};
+use holdline_control::ClusterApiError;
+use holdline_model::access::AccessRole;
+use holdline_model::{
+    CallRecord, Cdr, EndReason, LegId, Name, RouteDecision, Side, SlotRecord, Target,
+};
+use holdline_sip::message::reason_phrase;
+use holdline_stats::{Dimension, OTHER, StatsReport};
+use holdline_trace::{CallSummary, Ladder};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use self::filter::Schema;
+use crate::params::shortened;
+use crate::{AdminOptions, Caller};
+
+/// What a request's token sees. The default sees everything.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct View {
+    /// The trunks of the tenant that the token is restricted to; `None` for all tenants.
+    own_trunks: Option<Arc<BTreeSet<Name>>>,
+    masks_numbers: bool,
+}
+
+/// Middleware that rejects filters on hidden fields, and applies the view to the response.
+pub(super) async fn check(
+    State(options): State<AdminOptions>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let caller = request.extensions().get::<Caller>();
+    let view = caller.map(|caller| View::new(&options, caller)).unwrap_or_default();
+    request.extensions_mut().insert(view.clone());
+    if view.is_complete() {
+        return next.run(request).await;
+    }
+    let method = match request.method() {
+        &Method::HEAD => Method::GET,
+        other => other.clone(),
+    };
+    if method == Method::GET
+        && let Err(problem) = view.check_filters(request.uri())
+    {
+        return problem.into_response();
+    }
+    let path = request.extensions().get::<MatchedPath>().cloned();
+    let path = path.as_ref().map_or("", MatchedPath::as_str);
+    view.response(&method, path, next.run(request).await).await.into_response()
+}
+
+impl View {
+    fn new(options: &AdminOptions, caller: &Caller) -> Self {
+        Self {
+            own_trunks: caller.tenant.as_ref().map(|it| Arc::new(options.api.trunks_of(it))),
+            masks_numbers: caller.role == AccessRole::Support,
+        }
+    }
+
+    const fn is_complete(&self) -> bool {
+        !self.is_for_tenant() && !self.masks_numbers
+    }
+
+    const fn is_for_tenant(&self) -> bool {
+        self.own_trunks.is_some()
+    }
+
+    /// Returns whether the view shows the name of a trunk.
+    pub(crate) fn shows_trunk(&self, trunk: &str) -> bool {
+        let is_own = |own: &BTreeSet<Name>| own.contains(&Name::from(trunk));
+        [Target::USERS, OTHER].contains(&trunk) || self.own_trunks.as_deref().is_none_or(is_own)
+    }
+
+    /// Returns whether the view shows the inbound leg of a call. A call that one of the tenant's
+    /// numbers has forwarded belongs to the tenant, but its inbound leg is a carrier's.
+    fn shows_caller(&self, trunk: &str, decision: Option<&RouteDecision>) -> bool {
+        let is_foreign = decision.is_some_and(|it| it.has_foreign_caller);
+        !self.is_for_tenant() || (self.shows_trunk(trunk) && !is_foreign)
+    }
+
+    /// Applies the view to a value that is sent in another format than JSON, or as part of a stream.
+    pub(crate) fn show<T>(&self, value: T) -> Result<T, ClusterApiError>
+    where
+        T: Serialize + DeserializeOwned + ToSchema,
+    {
+        if self.is_complete() {
+            return Ok(value);
+        }
+        let shown = serde_json::to_value(value).and_then(|mut json| {
+            self.apply(&mut json, Some(Schema::named(&T::name())));
+            serde_json::from_value(json)
+        });
+        shown.map_err(|error| ClusterApiError::Unreadable(Box::new(error)))
+    }
+
+    /// Returns a CDR as the token sees it.
+    pub(crate) fn cdr(&self, cdr: &Cdr) -> Result<CdrView, ClusterApiError> {
+        let mut shown = CdrView::from(cdr);
+        if !self.shows_caller(&cdr.trunk_in, cdr.decision.as_ref()) {
+            shown.caller_call_id.clear();
+            shown.caller_address = None;
+            let uris = [&mut shown.from, &mut shown.to].into_iter();
+            uris.chain(&mut shown.diverted_by).for_each(hide_host);
+        }
+        self.hide_cause(shown.status, &mut shown.cause);
+        self.show(shown)
+    }
+
+    /// Returns the summary of a call as the token sees it.
+    pub(crate) fn call(&self, record: &CallRecord, slot: Option<&SlotRecord>) -> CallView {
+        let mut shown = CallView::new(record, slot);
+        if !self.shows_caller(&record.admission.trunk, record.terms().map(|it| &it.decision)) {
+            [&mut shown.from, &mut shown.to].into_iter().for_each(hide_host);
+        }
+        shown
+    }
+
+    /// Returns the details of a call as the token sees them.
+    pub(crate) fn call_details(
+        &self,
+        record: &CallRecord,
+        slot: Option<&SlotRecord>,
+    ) -> CallDetailView {
+        let mut shown = CallDetailView::new(record, slot);
+        // After a transfer, and in an originated call, the caller is a party that the switch dialed.
+        if self.is_for_tenant() && record.end_leg(Side::Caller) != Some(LegId::Inbound) {
+            shown.caller = LegView::default();
+        }
+        self.details(shown, record.terms().map(|it| &it.decision))
+    }
+
+    /// Returns the details of a call of which only the CDR remains.
+    pub(crate) fn ended_call(&self, cdr: &Cdr) -> CallDetailView {
+        self.details(CallDetailView::from(cdr), cdr.decision.as_ref())
+    }
+
+    fn details(
+        &self,
+        mut shown: CallDetailView,
+        decision: Option<&RouteDecision>,
+    ) -> CallDetailView {
+        if !self.shows_caller(&shown.call.trunk_in, decision) {
+            shown.caller = LegView::default();
+            [&mut shown.call.from, &mut shown.call.to].into_iter().for_each(hide_host);
+        }
+        if let Some(end) = &mut shown.end {
+            self.hide_cause(end.status, &mut end.cause);
+        }
+        shown
+    }
+
+    /// Returns a ladder as the token sees it.
+    pub(crate) fn ladder(&self, mut ladder: Ladder) -> Ladder {
+        if self.is_for_tenant() {
+            ladder = ladder.for_tenant(|trunk| self.shows_trunk(trunk));
+        }
+        if self.masks_numbers { ladder.masked(mask::text) } else { ladder }
+    }
+
+    /// Returns a trace's summary as the token sees it.
+    pub(crate) fn trace(&self, summary: &CallSummary) -> CallSummary {
+        match self.is_for_tenant() {
+            true => summary.clone().for_tenant(|trunk| self.shows_trunk(trunk)),
+            false => summary.clone(),
+        }
+    }
+
+    /// Removes hidden trunks from the subjects of a report, from which the labels are made.
+    pub(crate) fn stats(&self, mut report: StatsReport) -> StatsReport {
+        for row in &mut report.rows {
+            if row.subject.value(Dimension::TrunkIn).is_some_and(|it| !self.shows_trunk(it)) {
+                row.subject = row.subject.clone().with(Dimension::TrunkIn, Some(OTHER.into()));
+            }
+        }
+        report
+    }
+
+    /// Reduces a cause to our own fixed text. A peer's reason phrase, and the names of rules and
+    /// limits, may identify a carrier.
+    fn hide_cause(&self, status: u16, cause: &mut String) {
+        if !self.is_for_tenant() {
+            return;
+        }
+        let fixed = EndReason::ALL.iter().find_map(|it| match it.text().split_once('<') {
+            Some((start, _)) => cause.starts_with(start).then(|| format!("{start}(hidden)")),
+            None => (it.text() == cause.as_str()).then(|| cause.clone()),
+        });
+        *cause = fixed.unwrap_or_else(|| reason_phrase(status).to_owned());
+    }
+
+    /// Rejects a filter or grouping whose result would reveal a hidden value. The response does not
+    /// depend on whether that value exists.
+    fn check_filters(&self, uri: &Uri) -> Result<(), Problem> {
+        // The handler rejects a malformed query.
+        let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri).map(|it| it.0);
+        for (name, value) in pairs.unwrap_or_default() {
+            let is_allowed = match name.as_str() {
+                "by" => value.split(',').all(|word| fields::has(fields::GROUPS, word)),
+                name if fields::has(fields::TRUNKS, name) => self.shows_trunk(&value),
+                name => fields::has(fields::PARAMETERS, name),
+            };
+            let (name, shown) = (shortened(&name), shortened(&value));
+            if self.is_for_tenant() && !is_allowed {
+                return Err(Forbidden::problem(
+                    format!("{name}={shown} requires a token for all tenants"),
+                    "filter or group only by fields that your tenant sees, and by its own trunks",
+                ));
+            }
+            if self.masks_numbers && value.contains('*') {
+                return Err(Forbidden::problem(
+                    format!(
+                        "the role support cannot filter {name} by prefix, which reveals digits"
+                    ),
+                    "search for the complete number",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    async fn response(
+        &self,
+        method: &Method,
+        path: &str,
+        response: Response,
+    ) -> Result<Response, Problem> {
+        let (mut head, body) = response.into_parts();
+        let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
+        let is_problem = media_type == Some(MEDIA_TYPE);
+        let is_json = media_type == Some("application/json") && path != holdline_api::openapi::PATH;
+        if !is_problem && !is_json && fields::STREAMS.contains(&path) {
+            return Ok(Response::from_parts(head, body));
+        }
+        let unfiltered = || {
+            StateUnreadable::problem(
+                "the response cannot be reduced to what this token may see",
+                "request JSON, or a shorter page",
+            )
+        };
+        let body = to_bytes(body, MAX_RESPONSE_BYTES).await.map_err(|_| unfiltered())?;
+        head.headers.remove(header::CONTENT_LENGTH);
+        if body.is_empty() {
+            return Ok(Response::from_parts(head, Body::empty()));
+        }
+        let mut json: Value = serde_json::from_slice(&body).map_err(|_| unfiltered())?;
+        let schema = (!is_problem).then(|| Schema::of_response(method, path, head.status));
+        self.apply(&mut json, schema);
+        Ok(Response::from_parts(head, json.to_string().into()))
+    }
+
+    fn apply(&self, json: &mut Value, schema: Option<Schema>) {
+        if let Some(schema) = schema.filter(|_| self.is_for_tenant()) {
+            schema.filter(json, &|trunk| self.shows_trunk(trunk));
+        }
+        if self.masks_numbers {
+            mask::json("", json);
+        }
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for View {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
+        let missing = || Forbidden::problem("the request has no token", "send a token");
+        parts.extensions.get().cloned().ok_or_else(missing)
+    }
+}
+
+/// Keeps only the user part of a URI that a carrier or another tenant has written.
+fn hide_host(uri: &mut String) {
+    let has_user = uri.contains('@') || uri.starts_with("tel:");
+    let user = if has_user { holdline_api::number_of(uri) } else { "anonymous" };
+    *uri = format!("sip:{user}@hidden.invalid");
+}
+
+/// The largest response that is filtered in memory. Pages are far smaller.
+const MAX_RESPONSE_BYTES: usize = 32 << 20;

@@ -1,0 +1,125 @@
+//! What a tenant's token may see and ask. Everything that is not listed here is hidden or rejected.
+//!
+//! Never list a field that can contain a carrier's name, address, Call-ID, tag or text, a number as
+//! sent to a carrier, a route, a cost or margin, or anything of another tenant. Words are separated
+//! by white space.
+
+use holdline_api as api;
+
+/// The visible fields of each schema in the OpenAPI document. `Type.field` lists the keys of a
+/// free-form object.
+pub(super) const SHOWN: &[(&str, &str)] = &[
+    ("PageView", "items next"),
+    // Calls
+    (
+        "CallView",
+        "id state slot owner tenant trunk_in trunk_out from to started_at answered_at ended_at",
+    ),
+    (
+        "CallDetailView",
+        "step epoch owners relocation stir caller early_status cancel_reason answer_deadline
+         end_deadline end",
+    ),
+    ("LegView", "call_id peer local relocation dialog"),
+    ("DialogView", "local remote local_cseq remote_cseq remote_target route_set"),
+    ("CallEndView", "at hangup_by status cause cdr expires_at"),
+    ("OwnerView", "node epoch since reason"),
+    ("StirView", "result signed signed_origid"),
+    // CDRs
+    ("CdrPageView", "items next lost"),
+    (
+        "CdrView",
+        "id call tenant trunk_in trunk_out from to caller_call_id caller_address started_at
+         admitted_at answered_at ended_at duration_ms disposition status cause hangup_by owners
+         takeovers relocation kind diverted_by q850_cause emergency stir_result stir_signed",
+    ),
+    ("LostCdrsView", "from to detected_at accepted"),
+    ("SummaryView", "from to incomplete totals rows"),
+    (
+        "SummaryRowView",
+        "day from to tenant trunk_in trunk destination prefix calls answered rejected asr_percent
+         pdd_avg_ms duration_ms billed_seconds unpriced currency price",
+    ),
+    // Traces
+    ("TracesView", "items next since gaps"),
+    ("TracedCallView", "id started_at tenant trunk from to call_id status"),
+    ("TraceView", "call participants rows gaps verdict"),
+    ("TraceRowView", "at offset_ms kind from to text status retransmission flow message"),
+    ("Participant", "role name address"),
+    ("TraceVerdict", "failed blame text"),
+    // Statistics
+    ("StatsView", "from to incomplete total rows omitted rejections"),
+    ("StatsRowView", "subject stats active_calls current_cps series"),
+    ("StatsSubjectView", "name trunk trunk_in tenant destination pop"),
+    ("RejectedCallsView", "tenant trunk_in reason status count"),
+    ("StatsPointView", "at stats"),
+    (
+        "CallStatsView",
+        "attempts pending answered rejected asr_percent ner_percent seer_percent isa_percent sdc
+         acd_ms duration_ms minutes pdd_p50_ms pdd_p95_ms pdd_p99_ms cps_peak calls_peak statuses
+         stir_results",
+    ),
+    ("StatusCountView", "status count"),
+    ("StirCountView", "result count"),
+    ("StatsComparisonView", "from incomplete evaluated anomalies"),
+    ("AnomalyView", "subject metric since status summary before after"),
+    // The tenant's own trunks
+    (
+        "TrunkView",
+        "name tenant address resolves_to lookup_error state down_until disabled_since probed prober
+         reachability latency_ms calls registrations",
+    ),
+    ("TrunkServerView", "server transport addresses priority weight"),
+    ("TrunkRegistrationView", "aor pop state local expires_at next_attempt_at failure"),
+    ("TrunkDetailView", "config"),
+    (
+        "TrunkDetailView.config",
+        "name tenant address transport proxy sources auth tech_prefix called_number probe register
+         cps channels",
+    ),
+    // Users and numbers
+    ("UserView", "aor tenant max_bindings changed_at"),
+    ("RegistrationView", "aor bindings"),
+    (
+        "BindingView",
+        "key contact q_thousandths path instance reg_id push_provider transport peer local
+         registered_at granted_s expires_at",
+    ),
+    ("SubscriptionView", "id tenant subscriber resource event lamp peer expires_at"),
+    ("NumberView", "number count tenant target"),
+    ("NumbersChangedView", "added changed removed unchanged effects"),
+    // Access
+    ("IdentityView", "name role tenant expires_at"),
+    ("TokenView", "expired created_at created_by certificate secret"),
+    (
+        "AuditEntryView",
+        "seq at kind actor tenant source node action status count details request previous hash",
+    ),
+];
+
+/// The fields and query parameters whose value is a trunk. It must be one of the tenant's own.
+pub(super) const TRUNKS: &str = "trunk trunk_in trunk_out";
+
+/// The other parameters of a GET.
+pub(super) const PARAMETERS: &str = "
+    consistency limit cursor after reverse format since from to step
+    tenant state status failed q number caller callee call_id destination pop
+    user target kind actor";
+
+/// The values of `by`.
+pub(super) const GROUPS: &str = "tenant trunk_in destination prefix pop day hour minute";
+
+/// The endpoints that may send a restricted token something other than JSON, and the OpenAPI
+/// document. Their handlers apply the view, or send nothing that it would hide.
+pub(super) const STREAMS: &[&str] = &[
+    api::list_cdrs::PATH,
+    api::export_cdrs::PATH,
+    api::download_trace::PATH,
+    api::export_numbers::PATH,
+    api::metrics::PATH,
+    api::openapi::PATH,
+];
+
+pub(super) fn has(words: &str, word: &str) -> bool {
+    words.split_ascii_whitespace().any(|it| it == word)
+}
