@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use holdline_api::kind::{BadRequest, Forbidden};
+use holdline_api::kind::BadRequest;
 use holdline_api::{Problem, time};
 use holdline_model::{Aor, CallCriteria, CallId, Millis, NodeId, NumberPattern};
 use serde::Deserialize;
@@ -142,21 +142,15 @@ pub(super) fn number(name: &str, text: Option<&str>) -> Result<Option<NumberPatt
     text.map(|text| parse(name, text, "%2B4930* (encode + as %2B)")).transpose()
 }
 
-/// Parses the filters that all call searches share. A tenant cannot search by what it may not see.
+/// Parses the filters that all call searches share.
 pub(super) fn criteria(
     caller: &Caller,
     [phone, trunk, status, address]: [&Option<String>; 4],
 ) -> Result<CallCriteria, Problem> {
-    if caller.tenant.is_some() && address.is_some() {
-        return Err(Forbidden::problem(
-            format!("a search by address requires a token for all tenants; {caller}"),
-            "search by trunk instead",
-        ));
-    }
     Ok(CallCriteria {
         number: number("number", phone.as_deref())?,
         trunk: trunk.as_deref().map(Into::into),
-        hides_outbound: caller.tenant.is_some(),
+        is_for_tenant: caller.tenant.is_some(),
         status: status.as_deref().map(|text| parse("status", text, "486")).transpose()?,
         address: address.as_deref().map(|text| parse("address", text, "192.0.2.7")).transpose()?,
     })

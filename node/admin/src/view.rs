@@ -122,13 +122,22 @@ impl View {
 
     /// Returns a CDR as the token sees it.
     pub(crate) fn cdr(&self, cdr: &Cdr) -> Result<CdrView, ClusterApiError> {
-        let mut shown = CdrView::from(cdr);
+        self.cdr_as(CdrView::from(cdr), cdr)
+    }
+
+    /// Like [`Self::cdr`], for another representation of `cdr`, such as an interim record.
+    pub(crate) fn cdr_as(&self, mut shown: CdrView, cdr: &Cdr) -> Result<CdrView, ClusterApiError> {
         if !self.shows_caller(&cdr.trunk_in, cdr.decision.as_ref()) {
             shown.caller_call_id.clear();
             shown.caller_address = None;
-            let uris = [&mut shown.from, &mut shown.to].into_iter();
-            uris.chain(&mut shown.diverted_by).for_each(hide_host);
+            shown.diverted_by.iter_mut().for_each(hide_host);
+            // The "number" of a URI without a user part is its host.
+            if !has_user(&cdr.from) {
+                shown.caller.clear();
+                shown.received_caller.clear();
+            }
         }
+        self.hide_hosts([&mut shown.from, &mut shown.to], &cdr.trunk_in, cdr.decision.as_ref());
         self.hide_cause(shown.status, &mut shown.cause);
         self.show(shown)
     }
@@ -136,9 +145,8 @@ impl View {
     /// Returns the summary of a call as the token sees it.
     pub(crate) fn call(&self, record: &CallRecord, slot: Option<&SlotRecord>) -> CallView {
         let mut shown = CallView::new(record, slot);
-        if !self.shows_caller(&record.admission.trunk, record.terms().map(|it| &it.decision)) {
-            [&mut shown.from, &mut shown.to].into_iter().for_each(hide_host);
-        }
+        let decision = record.terms().map(|it| &it.decision);
+        self.hide_hosts([&mut shown.from, &mut shown.to], &shown.trunk_in, decision);
         shown
     }
 
@@ -168,12 +176,27 @@ impl View {
     ) -> CallDetailView {
         if !self.shows_caller(&shown.call.trunk_in, decision) {
             shown.caller = LegView::default();
-            [&mut shown.call.from, &mut shown.call.to].into_iter().for_each(hide_host);
         }
+        self.hide_hosts([&mut shown.call.from, &mut shown.call.to], &shown.call.trunk_in, decision);
         if let Some(end) = &mut shown.end {
             self.hide_cause(end.status, &mut end.cause);
         }
         shown
+    }
+
+    /// Hides the hosts in the calling and called URIs, unless the tenant's own caller wrote them.
+    fn hide_hosts(
+        &self,
+        [from, to]: [&mut String; 2],
+        trunk: &str,
+        decision: Option<&RouteDecision>,
+    ) {
+        if !self.shows_caller(trunk, decision) {
+            hide_host(from);
+            hide_host(to);
+        } else if self.is_for_tenant() && decision.is_some_and(|it| it.is_redirected) {
+            hide_host(to);
+        }
     }
 
     /// Returns a ladder as the token sees it.
@@ -296,9 +319,12 @@ impl<S: Send + Sync> FromRequestParts<S> for View {
 
 /// Keeps only the user part of a URI that a carrier or another tenant has written.
 fn hide_host(uri: &mut String) {
-    let has_user = uri.contains('@') || uri.starts_with("tel:");
-    let user = if has_user { holdline_api::number_of(uri) } else { "anonymous" };
+    let user = if has_user(uri) { holdline_api::number_of(uri) } else { "anonymous" };
     *uri = format!("sip:{user}@hidden.invalid");
+}
+
+fn has_user(uri: &str) -> bool {
+    uri.contains('@') || uri.starts_with("tel:")
 }
 
 /// The largest response that is filtered in memory. Pages are far smaller.

@@ -97,7 +97,7 @@ impl CallSummary {
         if self.has_own_caller(is_own) {
             return self;
         }
-        Self { trunk: None, call_id: Name::default(), ..self }
+        Self { trunk: None, call_id: Name::default(), source: None, ..self }
     }
 
     /// Returns the sort key, which is also the pagination cursor.
@@ -166,9 +166,11 @@ impl TraceSearch {
     #[must_use]
     pub fn matches(&self, summary: &CallSummary) -> bool {
         let text = self.text.as_deref().map(|text| text.trim_start_matches('+'));
+        let is_hidden = self.criteria.is_for_tenant && summary.has_foreign_caller;
+        let call_id = (!is_hidden).then_some(summary.call_id.as_str());
         let is_named = (self.call.is_none() && text.is_none())
             || summary.ids().any(|id| Some(id) == self.call)
-            || summary.texts().any(|it| Some(it.trim_start_matches('+')) == text);
+            || summary.numbers().chain(call_id).any(|it| Some(it.trim_start_matches('+')) == text);
         is_named
             && self.criteria.matches(summary)
             && summary.started >= self.from

@@ -14,8 +14,8 @@ pub struct CallCriteria {
     pub number: Option<NumberPattern>,
     /// The inbound trunk, or an outbound trunk that was tried.
     pub trunk: Option<Name>,
-    /// Whether `trunk` ignores outbound trunks, so that a search does not reveal them.
-    pub hides_outbound: bool,
+    /// Whether the search is a tenant's, and so must not match the Call-ID of a leg that is hidden.
+    pub is_for_tenant: bool,
     /// The final status. A call that has none yet does not match.
     pub status: Option<StatusPattern>,
     /// The address of the caller or of the callee.
@@ -42,15 +42,26 @@ impl CallCriteria {
             && self.address.is_none()
     }
 
+    /// Returns whether `wanted` is one of the caller's and the callee's Call-IDs that may be matched.
+    #[must_use]
+    pub fn has_call_id(
+        &self,
+        wanted: &str,
+        [caller, callee]: [&str; 2],
+        decision: Option<&crate::RouteDecision>,
+    ) -> bool {
+        let is_foreign = decision.is_some_and(|it| it.has_foreign_caller);
+        (wanted == caller && !(self.is_for_tenant && is_foreign))
+            || (wanted == callee && !self.is_for_tenant)
+    }
+
     /// Returns whether a call meets the criteria.
     pub fn matches<'a>(&self, call: impl Into<SearchedCall<'a>>) -> bool {
         if self.is_empty() {
             return true;
         }
         let SearchedCall { numbers, trunk_in, trunks_out, status, addresses } = call.into();
-        let uses = |trunk| {
-            trunk_in == Some(trunk) || (!self.hides_outbound && trunks_out.contains(&trunk))
-        };
+        let uses = |trunk| trunk_in == Some(trunk) || trunks_out.contains(&trunk);
         self.number.as_ref().is_none_or(|number| numbers.iter().any(|it| number.matches(it)))
             && self.trunk.as_ref().is_none_or(uses)
             && self.status.is_none_or(|wanted| status.is_some_and(|it| wanted.matches(it)))
@@ -163,13 +174,12 @@ mod tests {
         assert!(all.matches(call.clone()));
         for other in [
             CallCriteria { number: "+44".parse().ok(), ..all.clone() },
-            CallCriteria { hides_outbound: true, ..all.clone() },
             CallCriteria { status: "2xx".parse().ok(), ..all.clone() },
             CallCriteria { address: "192.0.2.8".parse().ok(), ..all.clone() },
         ] {
             assert!(!other.matches(call.clone()), "{other:?}");
         }
-        let inbound = CallCriteria { trunk: Some(office.clone()), hides_outbound: true, ..all };
+        let inbound = CallCriteria { trunk: Some(office.clone()), ..all };
         assert!(inbound.matches(call));
     }
 }

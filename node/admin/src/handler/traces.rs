@@ -33,7 +33,10 @@ pub(crate) async fn list(
 ) -> Result<Json<TracesView>, Problem> {
     // A + that was not percent-encoded arrives as a space.
     let text = query.q.as_deref().map(str::trim).filter(|text| !text.is_empty());
-    let of_leg = |text: &str| CallIdentifier::from_tag(text.as_bytes()).map(|token| token.call);
+    let of_leg = |text: &str| {
+        let identifier = CallIdentifier::from_tag(text.as_bytes());
+        identifier.filter(|_| caller.tenant.is_none()).map(|identifier| identifier.call)
+    };
     let limit = params::limit(query.limit)?;
     let (from, to) = params::period(query.from.as_deref(), query.to.as_deref())?;
     let cursor = query.cursor.as_deref().map(position).transpose()?;

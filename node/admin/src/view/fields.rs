@@ -31,7 +31,10 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
         "CdrView",
         "id call tenant trunk_in trunk_out from to caller_call_id caller_address started_at
          admitted_at answered_at ended_at duration_ms disposition status cause hangup_by owners
-         takeovers relocation kind diverted_by q850_cause emergency stir_result stir_signed",
+         takeovers relocation kind diverted_by q850_cause emergency stir_result stir_signed
+         record_type caller callee received_caller received_callee pop pdd_ms ack_missing
+         answered_after_cancel rating billed_seconds price currency sell_deck sell_deck_version
+         sell_prefix sell_rate sell_connect_fee sell_minimum_s sell_increment_s",
     ),
     ("LostCdrsView", "from to detected_at accepted"),
     ("SummaryView", "from to incomplete totals rows"),
@@ -42,7 +45,10 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     ),
     // Traces
     ("TracesView", "items next since gaps"),
-    ("TracedCallView", "id started_at tenant trunk from to call_id status"),
+    (
+        "TracedCallView",
+        "id started_at tenant trunk from to call_id status rejection caller_address",
+    ),
     ("TraceView", "call participants rows gaps verdict"),
     ("TraceRowView", "at offset_ms kind from to text status retransmission flow message"),
     ("Participant", "role name address"),
@@ -77,6 +83,18 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
         "name tenant address transport proxy sources auth tech_prefix called_number probe register
          cps channels",
     ),
+    // The tenant itself
+    (
+        "TenantView",
+        "name state suspension suspended_users cps channels calls trunks domains config",
+    ),
+    (
+        "TenantView.config",
+        "name cps channels sell_deck currency unpriced prepaid credit_limit daily_limit low_balance",
+    ),
+    ("TenantDetailView", "user_count users number_count numbers"),
+    ("TenantTrunkView", "name cps channels calls"),
+    ("SuspensionView", "tenant user since hang_up"),
     // Users and numbers
     ("UserView", "aor tenant max_bindings changed_at"),
     ("RegistrationView", "aor bindings"),
@@ -103,7 +121,7 @@ pub(super) const TRUNKS: &str = "trunk trunk_in trunk_out";
 /// The other parameters of a GET.
 pub(super) const PARAMETERS: &str = "
     consistency limit cursor after reverse format since from to step
-    tenant state status failed q number caller callee call_id destination pop
+    tenant state status failed rejected q number caller callee call_id destination pop
     user target kind actor";
 
 /// The values of `by`.

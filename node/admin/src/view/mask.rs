@@ -23,7 +23,8 @@ fn is_plain(key: &str, value: &str) -> bool {
     let parts = value.trim_start_matches('-').split_once('.');
     match key {
         "id" | "call" | "next" => true,
-        "from" | "to" | "sent_caller" | "sent_callee" => false,
+        "from" | "to" => false,
+        _ if key.ends_with("caller") || key.ends_with("callee") => false,
         _ => parts.is_some_and(|(whole, fraction)| is_digits(whole) && is_digits(fraction)),
     }
 }

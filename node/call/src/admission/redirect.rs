@@ -369,7 +369,7 @@ impl Router<'_> {
         self.deliver(now, &caller, &mut numbers, &uri);
         let request = ReceivedRequest { flow, message };
         let otherwise = otherwise.map(|rest| rest.bytes().clone());
-        self.admission(
+        let (mut admit, invite) = self.admission(
             now,
             id,
             request,
@@ -381,7 +381,11 @@ impl Router<'_> {
                 is_on_behalf: false,
                 numbers,
             },
-        )
+        )?;
+        if let Some(terms) = &mut admit.terms {
+            std::sync::Arc::make_mut(terms).decision.is_redirected = true;
+        }
+        Ok((admit, invite))
     }
 
     /// Returns a target for the trunk whose address a URI names, if calls from `from` may reach it.

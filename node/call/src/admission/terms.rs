@@ -92,6 +92,7 @@ fn decision(
         route: route.map(|route| route.id().into()),
         is_emergency: admit.demand.is_emergency,
         has_foreign_caller: !screened.is_paid_by(&sender.tenant),
+        is_redirected: false,
         verification: None,
         attestation: None,
         received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),

@@ -51,8 +51,10 @@ impl CallQuery {
             CallFilter::Any => true,
         };
         let has_id = |id: &String| {
+            let [caller, callee] = Side::BOTH.map(|side| call.call_id(side));
+            let decision = call.terms().map(|terms| &terms.decision);
             id.parse::<CallId>().is_ok_and(|id| id == call.call)
-                || [Side::Caller, Side::Callee].into_iter().any(|side| call.call_id(side) == *id)
+                || self.criteria.has_call_id(id, [&caller, &callee], decision)
         };
         state
             && self.tenant.as_ref().is_none_or(|tenant| call.admission.tenant == *tenant)

@@ -34,6 +34,8 @@ pub struct RouteDecision {
     pub is_emergency: bool,
     /// Whether the call's tenant has forwarded it for a caller of another tenant.
     pub has_foreign_caller: bool,
+    /// Whether the called URI comes from a 3xx response, and not from the caller.
+    pub is_redirected: bool,
     /// The STIR/SHAKEN verification, unless the call was not verified.
     pub verification: Option<Box<Verification>>,
     /// The attestation with which the switch signed the call for its first signing trunk.

@@ -765,6 +765,7 @@ pub(crate) fn terms() -> CallTerms {
     CallTerms {
         decision: RouteDecision {
             has_foreign_caller: true,
+            is_redirected: true,
             version: 7,
             route: Some("r".into()),
             is_emergency: true,

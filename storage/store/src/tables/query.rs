@@ -92,8 +92,8 @@ impl CdrQuery {
             && self.callee.as_ref().is_none_or(|callee| callee.matches(cdr.callee()))
             && self.criteria.matches(cdr)
             && self.call_id.as_ref().is_none_or(|id| {
-                cdr.caller_call_id == *id
-                    || cdr.callee_call_id == *id
+                let legs = [cdr.caller_call_id.as_str(), cdr.callee_call_id.as_str()];
+                self.criteria.has_call_id(id, legs, cdr.decision.as_ref())
                     || id.parse::<CallId>().is_ok_and(|call| call == cdr.call)
             })
     }
