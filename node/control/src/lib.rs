@@ -43,8 +43,8 @@ mod start;
 mod status;
 
 pub use admin_backend::{
-    ActiveDeck, CallFilter, CallQuery, DeckUpload, ImportedRates, KeyGrant, KeyRequest, NodeApi,
-    NumberApi, Page, is_join_token,
+    ActiveDeck, BalanceApi, CallFilter, CallQuery, DeckUpload, ImportedRates, KeyGrant, KeyRequest,
+    NodeApi, NumberApi, Page, is_join_token,
 };
 pub use drain::drain;
 pub use error::ClusterApiError;

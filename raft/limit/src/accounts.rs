@@ -232,6 +232,7 @@ fn reserve(
     let exhausted = (paid_ms < needed_ms && payer.answered_at.is_some()).then_some(reason);
     if exhausted.is_some() {
         account.reached = Some((reason, account.day(utc)));
+        account.calls_exhausted = account.calls_exhausted.saturating_add(1);
     } else if held.is_none() {
         account.reached = None;
     }

@@ -205,8 +205,9 @@ declare_metrics! {
 
     "Limits" {
         /// Calls, or attempts to one target, that a limit rejected. `reason` is `tokens` (rate
-        /// exceeded), `ceiling` (maximum rate exceeded), `calls` (concurrent call limit reached) or
-        /// `queue` (delay queue full). `status` is the SIP status code.
+        /// exceeded), `ceiling` (maximum rate exceeded), `calls` (concurrent call limit reached),
+        /// `queue` (delay queue full), `balance` or `daily_limit` (spend limit reached).
+        /// `status` is the SIP status code.
         limit_calls_rejected_total(reason, status): Counter;
         /// Calls that exceeded a limit and were admitted and marked instead of rejected.
         limit_calls_marked_total(): Counter;
@@ -221,6 +222,22 @@ declare_metrics! {
         limit_tokens_returned_total(): Counter;
         /// Leased tokens that this node has neither used nor returned.
         limit_tokens_held(): Gauge;
+    }
+
+    "Spend limits" {
+        /// A tenant's top-ups minus its charges, in its currency. All nodes report the same value,
+        /// here and in the following metrics, so aggregate them with `max`.
+        tenant_balance(tenant): Gauge;
+        /// What a tenant's calls can still reserve, or `+Inf` if it has no spend limit.
+        tenant_available(tenant): Gauge;
+        /// What a tenant's active calls have reserved.
+        tenant_reserved(tenant): Gauge;
+        /// The price of a tenant's calls that ended since midnight UTC.
+        tenant_spent_today(tenant): Gauge;
+        /// All that a tenant was billed beyond its spend limits, such as talk time during outages.
+        tenant_overrun(tenant): Gauge;
+        /// Answered calls that were ended because their tenant reached a spend limit.
+        tenant_calls_exhausted_total(tenant): Counter;
     }
 
     "Flood and overload protection" {

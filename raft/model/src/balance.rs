@@ -47,6 +47,8 @@ pub struct Account {
     pub reserved: Money,
     /// The number of those reservations.
     pub reservations: u32,
+    /// The number of calls that have been ended for lack of money.
+    pub calls_exhausted: u64,
     /// The latest UTC day with a charge, in days since 1970, and the sum of its charges.
     pub spend: (u64, Money),
     /// The limit that last rejected or ended a call, and the day. New money, new limits and the next

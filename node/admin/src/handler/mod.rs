@@ -6,6 +6,7 @@
 
 mod alarms;
 mod audit;
+mod balance;
 mod call;
 mod calls;
 pub(super) mod cdr_export;
@@ -119,6 +120,8 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(decks::rates))
         .routes(routes!(limits::show, limits::replace))
         .routes(routes!(limits::reset))
+        .routes(routes!(balance::show))
+        .routes(routes!(balance::list, balance::top_up))
         .merge(config_resources::concurrent_limits::router())
         .routes(routes!(numbers::list, numbers::import))
         .routes(routes!(numbers::export))

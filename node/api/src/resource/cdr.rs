@@ -133,6 +133,9 @@ pub struct CdrView {
     pub billed_seconds: Option<u64>,
     /// What the tenant pays, as an exact decimal; `null` if `rating` is `unpriced` or `no_deck`.
     pub price: Option<String>,
+    /// The part of `price` that the tenant's spend limits did not cover, such as talk time during an
+    /// outage; `null` if there is none.
+    pub overrun: Option<String>,
     /// The currency of `price` and `cost`, such as `EUR`.
     pub currency: Option<String>,
     /// The name of the sell deck; `null`, like the following fields, if it gave no rate.
@@ -320,6 +323,7 @@ impl From<&Cdr> for CdrView {
             rating: cdr.pricing().as_str().to_owned(),
             billed_seconds: rating.billed_seconds,
             price: text(rating.price),
+            overrun: text(Some(rating.overrun).filter(|it| it.0 != 0)),
             currency: text(cdr.currency()),
             sell_deck: text(sell.map(|it| &it.deck)),
             sell_deck_version: text(sell.map(|it| it.version)),

@@ -2,6 +2,7 @@
 
 mod alarm;
 mod audit;
+mod balance;
 mod call;
 mod cdr;
 mod cdr_csv;
@@ -28,6 +29,7 @@ mod user;
 
 pub use alarm::*;
 pub use audit::*;
+pub use balance::*;
 pub use call::*;
 pub use cdr::*;
 pub use cdr_csv::*;
@@ -63,6 +65,7 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
     const DECLARED: &[&[Endpoint]] = &[
         alarm::ENDPOINTS,
         audit::ENDPOINTS,
+        balance::ENDPOINTS,
         call::ENDPOINTS,
         cdr::ENDPOINTS,
         cdr_summary::ENDPOINTS,

@@ -6,6 +6,7 @@
 
 mod access;
 mod alarm;
+mod balance;
 mod ban;
 mod ca;
 mod call;

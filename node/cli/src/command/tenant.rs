@@ -35,6 +35,8 @@ pub(crate) enum TenantCommand {
         name: String,
     },
     #[command(flatten)]
+    Money(super::balance::BalanceCommand),
+    #[command(flatten)]
     Change(ResourceCommand),
 }
 
@@ -62,6 +64,7 @@ pub(crate) fn run(
         TenantCommand::Resume { name } => {
             target.perform(api::resume_tenant(name), &format!("tenant {name} is active"), output)
         }
+        TenantCommand::Money(it) => super::balance::run(target, it, output),
         TenantCommand::Change(it) => resource::change(target, resource::TENANTS, it, output),
     }
 }

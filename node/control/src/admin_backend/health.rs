@@ -63,6 +63,9 @@ pub(crate) async fn observe(
 ) -> Observation {
     let mut observation = Observation::of_cluster(status, reports, table);
     observation.found.extend(of_retention(api).await);
+    for (tenant, account) in api.balances().accounts().await.unwrap_or_default() {
+        observation.found.extend(health::of_account(&tenant, &account, api.clock.utc()));
+    }
     observation
 }
 

@@ -7,6 +7,7 @@
 //! | `api` | cluster status, calls, members, trunks and listeners |
 //! | `api_protection` | bans, top talkers and overload status |
 //! | `backup_api` | backup streaming |
+//! | `balance_api` | the balances and top-ups of tenants |
 //! | `cdr_api` | CDR retention, export cursors and purging |
 //! | `cdrs_reverse` | lists CDRs newest first |
 //! | `config_api` | the cluster configuration |
@@ -30,6 +31,7 @@ mod alarm_api;
 pub(crate) mod api;
 mod api_protection;
 mod backup_api;
+mod balance_api;
 mod cdr_api;
 mod cdrs_reverse;
 mod config_api;
@@ -49,6 +51,7 @@ mod trace_api;
 mod validation;
 
 pub use api::NodeApi;
+pub use balance_api::BalanceApi;
 pub use deck_api::{ActiveDeck, DeckUpload, ImportedRates};
 pub use join_tokens::{KeyGrant, KeyRequest, is_join_token};
 pub use number_api::NumberApi;

@@ -1,4 +1,4 @@
-//! Keeps this node's alarm report up to date, and exports the active alarms as metrics.
+//! Keeps this node's alarm report up to date, and exports the active alarms and the balances as metrics.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use holdline_guard::OverloadState;
 use holdline_model::alarm::AlarmTable;
+use holdline_model::balance::Account;
+use holdline_model::{Millis, Money};
 use holdline_switch::active_config::{NodeProblem, Resource};
 use holdline_switch::protect::disk::DiskFill;
 use holdline_transport::Tls;
@@ -40,6 +42,9 @@ pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
 async fn report(api: &NodeApi, vitals: &NodeVitals) -> Option<NodeReport> {
     let table = api.alarms().await.ok()?;
     export_metrics(&table);
+    for (tenant, account) in api.balances().accounts().await.ok()? {
+        export_account(&tenant, &account, api.clock.utc());
+    }
     let trunks = api.trunks();
     Some(NodeReport::new((&api.status_without_calls(), &api.local()), vitals, &trunks, &table))
 }
@@ -94,6 +99,17 @@ fn export_metrics(table: &AlarmTable) {
         cursors.clone().map(|it| table.last_event.saturating_sub(it.delivered)).sum();
     holdline_metrics::alarm_events_pending().set(pending as f64);
     holdline_metrics::alarm_events_dropped_total().absolute(cursors.map(|it| it.dropped).sum());
+}
+
+fn export_account(tenant: &str, account: &Account, utc: Millis) {
+    let (tenant, units) = (|| tenant.to_owned(), |it: Money| it.0 as f64 / Money::ONE.0 as f64);
+    let available = account.available(utc).map_or(f64::INFINITY, |(left, _)| units(left));
+    holdline_metrics::tenant_balance(tenant()).set(units(account.balance()));
+    holdline_metrics::tenant_available(tenant()).set(available);
+    holdline_metrics::tenant_reserved(tenant()).set(units(account.reserved));
+    holdline_metrics::tenant_spent_today(tenant()).set(units(account.spent_on(utc)));
+    holdline_metrics::tenant_overrun(tenant()).set(units(account.overrun));
+    holdline_metrics::tenant_calls_exhausted_total(tenant()).absolute(account.calls_exhausted);
 }
 
 /// If building a report takes longer than this, the previous one is withdrawn.

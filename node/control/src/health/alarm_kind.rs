@@ -118,6 +118,15 @@ alarm_kinds! {
     Anomaly "anomaly" Warning:
         "The ASR, NER or PDD of a trunk or destination is much worse than its baseline."
         => "Run `holdline stats compare`. Route around the trunk, or contact the carrier.";
+    BalanceLow "balance_low" Warning:
+        "The balance of a tenant plus its credit limit is below its `low_balance`, or no longer \
+            covers its calls. A tenant without `low_balance` never raises this alarm."
+        => "Run `holdline tenant top-up NAME AMOUNT` when the customer has paid, or raise its \
+            `credit_limit`.";
+    DailyLimitReached "daily_limit_reached" Warning:
+        "A call was rejected or ended because its tenant has reached its `daily_limit`."
+        => "Check the tenant's CDRs for fraud, and raise the limit if the calls are genuine. The \
+            alarm clears at midnight UTC, or when a call is admitted again.";
     CertificateExpiring "certificate_expiring" Warning:
         "A certificate expires in less than 14 days."
         => "Replace the certificate file. The node reloads it without a restart.";

@@ -6,6 +6,7 @@
 //! Invariant: no alarm depends on the verdict, so an alarm cannot keep itself active.
 
 mod alarm_kind;
+mod balance;
 pub mod cdr_copies;
 mod observation;
 pub mod placement;
@@ -17,6 +18,7 @@ pub(crate) mod samples;
 mod verdict;
 
 pub use alarm_kind::AlarmKind;
+pub(crate) use balance::of_account;
 pub use observation::{NodeReport, NodeVitals, Observation};
 pub(crate) use retention::of_retention;
 pub(crate) use verdict::{unconfirmed, verdict};

@@ -1,0 +1,65 @@
+//! The alarms about the money of tenants.
+//!
+//! A prepaid tenant that runs out of money is routine, and must not turn the cluster yellow. Only a
+//! tenant with `low_balance` therefore raises an alarm for its balance.
+
+use holdline_model::alarm::Finding;
+use holdline_model::balance::Account;
+use holdline_model::limit::LimitReason;
+use holdline_model::{Millis, Name};
+
+use super::AlarmKind::{BalanceLow, DailyLimitReached};
+
+/// Returns the findings about one account at the date `utc`.
+pub(crate) fn of_account(tenant: &Name, account: &Account, utc: Millis) -> Vec<Finding> {
+    let (limits, mut found) = (account.limits, Vec::new());
+    if let Some((threshold, credit)) = limits.low_balance.zip(limits.credit)
+        && (account.balance() + credit < threshold
+            || account.reached_limit(utc) == Some(LimitReason::Balance))
+    {
+        let cause = format!("tenant \"{tenant}\" has less than {threshold} left for new calls");
+        let next_step = format!("run `holdline tenant top-up {tenant} AMOUNT`");
+        found.push(BalanceLow.finding(tenant, &cause, &next_step));
+    }
+    if let Some(daily) = limits.daily
+        && account.reached_limit(utc) == Some(LimitReason::DailyLimit)
+    {
+        let cause = format!("tenant \"{tenant}\" has reached its daily limit of {daily}");
+        let next_step = format!("check `holdline cdr list --tenant {tenant}` for fraud");
+        found.push(DailyLimitReached.finding(tenant, &cause, &next_step));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::Money;
+    use holdline_model::balance::SpendLimits;
+
+    use super::*;
+
+    fn kinds(account: &Account, day: u64) -> Vec<String> {
+        let found = of_account(&"acme".into(), account, Millis(day * 86_400_000));
+        found.into_iter().map(|it| it.key.kind).collect()
+    }
+
+    #[test]
+    fn a_low_balance_raises_an_alarm_only_if_the_tenant_has_a_threshold() {
+        let limits = SpendLimits { credit: Some(Money(10)), ..SpendLimits::default() };
+        let mut account = Account { limits, charged: Money(8), ..Account::default() };
+        assert!(kinds(&account, 5).is_empty());
+        account.limits.low_balance = Some(Money(2));
+        assert!(kinds(&account, 5).is_empty());
+        account.charged = Money(9);
+        assert_eq!(kinds(&account, 5), ["balance_low"]);
+    }
+
+    #[test]
+    fn the_alarm_about_the_daily_limit_clears_at_midnight() {
+        let limits = SpendLimits { daily: Some(Money(10)), ..SpendLimits::default() };
+        let reached = Some((LimitReason::DailyLimit, 5));
+        let account = Account { limits, reached, spend: (5, Money(10)), ..Account::default() };
+        assert_eq!(kinds(&account, 5), ["daily_limit_reached"]);
+        assert!(kinds(&account, 6).is_empty());
+    }
+}
