@@ -260,6 +260,10 @@ pub enum RejectReason {
     Transfer,
     /// A barring matches, or the caller ID is not allowed: 403 or the barring's status.
     Barred,
+    /// The tenant's sell deck has no rate for the called number: 403.
+    Unpriced,
+    /// Every trunk of the route costs more than the call sells for: 503.
+    Unprofitable,
     /// The trunk's STIR/SHAKEN policy rejects the call: 428, 436, 437 or 438.
     NotVerified,
 }
@@ -373,6 +377,8 @@ impl RejectReason {
             Self::Transit => "transit",
             Self::Transfer => "transfer",
             Self::Barred => "barred",
+            Self::Unpriced => "unpriced",
+            Self::Unprofitable => "unprofitable",
             Self::NotVerified => "not_verified",
         }
     }

@@ -51,6 +51,7 @@ pub use shared::deck::DeckConfig;
 pub use shared::limits::{Quotas, format_retention};
 pub use shared::protection::ProtectionConfig;
 pub use shared::push::PushWebhook;
+pub use shared::rating::RatingConfig;
 pub use shared::tenant::{DomainConfig, TenantConfig};
 pub use shared::trunk::{TrunkConfig, TrunkTls};
 

@@ -10,6 +10,7 @@ pub(crate) mod deck;
 pub(crate) mod limits;
 pub(crate) mod protection;
 pub(crate) mod push;
+pub(crate) mod rating;
 mod registrar;
 pub(crate) mod route;
 mod rules;
@@ -83,11 +84,12 @@ pub struct SharedConfig {
 
 pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let (trunk_names, group_names) = (root.names("trunk"), root.names("trunk_group"));
+    let deck_names = root.names("deck");
     let origins = [&trunk_names[..], &[USERS][..]].concat();
     keys! { root:
         /// A customer or carrier that owns trunks and users. A tenant needs this table only for a
         /// description or rules; naming it in a trunk or domain is enough to create it.
-        tenant: ty::tables(tenant::read), or_default();
+        tenant: ty::tables(|table| tenant::read(table, &deck_names)), or_default();
         /// A SIP peer, such as a carrier or a PBX.
         trunk: ty::tables(trunk::read).length(0..=MAX_TRUNKS), or_default();
         /// A set of trunks that serve the same destinations, with load balancing or least-cost
@@ -100,8 +102,8 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         /// Rejects calls to or from certain numbers. Set at least one of `prefixes`, `callees` and
         /// `callers`. The first matching barring applies. Emergency calls are never barred.
         barring: ty::tables(|table| barring::read(table, &origins)).length(0..=MAX_BARRINGS), or_default();
-        /// A carrier's rate deck. `holdline deck apply` imports the rates, which are stored
-        /// separately.
+        /// A carrier's rate deck, or a sell deck for tenants. `holdline deck apply` imports the rates,
+        /// which are stored separately.
         deck: ty::tables(|table| deck::read(table, &trunk_names)), or_default();
         /// Health checks by OPTIONS ping for trunks with `probe = true`. One node in each PoP sends
         /// the pings.
@@ -173,6 +175,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     if root.is_valid() {
         let routing = root.check("route", config.routing().map_err(see_reference))?;
         route::warn_of_shadowed(root, &config.routes);
+        config.check_rating(root);
         config.warn_of_dead_ends(root, &routing);
         config.warn_of_misspelled_tenants(root);
     }

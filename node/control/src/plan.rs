@@ -246,6 +246,7 @@ impl ConfigChange {
             effects.extend(orphaned_numbers(active, &plan.shared, &context.state.numbers()));
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
             effects.extend(restricted_trunks(active, &plan.shared, context)?);
+            effects.extend(repriced_tenants(active, &plan.shared, context)?);
         }
         if history.current() > 0 {
             effects.extend(shorter_retention(plan, context)?);
@@ -439,6 +440,36 @@ fn restricted_trunks(
                 None => {}
             }
         }
+    }
+    Ok(effects)
+}
+
+/// Describes the tenants that lose their sell deck or many of its prefixes, or change currency.
+fn repriced_tenants(
+    old: &SharedConfig,
+    new: &SharedConfig,
+    context: &PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let mut effects = Vec::new();
+    let ratings: BTreeMap<_, _> = new.tenants.iter().map(|it| (&it.name, &it.rating)).collect();
+    for tenant in &old.tenants {
+        let (name, rating) = (&tenant.name, ratings.get(&tenant.name).copied());
+        let (Some(was), Some(rating)) = (old.sell_deck(&tenant.rating), rating) else { continue };
+        let Some(is) = new.sell_deck(rating) else {
+            effects.push(format!("removes the sell deck of tenant \"{name}\": its calls are free"));
+            continue;
+        };
+        if was.name != is.name
+            && let Some(lost) = lost_prefixes(was.rates, is.rates, context)?
+        {
+            let deck = &is.name;
+            effects
+                .push(format!("switches tenant \"{name}\" to deck \"{deck}\", which lacks {lost}"));
+        }
+        let currencies = old.billed_in(&tenant.rating).zip(new.billed_in(rating));
+        effects.extend(currencies.filter(|(was, is)| was != is).map(|(was, is)| {
+            format!("bills tenant \"{name}\" in {is} instead of {was}, and converts no amounts")
+        }));
     }
     Ok(effects)
 }

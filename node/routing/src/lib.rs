@@ -34,11 +34,12 @@ pub use routing::{Author, relayed_parameters, with_user_phone};
 pub use routing::{
     Cidr, Destination, DialogKeepalive, EMERGENCY_NUMBERS, GroupMember, HashOver, InboundCall,
     InvalidCidr, PeerSecret, Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall,
-    Selector, Trunk, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup, TrunkPolicy,
-    TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
+    Selector, Trunk, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkGroup, TrunkPolicy, TrunkProxy,
+    TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
 };
 pub use routing::{DiversionPolicy, ReferPolicy};
 pub use routing::{Forward, with_portability};
+pub use routing::{RateDeck, SaleRequest, SellTerms, UnpricedPolicy};
 pub use rules::{
     Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,
     NumberRule, NumberSet, Replacement, RuleError, RuleStage, Rules, Schedule, Steps, TimeWindow,

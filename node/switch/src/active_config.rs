@@ -62,6 +62,8 @@ pub struct NodeProblem {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resource {
     Trunk(Name),
+    /// A sell deck.
+    Deck(Name),
     Receiver(Name),
     Collector(Name),
     /// The `[stir]` table.
@@ -72,6 +74,7 @@ impl fmt::Display for NodeProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (kind, name) = match &self.resource {
             Resource::Trunk(name) => ("trunk", name),
+            Resource::Deck(name) => ("deck", name),
             Resource::Receiver(name) => ("alarm receiver", name),
             Resource::Collector(name) => ("HEP collector", name),
             Resource::Stir => return write!(f, "[stir]: {}", self.cause),
@@ -85,7 +88,9 @@ impl ActiveConfig {
     pub fn unusable_trunks(&self) -> BTreeMap<Name, Name> {
         let trunks = self.problems.iter().rev().filter_map(|it| match &it.resource {
             Resource::Trunk(name) => Some((name.clone(), it.cause.as_str().into())),
-            Resource::Receiver(_) | Resource::Collector(_) | Resource::Stir => None,
+            Resource::Deck(_) | Resource::Receiver(_) | Resource::Collector(_) | Resource::Stir => {
+                None
+            }
         });
         trunks.collect()
     }

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use holdline_config::DeckConfig;
-use holdline_deck::{CorruptRates, Price, RateTable, rates_id};
+use holdline_config::{DeckConfig, SharedConfig};
+use holdline_deck::{CorruptRates, RateTable, rates_id};
 use holdline_model::Name;
 use holdline_model::deck::{CHUNK_BYTES, MAX_STORED_RATES, RatesChunk, RatesId, StoredRates};
-use holdline_routing::TrunkDeck;
+use holdline_routing::{RateDeck, Routing, SellTerms};
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
 
@@ -94,15 +94,25 @@ impl RateCache {
 /// Rate tables by deck name.
 pub type DeckTables = BTreeMap<Name, Arc<RateTable>>;
 
-/// Returns the deck of each trunk, for routing.
-pub fn by_trunk(decks: &[DeckConfig], tables: &DeckTables) -> BTreeMap<Name, TrunkDeck> {
-    let trunks = decks.iter().flat_map(|deck| deck.trunks.iter().map(move |trunk| (trunk, deck)));
-    let rated = trunks.filter_map(|(trunk, deck)| {
-        let (name, exchange_rate) = (deck.name.clone(), deck.exchange_rate.unwrap_or(Price::ONE));
-        let table = Arc::clone(tables.get(&name)?);
-        Some((trunk.clone(), TrunkDeck { name, table, exchange_rate }))
+/// Builds the routing table of a configuration, with the decks of its trunks and tenants.
+pub fn rated_routing(shared: &SharedConfig, tables: &DeckTables) -> Routing {
+    let loaded = |deck: &DeckConfig, currency| {
+        let (name, exchange_rate) = (deck.name.clone(), deck.exchange_rate);
+        let (version, table) = (deck.rates?, Arc::clone(tables.get(&name)?));
+        Some(RateDeck { name, version, table, exchange_rate, currency })
+    };
+    let mut by_trunk = BTreeMap::new();
+    for deck in &shared.decks {
+        let Some(rates) = loaded(deck, shared.cost_currency(deck)) else { continue };
+        by_trunk.extend(deck.trunks.iter().map(|trunk| (trunk.clone(), rates.clone())));
+    }
+    let by_tenant = shared.tenants.iter().filter_map(|tenant| {
+        let (currency, unpriced) = (shared.billed_in(&tenant.rating), tenant.rating.unpriced);
+        let deck = loaded(shared.sell_deck(&tenant.rating)?, currency);
+        Some((tenant.name.to_string(), SellTerms { deck, currency, unpriced }))
     });
-    rated.collect()
+    // Parsing has built the routing table once, so this cannot fail.
+    shared.routing().unwrap_or_default().with_decks(by_trunk).with_sell_terms(by_tenant.collect())
 }
 
 pub fn stored_rates(state: &StateReader) -> Result<Vec<StoredRates>, StateError> {

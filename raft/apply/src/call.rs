@@ -10,7 +10,7 @@ use holdline_model::{
 
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
 use crate::cdr::{self, CallEnding};
-use crate::{Action, ApplyOutcome, LogPosition, admit, end, standalone};
+use crate::{Action, ApplyOutcome, LogPosition, admit, end, interim, standalone};
 
 /// The maximum size of the record of an active call. It leaves room for the change that ends it.
 const MAX_ACTIVE_BYTES: usize = MAX_RECORD_BYTES - 2 * MAX_COMMAND_BYTES;
@@ -76,6 +76,9 @@ pub(crate) fn apply<S: LimitState>(
         })?
     {
         return Ok(Ok(Reply::Limited(rejection)));
+    }
+    if matches!(command.change, CallChange::Interim) {
+        interim::put(state, position, (&record, &slot), &CallEnding::of(command))?;
     }
     if !charged.is_empty() {
         cdr::put_charged(state, position, (&record, &slot), &charged, &CallEnding::of(command))?;
@@ -167,6 +170,7 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         | CallChange::Relocated(_)
         | CallChange::Released
         | CallChange::LocalRequest(_)
+        | CallChange::Interim
         | CallChange::Verified(_)
         | CallChange::CseqAdvanced(_) => is_established,
         CallChange::Retargeted { leg, .. } => is_established && record.dialog(*leg).is_some(),
@@ -240,6 +244,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         | CallChange::Left(_)
         | CallChange::Relocated(_)
         | CallChange::Reserve
+        | CallChange::Interim
         | CallChange::Verified(_) => None,
     }
 }

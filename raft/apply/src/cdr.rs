@@ -3,9 +3,9 @@
 use holdline_limit::LimitState;
 use holdline_model::balance::Reservation;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, ChargedParty, Disposition,
-    EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Rating, RouteDecision, Side, SlotRecord,
-    Target, TrunkAttempt, limits,
+    Aor, CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, ChargedParty,
+    Disposition, EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Rating, RouteDecision, Side,
+    SlotRecord, Target, TransferKind, TrunkAttempt, limits,
 };
 
 use crate::LogPosition;
@@ -17,6 +17,9 @@ pub(crate) struct CallEnding {
     by: HangupBy,
     disposition: Disposition,
     q850: Option<u8>,
+    is_ack_missing: bool,
+    /// The leg that answered after dialing had been canceled.
+    late: Option<LegId>,
 }
 
 impl CallEnding {
@@ -34,9 +37,19 @@ impl CallEnding {
                     .cause_with(302, charge.map_or("", |it| &it.demand.called));
                 (HangupBy::Switch, cause, Disposition::Failed, None)
             }
+            CallChange::Interim => {
+                (HangupBy::Switch, EndReason::StillActive.cause(200), Disposition::Answered, None)
+            }
             _ => (HangupBy::Switch, EndReason::Transferred.cause(200), Disposition::Answered, None),
         };
-        Self { at: command.at, cause, by, disposition, q850 }
+        let is_ack_missing = matches!(&command.change, CallChange::End(it) if it.is_ack_missing);
+        let late = match &command.change {
+            CallChange::Fail(it) | CallChange::DialFailed(it) if it.is_answered_late => {
+                Some(LegId::Outbound(it.attempt))
+            }
+            _ => None,
+        };
+        Self { at: command.at, cause, by, disposition, q850, is_ack_missing, late }
     }
 }
 
@@ -48,7 +61,10 @@ pub(crate) fn compose(
     slot: &SlotRecord,
     ending: &CallEnding,
 ) -> Cdr {
-    let (admission, callee) = (&record.admission, record.billed_callee());
+    let admission = &record.admission;
+    // Of several branches, the one that answered too late is the one that a carrier bills.
+    let late = ending.late.filter(|_| record.answer.is_none() && record.charged().is_empty());
+    let callee = late.or(record.billed_callee());
     let answered_at = record.answer.as_ref().map(|answer| answer.at);
     let utc_offset = admission.utc_offset;
     let started_at = utc_offset.to_utc(admission.at);
@@ -81,12 +97,16 @@ pub(crate) fn compose(
         pop: admission.demand.pop.clone(),
         attempts: record.attempts.iter().filter(is_own).cloned().collect(),
         details: CdrDetails {
+            user: record.user_of(LegId::Inbound),
             caller_address: Some(admission.flow.peer),
             diverted_by: admission.presentation.diverted_by.as_deref().map(str::to_owned),
             q850: ending.q850,
             ..CdrDetails::of_callee(record, callee)
         },
-        rating: rating(record, callee, decision, duration_ms),
+        rating: Rating {
+            is_ack_missing: ending.is_ack_missing,
+            ..rating(record, (callee, late.is_some()), decision, duration_ms, ending.by)
+        },
     }
 }
 
@@ -108,8 +128,7 @@ pub(crate) fn active_parties(record: &CallRecord) -> Vec<usize> {
     parties.filter_map(|(at, party)| party.is_active.then_some(at)).collect()
 }
 
-/// Writes the CDRs of the parties that were `active` before a change and no longer are. Their IDs
-/// continue above the positions that the commands of the entry can have.
+/// Writes the CDRs of the parties that were `active` before a change and no longer are.
 pub(crate) fn put_charged<S: LimitState>(
     state: &mut S,
     position: LogPosition,
@@ -118,18 +137,37 @@ pub(crate) fn put_charged<S: LimitState>(
     ending: &CallEnding,
 ) -> Result<(), S::Error> {
     let parties = active.iter().filter_map(|at| record.charged().get(*at));
-    let offsets = (0_u32..).step_by(limits::MAX_BATCH_COMMANDS).skip(1);
-    for (party, offset) in parties.filter(|party| !party.is_active).zip(offsets) {
-        let position = LogPosition { position: position.position + offset, ..position };
-        let cdr = of_party(compose(position, record, slot, ending), record, slot, party);
+    let ended = parties.filter(|party| !party.is_active);
+    for (party, cdr) in ended.clone().zip(of_parties(position, (record, slot), ended, ending)) {
         put(state, cdr, record.reservation(Some(party.tried.start)))?;
     }
     Ok(())
 }
 
+/// Builds the CDRs of charged parties. Their IDs continue above the positions that the commands of
+/// the entry can have.
+pub(crate) fn of_parties<'a>(
+    position: LogPosition,
+    (record, slot): (&'a CallRecord, &'a SlotRecord),
+    parties: impl Iterator<Item = &'a ChargedParty>,
+    ending: &'a CallEnding,
+) -> impl Iterator<Item = Cdr> {
+    let offsets = (0_u32..).step_by(limits::MAX_BATCH_COMMANDS).skip(1);
+    parties.zip(offsets).map(move |(party, offset)| {
+        let position = LogPosition { position: position.position + offset, ..position };
+        let late = ending.late.filter(|leg| party.answer.is_none() && party.has(*leg));
+        of_party(compose(position, record, slot, ending), record, slot, (party, late))
+    })
+}
+
 /// Turns the CDR of a call into that of a charged party.
-fn of_party(call: Cdr, record: &CallRecord, slot: &SlotRecord, party: &ChargedParty) -> Cdr {
-    let (charge, leg) = (party.charge.clone(), party.leg());
+fn of_party(
+    call: Cdr,
+    record: &CallRecord,
+    slot: &SlotRecord,
+    (party, late): (&ChargedParty, Option<LegId>),
+) -> Cdr {
+    let (charge, leg) = (party.charge.clone(), late.unwrap_or(party.leg()));
     let started_at = call.utc_offset.to_utc(party.started_at);
     let answered_at = party.answer.map(|(_, at)| call.utc_offset.to_utc(at));
     let ended_at = call.ended_at.max(answered_at.unwrap_or(started_at));
@@ -149,6 +187,8 @@ fn of_party(call: Cdr, record: &CallRecord, slot: &SlotRecord, party: &ChargedPa
         }
         (by, _) => by,
     };
+    let (callee, decision) = ((Some(leg), late.is_some()), charge.decision.as_ref());
+    let rating = rating(record, callee, decision, duration_ms, call.hangup_by);
     let late_ms = u32::try_from(party.started_at.since(record.admission.at)).unwrap_or(u32::MAX);
     let attempts = record.attempts.iter().filter(|it| party.tried.contains(&it.target));
     let attempts = attempts.map(|it| TrunkAttempt {
@@ -160,6 +200,7 @@ fn of_party(call: Cdr, record: &CallRecord, slot: &SlotRecord, party: &ChargedPa
     Cdr {
         details: CdrDetails {
             kind: Some(charge.kind),
+            user: Aor::in_uri(&charge.from).filter(|_| charge.trunk.as_str() == Target::USERS),
             caller_address: Some(charge.source),
             diverted_by: Some(charge.from.clone()),
             q850: call.details.q850,
@@ -177,7 +218,7 @@ fn of_party(call: Cdr, record: &CallRecord, slot: &SlotRecord, party: &ChargedPa
         answered_at,
         ended_at,
         duration_ms,
-        rating: rating(record, Some(leg), charge.decision.as_ref(), duration_ms),
+        rating,
         disposition,
         cause,
         hangup_by,
@@ -189,14 +230,26 @@ fn of_party(call: Cdr, record: &CallRecord, slot: &SlotRecord, party: &ChargedPa
     }
 }
 
+/// Rates a call to `callee`. If that answered too late, the carrier bills its first increment. The
+/// tenant pays for it only if the caller gave up, which a caller can time on purpose.
 fn rating(
     record: &CallRecord,
-    callee: Option<LegId>,
+    (callee, is_answered_late): (Option<LegId>, bool),
     decision: Option<&RouteDecision>,
     duration_ms: u64,
+    by: HangupBy,
 ) -> Rating {
-    let cost_rate = callee.and_then(|leg| record.target(leg)?.cost.clone());
-    Rating::new(decision, cost_rate, duration_ms)
+    // A callee that has forwarded the call never answered it.
+    let has_forwarded = callee == record.billed_callee()
+        && record.charged().first().is_some_and(|it| it.charge.kind == TransferKind::Forward);
+    let cost_rate =
+        callee.filter(|_| !has_forwarded).and_then(|it| record.target(it)?.cost.clone());
+    if !is_answered_late {
+        return Rating::new(decision, cost_rate, duration_ms);
+    }
+    let Rating { billed_seconds, price, .. } =
+        Rating::new(decision, None, u64::from(by == HangupBy::Caller));
+    Rating { billed_seconds, price, is_answered_late, ..Rating::new(None, cost_rate, 1) }
 }
 
 fn call_id(record: &CallRecord, callee: Option<LegId>) -> String {

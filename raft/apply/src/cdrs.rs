@@ -53,6 +53,9 @@ pub(crate) fn apply<S: State>(
     let floor = retention.floor;
     retention.lost.retain(|lost| !lost.accepted || lost.range.to > floor);
     state.put_cdr_retention(&retention)?;
+    if matches!(command, CdrCommand::Purge(_)) {
+        crate::interim::purge(state, crate::interim::PER_PURGE)?;
+    }
     Ok(Ok(Reply::At(position.index)))
 }
 

@@ -3,8 +3,8 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, End, EndReason, HangupBy, Phase, Reply, SlotRecord,
-    limits, mutant,
+    CallChange, CallCommand, CallRecord, End, EndReason, HangupBy, Reply, SlotRecord, limits,
+    mutant,
 };
 
 use crate::cdr::{self, CallEnding};
@@ -25,8 +25,7 @@ pub(crate) fn apply<S: LimitState>(
         let ran_out_at = state.limits(|table| table.accounts().ran_out_at(&record, ending.at))?;
         ending.at = ran_out_at.unwrap_or(ending.at);
     }
-    let mut cdr = cdr::compose(position, &record, slot, &ending);
-    cdr.rating.is_ack_missing = record.phase == Phase::Answered;
+    let cdr = cdr::compose(position, &record, slot, &ending);
     let id = cdr.id;
     let charged = cdr::active_parties(&record);
     let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);

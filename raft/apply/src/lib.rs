@@ -30,6 +30,7 @@ mod config;
 mod deck;
 mod end;
 mod idempotency;
+mod interim;
 mod limits;
 mod location;
 mod members;

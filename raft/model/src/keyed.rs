@@ -28,6 +28,8 @@ pub enum Keyspace {
     Decks = 3,
     /// [`crate::deck::RatesChunk`], by ID and index.
     DeckChunks = 4,
+    /// [`crate::InterimRecord`], by ID.
+    InterimRecords = 70,
     /// [`crate::number::NumberIndex`], under the empty key.
     NumberIndex = 30,
     /// [`crate::number::NumberPage`], by ID.

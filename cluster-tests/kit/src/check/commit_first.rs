@@ -280,6 +280,7 @@ fn record(call: &mut Committed, change: &CallChange) {
         | CallChange::Retargeted { .. }
         | CallChange::CseqAdvanced(_)
         | CallChange::Reserve
+        | CallChange::Interim
         | CallChange::Verified(_) => {}
     }
 }

@@ -34,7 +34,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
          takeovers relocation kind diverted_by q850_cause emergency stir_result stir_signed
          record_type caller callee received_caller received_callee pop pdd_ms ack_missing
          answered_after_cancel rating billed_seconds price currency sell_deck sell_deck_version
-         sell_prefix sell_rate sell_connect_fee sell_minimum_s sell_increment_s",
+         sell_prefix sell_rate sell_connect_fee sell_minimum_s sell_increment_s user",
     ),
     ("LostCdrsView", "from to detected_at accepted"),
     ("SummaryView", "from to incomplete totals rows"),

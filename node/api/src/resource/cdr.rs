@@ -115,6 +115,8 @@ pub struct CdrView {
     pub received_caller: String,
     /// The called number exactly as received.
     pub received_callee: String,
+    /// The registered user who placed the call, as `name@domain`; `null` for a call from a trunk.
+    pub user: Option<String>,
     /// The PoP at which the call arrived.
     pub pop: String,
     /// The post-dial delay, from `started_at` to the first ringing or the answer; `null` if there was
@@ -132,6 +134,7 @@ pub struct CdrView {
     /// The duration after the increments of the sell rate; `null` if `price` is.
     pub billed_seconds: Option<u64>,
     /// What the tenant pays, as an exact decimal; `null` if `rating` is `unpriced` or `no_deck`.
+    #[schema(format = "decimal")]
     pub price: Option<String>,
     /// The part of `price` that the tenant's spend limits did not cover, such as talk time during an
     /// outage; `null` if there is none.
@@ -145,14 +148,17 @@ pub struct CdrView {
     /// The prefix that matched in the sell deck, without a `+`.
     pub sell_prefix: Option<String>,
     /// The price per minute in the sell deck.
+    #[schema(format = "decimal")]
     pub sell_rate: Option<String>,
     /// The fee for an answered call in the sell deck.
+    #[schema(format = "decimal")]
     pub sell_connect_fee: Option<String>,
     /// The minimum billed duration in the sell deck.
     pub sell_minimum_s: Option<u16>,
     /// The billing increment in the sell deck.
     pub sell_increment_s: Option<u16>,
     /// What the carrier charges, as an exact decimal; `null` if `trunk_out` has no rate.
+    #[schema(format = "decimal")]
     pub cost: Option<String>,
     /// The duration after the increments of the carrier's rate.
     pub cost_seconds: Option<u64>,
@@ -163,14 +169,17 @@ pub struct CdrView {
     /// The prefix that matched in the carrier's deck, without a `+`.
     pub cost_prefix: Option<String>,
     /// The price per minute in the carrier's deck.
+    #[schema(format = "decimal")]
     pub cost_rate: Option<String>,
     /// The fee for an answered call in the carrier's deck.
+    #[schema(format = "decimal")]
     pub cost_connect_fee: Option<String>,
     /// The minimum billed duration in the carrier's deck.
     pub cost_minimum_s: Option<u16>,
     /// The billing increment in the carrier's deck.
     pub cost_increment_s: Option<u16>,
     /// The rate at which `cost` was converted from the currency of the carrier's deck, if it was.
+    #[schema(format = "decimal")]
     pub cost_exchange_rate: Option<String>,
     /// Each INVITE that was sent for it, in order.
     pub attempts: Vec<AttemptView>,
@@ -237,6 +246,12 @@ pub struct AttemptView {
 }
 
 impl CdrView {
+    /// Returns the view of an interim record.
+    #[must_use]
+    pub fn interim(record: &Cdr) -> Self {
+        Self { record_type: "interim".to_owned(), ..Self::from(record) }
+    }
+
     /// Returns a note such as ` (transfer)` for a list of CDRs. It is empty for a call's own CDR.
     #[must_use]
     pub fn kind_note(&self) -> String {
@@ -316,6 +331,7 @@ impl From<&Cdr> for CdrView {
             callee: cdr.callee().to_owned(),
             received_caller: received_caller.to_owned(),
             received_callee: received_callee.to_owned(),
+            user: text(cdr.details.user.as_ref()),
             pop: cdr.pop.to_string(),
             pdd_ms: cdr.pdd_ms(),
             ack_missing: rating.is_ack_missing,

@@ -10,7 +10,7 @@ pub const CSV_HEADER: &str = "\
     admitted_at,answered_at,ended_at,duration_ms,disposition,status,cause,hangup_by,owners,\
     takeovers,relocation,stir_result,stir_signed,kind,diverted_by,q850_cause,sent_caller,\
     sent_callee,caller_address,callee_address,config_version,route,emergency,stir_failure,\
-    stir_origid,record_type,caller,callee,received_caller,received_callee,pop,pdd_ms,\
+    stir_origid,record_type,caller,callee,received_caller,received_callee,user,pop,pdd_ms,\
     ack_missing,answered_after_cancel,rating,billed_seconds,price,overrun,currency,sell_deck,\
     sell_deck_version,sell_prefix,sell_rate,sell_connect_fee,sell_minimum_s,sell_increment_s,cost,\
     cost_seconds,cost_deck,cost_deck_version,cost_prefix,cost_rate,cost_connect_fee,\

@@ -9,6 +9,7 @@ mod numbers;
 mod on_behalf;
 mod originate;
 mod portability;
+mod rating;
 mod redirect;
 mod rewrite;
 mod standalone;

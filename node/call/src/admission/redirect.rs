@@ -28,8 +28,8 @@ use holdline_leg::header_policy::{
     TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
 };
 use holdline_model::{
-    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Millis, Name, Target, Transport,
-    limits,
+    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Millis, Name, Pricing, Target,
+    Transport, limits,
 };
 use holdline_registrar::{LocatedUri, USERS, thousandths};
 use holdline_routing::{
@@ -75,7 +75,12 @@ impl Router<'_> {
             return OnBehalf(self).redirected(now, (record, &party.charge), from, message);
         }
         let version = record.terms().map_or(0, |terms| terms.decision.version);
-        let is_over = version != self.env.routing.version();
+        // A free call must not reach a carrier, so its contacts are priced as new calls.
+        let is_free = record
+            .terms()
+            .map(|it| &it.decision)
+            .is_some_and(|decision| decision.pricing == Pricing::Free && !decision.is_emergency);
+        let is_over = version != self.env.routing.version() || is_free;
         Some(self.contacts_of(now, record, from, message, is_over))
     }
 

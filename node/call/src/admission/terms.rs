@@ -57,8 +57,14 @@ impl Router<'_> {
                 }
             }
         }
+        let calling = admit.demand.caller.clone();
+        let origin = screened.routed(self.origin(now, caller, &calling));
+        let (pricing, unsold) = super::rating::price(self, admit, &origin);
+        let (currency, rejection) = (routing.currency_of(&admit.tenant), rejection.or(unsold));
+        let decision = decision(routing, route, admit, invite, (caller, screened));
         admit.terms = Some(Arc::new(CallTerms {
-            decision: decision(routing, route, admit, invite, (caller, screened)),
+            decision: RouteDecision { pricing, currency, ..decision },
+            interim_interval: self.env.options.interim_interval,
             max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
             rejection,
             calling_user,

@@ -278,7 +278,11 @@ impl Dialer {
             // An offer in the 2xx gets no answer, so its dialog is ended as a surplus one: BYE first.
             let is_offer = self.invite.as_ref().is_some_and(|invite| !invite.has_sdp());
             let late_answer = (!is_offer).then(|| Box::new(dialog));
-            fail(cx, Fail { late_answer, ..canceled(cause, attempt) }, None);
+            fail(
+                cx,
+                Fail { late_answer, is_answered_late: true, ..canceled(cause, attempt) },
+                None,
+            );
             if is_offer {
                 cx.push(CallEvent::Response(leg, RequestKind::Invite, message.clone()));
             }
@@ -840,6 +844,12 @@ pub(crate) fn rejection_of(record: &CallRecord) -> (Cause, RejectReason) {
         Some(cause) if cause.status == 513 => (cause, RejectReason::TooLong),
         Some(cause) if no_route.iter().any(|it| it.text() == cause.text.as_str()) => {
             (cause, RejectReason::NoRoute)
+        }
+        Some(cause) if cause.text.as_str() == EndReason::Unpriced.text() => {
+            (cause, RejectReason::Unpriced)
+        }
+        Some(cause) if cause.text.as_str() == EndReason::Unprofitable.text() => {
+            (cause, RejectReason::Unprofitable)
         }
         Some(cause) if matches!(cause.status, 428 | 436..=438) => {
             (cause, RejectReason::NotVerified)

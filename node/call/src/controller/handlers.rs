@@ -862,6 +862,7 @@ impl Handlers {
             self.budget.next_deadline(record),
             self.transfers.next_deadline(),
             self.relocator.next_deadline(),
+            record.next_interim(),
         ];
         answer.chain(own).flatten().min()
     }
@@ -883,6 +884,7 @@ impl Handlers {
             || self.commit_lazily(cx)
             || self.join.act(cx)
             || self.liveness.act_on_deadline(cx)
+            || hangup::record_interim(cx)
     }
 
     /// Schedules or proposes a change that a takeover may safely lose. It is skipped if the call has

@@ -143,6 +143,15 @@ pub(super) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> boo
     true
 }
 
+/// Proposes an interim record if one is due. Returns whether it did.
+pub(super) fn record_interim(cx: &mut Scope<'_>) -> bool {
+    let is_due = cx.record.next_interim().is_some_and(|at| at <= cx.now);
+    if is_due {
+        cx.propose(CallChange::Interim, None);
+    }
+    is_due
+}
+
 /// Proposes the end of an answered call for a reason other than a BYE.
 ///
 /// Apply dates such an end back to an outage that the call has not been shown to survive. If a peer
@@ -168,14 +177,22 @@ pub(super) fn end(
     if by != HangupBy::Admin && !ack_timed_out && !has_hung_up && liveness.confirm_survival(cx) {
         return trigger.into_iter().for_each(|trigger| cx.push(trigger));
     }
-    let end = End { ack_timed_out, ..with_byes(cx, by, cause, without_dialog) };
+    let end = with_byes(cx, by, cause, without_dialog);
+    let end = End { ack_timed_out, is_ack_missing: ack_timed_out || end.is_ack_missing, ..end };
     cx.propose(CallChange::End(end), trigger);
 }
 
 /// Builds an end that sends a BYE to both peers, except to `except`.
 fn with_byes(cx: &mut Scope<'_>, by: HangupBy, cause: Cause, except: Option<LegId>) -> End {
     let ends = cx.record.ends.into_iter().flatten().filter(|leg| Some(*leg) != except);
-    End { byes: ends.map(|leg| (leg, cx.next_request(leg).cseq)).collect(), ..End::new(by, cause) }
+    let byes = ends.map(|leg| (leg, cx.next_request(leg).cseq)).collect();
+    // A callee may hang up before an ACK can arrive, and a previous owner may have received it.
+    let invite = cx.state(LegId::Inbound).and_then(|leg| leg.served(Served::Invite));
+    let is_ack_missing = cx.record.phase == Phase::Answered
+        && invite.is_some_and(|it| it.awaits_ack())
+        && by != HangupBy::Callee
+        && cx.agenda.epoch == cx.record.epoch;
+    End { byes, is_ack_missing, ..End::new(by, cause) }
 }
 
 /// Returns the change that removes the legs that have left an established call, once their

@@ -42,6 +42,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         failover_statuses: ty::list(ty::int(300..=599)) => calls.failover_statuses;
         /// The maximum duration of an answered call. 0 means no limit.
         max_call_duration_ms: ty::millis(0..=30 * ty::DAY_MS), or(Duration::ZERO);
+        /// The time between the interim records of an answered call. 0 disables them.
+        interim_interval_ms: ty::millis(1_000..=ty::DAY_MS).or_zero(), or(calls.interim_interval.unwrap_or_default());
         /// The maximum size of a message from a peer that is not a trunk. Larger requests are
         /// rejected with 513.
         max_user_message_bytes: ty::int(1_300..=MAX_MESSAGE_BYTES as u64) => calls.max_user_message_bytes;
@@ -58,6 +60,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
     }
     let mut calls = session_timer.unwrap_or(calls);
     calls.max_call_duration = Some(max_call_duration_ms).filter(|limit| !limit.is_zero());
+    calls.interim_interval = Some(interim_interval_ms).filter(|every| !every.is_zero());
     table.ordered(
         ("target_timeout_ms", calls.target_timeout),
         ("no_answer_timeout_ms", calls.answer_timeout),

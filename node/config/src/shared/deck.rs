@@ -70,7 +70,7 @@ pub(super) fn read(table: &Table<'_>, trunk_names: &[&str]) -> Option<DeckConfig
         /// the current rates are kept.
         rates: ty::verbatim("string", parse_rates);
         /// The value of one unit of the deck's currency in the currency in which trunks are
-        /// compared, such as `"1.08"`.
+        /// compared and tenants are billed, such as `"1.08"`.
         exchange_rate: ty::parsed::<Price>("string");
         /// The currency of the prices, as a three-letter code such as `"EUR"`.
         currency: ty::parsed("string"), defaults_to("detected");
@@ -95,9 +95,6 @@ pub(super) fn read(table: &Table<'_>, trunk_names: &[&str]) -> Option<DeckConfig
     let mut trunks = trunks.unwrap_or_else(|| namesake.into_iter().collect());
     trunks.sort();
     trunks.dedup();
-    if trunks.is_empty() {
-        table.warn(format!("deck \"{name}\" prices no trunk: set its `trunks`, or use --trunk"));
-    }
     let layout = DeckLayout { columns, currency, dates, utc_offset, country_code };
     Some(DeckConfig { name, trunks, rates, exchange_rate, layout })
 }

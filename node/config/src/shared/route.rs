@@ -46,6 +46,9 @@ pub(super) fn read(
         /// Treat a call to exactly `prefix` as an emergency call: it is never barred or limited, and
         /// trunks that are down are tried too. For longer numbers, add a wildcard to `[emergency]`.
         emergency: ty::boolean(), or(false);
+        /// Skip trunks whose rate deck charges more than the tenant's sell deck, for a call of one
+        /// minute or per minute. If no trunk is left, the call is rejected with 503.
+        skip_unprofitable: ty::boolean(), or(false);
     }
     let when = rules::read_conditions(table, origins);
     keys! { table:
@@ -72,6 +75,7 @@ pub(super) fn read(
         portability_lookup,
         strip,
         emergency,
+        skips_unprofitable: skip_unprofitable,
         name,
         when,
         priority,

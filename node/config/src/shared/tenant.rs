@@ -14,6 +14,7 @@ use crate::reader::{Table, keys, ty};
 pub struct TenantConfig {
     pub name: Name,
     pub description: String,
+    pub rating: super::rating::RatingConfig,
     /// The rules for calls from the tenant's users. Its trunks have their own.
     pub inbound: Rules,
     pub spend: holdline_model::balance::SpendLimits,
@@ -30,7 +31,7 @@ pub struct DomainConfig {
     pub algorithms: Option<Algorithms>,
 }
 
-pub(super) fn read(table: &Table<'_>) -> Option<TenantConfig> {
+pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfig> {
     keys! { table:
         /// The tenant's name, as it appears in CDRs and limits.
         name: ty::name(), required();
@@ -41,7 +42,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<TenantConfig> {
     }
     table.unique("name", name.as_ref());
     let spend = super::spend::read(table);
-    Some(TenantConfig { name: name?, description, spend, inbound })
+    let rating = super::rating::read(table, deck_names);
+    Some(TenantConfig { name: name?, description, rating, spend, inbound })
 }
 
 pub(super) fn read_domain(table: &Table<'_>) -> Option<DomainConfig> {

@@ -12,7 +12,7 @@ use holdline_model::Name;
 use holdline_stir::Stir;
 use holdline_storage::StateReader;
 use holdline_switch::active_config::{ActiveConfig, NodeProblem, Resource};
-use holdline_switch::rate_cache::{DeckTables, RateCache, by_trunk};
+use holdline_switch::rate_cache::{DeckTables, RateCache, rated_routing};
 use holdline_transport::{Tls, TlsFiles};
 use tracing::{error, info, warn};
 
@@ -94,9 +94,7 @@ impl ConfigLoader {
         if let Some(previous) = previous.filter(is_same) {
             return previous;
         }
-        // Parsing has built the routing table once, so this cannot fail.
-        let routing = shared.routing().unwrap_or_default();
-        let routing = routing.with_decks(by_trunk(&shared.decks, &tables)).with_version(version);
+        let routing = rated_routing(shared, &tables).with_version(version);
         let certificates = self.certificates.iter();
         let certificates = certificates.map(|(trunk, it)| (trunk.clone(), it.tls.clone()));
         Arc::new(ActiveConfig {
@@ -138,6 +136,10 @@ impl ConfigLoader {
         for deck in &self.parsed.1.decks {
             match self.rates.of_decks(std::slice::from_ref(deck)) {
                 Ok(table) => tables.extend(table),
+                Err(error) if deck.trunks.is_empty() => problems.push(NodeProblem {
+                    resource: Resource::Deck(deck.name.clone()),
+                    cause: error.to_string(),
+                }),
                 Err(error) => problems.extend(deck.trunks.iter().map(|trunk| NodeProblem {
                     resource: Resource::Trunk(trunk.clone()),
                     cause: format!("deck \"{}\": {error}", deck.name),

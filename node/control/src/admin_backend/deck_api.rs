@@ -11,7 +11,7 @@ use holdline_deck::{DeckImport, DeckLayout, ImportError, ImportReport, RateChang
 use holdline_model::deck::{CHUNK_BYTES, DeckCommand, RatesChunk, RatesId, StoredRates};
 use holdline_model::{Command, Millis, Name};
 use holdline_routing::Routing;
-use holdline_switch::rate_cache::by_trunk;
+use holdline_switch::rate_cache::rated_routing;
 
 use super::api::NodeApi;
 use crate::error::ClusterApiError;
@@ -160,8 +160,7 @@ impl NodeApi {
         let cache = Arc::clone(&self.config.borrow().rates);
         self.read(move |_| {
             let tables = cache.of_decks(&shared.decks)?;
-            let decks = by_trunk(&shared.decks, &tables);
-            Ok::<_, ClusterApiError>(shared.routing().unwrap_or_default().with_decks(decks))
+            Ok::<_, ClusterApiError>(rated_routing(&shared, &tables))
         })
         .await
     }

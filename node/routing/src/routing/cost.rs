@@ -4,27 +4,43 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdline_deck::{DeckRate, DialPrefix, Jurisdiction, Price, RateStatus, RateTable};
-use holdline_model::Name;
+use holdline_model::deck::RatesId;
+use holdline_model::{Currency, Name, Rate};
 
 use super::outbound::Exclusion;
 use super::{ResolvedMember, Routing, Trunk};
 use crate::CallOrigin;
 
-/// The rate deck of a trunk.
+/// A rate deck, as it prices the calls of a trunk or a tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TrunkDeck {
+pub struct RateDeck {
     /// Name of the deck.
     pub name: Name,
+    /// The ID of its rates.
+    pub version: RatesId,
     pub table: Arc<RateTable>,
-    /// Value of one unit of the deck's currency in the currency used to compare trunks.
-    pub exchange_rate: Price,
+    /// Value of one unit of the deck's currency in `currency`, if they differ.
+    pub exchange_rate: Option<Price>,
+    /// The currency in which amounts are recorded and compared.
+    pub currency: Option<Currency>,
 }
 
 impl Routing {
     /// Adds rate decks, keyed by trunk name.
     #[must_use]
-    pub fn with_decks(self, decks: BTreeMap<Name, TrunkDeck>) -> Self {
+    pub fn with_decks(self, decks: BTreeMap<Name, RateDeck>) -> Self {
         Self { decks, ..self }
+    }
+
+    /// Returns the rate that a trunk's carrier charges for a call to `number`.
+    #[must_use]
+    pub fn cost_rate(
+        &self,
+        trunk: &Name,
+        number: &str,
+        origin: &CallOrigin<'_>,
+    ) -> Option<Arc<Rate>> {
+        self.decks.get(trunk)?.priced(number, origin).ok().map(Arc::new)
     }
 
     /// Returns the reason why a trunk's deck excludes a call to `number`, if it does.
@@ -53,7 +69,7 @@ impl Routing {
         };
         let rate = deck.rate(number, origin).filter(|it| it.tariff.status == RateStatus::Priced)?;
         let minute = rate.tariff.price(Jurisdiction::of(origin.caller, number), 60);
-        Some(minute.exchanged(deck.exchange_rate))
+        Some(minute.exchanged(deck.exchange_rate.unwrap_or(Price::ONE)))
     }
 
     /// Describes the rate that a trunk's deck has for `number`.
@@ -63,15 +79,37 @@ impl Routing {
         number: &str,
         origin: &CallOrigin<'_>,
     ) -> Option<String> {
-        let deck = self.decks.get(&trunk.name)?;
-        let Some(rate) = deck.rate(number, origin) else {
-            return Some(format!("deck \"{}\" has no rate for {number}", deck.name));
+        Some(self.decks.get(&trunk.name)?.describe(number, origin))
+    }
+}
+
+impl RateDeck {
+    /// Returns the rate for a call to `number`, or why the deck has none.
+    pub(super) fn priced(&self, number: &str, origin: &CallOrigin<'_>) -> Result<Rate, Exclusion> {
+        let DeckRate { prefix, tariff, .. } = self.rate(number, origin).ok_or(Exclusion::NoRate)?;
+        if tariff.status != RateStatus::Priced {
+            return Err(Exclusion::Blocked);
+        }
+        Ok(Rate {
+            deck: self.name.clone(),
+            version: self.version,
+            prefix: prefix.to_string().into(),
+            terms: tariff.terms(Jurisdiction::of(origin.caller, number)),
+            exchange_rate: self.exchange_rate,
+            currency: self.currency,
+        })
+    }
+
+    /// Describes the rate for a call to `number`.
+    pub(super) fn describe(&self, number: &str, origin: &CallOrigin<'_>) -> String {
+        let Some(rate) = self.rate(number, origin) else {
+            return format!("deck \"{}\" has no rate for {number}", self.name);
         };
         let (tariff, jurisdiction) = (rate.tariff, Jurisdiction::of(origin.caller, number));
         let priced = [
             Some(format!("at {}", tariff.rate(jurisdiction))),
-            deck.table.currency().map(ToString::to_string),
-            deck.table.has_jurisdictions().then(|| jurisdiction.as_str().to_owned()),
+            self.table.currency().map(ToString::to_string),
+            self.table.has_jurisdictions().then(|| jurisdiction.as_str().to_owned()),
             Some(format!("per minute, billed {}/{}", tariff.minimum_s, tariff.increment_s)),
             (tariff.connect_fee > Price::default())
                 .then(|| format!("plus {} per call", tariff.connect_fee)),
@@ -82,11 +120,9 @@ impl Routing {
         };
         let destination = Some(rate.destination()).filter(|name| !name.is_empty());
         let destination = destination.map(|name| format!(" ({name})")).unwrap_or_default();
-        Some(format!("deck \"{}\" has +{}{destination} {terms}", deck.name, rate.prefix))
+        format!("deck \"{}\" has +{}{destination} {terms}", self.name, rate.prefix)
     }
-}
 
-impl TrunkDeck {
     fn rate(&self, number: &str, origin: &CallOrigin<'_>) -> Option<DeckRate<'_>> {
         // Switches treat a trailing # as end of dialing, not as part of the number.
         let number = number.trim_end_matches("%23").trim_end_matches('#');

@@ -78,6 +78,7 @@ impl Selector {
                     "belongs to another tenant that is not listed in `transit`"
                 }
                 (Some(Exclusion::NoRate | Exclusion::Blocked), _) => "is excluded by its rate deck",
+                (Some(Exclusion::Loss), _) => "is skipped: it costs more than the call sells for",
                 (Some(Exclusion::CallerId), _) => "does not allow this caller ID",
                 (None, Some(TrunkState::Disabled)) => "is disabled by an administrator",
                 (None, Some(TrunkState::Unusable(cause))) => {

@@ -22,6 +22,7 @@ mod parameters;
 mod policy;
 mod portability;
 mod route;
+mod sale;
 mod select;
 mod test_call;
 mod trunk;
@@ -40,7 +41,7 @@ use crate::sender::Sender;
 use crate::{Barring, CallOrigin, Names, RouteBy, Rules, TrunkAddress};
 
 pub use account::{AccountHeader, TrunkAccount};
-pub use cost::TrunkDeck;
+pub use cost::RateDeck;
 pub use delivery::Forward;
 pub use destination::Destination;
 pub use emergency::EMERGENCY_NUMBERS;
@@ -54,6 +55,7 @@ pub use policy::{
 };
 pub use portability::with_portability;
 pub use route::Route;
+pub use sale::{SaleRequest, SellTerms, UnpricedPolicy};
 pub use select::{Selector, TrunkChoice, TrunkRequest};
 pub(crate) use trunk::ServerSelection;
 pub use trunk::{Trunk, TrunkProxy};
@@ -83,7 +85,9 @@ pub struct Routing {
     has_rules: bool,
     version: u64,
     /// Rate decks by trunk name.
-    decks: BTreeMap<Name, TrunkDeck>,
+    decks: BTreeMap<Name, RateDeck>,
+    /// Sell decks by tenant name.
+    sell_terms: BTreeMap<String, SellTerms>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

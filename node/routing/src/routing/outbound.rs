@@ -14,6 +14,8 @@ pub(super) enum Exclusion {
     NoRate,
     /// Its rate deck blocks the called number.
     Blocked,
+    /// It costs more than the call sells for, and the route skips such trunks.
+    Loss,
     /// It does not allow the calling number.
     CallerId,
 }
@@ -41,6 +43,8 @@ impl Routing {
             Some(Exclusion::Transit)
         } else if let Some(unrated) = self.unrated(trunk, number, &request.origin) {
             Some(unrated)
+        } else if route.skips_unprofitable && self.is_loss(trunk, number, request) {
+            Some(Exclusion::Loss)
         } else {
             (self.has_rules && !is_allowed()).then_some(Exclusion::CallerId)
         }
@@ -67,6 +71,9 @@ impl Routing {
         if callee_rules(route, trunk, request).any(|(_, rules)| !rules.callee.is_empty()) {
             target.uri = with_number(&target.uri, number.as_ref()?.get(route.strip..)?);
             self.translate(route, &mut target, request);
+        }
+        if !request.is_emergency {
+            target.cost = self.cost_rate(&trunk.name, called, &request.origin);
         }
         self.exclusion(route, trunk, called, request).is_none().then_some(target)
     }

@@ -26,6 +26,8 @@ pub struct Route {
     pub strip: usize,
     /// Makes a call to exactly `prefix` an emergency call.
     pub emergency: bool,
+    /// Excludes trunks that cost more than the call sells for.
+    pub skips_unprofitable: bool,
     /// Distinguishes routes that have the same prefix.
     pub name: Option<Name>,
     /// Conditions that a call must meet. Other calls fall through to the next matching route.

@@ -155,6 +155,10 @@ impl Selector {
         let user = dialled.with_parameters(found.route.strip, &of_user);
         let mut targets = self.targets(&usable, &user, request.local, names);
         targets.iter_mut().for_each(|target| target.uri.push_str(&of_uri));
+        // An emergency number is not an E.164 number, so a deck's prefixes do not apply to it.
+        for target in targets.iter_mut().filter(|_| !is_emergency) {
+            target.cost = routing.cost_rate(&target.trunk, &number, &request.origin);
+        }
         for target in targets.iter_mut().filter(|_| routing.has_rules) {
             routing.translate(found.route, target, request);
         }
@@ -206,6 +210,9 @@ impl Selector {
             }
             Some(Exclusion::Blocked) => {
                 return Err(TrunkChoice::Rejected(EndReason::BlockedByDeck.cause(403)));
+            }
+            Some(Exclusion::Loss) => {
+                return Err(TrunkChoice::Rejected(EndReason::Unprofitable.cause(503)));
             }
             Some(Exclusion::CallerId) => {
                 let cause = EndReason::NoTrunkForCallerId.cause_with(403, request.origin.caller);

@@ -67,6 +67,7 @@ pub(super) fn fail(status: u16, disposition: Disposition) -> CallChange {
         disposition,
         response: Bytes::from_static(b"SIP/2.0 486 Busy Here"),
         late_answer: None,
+        is_answered_late: false,
         q850: None,
     }))
 }
@@ -111,11 +112,11 @@ fn a_call_whose_ack_timed_out_is_billed_and_flagged() {
         cluster.call(1, 2, 5_000, answer());
         let mut end = end(HangupBy::Timer);
         if let CallChange::End(end) = &mut end {
-            end.ack_timed_out = ack_timed_out;
+            (end.ack_timed_out, end.is_ack_missing) = (ack_timed_out, ack_timed_out);
         }
         assert!(matches!(cluster.call(1, 3, 37_000, end), Reply::Ended(_)));
         let cdr = &cluster.state.cdrs[0];
-        assert_eq!((cdr.duration_ms, cdr.rating.is_ack_missing), (32_000, true));
+        assert_eq!((cdr.duration_ms, cdr.rating.is_ack_missing), (32_000, ack_timed_out));
         assert_eq!((cdr.answered_at, cdr.ended_at), (Some(Millis(5_000)), Millis(37_000)));
         assert_eq!(cdr.disposition, Disposition::Answered);
     }

@@ -60,6 +60,7 @@ impl CallRecord {
                 self.merged.insert(0, *copy);
                 self.merged.truncate(limits::MAX_MERGED);
             }
+            CallChange::Interim => self.answer.iter_mut().for_each(|it| it.interim_at = at),
             CallChange::Verified(until) => {
                 if let Some(answer) = &mut self.answer {
                     answer.verified_at = answer.verified_at.max(*until);
@@ -90,6 +91,7 @@ impl CallRecord {
         self.answer = Some(Box::new(AnswerState {
             at,
             verified_at: at,
+            interim_at: at,
             response: change.callee.response.clone(),
             end_by: change.end_by,
             session_by: change.session_by,
@@ -136,7 +138,8 @@ impl CallRecord {
         self.transfer_finished(200);
         let longest = self.terms().and_then(|terms| terms.max_duration);
         let (end_by, response) = (longest.map(|longest| at + longest), Bytes::new());
-        let first = AnswerState { at, verified_at: at, response, end_by, session_by: None };
+        let first =
+            AnswerState { at, verified_at: at, interim_at: at, response, end_by, session_by: None };
         // A session timer was negotiated between the previous ends.
         self.answer.get_or_insert_with(|| Box::new(first)).session_by = None;
         self.phase = Phase::Confirmed;

@@ -116,6 +116,8 @@ pub enum CallChange {
     Verified(Millis),
     /// Renews the call's reservations. Committed before the paid time ends.
     Reserve,
+    /// Writes the interim records of a long call. Nothing is sent.
+    Interim,
     /// Records a NOTIFY with the progress of a transfer. Committed before it is sent.
     Notify(Notice),
     /// Records the status of the final response to that NOTIFY. Committed before the next NOTIFY or
@@ -160,6 +162,7 @@ impl CallChange {
             Self::Woken { .. } => "Woken",
             Self::Relocated { .. } => "Relocated",
             Self::Merged { .. } => "Merged",
+            Self::Interim => "Interim",
             Self::Verified { .. } => "Verified",
             Self::Reserve => "Reserve",
             Self::Notify { .. } => "Notify",
@@ -359,6 +362,8 @@ pub struct Fail {
     /// The dialog created by a 2xx that arrived after the call was canceled. It needs an ACK and a
     /// BYE.
     pub late_answer: Option<Box<Dialog>>,
+    /// Whether such a 2xx arrived, even if its dialog is ended without a record.
+    pub is_answered_late: bool,
     /// The Q.850 cause in the Reason header of the response or of the CANCEL.
     pub q850: Option<u8>,
 }
@@ -368,7 +373,16 @@ impl Fail {
     #[must_use]
     pub fn new(attempt: u16, by: HangupBy, cause: Cause) -> Self {
         let (disposition, response) = (Disposition::Failed, Bytes::new());
-        Self { attempt, by, cause, disposition, response, late_answer: None, q850: None }
+        Self {
+            attempt,
+            by,
+            cause,
+            disposition,
+            response,
+            late_answer: None,
+            is_answered_late: false,
+            q850: None,
+        }
     }
 }
 
@@ -382,6 +396,9 @@ pub struct End {
     /// Whether the call ends because the caller never acknowledged the 2xx (RFC 3261 section
     /// 13.3.1.4).
     pub ack_timed_out: bool,
+    /// Whether that ACK is missing, also if the call ends sooner. The record cannot show this, because
+    /// an ACK is committed lazily.
+    pub is_ack_missing: bool,
     /// The ends that need a BYE, each with its CSeq number.
     pub byes: Vec<(LegId, u32)>,
     /// The leg on which a BYE arrived, with its CSeq number.
@@ -394,6 +411,14 @@ impl End {
     /// Returns an end for which no BYE is sent or was received.
     #[must_use]
     pub const fn new(by: HangupBy, cause: Cause) -> Self {
-        Self { by, cause, ack_timed_out: false, byes: Vec::new(), hung_up: None, q850: None }
+        Self {
+            by,
+            cause,
+            ack_timed_out: false,
+            is_ack_missing: false,
+            byes: Vec::new(),
+            hung_up: None,
+            q850: None,
+        }
     }
 }

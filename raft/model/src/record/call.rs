@@ -454,6 +454,8 @@ pub struct AnswerState {
     /// The time of the answer, or the end of the last outage that the call is known to have
     /// survived.
     pub verified_at: Millis,
+    /// The time of the latest interim record, or of the answer.
+    pub interim_at: Millis,
     /// The callee's 2xx as received. It is emptied when the caller's ACK arrives.
     pub response: Bytes,
     /// The time at which the switch ends the call, or `None` if there is no maximum duration.

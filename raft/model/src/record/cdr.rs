@@ -74,6 +74,8 @@ pub struct Cdr {
 pub struct CdrDetails {
     /// Set in the CDR of a party to which the call was transferred or forwarded.
     pub kind: Option<TransferKind>,
+    /// The registered user who placed, transferred or forwarded the call.
+    pub user: Option<crate::Aor>,
     /// The address from which the call came.
     pub caller_address: Option<SocketAddr>,
     /// The address of the target that answered or was tried last.

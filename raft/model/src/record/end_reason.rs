@@ -96,6 +96,12 @@ end_reasons! {
     NoRate = "no trunk of the route has a rate for this number",
     /// A rate deck blocks the called number, and the route has no other usable trunk (status 403).
     BlockedByDeck = "number blocked by a rate deck",
+    /// The tenant's sell deck has no rate for the called number, and its `unpriced` policy is `reject` (status 403).
+    Unpriced = "no price for this number",
+    /// The tenant's sell deck blocks the called number (status 403).
+    BlockedBySellDeck = "number blocked by the sell deck",
+    /// The route has `skip_unprofitable`, and each of its trunks costs more than the call sells for (status 503).
+    Unprofitable = "no trunk of the route is available at this price",
     /// A barring rule matched (with the status that the rule sets).
     Barred = "barred by <rule>",
     /// The inbound trunk may not use this caller ID (status 403).
@@ -112,6 +118,8 @@ end_reasons! {
     TrunkFull = "concurrent call limit reached on the last target",
     /// A party that Holdline dialed answered, but the other party did not accept its SDP (with the status of that rejection).
     OfferRejected = "the parties did not agree on a session",
+    /// The call has not ended. Only interim records have this cause (status 200).
+    StillActive = "still active",
     /// The call was active in a backup, and was closed when that backup was restored (status 503).
     Restored = "restored from a backup",
 }

@@ -10,6 +10,7 @@ mod config;
 mod dialing;
 mod dialog;
 mod end_reason;
+mod interim;
 mod leg;
 mod location;
 mod node;
@@ -40,6 +41,7 @@ pub use config::ConfigVersion;
 pub use dialing::{BranchFailure, Dial};
 pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::EndReason;
+pub use interim::InterimRecord;
 pub use leg::{AckBody, EarlyState, LegId, LegRecord, LegState, Relocation};
 pub use location::{
     Binding, FormerContact, LocationRecord, PushAddress, RegistrarTotals, SleepingDevice,

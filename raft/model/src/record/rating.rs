@@ -36,6 +36,8 @@ pub struct Rate {
     pub terms: RateTerms,
     /// Converts the deck's currency to the billing currency, if they differ.
     pub exchange_rate: Option<Price>,
+    /// The currency after that conversion, if it is known.
+    pub currency: Option<Currency>,
 }
 
 /// What the tenant pays for a call.
@@ -52,7 +54,7 @@ pub enum Pricing {
     Rated(Arc<Rate>),
 }
 
-/// The amounts of a CDR, in the currency of its [`RouteDecision`].
+/// The amounts of a CDR, in [`Cdr::currency`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rating {
     /// The duration after the increments of the sell rate, or `None` without one.
@@ -105,7 +107,18 @@ impl Rate {
     /// Returns the amount for a call that lasted `ms`, in the billing currency.
     #[must_use]
     pub fn charge(&self, ms: u64) -> Money {
-        let amount = self.terms.charge(ms);
+        self.exchanged(self.terms.charge(ms))
+    }
+
+    /// Returns whether buying at this rate and selling at `sell` loses money, on a call of one minute
+    /// or on each further minute.
+    #[must_use]
+    pub fn exceeds(&self, sell: &Self) -> bool {
+        let per_minute = |it: &Self| it.exchanged(it.terms.per_minute.into());
+        self.charge(60_000) > sell.charge(60_000) || per_minute(self) > per_minute(sell)
+    }
+
+    fn exchanged(&self, amount: Money) -> Money {
         self.exchange_rate.map_or(amount, |rate| amount.scaled(rate.0, Price::ONE.0))
     }
 }
@@ -186,6 +199,7 @@ impl Cdr {
     /// Returns the currency of the price and the cost.
     #[must_use]
     pub fn currency(&self) -> Option<Currency> {
-        self.decision.as_ref()?.currency
+        let of_tenant = self.decision.as_ref().and_then(|it| it.currency);
+        of_tenant.or_else(|| self.rating.cost_rate.as_ref()?.currency)
     }
 }

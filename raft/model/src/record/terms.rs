@@ -15,6 +15,8 @@ pub struct CallTerms {
     pub decision: RouteDecision,
     /// The maximum duration from the answer, or `None` for no limit.
     pub max_duration: Option<Duration>,
+    /// The time between interim records, or `None` if there are none.
+    pub interim_interval: Option<Duration>,
     /// The cause, if a rule rejects the call. The call then has no targets.
     pub rejection: Option<Cause>,
     /// The settings of the inbound trunk and of the targets' trunks, without duplicates.
@@ -46,7 +48,7 @@ pub struct RouteDecision {
     pub received_to: Option<String>,
     /// What the tenant pays for the call.
     pub pricing: Pricing,
-    /// The billing currency, if the configuration names one.
+    /// The currency in which the tenant is billed, if it has one.
     pub currency: Option<Currency>,
 }
 

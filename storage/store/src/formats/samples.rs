@@ -178,6 +178,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
             sent_callee: Some("77b".to_owned()),
             diverted_by: Some("sip:d@h".to_owned()),
             q850: Some(17),
+            user: Some(aor()),
         },
         rating: holdline_model::Rating::new(Some(&terms().decision), Some(rate()), 3000),
         started_at: Millis(1000),
@@ -232,6 +233,7 @@ fn rate() -> std::sync::Arc<holdline_model::Rate> {
         prefix: "49".into(),
         terms: RateTerms { per_minute, connect_fee, minimum_s: 30, increment_s: 6 },
         exchange_rate: Some(Price::ONE),
+        currency: "EUR".parse().ok(),
     })
 }
 
@@ -332,6 +334,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
         transfers: Some(Box::new(transfer::transfers())),
         funds: Some(balance::funds()),
         answer: Some(Box::new(AnswerState {
+            interim_at: Millis(2000),
             at: Millis(2000),
             verified_at: Millis(3000),
             response: Bytes::from_static(b"200"),
@@ -782,6 +785,7 @@ pub(crate) fn terms() -> CallTerms {
             currency: "EUR".parse().ok(),
         },
         max_duration: Some(seconds(60)),
+        interim_interval: Some(seconds(30)),
         calling_user: "a@h".parse().ok(),
         rejection: Some(Cause { status: 403, text: "b".into() }),
         trunks: vec![TrunkTerms {

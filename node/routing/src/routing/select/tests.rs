@@ -238,8 +238,12 @@ fn rate_decks_order_and_exclude_trunks() {
     ];
     let decks = decks.map(|(name, rate, file)| {
         let deck = holdline_deck::import(file.as_bytes(), Default::default(), None, Millis(0));
-        let (table, exchange_rate) = (deck.unwrap().table.into(), rate.parse().unwrap());
-        (name.into(), crate::TrunkDeck { name: name.into(), table, exchange_rate })
+        let (table, exchange_rate) = (deck.unwrap().table.into(), rate.parse().ok());
+        let (version, currency) = (holdline_deck::rates_id(file.as_bytes()), None);
+        (
+            name.into(),
+            crate::RateDeck { name: name.into(), version, table, exchange_rate, currency },
+        )
     });
     let routing = routing(Policy::LeastCost, WhenDown::Try).with_decks(decks.into());
     for (uri, caller, now, want) in [

@@ -37,6 +37,7 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
         by: HangupBy::Admin,
         cause: cause(),
         ack_timed_out: true,
+        is_ack_missing: true,
         byes: vec![(LegId::Inbound, 10)],
         hung_up: Some((LegId::Outbound(1), 9)),
         q850: Some(16),
@@ -70,6 +71,7 @@ fn fail() -> Fail {
         disposition: Disposition::Busy,
         response: Bytes::from_static(b"486"),
         late_answer: Some(Box::new(dialog())),
+        is_answered_late: true,
         q850: Some(17),
     }
 }
@@ -135,6 +137,7 @@ fn session_changes() -> Vec<(&'static str, CallChange)> {
         ("local_request", CallChange::LocalRequest(LOCAL_REQUEST)),
         ("offer", CallChange::Offer(Box::new(offer()))),
         ("offer_answered", CallChange::OfferAnswered(Box::new(answered))),
+        ("interim", CallChange::Interim),
         ("verified", CallChange::Verified(Millis(3000))),
         ("reserve", CallChange::Reserve),
     ]

@@ -1,0 +1,41 @@
+//! Fixes the price of a new call, and rejects one that cannot be priced.
+
+use holdline_model::{Admit, Cause, Pricing, Target};
+use holdline_registrar::USERS;
+use holdline_routing::{CallOrigin, RouteBy, SaleRequest};
+
+use super::Router;
+
+/// Looks up what the tenant pays for an admission, which was routed by `origin`. If the call may not
+/// be sold, this removes its targets and returns the cause.
+pub(super) fn price(
+    router: &mut Router<'_>,
+    admit: &mut Admit,
+    origin: &CallOrigin<'_>,
+) -> (Pricing, Option<Cause>) {
+    let (routing, registrar) = (&router.env.routing, router.registrar);
+    let (number, is_emergency) = (&admit.demand.called, admit.demand.is_emergency);
+    // A target that replaces another dialog was not selected by a route.
+    for target in admit.targets.iter_mut().filter(|it| it.cost.is_none() && !is_emergency) {
+        target.cost = routing.cost_rate(&target.trunk, number, origin);
+    }
+    // Other trunks of the same tenant may be carriers, so they are not free.
+    let is_own = |target: &Target| match (&target.user, origin.route_by) {
+        (Some(user), _) => {
+            registrar.tenant_of(&format!("sip:{user}")).as_ref() == Some(&admit.tenant)
+        }
+        (None, Some(RouteBy::Trunk(name))) => {
+            target.cost.is_none() && routing.trunk(name).is_some_and(|it| it.tenant == admit.tenant)
+        }
+        (None, _) => target.trunk.as_str() == USERS,
+    };
+    let is_internal = || !admit.targets.is_empty() && admit.targets.iter().all(is_own);
+    let request = SaleRequest { number, origin, is_emergency, is_internal: &is_internal };
+    let (pricing, rejection) = routing.sell(&request, router.steps);
+    // A call without targets keeps the cause that it has.
+    let rejection = rejection.filter(|_| !admit.targets.is_empty());
+    if rejection.is_some() {
+        admit.targets.clear();
+    }
+    (pricing, rejection)
+}

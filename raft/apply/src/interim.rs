@@ -1,0 +1,39 @@
+//! Writes and purges the interim records of long calls. They are never charged or counted.
+
+use holdline_model::{CallRecord, InterimRecord, SlotRecord, State};
+
+use crate::LogPosition;
+use crate::cdr::{self, CallEnding};
+
+/// The most records that one purge of CDRs removes.
+pub(crate) const PER_PURGE: usize = 256;
+
+/// Writes one record for the call, and one for each answered party that another party pays for.
+pub(crate) fn put<S: State>(
+    state: &mut S,
+    position: LogPosition,
+    (record, slot): (&CallRecord, &SlotRecord),
+    ending: &CallEnding,
+) -> Result<(), S::Error> {
+    let parties = record.charged().iter().filter(|it| it.is_active && it.answer.is_some());
+    let own = cdr::compose(position, record, slot, ending);
+    let all = [own].into_iter().chain(cdr::of_parties(position, (record, slot), parties, ending));
+    for mut cdr in all {
+        cdr.normalize();
+        state.put_keyed(&InterimRecord::key(cdr.id), &InterimRecord(cdr))?;
+        // Removing more than is added clears whatever a purge has left.
+        purge(state, 2)?;
+    }
+    Ok(())
+}
+
+/// Removes up to `limit` records that are older than the oldest CDR.
+pub(crate) fn purge<S: State>(state: &mut S, limit: usize) -> Result<(), S::Error> {
+    let floor = state.cdr_retention()?.floor;
+    for (key, InterimRecord(cdr)) in state.scan_keyed::<InterimRecord>(&[], limit)? {
+        if cdr.id < floor {
+            state.delete_keyed::<InterimRecord>(&key)?;
+        }
+    }
+    Ok(())
+}
