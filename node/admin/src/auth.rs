@@ -10,20 +10,23 @@ pub(crate) mod session;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::header;
+use axum::http::{HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::kind::{HttpsRequired, Unauthorized, Unavailable};
 use holdline_api::{AuditRule, Problem, Right, time};
-use holdline_control::NodeApi;
-use holdline_model::access::Sha256Hash;
-use holdline_transport::ConnectionPermit;
+use holdline_control::{ClusterApiError, NodeApi};
+use holdline_model::access::{Holder, Sha256Hash};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
+use tokio_util::task::TaskTracker;
+use tracing::Instrument as _;
 
-use super::connection::ChannelSecurity;
-use super::{AdminOptions, request_span, token};
+use super::connection::{ChannelSecurity, ConnectionOwner, RequestSource};
+use super::pool::Pools;
+use super::{AdminOptions, guard, request_span, token};
 
 pub use caller::Caller;
 
@@ -35,9 +38,11 @@ enum Credential {
     Stored { digest: Sha256Hash, is_certificate: bool },
 }
 
-/// Middleware that authenticates, authorizes and audits a request. Probes are exempt.
+/// Middleware that authenticates, authorizes and audits a request, and charges it to the caller's
+/// quotas. Probes are exempt.
 pub(super) async fn check(
     State(options): State<AdminOptions>,
+    Extension(pools): Extension<Pools>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -50,8 +55,10 @@ pub(super) async fn check(
     }
     let is_anonymous = !headers.contains_key(header::AUTHORIZATION);
     if options.metrics_are_open && path == holdline_api::metrics::PATH && is_anonymous {
-        return match browser::check_host(headers) {
-            Ok(()) => next.run(request).await,
+        let holder =
+            Holder::unauthenticated(request.extensions().get::<RequestSource>().map(|it| it.0));
+        return match browser::check_host(headers).and_then(|()| pools.requests.take(&holder)) {
+            Ok(_slot) => next.run(request).await,
             Err(problem) => problem.into_response(),
         };
     }
@@ -69,9 +76,12 @@ pub(super) async fn check(
         }
     };
     request_span::record_principal(&caller.name);
-    // Only an authenticated client is protected from eviction when connections run out.
-    if let Some(permit) = request.extensions().get::<Arc<ConnectionPermit>>() {
-        permit.mark_trusted();
+    let owner = request.extensions().get::<Arc<ConnectionOwner>>();
+    if let Some(Err(problem)) = owner.map(|owner| owner.charge(&caller, &pools.connections)) {
+        let mut response =
+            audit::reject(api, audit::event(api, &request, Some(&caller)), problem).await;
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        return response;
     }
     // No route matched, so the fallback responds with 404.
     let Some(right) = right else { return next.run(request).await };
@@ -82,7 +92,24 @@ pub(super) async fn check(
     if let Err(problem) = browser::check_content_type(&request) {
         return problem.into_response();
     }
-    audit::run(api, (caller, right.audit), request, next).await
+    let slot = match pools.requests.take(&caller.holder()) {
+        Ok(slot) => slot,
+        Err(problem) => {
+            return audit::reject(api, audit::event(api, &request, Some(&caller)), problem).await;
+        }
+    };
+    let (api, is_import) = (Arc::clone(&options.api), guard::import_limit(&request).is_some());
+    let work = Box::pin(async move {
+        let _slot = slot;
+        audit::run(&api, (caller, right.audit), request, next).await
+    });
+    if is_import {
+        return work.await;
+    }
+    // The request runs to its end even if the client disconnects. Otherwise a client could free its
+    // slot while a scan continues, or keep the result of a change out of the audit log.
+    let response = TaskTracker::new().spawn(work.in_current_span()).await;
+    response.unwrap_or_else(|_| Problem::from(ClusterApiError::Undecided).into_response())
 }
 
 /// Extracts the request's credential. Tokens are compared by digest, so that timing reveals neither
@@ -154,7 +181,11 @@ async fn identify(
     })?;
     match token.expires_at {
         Some(at) if token.has_expired(api.now()) => Err(Problem {
-            next_step: format!("have an admin run: holdline token renew {}", token.name),
+            next_step: format!(
+                "have an admin run: holdline token renew {}{}",
+                token.name,
+                token.tenant.as_ref().map(|it| format!(" --tenant {it}")).unwrap_or_default()
+            ),
             ..unauthorized(&format!("token \"{}\" expired at {}", token.name, time::format(at)))
         }),
         Some(_) | None => Ok(token.into()),

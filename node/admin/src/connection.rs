@@ -1,14 +1,64 @@
-//! A client's connection to the admin port, for code that calls the API on that client's behalf.
+//! A client's connection to the admin port: its address, its security and the token that it is
+//! charged to.
+//!
+//! Invariant: a connection is exempt from eviction only while it is charged to a valid token.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
+use holdline_api::Problem;
+use holdline_control::NodeApi;
 use holdline_model::Millis;
 use holdline_model::access::Sha256Hash;
 use holdline_transport::ConnectionPermit;
+use parking_lot::Mutex;
+
+use crate::{Caller, Pool, PoolPermit};
+
+/// The token that last used a connection. The server adds it to each request's extensions.
+#[derive(Debug)]
+pub(crate) struct ConnectionOwner {
+    permit: Arc<ConnectionPermit>,
+    /// The token's digest, which the root token does not have, and its unit of the pool.
+    token: Mutex<Option<(Option<Sha256Hash>, PoolPermit)>>,
+}
+
+impl ConnectionOwner {
+    pub(crate) fn new(permit: Arc<ConnectionPermit>) -> Self {
+        Self { permit, token: Mutex::default() }
+    }
+
+    /// Charges the connection to the caller, which protects it from eviction.
+    pub(crate) fn charge(&self, caller: &Caller, pool: &Pool) -> Result<(), Problem> {
+        let mut token = self.token.lock();
+        if token.as_ref().is_none_or(|(digest, _)| *digest != caller.digest) {
+            *token = Some((caller.digest, pool.take(&caller.holder())?));
+            self.permit.mark_trusted();
+        }
+        Ok(())
+    }
+
+    /// Completes once this node's state shows that the token was revoked or has expired.
+    pub(crate) async fn revoked(&self, api: &NodeApi, channel: ChannelSecurity) {
+        loop {
+            tokio::time::sleep(REVOCATION_POLL).await;
+            let digest = self.token.lock().as_ref().and_then(|(digest, _)| *digest);
+            let Some(digest) = digest else { continue };
+            let Ok(token) = api.token(digest).await else { continue };
+            let is_outdated = matches!(channel, ChannelSecurity::CertifiedNode { fingerprint, not_after }
+                if fingerprint == digest && not_after <= api.now());
+            if is_outdated || token.is_none_or(|token| token.has_expired(api.now())) {
+                return holdline_metrics::admin_connections_revoked_total().increment(1);
+            }
+        }
+    }
+}
+
+const REVOCATION_POLL: Duration = Duration::from_millis(500);
 
 /// The client's address. The server adds it to each request's extensions.
 #[derive(Clone, Copy, Debug)]
@@ -37,12 +87,12 @@ impl ChannelSecurity {
     }
 }
 
-/// The source address and security of a client's connection.
+/// A client's connection, for code that calls the API on that client's behalf.
 #[derive(Clone, Debug)]
 pub struct ClientConnection {
     source: Option<RequestSource>,
     channel: Option<ChannelSecurity>,
-    permit: Option<Arc<ConnectionPermit>>,
+    owner: Option<Arc<ConnectionOwner>>,
 }
 
 impl ClientConnection {
@@ -58,13 +108,7 @@ impl ClientConnection {
         self.source.map(|source| source.0)
     }
 
-    /// Protects the connection from eviction when connections run out.
-    pub fn keep(&self) {
-        self.permit.iter().for_each(|permit| permit.mark_trusted());
-    }
-
-    /// Marks an internal request as coming from this client. The request does not protect the
-    /// connection from eviction.
+    /// Marks an internal request as coming from this client.
     #[must_use]
     pub fn carry(&self, mut request: Request) -> Request {
         if let Some(source) = self.source {
@@ -72,6 +116,9 @@ impl ClientConnection {
         }
         if let Some(channel) = self.channel {
             request.extensions_mut().insert(channel);
+        }
+        if let Some(owner) = &self.owner {
+            request.extensions_mut().insert(Arc::clone(owner));
         }
         request
     }
@@ -85,7 +132,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ClientConnection {
         Ok(Self {
             source: known.get().copied(),
             channel: known.get().copied(),
-            permit: known.get().cloned(),
+            owner: known.get().cloned(),
         })
     }
 }

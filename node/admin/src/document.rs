@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 
 use axum::http::Method;
 use holdline_api::kind::{
-    BadRequest, BodyTooLarge, CrossOrigin, Forbidden, HttpsRequired, KeyReused, OutcomeUnknown,
-    RequestInProgress, ResponseNotStored, StateUnreadable, Timeout, TooManyRequests, Unauthorized,
-    Unavailable, UnsupportedMediaType,
+    BadRequest, BodyTimeout, BodyTooLarge, CrossOrigin, Forbidden, HttpsRequired, KeyReused,
+    OutcomeUnknown, QuotaExceeded, RequestInProgress, ResponseNotStored, StateUnreadable, Timeout,
+    TooManyRequests, Unauthorized, Unavailable, UnsupportedMediaType,
 };
 use holdline_api::{AuditRule, KIND, MEDIA_TYPE, Problem, Right, TenantScope};
 use utoipa::openapi::content::ContentBuilder;
@@ -89,6 +89,8 @@ fn add_common_problems(path: &str, operation: &mut Operation) {
     responses.extend(UnsupportedMediaType::responses());
     responses.extend(BadRequest::responses());
     responses.extend(BodyTooLarge::responses());
+    responses.extend(BodyTimeout::responses());
+    responses.extend(QuotaExceeded::responses());
     responses.extend(StateUnreadable::responses());
     responses.extend(Unavailable::responses());
     responses.extend(Timeout::responses());

@@ -1,59 +1,57 @@
-//! Limits on the concurrency, duration and body size of requests.
+//! Limits on the duration and body size of requests, and the queue of heavy queries.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::Extension;
+use axum::body::{Body, HttpBody as _, to_bytes};
+use axum::extract::{MatchedPath, Request, State};
 use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use holdline_api::Problem;
-use holdline_api::kind::{BodyTooLarge, Timeout, Unavailable};
-use tokio::sync::Semaphore;
+use holdline_api::kind::{BodyTimeout, BodyTooLarge, Timeout};
+use holdline_api::{AuditRule, Problem, Right};
+use tokio::time::{Instant, timeout_at};
 
-use super::AdminLimits;
-
-/// The limits, and a semaphore for the requests in progress.
-#[derive(Clone, Debug)]
-pub(super) struct AdminGuard {
-    limits: AdminLimits,
-    requests: Arc<Semaphore>,
-}
-
-impl AdminGuard {
-    pub(super) fn new(limits: AdminLimits) -> Self {
-        Self { limits, requests: Arc::new(Semaphore::new(limits.requests)) }
-    }
-}
+use super::pool::Pools;
+use super::{AdminLimits, Caller};
 
 /// Middleware that enforces the limits.
 pub(super) async fn check(
-    State(guard): State<AdminGuard>,
-    request: Request,
+    State(limits): State<AdminLimits>,
+    Extension(pools): Extension<Pools>,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let path = request.uri().path();
     let limit = match ["/v1/limits", "/v1/config"].iter().any(|it| path.starts_with(it)) {
-        true => guard.limits.config_bytes,
-        false => guard.limits.body_bytes,
+        true => limits.config_bytes,
+        false => limits.body_bytes,
     };
-    let (limit, timeout) = match request.method().as_str() {
-        "PUT" if path.starts_with("/v1/decks/") => (holdline_deck::MAX_FILE_BYTES, IMPORT_TIMEOUT),
-        "PATCH" if path == "/v1/numbers" => {
-            (holdline_control::MAX_NUMBER_FILE_BYTES, IMPORT_TIMEOUT)
-        }
-        _ => (limit, guard.limits.request_timeout),
-    };
+    let import = import_limit(&request);
+    let (limit, timeout) =
+        import.map_or((limit, limits.request_timeout), |it| (it, IMPORT_TIMEOUT));
     if announced_too_large(&request, limit) {
         return too_large(limit).into_response();
     }
-    let Ok(_permit) = guard.requests.try_acquire() else {
-        holdline_metrics::admin_requests_rejected_total("busy").increment(1);
-        let detail =
-            format!("the node is at its limit of {} concurrent requests", guard.limits.requests);
-        return Unavailable::problem(detail, "retry in a second").into_response();
-    };
-    let response = tokio::time::timeout(timeout, next.run(request)).await;
+    let deadline = Instant::now() + timeout;
+    // A body that never arrives must not look like a change whose outcome is unknown.
+    if import.is_none() && !request.body().is_end_stream() {
+        match timeout_at(deadline, to_bytes(std::mem::take(request.body_mut()), limit)).await {
+            Ok(Ok(body)) => *request.body_mut() = Body::from(body),
+            Ok(Err(_)) => return too_large(limit).into_response(),
+            Err(_) => return body_timeout().into_response(),
+        }
+    }
+    let querier = request.extensions().get::<Caller>().filter(|_| is_query(&request));
+    let querier = querier.map(Caller::holder);
+    let response = timeout_at(deadline, async {
+        let _turn = match &querier {
+            Some(holder) => Some(pools.queries.wait(holder).await),
+            None => None,
+        };
+        next.run(request).await
+    });
+    let response = response.await;
     response.unwrap_or_else(|_| {
         Timeout::problem(
             format!("the request timed out after {} s", timeout.as_secs()),
@@ -64,8 +62,31 @@ pub(super) async fn check(
     })
 }
 
-/// Returns whether Content-Length exceeds the limit. A body of unknown length is bounded by the
-/// handler that reads it.
+/// Returns the maximum size of the body if the request uploads a file, which its handler receives.
+pub(super) fn import_limit(request: &Request) -> Option<usize> {
+    let path = request.uri().path();
+    match request.method().as_str() {
+        "PUT" if path.starts_with("/v1/decks/") => Some(holdline_deck::MAX_FILE_BYTES),
+        "PATCH" if path == "/v1/numbers" => Some(holdline_control::MAX_NUMBER_FILE_BYTES),
+        _ => None,
+    }
+}
+
+/// Returns whether the request may scan many records.
+fn is_query(request: &Request) -> bool {
+    let Some(path) = request.extensions().get::<MatchedPath>() else { return false };
+    Right::of(request.method(), path.as_str()).audit == AuditRule::Read
+        || ["/v1/stats", "/v1/cdrs/summary", "/v1/privacy"]
+            .iter()
+            .any(|it| path.as_str().starts_with(it))
+}
+
+pub(super) fn body_timeout() -> Problem {
+    holdline_metrics::admin_requests_rejected_total("body_timeout").increment(1);
+    BodyTimeout::problem("the request body did not arrive in time", "send the request again")
+}
+
+/// Returns whether Content-Length exceeds the limit.
 fn announced_too_large(request: &Request, limit: usize) -> bool {
     let Some(length) = request.headers().get(header::CONTENT_LENGTH) else { return false };
     let length = length.to_str().ok().and_then(|length| length.parse::<usize>().ok());

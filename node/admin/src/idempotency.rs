@@ -16,8 +16,6 @@ use holdline_api::{Problem, time};
 use holdline_control::ClusterApiError;
 use holdline_model::access::{AccessCommand, AttemptState, IdempotencyRecord, Sha256Hash};
 use sha2::{Digest as _, Sha256};
-use tokio_util::task::TaskTracker;
-use tracing::Instrument as _;
 
 use super::consistency::catch_up;
 use super::{AdminOptions, Caller, guard};
@@ -42,8 +40,8 @@ pub(super) async fn check(
         );
         return Err(BadRequest::problem(detail, "use a UUID"));
     }
-    let tenant = caller.tenant.as_deref().unwrap_or_default();
-    let key = hash(&format!("{} {} {tenant}", caller.name, caller.role.as_str()), key.as_bytes());
+    let key =
+        IdempotencyRecord::key(&caller.name, caller.role, caller.tenant.as_deref(), key.as_bytes());
     let (head, body) = request.into_parts();
     let limit = options.limits.config_bytes;
     let body = to_bytes(body, limit).await.map_err(|_| guard::too_large(limit))?;
@@ -53,15 +51,7 @@ pub(super) async fn check(
         at: options.api.clock().now,
         state: AttemptState::InProgress,
     };
-    let (request, within) =
-        (Request::from_parts(head, body.into()), options.limits.request_timeout);
-    // Run in a separate task, so that the request completes even if the client disconnects. Its
-    // retry then finds the response.
-    let work = tokio::time::timeout(within, once(options, key, claim, request, next));
-    match TaskTracker::new().spawn(work.in_current_span()).await {
-        Ok(Ok(response)) => response,
-        Ok(Err(_)) | Err(_) => Err(ClusterApiError::Undecided.into()),
-    }
+    once(options, key, claim, Request::from_parts(head, body.into()), next).await
 }
 
 async fn once(

@@ -6,7 +6,7 @@
 //!
 //! Invariants: every error is `application/problem+json` (RFC 9457) with a cause and a next step.
 //! Only the probes, and optionally `/metrics`, are served without a token. Connections, requests
-//! and bodies are bounded by [`AdminLimits`].
+//! and bodies are bounded by [`AdminLimits`], and no token or tenant can use up a [`Pool`].
 
 mod auth;
 mod connection;
@@ -17,6 +17,7 @@ mod handler;
 mod idempotency;
 mod metered;
 mod params;
+mod pool;
 mod request_span;
 mod routes;
 mod server;
@@ -29,6 +30,7 @@ pub use auth::browser::is_address_or_localhost;
 pub use auth::session::{Person, Sessions};
 pub use connection::{ChannelSecurity, ClientConnection};
 pub use document::DOCUMENT;
+pub use pool::{Pool, PoolPermit};
 pub use routes::router;
 pub use server::{AdminServer, AdminServerError};
 
@@ -69,12 +71,13 @@ impl std::fmt::Debug for AdminOptions {
 /// Resource limits of the admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdminLimits {
-    /// The maximum number of connections. [`holdline_transport::ConnectionQuota`] decides which
-    /// are evicted.
+    /// The maximum number of connections. Half of them are a [`Pool`] for authenticated clients.
+    /// [`holdline_transport::ConnectionQuota`] decides which of the others are evicted.
     pub connections: usize,
-    /// The maximum number of concurrent requests, excluding probes. Further requests get 503 with
-    /// Retry-After.
+    /// The maximum number of concurrent requests, excluding probes.
     pub requests: usize,
+    /// How many of these requests may read records or statistics at a time. Further ones wait.
+    pub queries: usize,
     /// A request that takes longer gets 504.
     pub request_timeout: Duration,
     /// How long a client may take to send the request line and headers.
@@ -84,7 +87,7 @@ pub struct AdminLimits {
     /// The maximum body size for the configuration and the limits. It fits more than a thousand
     /// classes.
     pub config_bytes: usize,
-    /// The maximum number of concurrent CDR exports. Further exports get 503.
+    /// The maximum number of concurrent CDR exports.
     pub exports: usize,
     /// The rate limit of one export.
     pub export_bytes_per_s: u64,
@@ -93,13 +96,14 @@ pub struct AdminLimits {
 impl Default for AdminLimits {
     fn default() -> Self {
         Self {
-            connections: 256,
-            requests: 64,
+            connections: 512,
+            requests: 128,
+            queries: 16,
             request_timeout: Duration::from_secs(10),
             head_timeout: Duration::from_secs(10),
             body_bytes: 16 << 10,
             config_bytes: 2 << 20,
-            exports: 2,
+            exports: 32,
             export_bytes_per_s: 16 << 20,
         }
     }

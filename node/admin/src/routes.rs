@@ -9,8 +9,9 @@ use holdline_api::Problem;
 use holdline_api::kind::{MethodNotAllowed, NotFound};
 
 use super::document::DOCUMENT;
-use super::guard::{self, AdminGuard};
+use super::guard;
 use super::params::shortened;
+use super::pool::Pools;
 use super::{
     AdminOptions, auth, consistency, handler, idempotency, metered, request_span, version, view,
 };
@@ -22,9 +23,7 @@ pub fn router(options: AdminOptions) -> Router {
         [handler::local_endpoints().into(), handler::linearizable_endpoints().into()]
     });
     let [local_endpoints, linearizable_endpoints] = ENDPOINTS.clone();
-    let guard = AdminGuard::new(options.limits);
     let largest = DefaultBodyLimit::max(options.limits.config_bytes);
-    let exports = handler::cdr_export::Exports::new(options.limits);
     let linearizable_endpoints =
         linearizable_endpoints.route_layer(from_fn_with_state(options.clone(), consistency::check));
     // Probes are merged outside the request limits, so that they never wait behind a slow request.
@@ -34,17 +33,16 @@ pub fn router(options: AdminOptions) -> Router {
         .route_layer(from_fn_with_state(options.clone(), idempotency::check))
         .route_layer(from_fn_with_state(options.clone(), view::check))
         .route_layer(from_fn_with_state(options.clone(), metered::check))
-        .route_layer(from_fn_with_state(guard, guard::check))
+        .route_layer(from_fn_with_state(options.limits, guard::check))
         .merge(Router::from(handler::probes()))
         .method_not_allowed_fallback(no_such_method)
         .fallback(no_such_path)
         .layer(largest)
-        .layer(Extension(exports))
         .layer(Extension(&DOCUMENT))
         .layer(Extension(handler::deck_import::FileImports::default()))
-        .layer(Extension(handler::snapshot::Backups::default()))
         .layer(from_fn_with_state(version::DEPRECATED, version::add_headers))
         .layer(from_fn_with_state(options.clone(), auth::check))
+        .layer(Extension(Pools::new(options.limits)))
         .layer(from_fn(request_span::run))
         .with_state(options)
 }

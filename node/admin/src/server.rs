@@ -7,6 +7,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody as _};
 use axum::{Error, Router};
@@ -28,8 +29,8 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::connection::{ChannelSecurity, RequestSource};
-use super::{AdminLimits, AdminOptions, router};
+use super::connection::{ChannelSecurity, ConnectionOwner, RequestSource};
+use super::{AdminOptions, router};
 
 /// A running admin server.
 #[derive(Debug)]
@@ -52,7 +53,7 @@ pub enum AdminServerError {
 
 impl AdminServer {
     /// Starts serving until `stop` is cancelled. Requests in progress then get up to
-    /// [`AdminLimits::request_timeout`] to finish.
+    /// [`super::AdminLimits::request_timeout`] to finish.
     ///
     /// # Errors
     /// Fails if the address cannot be bound.
@@ -79,9 +80,8 @@ impl AdminServer {
         let failed = |source| AdminServerError::Listen { address: listen, source };
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        let (limits, tls) = (options.limits, options.tls.clone());
-        let router = around(router(options));
-        tasks.spawn(accept(listener, router, tls, limits, tasks.clone(), stop));
+        let router = around(router(options.clone()));
+        tasks.spawn(accept(listener, router, options, tasks.clone(), stop));
         tracing::info!(event = "admin.listening", %address, "admin API listening");
         Ok(Self { address })
     }
@@ -96,11 +96,11 @@ impl AdminServer {
 async fn accept(
     listener: TcpListener,
     router: Router,
-    tls: Tls,
-    limits: AdminLimits,
+    options: AdminOptions,
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
+    let limits = options.limits;
     let quota = QuotaOptions {
         name: "admin",
         total: limits.connections,
@@ -113,8 +113,16 @@ async fn accept(
             accepted = quota.accept(&listener) => accepted,
             () = stop.cancelled() => return,
         };
-        let (router, stop) = (router.clone(), stop.clone());
-        tasks.spawn(serve(stream, RequestSource(peer.ip()), router, tls.clone(), limits, stop));
+        let (permit, peer) = (Arc::clone(stream.permit()), RequestSource(peer.ip()));
+        let served = Box::pin(serve(stream, peer, router.clone(), options.clone(), stop.clone()));
+        // An evicted connection must also end while it is blocked in a write.
+        tasks.spawn(async move {
+            tokio::select! {
+                biased;
+                () = permit.revoked() => {}
+                () = served => {}
+            }
+        });
     }
 }
 
@@ -122,12 +130,11 @@ async fn serve(
     stream: QuotaStream<TcpStream>,
     peer: RequestSource,
     router: Router,
-    tls: Tls,
-    limits: AdminLimits,
+    AdminOptions { api, tls, limits, .. }: AdminOptions,
     stop: CancellationToken,
 ) {
     let router = TowerToHyperService::new(router);
-    let permit = Arc::clone(stream.permit());
+    let owner = Arc::new(ConnectionOwner::new(Arc::clone(stream.permit())));
     // No timeout is needed here: an unauthenticated connection expires, and that ends a slow
     // handshake too.
     let (stream, channel) = match stop.run_until_cancelled(secure(stream, peer.0, &tls)).await {
@@ -137,10 +144,11 @@ async fn serve(
         }
         None => return,
     };
+    let shared = Arc::clone(&owner);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(channel);
-        request.extensions_mut().insert(Arc::clone(&permit));
+        request.extensions_mut().insert(Arc::clone(&shared));
         let (request, unread) = UnreadBody::share(request);
         let response = router.call(request);
         async move {
@@ -156,16 +164,18 @@ async fn serve(
         .max_buf_size(HEAD_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
-    let ended = tokio::select! {
-        ended = &mut connection => ended,
-        () = stop.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            match tokio::time::timeout(limits.request_timeout, connection).await {
-                Ok(ended) => ended,
-                Err(_) => return,
-            }
-        }
+    let grace = tokio::select! {
+        ended = &mut connection => return log_end(ended),
+        () = stop.cancelled() => limits.request_timeout,
+        () = owner.revoked(&api, channel) => REVOCATION_GRACE,
     };
+    connection.as_mut().graceful_shutdown();
+    if let Ok(ended) = tokio::time::timeout(grace, connection).await {
+        log_end(ended);
+    }
+}
+
+fn log_end(ended: hyper::Result<()>) {
     if let Err(error) = ended {
         tracing::debug!(%error, "admin connection closed with an error");
     }
@@ -197,7 +207,7 @@ impl UnreadBody {
         let Some(mut chunks) = self.0.map(Self::chunks) else { return };
         let mut drained = 0;
         while drained < MAX_DRAINED_BYTES
-            && let Some(Ok(chunk)) = chunks.next().await
+            && let Ok(Some(Ok(chunk))) = tokio::time::timeout(DRAIN_IDLE, chunks.next()).await
         {
             drained += chunk.len();
         }
@@ -212,6 +222,7 @@ async fn secure(
 ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<>, ChannelSecurity)> {
     let local = stream.socket().local_addr()?.ip();
     stream.socket().set_nodelay(true)?;
+    socket2::SockRef::from(stream.socket()).set_tcp_user_timeout(Some(STALL_TIMEOUT))?;
     let mut stream = BufReader::new(stream);
     if stream.fill_buf().await?.first() != Some(&TLS_HANDSHAKE) {
         return Ok((Either::Left(stream), ChannelSecurity::of_plaintext(peer, local)));
@@ -244,6 +255,16 @@ const HEAD_BYTES: usize = 32 << 10;
 
 /// How much of an unread body is discarded. With a larger one, the connection is closed.
 const MAX_DRAINED_BYTES: usize = 16 << 20;
+
+/// How long a response waits for the next part of a body that is being discarded.
+const DRAIN_IDLE: Duration = Duration::from_secs(2);
+
+/// The kernel closes a connection whose client has accepted no data for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a response may continue after its token is revoked. It lets a client that revokes or
+/// rotates its own token receive the response.
+const REVOCATION_GRACE: Duration = Duration::from_secs(1);
 
 /// The first byte of a TLS handshake (RFC 8446, section 5.1). No HTTP request starts with it.
 const TLS_HANDSHAKE: u8 = 22;

@@ -1,21 +1,20 @@
 //! Admission control: limits on the load that all open consoles together can put on one node.
 //!
-//! Each kind of work has its own lane, so pages left open never delay a click. Together the lanes
-//! use less than a third of the admin port's connections, and leave capacity for other requests.
+//! Each kind of work has its own lane, so pages left open never delay a click. The streams and the
+//! places in each lane's queue are pools, so no token or tenant can take them all.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use holdline_api::{IdentityView, Problem};
+use holdline_admin::{Pool, PoolPermit};
+use holdline_api::Problem;
+use holdline_model::access::Holder;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
 pub(crate) struct ConsoleBudget {
-    streams: Arc<Semaphore>,
-    /// The shares per holder. The reference count is the number of shares held.
-    shares: parking_lot::Mutex<BTreeMap<String, Weak<()>>>,
+    streams: Pool,
     /// Pages that a user has just opened.
     pub(crate) opened: Lane,
     /// Updates over streams.
@@ -32,6 +31,7 @@ pub(crate) struct ConsoleBudget {
 #[derive(Clone)]
 pub(crate) struct Lane {
     pub(crate) name: &'static str,
+    queue: Pool,
     running: Arc<Semaphore>,
     gap: Duration,
     free_at: Arc<Mutex<Instant>>,
@@ -39,15 +39,19 @@ pub(crate) struct Lane {
 
 /// The right to keep a stream open.
 pub(crate) struct StreamPermit {
-    _permit: OwnedSemaphorePermit,
-    _share: Arc<()>,
+    _permit: PoolPermit,
+}
+
+/// A turn in a lane, which lasts until it is dropped.
+pub(crate) struct Turn {
+    _place: PoolPermit,
+    _running: OwnedSemaphorePermit,
 }
 
 impl Default for ConsoleBudget {
     fn default() -> Self {
         Self {
-            streams: Arc::new(Semaphore::new(STREAMS)),
-            shares: parking_lot::Mutex::default(),
+            streams: Pool::new("console_streams", STREAMS),
             tenants: Lane::new("tenant", 2, 10),
             opened: Lane::new("opened", 3, 20),
             live: Lane::new("live", 4, 20),
@@ -59,24 +63,11 @@ impl Default for ConsoleBudget {
 }
 
 impl ConsoleBudget {
-    /// Takes one of at most `most` shares for `holder`. Dropping the result releases it.
-    pub(crate) fn share(&self, holder: String, most: usize) -> Option<Arc<()>> {
-        let mut shares = self.shares.lock();
-        shares.retain(|_, held| held.strong_count() > 0);
-        let held = shares.entry(holder).or_default();
-        let share = held.upgrade().unwrap_or_default();
-        *held = Arc::downgrade(&share);
-        (held.strong_count() <= most).then_some(share)
-    }
-
-    /// Reserves a stream. One token gets at most a quarter of all streams, and so do all tenant
-    /// tokens together.
-    pub(crate) fn stream(&self, who: &IdentityView) -> Option<StreamPermit> {
-        let holder = if who.tenant.is_some() { "all tenants" } else { &who.name };
-        let share = self.share(holder.to_owned(), STREAMS / 4)?;
-        let permit = Arc::clone(&self.streams).try_acquire_owned().ok()?;
+    /// Reserves a stream, if the holder's quota allows it.
+    pub(crate) fn stream(&self, holder: &Holder) -> Option<StreamPermit> {
+        let permit = self.streams.try_take(holder).ok()?;
         holdline_metrics::console_streams().increment(1);
-        Some(StreamPermit { _permit: permit, _share: share })
+        Some(StreamPermit { _permit: permit })
     }
 }
 
@@ -90,30 +81,34 @@ impl Lane {
     fn new(name: &'static str, at_once: usize, per_second: u32) -> Self {
         let (running, gap) =
             (Arc::new(Semaphore::new(at_once)), Duration::from_secs(1) / per_second);
-        Self { name, running, gap, free_at: Arc::new(Mutex::new(Instant::now())) }
+        let queue = Pool::new("console_turns", QUEUE);
+        Self { name, queue, running, gap, free_at: Arc::new(Mutex::new(Instant::now())) }
     }
 
-    /// Waits for a turn, which lasts until the permit is dropped. Cancel-safe.
-    pub(crate) async fn turn(&self) -> OwnedSemaphorePermit {
-        let permit =
+    /// Waits for a turn. Cancel-safe.
+    pub(crate) async fn turn(&self, holder: &Holder) -> Turn {
+        let place = self.queue.wait(holder).await;
+        let running =
             Arc::clone(&self.running).acquire_owned().await.expect("the semaphore is never closed");
         let mut free_at = self.free_at.lock().await;
         sleep_until(*free_at).await;
         *free_at = Instant::now() + self.gap;
-        permit
+        Turn { _place: place, _running: running }
     }
 
     /// Like [`Lane::turn`], but fails with 503 after a second.
-    pub(crate) async fn turn_soon(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        timeout(MAX_WAIT, self.turn()).await.map_err(|_| self.reject())
+    pub(crate) async fn turn_soon(&self, holder: &Holder) -> Result<Turn, Problem> {
+        timeout(MAX_WAIT, self.turn(holder)).await.map_err(|_| self.reject())
     }
 
-    pub(crate) fn reject(&self) -> Problem {
+    fn reject(&self) -> Problem {
         holdline_metrics::console_requests_rejected_total(self.name).increment(1);
         let detail = "this node is busy with other consoles; nothing was changed";
         crate::problem::problem(StatusCode::SERVICE_UNAVAILABLE, detail, "try again")
     }
 }
 
-pub(crate) const STREAMS: usize = 64;
+const STREAMS: usize = 64;
+/// The places in the queue of a lane, including the turns that are running.
+const QUEUE: usize = 16;
 const MAX_WAIT: Duration = Duration::from_secs(1);

@@ -12,11 +12,12 @@ use holdline_admin::ClientConnection;
 use holdline_api as api;
 use holdline_api::{IdentityView, Problem, Request};
 use holdline_model::Millis;
+use holdline_model::access::Holder;
 use serde::de::DeserializeOwned;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 use tower::ServiceExt as _;
 
+use crate::budget::Turn;
 use crate::problem::{malformed, problem};
 use crate::state::WebConsole;
 
@@ -57,6 +58,10 @@ impl ConsoleUser {
         self.client.console.options.cluster.now()
     }
 
+    pub(crate) fn holder(&self) -> Holder {
+        Holder::token(&self.identity.name, self.identity.role, self.identity.tenant.as_deref())
+    }
+
     /// Performs a stale read. [`crate::live`] catches up once per page, and shows a warning if it
     /// cannot.
     pub(crate) async fn read<T: DeserializeOwned>(
@@ -75,15 +80,13 @@ impl ConsoleUser {
     }
 
     /// Reads a form, then waits for a turn to act on it.
-    pub(crate) async fn form(&self, body: Body) -> Result<(OwnedSemaphorePermit, Bytes), Problem> {
+    pub(crate) async fn form(&self, body: Body) -> Result<(Turn, Bytes), Problem> {
         // Read the body first, so that a slow client does not hold a turn.
         let is_editor = self.identity.may(&api::set_config::ENDPOINT);
         let form = receive(body, if is_editor { CONFIG_FORM_BYTES } else { FORM_BYTES }).await?;
         let budget = &self.client.console.budget;
         let lane = if self.identity.tenant.is_some() { &budget.tenants } else { &budget.actions };
-        let turn = lane.turn_soon().await?;
-        self.client.connection.keep();
-        Ok((turn, form))
+        Ok((lane.turn_soon(&self.holder()).await?, form))
     }
 
     async fn bytes<T>(&self, request: Request<T>) -> Result<Bytes, Problem> {

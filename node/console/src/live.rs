@@ -34,25 +34,11 @@ pub(crate) async fn stream(
     Query(query): Query<PageQuery>,
     mut parts: Parts,
 ) -> Result<impl IntoResponse, Problem> {
-    let (budget, is_resumed) = (&console.budget, parts.headers.contains_key("last-event-id"));
-    // Shed load before looking up the token, because waiting connections would crowd out the CLI's.
-    let queue = if is_resumed { &budget.polled } else { &budget.opened };
-    let waiting =
-        budget.share(format!("queue {}", queue.name), QUEUE).ok_or_else(|| queue.reject())?;
+    let is_resumed = parts.headers.contains_key("last-event-id");
     let user = ConsoleUser::from_request_parts(&mut parts, &console).await?;
-    let place = budget.stream(&user.identity);
-    let waiting = match (&place, &user.identity.tenant) {
-        (Some(_), _) => {
-            user.client.connection.keep();
-            None
-        }
-        (None, Some(_)) => Some(
-            budget.share("queue tenant".into(), QUEUE).ok_or_else(|| budget.tenants.reject())?,
-        ),
-        (None, None) => Some(waiting),
-    };
+    let place = console.budget.stream(&user.holder());
     let request = PageRequest { path, query };
-    let page = LivePage { user, request, place, _waiting: waiting, is_resumed, sent: None };
+    let page = LivePage { user, request, place, is_resumed, sent: None };
     let stop = console.options.stop.clone().cancelled_owned();
     let events = stream::unfold(Some(page), |page| async move {
         let mut page = page?;
@@ -70,7 +56,6 @@ struct LivePage {
     user: ConsoleUser,
     request: PageRequest,
     place: Option<StreamPermit>,
-    _waiting: Option<Arc<()>>,
     /// Whether this is an automatic reconnect rather than a click.
     is_resumed: bool,
     /// The hash of the last frame.
@@ -115,7 +100,12 @@ impl LivePage {
         let waits = self.place.is_some();
         let mut task = tokio::task::JoinSet::new();
         task.spawn(async move {
-            let _turn = if waits { lane.turn().await } else { lane.turn_soon().await.ok()? };
+            let holder = user.holder();
+            let _turn = if waits {
+                lane.turn(&holder).await
+            } else {
+                lane.turn_soon(&holder).await.ok()?
+            };
             holdline_metrics::console_renders_total(lane.name).increment(1);
             Some(request.frame(&user, is_stale).await)
         });
@@ -123,6 +113,4 @@ impl LivePage {
     }
 }
 
-/// The maximum number of requests without a stream that may wait for one lane.
-const QUEUE: usize = 16;
 const CATCH_UP: Duration = Duration::from_secs(1);

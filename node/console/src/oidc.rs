@@ -112,11 +112,11 @@ async fn with_provider<T: Send + 'static>(
     request: impl FnOnce(Provider) -> Result<T, ProviderError> + Send + 'static,
 ) -> Result<T, Problem> {
     // This is reachable without authentication, so one address must not be able to fill the lane.
-    let share = console.budget.share(format!("sign-in of {:?}", connection.source()), 2);
-    let share = share.ok_or_else(|| console.budget.sign_ins.reject())?;
-    let (config, turn) = (config(console)?.clone(), console.budget.sign_ins.turn_soon().await?);
+    let holder = holdline_model::access::Holder::unauthenticated(connection.source());
+    let config = config(console)?.clone();
+    let turn = console.budget.sign_ins.turn_soon(&holder).await?;
     let response = tokio::task::spawn_blocking(move || {
-        let _held = (turn, share);
+        let _turn = turn;
         request(Provider::discover(config)?)
     });
     let next_step = "try again, or sign in with a token and check [admin.oidc]";

@@ -115,9 +115,6 @@ pub enum ClusterApiError {
     /// No cluster was founded.
     #[error("{0}")]
     Init(#[from] InitError),
-    /// A stalled export was evicted in favour of a new one.
-    #[error("the export was aborted because the client read nothing for a minute")]
-    ExportEvicted,
     /// A loss was recorded after an export had reported the lost ranges.
     #[error("the export was aborted because CDRs were recorded as lost meanwhile")]
     LostDuringExport,

@@ -114,9 +114,7 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Members(error) => of_members(&error),
             ClusterApiError::Init(error) => of_init(&error),
             ClusterApiError::LostDuringExport => Unavailable::problem(detail, "repeat the request"),
-            ClusterApiError::ExportEvicted | ClusterApiError::Stopping => {
-                Unavailable::problem(detail, "try another node")
-            }
+            ClusterApiError::Stopping => Unavailable::problem(detail, "try another node"),
         }
     }
 }

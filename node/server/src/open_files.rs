@@ -70,10 +70,10 @@ mod tests {
     #[test]
     fn reserves_the_files_of_the_store_at_any_limit() {
         let connections = |limit| for_connections(limit, 512);
-        assert_eq!(connections(Some(65_536)).unwrap(), 64_000);
-        assert_eq!(connections(Some(1_792)).unwrap(), MIN_CONNECTIONS);
+        assert_eq!(connections(Some(65_536)).unwrap(), 63_744);
+        assert_eq!(connections(Some(2_048)).unwrap(), MIN_CONNECTIONS);
         assert!(connections(None).unwrap() > 1_000_000);
         let error = connections(Some(1_024)).unwrap_err().to_string();
-        assert!(error.starts_with("the open file limit is 1024, but this node needs 1792:"));
+        assert!(error.starts_with("the open file limit is 1024, but this node needs 2048:"));
     }
 }

@@ -1,10 +1,13 @@
 //! `AccessCommand`: API tokens, idempotency keys and the audit log.
 //!
-//! Invariant: the entries of each kind form an unbroken hash chain from the chain's anchor to its
+//! Invariant: the entries of each audit chain are linked without a break from its anchor to its
 //! head.
 
+use std::collections::BTreeSet;
+
 use holdline_model::access::{
-    AccessCommand, ApiToken, ApiTokenError, AuditEntry, AuditEvent, AuditKind, AuditLog, Sha256Hash,
+    AccessCommand, ApiToken, ApiTokenError, AuditChain, AuditEntry, AuditEvent, AuditLog,
+    AuditRetention, Sha256Hash, Usage,
 };
 use holdline_model::{ConfigVersion, Millis, NodeId, Rejection, Reply, State, limits};
 
@@ -23,6 +26,10 @@ pub(crate) fn apply<S: State>(
             None => Err(Rejection::Token(ApiTokenError::Gone)),
         },
         AccessCommand::Audit { node, events, at } => audit(state, *node, events, *at)?,
+        AccessCommand::PurgeAudit { chains, at } => {
+            let log: AuditLog = state.keyed(&[])?.unwrap_or_default();
+            Ok(purge(state, chains.iter().take(AuditLog::MAX_APPEND), log.retention, *at)?)
+        }
         AccessCommand::Attempt { key, record } => Ok(idempotency::apply(state, key, record)?),
         AccessCommand::RetainAudit(retention) if retention.is_within_bounds() => {
             let log: AuditLog = state.keyed(&[])?.unwrap_or_default();
@@ -48,19 +55,40 @@ fn put_token<S: State>(
     }
     let (replaced, others): (Vec<_>, Vec<_>) =
         all.into_iter().map(|(_, it)| it).partition(|it| Some(it.digest) == replaces);
-    let clash = others.iter().find(|it| it.name == token.name || it.digest == token.digest);
-    let error = match clash {
-        _ if replaces.is_some() && replaced.is_empty() => ApiTokenError::Gone,
-        Some(other) => ApiTokenError::Exists(other.name.clone()),
-        None if others.len() >= ApiToken::MAX_COUNT => ApiTokenError::TooMany,
-        None => {
-            if let Some(old) = replaces {
-                state.delete_keyed::<ApiToken>(&old)?;
-            }
-            return state.put_keyed(&token.digest, token).map(Ok);
-        }
+    let checked = match (replaces, replaced.is_empty()) {
+        (Some(_), true) => Err(ApiTokenError::Gone),
+        (Some(_), false) => check_unique(token, &others),
+        (None, _) => check_unique(token, &others).and_then(|()| check_quota(token, &others)),
     };
-    Ok(Err(Rejection::Token(error)))
+    if let Err(error) = checked {
+        return Ok(Err(Rejection::Token(error)));
+    }
+    if let Some(old) = replaces {
+        state.delete_keyed::<ApiToken>(&old)?;
+    }
+    state.put_keyed(&token.digest, token).map(Ok)
+}
+
+/// The errors name no token of another tenant.
+fn check_unique(token: &ApiToken, others: &[ApiToken]) -> Result<(), ApiTokenError> {
+    others.iter().try_for_each(|other| match other.tenant == token.tenant {
+        true if other.name == token.name || other.digest == token.digest => {
+            Err(ApiTokenError::Exists(other.name.clone()))
+        }
+        false if other.digest == token.digest => Err(ApiTokenError::CertificateInUse),
+        true | false => Ok(()),
+    })
+}
+
+fn check_quota(token: &ApiToken, others: &[ApiToken]) -> Result<(), ApiTokenError> {
+    let counts =
+        |it: &ApiToken| it.tenant.is_some() && it.tenant == token.tenant && !it.is_session();
+    if counts(token) && others.iter().filter(|it| counts(it)).count() >= ApiToken::MAX_OF_TENANT {
+        return Err(ApiTokenError::TooManyOfTenant);
+    }
+    let mut usage = Usage::default();
+    others.iter().for_each(|other| usage.add(&other.creator()));
+    usage.check(&token.creator(), ApiToken::MAX_COUNT).map_err(|_| ApiTokenError::TooMany)
 }
 
 fn audit<S: State>(
@@ -84,9 +112,8 @@ fn audit<S: State>(
     if log.spooled.len() > limits::MAX_ROSTER {
         log.spooled.pop_first();
     }
-    for kind in AuditKind::ALL {
-        purge(state, &mut log, kind, now)?;
-    }
+    let chains: BTreeSet<_> = events.iter().map(AuditEvent::chain).collect();
+    purge(state, chains.iter(), log.retention, now)?;
     state.put_keyed(&[], &log).map(Ok)
 }
 
@@ -121,39 +148,54 @@ fn append<S: State>(
     logged_at: Millis,
 ) -> Result<(), S::Error> {
     log.last += 1;
-    let (seq, chain) = (log.last, &mut log.chains[event.kind as usize]);
+    let (seq, name) = (log.last, event.chain());
+    let mut chain = state.keyed::<AuditChain>(name.as_bytes())?.unwrap_or_else(|| AuditChain {
+        name,
+        tenant: event.tenant.clone(),
+        kind: event.kind,
+        ..AuditChain::default()
+    });
+    if chain.entries == 0 {
+        chain.oldest_at = logged_at;
+    }
     let (previous, hash) = (chain.head, event.hash(seq, &chain.head));
-    chain.head = hash;
+    (chain.last, chain.head) = (seq, hash);
     chain.entries += 1;
     chain.bytes += event.bytes();
-    let key = AuditEntry::key(event.kind, seq);
+    state.put_keyed(chain.name.as_bytes(), &chain)?;
+    let key = AuditEntry::key(&chain.name, seq);
     state.put_keyed(&key, &AuditEntry { seq, event, logged_at, previous, hash })
 }
 
-fn purge<S: State>(
+/// Removes the oldest entries of the named chains until they are within the retention.
+fn purge<'a, S: State>(
     state: &mut S,
-    log: &mut AuditLog,
-    kind: AuditKind,
+    names: impl Iterator<Item = &'a String>,
+    retention: AuditRetention,
     now: Millis,
 ) -> Result<(), S::Error> {
-    let chain = &mut log.chains[kind as usize];
-    for _ in 0..chain.entries.min(PURGE_LIMIT) {
-        let first = AuditEntry::key(kind, chain.purged + 1);
-        let Some((key, oldest)) = state.scan_keyed::<AuditEntry>(&first, 1)?.pop() else { break };
-        if now.since(oldest.logged_at) <= log.retention.keep_ms {
-            if chain.bytes <= log.retention.max_bytes {
-                break;
-            }
-            chain.evicted += 1;
+    let mut left = PURGE_LIMIT;
+    for name in names {
+        let Some(mut chain) = state.keyed::<AuditChain>(name.as_bytes())? else { continue };
+        let is_due =
+            |it: &AuditChain| it.has_expired_entries(retention, now) || it.is_too_large(retention);
+        while left > 0 && is_due(&chain) {
+            let first = AuditEntry::key(name, chain.purged + 1);
+            let found = state.scan_keyed::<AuditEntry>(&first, 2)?.into_iter();
+            let mut found = found.filter(|(_, entry)| entry.event.chain() == *name);
+            let Some((key, oldest)) = found.next() else { break };
+            state.delete_keyed::<AuditEntry>(&key)?;
+            chain.evicted += u64::from(!chain.has_expired_entries(retention, now));
+            (chain.purged, chain.anchor) = (oldest.seq, oldest.hash);
+            chain.entries = chain.entries.saturating_sub(1);
+            chain.bytes = chain.bytes.saturating_sub(oldest.event.bytes());
+            chain.oldest_at = found.next().map_or(now, |(_, next)| next.logged_at);
+            left -= 1;
         }
-        state.delete_keyed::<AuditEntry>(&key)?;
-        (chain.purged, chain.anchor) = (oldest.seq, oldest.hash);
-        chain.entries -= 1;
-        chain.bytes = chain.bytes.saturating_sub(oldest.event.bytes());
+        state.put_keyed(name.as_bytes(), &chain)?;
     }
     Ok(())
 }
 
-/// The maximum number of entries of one kind that a command purges. It is small because calls wait
-/// for apply.
+/// The maximum number of entries that a command purges. It is small because calls wait for apply.
 const PURGE_LIMIT: u64 = 128;

@@ -572,9 +572,13 @@ declare_metrics! {
         /// API requests that failed with a 5xx status.
         admin_errors_total(status): Counter;
         /// API requests that were rejected before they were processed. `reason` is `token`, `role`,
-        /// `http` (TLS is required), `cross_origin`, `content_type`, `handshake`, or the concurrency limit that was
-        /// reached: `busy`, `exports` or `backups`.
+        /// `http` (TLS is required), `cross_origin`, `content_type`, `handshake`, `body_timeout`, or
+        /// the pool whose quota was reached: `connections`, `requests`, `exports` or `backups`.
         admin_requests_rejected_total(reason): Counter;
+        /// Units in use of each pool that the clients of the admin port share.
+        admin_pool_used(pool): Gauge;
+        /// Connections that were closed because their token was revoked or had expired.
+        admin_connections_revoked_total(): Counter;
         /// API requests with an `Idempotency-Key`. `outcome` is `replayed`, `in_use` (the first
         /// request is still running), `reused` (for a different request) or `not_stored` (the
         /// response was not stored).
@@ -586,8 +590,8 @@ declare_metrics! {
         /// Audit events that could not be spooled. A read or change that cannot be audited is
         /// rejected.
         audit_events_dropped_total(kind): Counter;
-        /// Audit events that were removed before their retention period ended because the audit log
-        /// was full. Cluster-wide.
+        /// Audit events that were removed before their retention period ended because their chain
+        /// was full. Intents and failed requests are not counted as `change`. Cluster-wide.
         audit_events_evicted_total(kind): Counter;
         /// Console pages that are receiving live updates.
         console_streams(): Gauge;

@@ -22,8 +22,10 @@ pub enum Keyspace {
     Tokens = 0,
     /// [`crate::access::AuditLog`], under the empty key.
     AuditLog = 1,
-    /// [`crate::access::AuditEntry`], by kind and sequence number.
+    /// [`crate::access::AuditEntry`], by chain and sequence number.
     AuditEntries = 2,
+    /// [`crate::access::AuditChain`], by name.
+    AuditChains = 85,
     /// [`crate::deck::StoredRates`], by ID.
     Decks = 3,
     /// [`crate::deck::RatesChunk`], by ID and index.
@@ -38,7 +40,7 @@ pub enum Keyspace {
     StagedNumbers = 32,
     /// [`crate::access::IdempotencyRecord`], by the hash of the key.
     IdempotencyKeys = 5,
-    /// [`crate::access::IdempotencyExpiry`], newest first.
+    /// [`crate::access::IdempotencyExpiry`], by owner, newest first.
     IdempotencyExpiry = 6,
     /// [`crate::balance::LedgerEntry`], by tenant, newest first.
     Ledger = 75,

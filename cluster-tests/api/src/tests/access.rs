@@ -1,12 +1,10 @@
 //! Authentication, request limits and unknown paths.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::sync::Arc;
 
 use holdline_admin::{AdminServer, ChannelSecurity};
 use holdline_model::Millis;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
-use holdline_transport::{ConnectionQuota, QuotaOptions};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -120,30 +118,6 @@ async fn a_web_page_cannot_use_the_browsers_client_certificate() {
 }
 
 #[tokio::test]
-async fn only_an_authenticated_connection_is_protected_from_eviction() {
-    let cluster = TestCluster::of(1);
-    let quota =
-        QuotaOptions { name: "admin", total: 8, per_source: 8, unauthenticated_timeout: LIMIT };
-    let quota = ConnectionQuota::new(quota, Vec::new());
-    let token = ("authorization", "Bearer 0123456789abcdef");
-    for (path, headers, is_trusted) in [
-        ("/livez", vec![], false),
-        ("/metrics", vec![], false),
-        ("/v1/nodes", vec![], false),
-        ("/v1/nodes", vec![("authorization", "Bearer wrong")], false),
-        ("/metrics", vec![token], true),
-        ("/v1/nodes", vec![token], true),
-    ] {
-        let permit = quota.acquire([127, 0, 0, 1].into()).unwrap();
-        let mut request = request(path, &headers);
-        request.extensions_mut().insert(Arc::clone(&permit));
-        let options = AdminOptions { metrics_are_open: true, ..cluster.options() };
-        send_without_token(options, request).await;
-        assert_eq!(permit.is_trusted(), is_trusted, "{path} {headers:?}");
-    }
-}
-
-#[tokio::test]
 async fn unknown_paths_and_methods_return_problems() {
     let cluster = TestCluster::of(1);
     let nowhere = get(&cluster, "/v2/calls").await;
@@ -182,7 +156,7 @@ async fn body_size_concurrency_and_duration_are_limited() {
         service.clone().oneshot(request("/livez", &[])).await.unwrap()
     };
     let (slow, busy, probe) = tokio::join!(slow, busy, probe);
-    assert_eq!(slow.unwrap().status(), 504);
+    assert_eq!(slow.unwrap().status(), 408);
     assert_eq!(
         (busy.status().as_u16(), &busy.headers()["retry-after"]),
         (503, &"1".parse().unwrap())

@@ -213,10 +213,10 @@ async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
         is_live.then_some(stream)
     }));
     let all = all.await;
-    assert_eq!([&all[..100], &all[..]].map(|it| it.iter().flatten().count()), [16, 64]);
-    drop(all);
-    let least = Duration::from_millis(3_400);
-    assert!(began.elapsed() > least, "48 pages at 20 per second, plus one update interval");
+    assert_eq!([&all[..100], &all[..]].map(|it| it.iter().flatten().count()), [7, 36]);
+    let least = Duration::from_millis(2_400);
+    assert!(began.elapsed() > least, "29 pages at 20 per second, plus one update interval");
+    // The streams are still open, and an admin gets one.
     let mut stream = open(&console, TOKEN, "none").await;
     assert_eq!([event(&mut stream).await.0, event(&mut stream).await.0], ["page", "same"]);
 }

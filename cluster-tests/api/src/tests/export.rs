@@ -84,30 +84,6 @@ async fn concurrent_exports_are_limited() {
 }
 
 #[tokio::test]
-async fn a_stalled_export_is_evicted_and_aborted() {
-    let cluster = Setup { cdrs: (0..500).map(records::cdr).collect(), ..Setup::default() }.start();
-    let limits = AdminLimits { exports: 1, ..AdminLimits::default() };
-    let router = router(AdminOptions { limits, ..cluster.options() });
-    let asleep = router.clone().oneshot(export_request()).await.unwrap();
-    // The clock runs between the steps, because it would otherwise skip ahead while the node works.
-    let advance = async |seconds| {
-        tokio::time::pause();
-        tokio::time::advance(Duration::from_secs(seconds)).await;
-        tokio::time::resume();
-    };
-    advance(50).await;
-    let rejected = router.clone().oneshot(export_request()).await.unwrap();
-    assert_eq!(rejected.status(), StatusCode::SERVICE_UNAVAILABLE);
-    advance(10).await;
-    let next = router.clone().oneshot(export_request()).await.unwrap();
-    assert_eq!(next.status(), StatusCode::OK);
-    let broken = axum::body::to_bytes(asleep.into_body(), usize::MAX).await;
-    assert!(broken.is_err(), "it must not look complete");
-    let whole = axum::body::to_bytes(next.into_body(), usize::MAX).await.unwrap();
-    assert_eq!(whole.iter().filter(|byte| **byte == b'\n').count(), 500);
-}
-
-#[tokio::test]
 async fn an_export_is_rate_limited_and_sent_page_by_page() {
     use futures::StreamExt;
     let cluster = Setup { cdrs: (0..1000).map(records::cdr).collect(), ..Setup::default() }.start();

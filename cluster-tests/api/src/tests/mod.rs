@@ -14,6 +14,7 @@ mod limits;
 mod numbers;
 mod plan;
 mod protection;
+mod quotas;
 mod reads;
 mod reference;
 mod roles;

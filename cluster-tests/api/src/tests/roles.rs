@@ -148,7 +148,40 @@ async fn a_tenant_has_a_quota_of_tokens() {
     assert!(
         send_as(&cluster, &secrets[0], request(line)).await.body.contains("limit of 64 tokens")
     );
-    assert_eq!(status(&cluster, TOKEN, line).await, 201);
+    assert_eq!(status(&cluster, TOKEN, &line.replace("acme", "default")).await, 201);
+}
+
+#[tokio::test]
+async fn token_names_are_per_tenant() {
+    let cluster = TestCluster::of(1);
+    let boss = cluster.grant("boss", Admin, Some("acme"));
+    let create = async |secret: &str, name: &str, tenant: &str| {
+        let line = format!(
+            r#"POST /v1/tokens {{"name": "{name}", "role": "viewer", "tenant": "{tenant}"}}"#
+        );
+        let made = send_as(&cluster, secret, request(&line)).await;
+        made.json()["secret"].as_str().expect(&made.body).to_owned()
+    };
+    let secrets = [
+        "hlt_grafana".to_owned(),
+        create(&boss, "grafana", "acme").await,
+        create(TOKEN, "grafana", "default").await,
+    ];
+    for (secret, query, expected, valid) in [
+        (&*boss, "?tenant=default", 403, [true, true, true]),
+        (TOKEN, "", 204, [false, true, true]),
+        (TOKEN, "", 409, [false, true, true]),
+        (&boss, "", 204, [false, false, true]),
+        (&boss, "", 404, [false, false, true]),
+        (TOKEN, "?tenant=acme", 404, [false, false, true]),
+        (TOKEN, "?tenant=default", 204, [false, false, false]),
+    ] {
+        let line = format!("DELETE /v1/tokens/grafana{query}");
+        assert_eq!(status(&cluster, secret, &line).await, expected, "{line}");
+        for (secret, is_valid) in secrets.iter().zip(valid) {
+            assert_eq!(status(&cluster, secret, "GET /v1/whoami").await == 200, is_valid, "{line}");
+        }
+    }
 }
 
 #[tokio::test]

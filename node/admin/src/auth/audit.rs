@@ -28,6 +28,7 @@ pub(super) fn event(api: &NodeApi, request: &Request, caller: Option<&Caller>) -
         request: id.or_else(|| getrandom::u64().ok()).unwrap_or_else(|| api.now().0),
         actor: caller.map(|it| it.name.to_string()).unwrap_or_default(),
         tenant: caller.and_then(|it| it.tenant.as_deref()).unwrap_or_default().to_owned(),
+        role: caller.map(|it| it.role),
         source: source.map(|it| it.0.to_canonical().to_string()).unwrap_or_default(),
         action: line(&format!("{} {target}", request.method())),
         count: 1,

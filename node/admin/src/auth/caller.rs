@@ -8,7 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use holdline_api::kind::Forbidden;
 use holdline_api::{Problem, Right};
-use holdline_model::access::{AccessRole, ApiToken};
+use holdline_model::access::{AccessRole, ApiToken, Holder, Sha256Hash};
 use holdline_model::{Millis, Name};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -28,6 +28,8 @@ pub struct Caller {
     pub tenant: Option<Name>,
     /// When the token expires; `None` if it does not.
     pub expires_at: Option<Millis>,
+    /// The key of the stored token; `None` for the root token.
+    pub(crate) digest: Option<Sha256Hash>,
     changes: Arc<Mutex<Vec<String>>>,
 }
 
@@ -35,7 +37,12 @@ impl Caller {
     /// Returns the caller that presents the root token.
     pub(super) fn root() -> Self {
         let (name, role) = (ApiToken::ROOT.into(), AccessRole::Admin);
-        Self { name, role, tenant: None, expires_at: None, changes: Arc::default() }
+        Self { name, role, tenant: None, expires_at: None, digest: None, changes: Arc::default() }
+    }
+
+    /// Returns the identity to which the caller's use of shared pools is charged.
+    pub(crate) fn holder(&self) -> Holder {
+        Holder::token(&self.name, self.role, self.tenant.as_deref())
     }
 
     /// Returns a 403 problem that names the required role if the caller lacks the right.
@@ -96,8 +103,8 @@ impl Caller {
 }
 
 impl From<ApiToken> for Caller {
-    fn from(ApiToken { name, role, tenant, expires_at, .. }: ApiToken) -> Self {
-        Self { name, role, tenant, expires_at, changes: Arc::default() }
+    fn from(ApiToken { name, role, tenant, expires_at, digest, .. }: ApiToken) -> Self {
+        Self { name, role, tenant, expires_at, digest: Some(digest), changes: Arc::default() }
     }
 }
 

@@ -1,15 +1,14 @@
 //! Sessions: short-lived tokens for users authenticated by an identity provider.
 //!
-//! A session is an ordinary token, so it is valid on every node, is listed, and can be revoked. Its
-//! `created_by` contains a colon, which no token name may, so a session cannot be forged through
-//! the API.
+//! A session is an ordinary token, so it is valid on every node, is listed, and can be revoked. It
+//! counts toward the quota of tokens like any other.
 
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
 use holdline_api::Problem;
-use holdline_api::kind::{ChangeRejected, Unavailable};
+use holdline_api::kind::Unavailable;
 use holdline_control::NodeApi;
 use holdline_model::Name;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken, AuditEvent, AuditKind};
@@ -44,7 +43,7 @@ impl Sessions<'_> {
     /// oldest ones beyond eight.
     ///
     /// # Errors
-    /// Fails without a quorum, or if the cluster has reached its session limit.
+    /// Fails without a quorum, or if the quota of tokens has been reached.
     pub async fn open(&self, person: Person, lasts: Duration) -> Result<String, Problem> {
         let random = token::fresh().map_err(|error| {
             Unavailable::problem(format!("cannot generate a secret: {error}"), "try another node")
@@ -62,7 +61,8 @@ impl Sessions<'_> {
             is_certificate: false,
             created_at: now,
             created_by: format!(
-                "{CREATOR_PREFIX}{}",
+                "{}{}",
+                ApiToken::SESSION_PREFIX,
                 hex::encode(&Sha256::digest(&person.subject)[..8])
             )
             .into(),
@@ -85,7 +85,9 @@ impl Sessions<'_> {
     /// Fails without a quorum.
     pub async fn close(&self, secret: &str) -> Result<(), Problem> {
         let digest = Sha256::digest(secret).into();
-        let Some(token) = self.api.token(digest).await?.filter(is_session) else { return Ok(()) };
+        let Some(token) = self.api.token(digest).await?.filter(ApiToken::is_session) else {
+            return Ok(());
+        };
         let change =
             async { Ok(self.api.change_access(AccessCommand::RevokeToken(digest)).await?) };
         self.audited(self.event("sign out", Some(&token.into())), Vec::new(), change).await
@@ -102,16 +104,9 @@ impl Sessions<'_> {
     }
 
     async fn evict_old_sessions(&self, new: &ApiToken) -> Result<(), Problem> {
-        let sessions = self.api.tokens().await?.into_iter().filter(is_session);
+        let sessions = self.api.tokens().await?.into_iter().filter(ApiToken::is_session);
         let (mut gone, mut good): (Vec<_>, Vec<_>) =
             sessions.partition(|it| it.has_expired(new.created_at));
-        if good.len() >= MAX {
-            let detail = format!("the cluster has reached its limit of {MAX} sessions");
-            return Err(ChangeRejected::problem(
-                detail,
-                "revoke some; holdline token list shows them",
-            ));
-        }
         good.retain(|it| it.created_by == new.created_by);
         good.sort_by_key(|it| std::cmp::Reverse(it.created_at));
         gone.truncate(PURGED_AT_ONCE);
@@ -151,12 +146,5 @@ impl std::fmt::Debug for Sessions<'_> {
     }
 }
 
-pub(crate) fn is_session(token: &ApiToken) -> bool {
-    token.created_by.starts_with(CREATOR_PREFIX)
-}
-
-const CREATOR_PREFIX: &str = "oidc:";
-/// Sessions may use half of the cluster's tokens; the rest are reserved for admins to create.
-const MAX: usize = ApiToken::MAX_COUNT / 2;
 const MAX_OF_PERSON: usize = 8;
 const PURGED_AT_ONCE: usize = 4;

@@ -7,8 +7,8 @@ use holdline_api::kind::{BadRequest, ConfirmationRequired};
 use holdline_api::{
     AuditEntryView, AuditLogView, AuditQuery, AuditRetentionQuery, PageView, Problem,
 };
-use holdline_control::{ClusterApiError, NodeApi, ScanOrder};
-use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, AuditRetention};
+use holdline_control::{ClusterApiError, ScanOrder};
+use holdline_model::access::{AccessCommand, AuditEvent, AuditRetention};
 
 use crate::params::{self, QueryParams};
 use crate::{AdminOptions, Caller, auth};
@@ -36,9 +36,10 @@ pub(crate) async fn list(
     let limit = params::limit(query.limit)?;
     let cursor = query.cursor.as_deref().map(|text| params::parse("cursor", text, "4711"));
     let mut cursor: Option<u64> = cursor.transpose()?;
+    let tenant = caller.resolve_tenant(query.tenant.as_deref().map(Into::into))?;
+    let tenant = tenant.as_deref().map(|tenant| if tenant == "*" { "" } else { tenant });
     let is_wanted = |event: &AuditEvent| {
-        caller.can_see(&event.tenant)
-            && query.actor.as_ref().is_none_or(|actor| *actor == event.actor)
+        query.actor.as_ref().is_none_or(|actor| *actor == event.actor)
             && from.is_none_or(|from| from <= event.at)
             && to.is_none_or(|to| event.at < to)
     };
@@ -46,9 +47,20 @@ pub(crate) async fn list(
     // proceeds anyway.
     let caught_up = async { options.api.commit_audit().await.and(options.api.linearize().await) };
     let _best_effort = tokio::time::timeout(auth::CATCH_UP, caught_up).await;
+    let (log, mut chains) = options.api.audit_log().await?;
+    chains.retain(|chain| {
+        tenant.is_none_or(|it| it == chain.tenant) && query.kind.is_none_or(|it| it == chain.kind)
+    });
     let mut items = Vec::new();
     for _ in 0..CHUNKS {
-        let entries = chunk(&options.api, &query, cursor).await?;
+        let (order, bound) = match query.reverse {
+            true => (ScanOrder::Backward, cursor.unwrap_or(u64::MAX).min(log.last + 1)),
+            false => (ScanOrder::Forward, cursor.unwrap_or(0).saturating_add(1)),
+        };
+        let mut entries = options.api.audit_entries(chains.clone(), bound, order, CHUNK).await?;
+        // An entry appended meanwhile could be seen in one chain while an earlier one is missed in
+        // another.
+        entries.retain(|entry| entry.seq <= log.last);
         let is_last = entries.len() < CHUNK;
         for entry in entries {
             if items.len() == limit {
@@ -62,30 +74,6 @@ pub(crate) async fn list(
         }
     }
     Ok(Json(PageView { items, next: cursor.map(|seq| seq.to_string()) }))
-}
-
-/// Returns the next entries after the cursor, merged from all requested chains.
-async fn chunk(
-    api: &NodeApi,
-    query: &AuditQuery,
-    cursor: Option<u64>,
-) -> Result<Vec<AuditEntry>, Problem> {
-    let (order, bound) = match query.reverse {
-        true => (ScanOrder::Backward, cursor.unwrap_or(u64::MAX)),
-        false => (ScanOrder::Forward, cursor.unwrap_or(0).saturating_add(1)),
-    };
-    // Fix the upper bound first. Otherwise an entry appended meanwhile could be seen in one chain
-    // while an earlier one is missed in another.
-    let last = api.audit_log().await?.last;
-    let bound = bound.min(last + 1);
-    let mut entries = Vec::new();
-    for kind in AuditKind::ALL.into_iter().filter(|kind| query.kind.is_none_or(|it| it == *kind)) {
-        let found = api.audit_entries((kind, bound), order, CHUNK).await?;
-        entries.extend(found.into_iter().filter(|it| it.event.kind == kind && it.seq <= last));
-    }
-    entries.sort_by_key(|entry| entry.seq.abs_diff(bound));
-    entries.truncate(CHUNK);
-    Ok(entries)
 }
 
 /// Show the audit log's retention and both ends of each hash chain
@@ -110,7 +98,7 @@ pub(crate) async fn retain(
     caller: Caller,
     QueryParams(query): QueryParams<AuditRetentionQuery>,
 ) -> Result<Json<AuditLogView>, Problem> {
-    let old = options.api.audit_log().await?.retention;
+    let old = options.api.audit_log().await?.0.retention;
     let new = AuditRetention {
         keep_ms: query.retention_s.map_or(old.keep_ms, |seconds| seconds.saturating_mul(1_000)),
         max_bytes: query.max_mib.map_or(old.max_bytes, |mib| mib.saturating_mul(1 << 20)),

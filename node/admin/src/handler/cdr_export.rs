@@ -7,7 +7,6 @@
 //! Exports must not disturb calls: their number and rate are limited, and disk reads run off the
 //! threads that serve calls.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,83 +17,18 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use holdline_api as api;
-use holdline_api::kind::{BadRequest, RecordsGone, Unavailable};
+use holdline_api::kind::{BadRequest, RecordsGone};
 use holdline_api::{CSV_HEADER, ExportFormat, ExportQuery, Problem, RESTORED_HEADER};
 use holdline_control::{CdrQuery, ClusterApiError, NodeApi, Page};
 use holdline_model::{Cdr, CdrId, CdrRange};
-use parking_lot::Mutex;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::cdr_loss;
 use crate::params::{self, QueryParams};
+use crate::pool::Pools;
 use crate::view::View;
-use crate::{AdminLimits, AdminOptions, Caller};
-
-/// Limits the number of concurrent exports. Clones share the state.
-#[derive(Clone, Debug)]
-pub(crate) struct Exports {
-    running: Arc<Mutex<RunningExports>>,
-    limits: AdminLimits,
-}
-
-/// When the client of each running export last read data, by export number.
-#[derive(Debug, Default)]
-struct RunningExports {
-    last: u64,
-    taken_at: BTreeMap<u64, Instant>,
-}
-
-/// The right to run one export. A new export may take it over once the client has read nothing for
-/// [`IDLE`].
-#[derive(Debug)]
-struct ExportPermit {
-    exports: Exports,
-    number: u64,
-}
-
-impl Exports {
-    pub(crate) fn new(limits: AdminLimits) -> Self {
-        Self { running: Arc::default(), limits }
-    }
-
-    fn begin(&self) -> Result<ExportPermit, Problem> {
-        let mut running = self.running.lock();
-        if running.taken_at.len() >= self.limits.exports {
-            let idle = running.taken_at.iter().min_by_key(|(_, at)| **at);
-            let idle = idle.filter(|(_, at)| at.elapsed() >= IDLE).map(|(number, _)| *number);
-            let Some(idle) = idle else { return Err(self.busy()) };
-            running.taken_at.remove(&idle);
-        }
-        running.last += 1;
-        let number = running.last;
-        running.taken_at.insert(number, Instant::now());
-        Ok(ExportPermit { exports: self.clone(), number })
-    }
-
-    fn busy(&self) -> Problem {
-        holdline_metrics::admin_requests_rejected_total("exports").increment(1);
-        let detail =
-            format!("this node is at its limit of {} concurrent exports", self.limits.exports);
-        Unavailable::problem(detail, "wait for one to finish, or try another node")
-    }
-}
-
-impl ExportPermit {
-    /// Records that the client has read the previous page. Fails if the export has been evicted.
-    fn take(&self) -> Result<(), ClusterApiError> {
-        let mut running = self.exports.running.lock();
-        let taken_at =
-            running.taken_at.get_mut(&self.number).ok_or(ClusterApiError::ExportEvicted)?;
-        *taken_at = Instant::now();
-        Ok(())
-    }
-}
-
-impl Drop for ExportPermit {
-    fn drop(&mut self) {
-        self.exports.running.lock().taken_at.remove(&self.number);
-    }
-}
+use crate::{AdminOptions, Caller, PoolPermit};
 
 /// Stream CDRs as JSON Lines or CSV
 ///
@@ -116,10 +50,10 @@ pub(crate) async fn export(
     State(options): State<AdminOptions>,
     caller: Caller,
     view: View,
-    Extension(exports): Extension<Exports>,
+    Extension(pools): Extension<Pools>,
     QueryParams(query): QueryParams<ExportQuery>,
 ) -> Result<Response, Problem> {
-    let permit = exports.begin()?;
+    let permit = pools.exports.take(&caller.holder())?;
     let after = query.after.as_deref();
     let after = after.map(|text| params::parse::<CdrId>("after", text, "4711.0")).transpose()?;
     let (from, to) = params::time_range(
@@ -155,10 +89,11 @@ pub(crate) async fn export(
         format: query.format,
         view,
         left: query.limit.unwrap_or(u64::MAX),
-        bytes_per_s: exports.limits.export_bytes_per_s,
+        bytes_per_s: options.limits.export_bytes_per_s,
         free_at: Instant::now(),
         ended: false,
-        permit,
+        turn: pools.export_turn,
+        _permit: permit,
     };
     // Read the first page before sending the status, so that an immediate failure is reported as a
     // problem.
@@ -192,7 +127,8 @@ struct CdrExport {
     /// When the next page may be sent.
     free_at: Instant,
     ended: bool,
-    permit: ExportPermit,
+    turn: Arc<Mutex<()>>,
+    _permit: PoolPermit,
 }
 
 impl CdrExport {
@@ -225,7 +161,7 @@ impl CdrExport {
         if self.ended {
             return Ok(Vec::new());
         }
-        self.permit.take()?;
+        let _turn = Arc::clone(&self.turn).lock_owned().await;
         let began = Instant::now();
         let Page { items, next } = self.api.cdrs(&CdrQuery { limit, ..self.pages.clone() }).await?;
         // The page may have skipped a range that the header does not name. The client resumes, and
@@ -259,9 +195,6 @@ fn lines(format: ExportFormat, cdrs: &[Cdr], view: &View) -> Result<Vec<u8>, Clu
     }
     Ok(lines)
 }
-
-/// How long a client may stall before its export can be evicted.
-const IDLE: Duration = Duration::from_secs(60);
 
 /// CDRs per read: about 100 KiB, which takes under a millisecond to format.
 const PAGE: usize = 128;

@@ -134,6 +134,9 @@ async fn change_request(options: &AdminOptions, parts: &Parts) -> Result<ChangeR
     ChangeRequest::from_request_parts(&mut parts, options).await
 }
 
+/// The lowest average rate at which a file must arrive.
+const MIN_BYTES_PER_S: usize = 64 << 10;
+
 /// Reads the body into a single buffer, so that the file is never in memory twice.
 pub(super) async fn receive(
     body: Body,
@@ -142,12 +145,17 @@ pub(super) async fn receive(
 ) -> Result<Vec<u8>, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(0);
     let (mut file, mut data) = (Vec::with_capacity(announced.min(limit)), body.into_data_stream());
+    let began = tokio::time::Instant::now();
     loop {
-        match tokio::time::timeout(idle_timeout, data.next()).await {
+        // Other imports wait for this one, so a client must not be able to trickle its file.
+        let earned = Duration::from_secs((file.len() / MIN_BYTES_PER_S) as u64);
+        let timeout = (idle_timeout + earned).saturating_sub(began.elapsed()).min(idle_timeout);
+        match tokio::time::timeout(timeout, data.next()).await {
             Ok(None) => return Ok(file),
             Ok(Some(Ok(part))) if file.len() + part.len() <= limit => file.extend_from_slice(&part),
             Ok(Some(Ok(_))) => return Err(guard::too_large(limit)),
-            Ok(Some(Err(_))) | Err(_) => {
+            Err(_) => return Err(guard::body_timeout()),
+            Ok(Some(Err(_))) => {
                 return Err(BadRequest::problem(
                     "the upload was interrupted",
                     "send the complete file again",

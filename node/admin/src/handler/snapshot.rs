@@ -5,7 +5,6 @@
 //! off the threads that serve calls. A client that reads nothing for a minute is disconnected,
 //! because an open snapshot keeps overwritten data from being reclaimed.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
@@ -16,23 +15,12 @@ use axum::response::{IntoResponse, Response};
 use futures::stream;
 use holdline_api as api;
 use holdline_api::Problem;
-use holdline_api::kind::Unavailable;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use crate::AdminOptions;
 use crate::consistency::StaleRead;
-
-/// Allows one backup at a time.
-#[derive(Clone, Debug)]
-pub(crate) struct Backups(Arc<Semaphore>);
-
-impl Default for Backups {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(1)))
-    }
-}
+use crate::pool::Pools;
+use crate::{AdminOptions, Caller};
 
 /// A backup stream.
 #[derive(ToSchema)]
@@ -53,16 +41,11 @@ struct BackupBytes(Vec<u8>);
 )]
 pub(crate) async fn back_up(
     State(options): State<AdminOptions>,
-    Extension(backups): Extension<Backups>,
+    caller: Caller,
+    Extension(pools): Extension<Pools>,
     extensions: Extensions,
 ) -> Result<Response, Problem> {
-    let permit = Arc::clone(&backups.0).try_acquire_owned().map_err(|_| {
-        holdline_metrics::admin_requests_rejected_total("backups").increment(1);
-        Unavailable::problem(
-            "a backup of this node is already running",
-            "wait for it to finish, or try another node",
-        )
-    })?;
+    let permit = pools.backups.take(&caller.holder())?;
     let mut chunks = options.api.back_up(extensions.get::<StaleRead>().is_some()).await?;
     // Read the first chunk before sending the status, so that an immediate failure is reported as a
     // problem.

@@ -10,7 +10,7 @@ use holdline_api as api;
 use holdline_api::kind::{BadRequest, ChangeRejected, NotFound, Unavailable};
 use holdline_api::{
     IdentityView, JoinTokenQuery, JoinTokenView, PageView, Problem, RenewQuery, TokenBody,
-    TokenView, time,
+    TokenQuery, TokenView, time,
 };
 use holdline_model::access::{AccessCommand, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
@@ -78,13 +78,6 @@ pub(crate) async fn create(
         let detail = format!("the name \"{}\" is reserved", body.name);
         return Err(BadRequest::problem(detail, "name the token after its user"));
     }
-    if caller.tenant.is_some() && visible(&options, &caller).await?.len() >= MAX_OF_TENANT {
-        let detail = format!("the tenant has reached its limit of {MAX_OF_TENANT} tokens");
-        return Err(ChangeRejected::problem(
-            detail,
-            "revoke some, or have an admin for all tenants create the token",
-        ));
-    }
     let (digest, secret) = match &body.certificate {
         Some(pem) => (fingerprint(pem)?, None),
         None => new_secret()?,
@@ -141,8 +134,8 @@ pub(crate) async fn renew(
     QueryParams(query): QueryParams<RenewQuery>,
 ) -> Result<Uncached, Problem> {
     let expires_at = expiry(options.api.now(), query.ttl_s)?;
-    let old = find(&options, &caller, &path.name).await?;
-    if crate::auth::session::is_session(&old) {
+    let old = find(&options, &caller, &path.name, query.tenant.as_deref()).await?;
+    if old.is_session() {
         let detail =
             format!("token \"{}\" is a single sign-on session and cannot be renewed", old.name);
         return Err(ChangeRejected::problem(detail, "sign in again"));
@@ -163,18 +156,19 @@ pub(crate) async fn renew(
     put(&options, &caller, Some(old), token, secret).await
 }
 
-/// Revoke a token
+/// Revoke a token, and close its connections on all nodes
 #[utoipa::path(
     delete, path = api::revoke_token::PATH, operation_id = "revokeToken", tag = "access",
-    params(TokenPath),
+    params(TokenPath, TokenQuery),
     responses((status = 204, description = "The token is revoked"), NotFound, ChangeRejected),
 )]
 pub(crate) async fn revoke(
     State(options): State<AdminOptions>,
     caller: Caller,
     PathParams(path): PathParams<TokenPath>,
+    QueryParams(query): QueryParams<TokenQuery>,
 ) -> Result<StatusCode, Problem> {
-    let token = find(&options, &caller, &path.name).await?;
+    let token = find(&options, &caller, &path.name, query.tenant.as_deref()).await?;
     options.api.change_access(AccessCommand::RevokeToken(token.digest)).await?;
     caller.changed("token", &IdentityView::from(Caller::from(token)), &());
     Ok(StatusCode::NO_CONTENT)
@@ -203,13 +197,28 @@ async fn put(
 async fn visible(options: &AdminOptions, caller: &Caller) -> Result<Vec<ApiToken>, Problem> {
     let mut tokens = options.api.tokens().await?;
     tokens.retain(|token| caller.tenant.is_none() || token.tenant == caller.tenant);
-    tokens.sort_by(|one, other| one.name.cmp(&other.name));
+    tokens.sort_by(|one, other| (&one.name, &one.tenant).cmp(&(&other.name, &other.tenant)));
     Ok(tokens)
 }
 
-async fn find(options: &AdminOptions, caller: &Caller, name: &str) -> Result<ApiToken, Problem> {
-    let found = visible(options, caller).await?.into_iter().find(|token| *token.name == *name);
-    found.ok_or_else(|| {
+/// Without a tenant, a name means the token for all tenants, or else the only token of that name. A
+/// tenant therefore cannot change what the operator's names refer to.
+async fn find(
+    options: &AdminOptions,
+    caller: &Caller,
+    name: &str,
+    tenant: Option<&str>,
+) -> Result<ApiToken, Problem> {
+    let tenant = caller.resolve_tenant(tenant.map(Into::into))?;
+    let mut named = visible(options, caller).await?;
+    named.retain(|token| *token.name == *name && (tenant.is_none() || token.tenant == tenant));
+    if named.len() > 1 && named.iter().all(|token| token.tenant.is_some()) {
+        return Err(ChangeRejected::problem(
+            format!("{} tenants have a token named \"{name}\"", named.len()),
+            "name the tenant with --tenant, or with ?tenant= in the API",
+        ));
+    }
+    named.into_iter().min_by_key(|token| token.tenant.is_some()).ok_or_else(|| {
         let next_step = match name {
             ApiToken::ROOT => {
                 "root is each node's admin.token_file: change that file and restart the node"
@@ -283,9 +292,6 @@ impl From<Caller> for IdentityView {
         }
     }
 }
-
-/// A per-tenant quota, so that one tenant cannot use up the cluster's tokens.
-const MAX_OF_TENANT: usize = 64;
 
 const DEFAULT_TTL_S: u64 = 90 * 86_400;
 const MAX_TTL_S: u64 = 3_650 * 86_400;

@@ -107,6 +107,10 @@ problem_kinds! {
     InvalidNumbers: UNPROCESSABLE_ENTITY "invalid-numbers" "Invalid numbers";
     /// A rate limit for API requests was exceeded. `Retry-After` gives the delay.
     TooManyRequests: TOO_MANY_REQUESTS "rate-limited" "Too many requests";
+    /// The token or its tenant holds its share of the node's connections, requests or exports.
+    QuotaExceeded: TOO_MANY_REQUESTS "quota-exceeded" "Quota exceeded";
+    /// The request body did not arrive in time. Nothing was changed.
+    BodyTimeout: REQUEST_TIMEOUT "body-timeout" "Body timeout";
     /// The node cannot read the requested data. Try another node.
     StateUnreadable: INTERNAL_SERVER_ERROR "storage-error" "Storage error";
     /// The node has no quorum, is overloaded or is shutting down. Retry, or try another node.

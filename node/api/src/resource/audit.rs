@@ -3,7 +3,7 @@
 
 use hex::FromHex;
 use holdline_model::NodeId;
-use holdline_model::access::{AuditEntry, AuditEvent, AuditKind, AuditLog};
+use holdline_model::access::{AccessRole, AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -26,13 +26,16 @@ pub struct AuditEntryView {
     pub seq: u64,
     /// When the request was made, which may be long before the entry was committed.
     pub at: Timestamp,
-    /// The kind of entry. Each kind has its own hash chain.
+    /// The kind of entry.
     #[schema(value_type = enums::AuditEntryKind)]
     pub kind: AuditKind,
     /// The token's name; `null` for an unauthenticated request.
     pub actor: Option<String>,
     /// The token's tenant.
     pub tenant: Option<String>,
+    /// The token's role.
+    #[schema(value_type = Option<enums::TokenRole>)]
+    pub role: Option<AccessRole>,
     /// The client's IP address.
     pub source: Option<String>,
     /// The node that handled the request; `null` for an action of the cluster itself.
@@ -47,7 +50,7 @@ pub struct AuditEntryView {
     pub details: Vec<String>,
     /// The request id, which links the intent and the result of a change.
     pub request: String,
-    /// The hash of the previous entry of the same kind.
+    /// The hash of the previous entry with the same tenant, role and outcome.
     pub previous: String,
     /// The SHA-256 hash of all other fields.
     pub hash: String,
@@ -57,7 +60,18 @@ impl AuditEntryView {
     /// Recomputes the entry's hash. Returns `None` if a field is malformed.
     #[must_use]
     pub fn computed_hash(&self) -> Option<String> {
-        let event = AuditEvent {
+        Some(hex::encode(self.event()?.hash(self.seq, &FromHex::from_hex(&self.previous).ok()?)))
+    }
+
+    /// Returns the name of the entry's hash chain, or `None` if a field is malformed.
+    #[must_use]
+    pub fn chain(&self) -> Option<String> {
+        Some(self.event()?.chain())
+    }
+
+    fn event(&self) -> Option<AuditEvent> {
+        Some(AuditEvent {
+            role: self.role,
             kind: self.kind,
             at: time::parse(&self.at)?,
             node: self.node.map(NodeId),
@@ -69,8 +83,7 @@ impl AuditEntryView {
             status: self.status,
             count: self.count,
             details: self.details.clone(),
-        };
-        Some(hex::encode(event.hash(self.seq, &FromHex::from_hex(&self.previous).ok()?)))
+        })
     }
 }
 
@@ -83,6 +96,7 @@ impl From<AuditEntry> for AuditEntryView {
             kind: event.kind,
             actor: given(event.actor),
             tenant: given(event.tenant),
+            role: event.role,
             source: given(event.source),
             node: event.node.map(|node| node.0),
             action: event.action,
@@ -101,17 +115,20 @@ impl From<AuditEntry> for AuditEntryView {
 pub struct AuditLogView {
     /// How long entries are retained, in seconds.
     pub retention_s: u64,
-    /// The maximum size per kind of entry, in MiB.
+    /// The maximum size of each chain, in MiB. A tenant's chains have an eighth of it.
     pub max_mib: u64,
     /// The sequence number of the newest entry.
     pub last_seq: u64,
-    /// One chain per kind of entry.
+    /// One chain per tenant, role and outcome.
     pub chains: Vec<AuditChainView>,
 }
 
-/// The hash chain of one kind of entry.
+/// A hash chain. Its entries are evicted only by newer entries of the same chain.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AuditChainView {
+    /// `TENANT/ROLE/OUTCOME`. The tenant is `*` for tokens for all tenants, and the outcome is
+    /// `intent`, `change`, `read`, `failure` or `rejection`.
+    pub name: String,
     /// The kind of entry.
     #[schema(value_type = enums::AuditEntryKind)]
     pub kind: AuditKind,
@@ -129,20 +146,22 @@ pub struct AuditChainView {
     pub head: String,
 }
 
-impl From<AuditLog> for AuditLogView {
-    fn from(log: AuditLog) -> Self {
-        let chains =
-            AuditKind::ALL.into_iter().zip(log.chains).map(|(kind, chain)| AuditChainView {
-                kind,
-                entries: chain.entries,
-                bytes: chain.bytes,
-                evicted: chain.evicted,
-                last_purged_seq: chain.purged,
-                anchor: hex::encode(chain.anchor),
-                head: hex::encode(chain.head),
-            });
+impl From<(AuditLog, Vec<AuditChain>)> for AuditLogView {
+    fn from((log, chains): (AuditLog, Vec<AuditChain>)) -> Self {
+        // A chain may have grown since the log's metadata was read.
+        let last_seq = chains.iter().map(|chain| chain.last).fold(log.last, u64::max);
+        let chains = chains.into_iter().map(|chain| AuditChainView {
+            name: chain.name,
+            kind: chain.kind,
+            entries: chain.entries,
+            bytes: chain.bytes,
+            evicted: chain.evicted,
+            last_purged_seq: chain.purged,
+            anchor: hex::encode(chain.anchor),
+            head: hex::encode(chain.head),
+        });
         let (retention_s, max_mib) = (log.retention.keep_ms / 1_000, log.retention.max_bytes >> 20);
-        Self { retention_s, max_mib, last_seq: log.last, chains: chains.collect() }
+        Self { retention_s, max_mib, last_seq, chains: chains.collect() }
     }
 }
 
@@ -155,6 +174,8 @@ pub struct AuditQuery {
     pub kind: Option<AuditKind>,
     /// Only entries of the token with this name
     pub actor: Option<String>,
+    /// Only entries of this tenant's tokens; `*` selects the tokens for all tenants
+    pub tenant: Option<String>,
     /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
     pub since: Option<String>,
     /// Only entries at or after this time: RFC 3339, a date, or Unix milliseconds
@@ -178,7 +199,7 @@ pub struct AuditRetentionQuery {
     /// How long entries are retained, in seconds; unchanged if omitted
     #[param(minimum = 86_400, maximum = 3153600000u64)]
     pub retention_s: Option<u64>,
-    /// Maximum size per kind of entry, in MiB; unchanged if omitted
+    /// Maximum size of each hash chain, in MiB; unchanged if omitted
     #[param(minimum = 1, maximum = 1024)]
     pub max_mib: Option<u64>,
     /// Confirm a shorter retention or a smaller size, which deletes entries permanently

@@ -15,7 +15,8 @@ declare! {
     create_token() +TokenBody -> TokenView: POST "/v1/tokens", ADMIN, OwnTenant, Change;
     renew_token(name: &str) ?RenewQuery -> TokenView:
         POST "/v1/tokens/{name}/renew", ADMIN, OwnTenant, Change;
-    revoke_token(name: &str) -> (): DELETE "/v1/tokens/{name}", ADMIN, OwnTenant, Change;
+    revoke_token(name: &str) ?TokenQuery -> ():
+        DELETE "/v1/tokens/{name}", ADMIN, OwnTenant, Change;
     create_join_token() ?JoinTokenQuery -> JoinTokenView:
         POST "/v1/join-tokens", ADMIN, AllTenants, Change;
 }
@@ -81,7 +82,7 @@ pub struct TokenView {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenBody {
-    /// The name of the person or service that will use it.
+    /// The name of the person or service that will use it. It is unique within the tenant.
     #[schema(pattern = "^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$")]
     pub name: String,
     /// The role.
@@ -100,7 +101,17 @@ pub struct TokenBody {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
+pub struct TokenQuery {
+    /// The token's tenant; needed only if a token for all tenants, or of another tenant, has the same name
+    pub tenant: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct RenewQuery {
+    /// The token's tenant; needed only if a token for all tenants, or of another tenant, has the same name
+    pub tenant: Option<String>,
     /// The new lifetime from now, in seconds; 0 means that it never expires
     #[param(maximum = 315_360_000, default = 7_776_000)]
     pub ttl_s: Option<u64>,

@@ -3,11 +3,11 @@
 use std::io::Read as _;
 
 use holdline_model::State as _;
-use holdline_model::access::{AuditEntry, AuditKind};
+use holdline_model::access::AuditEntry;
 
 use super::*;
 
-/// Returns a cluster whose audit entries 1 to 4 are of kind `change`.
+/// Returns a cluster whose audit entries 1 to 4 are two pairs of an intent and a result.
 fn audited() -> TestCluster {
     let cluster = TestCluster::of(1);
     shown(&cluster, &["trunk", "disable", "a"]);
@@ -19,14 +19,16 @@ fn audited() -> TestCluster {
 #[test]
 fn a_missing_entry_is_detected_at_the_start_middle_and_end() {
     for (seq, expected) in
-        [(1, "entries 0 and 2"), (3, "entries 2 and 4"), (4, "the newest entries")]
+        [(2, "entries 0 and 4"), (4, "entries 2 and 6"), (6, "the newest entries")]
     {
         let cluster = audited();
+        shown(&cluster, &["trunk", "enable", "a"]);
+        cluster.block_on(cluster.api.commit_audit()).unwrap();
         assert!(
             shown(&cluster, &["audit", "verify"])
-                .contains("4 entries verified, none altered or missing")
+                .contains("6 entries verified, none altered or missing")
         );
-        let key = AuditEntry::key(AuditKind::Change, seq);
+        let key = AuditEntry::key("*/admin/change", seq);
         cluster.tamper(|tables| tables.delete_keyed::<AuditEntry>(&key).unwrap());
         let (code, error) = holdline(&["audit", "verify", "--url", &cluster.url]).error();
         assert!(code == 1 && error.contains(expected), "{error}");
@@ -47,7 +49,7 @@ fn altering_any_field_or_truncating_an_export_is_detected() {
     };
     assert!(verifies(&entries[1], &["--expect", entries[1]["hash"].as_str().unwrap()]));
     assert!(!verifies(&entries[1], &["--expect", entries[3]["hash"].as_str().unwrap()]));
-    assert!(!verifies(&entries[2], &[]), "a gap");
+    assert!(!verifies(&entries[0], &[]), "an entry that does not link to the one before");
     let others = serde_json::json!([
         9,
         "read",

@@ -50,7 +50,7 @@ fn row(user: &ConsoleUser, entry: &AuditEntryView) -> Markup {
     };
     html! { tr id={ "entry-" (entry.seq) } {
         td { (timestamp(&entry.at, user.now())) }
-        th { (entry.actor.as_deref().unwrap_or("unauthenticated")) }
+        th { @if let Some(tenant) = &entry.tenant { (tenant) "/" } (entry.actor.as_deref().unwrap_or("unauthenticated")) }
         td.wrap {
             code { (entry.action) }
             @let lines = html! { @for line in &entry.details { small { (line) } } };

@@ -1,11 +1,14 @@
 //! Admin API backend: API tokens and the audit log.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
 use holdline_model::Command;
 use holdline_model::access::{
-    AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, IdempotencyRecord,
+    AccessCommand, ApiToken, AuditChain, AuditEntry, AuditEvent, AuditLog, IdempotencyRecord,
     Sha256Hash,
 };
-use holdline_storage::ScanOrder;
+use holdline_storage::{ScanOrder, StateError};
 
 use super::api::NodeApi;
 use crate::error::ClusterApiError;
@@ -46,24 +49,60 @@ impl NodeApi {
         self.audit.committed().await
     }
 
-    /// Returns the audit log's retention settings and both ends of each hash chain.
-    pub async fn audit_log(&self) -> Result<AuditLog, ClusterApiError> {
-        Ok(self.read(|state| state.keyed(&[])).await?.unwrap_or_default())
+    /// Returns the audit log's metadata and its chains. The chains are read last, so they contain
+    /// every entry up to [`AuditLog::last`].
+    pub async fn audit_log(&self) -> Result<(AuditLog, Vec<AuditChain>), ClusterApiError> {
+        self.read(|state| {
+            let log = state.keyed(&[])?.unwrap_or_default();
+            let chains = state.scan_keyed(&[], usize::MAX)?;
+            Ok::<_, StateError>((log, chains.into_iter().map(|(_, chain)| chain).collect()))
+        })
+        .await
     }
 
-    /// Returns up to `limit` entries in key order: forwards from `bound` inclusive, or backwards
-    /// from `bound` exclusive.
+    /// Merges the entries of `chains` by sequence number, and returns up to `limit`: forward from
+    /// `bound` inclusive, or backward from `bound` exclusive.
     pub async fn audit_entries(
         &self,
-        (kind, seq): (AuditKind, u64),
+        chains: Vec<AuditChain>,
+        bound: u64,
         order: ScanOrder,
         limit: usize,
     ) -> Result<Vec<AuditEntry>, ClusterApiError> {
-        let key = AuditEntry::key(kind, seq);
-        let found = self.read(move |state| match order {
-            ScanOrder::Forward => state.scan_keyed(&key, limit),
-            ScanOrder::Backward => state.scan_keyed_back(&key, limit),
-        });
-        Ok(found.await?.into_iter().map(|(_, entry)| entry).collect())
+        self.read(move |state| {
+            // Each chain is queued at the nearest position at which it may have an entry, and is
+            // read only when that position is reached.
+            let queued = |from: u64, at: usize| Reverse((from.abs_diff(bound), from, at));
+            let starts = chains.iter().enumerate().filter_map(|(at, chain)| match order {
+                ScanOrder::Forward => {
+                    (chain.last >= bound).then(|| queued(bound.max(chain.purged), at))
+                }
+                ScanOrder::Backward => {
+                    (chain.purged < bound).then(|| queued(bound.min(chain.last + 1), at))
+                }
+            });
+            let (mut queue, mut entries) = (starts.collect::<BinaryHeap<_>>(), Vec::new());
+            while entries.len() < limit
+                && let Some(Reverse((_, from, at))) = queue.pop()
+            {
+                let name = &chains[at].name;
+                let key = AuditEntry::key(name, from);
+                let found = match order {
+                    ScanOrder::Forward => state.scan_keyed::<AuditEntry>(&key, 1)?.pop(),
+                    ScanOrder::Backward => state.scan_keyed_back::<AuditEntry>(&key, 1)?.pop(),
+                };
+                let Some((_, entry)) = found.filter(|(_, it)| it.event.chain() == *name) else {
+                    continue;
+                };
+                let (position, next) = match order {
+                    ScanOrder::Forward => (entry.seq, entry.seq + 1),
+                    ScanOrder::Backward => (entry.seq + 1, entry.seq),
+                };
+                queue.push(queued(if position == from { next } else { position }, at));
+                entries.extend((position == from).then_some(entry));
+            }
+            Ok::<_, StateError>(entries)
+        })
+        .await
     }
 }

@@ -3,13 +3,15 @@
 //! Requests served without a quorum therefore appear in the audit log once the quorum is restored.
 //!
 //! Invariant: an event leaves the spool only after it is committed.
+//!
+//! Invariant: no client can fill the spool, or make it so long that the changes of others time out.
 
 mod repeats;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, AuditLog};
+use holdline_model::access::{AccessCommand, AuditChain, AuditEvent, AuditKind, AuditLog, Usage};
 use holdline_model::{Command, NodeId, Reply};
 use holdline_raft::{RaftHandle, offload};
 use holdline_storage::{AuditSpool, StateError};
@@ -17,7 +19,7 @@ use holdline_switch::clock::Clock;
 use holdline_switch::runtime::NodeRuntime;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use repeats::AuditRepeats;
@@ -33,6 +35,8 @@ pub(crate) struct AuditTrail {
     tasks: TaskTracker,
     /// Locked only on blocking threads.
     spool: Mutex<(AuditSpool, AuditRepeats)>,
+    /// The spooled events by client.
+    usage: Mutex<Usage>,
     progress: watch::Sender<SpoolProgress>,
     pushed: Notify,
 }
@@ -49,7 +53,10 @@ impl AuditTrail {
     pub(crate) fn start(runtime: &NodeRuntime, raft: &RaftHandle) -> Result<Arc<Self>, StateError> {
         let spool = raft.state().audit_spool()?;
         let progress = SpoolProgress { spooled: spool.waiting().len(), committed: 0 };
+        let mut usage = Usage::default();
+        spool.waiting().for_each(|event| usage.add(&event.holder()));
         let trail = Arc::new(Self {
+            usage: Mutex::new(usage),
             me: runtime.config.node.id,
             raft: raft.clone(),
             clock: runtime.clock.clone(),
@@ -66,9 +73,14 @@ impl AuditTrail {
         Ok(trail)
     }
 
-    /// Spools an event, or counts it as a duplicate.
+    /// Spools an event, or counts it as a duplicate. A client that reads faster than its events are
+    /// committed is slowed down, because every change waits behind them.
     pub(crate) async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ClusterApiError> {
         let event = AuditEvent { node: Some(self.me), ..event };
+        let backlog = self.usage.lock().held_by(&event.holder());
+        if event.kind == AuditKind::Read && backlog >= AuditLog::MAX_APPEND {
+            let _without_quorum = timeout(BACKPRESSURE, self.committed()).await;
+        }
         self.on_disk(move |this| {
             let (spool, repeats) = &mut *this.spool.lock();
             repeats.record(event, |event| this.push(spool, event))
@@ -85,20 +97,20 @@ impl AuditTrail {
     }
 
     fn push(&self, spool: &mut AuditSpool, event: AuditEvent) -> Result<(), ClusterApiError> {
-        // Each kind of event leaves capacity for the more important ones: rejections for reads,
-        // reads for changes, and intents for results.
-        let capacity = match (event.kind, event.status) {
-            (AuditKind::Rejection, _) => SPOOL_EVENTS / 4,
-            (AuditKind::Read, _) => SPOOL_EVENTS / 4 * 3,
-            (AuditKind::Change, None) => SPOOL_EVENTS / 8 * 7,
-            (AuditKind::Change, Some(_)) => SPOOL_EVENTS,
+        // Reads and rejections leave capacity for intents, and intents for results.
+        let (holder, spooled) = (event.holder(), spool.waiting().len());
+        let fits = match (event.kind, event.status) {
+            (AuditKind::Change, Some(_)) => spooled < SPOOL_EVENTS,
+            (AuditKind::Change, None) => spooled < SPOOL_EVENTS / 8 * 7,
+            _ => self.usage.lock().check(&holder, SPOOL_EVENTS / 4 * 3).is_ok(),
         };
         let dropped = holdline_metrics::audit_events_dropped_total(event.kind.as_str());
-        if spool.waiting().len() >= capacity {
+        if !fits {
             dropped.increment(1);
             return Err(ClusterApiError::Overloaded);
         }
         spool.push(event).inspect_err(|_| dropped.increment(1))?;
+        self.usage.lock().add(&holder);
         self.progress.send_modify(|progress| progress.spooled += 1);
         self.pushed.notify_one();
         Ok(())
@@ -110,8 +122,12 @@ impl AuditTrail {
     }
 
     async fn run(self: &Arc<Self>) {
-        let mut window = Instant::now();
+        let (mut window, mut purge_at) = (Instant::now(), Instant::now());
         loop {
+            if Instant::now() >= purge_at {
+                let has_purged = self.purge().await.unwrap_or(false);
+                purge_at = Instant::now() + if has_purged { RETRY_AFTER } else { PURGE_INTERVAL };
+            }
             if window.elapsed() >= repeats::WINDOW {
                 window = Instant::now();
                 let _counted = self.on_disk(Self::close_window).await;
@@ -120,7 +136,10 @@ impl AuditTrail {
             holdline_metrics::audit_events_pending().set((spooled - committed) as f64);
             match self.commit_next().await {
                 Ok(true) => {}
-                Ok(false) => drop(timeout(POLL_INTERVAL, self.pushed.notified()).await),
+                Ok(false) => {
+                    let until = purge_at.min(Instant::now() + POLL_INTERVAL);
+                    let _idle = timeout_at(until, self.pushed.notified()).await;
+                }
                 Err(error) => {
                     tracing::debug!(%error, "cannot commit audit events yet; they remain spooled");
                     sleep(RETRY_AFTER).await;
@@ -134,7 +153,11 @@ impl AuditTrail {
         if !self.raft.knows_time() {
             return Ok(false);
         }
-        let Some(events) = self.on_disk(Self::next).await? else { return Ok(false) };
+        let events = self.on_disk(|this| Ok(this.next())).await?;
+        if events.is_empty() {
+            return Ok(false);
+        }
+        let holders: Vec<_> = events.iter().map(AuditEvent::holder).collect();
         let (count, at) = (events.len(), self.clock.now());
         let command = Command::Access(Box::new(AccessCommand::Audit { node: self.me, events, at }));
         let reply = self.raft.propose(&command).await.map_err(|_| ClusterApiError::Undecided)?;
@@ -143,32 +166,42 @@ impl AuditTrail {
             tracing::error!(event = "audit.lost", %rejection, count, "audit events were lost");
         }
         let popped = self.on_disk(move |this| Ok(this.spool.lock().0.pop(count)?)).await;
+        holders.iter().for_each(|holder| self.usage.lock().remove(holder));
         self.progress.send_modify(|progress| progress.committed += count);
         popped.map(|()| true)
     }
 
-    /// Returns the oldest spooled events. The leader also returns an empty batch when old entries
-    /// are due to be purged.
-    fn next(&self) -> Result<Option<Vec<AuditEvent>>, ClusterApiError> {
-        let events: Vec<_> =
-            self.spool.lock().0.waiting().take(AuditLog::MAX_APPEND).cloned().collect();
-        let is_due =
-            !events.is_empty() || (self.is_purge_due()? && self.raft.leadership().borrow().is_me);
-        Ok(is_due.then_some(events))
+    /// Returns the oldest spooled events.
+    fn next(&self) -> Vec<AuditEvent> {
+        self.spool.lock().0.waiting().take(AuditLog::MAX_APPEND).cloned().collect()
     }
 
-    fn is_purge_due(&self) -> Result<bool, StateError> {
-        let (state, now) = (self.raft.state(), self.clock.now());
-        let AuditLog { chains, retention, .. } = state.keyed(&[])?.unwrap_or_default();
-        let mut is_due = false;
-        for (kind, chain) in AuditKind::ALL.into_iter().zip(chains).filter(|it| it.1.entries > 0) {
-            holdline_metrics::audit_events_evicted_total(kind.as_str()).absolute(chain.evicted);
-            let oldest =
-                state.scan_keyed::<AuditEntry>(&AuditEntry::key(kind, chain.purged + 1), 1)?;
-            is_due |= chain.bytes > retention.max_bytes
-                || oldest.iter().any(|(_, entry)| now.since(entry.logged_at) > retention.keep_ms);
+    /// On the leader, purges chains that exceed the retention. Returns whether there were any.
+    async fn purge(self: &Arc<Self>) -> Result<bool, ClusterApiError> {
+        let chains = self.on_disk(|this| Ok(this.due_chains()?)).await?;
+        if chains.is_empty() || !self.raft.knows_time() || !self.raft.leadership().borrow().is_me {
+            return Ok(false);
         }
-        Ok(is_due)
+        let purge = AccessCommand::PurgeAudit { chains, at: self.clock.now() };
+        Ok(self.raft.propose(&Command::Access(Box::new(purge))).await.is_ok())
+    }
+
+    /// Returns some of the chains that exceed the retention, and updates the eviction metric.
+    fn due_chains(&self) -> Result<Vec<String>, StateError> {
+        let (state, now) = (self.raft.state(), self.clock.now());
+        let AuditLog { retention, .. } = state.keyed(&[])?.unwrap_or_default();
+        let chains = state.scan_keyed::<AuditChain>(&[], usize::MAX)?;
+        let chains = || chains.iter().map(|(_, chain)| chain);
+        for kind in AuditKind::ALL {
+            // Intents and failures are not counted as changes, so that a flood raises no alert.
+            let counted = chains()
+                .filter(|it| it.kind == kind && (kind != AuditKind::Change || it.is_of_changes()));
+            holdline_metrics::audit_events_evicted_total(kind.as_str())
+                .absolute(counted.map(|it| it.evicted).sum());
+        }
+        let due = chains()
+            .filter(|it| it.has_expired_entries(retention, now) || it.is_too_large(retention));
+        Ok(due.take(AuditLog::MAX_APPEND).map(|it| it.name.clone()).collect())
     }
 
     async fn on_disk<T: Send + 'static>(
@@ -186,4 +219,7 @@ const SPOOL_EVENTS: usize = 16_384;
 /// Longer than an election, and shorter than a client's timeout.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long a read waits for the commit of its client's backlog.
+const BACKPRESSURE: Duration = Duration::from_millis(500);
+const PURGE_INTERVAL: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

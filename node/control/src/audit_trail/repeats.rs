@@ -5,16 +5,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdline_model::access::{AuditEvent, AuditKind};
+use holdline_model::access::{AuditEvent, AuditKind, Holder, Usage};
 
 /// The events written in the current window.
 #[derive(Debug, Default)]
 pub(super) struct AuditRepeats {
     /// For each written event, its latest duplicate, which carries the count.
     written: BTreeMap<String, Option<AuditEvent>>,
+    /// The entries of `written` by client.
+    usage: Usage,
     /// For each API token, the number of rejections written and the latest one over the limit. All
     /// unauthenticated clients share one entry.
-    rejections: BTreeMap<String, (usize, Option<AuditEvent>)>,
+    rejections: BTreeMap<Holder, (usize, Option<AuditEvent>)>,
 }
 
 impl AuditRepeats {
@@ -27,13 +29,13 @@ impl AuditRepeats {
         if event.kind == AuditKind::Change {
             return write(event);
         }
-        let key = key(&event);
+        let (key, holder) = (key(&event), event.holder());
         if let Some(repeated) = self.written.get_mut(&key) {
             count(repeated, event);
             return Ok(());
         }
         if event.kind == AuditKind::Rejection {
-            let (written, overflow) = self.rejections.entry(event.actor.clone()).or_default();
+            let (written, overflow) = self.rejections.entry(holder.clone()).or_default();
             if *written == MAX_REJECTIONS {
                 event.details = vec![
                     "too many rejected requests to list; this is the most recent one".to_owned(),
@@ -44,7 +46,8 @@ impl AuditRepeats {
             *written += 1;
         }
         write(event)?;
-        if self.written.len() < MAX_TRACKED {
+        if self.usage.check(&holder, MAX_TRACKED).is_ok() {
+            self.usage.add(&holder);
             self.written.insert(key, None);
         }
         Ok(())
@@ -52,7 +55,7 @@ impl AuditRepeats {
 
     /// Ends the window and returns the summary events.
     pub(super) fn close(&mut self) -> impl Iterator<Item = AuditEvent> + use<> {
-        let Self { written, rejections } = std::mem::take(self);
+        let Self { written, rejections, .. } = std::mem::take(self);
         written
             .into_values()
             .chain(rejections.into_values().map(|(_, overflow)| overflow))
@@ -70,7 +73,7 @@ fn key(event: &AuditEvent) -> String {
     let parts = event.action.split(['?', '&']);
     let requests: Vec<_> =
         parts.filter(|it| !it.starts_with("cursor=") && !it.starts_with("after=")).collect();
-    format!("{:?}", (&event.actor, &event.source, requests, event.status, &event.details))
+    format!("{:?}", (event.holder(), &event.source, requests, event.status, &event.details))
 }
 
 pub(super) const WINDOW: Duration = Duration::from_secs(60);
@@ -92,7 +95,9 @@ mod tests {
     fn counts(kind: AuditKind, requests: &[(&str, String)]) -> (usize, Vec<u64>) {
         let (mut repeats, mut written) = (AuditRepeats::default(), 0);
         for (actor, action) in requests.iter().cloned() {
-            let event = AuditEvent { kind, actor: actor.into(), action, ..AuditEvent::default() };
+            let role = (!actor.is_empty()).then_some(holdline_model::access::AccessRole::Viewer);
+            let event =
+                AuditEvent { kind, actor: actor.into(), role, action, ..AuditEvent::default() };
             let write = |_| {
                 written += 1;
                 Ok::<_, ()>(())

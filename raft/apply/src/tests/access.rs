@@ -1,6 +1,6 @@
 use holdline_model::access::{
-    AccessCommand, AccessRole, ApiToken, ApiTokenError, AuditEntry, AuditEvent, AuditKind,
-    AuditLog, AuditRetention,
+    AccessCommand, AccessRole, ApiToken, ApiTokenError, AuditChain, AuditEntry, AuditEvent,
+    AuditKind, AuditRetention,
 };
 use holdline_model::{Rejection, State as _};
 
@@ -25,23 +25,62 @@ impl Cluster {
         self.access(AccessCommand::PutToken { token, replaces: replaces.map(|it| [it; 32]) })
     }
 
-    fn audit(&mut self, kind: AuditKind, requests: &[u64], at: u64) {
+    /// Appends events of 10 kB that are like `event`.
+    fn audit(&mut self, event: &AuditEvent, requests: &[u64], at: u64) {
         let (at, details) = (Millis(at), vec!["x".repeat(10_000)]);
-        let event = AuditEvent { kind, at, details, ..AuditEvent::default() };
+        let event = AuditEvent { at, details, ..event.clone() };
         let events = requests.iter().map(|&request| AuditEvent { request, ..event.clone() });
         self.access(AccessCommand::Audit { node: NodeId(1), events: events.collect(), at })
             .unwrap();
     }
 
     /// Verifies a hash chain, and returns its request IDs.
-    fn chain(&self, kind: AuditKind) -> Vec<u64> {
-        let chain = self.state.keyed::<AuditLog>(&[]).unwrap().unwrap().chains[kind as usize];
+    fn chain(&self, name: &str) -> Vec<u64> {
+        let chain = self.state.keyed::<AuditChain>(name.as_bytes()).unwrap().unwrap();
         let mut entries = self.state.scan_keyed::<AuditEntry>(&[], usize::MAX).unwrap();
-        entries.retain(|(_, entry)| entry.event.kind == kind);
+        entries.retain(|(_, entry)| entry.event.chain() == name);
         let head = entries.iter().fold(chain.anchor, |hash, (_, it)| it.event.hash(it.seq, &hash));
         assert_eq!((head, entries.len() as u64), (chain.head, chain.entries));
         entries.iter().map(|(_, entry)| entry.event.request).collect()
     }
+
+    /// Creates a variant of the token with digest 1.
+    fn put_like(
+        &mut self,
+        number: u16,
+        change: impl FnOnce(&mut ApiToken),
+    ) -> Result<(), Rejection> {
+        let mut token = self.state.keyed::<ApiToken>(&[1; 32]).unwrap().unwrap();
+        token.digest[1..4].copy_from_slice(&[&[0][..], &number.to_be_bytes()].concat());
+        change(&mut token);
+        self.access(AccessCommand::PutToken { token, replaces: None })
+    }
+}
+
+fn event(tenant: &str, role: Option<AccessRole>, kind: AuditKind, status: u16) -> AuditEvent {
+    let status = (status > 0).then_some(status);
+    AuditEvent { tenant: tenant.to_owned(), role, kind, status, ..AuditEvent::default() }
+}
+
+#[test]
+fn token_names_and_the_quota_of_tokens_are_per_tenant() {
+    let mut cluster = Cluster::new();
+    cluster.put_token("ann", 1, None).unwrap();
+    let mut put = |number, name: &str, tenant: &str, creator: &str| {
+        cluster.put_like(number, |it| {
+            (it.name, it.tenant, it.created_by) =
+                (name.into(), Some(tenant.into()), creator.into());
+        })
+    };
+    let rejected = |error| Err(Rejection::Token(error));
+    assert_eq!(put(0, "ann", "acme", "root"), Ok(()));
+    assert_eq!(put(1, "ann", "other", "root"), Ok(()));
+    assert_eq!(put(2, "ann", "acme", "root"), rejected(ApiTokenError::Exists("ann".into())));
+    assert_eq!(put(1, "bob", "acme", "root"), rejected(ApiTokenError::CertificateInUse));
+    (10..73).for_each(|n| put(n, &n.to_string(), "acme", "ann").unwrap());
+    assert_eq!(put(3, "bob", "acme", "ann"), rejected(ApiTokenError::TooManyOfTenant));
+    assert_eq!(put(3, "bob", "acme", "oidc:1"), Ok(()));
+    assert_eq!(put(4, "bob", "other", "ann"), Ok(()));
 }
 
 #[test]
@@ -64,25 +103,57 @@ fn token_names_are_unique_and_a_revoked_token_cannot_be_renewed() {
 fn events_that_are_sent_twice_are_appended_once() {
     let mut cluster = Cluster::new();
     for requests in [&[7, 3][..], &[7, 3], &[7, 3, 9], &[4]] {
-        cluster.audit(AuditKind::Read, requests, 1);
+        cluster.audit(&event("", None, AuditKind::Read, 200), requests, 1);
     }
-    assert_eq!(cluster.chain(AuditKind::Read), [7, 3, 9, 4]);
+    assert_eq!(cluster.chain("*/none/read"), [7, 3, 9, 4]);
 }
 
 #[test]
-fn a_flood_of_one_kind_evicts_no_other_kind_and_age_purges_all() {
+fn a_flood_evicts_only_entries_of_its_own_tenant_role_and_outcome() {
+    use AccessRole::{Admin, Operator, Viewer};
+    use AuditKind::{Change, Read, Rejection};
+    let sources = [
+        (event("", Some(Admin), Change, 200), "*/admin/change"),
+        (event("", Some(Admin), Rejection, 403), "*/admin/rejection"),
+        (event("", Some(Operator), Change, 504), "*/operator/change"),
+        (event("", Some(Viewer), Rejection, 403), "*/viewer/rejection"),
+        (event("", None, Rejection, 401), "*/none/rejection"),
+        (event("acme", Some(Admin), Change, 0), "acme/admin/intent"),
+        (event("acme", Some(Admin), Change, 204), "acme/admin/change"),
+        (event("acme", Some(Admin), Change, 404), "acme/admin/failure"),
+        (event("acme", Some(Admin), Read, 200), "acme/admin/read"),
+        (event("acme2", Some(Admin), Change, 204), "acme2/admin/change"),
+    ];
+    for (flood, flooded) in &sources {
+        let mut cluster = Cluster::new();
+        cluster.access(AccessCommand::RetainAudit(AuditRetention::MIN)).unwrap();
+        sources.iter().for_each(|(event, _)| {
+            cluster.audit(event, &[0], 1);
+            cluster.audit(event, &[1], 1);
+        });
+        (2..=110).for_each(|request| cluster.audit(flood, &[request], 2));
+        for (_, name) in &sources {
+            let first = if flood.tenant.is_empty() { 8 } else { 99 };
+            let kept: Vec<_> = if name == flooded { first..=110 } else { 0..=1 }.collect();
+            assert_eq!(cluster.chain(name), kept, "{name} after a flood of {flooded}");
+        }
+    }
+}
+
+#[test]
+fn entries_are_purged_by_age_also_from_a_chain_that_gets_no_new_ones() {
     let mut cluster = Cluster::new();
     let retention = AuditRetention::MIN;
     let too_short = AuditRetention { keep_ms: 1, ..retention };
     assert!(cluster.access(AccessCommand::RetainAudit(too_short)).is_err());
     cluster.access(AccessCommand::RetainAudit(retention)).unwrap();
-    cluster.audit(AuditKind::Change, &[0], 1);
-    (1..=200).for_each(|request| cluster.audit(AuditKind::Rejection, &[request], 2));
-    assert_eq!(cluster.chain(AuditKind::Rejection), (98..=200).collect::<Vec<_>>());
-    assert_eq!(cluster.chain(AuditKind::Change), [0]);
-    cluster.audit(AuditKind::Change, &[500], retention.keep_ms + 3);
-    assert_eq!(cluster.chain(AuditKind::Change), [500]);
-    assert!(cluster.chain(AuditKind::Rejection).is_empty());
+    let read = event("acme", None, AuditKind::Read, 200);
+    (1..=3).for_each(|request| cluster.audit(&read, &[request], request));
+    for (at, kept) in [(3, &[3][..]), (4, &[])] {
+        let (chains, at) = (vec![read.chain()], Millis(retention.keep_ms + at));
+        cluster.access(AccessCommand::PurgeAudit { chains, at }).unwrap();
+        assert_eq!(cluster.chain(&read.chain()), kept);
+    }
 }
 
 #[test]
@@ -93,5 +164,5 @@ fn a_configuration_that_the_cluster_creates_is_audited() {
         version.author = author.to_owned();
         cluster.run(&Command::SetConfig(Box::new(super::config::command(version))));
     }
-    assert_eq!(cluster.chain(AuditKind::Change).len(), 1);
+    assert_eq!(cluster.chain("*/none/change").len(), 1);
 }

@@ -1,14 +1,16 @@
-//! The audit log: one sequence of entries, linked into three hash chains.
+//! The audit log: one sequence of entries, linked into hash chains.
 //!
-//! Each kind of entry has its own chain and its own size limit, so that a flood of reads or of
-//! rejected requests cannot evict the record of a change.
+//! Each combination of tenant, role and outcome has its own chain with its own size limit
+//! ([`AuditEvent::chain`]).
+//!
+//! Invariant: an entry is evicted only by entries of the same tenant, role and outcome.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::Sha256Hash;
+use super::{AccessRole, Holder, Sha256Hash};
 use crate::{Keyed, Keyspace, Millis, NodeId};
 
 /// The audit log's metadata. There is one such record.
@@ -16,8 +18,6 @@ use crate::{Keyed, Keyspace, Millis, NodeId};
 pub struct AuditLog {
     /// The sequence number of the newest entry. Numbering starts at 1.
     pub last: u64,
-    /// One chain per kind, in the order of [`AuditKind::ALL`].
-    pub chains: [AuditChain; 3],
     /// The age and size limits of each chain.
     pub retention: AuditRetention,
     /// The [`AuditEvent::id`] of the last event appended from each node's spool, used to skip
@@ -34,9 +34,20 @@ impl Keyed for AuditLog {
     const KEYSPACE: Keyspace = Keyspace::AuditLog;
 }
 
-/// The ends and the size of the hash chain of one kind of entry.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The ends and the size of one hash chain. It is stored under its name, and outlives its entries
+/// so that later ones still link to an earlier export.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditChain {
+    /// See [`AuditEvent::chain`].
+    pub name: String,
+    /// The tenant of the entries; empty for the operator's chains.
+    pub tenant: String,
+    /// The kind of the entries.
+    pub kind: AuditKind,
+    /// The sequence number of the newest entry.
+    pub last: u64,
+    /// When the oldest entry was appended.
+    pub oldest_at: Millis,
     /// The sequence number of the last purged entry, or 0 if none was purged.
     pub purged: u64,
     /// The hash of the last purged entry. The oldest remaining entry links to it.
@@ -51,6 +62,31 @@ pub struct AuditChain {
     pub evicted: u64,
 }
 
+impl AuditChain {
+    /// Returns whether the oldest entry is older than the retention period.
+    #[must_use]
+    pub fn has_expired_entries(&self, retention: AuditRetention, now: Millis) -> bool {
+        self.entries > 0 && now.since(self.oldest_at) > retention.keep_ms
+    }
+
+    /// Returns whether the chain exceeds its size limit.
+    #[must_use]
+    pub fn is_too_large(&self, retention: AuditRetention) -> bool {
+        let divisor = if self.tenant.is_empty() { 1 } else { AuditRetention::TENANT_DIVISOR };
+        self.bytes > retention.max_bytes / divisor
+    }
+
+    /// Returns whether the chain holds the results of changes, as opposed to intents or failures.
+    #[must_use]
+    pub fn is_of_changes(&self) -> bool {
+        self.name.ends_with("/change")
+    }
+}
+
+impl Keyed for AuditChain {
+    const KEYSPACE: Keyspace = Keyspace::AuditChains;
+}
+
 /// The age and size limits of the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRetention {
@@ -62,6 +98,8 @@ pub struct AuditRetention {
 }
 
 impl AuditRetention {
+    /// A tenant's chain is this many times smaller than one of the operator's.
+    pub const TENANT_DIVISOR: u64 = 8;
     /// The lowest allowed limits. They prevent an administrator from erasing the last day's
     /// entries.
     pub const MIN: Self = Self { keep_ms: DAY_MS, max_bytes: 1 << 20 };
@@ -91,7 +129,7 @@ pub struct AuditEntry {
     pub event: AuditEvent,
     /// When the entry was appended, on the cluster clock. Its retention starts then.
     pub logged_at: Millis,
-    /// The hash of the previous entry of the same kind, or zeros for the first entry.
+    /// The hash of the previous entry of the same chain, or zeros for the first entry.
     pub previous: Sha256Hash,
     /// The result of [`AuditEvent::hash`] when the entry was appended.
     pub hash: Sha256Hash,
@@ -100,8 +138,9 @@ pub struct AuditEntry {
 impl AuditEntry {
     /// Returns the storage key of an entry.
     #[must_use]
-    pub fn key(kind: AuditKind, seq: u64) -> Vec<u8> {
-        [&[kind as u8], &seq.to_be_bytes()[..]].concat()
+    pub fn key(chain: &str, seq: u64) -> Vec<u8> {
+        // No UTF-8 text contains 0xff, so the keys of two chains cannot interleave.
+        [chain.as_bytes(), &[0xff], &seq.to_be_bytes()].concat()
     }
 }
 
@@ -113,7 +152,7 @@ impl Keyed for AuditEntry {
 /// not apply are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEvent {
-    /// The chain that the event belongs to.
+    /// The kind of request.
     pub kind: AuditKind,
     /// The time of the request.
     pub at: Millis,
@@ -125,6 +164,8 @@ pub struct AuditEvent {
     pub actor: String,
     /// The tenant of the API token.
     pub tenant: String,
+    /// The role of the API token.
+    pub role: Option<AccessRole>,
     /// The client's IP address.
     pub source: String,
     /// The HTTP method, path and query.
@@ -145,6 +186,31 @@ impl AuditEvent {
     #[must_use]
     pub const fn id(&self) -> (u64, Option<u16>) {
         (self.request, self.status)
+    }
+
+    /// Returns the name of the event's chain, as in `acme/operator/change` or `*/admin/read`. The
+    /// role is `none` for unauthenticated clients and for the cluster's own actions.
+    #[must_use]
+    pub fn chain(&self) -> String {
+        let outcome = match (self.kind, self.status) {
+            (AuditKind::Change, None) => "intent",
+            // After any other error, a change may have taken effect.
+            (AuditKind::Change, Some(400..=499 | 503)) | (AuditKind::Read, Some(400..)) => {
+                "failure"
+            }
+            (kind, _) => kind.as_str(),
+        };
+        let tenant = if self.tenant.is_empty() { "*" } else { &self.tenant };
+        format!("{tenant}/{}/{outcome}", self.role.map_or("none", AccessRole::as_str))
+    }
+
+    /// Returns the client to which the event is charged while it is spooled. All unauthenticated
+    /// clients count as one.
+    #[must_use]
+    pub fn holder(&self) -> Holder {
+        let tenant = (!self.tenant.is_empty()).then_some(&*self.tenant);
+        let token = self.role.map(|role| Holder::token(&self.actor, role, tenant));
+        token.unwrap_or_else(|| Holder::unauthenticated(None))
     }
 
     /// Returns the approximate stored size in bytes.
@@ -173,7 +239,9 @@ impl AuditEvent {
     }
 
     fn texts(&self) -> impl Iterator<Item = &str> {
-        let always = [self.kind.as_str(), &self.actor, &self.tenant, &self.source, &self.action];
+        let role = self.role.map_or("", AccessRole::as_str);
+        let always =
+            [self.kind.as_str(), &self.actor, &self.tenant, role, &self.source, &self.action];
         always.into_iter().chain(self.details.iter().map(String::as_str))
     }
 }
@@ -187,7 +255,7 @@ pub enum AuditKind {
     Change,
     /// Personal data was read.
     Read,
-    /// A request had no valid token, or its token lacked the required role.
+    /// A request had no valid token, or its token lacked the required role or quota.
     Rejection,
 }
 

@@ -2,12 +2,12 @@
 //! outcomes of their requests.
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
-use super::Sha256Hash;
+use super::{AccessRole, Sha256Hash};
 use crate::{Keyed, Keyspace, Millis};
 
-/// The attempt that holds an idempotency key. It is stored under a hash of the key and the API
-/// token's name.
+/// The attempt that holds an idempotency key. It is stored under [`IdempotencyRecord::key`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyRecord {
     /// A random number that distinguishes this attempt from retries of the same request.
@@ -41,10 +41,25 @@ pub enum AttemptState {
 impl IdempotencyRecord {
     /// How long a key remains reserved, in milliseconds.
     pub const KEEP_MS: u64 = 24 * 3_600_000;
-    /// The maximum number of keys. The oldest are dropped first.
+    /// The maximum number of keys of one tenant, or of one token for all tenants. Its oldest are
+    /// dropped first.
     pub const MAX_COUNT: u64 = 10_000;
     /// The maximum size of a stored response body.
     pub const MAX_BODY_BYTES: usize = 4_096;
+
+    /// The length of the start of a storage key, which identifies the owner's expiry queue.
+    pub const OWNER_BYTES: usize = 8;
+
+    /// Returns the storage key for the `Idempotency-Key` that a token has sent.
+    #[must_use]
+    pub fn key(token: &str, role: AccessRole, tenant: Option<&str>, sent: &[u8]) -> Sha256Hash {
+        let owner = tenant.map_or_else(|| format!("token {token}"), |it| format!("tenant {it}"));
+        let sender = format!("{owner} {token} {}\n", role.as_str());
+        let mut key: Sha256Hash =
+            Sha256::new_with_prefix(sender).chain_update(sent).finalize().into();
+        key[..Self::OWNER_BYTES].copy_from_slice(&Sha256::digest(owner)[..Self::OWNER_BYTES]);
+        key
+    }
 
     /// Returns whether this record blocks other attempts with the same key.
     #[must_use]
@@ -57,7 +72,7 @@ impl Keyed for IdempotencyRecord {
     const KEYSPACE: Keyspace = Keyspace::IdempotencyKeys;
 }
 
-/// An entry of the queue that expires attempts, oldest first.
+/// An entry of the queue that expires the attempts of one owner, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyExpiry {
     /// The sequence number of the attempt.
@@ -66,6 +81,8 @@ pub struct IdempotencyExpiry {
     pub key: Sha256Hash,
     /// The attempt's [`IdempotencyRecord::attempt`].
     pub attempt: u64,
+    /// The attempt's [`IdempotencyRecord::at`].
+    pub at: Millis,
 }
 
 impl Keyed for IdempotencyExpiry {

@@ -1,11 +1,13 @@
-//! Access control for the admin API: tokens, roles, idempotency keys and the audit log.
+//! Access control for the admin API: tokens, roles, quotas, idempotency keys and the audit log.
 
 mod audit;
 mod idempotency;
+mod quota;
 mod token;
 
 pub use audit::{AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog, AuditRetention};
 pub use idempotency::{AttemptState, IdempotencyExpiry, IdempotencyRecord};
+pub use quota::{Holder, QuotaLimit, Usage};
 pub use token::{AccessRole, ApiToken};
 
 use serde::{Deserialize, Serialize};
@@ -36,11 +38,18 @@ pub enum AccessCommand {
         /// The proposer's time.
         at: Millis,
     },
+    /// Purges the entries of some audit chains that exceed the retention.
+    PurgeAudit {
+        /// The names of the chains, at most [`AuditLog::MAX_APPEND`].
+        chains: Vec<String>,
+        /// The proposer's time.
+        at: Millis,
+    },
     /// Sets the retention of the audit log.
     RetainAudit(AuditRetention),
     /// Claims a free idempotency key, or records the outcome of the attempt that holds it.
     Attempt {
-        /// A hash of the idempotency key and the API token's name.
+        /// See [`IdempotencyRecord::key`].
         key: Sha256Hash,
         /// The attempt and its state.
         record: IdempotencyRecord,
@@ -50,13 +59,19 @@ pub enum AccessCommand {
 /// The reason why a change to an API token was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ApiTokenError {
-    /// The named token has the same name or certificate.
+    /// The named token of the same tenant has the same name or certificate.
     #[error("token \"{0}\" already has that name or certificate")]
     Exists(Name),
+    /// A token of another tenant has the same certificate.
+    #[error("the certificate is already in use")]
+    CertificateInUse,
     /// The token no longer exists.
     #[error("the token has been revoked or replaced")]
     Gone,
-    /// The cluster has the maximum number of tokens.
-    #[error("the limit of {} tokens has been reached: revoke unused tokens", ApiToken::MAX_COUNT)]
+    /// The tenant or the creator has used its share of the cluster's tokens.
+    #[error("the quota of tokens and sessions has been reached: revoke unused tokens")]
     TooMany,
+    /// The tenant has the maximum number of tokens.
+    #[error("the tenant has reached its limit of {} tokens: revoke some", ApiToken::MAX_OF_TENANT)]
+    TooManyOfTenant,
 }

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Sha256Hash;
+use super::{Holder, Sha256Hash};
 use crate::{Keyed, Keyspace, Millis, Name};
 
 /// A named credential with a role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiToken {
-    /// The unique name, which appears as the actor in the audit log.
+    /// The name, unique within the tenant, which appears as the actor in the audit log.
     pub name: Name,
     /// The role that determines the token's permissions.
     pub role: AccessRole,
@@ -28,12 +28,31 @@ pub struct ApiToken {
 
 impl ApiToken {
     /// The maximum number of tokens in a cluster, including expired ones.
-    pub const MAX_COUNT: usize = 4096;
+    pub const MAX_COUNT: usize = 8192;
+    /// The maximum number of tokens of one tenant, not counting sessions.
+    pub const MAX_OF_TENANT: usize = 64;
+    /// The start of `created_by` in a single sign-on session. No token name contains a colon, so a
+    /// session cannot be forged through the API.
+    pub const SESSION_PREFIX: &str = "oidc:";
 
     /// The reserved name of the token in a node's configuration file.
     pub const ROOT: &str = "root";
     /// The reserved name under which the cluster's own actions are logged.
     pub const CLUSTER: &str = "holdline";
+
+    /// Returns whether the token is a single sign-on session.
+    #[must_use]
+    pub fn is_session(&self) -> bool {
+        self.created_by.starts_with(Self::SESSION_PREFIX)
+    }
+
+    /// Returns the client to which the token's place in the table is charged: the person who signed
+    /// in, or the admin who created it.
+    #[must_use]
+    pub fn creator(&self) -> Holder {
+        let role = if self.is_session() { self.role } else { AccessRole::Admin };
+        Holder::token(&self.created_by, role, self.tenant.as_deref())
+    }
 
     /// Returns whether the token has expired.
     #[must_use]

@@ -55,7 +55,7 @@ pub(crate) enum AuditRetentionCommand {
         /// Retention period, such as 400d. At least 1d
         #[arg(value_name = "DURATION", value_parser = human::lifetime, required_unless_present = "max_mib")]
         keep: Option<u64>,
-        /// Size limit in MiB for each kind of entry. The oldest entries are evicted first
+        /// Size limit in MiB for each hash chain; a tenant's chains have an eighth of it
         #[arg(long, value_name = "MIB")]
         max_mib: Option<u64>,
     },
@@ -95,6 +95,9 @@ pub(crate) struct AuditFilter {
     /// Only actions of the token with this name
     #[arg(long, value_name = "NAME")]
     actor: Option<String>,
+    /// Only actions of this tenant's tokens; `*` selects the tokens for all tenants
+    #[arg(long, value_name = "NAME")]
+    tenant: Option<String>,
     #[command(flatten)]
     period: PeriodArgs,
 }
@@ -102,7 +105,8 @@ pub(crate) struct AuditFilter {
 impl AuditFilter {
     fn query(&self) -> AuditQuery {
         let (from, to) = self.period.query();
-        AuditQuery { kind: self.kind, actor: self.actor.clone(), from, to, ..AuditQuery::default() }
+        let (actor, tenant) = (self.actor.clone(), self.tenant.clone());
+        AuditQuery { kind: self.kind, actor, tenant, from, to, ..AuditQuery::default() }
     }
 }
 
@@ -140,7 +144,10 @@ fn rows(entry: &AuditEntryView) -> Vec<Vec<String>> {
         entry.seq.to_string(),
         human::time(&entry.at),
         entry.kind.as_str().to_owned(),
-        human::dash(entry.actor.as_ref()),
+        match (&entry.tenant, &entry.actor) {
+            (Some(tenant), Some(actor)) => format!("{tenant}/{actor}"),
+            (_, actor) => human::dash(actor.as_ref()),
+        },
         human::dash(entry.source.as_ref()),
         human::dash(entry.node),
         entry.status.map_or_else(|| "started".to_owned(), |status| status.to_string()),
@@ -214,11 +221,11 @@ fn retention(
     };
     let Some(log) = target.view(&response, output)? else { return Ok(()) };
     let keep = human::long(log.retention_s);
-    output.line(&format!("retention: {keep}, up to {} MiB per kind of entry", log.max_mib))?;
+    output.line(&format!("retention: {keep}, up to {} MiB per chain", log.max_mib))?;
     let rows = log.chains.iter().map(|chain| {
         let numbers =
             [chain.entries, chain.bytes.div_ceil(1024), chain.evicted].map(|it| it.to_string());
-        [&[chain.kind.as_str().to_owned()], &numbers[..]].concat()
+        std::iter::once(chain.name.clone()).chain(numbers).collect::<Vec<_>>()
     });
-    Ok(output.table(&["KIND", "ENTRIES", "KIB", "EVICTED"], &[1, 2, 3], rows.collect())?)
+    Ok(output.table(&["CHAIN", "ENTRIES", "KIB", "EVICTED"], &[1, 2, 3], rows.collect())?)
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{RenewQuery, TokenBody, TokenView};
+use holdline_api::{RenewQuery, TokenBody, TokenQuery, TokenView};
 use holdline_model::access::AccessRole;
 
 use super::describe;
@@ -41,6 +41,9 @@ pub(crate) enum TokenCommand {
     Renew {
         /// Token name
         name: String,
+        /// The token's tenant, if several tokens have this name
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
         /// Lifetime from now, such as 90d or 36h, or `forever`
         #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = human::lifetime)]
         ttl: u64,
@@ -48,10 +51,13 @@ pub(crate) enum TokenCommand {
         #[arg(long)]
         rotate: bool,
     },
-    /// Revoke a token on all nodes
+    /// Revoke a token and close its connections on all nodes
     Revoke {
         /// Token name
         name: String,
+        /// The token's tenant, if several tokens have this name
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
     },
 }
 
@@ -67,10 +73,10 @@ pub(super) fn run(
             let Some(page) = target.fetch(api::list_tokens(), output)? else { return Ok(()) };
             return paged::print(&page, (&header, &[]), |it| vec![row(it)], output);
         }
-        TokenCommand::Revoke { name } => {
+        TokenCommand::Revoke { name, tenant } => {
             target.confirm(&format!("Permanently revoke token {name}?"), output)?;
             return target.perform(
-                api::revoke_token(name),
+                api::revoke_token(name, &TokenQuery { tenant: tenant.clone() }),
                 &format!("token {name} revoked"),
                 output,
             );
@@ -86,9 +92,10 @@ pub(super) fn run(
                 certificate,
             })
         }
-        TokenCommand::Renew { name, ttl, rotate } => {
-            api::renew_token(name, &RenewQuery { ttl_s: Some(*ttl), rotate: *rotate })
-        }
+        TokenCommand::Renew { name, tenant, ttl, rotate } => api::renew_token(
+            name,
+            &RenewQuery { tenant: tenant.clone(), ttl_s: Some(*ttl), rotate: *rotate },
+        ),
     };
     let Some(token) = target.fetch(request, output)? else { return Ok(()) };
     let identity = describe(&token.identity);

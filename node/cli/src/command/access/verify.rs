@@ -7,7 +7,6 @@ use std::path::Path;
 
 use holdline_api as api;
 use holdline_api::{AuditEntryView, AuditLogView, Client};
-use holdline_model::access::AuditKind;
 use serde_json::json;
 
 use super::audit::{AuditFilter, page};
@@ -31,8 +30,8 @@ enum ChainError {
     #[error("entries are missing between entries {0} and {1}")]
     Gap(u64, u64),
     /// A chain does not end at the head that the cluster reported.
-    #[error("the newest entries of kind {} are missing or differ from those of the first node", .0.as_str())]
-    Head(AuditKind),
+    #[error("the newest entries of chain {0} are missing or differ from those of the first node")]
+    Head(String),
     /// A hash given with `--expect` was not found.
     #[error("no entry has the hash {0}: the entry was purged, or the log was rewritten")]
     Expected(String),
@@ -41,8 +40,8 @@ enum ChainError {
 /// The state of verifying one copy of the log.
 struct ChainCheck<'a> {
     copy: String,
-    /// For each kind: the first entry, the last entry and the number of entries read.
-    chains: BTreeMap<AuditKind, (AuditEntryView, AuditEntryView, u64)>,
+    /// For each chain: the first entry, the last entry and the number of entries read.
+    chains: BTreeMap<String, (AuditEntryView, AuditEntryView, u64)>,
     expected: BTreeSet<&'a String>,
 }
 
@@ -87,18 +86,20 @@ impl ChainCheck<'_> {
         let mut after = 0;
         loop {
             let page = page(node, &AuditFilter::default(), &mut after)?;
-            page.items
-                .into_iter()
-                .filter(|it| it.seq <= log.last_seq)
-                .try_for_each(|it| self.push(it))?;
+            for entry in page.items.into_iter().filter(|it| it.seq <= log.last_seq) {
+                self.push(entry)?;
+            }
             if page.next.is_none() || after >= log.last_seq {
                 break;
             }
         }
         // Entries may have been purged while they were read, so fetch the anchors again.
         let later = node.fetch(api::get_audit_retention())?;
-        for (chain, later) in log.chains.iter().zip(&later.chains) {
-            let head = match self.chains.get(&chain.kind) {
+        let later: BTreeMap<_, _> = later.chains.iter().map(|it| (&it.name, it)).collect();
+        for chain in &log.chains {
+            let missing = || self.broken(ChainError::Head(chain.name.clone()));
+            let later = later.get(&chain.name).ok_or_else(missing)?;
+            let head = match self.chains.get(&chain.name) {
                 Some((first, ..))
                     if first.seq > later.last_purged_seq && first.previous != later.anchor =>
                 {
@@ -108,7 +109,7 @@ impl ChainCheck<'_> {
                 None => &later.anchor,
             };
             if *head != chain.head {
-                return Err(self.broken(ChainError::Head(chain.kind)));
+                return Err(missing());
             }
         }
         Ok(self)
@@ -119,14 +120,15 @@ impl ChainCheck<'_> {
             return Err(self.broken(ChainError::Altered(entry.seq)));
         }
         self.expected.remove(&entry.hash);
-        let (first, count) = match self.chains.remove(&entry.kind) {
+        let chain = entry.chain().unwrap_or_default();
+        let (first, count) = match self.chains.remove(&chain) {
             Some((_, last, _)) if last.hash != entry.previous => {
                 return Err(self.broken(ChainError::Gap(last.seq, entry.seq)));
             }
             Some((first, _, count)) => (first, count),
             None => (entry.clone(), 0),
         };
-        self.chains.insert(entry.kind, (first, entry, count + 1));
+        self.chains.insert(chain, (first, entry, count + 1));
         Ok(())
     }
 
@@ -136,7 +138,7 @@ impl ChainCheck<'_> {
         }
         let entries: u64 = self.chains.values().map(|(.., count)| count).sum();
         if target.is_json() {
-            let heads = self.chains.iter().map(|(kind, (_, last, _))| (kind, &last.hash));
+            let heads = self.chains.iter().map(|(name, (_, last, _))| (name, &last.hash));
             let heads: BTreeMap<_, _> = heads.collect();
             return Ok(output.line(
                 &json!({"copy": self.copy, "entries": entries, "heads": heads}).to_string(),
@@ -144,13 +146,10 @@ impl ChainCheck<'_> {
         }
         output
             .line(&format!("{}: {entries} entries verified, none altered or missing", self.copy))?;
-        for (kind, (first, last, count)) in &self.chains {
+        for (name, (first, last, count)) in &self.chains {
             output.line(&format!(
-                "  {:<9}  head {}  {count} entries, {} to {}",
-                kind.as_str(),
-                last.hash,
-                first.seq,
-                last.seq
+                "  {name:<24}  head {}  {count} entries, {} to {}",
+                last.hash, first.seq, last.seq
             ))?;
         }
         Ok(())

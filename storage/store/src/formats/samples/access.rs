@@ -24,6 +24,7 @@ pub(crate) fn audit_entry() -> AuditEntry {
         request: 4,
         actor: "a".into(),
         tenant: "b".into(),
+        role: Some(AccessRole::Billing),
         source: "c".into(),
         action: "d".into(),
         status: Some(200),
@@ -40,16 +41,14 @@ pub(crate) fn audit_entry() -> AuditEntry {
 }
 
 pub(crate) fn audit_log() -> AuditLog {
-    let (anchor, head) = ([7; 32], [8; 32]);
     AuditLog {
         last: 9,
-        chains: [AuditChain { purged: 1, anchor, head, entries: 2, bytes: 3, evicted: 4 }; 3],
         retention: AuditRetention { keep_ms: 5, max_bytes: 6 },
         spooled: [(NodeId(3), (4, Some(200)))].into(),
     }
 }
 
-pub(super) fn commands() -> [(&'static str, Command); 5] {
+pub(super) fn commands() -> [(&'static str, Command); 6] {
     let (headers, body) = (vec![("a".into(), "b".into())], Some("c".into()));
     let state = AttemptState::Completed { status: 200, headers, body };
     let record = IdempotencyRecord { attempt: 1, fingerprint: [7; 32], at: Millis(2), state };
@@ -58,6 +57,7 @@ pub(super) fn commands() -> [(&'static str, Command); 5] {
         ("put_token", AccessCommand::PutToken { token: token(), replaces: Some([8; 32]) }),
         ("revoke_token", AccessCommand::RevokeToken([8; 32])),
         ("audit", AccessCommand::Audit { node: NodeId(3), events, at: Millis(9) }),
+        ("purge_audit", AccessCommand::PurgeAudit { chains: vec!["a".into()], at: Millis(9) }),
         ("retain_audit", AccessCommand::RetainAudit(audit_log().retention)),
         ("idempotency_key", AccessCommand::Attempt { key: [8; 32], record }),
     ]
