@@ -1,17 +1,19 @@
 //! Events that the engine emits for logs, metrics and tests. They contain no phone numbers and no
-//! peer Call-IDs, except for [`Event::RegisterFailed`].
+//! peer Call-IDs, except for [`Event::RegisterFailed`] and [`Event::CallRejected`].
 
 use std::fmt;
 
 use bytes::Bytes;
+use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::limit::{LimitReason, Operation};
 use holdline_model::{
-    Aor, CallId, Cause, CdrId, Disposition, Flow, HangupBy, Name, Relocation, StirResult,
-    TransferKind,
+    Aor, CallId, CallRecord, Cause, CdrId, Disposition, Flow, HangupBy, Name, Relocation,
+    StirResult, TransferKind,
 };
 
 pub use holdline_registrar::{Authentication, Registration};
-use holdline_routing::CallOutcome;
+use holdline_routing::{CallOutcome, Routing};
+use holdline_sip::message::Message;
 
 /// An occurrence to count or log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,6 +136,9 @@ pub enum Event {
         /// The flow on which it arrived, so that the source can be reported.
         flow: Flow,
     },
+    /// The switch rejected a call from a known trunk or user before it dialed anybody. A
+    /// retransmission of the INVITE may be reported again.
+    CallRejected(Box<RejectedCall>),
     /// A message from a trunk could not be parsed, which may stall a call.
     Unreadable {
         trunk: Name,
@@ -150,6 +155,68 @@ pub enum Event {
     GaveUp { call: CallId, what: Unconfirmed },
     /// The outcome of an attempt, for trunk health tracking.
     Trunk(CallOutcome),
+}
+
+/// A rejected call, for the statistics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RejectedCall {
+    pub tenant: Name,
+    /// The inbound trunk, or [`crate::USERS`].
+    pub trunk: Name,
+    /// The called number.
+    pub called: String,
+    /// The name or prefix of the route, if the call got that far.
+    pub route: Option<Name>,
+    /// The label of a [`RejectReason`], `wrong_password` or `no_quorum`.
+    pub reason: &'static str,
+    pub status: u16,
+    /// Whether the call was admitted without targets, so that it also gets a CDR.
+    pub has_cdr: bool,
+    /// A hash that all retransmissions of the INVITE share.
+    pub attempt: u64,
+}
+
+impl RejectedCall {
+    /// Describes an INVITE that is rejected before it has a record.
+    #[must_use]
+    pub fn of_invite(
+        invite: &Message,
+        (tenant, trunk): (&Name, &Name),
+        reason: &'static str,
+        status: u16,
+    ) -> Self {
+        // A caller that is challenged again repeats its wrong password with the next CSeq.
+        let cseq = if status == 407 { 0 } else { invite.cseq().number };
+        Self {
+            tenant: tenant.clone(),
+            trunk: trunk.clone(),
+            called: Routing::number(invite.request_uri().unwrap_or_default()),
+            route: None,
+            reason,
+            status,
+            has_cdr: false,
+            attempt: attempt(invite.call_id(), invite.from().tag.unwrap_or_default(), cseq),
+        }
+    }
+
+    /// Describes a call that is rejected after it was routed.
+    pub(crate) fn of_record(record: &CallRecord, reason: RejectReason, status: u16) -> Self {
+        let admission = &record.admission;
+        Self {
+            tenant: admission.tenant.clone(),
+            trunk: admission.trunk.clone(),
+            called: admission.demand.called.clone(),
+            route: record.terms().and_then(|it| it.decision.route.clone()),
+            reason: reason.as_str(),
+            status,
+            has_cdr: false,
+            attempt: attempt(&admission.call_id, &admission.from_tag, admission.cseq),
+        }
+    }
+}
+
+fn attempt(call_id: &str, from_tag: &str, cseq: u32) -> u64 {
+    fnv1a_extend(fnv1a_extend(fnv1a(call_id.as_bytes()), from_tag.as_bytes()), &cseq.to_be_bytes())
 }
 
 /// How far a transfer or a forwarding has got.
@@ -333,6 +400,12 @@ impl RejectReason {
             LimitReason::DailyLimit => Self::DailyLimit,
             _ => Self::Limited,
         }
+    }
+
+    /// Returns whether the caller's call has failed. It has not if the INVITE was a second copy, or
+    /// if the caller is expected to repeat it with another session interval (RFC 4028 section 7.3).
+    pub(crate) const fn fails_the_call(self) -> bool {
+        !matches!(self, Self::Merged | Self::SessionTimer)
     }
 
     /// Returns the metric label value.

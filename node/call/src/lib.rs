@@ -43,7 +43,8 @@ pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};
 pub use capacity::{CallCapacity, CapacityOptions};
 pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};
 pub use event::{
-    Authentication, DropReason, Event, Registration, RejectReason, TransferOutcome, Unconfirmed,
+    Authentication, DropReason, Event, Registration, RejectReason, RejectedCall, TransferOutcome,
+    Unconfirmed,
 };
 pub use holdline_leg::header_policy::is_editable;
 pub use holdline_registrar::{Directory, NoUsers, RegistrarOptions, USERS, Unreadable};

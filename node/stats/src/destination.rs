@@ -5,7 +5,8 @@ use holdline_model::Name;
 
 /// Returns the number's country code (ITU-T E.164), or its route's prefix if that is longer. A
 /// national number with a leading 0 yields its first three digits.
-pub(crate) fn destination(number: &str, route: Option<&str>) -> Name {
+#[must_use]
+pub fn destination(number: &str, route: Option<&str>) -> Name {
     // A CDR has the number as dialed, possibly with visual separators (RFC 3966 section 5.1.1).
     let number = &*number.replace(['-', '.', '(', ')'], "");
     let international = number.strip_prefix('+').or_else(|| number.strip_prefix("00"));

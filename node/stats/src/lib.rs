@@ -2,7 +2,8 @@
 //!
 //! A call yields one [`Seizure`] for the caller's view and one for each trunk that was tried.
 //! [`Rollups`] aggregates seizures by the minute, hour and day in which they started. A
-//! [`StatsReader`] combines the rollups with the active calls to serve queries.
+//! [`StatsReader`] combines the rollups with the active calls, and with the replicated counts of
+//! rejected calls, to serve queries.
 //!
 //! Invariants:
 //! - The statistics depend only on the CDRs and their order, not on when a node checkpoints or
@@ -16,22 +17,33 @@ mod destination;
 mod load;
 mod query;
 mod reader;
+mod rejected;
 mod rollup;
 mod rollups;
 mod seizure;
 mod store;
 mod subject;
+mod summary;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod totals;
 
 pub use anomaly::{Anomaly, AnomalyMetric, Comparison};
+pub use destination::destination;
+pub use holdline_model::Resolution;
+pub use holdline_model::rejected::OTHER;
 pub use load::Peak;
-pub use query::{CallStats, Coverage, StatsQuery, StatsQueryError, StatsReport, StatsRow};
+pub use query::{
+    CallStats, Coverage, RejectedCalls, StatsQuery, StatsQueryError, StatsReport, StatsRow,
+};
 pub use reader::StatsReader;
-pub use rollup::{Resolution, Rollup};
+pub use rejected::RejectedShare;
+pub use rollup::Rollup;
 pub use rollups::{RECENT_MS, Rollups};
 pub use seizure::{Seizure, SeizureOutcome};
 pub use store::{FoldProgress, MemoryRollups, RollupStore};
-pub use subject::{Dimension, OTHER, Subject};
+pub use subject::{Dimension, Subject};
+pub use summary::{MAX_SCANNED_CDRS, Summary, SummaryError, SummaryQuery, SummaryRow};
 pub use tally::{Ratio, Tally};
+pub use totals::{CdrDimension, CdrGroup, CdrTotals};

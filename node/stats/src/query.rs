@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use holdline_model::Millis;
+use holdline_model::{Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::{Dimension, Peak, Resolution, Subject, Tally};
@@ -63,6 +63,18 @@ pub struct StatsReport {
     pub rows: Vec<StatsRow>,
     /// Number of rows omitted because of the limit.
     pub omitted: usize,
+    /// The rejected calls among `total`, most frequent first. The limit applies to them too.
+    pub rejections: Vec<RejectedCalls>,
+}
+
+/// The calls from one inbound trunk that were rejected for one reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RejectedCalls {
+    pub tenant: Name,
+    pub trunk_in: Name,
+    pub reason: Name,
+    pub status: u16,
+    pub count: u64,
 }
 
 /// Whether a result includes all calls.
@@ -73,6 +85,8 @@ pub enum Coverage {
     CatchingUp(Option<Millis>),
     /// Some CDRs from before this time were purged before they were counted.
     PurgedUntil(Millis),
+    /// A summary needs CDRs from before this time, which have been purged.
+    TooOld(Millis),
     /// All calls are included, but some are grouped under [`crate::OTHER`].
     Overflowed,
     /// A rollup could not be read.

@@ -7,7 +7,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use holdline_model::Millis;
+use holdline_model::rejected::RejectedGroup;
+use holdline_model::{Millis, Name};
 
 use crate::Resolution::Minute;
 use crate::load::MinuteLoad;
@@ -15,8 +16,8 @@ use crate::query::MAX_POINTS;
 use crate::rollup::RollupDefect;
 use crate::rollups::{RollupKey, recent};
 use crate::{
-    CallStats, Coverage, Dimension, Peak, Resolution, Rollup, RollupStore, Rollups, Seizure,
-    StatsQuery, StatsQueryError, StatsReport, StatsRow, Subject,
+    CallStats, Coverage, Dimension, Peak, RejectedCalls, Resolution, Rollup, RollupStore, Rollups,
+    Seizure, StatsQuery, StatsQueryError, StatsReport, StatsRow, Subject,
 };
 
 /// A consistent view of ended and active calls.
@@ -39,6 +40,8 @@ pub(crate) struct RowSet<'a> {
     pub(crate) rows: BTreeMap<Subject, StatsRow>,
     omitted: usize,
     pub(crate) defect: Option<RollupDefect>,
+    /// The rejected calls by tenant, inbound trunk, reason and status.
+    rejections: BTreeMap<(Name, Name, Name, u16), u64>,
 }
 
 impl<S: RollupStore> StatsReader<'_, S> {
@@ -69,13 +72,15 @@ impl<S: RollupStore> StatsReader<'_, S> {
         let is_total = !Dimension::ALL.into_iter().any(|it| query.names(it));
         let defect = set.defect.filter(|it| !is_total || *it != RollupDefect::Overflowed);
         let (coverage, omitted) = (self.coverage(period.start, defect), set.omitted);
+        let mut rejections = set.rejections();
+        rejections.truncate(query.limit);
         let mut rows = self.finished(set)?;
         if !query.by.is_empty() {
             let all = StatsQuery { by: Vec::new(), ..query.clone() };
             rows.extend(self.finished(self.sums(&all, &[])?)?);
         }
         let total = StatsRow { subject: query.filter.clone(), ..rows.pop().unwrap_or_default() };
-        Ok(Ok(StatsReport { period, coverage, total, rows, omitted }))
+        Ok(Ok(StatsReport { period, coverage, total, rows, omitted, rejections }))
     }
 
     pub(crate) fn coverage(&self, from: Millis, defect: Option<RollupDefect>) -> Coverage {
@@ -95,8 +100,9 @@ impl<S: RollupStore> StatsReader<'_, S> {
         query: &'q StatsQuery,
         also: &[&Subject],
     ) -> Result<RowSet<'q>, S::Error> {
-        let (period, rows) = (query.period(self.now), BTreeMap::new());
-        let mut set = RowSet { query, period: period.clone(), rows, omitted: 0, defect: None };
+        let (period, rows, rejections) = (query.period(self.now), BTreeMap::new(), BTreeMap::new());
+        let mut set =
+            RowSet { query, period: period.clone(), rows, omitted: 0, defect: None, rejections };
         set.rows.extend(query.by.is_empty().then(<(Subject, StatsRow)>::default));
         for key in set.keys() {
             let rollup = self.rollups.read(key)?;
@@ -104,6 +110,12 @@ impl<S: RollupStore> StatsReader<'_, S> {
             for (subject, tally) in &rollup.tallies {
                 if let Some(row) = set.row(subject) {
                     row.stats.tally.merge(tally);
+                }
+            }
+            // Rejected calls reached no outbound trunk.
+            if !query.names(Dimension::Trunk) {
+                for (group, count) in self.rollups.store.rejected(key.0, key.1)?.0 {
+                    set.add_rejected(group, count);
                 }
             }
         }
@@ -128,6 +140,11 @@ impl<S: RollupStore> StatsReader<'_, S> {
             for (subject, tally) in &self.rollups.read((step, at))?.tallies {
                 if let Some(point) = set.point(subject, at) {
                     point.tally.merge(tally);
+                }
+            }
+            for (group, count) in self.rollups.store.rejected(step, at)?.0 {
+                if let Some(point) = set.point(&Seizure::of_rejected(&group).subject, at) {
+                    point.tally.add_rejected(&group, count);
                 }
             }
         }
@@ -216,6 +233,32 @@ impl RowSet<'_> {
         }
         let new = |subject: &Subject| StatsRow { subject: subject.clone(), ..StatsRow::default() };
         Some(self.rows.entry(subject).or_insert_with_key(new))
+    }
+
+    fn add_rejected(&mut self, group: RejectedGroup, count: u64) {
+        let subject = Seizure::of_rejected(&group).subject;
+        let is_merged = |it| subject.value(it).is_some_and(|it| it.as_str() == crate::OTHER);
+        if Dimension::ALL.into_iter().any(|it| self.query.names(it) && is_merged(it)) {
+            self.defect.get_or_insert(RollupDefect::Overflowed);
+        }
+        let Some(row) = self.row(&subject) else { return };
+        row.stats.tally.add_rejected(&group, count);
+        let mut key = (group.tenant, group.trunk, group.reason, group.status);
+        if self.rejections.len() >= MAX_ROWS && !self.rejections.contains_key(&key) {
+            (key.0, key.1) = (crate::OTHER.into(), crate::OTHER.into());
+        }
+        *self.rejections.entry(key).or_default() += count;
+    }
+
+    /// Returns the rejected calls, most frequent first.
+    pub(crate) fn rejections(&self) -> Vec<RejectedCalls> {
+        let all = self.rejections.iter().map(|(key, &count)| {
+            let (tenant, trunk_in, reason, status) = key.clone();
+            RejectedCalls { tenant, trunk_in, reason, status, count }
+        });
+        let mut all: Vec<_> = all.collect();
+        all.sort_by_key(|it| Reverse(it.count));
+        all
     }
 
     fn point(&mut self, subject: &Subject, at: Millis) -> Option<&mut CallStats> {

@@ -1,51 +1,16 @@
-//! A rollup aggregates the seizures that started in one minute, hour or day (UTC).
+//! A rollup aggregates the seizures that started in one minute, hour or day (UTC), and sums the
+//! CDRs of the calls that ended in it.
 //!
 //! The order of the fields is part of the on-disk format.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use holdline_model::{CdrId, Millis};
 use serde::{Deserialize, Serialize};
 
 use crate::load::MinuteLoad;
+use crate::totals::StoredTotals;
 use crate::{Dimension, OTHER, Peak, Seizure, Subject, Tally};
-
-/// The length of a rollup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Resolution {
-    /// Retained for 25 hours.
-    Minute,
-    /// Retained for 35 days.
-    Hour,
-    /// Retained for 400 days.
-    Day,
-}
-
-impl Resolution {
-    /// All resolutions, finest first.
-    pub const ALL: [Self; 3] = [Self::Minute, Self::Hour, Self::Day];
-
-    pub(crate) const fn ms(self) -> u64 {
-        [60_000, 3_600_000, 86_400_000][self as usize]
-    }
-
-    /// Returns the start of the oldest rollup that is retained.
-    pub(crate) const fn oldest(self, now: Millis) -> Millis {
-        let kept: u64 = [25 * 60, 35 * 24, 400][self as usize];
-        self.floor(Millis(now.0.saturating_sub(kept * self.ms())))
-    }
-
-    pub(crate) const fn floor(self, at: Millis) -> Millis {
-        Millis(at.0 - at.0 % self.ms())
-    }
-
-    /// Returns the start time of each rollup that overlaps `period`.
-    pub(crate) fn within(self, period: Range<Millis>) -> impl Iterator<Item = Millis> {
-        (period.start.0 / self.ms()..period.end.0.div_ceil(self.ms()))
-            .map(move |n| Millis(n * self.ms()))
-    }
-}
 
 /// The seizures of a minute, an hour or a day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +23,7 @@ pub struct Rollup {
     pub(crate) loads: BTreeMap<Subject, MinuteLoad>,
     /// Hour and day rollups only: the highest peaks of their minutes, as last written.
     pub(crate) peaks: BTreeMap<Subject, Peak>,
+    pub(crate) totals: StoredTotals,
     pub(crate) defect: Option<RollupDefect>,
 }
 

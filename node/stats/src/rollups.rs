@@ -56,6 +56,7 @@ impl<S: RollupStore> Rollups<S> {
         let seizures = Seizure::from_cdr(cdr);
         let lasted = cdr.started_at.max(recent(cdr.ended_at))..cdr.ended_at;
         let mut keys: Vec<_> = Minute.within(lasted).map(|at| (Minute, at)).collect();
+        keys.extend(Resolution::ALL.map(|it| (it, it.floor(cdr.ended_at))));
         let mut loads = Vec::with_capacity(8);
         for seizure in &seizures {
             keys.extend(Resolution::ALL.map(|it| (it, it.floor(seizure.started_at))));
@@ -67,6 +68,9 @@ impl<S: RollupStore> Rollups<S> {
             let rollup = self.changed((resolution, at))?;
             if !rollup.admits(cdr.id) {
                 continue;
+            }
+            if resolution.floor(cdr.ended_at) == at {
+                rollup.totals.add(resolution, cdr);
             }
             let started = seizures.iter().filter(|it| resolution.floor(it.started_at) == at);
             started.for_each(|seizure| rollup.count(seizure));
@@ -111,7 +115,8 @@ impl<S: RollupStore> Rollups<S> {
                 return Ok(());
             }
             let rollup = &self.cached[&key];
-            entries = entries.saturating_sub(rollup.tallies.len() + rollup.loads.len());
+            entries = entries
+                .saturating_sub(rollup.tallies.len() + rollup.loads.len() + rollup.totals.0.len());
             self.write(key, true)?;
         }
         self.store.set_progress(progress)?;

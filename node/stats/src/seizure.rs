@@ -2,6 +2,7 @@
 //! were tried.
 
 use holdline_limit::ActiveCall;
+use holdline_model::rejected::RejectedGroup;
 use holdline_model::{Cdr, HangupBy, Millis, Name, StirResult, TrunkAttempt};
 
 use crate::destination::destination;
@@ -102,6 +103,18 @@ impl Seizure {
         all.extend(uncommitted.map(|trunk| call.at(trunk)));
         all.push(call);
         all
+    }
+
+    /// Returns the seizure that stands for each call of a rejected group.
+    #[must_use]
+    pub fn of_rejected(group: &RejectedGroup) -> Self {
+        let RejectedGroup { tenant, trunk, pop, destination, status, .. } = group;
+        Self {
+            subject: subject(destination.clone(), trunk, tenant, pop.clone()),
+            status: Some(*status),
+            is_ended_locally: true,
+            ..Self::default()
+        }
     }
 
     /// Returns the outcome, or `None` if there is no final status code yet.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
+use holdline_model::rejected::RejectedCounts;
 use holdline_model::{CdrId, Millis};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,9 @@ pub trait RollupStore {
 
     /// Reads the rollup that starts at `at`.
     fn read(&self, resolution: Resolution, at: Millis) -> Result<Option<Rollup>, Self::Error>;
+
+    /// Reads the rejected calls of the interval that starts at `at`.
+    fn rejected(&self, resolution: Resolution, at: Millis) -> Result<RejectedCounts, Self::Error>;
 
     /// Creates or replaces the rollup that starts at `at`.
     fn write(
@@ -38,6 +42,7 @@ pub trait RollupStore {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemoryRollups {
     pub(crate) rollups: BTreeMap<(Resolution, Millis), Rollup>,
+    pub(crate) rejected: BTreeMap<(Resolution, Millis), RejectedCounts>,
     progress: FoldProgress,
 }
 
@@ -46,6 +51,10 @@ impl RollupStore for MemoryRollups {
 
     fn read(&self, resolution: Resolution, at: Millis) -> Result<Option<Rollup>, Infallible> {
         Ok(self.rollups.get(&(resolution, at)).cloned())
+    }
+
+    fn rejected(&self, resolution: Resolution, at: Millis) -> Result<RejectedCounts, Infallible> {
+        Ok(self.rejected.get(&(resolution, at)).cloned().unwrap_or_default())
     }
 
     fn write(

@@ -85,6 +85,3 @@ impl fmt::Display for Subject {
         values.try_for_each(|(value, word)| write!(f, " {word} {value}"))
     }
 }
-
-/// Replaces the values that exceed a cardinality limit.
-pub const OTHER: &str = "(other)";

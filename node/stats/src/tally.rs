@@ -1,6 +1,7 @@
 //! Sums over seizures, and the ratios derived from them (RFC 6076 section 4, ITU-T E.425).
 
 use holdline_model::StirResult;
+use holdline_model::rejected::RejectedGroup;
 use serde::{Deserialize, Serialize};
 
 use crate::counts::SparseCounts;
@@ -22,6 +23,9 @@ pub struct Tally {
     /// Seizures that have no final status code yet. No other counter includes them.
     #[serde(skip)]
     pub pending: u64,
+    /// Seizures that the switch rejected before it dialed anybody. They are not stored in rollups.
+    #[serde(skip)]
+    pub rejected: u64,
 }
 
 /// A fraction of two counts.
@@ -66,6 +70,13 @@ impl Tally {
         self.duration_ms = self.duration_ms.saturating_add(seizure.duration_ms.unwrap_or(0));
     }
 
+    pub(crate) fn add_rejected(&mut self, group: &RejectedGroup, count: u64) {
+        self.rejected += count;
+        if !group.has_cdr {
+            self.statuses.add(group.status.into(), count);
+        }
+    }
+
     pub(crate) fn merge(&mut self, other: &Self) {
         self.statuses.merge(&other.statuses);
         self.pdd.merge(&other.pdd);
@@ -75,6 +86,7 @@ impl Tally {
         self.completed += other.completed;
         self.duration_ms = self.duration_ms.saturating_add(other.duration_ms);
         self.pending += other.pending;
+        self.rejected += other.rejected;
     }
 
     /// Returns each final status code with its count, in ascending order.

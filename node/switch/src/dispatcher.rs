@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_call::{Input, Keepalives};
+use holdline_call::{Input, Keepalives, RejectedCall};
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder};
 use holdline_cluster::ownership::SlotTable;
 use holdline_leg::reply::{self, reply_flow};
@@ -66,6 +66,7 @@ pub(crate) struct Dispatcher {
     pub(crate) raft: RaftHandle,
     pub(crate) lease: Lease,
     pub(crate) invites: Mutex<RecentInvites>,
+    pub(crate) rejected: Arc<crate::stats::rejected::RejectedCalls>,
 }
 
 /// The dispatcher's inputs.
@@ -366,6 +367,13 @@ impl Dispatcher {
     /// Responds with 503. Retry-After is short, because peers avoid this node for that long.
     fn reject(&self, flow: Flow, message: Message, reason: &'static str) {
         holdline_metrics::sip_requests_rejected_total(reason).increment(1);
+        let (sender, uri) = (flow.peer.ip().into(), message.request_uri().unwrap_or_default());
+        if *message.method() == Method::Invite
+            && let Some(trunk) = self.config.borrow().routing.source_of(&sender, &NoNames, uri)
+        {
+            let caller = (&trunk.tenant, &trunk.name);
+            self.rejected.count(&RejectedCall::of_invite(&message, caller, reason, 503));
+        }
         let request = ReceivedRequest { flow, message };
         let response = request.stateless_response(503, "").header(HeaderName::RetryAfter, "1");
         self.egress.send(reply_flow(&request.message, flow), response.finish(), 0);

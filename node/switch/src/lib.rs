@@ -22,7 +22,7 @@
 //! | [`push`] | posts push notifications to the webhook | one |
 //! | [`active_config`], [`rate_cache`] | the parsed configuration and its rate tables | none |
 //! | [`traces`] | records call traces and sends them to collectors | several |
-//! | [`stats`] | aggregates CDRs into call statistics | one |
+//! | [`stats`] | aggregates CDRs into call statistics, and commits counts of rejected calls | two |
 //! | [`pulse`] | detects a loop that has stopped running | none |
 //! | [`runtime`], [`clock`] | the environment of every component of the node | none |
 //!

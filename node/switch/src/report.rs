@@ -100,6 +100,8 @@ pub(crate) fn event(event: &Event) {
         }
         // The trunk monitor counts the first, and the second accompanies an event that is counted.
         Event::Trunk(_) | Event::RegisterFailed { .. } => {}
+        // The statistics count it once it is committed.
+        Event::CallRejected(_) => {}
         Event::Transfer { call, kind, outcome } => transfer(*call, kind.as_str(), outcome),
     }
 }

@@ -100,6 +100,7 @@ pub(crate) struct ShardParts {
     /// The queries in flight.
     pub(crate) lookups: PendingLookups,
     pub(crate) push: Arc<crate::push::PushSender>,
+    pub(crate) rejected: Arc<crate::stats::rejected::RejectedCalls>,
     /// Observes the engine's inputs and outputs for tracing.
     pub(crate) tap: TraceTap,
 }
@@ -541,6 +542,7 @@ impl Shard {
                 Output::Event(Event::Trunk(outcome)) => {
                     self.parts.to_trunks.send(ToTrunks::Outcome(outcome));
                 }
+                Output::Event(Event::CallRejected(call)) => self.parts.rejected.count(&call),
                 Output::Event(event) => self.report(now, &event),
             }
         }

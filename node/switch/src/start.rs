@@ -42,6 +42,7 @@ use crate::registrations::{self, Registrant, ToRegistrations};
 use crate::runtime::NodeRuntime;
 use crate::shard::{self, ShardParts, ToShard};
 use crate::stats::StatsService;
+use crate::stats::rejected::RejectedCalls;
 use crate::table::SharedTable;
 use crate::traces::Traces;
 use crate::traces::tap::TraceTap;
@@ -82,6 +83,7 @@ pub struct Switch {
     pub trunks: watch::Receiver<Arc<TrunksView>>,
     pub pulses: Pulses,
     pub push: Arc<PushSender>,
+    rejected: Arc<RejectedCalls>,
     to_registrations: mpsc::Sender<ToRegistrations>,
     raft: RaftHandle,
     /// Whether this node has run in the cluster before.
@@ -125,6 +127,7 @@ impl Switch {
             protection,
             traces: Traces::start(runtime, parts.raft.state(), parts.config.clone(), fill.clone()),
             stats: StatsService::start(runtime, parts.raft.state()),
+            rejected: RejectedCalls::start(runtime, parts.raft.clone(), &parts.announcement),
             locator: parts.locator.clone(),
             names_looked_up: Arc::default(),
             pulses: Pulses::default(),
@@ -161,6 +164,7 @@ impl Switch {
             pulse: self.pulses.add("the dispatcher"),
             raft: self.raft.clone(),
             lease: self.raft.lease(),
+            rejected: Arc::clone(&self.rejected),
             invites: RecentInvites::new(self.egress.uptime(), self.is_restart).into(),
         };
         runtime.tasks.spawn(dispatcher::run(dispatcher, sources, runtime.halt.clone()));
@@ -232,6 +236,7 @@ impl Switch {
                 trunk_calls: watch::Sender::default(),
                 to_trunks: self.to_trunks.clone(),
                 push: Arc::clone(&self.push),
+                rejected: Arc::clone(&self.rejected),
                 tap: TraceTap::new(&self.traces),
                 lookups: PendingLookups::new(
                     parts.locator.clone(),

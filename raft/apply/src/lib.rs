@@ -40,6 +40,7 @@ mod outage;
 mod outcome;
 mod proposal;
 mod registrar;
+mod rejected;
 mod slots;
 mod standalone;
 mod trunk_registration;
@@ -99,6 +100,7 @@ pub fn apply<S: LimitState>(
         Command::SetConfig(command) => config::set(state, position, command, actions)?,
         Command::ConfirmConfig(command) => config::confirm(state, position, *command)?,
         Command::Access(command) => access::apply(state, position, command)?,
+        Command::CountRejected(command) => rejected::count(state, command)?,
         Command::Alarm(command) => alarm::apply(state, position, command)?,
         Command::Numbers(command) => number::apply(state, position, command)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,

@@ -65,6 +65,10 @@ declare_metrics! {
         /// is `answered`, `reached` (not answered, but not a network failure) or `failed`. `status`
         /// is the final SIP status code, or its class for uncommon codes. Cluster-wide.
         stats_attempts_total(dimension, name, outcome, status): Counter;
+        /// Calls that Holdline rejected before it dialed anybody, such as for `limited`, `no_route`,
+        /// `barred` or `overload`. Each also counts in `holdline_stats_attempts_total`.
+        /// Retransmissions and digest challenges do not count. Cluster-wide.
+        stats_rejected_calls_total(tenant, trunk_in, reason): Counter;
         /// Answered calls that the caller or the callee hung up. Cluster-wide.
         stats_completed_calls_total(dimension, name): Counter;
         /// Total duration of answered calls, counted when each call ends. Cluster-wide.

@@ -52,6 +52,10 @@ pub enum Keyspace {
     Alarms = 7,
     /// [`crate::alarm::AlarmEvent`], by sequence number.
     AlarmEvents = 8,
+    /// [`crate::rejected::RejectedCounts`], by resolution and time.
+    RejectedCalls = 95,
+    /// [`crate::rejected::RejectedIndex`], under the empty key.
+    RejectedIndex = 96,
     /// [`crate::StandaloneRecord`], by ID.
     Standalone = 60,
     /// [`crate::TrunkRegistration`], by [`crate::RegistrationId::key`].

@@ -38,6 +38,8 @@ mod node_address;
 pub mod number;
 pub mod proposal;
 pub mod record;
+pub mod rejected;
+mod resolution;
 mod standalone;
 mod state;
 mod time;
@@ -60,6 +62,7 @@ pub use money::{Currency, InvalidCurrency, InvalidMoney, InvalidPrice, Money, Pr
 pub use name::Name;
 pub use node_address::{InvalidNodeAddress, NodeAddress};
 pub use record::*;
+pub use resolution::Resolution;
 pub use standalone::{
     StandaloneChange, StandaloneCommand, StandaloneRecord, Subscription, SubscriptionBounds,
     SubscriptionEnd, SubscriptionState, Watch, WatchedDialog, WatchedState,

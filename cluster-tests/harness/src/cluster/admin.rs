@@ -265,10 +265,11 @@ impl Admin {
 /// count, nor do versions, trunks, traffic and the condition of the test machine.
 #[must_use]
 pub fn unsettled(health: &ClusterHealthView) -> Option<&Reason> {
-    const UNRELATED: [&str; 10] = [
+    const UNRELATED: &[&str] = &[
         "version_mismatch",
         "trunk_",
         "anomaly",
+        "calls_rejected",
         "flood",
         "overload",
         "receiver_",

@@ -12,6 +12,7 @@ mod calls;
 mod cdr_export;
 mod cdr_loss;
 mod cdr_retention;
+mod cdr_summary;
 mod cdrs;
 mod cluster;
 mod config;
@@ -101,6 +102,7 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(cdr_retention::purge))
         .routes(routes!(cdr_loss::accept))
         .routes(routes!(cdr_retention::sink, cdr_retention::set_cursor, cdr_retention::remove))
+        .routes(routes!(cdr_summary::show))
         .routes(routes!(stats::show))
         .routes(routes!(stats::compare))
         .routes(routes!(snapshot::back_up))

@@ -40,8 +40,8 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     ("SummaryView", "from to incomplete totals rows"),
     (
         "SummaryRowView",
-        "day from to tenant trunk_in trunk destination prefix calls answered rejected asr_percent
-         pdd_avg_ms duration_ms billed_seconds unpriced currency price",
+        "day from to tenant trunk_in trunk destination prefix user calls answered rejected attempts
+         asr_percent pdd_avg_ms duration_ms billed_seconds unpriced ack_missing currency price",
     ),
     // Traces
     ("TracesView", "items next since gaps"),
@@ -125,7 +125,7 @@ pub(super) const PARAMETERS: &str = "
     user target kind actor";
 
 /// The values of `by`.
-pub(super) const GROUPS: &str = "tenant trunk_in destination prefix pop day hour minute";
+pub(super) const GROUPS: &str = "tenant trunk_in destination prefix user pop day hour minute";
 
 /// The endpoints that may send a restricted token something other than JSON, and the OpenAPI
 /// document. Their handlers apply the view, or send nothing that it would hide.

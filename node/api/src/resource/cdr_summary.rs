@@ -1,14 +1,14 @@
 //! Totals of CDRs.
 
+use holdline_stats::{CdrDimension, Resolution, Summary, SummaryRow};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::endpoint::declare;
-use crate::time::Timestamp;
+use crate::time::{self, Timestamp};
 
 declare! {
-    // Totals contain no personal data.
-    summarize_cdrs() ?SummaryParams -> SummaryView: GET "/v1/cdrs/summary", RECORDS, OwnTenant, Never;
+    summarize_cdrs() ?SummaryParams -> SummaryView: GET "/v1/cdrs/summary", RECORDS, OwnTenant, Read;
 }
 
 /// The totals of the calls that ended in a period. Amounts are exact.
@@ -32,7 +32,7 @@ pub struct SummaryView {
 pub struct SummaryRowView {
     /// The day (UTC), such as `2026-11-23`, if the rows are grouped by day, hour or minute.
     pub day: Option<String>,
-    /// The start of the day, hour or minute.
+    /// The start of the day, hour or minute, or of the period if that is later.
     pub from: Option<Timestamp>,
     /// Its end (exclusive). With `from`, it selects the row's CDRs in `GET /v1/cdrs`.
     pub to: Option<Timestamp>,
@@ -46,13 +46,17 @@ pub struct SummaryRowView {
     pub destination: Option<String>,
     /// The prefix that matched in the sell deck; also `null` for calls without one.
     pub prefix: Option<String>,
+    /// The calling user; also `null` for calls from a trunk.
+    pub user: Option<String>,
     /// The number of CDRs.
     pub calls: u64,
     /// The CDRs of answered calls.
     pub answered: u64,
     /// The calls that Holdline rejected before it dialed anybody. Most of them have no CDR.
     pub rejected: u64,
-    /// The answered calls as a percentage of all calls, including those that were rejected.
+    /// All calls: the CDRs, and the rejected calls that have none.
+    pub attempts: u64,
+    /// `answered` as a percentage of `attempts`.
     pub asr_percent: Option<f64>,
     /// The average post-dial delay of the calls that rang or were answered.
     pub pdd_avg_ms: Option<u64>,
@@ -60,8 +64,10 @@ pub struct SummaryRowView {
     pub duration_ms: u64,
     /// The sum of their `billed_seconds`.
     pub billed_seconds: u64,
-    /// The answered calls that have no price.
+    /// The answered calls for which the tenant's sell deck had no rate.
     pub unpriced: u64,
+    /// The answered calls whose caller never sent an ACK.
+    pub ack_missing: u64,
     /// The currency of the amounts; `null` if no call was rated.
     pub currency: Option<String>,
     /// The sum of the CDRs' `price`, as a decimal.
@@ -72,12 +78,59 @@ pub struct SummaryRowView {
     pub margin: Option<String>,
 }
 
+impl From<&Summary> for SummaryView {
+    fn from(summary: &Summary) -> Self {
+        let views = |rows: Vec<SummaryRow>| {
+            rows.iter().map(|row| SummaryRowView::new(row, summary)).collect()
+        };
+        Self {
+            from: time::format(summary.period.start),
+            to: time::format(summary.period.end),
+            incomplete: super::stats::incomplete(summary.coverage),
+            totals: views(summary.totals()),
+            rows: views(summary.rows()),
+        }
+    }
+}
+
+impl SummaryRowView {
+    fn new(SummaryRow { at, group, totals }: &SummaryRow, summary: &Summary) -> Self {
+        let of = |dimension| group.value(dimension).map(ToString::to_string);
+        let (period, step_ms) = (&summary.period, summary.query.step.map_or(0, Resolution::ms));
+        Self {
+            day: at.map(|at| time::format(at).chars().take_while(|c| *c != 'T').collect()),
+            from: at.map(|at| time::format(at.max(period.start))),
+            to: at.map(|at| time::format(at.plus_ms(step_ms).min(period.end))),
+            tenant: of(CdrDimension::Tenant),
+            trunk_in: of(CdrDimension::TrunkIn),
+            trunk: of(CdrDimension::Trunk),
+            destination: of(CdrDimension::Destination),
+            prefix: of(CdrDimension::Prefix),
+            user: of(CdrDimension::User),
+            calls: totals.calls,
+            answered: totals.answered,
+            rejected: totals.rejected,
+            attempts: totals.asr().whole,
+            asr_percent: totals.asr().percent(),
+            pdd_avg_ms: totals.pdd_avg_ms(),
+            duration_ms: totals.duration_ms,
+            billed_seconds: totals.billed_seconds,
+            unpriced: totals.unpriced,
+            ack_missing: totals.ack_missing,
+            currency: group.currency.map(|it| it.to_string()),
+            price: totals.price.to_string(),
+            cost: Some(totals.cost.to_string()),
+            margin: Some((totals.price - totals.cost).to_string()),
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct SummaryParams {
-    /// Comma-separated dimensions to group by: tenant, trunk, trunk_in, destination, prefix, and
-    /// one of day, hour and minute
+    /// Comma-separated dimensions to group by: tenant, trunk, trunk_in, destination, prefix, user,
+    /// and one of day, hour and minute
     pub by: Option<String>,
     /// Length of the period, such as 36h or 7d, extended back to a whole minute, hour or day; cannot
     /// be combined with `from` or `to`

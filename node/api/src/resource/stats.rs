@@ -195,7 +195,7 @@ impl From<&StatsReport> for StatsView {
             total: (&report.total).into(),
             rows: report.rows.iter().map(Into::into).collect(),
             omitted: report.omitted,
-            rejections: Vec::new(),
+            rejections: report.rejections.iter().map(Into::into).collect(),
         }
     }
 }
@@ -207,6 +207,18 @@ impl From<&holdline_stats::Comparison> for StatsComparisonView {
             incomplete: incomplete(comparison.coverage),
             evaluated: comparison.evaluated,
             anomalies: comparison.anomalies.iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl From<&holdline_stats::RejectedCalls> for RejectedCallsView {
+    fn from(calls: &holdline_stats::RejectedCalls) -> Self {
+        Self {
+            tenant: calls.tenant.to_string(),
+            trunk_in: calls.trunk_in.to_string(),
+            reason: calls.reason.to_string(),
+            status: calls.status,
+            count: calls.count,
         }
     }
 }
@@ -249,7 +261,7 @@ impl From<&CallStats> for CallStatsView {
         Self {
             attempts: tally.attempts(),
             pending: tally.pending,
-            rejected: 0,
+            rejected: tally.rejected,
             answered: tally.answered(),
             asr_percent: tally.asr().percent(),
             ner_percent: tally.ner().percent(),
@@ -287,7 +299,7 @@ impl From<&Anomaly> for AnomalyView {
     }
 }
 
-fn incomplete(coverage: Coverage) -> Option<String> {
+pub(super) fn incomplete(coverage: Coverage) -> Option<String> {
     Some(match coverage {
         Coverage::Complete => return None,
         Coverage::CatchingUp(None) => {
@@ -299,6 +311,11 @@ fn incomplete(coverage: Coverage) -> Option<String> {
         ),
         Coverage::PurgedUntil(at) => format!(
             "calls before {} were purged before this node counted them: try a node that joined earlier",
+            time::format(at)
+        ),
+        Coverage::TooOld(at) => format!(
+            "the CDRs before {} were purged, and this query needs single CDRs: start and end the \
+             period at midnight UTC, and do not group by prefix or user",
             time::format(at)
         ),
         Coverage::Unreadable => {

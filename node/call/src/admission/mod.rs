@@ -147,6 +147,11 @@ pub(crate) struct CallNumbers {
 }
 
 impl Caller {
+    /// Returns the tenant and the inbound trunk.
+    pub(crate) const fn names(&self) -> (&Name, &Name) {
+        (&self.tenant, &self.trunk)
+    }
+
     /// Returns the attributes that routes match on, for an unverified call from the number `caller`.
     pub(crate) fn origin<'a>(
         &'a self,

@@ -24,7 +24,7 @@ use holdline_sip::message::{Message, Method};
 use super::scope::{CallEvent, Scope, callee_dialog, is_bridging};
 use super::trunk_outcome::{self, TrunkReport};
 use super::waker::Waker;
-use crate::{DropReason, Event, RejectReason, TransferOutcome, session_timer};
+use crate::{DropReason, Event, RejectReason, RejectedCall, TransferOutcome, session_timer};
 
 const REQUEST_TIMEOUT: u16 = 408;
 const TEMPORARILY_UNAVAILABLE: u16 = 480;
@@ -521,6 +521,8 @@ impl Dialer {
         match (record.cancel, record.best.as_deref(), silent) {
             _ if record.targets.is_empty() => {
                 let (cause, reason) = rejection_of(record);
+                let call = RejectedCall::of_record(record, reason, cause.status);
+                cx.out.event(Event::CallRejected(Box::new(RejectedCall { has_cdr: true, ..call })));
                 let flow = record.admission.flow;
                 cx.out.event(Event::RequestRejected { reason, method: "INVITE", flow });
                 fail(cx, Fail::new(0, HangupBy::Switch, cause), None);

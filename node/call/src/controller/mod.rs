@@ -49,7 +49,7 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
 use crate::capacity::CapacityGuard;
-use crate::{DropReason, Event, Output, Query, RejectReason, Undecided};
+use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall, Undecided};
 
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use handlers::{Commit, Handlers};
@@ -357,6 +357,10 @@ impl Call {
             ctx.out.event(Event::NotOriginated { call: self.record.call, cause });
             return CallFate::Forget;
         };
+        if rejection.1.fails_the_call() {
+            let call = RejectedCall::of_record(&self.record, rejection.1, rejection.0.status());
+            ctx.out.event(Event::CallRejected(Box::new(call)));
+        }
         if !self.handlers.bridge.is_successor() {
             ctx.out.reject(invite, rejection);
             return CallFate::Forget;

@@ -15,13 +15,13 @@ use holdline_leg::{
 use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallRecord, Cause, Controller, Dial, Dialog, Epoch, Flow,
-    LegId, LocalRequest, Millis, NewTarget, Phase, Side, Target, TrunkAttempt, WaitQueue,
+    LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side, Target, TrunkAttempt, WaitQueue,
 };
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
 use crate::environment::Environment;
-use crate::{DropReason, Event, Output, Query, RejectReason};
+use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
 
 /// The rate at which each end may change a call: 2 per second with a burst of 30.
 const CHANGES: MeterRate = MeterRate::new(2, 30);
@@ -180,6 +180,33 @@ impl Outbox {
         self.event(Event::RequestRejected { reason, method: label(message.method()), flow: *flow });
         self.register_failed(request, error.status(), reason.as_str());
         self.reply(request, error.status(), reply::reject(message, *flow, error));
+    }
+
+    /// Rejects a new request from a known tenant and trunk. An INVITE counts as a rejected call.
+    pub(crate) fn reject_call(
+        &mut self,
+        request: &ReceivedRequest,
+        caller: (&Name, &Name),
+        (error, reason): Rejection,
+    ) {
+        if reason.fails_the_call() {
+            self.count_rejected(&request.message, caller, reason.as_str(), error.status());
+        }
+        self.reject(request, (error, reason));
+    }
+
+    /// Reports a rejected call if the request is an INVITE.
+    pub(crate) fn count_rejected(
+        &mut self,
+        request: &Message,
+        caller: (&Name, &Name),
+        reason: &'static str,
+        status: u16,
+    ) {
+        if *request.method() == Method::Invite {
+            let call = RejectedCall::of_invite(request, caller, reason, status);
+            self.event(Event::CallRejected(Box::new(call)));
+        }
     }
 
     /// Reports the failure of a request if it is a REGISTER.

@@ -169,6 +169,12 @@ impl Authenticator<'_> {
         self.out.event(Event::Authenticated { outcome: why });
         if matches!(why, Authentication::Wrong { .. }) {
             self.out.register_failed(request, scope.status(), "wrong_password");
+            // Anybody can name a user in From, so a user's wrong password is no call of the tenant.
+            let trunk = claimed_trunk(self.env, request);
+            if let Some(trunk) = trunk.filter(|it| it.policy.proof.by_digest.is_some()) {
+                let caller = (&trunk.tenant, &trunk.name);
+                self.out.count_rejected(&request.message, caller, "wrong_password", scope.status());
+            }
         }
         self.out.reply(request, scope.status(), bytes);
     }
@@ -241,8 +247,9 @@ impl Authenticator<'_> {
                 let caller = Caller { tenant: user.tenant, trunk: USERS.into() };
                 valid(request, caller, nonce)
             }
-            Ok(CheckedRequest::Verified(..)) => {
-                self.out.reject(request, (ErrorResponse::Forbidden, RejectReason::OtherUser));
+            Ok(CheckedRequest::Verified(user, _)) => {
+                let other = (ErrorResponse::Forbidden, RejectReason::OtherUser);
+                self.out.reject_call(request, (&user.tenant, &USERS.into()), other);
                 Checked::Answered
             }
             Ok(CheckedRequest::Missing) => Checked::Absent(Authentication::Challenged),
@@ -279,6 +286,38 @@ pub(super) fn claimed_trunk<'a>(
     request: &ReceivedRequest,
 ) -> Option<&'a Trunk> {
     named_in(env, request).map(|(_, trunk, _)| trunk).or_else(|| source_of(env, request))
+}
+
+/// Returns the sender of a request that is from a trunk's source, or has a nonce that was issued to
+/// its source. No credentials are verified. The tenant is empty for a user who does not exist.
+pub(super) fn claimed_caller(
+    env: &Environment,
+    registrar: &Registrar,
+    now: Millis,
+    request: &ReceivedRequest,
+) -> Option<Caller> {
+    let ReceivedRequest { flow, message } = request;
+    let is_verified = || registrar.verifies_source(now, flow.peer.ip(), message);
+    match claimed_trunk(env, request).filter(|_| env.source(*flow).is_some() || is_verified()) {
+        Some(trunk) => Some(caller_of(trunk)),
+        None => is_verified().then(|| Caller {
+            tenant: registrar.tenant_of(message.from().uri).unwrap_or_default(),
+            trunk: USERS.into(),
+        }),
+    }
+}
+
+/// Rejects a new request. It counts as a rejected call only if its sender has a tenant.
+pub(super) fn reject_from(
+    out: &mut Outbox,
+    request: &ReceivedRequest,
+    caller: Option<&Caller>,
+    rejection: crate::controller::Rejected,
+) {
+    match caller.filter(|it| !it.tenant.is_empty()) {
+        Some(caller) => out.reject_call(request, caller.names(), rejection),
+        None => out.reject(request, rejection),
+    }
 }
 
 /// Removes the technical prefix of the caller's trunk from the Request-URI.

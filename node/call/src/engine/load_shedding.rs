@@ -7,9 +7,9 @@ use holdline_model::{Millis, Name};
 use holdline_sip::message::{Method, ReceivedRequest};
 
 use super::CallEngine;
-use super::identify::{claimed_trunk, without_tech_prefix};
+use super::identify::{claimed_caller, without_tech_prefix};
 use crate::Input;
-use crate::admission::{Caller, is_emergency};
+use crate::admission::is_emergency;
 
 /// An INVITE that would create a call, or a MESSAGE, NOTIFY or SUBSCRIBE that would create a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,18 +41,8 @@ impl CallEngine {
         {
             return None;
         }
-        let is_verified = || self.registrar.verifies_source(now, flow.peer.ip(), message);
         let request = ReceivedRequest { flow: *flow, message: message.clone() };
-        let trunk = claimed_trunk(&self.env, &request);
-        let (tenant, trunk) =
-            match trunk.filter(|_| self.env.source(*flow).is_some() || is_verified()) {
-                Some(trunk) => (trunk.tenant.clone(), trunk.name.clone()),
-                None if is_verified() => (
-                    self.registrar.tenant_of(message.from().uri).unwrap_or_default(),
-                    crate::USERS.into(),
-                ),
-                None => return None,
-            };
+        let caller = claimed_caller(&self.env, &self.registrar, now, &request)?;
         if self.calls.find(*flow, message).is_some() || self.rejected.find(message).is_some() {
             return None;
         }
@@ -61,7 +51,6 @@ impl CallEngine {
             return None;
         }
         let to = message.request_uri().unwrap_or_default();
-        let caller = Caller { tenant, trunk };
         let dialed = without_tech_prefix(&self.env.routing, &caller, request).message;
         let is_emergency = is_emergency(&self.env, now, &caller, &dialed);
         Some(NewCall { tenant: caller.tenant, from: message.from().uri, to, is_emergency })

@@ -767,7 +767,7 @@ impl CallEngine {
                 self.read_barrier.hold(&mut self.out, AwaitingApply::Call(Box::new(call)));
             }
             Err(Unroutable::NoUser(rejection) | Unroutable::Rejected(rejection)) => {
-                self.out.reject(&call.request, rejection)
+                self.out.reject_call(&call.request, call.caller.names(), rejection)
             }
             Err(why @ Unroutable::Dropped(_)) => self.not_admitted(why),
         }

@@ -8,7 +8,7 @@ use holdline_routing::Routing;
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::CallEngine;
-use super::identify::{Identified, without_tech_prefix};
+use super::identify::{Identified, claimed_caller, reject_from, without_tech_prefix};
 use super::rejected_invites::Rejected;
 use crate::admission::{Caller, IdentifiedCall, calling_user, is_emergency, named_dialogs};
 use crate::capacity::Originator;
@@ -136,7 +136,9 @@ impl CallEngine {
         if let Some(retry_after) = self.shedding {
             // Shed before authentication, which costs more than the rejection.
             self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
-            self.reject(request, ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
+            let overload = (ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
+            let caller = claimed_caller(&self.env, &self.registrar, now, request);
+            reject_from(&mut self.out, request, caller.as_ref(), overload);
             return true;
         }
         false
@@ -164,23 +166,18 @@ impl CallEngine {
             return;
         };
         let request = without_tech_prefix(&self.env.routing, &caller, request);
-        if let Some((error, reason)) = self.check_invite(now, &request, &caller) {
-            self.reject(&request, error, reason);
-            return;
+        if let Some(rejection) = self.check_invite(now, &request, &caller) {
+            return self.out.reject_call(&request, caller.names(), rejection);
         }
         if !self.has_capacity(now, &request.message, &caller) {
             let retry_after = self.env.options.retry_after;
             self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
-            self.reject(
-                &request,
-                ErrorResponse::Unavailable(retry_after),
-                RejectReason::NoCapacity,
-            );
-            return;
+            let full = (ErrorResponse::Unavailable(retry_after), RejectReason::NoCapacity);
+            return self.out.reject_call(&request, caller.names(), full);
         }
         let find = |call| self.find_call(call);
         let Some(named) = named_dialogs(&request.message, &caller, &self.registrar, find) else {
-            return self.out.reject(&request, NO_DIALOG);
+            return self.out.reject_call(&request, caller.names(), NO_DIALOG);
         };
         self.route_call(now, IdentifiedCall { request, slot, caller, named }, is_current);
     }

@@ -60,6 +60,13 @@ impl AwaitingApply {
             Self::Unverified { slot, .. } => *slot,
         }
     }
+
+    fn caller(&self) -> Option<&crate::admission::Caller> {
+        match self {
+            Self::Call(call) => Some(&call.caller),
+            Self::Unverified { .. } => None,
+        }
+    }
 }
 
 impl ReadBarrier {
@@ -100,8 +107,8 @@ impl CallEngine {
             if *request.message.method() == Method::Invite {
                 self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
             }
-            self.reject(request, ErrorResponse::Unavailable(retry_after), RejectReason::NotCurrent);
-            return;
+            let stale = (ErrorResponse::Unavailable(retry_after), RejectReason::NotCurrent);
+            return super::identify::reject_from(&mut self.out, request, waiting.caller(), stale);
         }
         match waiting {
             AwaitingApply::Call(call) if *call.request.message.method() != Method::Invite => {

@@ -28,6 +28,11 @@ pub(crate) enum CdrCommand {
     /// The time options select calls by their end time. Exits with code 6 if records were purged or
     /// lost before they could be exported.
     Export(CdrExportArgs),
+    /// Show exact totals of calls, minutes, price, cost and margin
+    ///
+    /// The time options select calls by their end time, and default to the last 30 days. Exits with
+    /// code 6 if the totals are incomplete.
+    Summary(super::cdr_summary::SummaryArgs),
     /// Show or set the retention period of CDRs
     #[command(subcommand)]
     Retention(RetentionCommand),
@@ -71,6 +76,7 @@ pub(crate) fn run(
     match command {
         CdrCommand::List(args) => return list(target, args, output),
         CdrCommand::Export(args) => return cdr_export::run(target, args, output),
+        CdrCommand::Summary(args) => return super::cdr_summary::run(target, args, output),
         CdrCommand::Retention(command) => cdr_retention::retention(target, command, output)?,
         CdrCommand::Purge { before, force, dry_run } => {
             cdr_retention::purge(target, *before, *force, *dry_run, output)?

@@ -15,6 +15,7 @@ mod cdr;
 mod cdr_export;
 mod cdr_loss;
 mod cdr_retention;
+mod cdr_summary;
 mod certificate;
 mod cluster;
 mod config;

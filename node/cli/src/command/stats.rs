@@ -141,11 +141,10 @@ impl StatsArgs {
         if stats.total.stats.attempts == 0 {
             output.note("no calls match; check the period and the spelling of the filters");
         }
-        output
-            .line("not included: calls rejected by a limit, by overload control, or because all trunks were down")?;
         if stats.omitted > 0 {
             output.line(&format!("{} more rows; raise --limit to show them", stats.omitted))?;
         }
+        show_rejections(&stats.rejections, output)?;
         if let Some(why) = &stats.incomplete {
             output.line(&format!("incomplete: {why}"))?;
         }
@@ -178,6 +177,22 @@ impl StatsArgs {
         row.extend(has_stir.then(|| results.collect::<Vec<_>>().join(" ")));
         row
     }
+}
+
+fn show_rejections(all: &[api::RejectedCallsView], output: &mut Console) -> Result<(), CliError> {
+    if all.is_empty() {
+        return Ok(());
+    }
+    output.line("")?;
+    output.line("rejected by Holdline, and included in the total:")?;
+    let rows = all.iter().cloned().map(|it| {
+        vec![it.tenant, it.trunk_in, it.reason, it.status.to_string(), it.count.to_string()]
+    });
+    Ok(output.table(
+        &["TENANT", "TRUNK_IN", "REASON", "STATUS", "CALLS"],
+        &[3, 4],
+        rows.collect(),
+    )?)
 }
 
 fn describe(found: &StatsComparisonView) -> Vec<String> {

@@ -302,12 +302,13 @@ fn obstacle(health: &ClusterHealthView, out: Option<&NodeView>) -> Option<String
 }
 
 /// The problems that a restart does not make worse. Any other problem stops the upgrade.
-const UNRELATED: [&str; 12] = [
+const UNRELATED: &[&str] = &[
     "version_mismatch",
     "trunk_registration_failed",
     "push_failing",
     "trunk_down",
     "anomaly",
+    "calls_rejected",
     "flood",
     "receiver_failing",
     "certificate_expiring",

@@ -27,13 +27,23 @@ pub struct AlarmsConfig {
     pub raise_after: Duration,
     /// How long a condition must be absent before its alarm is cleared.
     pub clear_after: Duration,
+    /// The number of a trunk's calls that must be rejected for the alarm `calls_rejected`.
+    pub rejected_calls: u64,
+    /// Their minimum share of the trunk's calls, in percent.
+    pub rejected_percent: u64,
     pub receivers: Vec<AlarmReceiver>,
 }
 
 impl Default for AlarmsConfig {
     fn default() -> Self {
         let (raise_after, clear_after) = (Duration::from_secs(10), Duration::from_secs(30));
-        Self { raise_after, clear_after, receivers: Vec::new() }
+        Self {
+            raise_after,
+            clear_after,
+            rejected_calls: 10,
+            rejected_percent: 20,
+            receivers: Vec::new(),
+        }
     }
 }
 
@@ -75,6 +85,11 @@ pub(super) fn read(table: &Table<'_>) -> Option<AlarmsConfig> {
         raise_after_ms: ty::millis(200..=3_600_000) => alarms.raise_after;
         /// How long a condition must be absent before its alarm is cleared.
         clear_after_ms: ty::millis(200..=3_600_000) => alarms.clear_after;
+        /// The alarm `calls_rejected` is raised when at least this many calls from one inbound trunk
+        /// were rejected in five minutes. 0 turns the alarm off.
+        rejected_calls: ty::int(0..=1_000_000_000) => alarms.rejected_calls;
+        /// The share of the trunk's calls, in percent, that must also have been rejected.
+        rejected_percent: ty::int(0..=100) => alarms.rejected_percent;
         /// An HTTP endpoint that is notified when an alarm is raised or cleared.
         receiver: ty::tables(read_receiver).length(0..=AlarmTable::MAX_RECEIVERS), or_default();
     }

@@ -82,11 +82,27 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
             .stats
             .anomalies()
             .map(|all| all.iter().map(|it| (it.subject.to_string(), it.to_string())).collect()),
+        rejected: api
+            .stats
+            .rejected_shares()
+            .map(|all| over_thresholds(all, &active.shared.alarms)),
         addresses_missing_for: api.progress.borrow().addresses_missing_for(api.clock.monotonic()),
         push_failure: api.push.failure(),
         is_overloaded: api.protection.overload().0 != OverloadState::Open,
         is_config_behind: api.state.config().is_some_and(|newest| newest.version > active_version),
     }
+}
+
+fn over_thresholds(
+    all: Vec<holdline_stats::RejectedShare>,
+    config: &holdline_config::AlarmsConfig,
+) -> Vec<holdline_stats::RejectedShare> {
+    let over = all.into_iter().filter(|it| {
+        let holdline_stats::Ratio { part, whole } = it.share;
+        (1..=part).contains(&config.rejected_calls) && part * 100 >= whole * config.rejected_percent
+    });
+    // Customers cause these alarms, so they must not crowd out the others.
+    over.take(AlarmTable::MAX_ACTIVE / 8).collect()
 }
 
 fn export_metrics(table: &AlarmTable) {

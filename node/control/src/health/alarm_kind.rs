@@ -127,6 +127,12 @@ alarm_kinds! {
         "A call was rejected or ended because its tenant has reached its `daily_limit`."
         => "Check the tenant's CDRs for fraud, and raise the limit if the calls are genuine. The \
             alarm clears at midnight UTC, or when a call is admitted again.";
+    CallsRejected "calls_rejected" Warning:
+        "In the last five minutes, Holdline rejected at least `alarms.rejected_calls` calls from one \
+            inbound trunk, and at least `alarms.rejected_percent` of them. The subject is \
+            `TENANT/TRUNK`. The condition ends within two minutes of the last rejection."
+        => "Run `holdline stats --tenant NAME` to see the reasons. Raise the limit, add the route or \
+            contact the customer.";
     CertificateExpiring "certificate_expiring" Warning:
         "A certificate expires in less than 14 days."
         => "Replace the certificate file. The node reloads it without a restart.";

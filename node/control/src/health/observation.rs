@@ -60,6 +60,8 @@ pub struct NodeVitals {
     pub unreadable_certificates: Vec<String>,
     /// The subject and description of each anomaly. `None` while the statistics are catching up.
     pub anomalies: Option<Vec<(String, String)>>,
+    /// The inbound trunks that exceed the thresholds for rejected calls. `None` if that is unknown.
+    pub rejected: Option<Vec<holdline_stats::RejectedShare>>,
 }
 
 /// A node's report to the leader.
@@ -125,7 +127,7 @@ impl Observation {
             all.found.retain(|it| !gossip.matches(&it.key));
         }
         if !reports.values().any(|it| it.has_stats) {
-            all.unknown.push(Anomaly.matcher(None));
+            all.unknown.extend([Anomaly, AlarmKind::CallsRejected].map(|kind| kind.matcher(None)));
         }
         for (trunk, _) in trunks_down(table) {
             // A trunk has recovered when one node in each affected PoP has reached it. The nodes of
@@ -171,7 +173,8 @@ impl NodeReport {
             .found
             .extend(trunks.iter().filter_map(of_registration).take(AlarmTable::MAX_ACTIVE));
         // Every node reports anomalies, because a single node may lack the baselines.
-        report.has_stats = vitals.anomalies.is_some();
+        report.has_stats = vitals.anomalies.is_some() && vitals.rejected.is_some();
+        report.own.found.extend(vitals.rejected.iter().flatten().map(of_rejected));
         for (subject, cause) in vitals.anomalies.iter().flatten().take(AlarmTable::MAX_ACTIVE) {
             let next_step =
                 "run `holdline stats compare`, then route around the trunk or contact the carrier";
@@ -380,6 +383,16 @@ fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
     let cause = format!("trunk {name} ({}) is down from PoP {pop}: {why}", trunk.address);
     let next_step = format!("run `holdline trunk show {name}`, and contact the trunk's operator");
     Some(TrunkDown.finding(name, &cause, &next_step))
+}
+
+fn of_rejected(rejected: &holdline_stats::RejectedShare) -> Finding {
+    let (tenant, trunk) = (&rejected.mostly.tenant, &rejected.mostly.trunk_in);
+    let next_step = format!("run `holdline stats --tenant {tenant}` to see all reasons");
+    AlarmKind::CallsRejected.finding(
+        &format!("{tenant}/{trunk}"),
+        &rejected.to_string(),
+        &next_step,
+    )
 }
 
 fn of_registration(trunk: &TrunkStatus) -> Option<Finding> {

@@ -1,6 +1,9 @@
 //! Reads the next CDRs, and the calls that were active just before.
 
+use std::collections::BTreeMap;
+
 use holdline_limit::ActiveCall;
+use holdline_model::rejected::RejectedCounts;
 use holdline_model::{CallId, Cdr, CdrId, Millis};
 use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
 
@@ -13,6 +16,8 @@ pub(super) struct StatsBatch {
     /// The last CDR that was purged before it could be read.
     pub(super) purged: Option<CdrId>,
     pub(super) cdrs: Vec<Cdr>,
+    /// The rejected calls of each recent minute.
+    pub(super) rejected: BTreeMap<Millis, RejectedCounts>,
     /// True if more CDRs follow, either on this node or in a gap that is still being fetched.
     pub(super) has_more: bool,
 }

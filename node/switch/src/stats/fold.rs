@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use holdline_model::rejected::RejectedCounts;
 use holdline_model::{CdrId, Millis};
 use holdline_stats::{
     Anomaly, FoldProgress, Resolution, Rollup, RollupStore, Rollups, Seizure, StatsReader,
@@ -35,7 +36,7 @@ pub(super) struct CdrFold {
 impl CdrFold {
     pub(super) fn open(state: StateReader, clock: Clock) -> Result<Self, StateError> {
         Ok(Self {
-            rollups: Rollups::open(DiskRollups(state.rollups()))?,
+            rollups: Rollups::open(DiskRollups(state.rollups(), state.clone()))?,
             expiry: or_fallback(
                 state.rollups().read(EXPIRY_TIER, Millis(0)),
                 ExpiryClock::default,
@@ -63,6 +64,11 @@ impl CdrFold {
 
     pub(super) const fn is_saving(&self) -> bool {
         self.rollups.is_saving()
+    }
+
+    /// Returns whether calls were rejected in the last few minutes.
+    pub(super) fn is_rejecting(&self) -> bool {
+        self.meters.is_rejecting()
     }
 
     /// Writes a small part of the checkpoint. A large write would slow down the next sync of the
@@ -98,7 +104,12 @@ impl CdrFold {
             let limit = if self.is_behind { BATCH } else { BEHIND_FROM };
             batch.read_records(&self.state, self.rollups.progress().cursor, limit)?;
         }
-        Ok(Some(StatsBatch { at: self.clock.utc(), ..batch }))
+        let at = self.clock.utc();
+        let recent = Millis(at.0.saturating_sub(METERED_WITHIN_MS))..at.plus_ms(1);
+        for minute in Resolution::Minute.within(recent) {
+            batch.rejected.insert(minute, rejected(&self.state, Resolution::Minute, minute)?);
+        }
+        Ok(Some(StatsBatch { at, ..batch }))
     }
 
     pub(super) fn count(&mut self, batch: StatsBatch) -> Result<(), StateError> {
@@ -115,6 +126,7 @@ impl CdrFold {
                 seizures.iter().for_each(|seizure| self.meters.count(seizure));
             }
         }
+        self.meters.count_rejected(batch.rejected);
         holdline_metrics::stats_cdrs_processed_total().increment(batch.cdrs.len() as u64);
         let ended: BTreeSet<_> = batch.cdrs.iter().map(|cdr| cdr.call).collect();
         let up = batch.up.iter().filter(|(call, _)| !ended.contains(call));
@@ -138,15 +150,20 @@ impl CdrFold {
     }
 }
 
-/// The rollups on this node's disk: one tier per resolution, and one for the checkpoint.
+/// The rollups on this node's disk: one tier per resolution, and one for the checkpoint. The counts
+/// of rejected calls are replicated.
 #[derive(Debug)]
-pub struct DiskRollups(RollupTable);
+pub struct DiskRollups(RollupTable, StateReader);
 
 impl RollupStore for DiskRollups {
     type Error = StateError;
 
     fn read(&self, resolution: Resolution, at: Millis) -> Result<Option<Rollup>, StateError> {
         or_fallback(self.0.read(resolution as u8, at), Rollup::unreadable)
+    }
+
+    fn rejected(&self, resolution: Resolution, at: Millis) -> Result<RejectedCounts, StateError> {
+        rejected(&self.1, resolution, at)
     }
 
     fn write(
@@ -170,6 +187,14 @@ impl RollupStore for DiskRollups {
     fn set_progress(&mut self, progress: FoldProgress) -> Result<(), StateError> {
         self.0.write(FoldProgress::TIER, Millis(0), &progress)
     }
+}
+
+fn rejected(
+    state: &StateReader,
+    resolution: Resolution,
+    at: Millis,
+) -> Result<RejectedCounts, StateError> {
+    Ok(state.keyed(&RejectedCounts::key(resolution, at))?.unwrap_or_default())
 }
 
 /// Reads the anomalies that this node found last. They are stored because an outage may predate the

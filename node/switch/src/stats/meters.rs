@@ -1,15 +1,22 @@
 //! Exports the call statistics as metrics. Every call in the cluster is counted when it ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_metrics::{Counter, Histogram};
-use holdline_model::Name;
+use holdline_model::rejected::{RejectedCounts, RejectedGroup};
+use holdline_model::{Millis, Name};
 use holdline_stats::{Dimension, OTHER, Seizure, SeizureOutcome};
 
 /// The metric series of each dimension. Peers control status codes and destinations, so the number
 /// of series is limited.
 #[derive(Debug, Default)]
-pub(super) struct StatsMeters(BTreeMap<Dimension, BTreeMap<Name, NamedSeries>>);
+pub(super) struct StatsMeters {
+    series: BTreeMap<Dimension, BTreeMap<Name, NamedSeries>>,
+    /// The rejected calls of the recent minutes as they were last read. `None` until the first read.
+    rejected: Option<BTreeMap<Millis, RejectedCounts>>,
+    /// The tenants and trunks that have series of rejected calls.
+    callers: BTreeSet<(Name, Name)>,
+}
 
 type NamedSeries = BTreeMap<SeriesKey, SeriesMeters>;
 
@@ -28,15 +35,53 @@ struct SeriesMeters {
 
 impl StatsMeters {
     pub(super) fn count(&mut self, seizure: &Seizure) {
+        self.add(seizure, 1);
+    }
+
+    /// Counts the calls that the cluster has rejected since the last read. Those from before this
+    /// process started are left out, because they would look like a burst.
+    pub(super) fn count_rejected(&mut self, minutes: BTreeMap<Millis, RejectedCounts>) {
+        if let Some(before) = self.rejected.take() {
+            for (minute, counts) in &minutes {
+                for (group, count) in &counts.0 {
+                    let known = before.get(minute).and_then(|it| it.0.get(group)).unwrap_or(&0);
+                    if count > known {
+                        self.add_rejected(group, count - known);
+                    }
+                }
+            }
+        }
+        self.rejected = Some(minutes);
+    }
+
+    pub(super) fn is_rejecting(&self) -> bool {
+        self.rejected.iter().flat_map(BTreeMap::values).any(|it| !it.0.is_empty())
+    }
+
+    fn add_rejected(&mut self, group: &RejectedGroup, count: u64) {
+        let mut caller = (group.tenant.clone(), group.trunk.clone());
+        if self.callers.len() >= MAX_NAMES && !self.callers.contains(&caller) {
+            caller = (OTHER.into(), OTHER.into());
+        }
+        let [tenant, trunk, reason] = [&caller.0, &caller.1, &group.reason].map(Name::to_string);
+        holdline_metrics::stats_rejected_calls_total(tenant, trunk, reason).increment(count);
+        self.callers.insert(caller);
+        if !group.has_cdr {
+            self.add(&Seizure::of_rejected(group), count);
+        }
+    }
+
+    /// Counts `count` attempts like this one. More than one only if they have no duration or delay.
+    fn add(&mut self, seizure: &Seizure, count: u64) {
         let Some((status, outcome)) = seizure.status.zip(seizure.outcome()) else { return };
         let status = if STATUSES.contains(&status) { status } else { status / 100 };
         for (by, name) in seizure.subject.counts_in() {
-            let known = self.0.entry(by).or_default();
+            let known = self.series.entry(by).or_default();
             let has_capacity = known.len() < MAX_NAMES || known.contains_key(name);
             let name = if has_capacity { name.clone() } else { OTHER.into() };
             let series = known.entry(name.clone()).or_default().entry((status, outcome));
             let meters = series.or_insert_with(|| SeriesMeters::new(by, &name, (status, outcome)));
-            meters.attempts.increment(1);
+            meters.attempts.increment(count);
             meters.completed.increment(seizure.is_completed.into());
             meters.add_talk(seizure.duration_ms.unwrap_or(0));
             if let Some(ms) = seizure.pdd_ms {

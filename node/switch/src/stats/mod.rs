@@ -7,13 +7,14 @@ mod batch;
 mod expiry;
 mod fold;
 mod meters;
+pub(crate) mod rejected;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdline_raft::{low_priority, offload};
-use holdline_stats::{Anomaly, Coverage, RECENT_MS, StatsReader};
+use holdline_stats::{Anomaly, Coverage, RECENT_MS, RejectedShare, StatsReader};
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::{Mutex, watch};
 use tokio_util::task::TaskTracker;
@@ -42,6 +43,7 @@ pub struct StatsService {
     /// Queries queue on this lock, so that the background task waits for at most one of them.
     query_lock: Mutex<()>,
     anomalies: watch::Sender<Option<Vec<Anomaly>>>,
+    rejected: watch::Sender<Option<Vec<RejectedShare>>>,
     is_behind: AtomicBool,
 }
 
@@ -49,9 +51,17 @@ impl StatsService {
     /// Starts the task that aggregates CDRs.
     pub(crate) fn start(runtime: &NodeRuntime, state: StateReader) -> Arc<Self> {
         let (clock, tasks) = (runtime.clock.clone(), runtime.tasks.clone());
-        let (fold, query_lock, anomalies, is_behind) = Default::default();
-        let service =
-            Arc::new(Self { state, clock, tasks, fold, query_lock, anomalies, is_behind });
+        let (fold, query_lock, anomalies, rejected, is_behind) = Default::default();
+        let service = Arc::new(Self {
+            state,
+            clock,
+            tasks,
+            fold,
+            query_lock,
+            anomalies,
+            rejected,
+            is_behind,
+        });
         runtime.spawn(Arc::clone(&service).run());
         service
     }
@@ -60,6 +70,11 @@ impl StatsService {
     /// catching up.
     pub fn anomalies(&self) -> Option<Vec<Anomaly>> {
         self.anomalies.borrow().clone()
+    }
+
+    /// Returns the inbound trunks whose calls are being rejected, or `None` if that is not known.
+    pub fn rejected_shares(&self) -> Option<Vec<RejectedShare>> {
+        self.rejected.borrow().clone()
     }
 
     /// Returns whether the node is catching up with a backlog of CDRs.
@@ -78,7 +93,7 @@ impl StatsService {
 
     async fn run(self: Arc<Self>) {
         self.clock.wait_until_set().await;
-        let (mut pause, mut evaluated_ms) = (FOLD_EVERY, None);
+        let (mut pause, mut evaluated_ms) = (FOLD_EVERY, [None; 2]);
         loop {
             tokio::time::sleep(pause).await;
             pause = match self.step(&mut evaluated_ms).await {
@@ -87,6 +102,7 @@ impl StatsService {
                 Err(error) => {
                     tracing::error!(event = "stats.update_failed", %error, "cannot update the statistics; retrying");
                     self.anomalies.send_replace(None);
+                    self.rejected.send_replace(None);
                     // A learner's promotion waits for this flag, and must not be blocked by a
                     // failure here.
                     self.is_behind.store(false, Ordering::Relaxed);
@@ -98,19 +114,29 @@ impl StatsService {
 
     /// Counts one batch and detects anomalies if that is due. Returns the pause before the next
     /// step.
-    async fn step(&self, evaluated_ms: &mut Option<u64>) -> Result<Duration, StatsError> {
-        let (is_behind, is_saving) =
-            self.advance(false, |fold| Ok((fold.reader().is_behind, fold.is_saving()))).await?;
+    async fn step(&self, evaluated_ms: &mut [Option<u64>; 2]) -> Result<Duration, StatsError> {
+        let state =
+            |fold: &CdrFold| Ok((fold.reader().is_behind, fold.is_saving(), fold.is_rejecting()));
+        let (is_behind, is_saving, is_rejecting) = self.advance(false, state).await?;
         self.is_behind.store(is_behind, Ordering::Relaxed);
         holdline_metrics::stats_catching_up().set(u8::from(is_behind));
         if is_behind {
             self.anomalies.send_replace(None);
+            self.rejected.send_replace(None);
             return Ok(BETWEEN_BATCHES);
         }
         let now_ms = self.clock.elapsed_ms();
-        if evaluated_ms.is_none_or(|then| now_ms >= then + EVALUATE_EVERY_MS) {
+        let [anomalies_ms, shares_ms] = evaluated_ms;
+        if anomalies_ms.is_none_or(|then| now_ms >= then + EVALUATE_EVERY_MS) {
             self.detect_anomalies().await?;
-            *evaluated_ms = Some(now_ms);
+            *anomalies_ms = Some(now_ms);
+        }
+        if !is_rejecting {
+            self.rejected.send_replace(Some(Vec::new()));
+        } else if shares_ms.is_none_or(|then| now_ms >= then + SHARES_EVERY_MS) {
+            let shares = self.advance(true, |fold| fold.reader().rejected_shares()).await?;
+            self.rejected.send_replace(Some(shares));
+            *shares_ms = Some(now_ms);
         }
         Ok(if is_saving { BETWEEN_BATCHES } else { FOLD_EVERY })
     }
@@ -170,6 +196,7 @@ fn flatten<T, E>(done: Result<Result<T, StateError>, E>) -> Result<T, StatsError
 
 const FOLD_EVERY: Duration = Duration::from_secs(2);
 const EVALUATE_EVERY_MS: u64 = 30_000;
+const SHARES_EVERY_MS: u64 = 5_000;
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
 
 /// Limits catching up to 20,000 CDRs per second.

@@ -13,6 +13,7 @@ mod outages;
 mod properties;
 mod proposals;
 mod registrar;
+mod rejected;
 mod session;
 mod slots;
 mod trunks;

@@ -94,6 +94,8 @@ pub enum Command {
     Access(Box<AccessCommand>),
     /// Changes the stored rates of rate decks.
     Deck(Box<DeckCommand>),
+    /// Counts rejected calls.
+    CountRejected(Box<crate::rejected::CountRejected>),
     /// Changes the number table.
     Numbers(Box<NumberCommand>),
     /// Changes the alarms.

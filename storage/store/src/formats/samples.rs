@@ -7,6 +7,7 @@ mod balance;
 mod changes;
 mod deck;
 mod number;
+mod rejected;
 pub(crate) mod standalone;
 mod transfer;
 
@@ -636,6 +637,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(cdr_commands(at));
     all.extend(access::commands());
     all.extend(deck::commands());
+    all.extend(rejected::commands());
     all.extend(standalone::commands());
     all.extend(number::commands());
     all.extend(alarm::commands());

@@ -1,0 +1,176 @@
+//! Exact sums of CDRs, as a rollup stores them for the calls that ended in it.
+
+use std::collections::BTreeMap;
+
+use holdline_model::rejected::RejectedGroup;
+use holdline_model::{Cdr, Currency, HangupBy, Money, Name, Pricing};
+use serde::{Deserialize, Serialize};
+
+use crate::{OTHER, Ratio, Resolution, destination};
+
+/// An attribute by which CDRs are summed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CdrDimension {
+    Tenant,
+    TrunkIn,
+    /// The outbound trunk that answered or was tried last.
+    Trunk,
+    Destination,
+    /// The prefix that matched in the sell deck. Rollups omit it, because a deck may have millions.
+    Prefix,
+    /// The calling user. Rollups omit it, because it is personal data.
+    User,
+}
+
+impl CdrDimension {
+    /// All dimensions, in the order in which rows are sorted.
+    pub const ALL: [Self; 6] =
+        [Self::Tenant, Self::TrunkIn, Self::Trunk, Self::Destination, Self::Prefix, Self::User];
+
+    /// Returns the name used in the API.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        ["tenant", "trunk_in", "trunk", "destination", "prefix", "user"][self as usize]
+    }
+
+    pub(crate) const fn is_stored(self) -> bool {
+        !matches!(self, Self::Prefix | Self::User)
+    }
+}
+
+/// What the CDRs of one sum have in common. Amounts in different currencies are never added.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct CdrGroup {
+    pub(crate) values: [Option<Name>; 6],
+    pub currency: Option<Currency>,
+}
+
+impl CdrGroup {
+    /// Returns the group with the value of one dimension set or cleared.
+    #[must_use]
+    pub fn with(mut self, dimension: CdrDimension, value: Option<Name>) -> Self {
+        self.values[dimension as usize] = value;
+        self
+    }
+
+    #[must_use]
+    pub const fn value(&self, dimension: CdrDimension) -> Option<&Name> {
+        self.values[dimension as usize].as_ref()
+    }
+
+    /// Returns the group of a CDR in the dimensions that rollups store.
+    pub(crate) fn of_cdr(cdr: &Cdr) -> Self {
+        let route = cdr.decision.as_ref().and_then(|it| it.route.as_deref());
+        let (tenant, trunk_in) = (Some(cdr.tenant.clone()), Some(cdr.trunk_in.clone()));
+        let to = Some(destination(cdr.callee(), route));
+        let values = [tenant, trunk_in, cdr.trunk_out.clone(), to, None, None];
+        Self { values, currency: cdr.currency() }
+    }
+
+    pub(crate) fn of_rejected(group: &RejectedGroup) -> Self {
+        let [tenant, trunk_in, to] =
+            [&group.tenant, &group.trunk, &group.destination].map(|it| Some(it.clone()));
+        Self { values: [tenant, trunk_in, None, to, None, None], currency: None }
+    }
+}
+
+/// The sums of a group of CDRs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CdrTotals {
+    /// The number of CDRs.
+    pub calls: u64,
+    pub answered: u64,
+    pub duration_ms: u64,
+    pub billed_seconds: u64,
+    /// Answered calls for which the tenant's sell deck had no rate.
+    pub unpriced: u64,
+    /// Calls whose caller never acknowledged the answer.
+    pub ack_missing: u64,
+    pub price: Money,
+    pub cost: Money,
+    /// The number of calls that have a post-dial delay, and the sum of those delays.
+    pdd: (u64, u64),
+    /// Calls that the switch rejected before it dialed anybody. They are not stored in rollups.
+    #[serde(skip)]
+    pub rejected: u64,
+    #[serde(skip)]
+    rejected_without_cdr: u64,
+}
+
+impl CdrTotals {
+    pub(crate) fn of_cdr(cdr: &Cdr) -> Self {
+        let (rating, is_answered) = (&cdr.rating, cdr.answered_at.is_some());
+        Self {
+            calls: 1,
+            answered: is_answered.into(),
+            duration_ms: cdr.duration_ms,
+            billed_seconds: rating.billed_seconds.unwrap_or(0),
+            unpriced: (is_answered && *cdr.pricing() == Pricing::Unpriced).into(),
+            // A callee that hangs up at once leaves the caller no time for its ACK.
+            ack_missing: (rating.is_ack_missing && cdr.hangup_by != HangupBy::Callee).into(),
+            price: rating.price.unwrap_or_default(),
+            cost: rating.cost.unwrap_or_default(),
+            pdd: cdr.pdd_ms().map_or((0, 0), |ms| (1, ms)),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn of_rejected(group: &RejectedGroup, rejected: u64) -> Self {
+        let rejected_without_cdr = if group.has_cdr { 0 } else { rejected };
+        Self { rejected, rejected_without_cdr, ..Self::default() }
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        for (sum, more) in [
+            (&mut self.calls, other.calls),
+            (&mut self.answered, other.answered),
+            (&mut self.duration_ms, other.duration_ms),
+            (&mut self.billed_seconds, other.billed_seconds),
+            (&mut self.unpriced, other.unpriced),
+            (&mut self.ack_missing, other.ack_missing),
+            (&mut self.pdd.0, other.pdd.0),
+            (&mut self.pdd.1, other.pdd.1),
+            (&mut self.rejected, other.rejected),
+            (&mut self.rejected_without_cdr, other.rejected_without_cdr),
+        ] {
+            *sum = sum.saturating_add(more);
+        }
+        self.price += other.price;
+        self.cost += other.cost;
+    }
+
+    /// Returns the share of answered calls among all calls, including those that were rejected.
+    #[must_use]
+    pub const fn asr(&self) -> Ratio {
+        Ratio { part: self.answered, whole: self.calls.saturating_add(self.rejected_without_cdr) }
+    }
+
+    /// Returns the average post-dial delay.
+    #[must_use]
+    pub const fn pdd_avg_ms(&self) -> Option<u64> {
+        self.pdd.1.checked_div(self.pdd.0)
+    }
+}
+
+/// The sums of one rollup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredTotals(pub(crate) BTreeMap<CdrGroup, CdrTotals>);
+
+impl StoredTotals {
+    /// Adds a CDR. As the rollup fills, a new group has its destination and then its trunks replaced
+    /// by [`OTHER`]. Tenants and currencies are never replaced: the configuration bounds them.
+    pub(crate) fn add(&mut self, resolution: Resolution, cdr: &Cdr) {
+        let (mut group, capacity) = (CdrGroup::of_cdr(cdr), MAX_GROUPS[resolution as usize]);
+        for (dimension, quarters) in
+            [(CdrDimension::Destination, 2), (CdrDimension::TrunkIn, 3), (CdrDimension::Trunk, 4)]
+        {
+            if self.0.len() >= capacity / 4 * quarters && !self.0.contains_key(&group) {
+                group = group.with(dimension, Some(OTHER.into()));
+            }
+        }
+        self.0.entry(group).or_default().merge(&CdrTotals::of_cdr(cdr));
+    }
+}
+
+/// The number of groups per minute, hour and day, beyond one for each tenant and currency.
+const MAX_GROUPS: [usize; 3] = [4_096, 16_384, 65_536];
