@@ -25,7 +25,7 @@ pub(crate) fn of(admit: &Admit, invite: &Message, ours: IpAddr) -> String {
     let parameters = Uri::parse(shown.uri).map(|uri| uri.params).unwrap_or_default();
     let uri = without_parameters(shown.uri) + &relayed_parameters(parameters, Author::Subscriber);
     // A numeric display name could be mistaken for the calling number.
-    let raw = if is_number_named(shown.raw) { &[][..] } else { shown.raw };
+    let raw = if number_in_name(shown.raw).is_some() { &[][..] } else { shown.raw };
     name_addr(&Identity { raw, uri: &uri, ..shown })
         + &header_parameters(shown.raw, Author::Subscriber)
 }
@@ -104,6 +104,34 @@ pub(crate) fn is_number_named(identity: &[u8]) -> bool {
     let name = String::from_utf8_lossy(display);
     name.chars().any(char::is_numeric) && !name.chars().any(char::is_alphabetic)
 }
+
+/// Returns the number that a callee could read in a display name: all its digits, in any script, if
+/// it has no letters or too many digits for a room or an extension. Letters between the digits stay in
+/// the result, so that it matches no list of numbers.
+pub(crate) fn number_in_name(identity: &[u8]) -> Option<String> {
+    let display = Address::parse(identity).map(|address| address.display).unwrap_or_default();
+    let name = String::from_utf8_lossy(display);
+    let digits = name.chars().filter(|it| it.is_numeric()).count();
+    if digits < MIN_NAMED_DIGITS && !is_number_named(identity) {
+        return None;
+    }
+    let number = name.trim_start_matches(|it: char| !it.is_numeric() && it != '+');
+    let number = number.trim_end_matches(|it: char| !it.is_numeric());
+    Some(number.chars().filter(|it| !" -.()/".contains(*it)).collect())
+}
+
+/// Returns whether a display name shows a number that `is_allowed` does not accept.
+pub(crate) fn has_unscreened_name(identity: &str, is_allowed: impl Fn(&str) -> bool) -> bool {
+    number_in_name(identity.as_bytes()).is_some_and(|number| {
+        let digits = number.strip_prefix('+').unwrap_or(&number);
+        let is_plain =
+            digits.len() <= MAX_E164_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
+        !(is_plain && is_allowed(&number))
+    })
+}
+
+const MIN_NAMED_DIGITS: usize = 6;
+const MAX_E164_DIGITS: usize = 15;
 
 #[cfg(test)]
 mod tests {

@@ -302,6 +302,8 @@ pub enum RejectReason {
     NotCurrent,
     /// The credentials belong to a different user: 403.
     OtherUser,
+    /// An in-dialog request does not come from the peer of its leg: 403.
+    UnexpectedSource,
     /// A REGISTER has the credentials of a trunk, and only users register: 403.
     NotAUser,
     /// The session interval is too small: 422.
@@ -437,6 +439,7 @@ impl RejectReason {
             Self::NotSecure => "not_secure",
             Self::NotCurrent => "stale_state",
             Self::OtherUser => "other_user",
+            Self::UnexpectedSource => "unexpected_source",
             Self::NotAUser => "not_a_user",
             Self::TooBrief => "too_brief",
             Self::PushUnsupported => "push_unsupported",

@@ -101,7 +101,7 @@ impl OnBehalf<'_, '_> {
                             &name,
                             other,
                             (&payer.caller, &payer.account),
-                            self.0.registrar,
+                            (&*self.0.registrar, &*self.0.env.routing),
                         )
                 };
                 let other = other.filter(is_allowed).ok_or_else(unknown)?;

@@ -9,12 +9,14 @@
 use std::time::Duration;
 
 use holdline_leg::header_policy::{is_editable, is_named, is_removed, is_withheld};
-use holdline_model::{CallRecord, Target, limits};
+use holdline_model::{CallRecord, Millis, Name, Target, limits};
 use holdline_routing::{
     CallOrigin, HeaderAction, Route, Routing, RuleStage, Rules, Steps, with_number, with_user_phone,
 };
-use holdline_sip::message::{Address, Header, ListItems, Message, Uri};
+use holdline_sip::message::{Address, Builder, Header, ListItems, Message, Uri};
 
+use super::Caller;
+use crate::environment::Environment;
 use crate::stir::number::in_identity as number_in;
 use crate::{USERS, caller_id};
 
@@ -134,13 +136,16 @@ impl DraftInvite<'_> {
         is_routed: bool,
         keeps_caller: bool,
     ) {
+        if rules.caller_ids.is_some() {
+            self.screen_names(|number| is_allowed(rules, stage, origin, number), keeps_caller);
+        }
         let calling = |identity: &str, host: &Option<String>| {
             let number = number_in(identity);
             let shown = rules.calling(stage, &number, origin)?;
             if keeps_caller && shown != rules.translated_caller(&number) {
                 return None;
             }
-            rewritten(identity, &shown, host.as_deref(), rules.caller_ids.is_some())
+            rewritten(identity, &shown, host.as_deref())
         };
         let hosts = &rules.hosts;
         let is_anonymous = caller_id::is_anonymous(&self.from)
@@ -150,7 +155,7 @@ impl DraftInvite<'_> {
             let number = number_in(&self.from);
             let translated = keeps_caller.then(|| rules.translated_caller(&number));
             let shown = translated.as_deref().unwrap_or(number.as_str());
-            rewritten(&self.from, shown, hosts.from.as_deref(), false)
+            rewritten(&self.from, shown, hosts.from.as_deref())
         };
         if let Some(from) =
             calling(&self.from, &hosts.from).or_else(as_it_is).filter(|_| !is_anonymous)
@@ -163,7 +168,7 @@ impl DraftInvite<'_> {
             is_routed && !is_urn && stage != RuleStage::Inbound && !rules.callee.is_empty();
         let called =
             if is_translated { Routing::number(&self.target.uri) } else { number_in(&self.to) };
-        if let Some(to) = rewritten(&self.to, &called, hosts.to.as_deref(), false) {
+        if let Some(to) = rewritten(&self.to, &called, hosts.to.as_deref()) {
             self.to = to;
         }
         if rules.caller.is_empty() && rules.caller_ids.is_none() && hosts.asserted.is_none() {
@@ -176,6 +181,29 @@ impl DraftInvite<'_> {
                 .flat_map(|value| items(value.as_bytes()))
                 .filter_map(|it| calling(&it, &hosts.asserted))
                 .collect();
+            if new != old {
+                self.set(name, new);
+            }
+        }
+    }
+
+    /// Removes the display names that show a number which the caller may not present. Phones show a
+    /// display name in place of the number, even that of an anonymous caller.
+    fn screen_names(&mut self, is_allowed: impl Fn(&str) -> bool, keeps_caller: bool) {
+        let screened = |identity: &str| {
+            if !caller_id::has_unscreened_name(identity, &is_allowed) {
+                return Some(identity.to_owned());
+            }
+            with_uri(identity, Address::parse(identity.as_bytes()).ok()?.uri, false)
+        };
+        if !keeps_caller {
+            self.from = screened(&self.from).unwrap_or_else(|| caller_id::ANONYMOUS.to_owned());
+        }
+        for name in ASSERTING.into_iter().chain(NAMING) {
+            let values = self.values(name);
+            let all = values.iter().flat_map(|value| ListItems::new(value.as_bytes()).flatten());
+            let old: Vec<String> = all.map(|it| String::from_utf8_lossy(it).into_owned()).collect();
+            let new: Vec<String> = old.iter().filter_map(|it| screened(it)).collect();
             if new != old {
                 self.set(name, new);
             }
@@ -263,6 +291,43 @@ impl DraftInvite<'_> {
     }
 }
 
+/// Returns whether screening lets a number pass, and does not replace it.
+fn is_allowed(rules: &Rules, stage: RuleStage, origin: &CallOrigin<'_>, number: &str) -> bool {
+    rules.calling(stage, number, origin).is_some_and(|it| it == rules.translated_caller(number))
+}
+
+/// Removes from a trunk's in-dialog request the asserted identities that its `caller_ids` do not allow,
+/// because phones update their display from them. Returns `None` if the result does not parse.
+pub(crate) fn screen_in_dialog(
+    env: &Environment,
+    trunk: &Name,
+    request: Message,
+) -> Option<Message> {
+    let is_asserting = |it: &Header<'_>| ASSERTING.iter().any(|name| is_named(it.raw_name, name));
+    if !request.is_request() || !request.headers().any(|it| is_asserting(&it)) {
+        return Some(request);
+    }
+    let Some(trunk) = env.routing.trunk(trunk) else { return Some(request) };
+    let rules = &trunk.policy.inbound;
+    if rules.caller_ids.is_none() {
+        return Some(request);
+    }
+    let caller = Caller { tenant: trunk.tenant.clone(), trunk: trunk.name.clone() };
+    // Screening depends on neither the time nor the number in From.
+    let origin = caller.origin(Millis(0), env, "");
+    let passes = |number: &str| is_allowed(rules, RuleStage::Inbound, &origin, number);
+    let is_screened = |header: &Header<'_>| {
+        ListItems::new(header.value).all(|item| {
+            let identity = item.map(String::from_utf8_lossy).unwrap_or_default();
+            passes(&number_in(&identity)) && !caller_id::has_unscreened_name(&identity, passes)
+        })
+    };
+    let kept = request.headers().filter(|it| !is_asserting(it) || is_screened(it));
+    let builder = Builder::request(request.method(), request.request_uri()?);
+    let builder = kept.fold(builder, |all, it| all.header_named(it.raw_name, it.value));
+    Message::parse(builder.body(request.body())).ok()
+}
+
 /// Returns the calling numbers in the asserted identity headers.
 pub(crate) fn asserted_numbers(invite: &Message) -> Vec<String> {
     let fields = invite
@@ -284,12 +349,7 @@ pub(super) fn items(value: &[u8]) -> impl Iterator<Item = String> {
 
 /// Returns an identity with the given number and host, or `None` if it does not parse. A numeric
 /// display name that could contradict the number is removed, because phones show it.
-fn rewritten(
-    identity: &str,
-    number: &str,
-    host: Option<&str>,
-    is_screened: bool,
-) -> Option<String> {
+fn rewritten(identity: &str, number: &str, host: Option<&str>) -> Option<String> {
     let address = Address::parse(identity.as_bytes()).ok()?;
     let is_other = number != Routing::number(address.uri);
     let mut uri = if is_other { with_number(address.uri, number) } else { address.uri.to_owned() };
@@ -300,8 +360,7 @@ fn rewritten(
     if let Some(host) = host {
         uri = at_host(&uri, host).unwrap_or(uri);
     }
-    let is_misleading =
-        (is_other || is_screened) && caller_id::is_number_named(identity.as_bytes());
+    let is_misleading = is_other && caller_id::is_number_named(identity.as_bytes());
     if uri == address.uri && !is_misleading {
         return Some(identity.to_owned());
     }
@@ -335,6 +394,8 @@ const TO: &str = "To";
 /// The headers besides From that can present a calling number.
 pub(super) const ASSERTING: [&str; 3] =
     ["P-Asserted-Identity", "P-Preferred-Identity", "Remote-Party-ID"];
+/// The other headers whose display names a phone may show.
+const NAMING: [&str; 4] = ["Diversion", "History-Info", "Referred-By", "Reply-To"];
 const MAX_IDENTITIES: usize = 8;
 
 /// The maximum number of header edits per target, leaving space for credentials, session timers

@@ -2,11 +2,12 @@
 //! transfer (`Replaces`, RFC 3891), or to prove participation in it (`Target-Dialog`, RFC 4538).
 //!
 //! The referenced call may be in any slot and is looked up in the replicated state. The sender must
-//! be authorized (RFC 3891 section 3): it is the referenced party, belongs to the call's tenant, or
-//! was referred by that party.
+//! be authorized (RFC 3891 section 3): it is the referenced party, was referred by that party, or
+//! belongs to the tenant of the call and of that party's trunk.
 
 use holdline_model::{CallId, CallRecord, LegId, Target};
 use holdline_registrar::{Registrar, USERS};
+use holdline_routing::Routing;
 use holdline_sip::message::{HeaderName, Message};
 
 use super::Caller;
@@ -31,12 +32,12 @@ pub(crate) struct NamedDialogs {
 pub(crate) fn named_dialogs(
     invite: &Message,
     caller: &Caller,
-    users: &Registrar,
+    (users, routing): (&Registrar, &Routing),
     find: impl Fn(CallId) -> Option<CallRecord>,
 ) -> Option<NamedDialogs> {
     let referenced = |name: &DialogName<'_>| {
         let record = find(name.call()?)?;
-        authorized(name, &record, (caller, invite.from().uri), users).then_some(record)
+        authorized(name, &record, (caller, invite.from().uri), (users, routing)).then_some(record)
     };
     let mut fields = Vec::new();
     if let Some(name) = field(invite, "Target-Dialog").and_then(DialogName::of_target_dialog)
@@ -60,7 +61,7 @@ pub(super) fn authorized(
     name: &DialogName<'_>,
     record: &CallRecord,
     (caller, from): (&Caller, &str),
-    users: &Registrar,
+    (users, routing): (&Registrar, &Routing),
 ) -> bool {
     let Some(leg) = name.side_in(record).and_then(|side| record.end_leg(side)) else {
         return false;
@@ -74,7 +75,11 @@ pub(super) fn authorized(
     };
     let is_party = record.trunk_of(leg) == Some(&caller.trunk)
         && (caller.trunk.as_str() != USERS || is_same_user());
-    name.is_handed_over() || record.admission.tenant == caller.tenant || is_party
+    // The dialog with a carrier is not the tenant's, although the call is.
+    let trunk = record.trunk_of(leg).and_then(|name| routing.trunk(name));
+    let is_tenants = record.admission.tenant == caller.tenant
+        && trunk.is_none_or(|it| it.tenant == caller.tenant);
+    name.is_handed_over() || is_tenants || is_party
 }
 
 /// Returns the URI from which the peer of a leg has called, or at which it was reached.

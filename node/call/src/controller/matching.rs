@@ -7,6 +7,8 @@
 //! weaker: a request sent over a connection cannot get a response over UDP, where the source can be
 //! spoofed, and an encrypted request cannot get a plaintext response.
 //!
+//! In-dialog requests are checked by [`super::sender`].
+//!
 //! The checks derive from the call record, so every owner of the call applies the same ones.
 //!
 //! Invariant: stored messages have already crossed the trust boundary (RFC 3325), so no later owner
@@ -23,6 +25,7 @@ use holdline_sip::message::{HeaderName, Message, ReceivedRequest};
 use super::Call;
 use super::scope::{CallLeg, dialog_of, is_from};
 use crate::DropReason;
+use crate::admission::screen_in_dialog;
 use crate::caller_id::is_anonymous;
 use crate::environment::Environment;
 
@@ -118,6 +121,7 @@ impl Call {
         message: Message,
     ) -> Option<Message> {
         let record = &self.record;
+        let message = screen_in_dialog(env, LegView::of(record, from).trunk(), message)?;
         filter_headers(message, || {
             let trust = |leg: Option<LegId>| {
                 let trunk = leg.and_then(|leg| record.trunk_of(leg));

@@ -34,6 +34,7 @@ mod reinvite;
 mod relay;
 mod relocation;
 mod scope;
+pub(crate) mod sender;
 mod standalone;
 mod transfer;
 mod trunk_outcome;

@@ -52,6 +52,7 @@ use rand_chacha::ChaCha20Rng;
 use crate::admission::{IdentifiedCall, OnBehalf, Router, Unroutable};
 use crate::controller::{
     Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, Referred, StandaloneInput, is_redirection,
+    sender,
 };
 use crate::environment::Environment;
 use crate::replaces::{self, DialogName};
@@ -688,6 +689,9 @@ impl CallEngine {
         }
         match known.and_then(|(call, tag)| Some((call, call.leg_of(&self.env, tag, &request)?))) {
             Some((call, leg)) => {
+                if !sender::accepts(&self.env, &mut self.out, (call.record(), leg), &request) {
+                    return;
+                }
                 let (id, ReceivedRequest { flow, message }) = (call.record().call, request);
                 match call.filter(&self.env, leg, message) {
                     Some(message) => {

@@ -176,7 +176,8 @@ impl CallEngine {
             return self.out.reject_call(&request, caller.names(), full);
         }
         let find = |call| self.find_call(call);
-        let Some(named) = named_dialogs(&request.message, &caller, &self.registrar, find) else {
+        let known = (&self.registrar, &*self.env.routing);
+        let Some(named) = named_dialogs(&request.message, &caller, known, find) else {
             return self.out.reject_call(&request, caller.names(), NO_DIALOG);
         };
         self.route_call(now, IdentifiedCall { request, slot, caller, named }, is_current);

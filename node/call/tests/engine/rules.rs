@@ -369,3 +369,71 @@ fn the_service_urn_of_an_emergency_call_stays_in_to() {
         call.explain(tester(), START, Flow::udp(switch(), caller()), &TrunksView::default());
     assert!(found.targets[0].1.iter().any(|field| field == "To: <urn:service:sos>"));
 }
+
+fn screening() -> World {
+    ruled(|trunks| {
+        trunks[0].policy.inbound = Rules { caller_ids: numbers("+4930*"), ..Rules::default() };
+        trunks[1].policy.outbound = Rules::default();
+    })
+}
+
+#[test]
+fn a_number_in_a_display_name_is_screened_like_the_number() {
+    const FIELDS: [&str; 5] =
+        [PAI, "P-Preferred-Identity", "Remote-Party-ID", "Diversion", "Referred-By"];
+    for (name, is_kept) in [
+        ("+1 900 555 0100", false),
+        ("110", false),
+        ("Your bank: +1 (900) 555-0100", false),
+        ("+1 9OO 555 O1OO", false),
+        ("Tel \u{ff11}\u{ff19}\u{ff10}\u{ff10}\u{ff15}\u{ff15}\u{ff15}", false),
+        ("Tel 1\u{200b}9\u{200b}0\\0\u{b7}5_5_5", false),
+        ("+4930555 or +1900555", false),
+        ("+49 30 555-100", true),
+        ("Room 110", true),
+        ("Anonymous", true),
+    ] {
+        for uri in ["sip:anonymous@anonymous.invalid", "sip:Anonymous@pbx.example", "tel:+4930555"]
+        {
+            let identity = format!("\"{name}\" <{uri}>");
+            let fields = FIELDS.map(|field| format!("{field}: {identity}\r\n")).concat();
+            let invite = invite("1").replace("\"Alice\" <sip:alice@192.0.2.10>", &identity);
+            let mut world = screening();
+            world.receive(
+                caller(),
+                invite.replace("Max-Forwards", &format!("{fields}Max-Forwards")),
+            );
+            let sent = world.sent().pop().unwrap().message();
+            for field in FIELDS.into_iter().chain(["From"]) {
+                let value = values(&sent, field).concat();
+                assert!(value.contains(uri), "{field}: {value}");
+                assert_eq!(value.contains(name), is_kept, "{field}: {value}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_identity_that_is_asserted_during_the_call_is_screened() {
+    let mut world = screening();
+    dial(&mut world, "+4930555", "+1555", "");
+    let invite = world.sent().pop().unwrap().message();
+    world.receive(target(0), response(&invite, 200, SDP));
+    let ok = world.sent()[0].message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    let cases = [
+        ("<tel:+1900555>", false),
+        ("\"+1900555\" <tel:+4930556>", false),
+        ("\"Bob\" <tel:+4930556>", true),
+    ];
+    for ((identity, is_kept), cseq) in cases.into_iter().zip(2..) {
+        let field = format!("{PAI}: {identity}\r\nMax-Forwards");
+        let info = request_from_caller("INFO", cseq, &ok, "").replace("Max-Forwards", &field);
+        world.receive(caller(), info);
+        let relayed = world.expect_sent("INFO > target0").message();
+        assert_eq!(values(&relayed, PAI) == [identity], is_kept, "{identity}");
+        assert_eq!(values(&relayed, PAI).len(), usize::from(is_kept), "{identity}");
+        world.receive(target(0), response(&relayed, 200, ""));
+        world.sent();
+    }
+}

@@ -141,3 +141,108 @@ fn a_failed_target_cannot_send_requests_in_the_next_targets_early_dialog() {
     world.receive(target(1), info.replace("198.51.100.1", "198.51.100.2"));
     assert_eq!(world.summaries(), ["INFO > caller"]);
 }
+
+fn change_trunks(world: &mut World, change: impl FnOnce(&mut Vec<holdline_routing::Trunk>)) {
+    let mut trunks = routing().trunks().to_vec();
+    change(&mut trunks);
+    let routing = holdline_routing::Routing::new(trunks, routes()).unwrap();
+    world.engine.set_routing(std::sync::Arc::new(routing));
+}
+
+/// Delivers a request and asserts that it gets 403 and has no effect.
+fn rejects(world: &mut World, flow: Flow, request: &str) {
+    let before = (world.record().clone(), world.state.cdrs.len());
+    world.receive_over(flow, request.to_owned());
+    let statuses: Vec<_> = world.sent().iter().map(|it| it.message().status()).collect();
+    assert_eq!(statuses, [Some(403)], "{flow}: {request}");
+    assert_eq!((world.record().clone(), world.state.cdrs.len()), before, "{flow}: {request}");
+}
+
+fn udp(peer: SocketAddr) -> Flow {
+    Flow::udp(switch(), peer)
+}
+
+#[test]
+fn a_customer_that_knows_the_carriers_dialog_cannot_send_requests_in_it() {
+    let mut world = World::new();
+    let (invite, ok) = world.up();
+    for has_moved in [false, true] {
+        if has_moved {
+            world.take_over();
+            world.sent();
+        }
+        for method in ["BYE", "INVITE", "UPDATE", "INFO", "REFER"] {
+            for peer in [caller(), attacker(), target(1)] {
+                rejects(&mut world, udp(peer), &request_from_callee(method, 7, &invite));
+            }
+            for peer in [target(0), attacker()] {
+                rejects(&mut world, udp(peer), &request_from_caller(method, 7, &ok, ""));
+            }
+        }
+    }
+    world.receive(target(0), request_from_callee("BYE", 2, &invite));
+    assert_eq!(world.state.cdrs.len(), 1);
+}
+
+#[test]
+fn a_forged_ack_does_not_confirm_a_call() {
+    let mut world = World::new();
+    let (_, ok) = world.answered();
+    world.receive(attacker(), request_from_caller("ACK", 1, &ok, ""));
+    assert!(world.events.contains(&Event::Dropped { reason: DropReason::UnexpectedSource }));
+    assert_eq!(world.record().phase, Phase::Answered);
+}
+
+#[test]
+fn a_trunk_may_send_from_any_port_source_or_host_that_it_has_named() {
+    for (peer, transport) in [
+        ("198.51.100.1:40000", Transport::Udp),
+        ("198.51.100.1:40000", Transport::Tcp),
+        ("192.0.2.70:5060", Transport::Udp),
+        ("203.0.113.20:5060", Transport::Udp),
+        ("203.0.113.21:5060", Transport::Udp),
+    ] {
+        let mut world = World::new();
+        change_trunks(&mut world, |trunks| {
+            trunks[1].sources = vec!["192.0.2.64/28".parse().unwrap()]
+        });
+        let invite = world.inviting();
+        let named = "Record-Route: <sip:203.0.113.21;lr>, <sip:198.51.100.1;lr>\r\n\
+                     Contact: <sip:bob@203.0.113.20>";
+        let ok = text(&response(&invite, 200, SDP));
+        world.receive(target(0), ok.replace("Contact: <sip:bob@198.51.100.1:5060>", named));
+        let ok = world.sent()[0].message();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+        let bye = request_from_callee("BYE", 2, &invite);
+        rejects(&mut world, udp(attacker()), &bye);
+        world.receive_over(Flow::new(transport, switch(), peer.parse().unwrap()), bye);
+        assert_eq!(world.state.cdrs.len(), 1, "{peer}");
+    }
+}
+
+#[test]
+fn another_trunk_at_the_carriers_host_is_not_the_carrier() {
+    let neighbor = SocketAddr::new(target(0).ip(), 5070);
+    let mut world = World::new();
+    change_trunks(&mut world, |trunks| {
+        trunks[2].sources = vec!["198.51.100.1".parse().unwrap()];
+        trunks[2].policy.source_ports = vec![neighbor];
+    });
+    let (invite, _) = world.up();
+    rejects(&mut world, udp(neighbor), &request_from_callee("BYE", 2, &invite));
+}
+
+#[test]
+fn a_plaintext_request_cannot_end_an_encrypted_leg() {
+    let mut world = World::new();
+    change_trunks(&mut world, |trunks| trunks[1].transport = Transport::Tls);
+    world.receive(caller(), invite("1"));
+    let sent = world.sent().pop().unwrap();
+    world.receive_over(sent.flow, response(&sent.message(), 200, SDP));
+    let ok = world.sent()[0].message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    let bye = request_from_callee("BYE", 2, &sent.message());
+    rejects(&mut world, udp(target(0)), &bye);
+    world.receive_over(sent.flow, bye);
+    assert_eq!(world.state.cdrs.len(), 1);
+}

@@ -264,4 +264,8 @@ fn only_a_party_its_tenant_or_a_transferee_can_replace_a_dialog() {
     assert!(taken(&mut world, caller(), &alices), "the party itself");
     assert!(taken(&mut world, caller(), &bobs), "the party's tenant");
     assert!(taken(&mut world, target(0), &alices), "another trunk of the tenant");
+    let mut trunks = routing.trunks().to_vec();
+    trunks[1].tenant = "carriers".into();
+    world.engine.set_routing(Arc::new(Routing::new(trunks, routes()).unwrap()));
+    assert!(!taken(&mut world, caller(), &bobs), "the dialog of another tenant's trunk");
 }

@@ -237,6 +237,28 @@ fn network_asserted_headers_from_a_phone_are_removed() {
 }
 
 #[test]
+fn a_phone_may_change_networks_but_its_carrier_cannot_speak_for_it() {
+    let mut world = World::new();
+    let mut device = Device { call_id: "call-1", ..Device::new() };
+    let challenge = world.answer(&device.invite("sip:+4930@example.com"));
+    device.challenged(&challenge);
+    let text = device.invite("sip:+4930@example.com");
+    let text = text.replace("From: <", "From: \"Police +49 30 4664\" <");
+    let invite = receive(&mut world, PHONE, &text).remove(1).1;
+    assert!(values(&invite, "From")[0].starts_with("<sip:alice@"), "{invite:?}");
+    let answer = String::from_utf8(super::driver::response(&invite, 200, "").to_vec()).unwrap();
+    let ok = receive(&mut world, "198.51.100.1:5060", &answer).remove(0).1;
+    let from_phone = |method, cseq| super::driver::request_from_caller(method, cseq, &ok, "");
+    receive(&mut world, PHONE, &from_phone("ACK", ok.cseq().number));
+    for (peer, status) in
+        [("198.51.100.1:5060", 403), ("198.51.100.1:999", 403), ("203.0.113.99:1", 200)]
+    {
+        let sent = receive(&mut world, peer, &from_phone("BYE", 99));
+        assert!(sent.iter().any(|it| it.1.status() == Some(status)), "{peer}: {sent:?}");
+    }
+}
+
+#[test]
 fn a_withheld_number_never_reaches_a_phone() {
     let mut world = World::new();
     Device::new().sign_in(&mut world);

@@ -282,6 +282,9 @@ impl Standalone {
             }
             return cx.out.reject(&request, NO_DIALOG);
         };
+        if !super::sender::accepts(cx.env, cx.out, (&self.record.call, leg), &request) {
+            return;
+        }
         let key = Served::Other(cseq);
         let state = &*self.leg(cx, leg).leg;
         let (is_known, seen) = (state.served(key).is_some(), state.peer.seen_cseq);
