@@ -209,3 +209,16 @@ const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_co
 const OPTIONS: &str =
     "--tls-verify node-1/admin-ca.pem --suppress-health-check all --no-shrink --no-color";
 const HOOKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/schemathesis/hooks.py");
+
+#[test]
+fn no_endpoint_shows_a_tenant_its_carriers_or_support_a_number() {
+    let out = tempfile::tempdir().unwrap();
+    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../interop/run.sh"))
+        .arg(holdline_cluster_tests::cluster::holdline_binary().unwrap())
+        .args(["what_a_tenant_sees", "--strict", "--relaxed-timeouts", "--out"])
+        .arg(out.path())
+        .output()
+        .unwrap();
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    assert!(output.status.success(), "{stdout}{stderr}");
+}
