@@ -54,6 +54,11 @@ struct Measurement {
 pub(crate) struct Sample(Vec<(String, String, f64)>);
 
 impl Sample {
+    /// Returns the value with this name.
+    pub(crate) fn get(&self, name: &str) -> Option<f64> {
+        self.0.iter().find(|(other, ..)| other == name).map(|(.., value)| *value)
+    }
+
     /// Adds a value, rounded to three decimals. A missing or non-finite value is omitted.
     pub(crate) fn add(&mut self, name: &str, unit: &str, value: impl Into<Option<f64>>) {
         if let Some(value) = value.into().filter(|value| value.is_finite()) {

@@ -3,6 +3,7 @@
 mod cluster_config;
 mod environment;
 mod node_file;
+mod rating;
 mod reference;
 mod rules;
 

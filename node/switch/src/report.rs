@@ -41,6 +41,10 @@ pub(crate) fn event(event: &Event) {
             holdline_metrics::calls_recovered_total().increment(1);
             debug!(%call, resent, "recovered");
         }
+        Event::Flagged { call, trunk, flag } => {
+            holdline_metrics::calls_flagged_total(trunk.to_string(), *flag).increment(1);
+            debug!(%call, %trunk, flag, "flagged");
+        }
         Event::StirVerified { trunk, result } => {
             holdline_metrics::stir_verifications_total(trunk.to_string(), result.as_str())
                 .increment(1);

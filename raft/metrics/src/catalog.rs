@@ -32,6 +32,9 @@ declare_metrics! {
         /// Calls that ended. `disposition` is the disposition in the CDR. `ended_by` is `caller`,
         /// `callee`, `admin`, `timer` or `switch`.
         calls_ended_total(disposition, ended_by): Counter;
+        /// Calls from an inbound trunk (or `users`) whose CDR is flagged. `flag` is `unpriced` (passed
+        /// without a price), `ack_missing` or `answered_after_cancel`.
+        calls_flagged_total(trunk, flag): Counter;
         /// Failovers of a call to the next target of its route.
         call_failovers_total(): Counter;
         /// Time from the admission of a call until it is answered, including ringing.

@@ -5,6 +5,7 @@
 //! background activity and changes of the CPU clock affect all variants alike.
 
 mod active;
+mod billing;
 mod export;
 mod join;
 mod load;
@@ -29,6 +30,7 @@ impl Scenario {
             Self::Transports => transports::run(args, recorder).await,
             Self::Export => export::run(args, recorder).await,
             Self::Traces => traces::run(args, recorder).await,
+            Self::Billing => billing::run(args, recorder).await,
             Self::Active => active::run(args, recorder).await,
             Self::Pops => pops::run(args, recorder).await,
             Self::Overload => overload::run(args, recorder).await,

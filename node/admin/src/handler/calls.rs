@@ -51,4 +51,4 @@ fn read(query: CallsQuery, caller: &Caller) -> Result<CallQuery, Problem> {
     })
 }
 
-const EXAMPLE: &str = "003f0123456789abcdef";
+pub(super) const EXAMPLE: &str = "003f0123456789abcdef";

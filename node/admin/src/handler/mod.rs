@@ -21,6 +21,7 @@ mod config_resources;
 pub(super) mod deck_import;
 mod decks;
 mod doctor;
+mod interim;
 mod limits;
 mod members;
 mod node;
@@ -96,6 +97,7 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(calls::list))
         .routes(routes!(call::show, call::hang_up))
         .routes(routes!(cdrs::list))
+        .routes(routes!(interim::list))
         .routes(routes!(cdr_export::export))
         .routes(routes!(cdr_retention::show, cdr_retention::retain))
         .routes(routes!(cdr_retention::resume))

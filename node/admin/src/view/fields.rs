@@ -121,7 +121,7 @@ pub(super) const TRUNKS: &str = "trunk trunk_in trunk_out";
 /// The other parameters of a GET.
 pub(super) const PARAMETERS: &str = "
     consistency limit cursor after reverse format since from to step
-    tenant state status failed rejected q number caller callee call_id destination pop
+    tenant state status failed rejected q number caller callee call call_id destination pop
     user target kind actor";
 
 /// The values of `by`.

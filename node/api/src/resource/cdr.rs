@@ -7,11 +7,14 @@ use utoipa::{IntoParams, ToSchema};
 use super::{LostCdrsView, OwnerView};
 use crate::endpoint::{Raw, declare};
 use crate::enums;
+use crate::page::PageView;
 use crate::time::{self, Timestamp};
 
 declare! {
     export_cdrs() ?ExportQuery -> Raw: GET "/v1/cdrs/export", BILLING, OwnTenant, Read;
     list_cdrs() ?CdrsQuery -> CdrPageView: GET "/v1/cdrs", RECORDS, OwnTenant, Read;
+    list_interim_records() ?InterimQuery -> PageView<CdrView>:
+        GET "/v1/cdrs/interim", RECORDS, OwnTenant, Read;
 }
 
 /// The response header that carries the first log index of a restored cluster when an export
@@ -437,6 +440,21 @@ pub struct CdrsQuery {
     pub status: Option<String>,
     /// Only calls from or to this IP address or CIDR prefix; not for a tenant's token
     pub address: Option<String>,
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    pub cursor: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct InterimQuery {
+    /// Only this tenant's calls
+    pub tenant: Option<String>,
+    /// Only the call with this id, as in the field `call`
+    pub call: Option<String>,
     /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     pub limit: Option<usize>,

@@ -87,7 +87,8 @@ fn decision(
     // A user's call keeps the address of record as its From.
     let number = screened.caller.as_ref().filter(|_| admit.trunk.as_str() != USERS);
     let from = number.map(|number| with_number(&admit.from, number));
-    let is_changed = screened.uri.is_some() || screened.forward.is_some();
+    let is_unescaped = invite.request_uri().is_some_and(|uri| uri.contains('%') && uri != admit.to);
+    let is_changed = screened.uri.is_some() || screened.forward.is_some() || is_unescaped;
     // If the called number came from To, a replay needs it and not the Request-URI.
     let request_uri = invite.request_uri().filter(|_| is_changed);
     let in_to =

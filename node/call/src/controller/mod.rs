@@ -25,6 +25,7 @@
 mod bridge;
 mod budget;
 mod dialer;
+mod flags;
 mod handlers;
 mod hangup;
 mod join;
@@ -316,6 +317,7 @@ impl Call {
         self.record.change(&command.change, command.at, cdr.unwrap_or_default());
         self.record.assert_consistent();
         let (mut cx, handlers) = self.split(ctx);
+        flags::report(&mut cx, &command.change);
         handlers.committed(&mut cx, &command.change, proposal.trigger, &commit);
         CallFate::Keep
     }

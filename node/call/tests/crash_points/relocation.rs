@@ -99,8 +99,7 @@ pub(crate) fn violations(world: &World) -> Vec<String> {
     found
 }
 
-/// Returns whether the call has failed because an SDP answer was in an ACK to the lost address. If that
-/// was the first ACK, nothing is billed.
+/// Returns whether the call has failed because an SDP answer was in an ACK to the lost address.
 fn lacks_sdp_answer(world: &World) -> bool {
     let Some(((_, plan), cdr)) = world.script().callers.first().zip(world.consensus.cdrs.first())
     else {
@@ -108,7 +107,7 @@ fn lacks_sdp_answer(world: &World) -> bool {
     };
     let has_cause = |reason: EndReason| cdr.cause.text.contains(reason.text());
     !world.losses.is_empty()
-        && ((plan.late_offer && has_cause(EndReason::AckTimeout) && cdr.duration_ms == 0)
+        && ((plan.late_offer && has_cause(EndReason::AckTimeout))
             || (has_late_reinvite(world) && has_cause(EndReason::ReinviteAckTimeout)))
 }
 

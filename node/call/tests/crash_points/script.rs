@@ -358,7 +358,7 @@ scripts! {
         &[CalleeScript { ignores_cancel: true, ..responds(200, 20_000) }],
     )),
     no_route: call(waits(), &[]),
-    // No owner may bill this call. `Alive` raises the maximum duration above the ACK timeout.
+    // Every owner must bill and flag this call. `Alive` raises the maximum duration above the ACK timeout.
     never_acknowledged: Script {
         originates: Originates::Alive,
         ..call(CallerPlan { ack: When::OnTrigger, ..waits() }, &[ANSWERS])

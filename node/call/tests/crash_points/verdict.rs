@@ -298,11 +298,10 @@ fn cdr_violations(world: &World, outcome: &Outcome) -> Vec<String> {
         {
             violations.push(format!("the CDR is wrong: {cdr:?}"));
         }
-        if cdr.cause == holdline_model::EndReason::AckTimeout.cause(408) && cdr.duration_ms > 0 {
-            violations.push(format!(
-                "{} ms billed for a call that was never acknowledged",
-                cdr.duration_ms
-            ));
+        if cdr.cause == holdline_model::EndReason::AckTimeout.cause(408)
+            && (cdr.duration_ms == 0 || !cdr.rating.is_ack_missing)
+        {
+            violations.push(format!("a missing ACK is not billed or not flagged: {cdr:?}"));
         }
     }
     violations

@@ -36,6 +36,7 @@ mod preserved;
 mod push;
 mod quirks;
 mod random;
+mod rating;
 mod read_barrier;
 mod recovery;
 mod redirects;

@@ -33,6 +33,10 @@ pub(crate) enum CdrCommand {
     /// The time options select calls by their end time, and default to the last 30 days. Exits with
     /// code 6 if the totals are incomplete.
     Summary(super::cdr_summary::SummaryArgs),
+    /// List the interim records of long calls, oldest first
+    ///
+    /// An interim record shows what a call has used so far. It is not a CDR, and must not be billed.
+    Interim(InterimArgs),
     /// Show or set the retention period of CDRs
     #[command(subcommand)]
     Retention(RetentionCommand),
@@ -68,6 +72,18 @@ pub(crate) struct CdrListArgs {
     page: PageArgs,
 }
 
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct InterimArgs {
+    /// Only this tenant's calls
+    #[arg(long, value_name = "NAME")]
+    tenant: Option<String>,
+    /// Only the call with this id
+    #[arg(long, value_name = "ID")]
+    call: Option<String>,
+    #[command(flatten)]
+    page: PageArgs,
+}
+
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &CdrCommand,
@@ -81,6 +97,7 @@ pub(crate) fn run(
         CdrCommand::Purge { before, force, dry_run } => {
             cdr_retention::purge(target, *before, *force, *dry_run, output)?
         }
+        CdrCommand::Interim(args) => interim(target, args, output)?,
         CdrCommand::AcceptLoss => cdr_loss::accept(target, output)?,
         CdrCommand::Sink(command) => cdr_retention::sink(target, command, output)?,
     }
@@ -110,14 +127,42 @@ fn list(
         limit: Some(page.limit),
         cursor: page.cursor,
     };
-    let header = ["ID", "ENDED", "TENANT", "FROM", "TO", "DISPOSITION", "DURATION", "OWNERS"];
+    let header =
+        ["ID", "ENDED", "TENANT", "FROM", "TO", "DISPOSITION", "DURATION", "PRICE", "OWNERS"];
     let response = target.client()?.send(api::list_cdrs(&query))?;
     if let Some(CdrPageView { items, next, .. }) = target.view(&response, output)? {
-        paged::print(&PageView { items, next }, (&header, &[6]), |cdr| vec![row(cdr)], output)?;
+        paged::print(&PageView { items, next }, (&header, &[6, 7]), |cdr| vec![row(cdr)], output)?;
     }
     let lost = response.read()?.lost;
     lost.iter().for_each(|it| output.note(&cdr_loss::notice(&it.from, &it.to)));
     Ok(if lost.is_empty() { ExitCode::SUCCESS } else { CDRS_MISSING.into() })
+}
+
+fn interim(
+    target: &ClusterTarget,
+    args: &InterimArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let InterimArgs { tenant, call, page } = args.clone();
+    let query = api::InterimQuery { tenant, call, limit: Some(page.limit), cursor: page.cursor };
+    let response = target.client()?.send(api::list_interim_records(&query))?;
+    let Some(page) = target.view(&response, output)? else { return Ok(()) };
+    let header = ["CALL", "AT", "TENANT", "FROM", "TO", "DURATION", "PRICE SO FAR"];
+    let row = |it: &CdrView| {
+        let (from, to) = (human::user(&it.from), human::user(&it.to) + &it.kind_note());
+        let (at, duration) = (human::time(&it.ended_at), human::duration(it.duration_ms));
+        vec![vec![it.call.clone(), at, it.tenant.clone(), from, to, duration, price(it)]]
+    };
+    paged::print(&page, (&header, &[5, 6]), row, output)
+}
+
+fn price(cdr: &CdrView) -> String {
+    match (&cdr.price, &cdr.currency) {
+        (Some(price), Some(currency)) => format!("{price} {currency}"),
+        (Some(price), None) => price.clone(),
+        (None, _) if cdr.rating == "unpriced" => cdr.rating.clone(),
+        (None, _) => "-".to_owned(),
+    }
 }
 
 fn row(cdr: &CdrView) -> Vec<String> {
@@ -130,6 +175,7 @@ fn row(cdr: &CdrView) -> Vec<String> {
         human::user(&cdr.to) + &cdr.kind_note(),
         cdr.disposition.clone(),
         human::duration(cdr.duration_ms),
+        price(cdr),
         owners.join(">") + &api::relocation_note(&cdr.relocation),
     ]
 }

@@ -1,16 +1,40 @@
 //! Admin API backend: CDR lookup, retention, export cursors and purging.
 
 use holdline_model::{
-    CallId, Cdr, CdrCommand, CdrCursor, CdrCutoff, CdrId, CdrRange, CdrRetention, Command, Name,
+    CallId, Cdr, CdrCommand, CdrCursor, CdrCutoff, CdrId, CdrRange, CdrRetention, Command,
+    InterimRecord, Name,
 };
 use holdline_raft::low_priority;
-use holdline_storage::CdrQuery;
+use holdline_storage::{CdrQuery, StateError};
 
 use super::api::NodeApi;
+use super::pages::Page;
 use crate::error::ClusterApiError;
 use crate::leader::cdrs;
 
+/// The number of interim records that one request examines. It is at least the largest page.
+const MAX_INTERIM_SCAN: usize = 4_096;
+
 impl NodeApi {
+    /// Returns a page of interim records in log order. It may be short although more follow.
+    pub async fn interim_records(
+        &self,
+        after: Option<CdrId>,
+        limit: usize,
+        is_wanted: impl Fn(&Cdr) -> bool + Send + 'static,
+    ) -> Result<Page<Cdr, CdrId>, ClusterApiError> {
+        self.read(move |state| {
+            let from = after.map(InterimRecord::key_after).unwrap_or_default();
+            let scanned = state.scan_keyed::<InterimRecord>(&from, MAX_INTERIM_SCAN)?;
+            let last = scanned.get(MAX_INTERIM_SCAN - 1).map(|(_, record)| record.0.id);
+            let mut wanted = scanned.into_iter().map(|(_, record)| record.0).filter(is_wanted);
+            let items: Vec<_> = wanted.by_ref().take(limit).collect();
+            let next = wanted.next().and(items.last()).map(|record| record.id).or(last);
+            Ok::<_, StateError>(Page { items, next })
+        })
+        .await
+    }
+
     /// Returns the CDR of an ended call, or `None` if there is none or it has been purged.
     pub async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
         let call_id = Some(call.to_string());

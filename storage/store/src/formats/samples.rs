@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use holdline_limit::{LimitTable, TableChange};
-use holdline_model::limit::*;
+use holdline_model::limit::{Rate, *};
 use holdline_model::*;
 
 use changes::changes;

@@ -1,0 +1,55 @@
+//! Sell decks and currencies.
+
+use super::load_cluster;
+
+const DOCUMENT: &str = r#"
+[[tenant]]
+name = "acme"
+sell_deck = "retail"
+
+[[trunk]]
+name = "carrier"
+address = "192.0.2.1:5060"
+
+[[route]]
+prefix = ""
+trunks = ["carrier"]
+
+[[deck]]
+name = "retail"
+currency = "EUR"
+
+[[deck]]
+name = "carrier"
+currency = "eur"
+"#;
+
+const DOLLARS: &str = "\n[[tenant]]\nname = \"us\"\ncurrency = \"USD\"\n";
+
+#[test]
+fn mixed_currencies_are_an_error() {
+    for (old, new, expected) in [
+        ("\"eur\"", "\"USD\"", "deck \"carrier\" is in USD, but tenant \"acme\" is billed in EUR"),
+        ("\"eur\"", "\"EUR\"\nexchange_rate = \"1.1\"", "is already in EUR"),
+        ("\"EUR\"", "\"EUR\"\nexchange_rate = \"1.1\"", "prices are never converted"),
+        ("\"acme\"", "\"acme\"\ncurrency = \"USD\"", "its sell deck \"retail\" is in EUR"),
+        ("\"eur\"", &format!("\"eur\"{DOLLARS}"), "\"acme\" (EUR) and of tenant \"us\" (USD)"),
+        ("name = \"retail\"", "name = \"retial\"", "there is no deck \"retail\""),
+    ] {
+        let error = load_cluster(&DOCUMENT.replace(old, new)).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn currencies_may_differ_with_an_exchange_rate_or_separate_routes() {
+    let converted = DOCUMENT.replace("\"eur\"", "\"USD\"\nexchange_rate = \"0.92\"");
+    let (shared, _) = load_cluster(&converted).unwrap();
+    let carrier = shared.decks.iter().find(|deck| deck.name.as_str() == "carrier").unwrap();
+    let euros = "EUR".parse().ok();
+    assert_eq!((shared.currency_of("acme"), shared.cost_currency(carrier)), (euros, euros));
+
+    let separate = DOCUMENT.replace("prefix = \"\"", "prefix = \"\"\ntenants = [\"acme\"]");
+    let (shared, _) = load_cluster(&(separate + DOLLARS)).unwrap();
+    assert_eq!(shared.currency_of("us"), "USD".parse().ok());
+}
