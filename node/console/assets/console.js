@@ -3,6 +3,7 @@
 
 const SILENCE_MS = 5000; // A node sends an event or a heartbeat every second.
 const BUSY_MS = 10000;
+const UPLOAD_MS = 30 * 60000;
 const IDLE_MS = 15 * 60000; // Pages whose reads are audited pause after this much inactivity.
 
 const $ = (id) => document.getElementById(id);
@@ -31,7 +32,7 @@ async function request(path, { headers = {}, ...options }) {
 }
 
 // A POST is never retried, because a node may have executed it before it failed.
-const post = (path, body) => request(path, { method: "POST", body, signal: AbortSignal.timeout(20000) });
+const post = (path, body, ms = 30000) => request(path, { method: "POST", body, signal: AbortSignal.timeout(ms) });
 const explain = (error, lost = "Try again.") => (error.status ? error.message : `The node did not respond. ${lost}`);
 
 // EventSource is not used, because it could send the token only in the URL.
@@ -215,16 +216,30 @@ const clicks = {
     const command = $("command").textContent;
     button.disabled = true;
     try {
-      const { next } = await (await post("act", button.value)).json();
+      await post("act", button.value);
       $("confirmation").close();
       toast(`Done: ${command}`);
-      if (next) $("text")?.form.reset();
-      if (next) location.hash = next;
-      else resume();
+      resume();
     } catch (error) {
       $("failure").textContent = explain(error, "Check whether the action took effect before you retry.");
       if (!$("confirmation").open) toast($("failure").textContent);
     }
+  },
+  async apply(button) {
+    const [form, plan, rejection] = [$("draft"), $("plan"), $("rejection")];
+    const command = plan.querySelector(".command").textContent;
+    button.disabled = form.inert = true;
+    try {
+      const html = await send("apply", form, `${form.planned}&${button.dataset.confirm}`);
+      toast(`Done: ${command}`);
+      delete form.dataset.edited;
+      if (html) fill(plan, html), plan.focus();
+      else if (form.isConnected) location.hash = form.dataset.back;
+    } catch (error) {
+      rejection.textContent = explain(error, "Check whether the change took effect before you retry.");
+      if (!rejection.isConnected) toast(rejection.textContent);
+    }
+    button.disabled = form.inert = false;
   },
   async provider() {
     try {
@@ -241,15 +256,20 @@ const clicks = {
     tabs.postMessage({ left: true });
     signOut(ended ? "" : "The token was removed from this browser, but the session could not be revoked in the cluster.");
   },
-  async download({ dataset }) {
+  async download(button) {
+    button.disabled = true;
     try {
-      const href = URL.createObjectURL(await (await post(dataset.path)).blob());
-      Object.assign(document.createElement("a"), { href, download: dataset.file }).click();
+      const response = await post(button.dataset.path);
+      const href = URL.createObjectURL(await response.blob());
+      Object.assign(document.createElement("a"), { href, download: button.dataset.file }).click();
       URL.revokeObjectURL(href);
+      if (response.status === 206) toast("The file lacks some calls. Narrow the search, or use holdline cdr export.");
     } catch (error) {
       toast(explain(error));
     }
+    button.disabled = false;
   },
+  menu: (button) => (button.ariaExpanded = button.ariaExpanded !== "true"),
   pause() {
     paused = !paused;
     follow();
@@ -265,7 +285,14 @@ const clicks = {
   skip: () => $("main").focus(),
 };
 
-const fields = (form) => new URLSearchParams([...new FormData(form)].filter(([, value]) => value)).toString();
+const fields = (form, button) => new URLSearchParams([...new FormData(form, button)].filter(([, value]) => value)).toString();
+
+// Posts one step of a form. If the form has a file, that is the body, and the entries are in the URL.
+async function send(step, form, entries) {
+  const [path, upload] = [`${step}/${form.dataset.form}`, form.querySelector("[type=file]")];
+  const sent = upload ? post(`${path}?${entries}`, new Blob([...upload.files]), UPLOAD_MS) : post(path, entries);
+  return (await sent).text();
+}
 
 const submits = {
   token() {
@@ -274,16 +301,18 @@ const submits = {
     else $("sign-in-error").textContent = "That is not a valid token.";
   },
   filter: (form) => (location.hash = `#/${form.dataset.page}?${fields(form)}`),
-  async plan(form) {
-    const [draft, plan] = [fields(form), $("plan")];
-    try {
-      const html = await (await post("plan", draft)).text();
-      if (draft === fields(form)) fill(plan, html);
-    } catch (error) {
-      plan.textContent = explain(error);
-    }
+  async plan(form, button) {
+    const [entries, plan, turn] = [fields(form, button), $("plan"), (form.turn = {})];
+    const note = (text) => plan.replaceChildren(Object.assign(document.createElement("p"), { className: "empty", textContent: text }));
+    note("Working…");
+    const result = await send("plan", form, entries).catch((error) => error);
+    if (form.turn !== turn) return;
+    form.planned = entries;
+    plan.replaceChildren();
+    if (result instanceof Error) note(explain(result));
+    else fill(plan, result);
     const [, line] = /:(\d+):\d+: /.exec(plan.querySelector(".bad")?.textContent) ?? [];
-    if (line && $("text")) selectLine($("text"), line - 1);
+    if (line && $("field-text")) selectLine($("field-text"), line - 1);
     else plan.focus();
   },
 };
@@ -311,7 +340,7 @@ let lastKey;
 addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || !$("keys").checked || $("app").hidden) return;
   if (event.target.closest("input, textarea, select, dialog")) return;
-  const page = lastKey === "g" && [...$("nav").children].find((it) => it.dataset.key === event.key);
+  const page = lastKey === "g" && [...$("nav").querySelectorAll("a")].find((it) => it.dataset.key === event.key);
   const keys = { "/": search, "?": clicks.help, p: clicks.pause, j: () => step(1), k: () => step(-1) };
   const act = page ? () => page.click() : keys[event.key];
   lastKey = event.key;
@@ -319,22 +348,29 @@ addEventListener("keydown", (event) => {
   act?.();
 });
 
-const isEdited = () => $("text") && $("text").value !== $("text").defaultValue;
+const isEdited = () => $("draft")?.dataset.edited;
 
 addEventListener("click", ({ target }) => {
   const button = target.closest("[data-click]");
+  if (target.closest("nav a")) $("menu").ariaExpanded = false;
   if (button) clicks[button.dataset.click](button);
 });
 addEventListener("submit", (event) => {
   event.preventDefault();
-  submits[event.target.dataset.submit](event.target);
+  submits[event.target.dataset.submit](event.target, event.submitter);
 });
-// Editing the draft discards its plan, so that only a planned text can be applied.
-addEventListener("input", ({ target }) => target.form?.dataset.submit === "plan" && $("plan").replaceChildren());
+// Editing a form discards its plan, so that only planned entries can be applied.
+addEventListener("input", ({ target: { form } }) => {
+  if (form?.dataset.submit !== "plan") return;
+  if (!("harmless" in form.dataset)) form.dataset.edited = true;
+  form.turn = null;
+  $("plan").replaceChildren();
+});
 addEventListener("beforeunload", (event) => isEdited() && event.preventDefault());
 addEventListener("hashchange", ({ oldURL }) => {
-  if (isEdited() && !confirm("Leave this page and discard your changes?")) history.pushState(null, "", oldURL);
-  else resume();
+  if (isEdited() && !confirm("Leave this page and discard your changes?")) return history.pushState(null, "", oldURL);
+  delete $("draft")?.dataset.edited;
+  resume();
 });
 for (const name of ["keydown", "pointermove", "pointerdown"]) addEventListener(name, () => (touched = Date.now()));
 document.addEventListener("visibilitychange", () => {

@@ -1,15 +1,11 @@
 //! Console actions. Each maps to one admin API request and to the equivalent CLI command.
 
-use axum::Json;
 use axum::body::Body;
 use holdline_api as api;
-use holdline_api::{
-    ConfigBody, ConfigChangedView, ConfigQuery, ConfirmQuery, Problem, Raw, Request, ResetQuery,
-    SilenceQuery,
-};
+use holdline_api::{ConfirmQuery, Problem, Raw, Request, ResetQuery, SilenceQuery, TokenQuery};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::ConsoleUser;
 use crate::problem::malformed;
@@ -29,17 +25,17 @@ pub(crate) enum ConsoleAction {
     Acknowledge(u64),
     Silence { kind: String, subject: String, hours: u8 },
     Unsilence(u64),
-    Apply(ConfigDraft),
+    ResumeTenant(String),
+    RevokeToken { name: String, tenant: Option<String> },
     Confirm(u64),
 }
 
-pub(crate) async fn act(user: ConsoleUser, body: Body) -> Result<Json<Value>, Problem> {
+pub(crate) async fn act(user: ConsoleUser, body: Body) -> Result<(), Problem> {
     let (_turn, form) = user.form(body).await?;
     let action: ConsoleAction = serde_json::from_slice(&form).map_err(malformed)?;
     user.client.send(action.request()).await?;
     user.client.console.shared.forget().await;
-    let next = matches!(action, ConsoleAction::Apply(_)).then_some("#/config");
-    Ok(Json(json!({ "next": next })))
+    Ok(())
 }
 
 impl ConsoleAction {
@@ -48,7 +44,7 @@ impl ConsoleAction {
         let (verb, object) = self.title();
         html! {
             @if user.identity.may(self.request().endpoint()) {
-                button.primary[matches!(self, Self::Apply(_) | Self::Confirm(_))]
+                button.primary[matches!(self, Self::Confirm(_))]
                     data-click="prompt" data-action=(json!(self)) aria-label={ (verb) " " (object) }
                     data-effect=(self.effect()) title={ "holdline " (self.command()) } { (verb) }
             }
@@ -74,7 +70,10 @@ impl ConsoleAction {
                     .reading()
             }
             Self::Unsilence(id) => api::remove_silence(*id).reading(),
-            Self::Apply(draft) => draft.request(false).reading(),
+            Self::ResumeTenant(name) => api::resume_tenant(name).reading(),
+            Self::RevokeToken { name, tenant } => {
+                api::revoke_token(name, &TokenQuery { tenant: tenant.clone() }).reading()
+            }
             Self::Confirm(version) => {
                 api::confirm_config(&ConfirmQuery { version: *version }).reading()
             }
@@ -96,7 +95,11 @@ impl ConsoleAction {
                 &[("kind", kind), ("subject", subject)],
             ),
             Self::Unsilence(id) => format!("alarm unsilence {id}"),
-            Self::Apply(draft) => draft.command(),
+            Self::ResumeTenant(name) => format!("tenant resume {}", quoted(name)),
+            Self::RevokeToken { name, tenant } => with_options(
+                &format!("token revoke {}", quoted(name)),
+                &[("tenant", tenant.as_deref().unwrap_or_default())],
+            ),
             Self::Confirm(_) => "config confirm".to_owned(),
         }
     }
@@ -115,7 +118,8 @@ impl ConsoleAction {
                 ("Silence", format!("{kind} for {subject} for {hours} hours"))
             }
             Self::Unsilence(id) => ("End", format!("silence {id}")),
-            Self::Apply(_) => ("Apply", "this plan".to_owned()),
+            Self::ResumeTenant(name) => ("Resume", format!("tenant {name}")),
+            Self::RevokeToken { name, .. } => ("Revoke", format!("token {name}")),
             Self::Confirm(version) => ("Confirm", format!("version {version}")),
         }
     }
@@ -136,41 +140,9 @@ impl ConsoleAction {
                 "No notifications are sent for it during this time. It stays in the list."
             }
             Self::Unsilence(_) => "Notifications resume.",
-            Self::Apply(draft) if draft.yes => {
-                "This plan is destructive. Applying it confirms the effects that it lists."
-            }
-            Self::Apply(_) => "It becomes active on all nodes immediately. Active calls continue.",
+            Self::ResumeTenant(_) => "Its new calls are accepted again.",
+            Self::RevokeToken { .. } => "It stops working on all nodes. This cannot be undone.",
             Self::Confirm(_) => "It stays active and is not rolled back.",
         }
-    }
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ConfigDraft {
-    pub(crate) version: u64,
-    text: Option<String>,
-    /// The version to restore, instead of `text`.
-    rollback_to: Option<u64>,
-    /// Whether the plan that the user saw listed destructive effects.
-    #[serde(default)]
-    pub(crate) yes: bool,
-    #[serde(default)]
-    comment: String,
-    confirm_within_s: Option<u64>,
-}
-
-impl ConfigDraft {
-    pub(crate) fn request(&self, dry_run: bool) -> Request<ConfigChangedView> {
-        let Self { version, text, rollback_to, yes, comment, confirm_within_s } = self.clone();
-        let query = ConfigQuery { version: Some(version), dry_run, yes, ..Default::default() };
-        api::set_config(&query, &ConfigBody { text, rollback_to, comment, confirm_within_s })
-    }
-
-    fn command(&self) -> String {
-        let confirm = self.confirm_within_s.map(|it| format!("{it}s")).unwrap_or_default();
-        let verb =
-            self.rollback_to.map_or("apply cluster.toml".into(), |to| format!("rollback {to}"));
-        let command = format!("config {verb} --if-version {}", self.version);
-        with_options(&command, &[("comment", &self.comment), ("confirm", &confirm)])
     }
 }

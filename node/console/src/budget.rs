@@ -22,6 +22,8 @@ pub(crate) struct ConsoleBudget {
     /// Updates for clients that did not get a stream.
     pub(crate) polled: Lane,
     pub(crate) actions: Lane,
+    /// The pages of downloads. They take turns, so that a long download delays no other for long.
+    pub(crate) downloads: Lane,
     pub(crate) sign_ins: Lane,
     /// All interactive requests from tenant tokens.
     pub(crate) tenants: Lane,
@@ -57,6 +59,7 @@ impl Default for ConsoleBudget {
             live: Lane::new("live", 4, 20),
             polled: Lane::new("polled", 1, 10),
             actions: Lane::new("action", 4, 20),
+            downloads: Lane::new("download", 1, 10),
             sign_ins: Lane::new("sign_in", 4, 10),
         }
     }

@@ -83,7 +83,8 @@ impl ConsoleUser {
     pub(crate) async fn form(&self, body: Body) -> Result<(Turn, Bytes), Problem> {
         // Read the body first, so that a slow client does not hold a turn.
         let is_editor = self.identity.may(&api::set_config::ENDPOINT);
-        let form = receive(body, if is_editor { CONFIG_FORM_BYTES } else { FORM_BYTES }).await?;
+        let form =
+            receive(body, if is_editor { CONFIG_FORM_BYTES } else { RESOURCE_FORM_BYTES }).await?;
         let budget = &self.client.console.budget;
         let lane = if self.identity.tenant.is_some() { &budget.tenants } else { &budget.actions };
         Ok((lane.turn_soon(&self.holder()).await?, form))
@@ -117,7 +118,21 @@ impl ApiClient {
     }
 
     pub(crate) async fn send<T>(&self, request: Request<T>) -> Result<Bytes, Problem> {
-        let mut request = request.into_http().map_err(malformed)?.map(Body::from);
+        self.exchange(request.into_http().map_err(malformed)?.map(Body::from)).await
+    }
+
+    /// Sends a request whose body is a CSV file, without holding the file in memory.
+    pub(crate) async fn upload<T: DeserializeOwned>(
+        &self,
+        request: Request<T>,
+        file: Body,
+    ) -> Result<T, Problem> {
+        let mut request = request.into_http().map_err(malformed)?.map(|_| file);
+        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/csv"));
+        decode(&self.exchange(request).await?)
+    }
+
+    async fn exchange(&self, mut request: axum::extract::Request) -> Result<Bytes, Problem> {
         request.headers_mut().insert(header::AUTHORIZATION, self.authorization.clone());
         let request = self.connection.carry(request);
         let Ok(response) = self.console.api.clone().oneshot(request).await;
@@ -142,16 +157,19 @@ fn unreadable(cause: impl std::fmt::Display) -> Problem {
 }
 
 /// Endpoints that are expensive and not audited, with how long their responses are cached.
-const CACHED: [(&str, Duration); 7] = [
+const CACHED: &[(&str, Duration)] = &[
     (api::cluster_health::PATH, Duration::from_millis(900)),
     (api::list_slots::PATH, Duration::from_millis(900)),
     (api::list_alarms::PATH, Duration::from_millis(900)),
     (api::list_trunks::PATH, Duration::from_secs(2)),
     (api::show_stats::PATH, Duration::from_secs(3)),
+    (api::summarize_cdrs::PATH, Duration::from_secs(5)),
     (api::list_pops::PATH, Duration::from_secs(5)),
     (api::compare_stats::PATH, Duration::from_secs(15)),
 ];
 pub(crate) const FORM_BYTES: usize = 16 << 10;
+/// Fits a route with many rules, twice and escaped.
+const RESOURCE_FORM_BYTES: usize = 128 << 10;
 /// Fits the largest configuration with every byte escaped.
 const CONFIG_FORM_BYTES: usize = 6 << 20;
 const FORM_TIME: Duration = Duration::from_secs(10);

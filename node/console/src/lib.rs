@@ -4,7 +4,9 @@
 //! |---|---|
 //! | `/`, `/console.css`, `/console.js` | the shell, which contains no cluster state |
 //! | `/live/PAGE` | a page, as server-sent events |
-//! | `/act`, `/plan`, `/pcap/ID` | button actions |
+//! | `/act` | button actions |
+//! | `/plan/FORM`, `/apply/FORM` | the steps of a form |
+//! | `/calls.csv`, `/pcap/ID` | downloads |
 //! | `/oidc/begin`, `/oidc/finish`, `/sign-out` | sessions |
 //!
 //! Invariants: everything that a page shows or changes goes through the admin API with the user's
@@ -14,11 +16,13 @@
 mod action;
 mod budget;
 mod client;
+mod form;
 mod live;
 mod oidc;
 mod origins;
 mod page;
 mod problem;
+mod search;
 mod shell;
 mod state;
 mod text;
@@ -49,7 +53,9 @@ pub fn router(api: Router, options: ConsoleOptions) -> Router {
         .route("/console/{asset}", get(shell::asset))
         .route("/console/live/{*page}", get(live::stream))
         .route("/console/act", post(action::act))
-        .route("/console/plan", post(page::editor::plan))
+        .route("/console/plan/{*form}", post(form::plan))
+        .route("/console/apply/{*form}", post(form::apply))
+        .route("/console/calls.csv", post(search::download))
         .route("/console/pcap/{id}", post(page::call::pcap))
         .route("/console/oidc/begin", post(oidc::begin))
         .route("/console/oidc/finish", post(oidc::finish))

@@ -26,18 +26,20 @@ use tokio::time::{sleep, timeout};
 use crate::budget::{Lane, StreamPermit};
 use crate::client::ConsoleUser;
 use crate::page::{Frame, PageQuery, PageRequest};
+use crate::search::CallSearch;
 use crate::state::WebConsole;
 
 pub(crate) async fn stream(
     State(console): State<Arc<WebConsole>>,
     Path(path): Path<String>,
     Query(query): Query<PageQuery>,
+    Query(search): Query<CallSearch>,
     mut parts: Parts,
 ) -> Result<impl IntoResponse, Problem> {
     let is_resumed = parts.headers.contains_key("last-event-id");
     let user = ConsoleUser::from_request_parts(&mut parts, &console).await?;
     let place = console.budget.stream(&user.holder());
-    let request = PageRequest { path, query };
+    let request = PageRequest { path, query, search };
     let page = LivePage { user, request, place, is_resumed, sent: None };
     let stop = console.options.stop.clone().cancelled_owned();
     let events = stream::unfold(Some(page), |page| async move {

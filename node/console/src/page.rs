@@ -7,14 +7,19 @@ mod calls;
 mod chart;
 mod cluster;
 mod config;
-pub(crate) mod editor;
+mod decks;
 mod ladder;
 mod limits;
 mod numbers;
 mod overview;
+mod routes;
 mod stats;
 mod subscriptions;
+mod tenants;
+mod tokens;
+mod trends;
 mod trunks;
+mod users;
 
 use std::time::Duration;
 
@@ -26,6 +31,8 @@ use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
 use crate::client::ConsoleUser;
+use crate::form::Form;
+use crate::search::CallSearch;
 use crate::text::visible;
 use crate::widget::{Tone, notice};
 
@@ -34,9 +41,10 @@ use crate::widget::{Tone, notice};
 pub(crate) struct PageRequest {
     pub(crate) path: String,
     pub(crate) query: PageQuery,
+    pub(crate) search: CallSearch,
 }
 
-/// The filters of all pages. An omitted filter is empty.
+/// The filters of all other pages. An omitted filter is empty.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct PageQuery {
@@ -48,6 +56,8 @@ pub(crate) struct PageQuery {
     since: String,
     trunk: String,
     user: String,
+    tenant: String,
+    name: String,
 }
 
 /// Everything that the script displays. `nav` and `main` are HTML.
@@ -68,49 +78,53 @@ pub(crate) struct Frame {
 pub(crate) struct NavSection {
     pub(crate) path: &'static str,
     pub(crate) title: &'static str,
+    group: &'static str,
     /// The keyboard shortcut, typed after `g`.
     pub(crate) key: char,
     /// The entry is shown to users who may read this endpoint.
     needs: api::Endpoint,
 }
 
+const fn section(
+    group: &'static str,
+    path: &'static str,
+    title: &'static str,
+    key: char,
+    needs: api::Endpoint,
+) -> NavSection {
+    NavSection { path, title, group, key, needs }
+}
+
 pub(crate) const SECTIONS: &[NavSection] = &[
-    NavSection {
-        path: "overview",
-        title: "Overview",
-        key: 'o',
-        needs: api::cluster_health::ENDPOINT,
-    },
-    NavSection { path: "nodes", title: "Nodes", key: 'n', needs: api::cluster_health::ENDPOINT },
-    NavSection { path: "calls", title: "Calls", key: 'c', needs: api::list_cdrs::ENDPOINT },
-    NavSection { path: "trunks", title: "Trunks", key: 't', needs: api::list_trunks::ENDPOINT },
-    NavSection { path: "numbers", title: "Numbers", key: 'd', needs: api::list_numbers::ENDPOINT },
-    NavSection {
-        path: "subscriptions",
-        title: "Subscriptions",
-        key: 'b',
-        needs: api::list_subscriptions::ENDPOINT,
-    },
-    NavSection { path: "stats", title: "Statistics", key: 's', needs: api::show_stats::ENDPOINT },
-    NavSection { path: "limits", title: "Limits", key: 'l', needs: api::get_limits::ENDPOINT },
-    NavSection {
-        path: "config",
-        title: "Configuration",
-        key: 'f',
-        needs: api::get_config::ENDPOINT,
-    },
-    NavSection { path: "alarms", title: "Alarms", key: 'a', needs: api::list_alarms::ENDPOINT },
-    NavSection { path: "audit", title: "Audit", key: 'u', needs: api::list_audit::ENDPOINT },
+    section("Monitor", "overview", "Overview", 'o', api::cluster_health::ENDPOINT),
+    section("Monitor", "calls", "Calls", 'c', api::list_cdrs::ENDPOINT),
+    section("Monitor", "stats", "Statistics", 's', api::show_stats::ENDPOINT),
+    section("Monitor", "alarms", "Alarms", 'a', api::list_alarms::ENDPOINT),
+    section("Customers", "tenants", "Tenants", 'e', api::list_tenants::ENDPOINT),
+    section("Customers", "numbers", "Numbers", 'd', api::list_numbers::ENDPOINT),
+    section("Customers", "users", "Users", 'i', api::list_users::ENDPOINT),
+    section("Customers", "subscriptions", "Subscriptions", 'b', api::list_subscriptions::ENDPOINT),
+    section("Routing", "trunks", "Trunks", 't', api::list_trunks::ENDPOINT),
+    section("Routing", "routes", "Routes", 'r', api::get_config::ENDPOINT),
+    section("Routing", "decks", "Rate decks", 'm', api::list_decks::ENDPOINT),
+    section("Routing", "limits", "Limits", 'l', api::get_limits::ENDPOINT),
+    section("System", "nodes", "Nodes", 'n', api::cluster_health::ENDPOINT),
+    section("System", "config", "Configuration", 'f', api::get_config::ENDPOINT),
+    section("System", "tokens", "Tokens", 'y', api::list_tokens::ENDPOINT),
+    section("System", "audit", "Audit", 'u', api::list_audit::ENDPOINT),
 ];
 
 impl PageRequest {
     /// Returns the interval between updates.
     pub(crate) fn every(&self) -> Duration {
-        let is_search = !self.query.number.is_empty() || !self.query.cursor.is_empty();
-        let is_slow = ["config", "audit", "stats", "numbers", "subscriptions", "calls/failed"]
-            .iter()
-            .any(|it| self.path.starts_with(it));
-        Duration::from_secs(if is_search || is_slow { 5 } else { 1 })
+        Duration::from_secs(match self.path.split_once('/').unwrap_or((&self.path, "")) {
+            ("calls", "") if self.search == CallSearch::default() => 2,
+            ("calls", "") => 10,
+            ("home" | "overview" | "nodes" | "alarms" | "trunks" | "limits", "") | ("calls", _) => {
+                1
+            }
+            _ => 5,
+        })
     }
 
     pub(crate) async fn frame(&self, user: &ConsoleUser, stale: bool) -> Frame {
@@ -123,15 +137,18 @@ impl PageRequest {
         let alarms = alarms.and_then(Result::ok).map(|it| it.items).unwrap_or_default();
         let title = SECTIONS.iter().find(|it| it.path == name).map_or("Not found", |it| it.title);
         let node = user.client.console.options.cluster.local().node.0;
-        let nav = html! { @for section in offered {
-            a href={ "#/" (section.path) } data-key=(section.key)
-                aria-current=[(section.path == name).then_some("page")] {
-                (section.title)
-                @if let ("alarms", Some(worst)) = (section.path, alarms.first()) {
-                    " " span.count.(alarms::tone(worst)) { (alarms.len()) }
+        let nav = html! { @for group in offered.chunk_by(|one, other| one.group == other.group) { div {
+            h2 { (group[0].group) }
+            @for section in group {
+                a href={ "#/" (section.path) } data-key=(section.key)
+                    aria-current=[(section.path == name).then_some("page")] {
+                    (section.title)
+                    @if let ("alarms", Some(worst)) = (section.path, alarms.first()) {
+                        " " span.count.(alarms::tone(worst)) { (alarms.len()) }
+                    }
                 }
             }
-        } };
+        } } };
         let main = html! {
             h1.unseen { (title) }
             @if stale { div #stale { (notice(
@@ -158,7 +175,8 @@ impl PageRequest {
             main: if path == "config/edit" { main.0 } else { visible(&main.0) },
             node,
             stale,
-            audited: ["calls", "limits", "subscriptions", "numbers", "audit"].contains(&name),
+            audited: ["calls", "limits", "subscriptions", "numbers", "users", "audit"]
+                .contains(&name),
         }
     }
 
@@ -168,11 +186,13 @@ impl PageRequest {
         name: &str,
         rest: &'a str,
     ) -> BoxFuture<'a, Markup> {
+        if let Some(form) = Form::at(&self.path) {
+            return form.page(user, &self.query.name).boxed();
+        }
         match (name, rest) {
             ("overview", "") => overview::page(user).boxed(),
             ("nodes", "") => cluster::page(user).boxed(),
-            ("calls", "") => calls::page(user, &self.query).boxed(),
-            ("calls", "failed") => calls::failed(user, &self.query).boxed(),
+            ("calls", "") => calls::page(user, &self.search).boxed(),
             ("calls", id) => call::page(user, id).boxed(),
             ("trunks", "") => trunks::page(user).boxed(),
             ("numbers", "") => numbers::page(user, &self.query).boxed(),
@@ -180,7 +200,12 @@ impl PageRequest {
             ("subscriptions", "") => subscriptions::page(user, &self.query).boxed(),
             ("limits", "") => limits::page(user).boxed(),
             ("config", "") => config::page(user).boxed(),
-            ("config", "edit") => editor::page(user).boxed(),
+            ("tenants", "") => tenants::list(user).boxed(),
+            ("tenants", "show") => tenants::page(user, &self.query.name).boxed(),
+            ("routes", "") => routes::page(user).boxed(),
+            ("decks", "") => decks::page(user, &self.query).boxed(),
+            ("users", "") => users::page(user, &self.query).boxed(),
+            ("tokens", "") => tokens::page(user).boxed(),
             ("alarms", "") => alarms::page(user, &self.query).boxed(),
             ("audit", "") => audit::page(user, &self.query).boxed(),
             _ => async {

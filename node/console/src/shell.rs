@@ -74,10 +74,11 @@ fn frame() -> Markup {
             button.skip data-click="skip" { "Skip to content" }
             header {
                 a.brand href="#/" { img src="icon.svg" alt=""; "Holdline" }
-                nav #nav aria-label="Pages" {}
                 span #link role="status" {}
                 button #pause data-click="pause" { "Pause" }
+                button #menu data-click="menu" aria-controls="nav" aria-expanded="false" { "Menu" }
             }
+            nav #nav aria-label="Pages" {}
             main #main tabindex="-1" {}
             footer {
                 span #who {}

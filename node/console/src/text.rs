@@ -1,6 +1,7 @@
 //! Text formatting for display, URLs and shell commands. HTML escaping is left to maud.
 
 pub(crate) use holdline_api::encoded;
+use holdline_model::Money;
 pub(crate) use holdline_model::duration::format_approx_ms as duration;
 
 /// Appends the non-empty parameters to a URL.
@@ -11,6 +12,10 @@ pub(crate) fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
             format!("{url}{}{name}={}", if url.contains('?') { '&' } else { '?' }, encoded(value))
         },
     )
+}
+
+pub(crate) fn tenant_url(name: &str) -> String {
+    with_query("#/tenants/show", &[("name", name)])
 }
 
 /// Quotes a word for a POSIX shell, because users paste these commands.
@@ -57,6 +62,19 @@ pub(crate) fn grouped(number: u64) -> String {
     }
 }
 
+/// Formats a decimal amount with its currency, rounded to four decimal places: `1,234.50 EUR`.
+pub(crate) fn amount(decimal: &str, currency: Option<&str>) -> String {
+    let Ok(money) = decimal.parse::<Money>() else { return decimal.to_owned() };
+    // A `Money` has twelve decimal places.
+    let units = money.scaled(1, 100_000_000).0;
+    let size = u64::try_from(units.unsigned_abs()).unwrap_or(u64::MAX);
+    let fraction = format!("{:04}", size % 10_000);
+    let (sign, fraction) = (if units < 0 { "-" } else { "" }, fraction.trim_end_matches('0'));
+    let text =
+        format!("{sign}{}.{fraction:0<2} {}", grouped(size / 10_000), currency.unwrap_or(""));
+    text.trim_end().to_owned()
+}
+
 /// Formats a count with its noun: `1 slot`, `2 slots`.
 pub(crate) fn counted(number: usize, noun: &str) -> String {
     format!("{} {noun}{}", grouped(number as u64), if number == 1 { "" } else { "s" })
@@ -80,6 +98,13 @@ pub(crate) fn given(filter: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn an_amount_has_two_to_four_decimal_places() {
+        let shown =
+            ["1234.5", "0.003350000001", "-7", "0"].map(|it| super::amount(it, Some("EUR")));
+        assert_eq!(shown, ["1,234.50 EUR", "0.0034 EUR", "-7.00 EUR", "0.00 EUR"]);
+    }
+
     #[test]
     fn an_argument_is_quoted_for_the_shell() {
         assert_eq!(super::quoted("a';$(b)"), r"'a'\'';$(b)'");

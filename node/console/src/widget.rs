@@ -26,6 +26,11 @@ pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
     html! { span.badge.(tone) { (text) } }
 }
 
+/// Renders a page's title with its buttons.
+pub(crate) fn heading(title: &str, buttons: &Markup) -> Markup {
+    html! { div #heading .heading { h2 { (title) } (buttons) } }
+}
+
 /// Renders a titled section, with the equivalent CLI command unless that is empty.
 pub(crate) fn card(title: &str, command: &str, body: &Markup) -> Markup {
     html! {
@@ -71,7 +76,7 @@ pub(crate) fn notice(tone: Tone, what: &str, next_step: &str) -> Markup {
 }
 
 /// Renders text, with the parts between backticks as code.
-fn prose(text: &str) -> Markup {
+pub(crate) fn prose(text: &str) -> Markup {
     html! { @for (at, part) in text.split('`').enumerate() {
         @if at % 2 == 1 { code { (part) } } @else { (part) }
     } }
@@ -94,11 +99,6 @@ pub(crate) fn timestamp(at: &Timestamp, now: Millis) -> Markup {
     html! {
         time datetime=(at) title=(at) { @if !time::format(now).starts_with(date) { (date) " " } (clock) }
     }
-}
-
-/// Returns the milliseconds since `at`.
-pub(crate) fn age_ms(at: &Timestamp, now: Millis) -> u64 {
-    time::parse(at).map_or(0, |at| now.0.saturating_sub(at.0))
 }
 
 /// Renders a headline number inside `dl.tiles`.

@@ -3,29 +3,40 @@
 use axum::body::{Body, Bytes};
 use axum::extract::Path;
 use holdline_api as api;
-use holdline_api::{CallDetailView, Problem, TraceView, number_of};
+use holdline_api::{CallDetailView, CdrView, CdrsQuery, Problem, TraceView, number_of};
+use holdline_model::Money;
 use maud::{Markup, html};
 
 use super::{calls, ladder};
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
-use crate::text::{dash, encoded, quoted};
+use crate::form::Form;
+use crate::text::{dash, duration, encoded, quoted};
 use crate::widget::{Tone, card, failure, notice, render, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
     let (call, trace) = tokio::join!(user.read(api::show_call(id)), user.read(api::show_trace(id)));
     let command = format!("call trace {}", quoted(id));
+    // A transferred or forwarded call has one CDR for each party that pays.
+    let cdrs = match &call {
+        Ok(detail) if detail.end.is_some() => {
+            let query = CdrsQuery { call_id: Some(id.to_owned()), ..CdrsQuery::default() };
+            user.part(api::list_cdrs(&query)).await
+        }
+        _ => None,
+    };
     html! {
         div.heading {
             @match (&call, &trace) {
                 (Ok(CallDetailView { call, .. }), _) => {
                     h2 { (number_of(&call.from)) " → " (number_of(&call.to)) }
-                    (calls::phase(call))
+                    (calls::phase(&call.state))
                     @if call.ended_at.is_none() { (ConsoleAction::HangUp(call.id.clone()).button(user)) }
                 }
                 (Err(_), Ok(trace)) => { h2 { (trace.call.from) " → " (trace.call.to) } }
                 (Err(problem), Err(_)) => { (failure(problem)) }
             }
+            @if cdrs.is_some() { (Form::RouteTest.button(user, "Test its route", id)) }
             @if trace.is_ok() {
                 button #pcap data-click="download" data-path={ "pcap/" (encoded(id)) } data-file={ (id) ".pcapng" }
                     title={ "holdline " (command) " --pcap call.pcapng" } { "Save as pcap" }
@@ -36,7 +47,12 @@ pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
         }
         div #call .beside {
             (card("Ladder", &command, &render(&trace, ladder::diagram)))
-            @if let Ok(call) = &call { (card("Call", &format!("call show {}", quoted(id)), &details(user, call))) }
+            @if let Ok(call) = &call { div.stack {
+                (card("Call", &format!("call show {}", quoted(id)), &details(user, call)))
+                @if let Some(cdrs) = &cdrs { div #charges .stack { (render(cdrs, |page| html! { @for cdr in &page.items {
+                    (card(&format!("Charges{}", cdr.kind_note()), "", &charges(cdr)))
+                } })) } }
+            } }
         }
     }
 }
@@ -48,6 +64,42 @@ pub(crate) async fn pcap(
 ) -> Result<Bytes, Problem> {
     let _turn = user.form(body).await?;
     user.client.send(api::download_trace(&id)).await
+}
+
+/// Renders the exact amounts of a CDR, and the rates that they come from.
+fn charges(cdr: &CdrView) -> Markup {
+    let currency = cdr.currency.as_deref().unwrap_or_default();
+    let sell = [&cdr.sell_deck, &cdr.sell_prefix, &cdr.sell_rate, &cdr.sell_connect_fee];
+    let cost = [&cdr.cost_deck, &cdr.cost_prefix, &cdr.cost_rate, &cdr.cost_connect_fee];
+    let sides = [
+        (
+            "Price",
+            &cdr.price,
+            cdr.billed_seconds,
+            sell,
+            cdr.sell_minimum_s.zip(cdr.sell_increment_s),
+        ),
+        ("Cost", &cdr.cost, cdr.cost_seconds, cost, cdr.cost_minimum_s.zip(cdr.cost_increment_s)),
+    ];
+    let money = |amount: &Option<String>| amount.as_deref()?.parse::<Money>().ok();
+    html! { dl.details {
+        dt { "Billed to" } dd { (cdr.tenant) }
+        dt { "Duration" } dd { (duration(cdr.duration_ms)) @if cdr.ack_missing { ", without an ACK" } }
+        @if cdr.rating != "rated" { dt { "Rating" } dd { (cdr.rating.replace('_', " ")) } }
+        @for (side, amount, seconds, [deck, prefix, rate, fee], steps) in sides { @if let Some(amount) = amount {
+            dt { (side) }
+            dd {
+                b { (amount) " " (currency) }
+                @if let (Some(deck), Some((first, next))) = (deck, steps) {
+                    small { (dash(seconds)) " s at " (dash(rate.as_ref())) " per minute (" (first) "/" (next) "), connect fee " (dash(fee.as_ref())) }
+                    small { "deck " (deck) ", prefix " (dash(prefix.as_ref())) }
+                }
+            }
+        } }
+        @if let (Some(price), Some(cost)) = (money(&cdr.price), money(&cdr.cost)) {
+            dt { "Margin" } dd { ((price - cost).to_string()) " " (currency) }
+        }
+    } }
 }
 
 fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {

@@ -1,66 +1,27 @@
-//! Lists of active calls, CDRs and traces of failed calls, all searchable by number.
+//! The call search: its form and its results.
 
 use holdline_api as api;
-use holdline_api::{CallView, CallsQuery, CdrPageView, CdrsQuery, TracesQuery, number_of};
+use holdline_api::time;
+use holdline_model::Millis;
 use maud::{Markup, html};
 
-use super::{PageQuery, older};
 use crate::client::ConsoleUser;
-use crate::text::{dash, duration, encoded, given, with_options, with_query};
-use crate::widget::{Tone, age_ms, badge, card, notice, render, table, timestamp};
+use crate::search::{CallSearch, FoundCall, FoundCalls};
+use crate::text::{amount, dash, duration, encoded, with_options};
+use crate::widget::{Tone, badge, card, notice, render, select, table, timestamp};
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
-    let number = normalized(&query.number);
-    let pattern = if number.is_empty() { String::new() } else { format!("{number}*") };
-    let filter = [("number", &*pattern)];
-    let (cursor, limit) = (given(&query.cursor), Some(25));
-    let records =
-        CdrsQuery { reverse: true, number: given(&pattern), limit, cursor, ..Default::default() };
-    let (active, records) =
-        tokio::join!(active(user, &pattern), user.read(api::list_cdrs(&records)));
+pub(super) async fn page(user: &ConsoleUser, search: &CallSearch) -> Markup {
+    let limit = if search.state == "active" { ACTIVE_ROWS } else { ROWS };
+    let found = Box::pin(search.page(user, limit)).await;
     html! {
-        (search(user, "calls", "Number or prefix", query))
-        @if let Some(active) = active { (card("Active", &with_options("call list", &filter), &active)) }
-        (card("Ended", &with_options("cdr list --reverse", &filter), &render(&records, |page| html! {
-            @for lost in &page.lost {
-                (notice(Tone::Warn, &format!("CDRs from {} up to but excluding {} are lost", lost.from, lost.to), ""))
-            }
-            (ended(user, page))
-            (older(&with_query("#/calls", &[("number", &number)]), page.next.as_deref()))
-        })))
+        (form(user, search))
+        div #results { (card("Calls", &command(search), &render(&found, |it| results(user, search, it)))) }
     }
 }
 
-/// Renders the failed calls from traces. This includes calls rejected before admission, which have
-/// no CDR.
-pub(super) async fn failed(user: &ConsoleUser, query: &PageQuery) -> Markup {
-    let (q, cursor) = (given(query.number.trim()), given(&query.cursor));
-    let wanted =
-        TracesQuery { q, failed: Some(true), limit: Some(50), cursor, ..Default::default() };
-    let traces = user.read(api::list_traces(&wanted)).await;
-    let list = render(&traces, |traces| {
-        html! {
-            @for gap in &traces.gaps { (notice(Tone::Warn, gap, "")) }
-            (table("To|From|Status|Started|Inbound trunk|Tenant", "No matching traces.", &html! {
-                @for call in &traces.items { tr id={ "failed-" (call.id) } {
-                    (parties(user, &call.id, &call.to, &call.from))
-                    td { (badge(Tone::Bad, &dash(call.status))) }
-                    td { (timestamp(&call.started_at, user.now())) }
-                    td { (dash(call.trunk.as_ref())) }
-                    td { (dash(call.tenant.as_ref())) }
-                } }
-            }))
-            (older(&with_query("#/calls/failed", &[("number", &query.number)]), traces.next.as_deref()))
-            @if let Some(since) = &traces.since {
-                p.more.muted { "Traces are available since " (timestamp(since, user.now())) "." }
-            }
-        }
-    });
-    html! { (search(user, "calls/failed", "Number or Call-ID", query)) (card("Failed and rejected", "", &list)) }
-}
-
-pub(super) fn phase(call: &CallView) -> Markup {
-    match &*call.state {
+/// Renders the state of an active call.
+pub(super) fn phase(state: &str) -> Markup {
+    match state {
         "inviting" => badge(Tone::Warn, "setting up"),
         "confirmed" => badge(Tone::Good, "connected"),
         "finished" => badge(Tone::Plain, "ended"),
@@ -68,92 +29,108 @@ pub(super) fn phase(call: &CallView) -> Markup {
     }
 }
 
-/// Removes whitespace and a trailing `*` from a typed or pasted number.
-fn normalized(typed: &str) -> String {
-    typed.trim().trim_end_matches('*').split_whitespace().collect()
-}
-
-fn search(user: &ConsoleUser, page: &str, label: &str, query: &PageQuery) -> Markup {
-    html! { form.filter role="search" data-submit="filter" data-page=(page) data-keep {
-        label { (label) input #search type="search" name="number" value=(query.number) maxlength="120" autocomplete="off"; }
-        button.primary { "Search" }
-        @if user.identity.may(&api::list_traces::ENDPOINT) { div.tabs {
-            @for (path, title) in [("calls", "All calls"), ("calls/failed", "Failed and rejected")] {
-                a href={ "#/" (with_query(path, &[("number", &query.number)])) }
-                    aria-current=[(path == page).then_some("true")] { (title) }
+fn form(user: &ConsoleUser, search: &CallSearch) -> Markup {
+    let is_tenant = user.identity.tenant.is_some();
+    let text = |label: &str, name: &str, value: &str, example: &str| {
+        html! { label { (label) input name=(name) value=(value) placeholder=(example) autocomplete="off" autocapitalize="off"; } }
+    };
+    let [from, to] = search.period().unwrap_or_default();
+    let instant = |label: &str, name: &str, at: Option<Millis>| {
+        let value = at.map(|at| format!("{:.19}", time::format(at)));
+        html! { label { (label) input type="datetime-local" step="1" name=(name) value=[value]; } }
+    };
+    let others =
+        [&search.from, &search.to, &search.tenant, &search.trunk, &search.address, &search.call_id];
+    let states = [("", "all"), ("active", "active"), ("ended", "ended"), ("rejected", "rejected")];
+    html! { form.search role="search" data-submit="filter" data-page="calls" data-keep {
+        label.long {
+            "Number or its beginning"
+            input #search type="search" name="number" value=(search.number) placeholder="+4930" maxlength="120" autocomplete="off";
+        }
+        (text("Status", "status", &search.status, "486, 5xx or failed"))
+        @if user.identity.may(&api::list_traces::ENDPOINT) { (select("Calls", "state", &search.state, &states)) }
+        details open[others.iter().any(|it| !it.is_empty())] {
+            summary { "More filters" }
+            div.search {
+                (instant("From (UTC)", "from", from))
+                (instant("Before (UTC)", "to", to))
+                @if !is_tenant { (text("Tenant", "tenant", &search.tenant, "")) }
+                (text("Trunk", "trunk", &search.trunk, ""))
+                @if !is_tenant { (text("IP address", "address", &search.address, "192.0.2.0/24")) }
+                (text("Call-ID", "call_id", &search.call_id, ""))
             }
-        } }
+        }
+        div.actions {
+            button.primary { "Search" }
+            @if *search != CallSearch::default() { a.button href="#/calls" { "Clear" } }
+            button type="button" data-click="download" data-file="calls.csv"
+                data-path={ "calls.csv?" (search.first_page().query()) } { "Download CSV" }
+        }
     } }
 }
 
-async fn active(user: &ConsoleUser, pattern: &str) -> Option<Markup> {
-    let mut query = CallsQuery { number: given(pattern), limit: Some(25), ..Default::default() };
-    let mut calls = Vec::new();
-    // The API scans a bounded number of calls per page, so a page can be empty.
-    for _ in 0..PAGES {
-        let page = match user.part(api::list_calls(&query)).await? {
-            Ok(page) => page,
-            Err(problem) => return Some(crate::widget::failure(&problem)),
-        };
-        calls.extend(page.items);
-        query.cursor = page.next;
-        if query.cursor.is_none() || calls.len() >= 25 {
-            break;
-        }
+/// Returns the command that lists the same calls, as far as there is one.
+fn command(search: &CallSearch) -> String {
+    let number = search.pattern().unwrap_or_default();
+    let period = search.period().unwrap_or_default();
+    let [from, to] = period.map(|at| at.map(|at| time::format(at).to_string()).unwrap_or_default());
+    let options = [
+        ("number", number.as_str()),
+        ("tenant", search.tenant.trim()),
+        ("trunk", search.trunk.trim()),
+        ("address", search.address.trim()),
+        ("call-id", search.call_id.trim()),
+    ];
+    let of_cdrs = [("status", search.status.trim()), ("from", &*from), ("to", &*to)];
+    match search.state.as_str() {
+        "active" => with_options("call list", &options),
+        "rejected" => "call trace --failed".to_owned(),
+        _ => with_options(&with_options("cdr list --reverse", &options), &of_cdrs),
     }
-    calls.sort_by(|one, other| other.started_at.cmp(&one.started_at));
-    let now = user.now();
-    Some(html! {
-        (table("To|From|State|Started|>Duration|Trunks|Tenant|Node", "None.", &html! {
-            @for call in &calls { tr id={ "active-" (call.id) } {
-                (parties(user, &call.id, number_of(&call.to), number_of(&call.from)))
-                td { (phase(call)) }
-                td { (timestamp(&call.started_at, now)) }
-                td.num { (dash(call.answered_at.as_ref().map(|at| duration(age_ms(at, now))))) }
-                td { (call.trunk_in) " → " (dash(call.trunk_out.as_ref())) }
-                td { (call.tenant) }
-                td { (dash(call.owner)) }
-            } }
-        }))
-        @if query.cursor.is_some() { p.more.muted { "Not all active calls are shown. Search by number to narrow the list." } }
-    })
 }
 
-fn ended(user: &ConsoleUser, page: &CdrPageView) -> Markup {
-    let if_empty = if page.next.is_some() { "None so far." } else { "None." };
-    table(
-        "To|From|Result|Ended|>Duration|Trunks|Tenant|Nodes",
-        if_empty,
-        &html! { @for cdr in &page.items {
-            @let tone = match &*cdr.disposition {
-                "ANSWERED" => Tone::Good,
-                "FAILED" => Tone::Bad,
-                _ => Tone::Plain,
-            };
-            tr id={ "cdr-" (cdr.id) } {
-                (parties(user, &cdr.call, number_of(&cdr.to), number_of(&cdr.from)))
-                td title=(cdr.cause) { (badge(tone, &format!("{} {}", cdr.status, cdr.disposition.to_lowercase()))) }
-                td { (timestamp(&cdr.ended_at, user.now())) }
-                td.num { (dash(cdr.answered_at.as_ref().map(|_| duration(cdr.duration_ms)))) }
-                td { (cdr.trunk_in) " → " (dash(cdr.trunk_out.as_ref())) (cdr.kind_note()) }
-                td { (cdr.tenant) }
-                td {
-                    (cdr.owners.iter().map(|it| it.node.to_string()).collect::<Vec<_>>().join(" → "))
-                    (api::relocation_note(&cdr.relocation))
-                }
-            }
-        } },
-    )
-}
-
-fn parties(user: &ConsoleUser, id: &str, to: &str, from: &str) -> Markup {
-    let to = if to.is_empty() { "no number" } else { to };
+fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Markup {
+    let if_empty = match (&found.next, search.pattern()) {
+        (Some(_), _) => {
+            "No match among the calls searched so far. Continue with Older, or add a period."
+        }
+        (None, Some(_)) => {
+            "No calls match. A number must be given from its beginning, with its + if it has one."
+        }
+        (None, None) => "No calls match.",
+    };
+    let columns = "To|From|Status|Reason|Time|>Duration|>Price|Trunks|Tenant";
     html! {
-        th.number {
-            @if user.identity.may(&api::show_call::ENDPOINT) { a href={ "#/calls/" (encoded(id)) } { (to) } } @else { (to) }
-        }
-        td.number { (from) }
+        @for gap in &found.gaps { (notice(Tone::Warn, gap, "")) }
+        div #list .calls { (table(columns, if_empty, &html! { @for call in &found.calls { (row(user, call)) } })) }
+        @if let Some(next) = &found.next { a #older .more href={ "#/calls?" (next.query()) } { "Older" } }
+        @if let Some(since) = &found.traced_since { p #traced .more.muted {
+            "Rejected calls have no CDR. They are listed from the traces, which begin at " (timestamp(since, user.now())) "."
+        } }
     }
 }
 
-const PAGES: usize = 8;
+fn row(user: &ConsoleUser, call: &FoundCall) -> Markup {
+    let to = if call.to.is_empty() { "no number" } else { &call.to };
+    let tone = match call.state.as_str() {
+        "answered" => Tone::Good,
+        "failed" | "rejected" => Tone::Bad,
+        _ => Tone::Plain,
+    };
+    html! { tr id=(call.key) {
+        th.number {
+            @if user.identity.may(&api::show_call::ENDPOINT) { a href={ "#/calls/" (encoded(&call.id)) } { (to) } } @else { (to) }
+        }
+        td.number { (call.from) }
+        td { @if let Some(status) = call.status { (badge(tone, &format!("{status} {}", call.state))) } @else { (phase(&call.state)) } }
+        td.reason { (call.reason) }
+        td { @if let Some(at) = call.ended_at.as_ref().or(call.started_at.as_ref()) { (timestamp(at, user.now())) } }
+        td.num { @if let Some(ms) = call.duration_ms { (duration(ms)) } }
+        td.num { @if let Some(price) = &call.price { (amount(price, call.currency.as_deref())) } }
+        td { (dash(call.trunk_in.as_ref())) @if let Some(out) = &call.trunk_out { " → " (out) } }
+        td { (dash(call.tenant.as_ref())) }
+    } }
+}
+
+const ROWS: usize = 25;
+const ACTIVE_ROWS: usize = 200;

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
+use crate::form::Form;
 use crate::widget::{Tone, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
@@ -15,21 +16,17 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
         user.read(api::list_config_versions()),
     );
     let warning = retention.and_then(Result::ok).and_then(|it| it.warning());
-    let may_edit = user.identity.may(&api::set_config::ENDPOINT);
     render(&config, |config| {
         html! {
             div.heading {
                 h2 { @if config.version == 0 { "No configuration yet" } @else { "Version " (config.version) } }
-                @if may_edit { a.button href="#/config/edit" { "Edit" } }
+                (Form::Config.button(user, "Edit", ""))
             }
             @if let Some(by) = &config.confirm_by { div #unconfirmed .notice.warn.heading {
                 p { "This version will be rolled back at " (timestamp(by, user.now())) " UTC unless it is confirmed." }
                 (ConsoleAction::Confirm(config.version).button(user))
             } }
             @if let Some((what, next_step)) = &warning { div #retention { (notice(Tone::Warn, what, next_step)) } }
-            @if config.version > 1 && may_edit { div id={ "rollback-" (config.version) } data-keep {
-                (card("Rollback plan", "", &html! { div #plan tabindex="-1" role="status" {} }))
-            } }
             div #config .columns {
                 (card("Active", "config show", &html! { pre { (config.text) } }))
                 (card("History", "config history", &render(&history, |it| versions(user, &it.items, config.version))))
@@ -50,13 +47,7 @@ fn versions(user: &ConsoleUser, versions: &[ConfigView], from: u64) -> Markup {
                     @for change in it.changes.iter().take(CHANGES) { div { (change) } }
                     @if it.changes.len() > CHANGES { div.muted { "And " (it.changes.len() - CHANGES) " more." } }
                 }
-                td.num { @if it.version != from && user.identity.may(&api::set_config::ENDPOINT) {
-                    form data-submit="plan" {
-                        input type="hidden" name="version" value=(from);
-                        input type="hidden" name="rollback_to" value=(it.version);
-                        button aria-label={ "Plan a rollback to version " (it.version) } { "Plan a rollback" }
-                    }
-                } }
+                td.num { @if it.version != from { (Form::Rollback.button(user, "Roll back", &it.version.to_string())) } }
             }
         } },
     )

@@ -6,13 +6,15 @@ use maud::{Markup, html};
 
 use super::PageQuery;
 use crate::client::ConsoleUser;
+use crate::form::Form;
 use crate::text::{given, with_query};
-use crate::widget::{card, render, table};
+use crate::widget::{card, heading, render, table};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let number = query.number.trim();
     let wanted = NumberQuery {
         number: given(number),
+        tenant: given(query.tenant.trim()),
         cursor: given(&query.cursor),
         ..NumberQuery::default()
     };
@@ -22,17 +24,24 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
             td.num { (it.count) }
             td { (it.tenant) }
             td { code { (it.target) } }
+            td.num { (Form::Number.button(user, "Edit", &it.number)) }
         } } };
         html! {
-            (table("Number|>Count|Tenant|Target", "None.", &rows))
+            (table("Number|>Count|Tenant|Target|", "None.", &rows))
             @if let Some(next) = &page.next {
-                a.more href=(with_query("#/numbers", &[("number", number), ("cursor", next)])) { "Next" }
+                a.more href=(with_query("#/numbers", &[("number", number), ("tenant", &query.tenant), ("cursor", next)])) { "Next" }
             }
         }
     });
+    let buttons = html! {
+        (Form::Number.button(user, "Assign numbers", ""))
+        (Form::NumberImport.button(user, "Import a file", ""))
+    };
     html! {
+        (heading("Numbers", &buttons))
         form.filter data-submit="filter" data-page="numbers" data-keep {
             label { "Number or range" input name="number" value=(query.number) placeholder="+49305551XX"; }
+            @if user.identity.tenant.is_none() { label { "Tenant" input name="tenant" value=(query.tenant); } }
             button.primary { "Show" }
         }
         (card("Numbers", "number list", &list))

@@ -4,8 +4,10 @@ use holdline_api as api;
 use holdline_api::{CallStatsView, StatsParams, StatsView};
 use maud::{Markup, html};
 
+use super::trends::Trends;
 use super::{PageQuery, chart};
 use crate::client::ConsoleUser;
+use crate::search::CallSearch;
 use crate::text::{dash, duration, given, grouped, with_options};
 use crate::widget::{Tone, card, notice, render, select, table, tile};
 
@@ -15,13 +17,19 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let (by, column) = *groupings.iter().find(|it| it.0 == query.by).unwrap_or(&GROUPINGS[0]);
     let (since, period, step) =
         *PERIODS.iter().find(|it| it.0 == query.since).unwrap_or(&PERIODS[0]);
-    let [over_time, in_rows] =
-        [("step", step), ("by", by)].map(|it| [it, ("since", since), ("trunk", &*query.trunk)]);
-    let filter =
-        StatsParams { since: given(since), trunk: given(&query.trunk), ..Default::default() };
+    let [over_time, in_rows] = [("step", step), ("by", by)]
+        .map(|it| [it, ("since", since), ("tenant", &*query.tenant), ("trunk", &*query.trunk)]);
+    let filter = StatsParams {
+        since: given(since),
+        tenant: given(&query.tenant),
+        trunk: given(&query.trunk),
+        ..Default::default()
+    };
     let total = api::show_stats(&filter).query(&[("step", step)]);
     let rows = api::show_stats(&StatsParams { by: given(by), ..filter });
-    let (total, rows) = tokio::join!(user.read(total), user.read(rows));
+    let trends = Trends { tenant: &query.tenant, trunk: &query.trunk, since, step };
+    let (total, rows, graphs) =
+        tokio::join!(user.read(total), user.read(rows), trends.graphs(user));
     let rows = render(&rows, |stats| {
         html! {
             (table(&format!("{column}|>Active|>Minutes|>SEER|>ISA|{COLUMNS}"), "No calls in this period.", &html! {
@@ -41,15 +49,39 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
         form.filter data-submit="filter" data-page="stats" data-keep {
             (select("Group by", "by", by, groupings))
             (select("Last", "since", since, &PERIODS.map(|it| (it.0, it.1))))
-            @if user.identity.tenant.is_none() { label { "Outbound trunk" input name="trunk" value=(query.trunk); } }
+            @if user.identity.tenant.is_none() {
+                label { "Tenant" input name="tenant" value=(query.tenant); }
+                label { "Outbound trunk" input name="trunk" value=(query.trunk); }
+            }
             button.primary { "Show" }
         }
         (render(&total, |stats| html! {
             (tiles(stats, &format!("in the last {period}")))
             (card(&format!("Calls per {step}"), &with_options("stats", &over_time), &chart::attempts(&stats.total.series)))
+            (graphs)
+            @if !stats.rejections.is_empty() { div #rejections { (card("Rejected calls", "", &rejections(user, stats))) } }
         }))
         (card(&format!("By {}", column.to_lowercase()), &with_options("stats", &in_rows), &rows))
     }
+}
+
+fn rejections(user: &ConsoleUser, stats: &StatsView) -> Markup {
+    let rows = html! { @for it in &stats.rejections { tr {
+        @let search = CallSearch {
+            tenant: it.tenant.clone(),
+            trunk: it.trunk_in.clone(),
+            status: it.status.to_string(),
+            from: stats.from.to_string(),
+            ..CallSearch::default()
+        };
+        @let reason = it.reason.replace('_', " ");
+        th { @if user.identity.may(&api::list_cdrs::ENDPOINT) { a href={ "#/calls?" (search.query()) } { (reason) } } @else { (reason) } }
+        td.num { (grouped(it.count)) }
+        td { (it.status) }
+        td { (it.tenant) }
+        td { (it.trunk_in) }
+    } } };
+    table("Reason|>Calls|Status|Tenant|Inbound trunk", "None.", &rows)
 }
 
 pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {

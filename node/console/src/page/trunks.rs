@@ -7,8 +7,9 @@ use maud::{Markup, html};
 use super::stats;
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
+use crate::form::{Form, Resource};
 use crate::text::{dash, given, grouped, with_query};
-use crate::widget::{Tone, badge, card, failure, notice, render, table};
+use crate::widget::{Tone, badge, card, failure, heading, notice, render, table};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let is_tenant = user.identity.tenant.is_some();
@@ -40,12 +41,13 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                     td { (state(trunk)) @if let Some(why) = trunk.unusable_cause.as_ref().or(trunk.lookup_error.as_ref()) { small.wrap { (why) } } (registrations(trunk)) }
                     (load(trunk))
                     (stats::cells(of(&trunk.name).map(|it| &it.stats)))
-                    td.num { (action(trunk.name.clone()).button(user)) }
+                    td.num { (EDIT.button(user, "Edit", &trunk.name)) " " (action(trunk.name.clone()).button(user)) }
                 }
             } },
         )
     });
     html! {
+        (heading("Trunks", &EDIT.button(user, "Add a trunk", "")))
         @if let Err(problem) = &stats { (failure(problem)) }
         @if let Ok(StatsView { incomplete: Some(why), .. }) = &stats { (notice(Tone::Warn, why, "")) }
         @if let Some(compared) = &compared { (render(compared, |it| html! {
@@ -104,4 +106,5 @@ fn status(trunk: &TrunkView) -> (Tone, &str) {
     }
 }
 
+const EDIT: Form = Form::Resource(Resource::Trunk);
 const NONE: &str = "No trunks are configured.";

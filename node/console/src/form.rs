@@ -1,0 +1,357 @@
+//! Forms. Every form works in the same three steps:
+//!
+//! 1. Its page shows the fields of a [`Layout`].
+//! 2. `plan` shows the [`Outcome`] that the entries would have, and changes nothing.
+//! 3. `apply` receives the same entries again, with what the plan gave to confirm it.
+//!
+//! Invariants: a plan of the configuration is applied only to the version that it was made for. No
+//! response repeats a password that the user entered.
+
+mod access;
+mod config;
+mod deck;
+mod field;
+mod number;
+mod route_test;
+mod tenant;
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use axum::extract::{Path, RawQuery};
+use axum::http::StatusCode;
+use axum::response::Html;
+use holdline_api as api;
+use holdline_api::{ConfigChangedView, ConfigQuery, Endpoint, Problem};
+use maud::{Markup, html};
+use sha2::{Digest as _, Sha256};
+
+use crate::client::ConsoleUser;
+use crate::problem::{malformed, problem};
+use crate::text::{given, visible, with_query};
+use crate::widget::{Tone, card, failure, notice, render};
+pub(crate) use config::{Resource, key_text};
+use field::Field;
+
+/// A form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    Config,
+    Rollback,
+    Resource(Resource),
+    RouteTest,
+    Suspend,
+    TopUp,
+    Number,
+    NumberImport,
+    Deck,
+    User,
+    Token,
+    TokenRenewal,
+}
+
+/// The path of each form's page. Its first segment is the page's entry in the navigation.
+const FORMS: &[(&str, Form)] = &[
+    ("config/edit", Form::Config),
+    ("config/rollback", Form::Rollback),
+    ("tenants/edit", Form::Resource(Resource::Tenant)),
+    ("tenants/suspend", Form::Suspend),
+    ("tenants/top-up", Form::TopUp),
+    ("trunks/edit", Form::Resource(Resource::Trunk)),
+    ("routes/edit", Form::Resource(Resource::Route)),
+    ("routes/group", Form::Resource(Resource::Group)),
+    ("routes/test", Form::RouteTest),
+    ("numbers/edit", Form::Number),
+    ("numbers/import", Form::NumberImport),
+    ("decks/upload", Form::Deck),
+    ("users/edit", Form::User),
+    ("users/domain", Form::Resource(Resource::Domain)),
+    ("tokens/create", Form::Token),
+    ("tokens/renew", Form::TokenRenewal),
+];
+
+/// What a form's page shows.
+#[derive(Default)]
+struct Layout {
+    title: String,
+    fields: Vec<Field>,
+    /// Rarely needed fields, which are collapsed.
+    more: Vec<Field>,
+    /// Whether the form also offers to remove its subject.
+    can_remove: bool,
+    /// The page to return to; defaults to that of the navigation entry.
+    back: Option<String>,
+}
+
+/// The entries of a submitted form.
+struct Draft {
+    entries: BTreeMap<String, String>,
+    /// Whether nothing may be changed.
+    is_plan: bool,
+}
+
+/// What a form would change, or has changed.
+#[derive(Default)]
+struct Outcome {
+    changes: Vec<String>,
+    /// The destructive effects. Each continues the sentence "this change".
+    effects: Vec<String>,
+    warnings: Vec<String>,
+    details: Markup,
+    /// The equivalent CLI command.
+    command: String,
+    /// The entries that `apply` receives in addition.
+    confirmation: Vec<(&'static str, String)>,
+    /// A new secret with its name. It is shown once, after the change.
+    secret: Option<(&'static str, String)>,
+}
+
+pub(crate) async fn plan(
+    user: ConsoleUser,
+    Path(path): Path<String>,
+    RawQuery(query): RawQuery,
+    body: Body,
+) -> Result<Html<String>, Problem> {
+    let form = Form::allowed(&user, &path)?;
+    let outcome = Box::pin(form.submit(&user, query, body, true)).await;
+    Ok(Html(visible(&render(&outcome, |outcome| outcome.plan(form)).0)))
+}
+
+/// Responds with what the page must still show, which is nothing unless there is a new secret.
+pub(crate) async fn apply(
+    user: ConsoleUser,
+    Path(path): Path<String>,
+    RawQuery(query): RawQuery,
+    body: Body,
+) -> Result<Html<String>, Problem> {
+    let form = Form::allowed(&user, &path)?;
+    let outcome = Box::pin(form.submit(&user, query, body, false)).await?;
+    user.client.console.shared.forget().await;
+    let shown = html! { @if let Some((name, secret)) = outcome.secret {
+        (notice(Tone::Good, &format!("done. Copy the {name} now: it cannot be shown again."), ""))
+        div.more { button #secret .secret type="button" data-click="copy" title="Copy" { (secret) } }
+    } };
+    Ok(Html(shown.0))
+}
+
+impl Form {
+    pub(crate) fn at(path: &str) -> Option<Self> {
+        FORMS.iter().find(|it| it.0 == path).map(|it| it.1)
+    }
+
+    /// Returns the URL of the form's page, or `None` if the user lacks the permission. `name` is
+    /// the form's subject, and is empty for a new one.
+    pub(crate) fn url(self, user: &ConsoleUser, name: &str) -> Option<String> {
+        let url = with_query(&format!("#/{}", self.path()), &[("name", name)]);
+        user.identity.may(&self.endpoint()).then_some(url)
+    }
+
+    /// Renders a button that opens the form, or nothing if the user lacks the permission.
+    pub(crate) fn button(self, user: &ConsoleUser, label: &str, name: &str) -> Markup {
+        html! { @if let Some(url) = self.url(user, name) {
+            a.button href=(url) aria-label=[given(name).map(|name| format!("{label}: {name}"))] { (label) }
+        } }
+    }
+
+    pub(crate) async fn page(self, user: &ConsoleUser, name: &str) -> Markup {
+        if let Err(problem) = Self::allowed(user, self.path()) {
+            return failure(&problem);
+        }
+        render(&self.layout(user, name).await, |layout| {
+            let content = self.content(layout);
+            // The script keeps an element with a known id, and with it the entries and the plan.
+            let version = Sha256::digest(&content.0).into_iter().take(8);
+            let version = version.fold(0_u64, |all, byte| (all << 8) | u64::from(byte));
+            html! { div.columns.editor id={ "form-" (version) } data-keep { (content) } }
+        })
+    }
+
+    fn content(self, layout: &Layout) -> Markup {
+        let section = self.path().split('/').next().unwrap_or_default();
+        let back = layout.back.clone().unwrap_or_else(|| format!("#/{section}"));
+        let is_test = self == Self::RouteTest;
+        let (verb, result, hint) = match is_test {
+            true => ("Test", "Result", "The test places no call."),
+            false => ("Plan", "Plan", "Plan shows what would change, and changes nothing."),
+        };
+        let form = html! {
+            form #draft data-submit="plan" data-form=(self.path()) data-back=(back) data-harmless[is_test] {
+                div.fields { @for field in &layout.fields { (field) } }
+                @if !layout.more.is_empty() { details {
+                    summary.more { "More settings" }
+                    div.fields { @for field in &layout.more { (field) } }
+                } }
+                div.more.actions {
+                    button.primary { (verb) }
+                    a.button href=(back) { "Back" }
+                    @if layout.can_remove {
+                        button.danger name="remove" value="true" formnovalidate { "Plan removal" }
+                    }
+                }
+            }
+        };
+        html! {
+            (card(&layout.title, "", &form))
+            (card(result, "", &html! { div #plan tabindex="-1" role="status" data-hint=(hint) {} }))
+        }
+    }
+
+    fn path(self) -> &'static str {
+        FORMS.iter().find(|it| it.1 == self).map_or("", |it| it.0)
+    }
+
+    /// Returns the form at a path if the user may submit it. The API checks the right again, but
+    /// not every plan makes a request.
+    fn allowed(user: &ConsoleUser, path: &str) -> Result<Self, Problem> {
+        let form = Self::at(path).ok_or_else(|| malformed("this form does not exist"))?;
+        let endpoint = form.endpoint();
+        if user.identity.may(&endpoint) {
+            return Ok(form);
+        }
+        let detail = format!("this form requires {}", endpoint.right);
+        Err(problem(StatusCode::FORBIDDEN, detail, "contact an admin"))
+    }
+
+    fn endpoint(self) -> Endpoint {
+        match self {
+            Self::Config | Self::Rollback => api::set_config::ENDPOINT,
+            Self::Resource(resource) => resource.endpoint(),
+            Self::RouteTest => api::test_route::ENDPOINT,
+            Self::Suspend => api::suspend_tenant::ENDPOINT,
+            Self::TopUp => api::top_up::ENDPOINT,
+            Self::Number => api::put_number::ENDPOINT,
+            Self::NumberImport => api::import_numbers::ENDPOINT,
+            Self::Deck => api::put_deck::ENDPOINT,
+            Self::User => api::put_user::ENDPOINT,
+            Self::Token => api::create_token::ENDPOINT,
+            Self::TokenRenewal => api::renew_token::ENDPOINT,
+        }
+    }
+
+    async fn layout(self, user: &ConsoleUser, name: &str) -> Result<Layout, Problem> {
+        match self {
+            Self::Config => config::document_layout(user).await,
+            Self::Rollback => Ok(config::rollback_layout(name)),
+            Self::Resource(resource) => resource.layout(user, name).await,
+            Self::RouteTest => Ok(route_test::layout(name)),
+            Self::Suspend => Ok(tenant::suspension_layout(name)),
+            Self::TopUp => Ok(tenant::top_up_layout(name)),
+            Self::Number => number::layout(user, name).await,
+            Self::NumberImport => Ok(number::import_layout()),
+            Self::Deck => deck::layout(user, name).await,
+            Self::User => access::user_layout(user, name).await,
+            Self::Token => Ok(access::token_layout(user)),
+            Self::TokenRenewal => Ok(access::renewal_layout(name)),
+        }
+    }
+
+    async fn submit(
+        self,
+        user: &ConsoleUser,
+        query: Option<String>,
+        body: Body,
+        is_plan: bool,
+    ) -> Result<Outcome, Problem> {
+        let draft = |entries: &[u8]| {
+            let entries = serde_urlencoded::from_bytes(entries).map_err(malformed)?;
+            Ok::<_, Problem>(Draft { entries, is_plan })
+        };
+        // A file is the body, and its form's entries are in the query. The file is streamed to the
+        // API, which limits its size and the number of imports.
+        let has_file = matches!(self, Self::Deck | Self::NumberImport);
+        let (unread, file) = if has_file { (Body::empty(), body) } else { (body, Body::empty()) };
+        let (turn, entries) = user.form(unread).await?;
+        let _turn = (!has_file).then_some(turn);
+        let query = query.unwrap_or_default();
+        let draft = &draft(if has_file { query.as_bytes() } else { &entries[..] })?;
+        match self {
+            Self::Config | Self::Rollback => config::submit_document(user, draft).await,
+            Self::Resource(resource) => resource.submit(user, draft).await,
+            Self::RouteTest => route_test::submit(user, draft).await,
+            Self::Suspend => tenant::suspend(user, draft).await,
+            Self::TopUp => tenant::top_up(user, draft).await,
+            Self::Number => number::submit(user, draft).await,
+            Self::NumberImport => number::import(user, draft, file).await,
+            Self::Deck => deck::submit(user, draft, file).await,
+            Self::User => access::submit_user(user, draft).await,
+            Self::Token => access::create_token(user, draft).await,
+            Self::TokenRenewal => access::renew_token(user, draft).await,
+        }
+    }
+}
+
+impl Draft {
+    /// Returns an entry without surrounding whitespace. A missing entry is empty.
+    fn text(&self, name: &str) -> &str {
+        self.entries.get(name).map_or("", |text| text.trim())
+    }
+
+    fn optional(&self, name: &str) -> Option<String> {
+        given(self.text(name))
+    }
+
+    fn is_set(&self, name: &str) -> bool {
+        !self.text(name).is_empty()
+    }
+
+    fn required(&self, name: &str) -> Result<&str, Problem> {
+        let missing = || invalid(format!("the field \"{name}\" is empty"));
+        Some(self.text(name)).filter(|text| !text.is_empty()).ok_or_else(missing)
+    }
+
+    fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Problem> {
+        let wrong = |_| invalid(format!("the field \"{name}\" is not a whole number in its range"));
+        self.optional(name).map(|text| text.parse().map_err(wrong)).transpose()
+    }
+
+    /// Returns the options of a change to the configuration.
+    fn config_query(&self) -> Result<ConfigQuery, Problem> {
+        let version = self.number("version")?;
+        if version.is_none() && !self.is_plan {
+            return Err(malformed("the change was not planned"));
+        }
+        let (dry_run, yes, comment) = (self.is_plan, self.is_set("yes"), self.optional("comment"));
+        Ok(ConfigQuery { version, dry_run, yes, comment, ..ConfigQuery::default() })
+    }
+}
+
+fn invalid(detail: impl std::fmt::Display) -> Problem {
+    problem(StatusCode::BAD_REQUEST, detail, "correct the form")
+}
+
+impl Outcome {
+    /// Describes a change to the configuration.
+    fn of_config(changed: ConfigChangedView, command: String) -> Self {
+        let ConfigChangedView { version, changes, effects, warnings, rerouted, .. } = changed;
+        let details = html! { @if let Some(calls) = rerouted.filter(|it| it.calls > 0) { div.more {
+            p { "Of " (calls.calls) " calls in the last hour, " (calls.changed) " would have been routed differently." }
+            @for it in &calls.moves { p { (it.from) " → " (it.to) ": " (it.calls) } }
+        } } };
+        let confirmation = vec![("version", version.to_string())];
+        Self { changes, effects, warnings, details, command, confirmation, secret: None }
+    }
+
+    fn plan(&self, form: Form) -> Markup {
+        let is_destructive = !self.effects.is_empty();
+        let has_effect = is_destructive || !self.changes.is_empty();
+        let mut confirmation = self.confirmation.clone();
+        confirmation.extend(is_destructive.then(|| ("yes", "true".to_owned())));
+        let confirmation = serde_urlencoded::to_string(confirmation).unwrap_or_default();
+        html! {
+            @if !has_effect && form != Form::RouteTest { p.empty { "Nothing would change." } }
+            @if !self.changes.is_empty() { ul.changes { @for change in &self.changes { li { (change) } } } }
+            @for effect in &self.effects { (notice(Tone::Bad, &format!("this change {effect}"), "")) }
+            @for warning in &self.warnings { (notice(Tone::Warn, warning, "")) }
+            (self.details)
+            div.more.actions {
+                @if has_effect {
+                    button.primary.danger[is_destructive] data-click="apply" data-confirm=(confirmation) {
+                        @if is_destructive { "Confirm and apply" } @else { "Apply" }
+                    }
+                }
+                button.command data-click="copy" title="Copy" { "holdline " (self.command) }
+            }
+            p #rejection .bad role="alert" {}
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The form that uploads a rate deck, merges changes into it, or removes it.
+
+use axum::body::Body;
+use holdline_api as api;
+use holdline_api::{DeckChangedView, DeckFileView, DeckQuery, Problem};
+use maud::{Markup, html};
+
+use super::field::{Field, Input};
+use super::{Draft, Layout, Outcome};
+use crate::client::ConsoleUser;
+use crate::text::{dash, grouped, quoted, with_options};
+
+pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Problem> {
+    let known = if name.is_empty() { None } else { Some(user.read(api::get_deck(name)).await?) };
+    let trunks = known.as_ref().map(|deck| deck.trunks.join(", ")).unwrap_or_default();
+    let hint = "The carrier's CSV file as it is, or your own price list.";
+    let mut fields = vec![
+        Field::subject("Name", name),
+        Field::new("file", "File").input(Input::File).required().hint(hint),
+    ];
+    let modes = [("", "the whole deck"), ("true", "changes to merge")];
+    let hint =
+        "A whole deck replaces all rates. A merge keeps the prefixes that the file does not list.";
+    fields.extend(
+        known.is_some().then(|| Field::new("merge", "The file has").choice(&modes).hint(hint)),
+    );
+    fields.extend([
+        Field::new("trunks", "Trunks").placeholder(&trunks).hint(
+            "The carriers whose costs it has, separated by commas. Leave it empty for a sell deck.",
+        ),
+        Field::new("currency", "Currency").hint("Such as `EUR`, if the file does not name it."),
+        Field::comment(),
+    ]);
+    let orders = [("", "detect"), ("day_first", "day first"), ("month_first", "month first")];
+    let more = vec![
+        Field::new("columns", "Columns")
+            .hint("Headings by field, as JSON: `{\"rate\":\"Premium\"}`."),
+        Field::new("dates", "Dates such as 2/1/2027").choice(&orders),
+        Field::new("utc_offset", "UTC offset").hint("For times without a zone, such as `+01:00`."),
+        Field::new("country_code", "Country code").hint("Is put before every prefix."),
+        Field::new("exchange_rate", "Exchange rate")
+            .hint("The value of one unit of the deck's currency."),
+    ];
+    let title =
+        if name.is_empty() { "Add a rate deck".into() } else { format!("Update deck {name}") };
+    Ok(Layout { title, fields, more, can_remove: known.is_some(), back: None })
+}
+
+pub(super) async fn submit(
+    user: &ConsoleUser,
+    draft: &Draft,
+    file: Body,
+) -> Result<Outcome, Problem> {
+    let (name, options) = (draft.required("name")?, draft.config_query()?);
+    if draft.is_set("remove") {
+        let changed = user.client.fetch(api::remove_deck(name, &options)).await?;
+        return Ok(Outcome::of_config(changed, format!("deck remove {}", quoted(name))));
+    }
+    let trunks = draft.text("trunks").replace(' ', "");
+    let mut query = vec![("trunks", trunks.as_str())];
+    query.extend(SETTINGS.map(|name| (name, draft.text(name))));
+    query.retain(|(_, value)| !value.is_empty());
+    let request = api::put_deck(name, &DeckQuery::default()).query(&query).query(&options);
+    let DeckChangedView { file, config } = user.client.upload(request, file).await?;
+    let merge = if draft.is_set("merge") { " --merge" } else { "" };
+    let flags = ["currency", "dates", "utc_offset", "country_code", "exchange_rate", "comment"];
+    let flags = flags.map(|name| (name.replace('_', "-"), draft.text(name)));
+    let mut options = vec![("trunk", trunks.as_str())];
+    options.extend(flags.iter().map(|(flag, value)| (flag.as_str(), *value)));
+    let command = with_options(&format!("deck apply {} FILE{merge}", quoted(name)), &options);
+    let mut outcome = Outcome::of_config(config, command);
+    outcome.details = html! { (interpretation(&file)) (outcome.details) };
+    outcome.warnings.extend(file.warnings);
+    Ok(outcome)
+}
+
+fn interpretation(file: &DeckFileView) -> Markup {
+    let counts = [
+        ("Rows", file.rows),
+        ("Prefixes", file.prefixes),
+        ("Blocked", file.blocked),
+        ("Future rates", file.future),
+    ];
+    html! { dl.details.more {
+        @for (name, count) in counts { dt { (name) } dd { (grouped(count as u64)) } }
+        dt { "Currency" } dd { (dash(file.currency.as_ref())) }
+        dt { "Columns" }
+        dd { @for (field, headings) in &file.columns { div { code { (field) } " from “" (headings.join("”, “")) "”" } } }
+        @if !file.guesses.is_empty() { dt { "Detected" } dd { @for guess in &file.guesses { div { (guess) } } } }
+    } }
+}
+
+/// The fields that are query parameters of the same name.
+const SETTINGS: [&str; 7] =
+    ["merge", "currency", "columns", "dates", "utc_offset", "country_code", "exchange_rate"];

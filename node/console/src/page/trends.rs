@@ -1,0 +1,200 @@
+//! Graphs of ASR, PDD and spend over time. Each bar links to its calls.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdline_api as api;
+use holdline_api::{SummaryParams, SummaryRowView, SummaryView, time};
+use holdline_model::Millis;
+use maud::{Markup, html};
+
+use crate::client::ConsoleUser;
+use crate::search::CallSearch;
+use crate::text::{amount, dash, given, grouped, with_options};
+use crate::widget::{Tone, card, notice, render, table};
+
+/// The calls that the graphs are about. An empty filter selects all.
+#[derive(Clone, Copy)]
+pub(super) struct Trends<'a> {
+    pub(super) tenant: &'a str,
+    pub(super) trunk: &'a str,
+    pub(super) since: &'a str,
+    /// `minute`, `hour` or `day`.
+    pub(super) step: &'a str,
+}
+
+/// The calls that ended in one step.
+struct Interval<'a> {
+    label: String,
+    calls_url: String,
+    /// One row per currency.
+    rows: Vec<&'a SummaryRowView>,
+}
+
+impl Trends<'_> {
+    /// Renders the graphs, or nothing if the user may not read CDRs.
+    pub(super) async fn graphs(self, user: &ConsoleUser) -> Markup {
+        let [by, since, tenant, trunk] =
+            [self.step, self.since, self.tenant, self.trunk].map(given);
+        let query = SummaryParams { by, since, tenant, trunk, ..SummaryParams::default() };
+        let summary = user.part(api::summarize_cdrs(&query)).await;
+        html! { @if let Some(summary) = &summary { (render(summary, |it| self.show(it))) } }
+    }
+
+    fn show(self, summary: &SummaryView) -> Markup {
+        let (all, step) = (self.intervals(summary), self.step);
+        let currencies: BTreeSet<_> =
+            summary.rows.iter().filter_map(|it| it.currency.as_deref()).collect();
+        let asr = bars(&all, "%", Some(100.0), &|it| it.asr());
+        let pdd = bars(&all, "ms", None, &|it| it.pdd());
+        let options =
+            [("by", step), ("since", self.since), ("tenant", self.tenant), ("trunk", self.trunk)];
+        html! {
+            @if let Some(why) = &summary.incomplete { (notice(Tone::Warn, why, "")) }
+            div #graphs .graphs {
+                div #asr { (card(&format!("ASR per {step}"), "", &asr)) }
+                div #pdd { (card(&format!("Average PDD per {step}"), "", &pdd)) }
+                @for currency in &currencies { div id={ "spend-" (currency) } {
+                    (card(&format!("Spend per {step}, in {currency}"), "", &bars(&all, currency, None, &|it| it.spend(currency))))
+                } }
+                @if currencies.is_empty() {
+                    div #spend { (card(&format!("Spend per {step}"), "", &html! { p.empty { "No rated calls in this period." } })) }
+                }
+            }
+            div #intervals { (card("Click a bar to see its calls", &with_options("cdr summary", &options), &html! { details {
+                summary.more { "Show the graphs as a table" }
+                (listed(&all))
+            } })) }
+        }
+    }
+
+    fn intervals(self, summary: &SummaryView) -> Vec<Interval<'_>> {
+        let (width, shown) = match self.step {
+            "minute" => (60_000, 11..16),
+            "hour" => (3_600_000, 11..16),
+            _ => (86_400_000, 0..10),
+        };
+        let index = |at: &str| time::parse(at).map_or(0, |at| at.0 / width);
+        let mut rows: BTreeMap<u64, Vec<&SummaryRowView>> = BTreeMap::new();
+        for row in &summary.rows {
+            rows.entry(row.from.as_deref().map_or(0, index)).or_default().push(row);
+        }
+        let end = time::parse(&summary.to).map_or(0, |at| at.0.div_ceil(width));
+        let first = index(&summary.from).max(end.saturating_sub(MAX_BARS));
+        let interval = |at: u64| {
+            let [from, to] = [at, at + 1].map(|at| time::format(Millis(at.saturating_mul(width))));
+            let search = CallSearch {
+                from: format!("{from:.16}"),
+                to: format!("{to:.16}"),
+                tenant: self.tenant.to_owned(),
+                trunk: self.trunk.to_owned(),
+                ..CallSearch::default()
+            };
+            Interval {
+                label: from.get(shown.clone()).unwrap_or_default().to_owned(),
+                calls_url: format!("#/calls?{}", search.query()),
+                rows: rows.remove(&at).unwrap_or_default(),
+            }
+        };
+        (first..end).map(interval).collect()
+    }
+}
+
+impl Interval<'_> {
+    fn asr(&self) -> Option<f64> {
+        self.average(|row| Some((row.asr_percent?, row.attempts)))
+    }
+
+    fn pdd(&self) -> Option<f64> {
+        self.average(|row| Some((row.pdd_avg_ms? as f64, row.calls.max(1))))
+    }
+
+    /// Averages a value of the rows, each with its weight.
+    fn average(&self, of: impl Fn(&SummaryRowView) -> Option<(f64, u64)>) -> Option<f64> {
+        let values = self.rows.iter().filter_map(|row| of(row));
+        let (sum, weights) = values.fold((0.0, 0.0), |(sum, weights), (value, weight)| {
+            (sum + value * weight as f64, weights + weight as f64)
+        });
+        (weights > 0.0).then(|| sum / weights)
+    }
+
+    fn spend(&self, currency: &str) -> Option<f64> {
+        self.rows.iter().find(|row| row.currency.as_deref() == Some(currency))?.price.parse().ok()
+    }
+}
+
+/// Renders a bar chart. Its links are for a pointer; [`listed`] has the same for a keyboard.
+fn bars(
+    all: &[Interval<'_>],
+    unit: &str,
+    top: Option<f64>,
+    value: &dyn Fn(&Interval<'_>) -> Option<f64>,
+) -> Markup {
+    let most = all.iter().filter_map(value).fold(0.0, f64::max);
+    let top = top.unwrap_or_else(|| round_up(most));
+    let marks = [all.first(), all.get(all.len() / 2), all.last()];
+    html! { div.chart.last {
+        div.scale aria-hidden="true" { @for mark in [top, top / 2.0, 0.0] { span { (short(mark)) " " (unit) } } }
+        svg viewBox={ "0 0 " (all.len().max(1) * 5) " 100" } preserveAspectRatio="none" role="img"
+            aria-label={ "At most " (short(most)) " " (unit) } {
+            @for (at, interval) in all.iter().enumerate() { @if let Some(value) = value(interval) {
+                // A value of zero stays visible, unlike a step without calls.
+                @let height = (value / top * 100.0).clamp(1.5, 100.0);
+                a href=(interval.calls_url) tabindex="-1" {
+                    title { (interval.label) ": " (short(value)) " " (unit) }
+                    rect.column x=(at * 5) width="5" height="100" {}
+                    rect.answered x=(at * 5) width="4" y=(short(100.0 - height)) height=(short(height)) {}
+                }
+            } }
+        }
+        div.axis { @for interval in marks.into_iter().flatten() { span { (interval.label) } } }
+    } }
+}
+
+fn listed(all: &[Interval<'_>]) -> Markup {
+    let rows = html! { @for interval in all.iter().rev() { @for row in &interval.rows { tr {
+        th { a href=(interval.calls_url) { (interval.label) } }
+        @for count in [row.attempts, row.answered, row.rejected] { td.num { (grouped(count)) } }
+        td.num { (dash(row.asr_percent.map(|it| format!("{it:.1} %")))) }
+        td.num { (dash(row.pdd_avg_ms.map(|it| format!("{} ms", grouped(it))))) }
+        @for money in [Some(&row.price), row.cost.as_ref(), row.margin.as_ref()] {
+            td.num { (dash(money.zip(row.currency.as_deref()).map(|(it, currency)| amount(it, Some(currency))))) }
+        }
+    } } } };
+    table(
+        "From|>Attempts|>Answered|>Rejected|>ASR|>PDD|>Spend|>Cost|>Margin",
+        "No calls in this period.",
+        &rows,
+    )
+}
+
+/// Returns the next of 1, 2, 4, 6, 8, 10, 20 and so on, so that the scale's midpoint is round too.
+fn round_up(value: f64) -> f64 {
+    if value <= 0.0 {
+        return 1.0;
+    }
+    let unit = 10_f64.powf(value.log10().floor());
+    [1.0, 2.0, 4.0, 6.0, 8.0]
+        .into_iter()
+        .map(|it| it * unit)
+        .find(|it| *it >= value)
+        .unwrap_or(10.0 * unit)
+}
+
+/// Formats a number with one decimal place, or four if it is small, without trailing zeros.
+fn short(value: f64) -> String {
+    let places = if value < 10.0 { 4 } else { 1 };
+    format!("{value:.places$}").trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+const MAX_BARS: u64 = 120;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scale_ends_at_a_round_number() {
+        let tops = [0.0, 0.013, 1.0, 81.0, 230.0].map(|it| short(round_up(it)));
+        assert_eq!(tops, ["1", "0.02", "1", "100", "400"]);
+    }
+}

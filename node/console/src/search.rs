@@ -1,0 +1,388 @@
+//! The call search. It combines three lists of the API, because each kind of call is stored
+//! elsewhere: active calls, the CDRs of ended calls, and the traces of calls that were rejected
+//! before admission. A list that the user may not read is left out.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Query;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use holdline_api as api;
+use holdline_api::time::{self, Timestamp};
+use holdline_api::{
+    CallView, CallsQuery, CdrView, CdrsQuery, Problem, TracedCallView, TracesQuery, csv_field,
+    number_of,
+};
+use holdline_model::Millis;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::client::ConsoleUser;
+use crate::problem::problem;
+use crate::text::given;
+
+/// The filters of a search, and the position of one of its pages. An omitted value is empty.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CallSearch {
+    /// The beginning of the calling or the called number.
+    pub(crate) number: String,
+    pub(crate) status: String,
+    /// `active`, `ended` or `rejected`.
+    pub(crate) state: String,
+    /// The period in which calls ended or were rejected, in UTC unless it has an offset.
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) tenant: String,
+    pub(crate) trunk: String,
+    pub(crate) address: String,
+    pub(crate) call_id: String,
+    /// The position among the CDRs.
+    pub(crate) cursor: String,
+    /// The position among the rejected calls: a time, and a cursor before it.
+    pub(crate) rejected_to: String,
+    pub(crate) rejected_cursor: String,
+}
+
+/// One page of results: the active calls, then the others, each newest first.
+#[derive(Default)]
+pub(crate) struct FoundCalls {
+    pub(crate) calls: Vec<FoundCall>,
+    /// Why calls may be missing.
+    pub(crate) gaps: Vec<String>,
+    /// The time of the oldest trace, before which no rejected calls can be found.
+    pub(crate) traced_since: Option<Timestamp>,
+    pub(crate) next: Option<CallSearch>,
+}
+
+/// A call of any kind.
+#[derive(Default)]
+pub(crate) struct FoundCall {
+    /// Unique among the results.
+    pub(crate) key: String,
+    pub(crate) id: String,
+    /// The state of an active call, the disposition of a CDR in lower case, or `rejected`.
+    pub(crate) state: String,
+    pub(crate) status: Option<u16>,
+    pub(crate) reason: String,
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) started_at: Option<Timestamp>,
+    pub(crate) ended_at: Option<Timestamp>,
+    pub(crate) duration_ms: Option<u64>,
+    pub(crate) tenant: Option<String>,
+    pub(crate) trunk_in: Option<String>,
+    pub(crate) trunk_out: Option<String>,
+    pub(crate) address: Option<String>,
+    pub(crate) call_id: Option<String>,
+    pub(crate) price: Option<String>,
+    pub(crate) cost: Option<String>,
+    pub(crate) currency: Option<String>,
+}
+
+impl CallSearch {
+    /// Returns the search as a query string.
+    pub(crate) fn query(&self) -> String {
+        let all = serde_urlencoded::to_string(self).unwrap_or_default();
+        all.split('&').filter(|pair| !pair.ends_with('=')).collect::<Vec<_>>().join("&")
+    }
+
+    pub(crate) fn first_page(&self) -> Self {
+        let (cursor, rejected_to, rejected_cursor) = Default::default();
+        Self { cursor, rejected_to, rejected_cursor, ..self.clone() }
+    }
+
+    /// Returns the number as the API's pattern. A pasted number may contain spaces.
+    pub(crate) fn pattern(&self) -> Option<String> {
+        let digits: String = self.number.trim().trim_end_matches('*').split_whitespace().collect();
+        given(&digits).map(|digits| format!("{digits}*"))
+    }
+
+    /// Returns `from` and `to`.
+    pub(crate) fn period(&self) -> Result<[Option<Millis>; 2], Problem> {
+        // A browser's time field has no offset, and omits the seconds if they are zero.
+        let read = |text: &str| {
+            let parsed =
+                ["", "Z", ":00Z"].iter().find_map(|end| time::parse(&format!("{text}{end}")));
+            if parsed.is_none() && !text.is_empty() {
+                let detail = format!("\"{text}\" is not a time");
+                return Err(problem(
+                    StatusCode::BAD_REQUEST,
+                    detail,
+                    "use the form 2026-11-23T08:00",
+                ));
+            }
+            Ok(parsed)
+        };
+        Ok([read(&self.from)?, read(&self.to)?])
+    }
+
+    /// Finds up to `limit` calls of each kind.
+    pub(crate) async fn page(
+        &self,
+        user: &ConsoleUser,
+        limit: usize,
+    ) -> Result<FoundCalls, Problem> {
+        let wants = |state| self.state.is_empty() || self.state == state;
+        let (mut found, [from, to]) = (FoundCalls::default(), self.period()?);
+        let is_current = *self == self.first_page() && to.is_none_or(|to| to > user.now());
+        if wants("active") && is_current && self.status.trim().is_empty() {
+            self.add_active(user, limit, &mut found).await?;
+        }
+        let (mut cdrs, more) = match wants("ended") {
+            true => self.cdrs(user, limit, &mut found.gaps).await?,
+            false => (Vec::new(), None),
+        };
+        // The page covers the time down to its last CDR, or further if no CDRs follow.
+        let mut next = self.clone();
+        let mut has_next = more.is_some();
+        let top = given(&self.rejected_to).and_then(|it| time::parse(&it)).or(to);
+        let bottom = match (&more, cdrs.last()) {
+            (None, _) => from.or(Some(Millis(0))),
+            (Some(_), last) => last.and_then(|last| time::parse(&last.ended_at)),
+        };
+        let mut rejected = Vec::new();
+        next.cursor = more.unwrap_or_default();
+        if let Some(bottom) =
+            bottom.filter(|it| wants("rejected") && top.is_none_or(|top| *it < top))
+            && let Some(traces) =
+                user.part(api::list_traces(&self.rejected(bottom, top, limit))).await
+        {
+            let traces = traces?;
+            (next.rejected_to, next.rejected_cursor) = (bottom.to_string(), String::new());
+            if let (Some(cursor), Some(last)) = (traces.next, traces.items.last()) {
+                // The rejected calls fill the page first, so the older CDRs wait for the next one.
+                cdrs.truncate(cdrs.iter().take_while(|it| it.ended_at >= last.started_at).count());
+                next = Self { rejected_cursor: cursor, ..self.clone() };
+                next.cursor = cdrs.last().map_or(next.cursor, |it| it.id.clone());
+                has_next = true;
+            }
+            found.gaps.extend(traces.gaps);
+            (found.traced_since, rejected) = (traces.since, traces.items);
+        }
+        let mut ended: Vec<FoundCall> = cdrs.into_iter().map(Into::into).collect();
+        ended.extend(rejected.into_iter().map(FoundCall::from));
+        ended.sort_by(|one, other| other.ended_at.cmp(&one.ended_at));
+        found.calls.extend(ended);
+        found.next = has_next.then_some(next);
+        Ok(found)
+    }
+
+    async fn add_active(
+        &self,
+        user: &ConsoleUser,
+        limit: usize,
+        found: &mut FoundCalls,
+    ) -> Result<(), Problem> {
+        let mut query = CallsQuery {
+            number: self.pattern(),
+            tenant: given(self.tenant.trim()),
+            trunk: given(self.trunk.trim()),
+            address: given(self.address.trim()),
+            call_id: given(self.call_id.trim()),
+            ..CallsQuery::default()
+        };
+        for _ in 0..SCANS {
+            query.limit = Some(limit - found.calls.len());
+            let Some(page) = user.part(api::list_calls(&query)).await.transpose()? else { break };
+            found
+                .calls
+                .extend(page.items.into_iter().map(|call| FoundCall::active(call, user.now())));
+            query.cursor = page.next;
+            if query.cursor.is_none() || found.calls.len() >= limit {
+                break;
+            }
+        }
+        let gap = "not all active calls are listed: narrow the search, or use `holdline call list`";
+        found.gaps.extend(query.cursor.map(|_| gap.to_owned()));
+        found.calls.sort_by(|one, other| other.started_at.cmp(&one.started_at));
+        Ok(())
+    }
+
+    /// Returns the CDRs, and the cursor if more may follow.
+    async fn cdrs(
+        &self,
+        user: &ConsoleUser,
+        limit: usize,
+        gaps: &mut Vec<String>,
+    ) -> Result<(Vec<CdrView>, Option<String>), Problem> {
+        let [from, to] = self.period()?.map(|at| at.map(|it| it.to_string()));
+        let mut query = CdrsQuery {
+            from,
+            to,
+            number: self.pattern(),
+            status: given(self.status.trim()),
+            tenant: given(self.tenant.trim()),
+            trunk: given(self.trunk.trim()),
+            address: given(self.address.trim()),
+            call_id: given(self.call_id.trim()),
+            reverse: true,
+            cursor: given(&self.cursor),
+            ..CdrsQuery::default()
+        };
+        let mut cdrs = Vec::new();
+        for _ in 0..SCANS {
+            query.limit = Some(limit - cdrs.len());
+            let page = user.read(api::list_cdrs(&query)).await?;
+            let lost = page.lost.iter();
+            gaps.extend(
+                lost.map(|it| {
+                    format!("CDRs from {} up to but excluding {} are lost", it.from, it.to)
+                }),
+            );
+            cdrs.extend(page.items);
+            query.cursor = page.next;
+            if query.cursor.is_none() || cdrs.len() >= limit {
+                break;
+            }
+        }
+        Ok((cdrs, query.cursor))
+    }
+
+    fn rejected(&self, from: Millis, to: Option<Millis>, limit: usize) -> TracesQuery {
+        TracesQuery {
+            rejected: Some(true),
+            from: Some(from.to_string()),
+            to: to.map(|it| it.to_string()),
+            number: self.pattern(),
+            status: given(self.status.trim()),
+            tenant: given(self.tenant.trim()),
+            trunk: given(self.trunk.trim()),
+            address: given(self.address.trim()),
+            q: given(self.call_id.trim()),
+            limit: Some(limit),
+            cursor: given(&self.rejected_cursor),
+            ..TracesQuery::default()
+        }
+    }
+}
+
+/// Responds with the results of a search as CSV. The status is 206 if some may be missing.
+pub(crate) async fn download(
+    user: ConsoleUser,
+    Query(mut search): Query<CallSearch>,
+    body: Body,
+) -> Result<impl IntoResponse, Problem> {
+    drop(user.form(body).await?);
+    let (mut file, mut rows, mut has_gaps) = (format!("{CSV_HEADER}\r\n"), 0, false);
+    let deadline = Instant::now() + DOWNLOAD_TIME;
+    loop {
+        let _turn = user.client.console.budget.downloads.turn(&user.holder()).await;
+        let found = Box::pin(search.page(&user, DOWNLOAD_PAGE)).await?;
+        file.extend(found.calls.iter().map(|call| call.csv() + "\r\n"));
+        rows += found.calls.len();
+        has_gaps |= !found.gaps.is_empty();
+        let Some(next) = found.next else { break };
+        if rows >= DOWNLOAD_ROWS || Instant::now() >= deadline {
+            has_gaps = true;
+            break;
+        }
+        search = next;
+    }
+    let status = if has_gaps { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+    Ok((status, [(header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present")], file))
+}
+
+impl FoundCall {
+    fn active(call: CallView, now: Millis) -> Self {
+        let answered = call.answered_at.as_deref().and_then(time::parse);
+        Self {
+            key: format!("active-{}", call.id),
+            id: call.id,
+            state: call.state,
+            from: number_of(&call.from).to_owned(),
+            to: number_of(&call.to).to_owned(),
+            started_at: Some(call.started_at),
+            duration_ms: answered.map(|at| now.since(at)),
+            tenant: Some(call.tenant),
+            trunk_in: Some(call.trunk_in),
+            trunk_out: call.trunk_out,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the columns of [`CSV_HEADER`].
+    fn csv(&self) -> String {
+        let (status, duration) =
+            (self.status.map(|it| it.to_string()), self.duration_ms.map(|it| it.to_string()));
+        let columns: [Option<&str>; 17] = [
+            Some(&self.id),
+            self.started_at.as_deref(),
+            self.ended_at.as_deref(),
+            Some(&self.from),
+            Some(&self.to),
+            Some(&self.state),
+            status.as_deref(),
+            Some(&self.reason),
+            duration.as_deref(),
+            self.tenant.as_deref(),
+            self.trunk_in.as_deref(),
+            self.trunk_out.as_deref(),
+            self.address.as_deref(),
+            self.call_id.as_deref(),
+            self.price.as_deref(),
+            self.cost.as_deref(),
+            self.currency.as_deref(),
+        ];
+        columns.map(|value| csv_field(value.unwrap_or_default())).join(",")
+    }
+}
+
+impl From<CdrView> for FoundCall {
+    fn from(cdr: CdrView) -> Self {
+        Self {
+            key: format!("cdr-{}", cdr.id),
+            reason: format!("{}{}", cdr.cause, cdr.kind_note()),
+            id: cdr.call,
+            state: cdr.disposition.to_lowercase(),
+            status: Some(cdr.status),
+            from: number_of(&cdr.from).to_owned(),
+            to: number_of(&cdr.to).to_owned(),
+            started_at: Some(cdr.started_at),
+            ended_at: Some(cdr.ended_at),
+            duration_ms: cdr.answered_at.map(|_| cdr.duration_ms),
+            tenant: Some(cdr.tenant),
+            trunk_in: Some(cdr.trunk_in),
+            trunk_out: cdr.trunk_out,
+            address: cdr.caller_address,
+            call_id: Some(cdr.caller_call_id),
+            price: cdr.price,
+            cost: cdr.cost,
+            currency: cdr.currency,
+        }
+    }
+}
+
+impl From<TracedCallView> for FoundCall {
+    fn from(call: TracedCallView) -> Self {
+        let by = call.rejected_by.map(|by| format!(": {by}")).unwrap_or_default();
+        Self {
+            key: format!("rejected-{}", call.id),
+            id: call.id,
+            state: "rejected".to_owned(),
+            status: call.status,
+            reason: call.rejection.unwrap_or_default().replace('_', " ") + &by,
+            from: call.from,
+            to: call.to,
+            ended_at: Some(call.started_at.clone()),
+            started_at: Some(call.started_at),
+            tenant: call.tenant,
+            trunk_in: call.trunk,
+            address: call.caller_address,
+            call_id: Some(call.call_id),
+            ..Self::default()
+        }
+    }
+}
+
+const CSV_HEADER: &str = "call,started_at,ended_at,caller,callee,state,status,reason,duration_ms,\
+                          tenant,trunk_in,trunk_out,caller_address,caller_call_id,price,cost,currency";
+
+/// The maximum number of requests per list and page. Each scans a bounded number of records, so it
+/// may find nothing although more follow.
+const SCANS: usize = 4;
+const DOWNLOAD_PAGE: usize = 1_000;
+/// A download ends with the page that reaches this many rows, or this much time.
+const DOWNLOAD_ROWS: usize = 10_000;
+const DOWNLOAD_TIME: Duration = Duration::from_secs(10);
