@@ -94,7 +94,7 @@ pub struct SuspendBody {
 }
 
 /// The suspension of a tenant or a user.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct SuspensionView {
     /// The tenant.
     pub tenant: String,
