@@ -85,7 +85,7 @@ pub struct CdrView {
     /// The called number as sent to `trunk_out`, with any technical prefix; `null` for a tenant's
     /// token.
     pub sent_callee: Option<String>,
-    /// The IP address and port from which the call came; `null` for a tenant's token.
+    /// The IP address and port from which the call came.
     pub caller_address: Option<String>,
     /// The IP address and port to which the call was sent; `null` for a tenant's token.
     pub callee_address: Option<String>,

@@ -90,8 +90,8 @@ pub struct TraceRowView {
     pub retransmission: bool,
     /// The message's transport and addresses, such as `UDP 192.0.2.7:5060 → 192.0.2.1:5060`.
     pub flow: Option<String>,
-    /// The stored message, with `\n` line endings. It is omitted on the callee's leg for a tenant's
-    /// token.
+    /// The stored message, with `\n` line endings. A tenant's token sees only those of its own inbound
+    /// leg.
     pub message: Option<String>,
 }
 

@@ -1,6 +1,6 @@
 //! Decides whether an in-dialog request comes from the peer of its leg.
 //!
-//! The Call-ID and the tags are not proof enough. Whoever learns those of a carrier's leg could send
+//! The Call-ID and the tags are not proof enough. A customer that learns those of a carrier's leg could send
 //! its BYE, which closes the CDR while the carrier stays connected.
 //!
 //! The decision uses the record and the configuration only, so every owner makes the same one.
