@@ -76,6 +76,7 @@ enums! {
     TopDimensionName = TopDimension::ALL.map(TopDimension::as_str);
     TrunkReachability = [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable]
         .map(Reachability::as_str);
+    TrunkDirection = ["both", "inbound", "outbound"];
     TrunkRegistrationState = ["registered", "registering", "failed"];
     TrunkState = ["up", "recovering", "down", "disabled", "unusable"];
 }

@@ -261,6 +261,10 @@ pub enum RejectReason {
     NoCapacity,
     /// The tenant's prepaid balance or credit limit does not cover the minimum charge: 402.
     NoBalance,
+    /// The tenant or the user is suspended.
+    Suspended,
+    /// Calls from the trunk are disabled.
+    TrunkDisabled,
     /// The tenant has reached its maximum spend for the day: 402.
     DailyLimit,
     /// The message exceeds the size limit for non-trunk sources, or header rules made it too large:
@@ -401,6 +405,8 @@ impl RejectReason {
     #[must_use]
     pub const fn of_limit(shortage: LimitReason) -> Self {
         match shortage {
+            LimitReason::Suspended => Self::Suspended,
+            LimitReason::Disabled => Self::TrunkDisabled,
             LimitReason::Balance => Self::NoBalance,
             LimitReason::DailyLimit => Self::DailyLimit,
             _ => Self::Limited,
@@ -450,6 +456,8 @@ impl RejectReason {
             Self::BadEvent => "bad_event",
             Self::TooManySubscriptions => "too_many_subscriptions",
             Self::Limited => "limited",
+            Self::Suspended => "suspended",
+            Self::TrunkDisabled => "trunk_disabled",
             Self::NoBalance => "no_balance",
             Self::DailyLimit => "daily_limit",
             Self::TrunksDown => "trunks_down",

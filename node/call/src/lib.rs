@@ -47,7 +47,9 @@ pub use event::{
     Unconfirmed,
 };
 pub use holdline_leg::header_policy::is_editable;
-pub use holdline_registrar::{Directory, NoUsers, RegistrarOptions, USERS, Unreadable};
+pub use holdline_registrar::{
+    Directory, LoginCounts, NoUsers, RegistrarOptions, USERS, Unreadable,
+};
 pub use holdline_registrar::{KeepaliveOptions, Keepalives, NatKeepalive, PushOptions};
 pub use holdline_routing::Addresses;
 pub use input::{Input, Undecided};

@@ -31,6 +31,7 @@ pub enum ConfigSection {
     TrunkGroup,
     Route,
     Barring,
+    FraudRule,
     Tenant,
     Domain,
     Deck,
@@ -44,7 +45,7 @@ pub enum ResourceChange {
     Add(Assignments),
     /// Creates the resource, or replaces all its keys.
     Put(Assignments),
-    /// Changes only these keys.
+    /// Changes only these keys. A tenant is created if necessary, as by naming it anywhere else.
     Set(Assignments),
     Remove,
 }
@@ -81,6 +82,7 @@ impl ConfigSection {
             Self::TrunkGroup => "trunk_group",
             Self::Route => "route",
             Self::Barring => "barring",
+            Self::FraudRule => "fraud_rule",
             Self::Tenant => "tenant",
             Self::Domain => "domain",
             Self::Deck => "deck",
@@ -94,7 +96,12 @@ impl ConfigSection {
             Self::Trunk => &["trunks", "members", "from_trunks", "match.trunk", "match.trunk_out"],
             Self::TrunkGroup => &["group"],
             Self::Tenant => &["tenant", "tenants", "transit", "match.tenant"],
-            Self::Route | Self::Barring | Self::Domain | Self::Deck | Self::ConcurrentLimit => &[],
+            Self::Route
+            | Self::FraudRule
+            | Self::Barring
+            | Self::Domain
+            | Self::Deck
+            | Self::ConcurrentLimit => &[],
         }
     }
 
@@ -185,10 +192,14 @@ impl ConfigEdit {
         let index = tables.iter().position(|table| self.is_target(table));
         match (&self.change, index.and_then(|index| Some((index, tables.get_mut(index)?)))) {
             (ResourceChange::Add(_), Some(_)) => return Err(EditError::Exists(section, name)),
-            (ResourceChange::Set(_) | ResourceChange::Remove, None) => {
+            (ResourceChange::Remove, None) => return Err(self.section.unknown(text, &name)),
+            (ResourceChange::Set(_), None) if self.section != ConfigSection::Tenant => {
                 return Err(self.section.unknown(text, &name));
             }
-            (ResourceChange::Add(keys) | ResourceChange::Put(keys), None) => {
+            (
+                ResourceChange::Add(keys) | ResourceChange::Put(keys) | ResourceChange::Set(keys),
+                None,
+            ) => {
                 let mut table = Table::new();
                 self.replace(&mut table, keys)?;
                 // Without a position, the subtables of the previous resource could be printed after

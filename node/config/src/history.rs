@@ -175,6 +175,7 @@ impl ConfigHistory {
             config,
             limits,
             trunks: trunks.collect(),
+            customers: shared.customers.clone(),
             spend_limits: shared.tenants.iter().map(|it| (it.name.clone(), it.spend)).collect(),
             cdr_keep_ms,
             if_unconfirmed: false,

@@ -143,6 +143,9 @@ impl SharedConfig {
             check(&owner, NameKind::Tenant, &when.tenants);
             check(&owner, NameKind::Pop, &when.pops);
         }
+        for rule in &self.customers.fraud {
+            check(&format!("fraud rule \"{}\"", rule.name), NameKind::Tenant, &rule.tenants);
+        }
         for trunk in &self.trunks {
             let owner = format!("the transit of trunk \"{}\"", trunk.name);
             check(&owner, NameKind::Transit, &trunk.policy.transit);

@@ -7,6 +7,7 @@ pub(crate) mod alarms;
 mod barring;
 mod calls;
 pub(crate) mod deck;
+mod fraud;
 pub(crate) mod limits;
 pub(crate) mod protection;
 pub(crate) mod push;
@@ -30,6 +31,8 @@ use std::time::Duration;
 
 use holdline_call::{CallOptions, RegistrarOptions, USERS};
 use holdline_model::Cidr;
+use holdline_model::limit::CustomerLimits;
+use holdline_model::limits::MAX_FRAUD_RULES;
 use holdline_routing::{
     Barring, Route, Routing, RoutingError, Trunk, TrunkAddress, TrunkGroup, TrunkOptions,
 };
@@ -79,6 +82,8 @@ pub struct SharedConfig {
     pub trace: TraceOptions,
     /// `[limits]`, `[emergency]` and `[retention]`.
     pub quotas: Quotas,
+    /// The limits of single tenants, trunks and logins, and `[[fraud_rule]]`.
+    pub customers: CustomerLimits,
     pub decks: Vec<DeckConfig>,
 }
 
@@ -88,7 +93,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let origins = [&trunk_names[..], &[USERS][..]].concat();
     keys! { root:
         /// A customer or carrier that owns trunks and users. A tenant needs this table only for a
-        /// description or rules; naming it in a trunk or domain is enough to create it.
+        /// description, limits or rules; naming it in a trunk or domain is enough to create it.
         tenant: ty::tables(|table| tenant::read(table, &deck_names)), or_default();
         /// A SIP peer, such as a carrier or a PBX.
         trunk: ty::tables(trunk::read).length(0..=MAX_TRUNKS), or_default();
@@ -105,6 +110,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         /// A carrier's rate deck, or a sell deck for tenants. `holdline deck apply` imports the rates,
         /// which are stored separately.
         deck: ty::tables(|table| deck::read(table, &trunk_names)), or_default();
+        /// Watches the attempts, concurrent calls and spend of each tenant or user to costly
+        /// destinations. See `docs/how-to/control-fraud.md`.
+        fraud_rule: ty::tables(fraud::read).length(0..=MAX_FRAUD_RULES), or_default();
         /// Health checks by OPTIONS ping for trunks with `probe = true`. One node in each PoP sends
         /// the pings.
         probe: ty::table(trunk_health::read_probe), or_default();
@@ -128,7 +136,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         /// Cluster-wide rate limits (CPS) and concurrent call limits. See `docs/concepts/limits.md`.
         limits: ty::table(|table| limits::read(table, &emergency)), or_empty();
         /// Per-source rate limiting, automatic bans and overload control. Each node enforces these
-        /// values independently.
+        /// values independently, except for the limit on wrong passwords per account.
         protection: ty::table(protection::read), or_empty();
         /// How long records are kept.
         retention: ty::table(limits::read_retention), or_empty();
@@ -148,6 +156,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     // Many phones share an edge proxy's address, so it must not be limited as a single source.
     protection.allow.extend(&registrar.edge_proxies);
     let config = SharedConfig {
+        customers: fraud::limits((&tenant, &trunk), fraud_rule, protection.logins),
         trunks: trunk,
         groups: trunk_group,
         routes: route,

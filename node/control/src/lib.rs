@@ -41,6 +41,7 @@ mod round_trips;
 pub mod scrub;
 mod start;
 mod status;
+mod suspended_calls;
 
 pub use admin_backend::{
     ActiveDeck, BalanceApi, CallFilter, CallQuery, DeckUpload, ImportedRates, KeyGrant, KeyRequest,

@@ -68,6 +68,8 @@ pub fn start(
     let timing = parts.timing.clone();
     runtime.spawn(round_trips::run(runtime.clone(), raft.clone(), gossip.broadcast(), timing));
     runtime.spawn(clock.clone().persist(runtime.config.node.data_dir.clone(), tasks.clone()));
+    let me = runtime.config.node.id;
+    runtime.spawn(crate::suspended_calls::run(me, raft.state(), switch.shards.clone()));
     let rejected_moves = start_leader_tasks(runtime, parts);
     let api = Arc::new(backend(runtime, parts, rejected_moves)?);
     query_handlers::serve(&api);

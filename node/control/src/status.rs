@@ -305,7 +305,9 @@ pub struct TrunkStatus {
     pub is_probed: bool,
     /// The trunk's health; `None` just after startup.
     pub health: Option<TrunkHealth>,
-    /// When an administrator disabled the trunk, if it is disabled.
+    /// The calls that an administrator has stopped, if any.
+    pub disabled: Option<holdline_model::TrunkDirection>,
+    /// When an administrator stopped the calls to the trunk, if they are stopped.
     pub disabled_since: Option<Millis>,
     /// The cluster's registrations with the carrier.
     pub registrations: Vec<holdline_api::TrunkRegistrationView>,
@@ -367,6 +369,7 @@ impl From<&TrunkStatus> for TrunkView {
             unusable_cause,
             state: state.to_owned(),
             down_until: down_until.map(time::format),
+            disabled: status.disabled.map(|it| it.as_str().to_owned()),
             disabled_since: status.disabled_since.map(time::format),
             probed: status.is_probed,
             prober: health.and_then(|health| health.prober).map(|node| node.0),
@@ -411,6 +414,7 @@ mod tests {
             resolves_to: Some(Err("no DNS records found".to_owned())),
             is_probed: false,
             health: None,
+            disabled: None,
             disabled_since: None,
             registrations: Vec::new(),
         };

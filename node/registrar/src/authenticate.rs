@@ -7,6 +7,8 @@
 //! A nonce also records the address that it was issued to. A wrong password counts against that
 //! address rather than the request's source, which can be spoofed.
 
+mod logins;
+
 use std::net::IpAddr;
 
 use bytes::Bytes;
@@ -14,6 +16,7 @@ use holdline_model::{Aor, Epoch, Ha1, Millis, SlotId, UserRecord};
 use holdline_sip::digest::{Algorithms, Credentials, Nonce, NonceUse, challenge, fingerprint};
 use holdline_sip::message::{HeaderName, Message, ReceivedRequest};
 
+pub use self::logins::Login;
 use crate::directory::Unreadable;
 use crate::output::Authentication;
 use crate::state::Registrar;
@@ -129,10 +132,8 @@ impl Registrar {
         let Some(credentials) = Credentials::all_in(&request.message).find(is_usable) else {
             return Ok(CheckedRequest::Missing);
         };
-        let user = match Aor::new(credentials.user(), scope.realm) {
-            Ok(aor) => self.directory.user(&aor)?,
-            Err(_) => None,
-        };
+        let aor = Aor::new(credentials.user(), scope.realm).ok();
+        let user = aor.as_ref().map(|aor| self.directory.user(aor)).transpose()?.flatten();
         let dummy = self.key.dummy_ha1(&credentials.username, scope.realm);
         let hashes = if credentials.user() == credentials.username {
             vec![user.as_ref().map_or(dummy, |user| user.ha1)]
@@ -140,7 +141,14 @@ impl Registrar {
             let known = user.iter().flat_map(|user| user.login_ha1.iter().copied());
             known.chain([dummy; 2]).take(2).collect()
         };
-        let verdict = self.verify(now, scope, request, request_hash, (&credentials, &hashes));
+        let digest = (&credentials, hashes.as_slice());
+        let verdict = match &aor {
+            Some(aor) => {
+                let login = Login::User { aor, exists: user.is_some() };
+                self.verify_login(now, scope, (request, request_hash), login, digest)
+            }
+            None => self.verify(now, scope, request, request_hash, digest),
+        };
         Ok(match (verdict, user.map(Box::new)) {
             (CredentialVerdict::Wrong(issued_to), _) => CheckedRequest::Unverified(issued_to),
             (CredentialVerdict::Stale, Some(user)) => CheckedRequest::Stale(user),

@@ -1,12 +1,13 @@
 //! Read access to the users, bindings and calls that this node has applied.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_model::number::NumberTable;
 use holdline_model::{
-    Aor, CallId, CallRecord, IdentifierKey, LocationRecord, RegistrationId, TrunkRegistration,
-    UserRecord,
+    Aor, CallId, CallRecord, IdentifierKey, LocationRecord, Name, RegistrationId,
+    TrunkRegistration, UserRecord,
 };
 
 /// The replicated state is currently unreadable.
@@ -47,6 +48,11 @@ pub trait Directory: fmt::Debug + Send + Sync {
     /// Returns the key that signs call identifiers, or `None` before the cluster is formed.
     fn identifier_key(&self) -> Option<IdentifierKey>;
 
+    /// Returns the count of wrong passwords, or `None` if they are not limited.
+    fn logins(&self) -> Option<Arc<dyn LoginCounts>> {
+        None
+    }
+
     /// Returns the number table.
     fn numbers(&self) -> Arc<NumberTable> {
         Arc::default()
@@ -56,6 +62,24 @@ pub trait Directory: fmt::Debug + Send + Sync {
     fn trunk_registration(&self, _id: &RegistrationId) -> Option<TrunkRegistration> {
         None
     }
+}
+
+/// The cluster-wide count of wrong passwords. No method may block.
+pub trait LoginCounts: fmt::Debug + Send + Sync {
+    /// Returns whether another password may be checked under this key.
+    fn may_guess(&self, key: &str) -> bool;
+
+    /// Counts a wrong password, unless the request with this hash has been counted.
+    fn failed(&self, key: &str, request: u128);
+
+    /// Counts a request whose password was not checked.
+    fn throttled(&self);
+
+    /// Returns the addresses from which a trunk has last authenticated.
+    fn trunk_peers(&self, trunk: &Name) -> Vec<SocketAddr>;
+
+    /// Adds an address to those.
+    fn add_trunk_peer(&self, trunk: &Name, peer: SocketAddr);
 }
 
 /// An empty directory.

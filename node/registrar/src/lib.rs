@@ -9,7 +9,7 @@
 //! | `options` | domains, timeouts and limits |
 //! | `directory` | read access to users and bindings |
 //! | `state` | the state of a [`Registrar`] |
-//! | `authenticate` | digest authentication |
+//! | `authenticate` | digest authentication, and the limit on wrong passwords |
 //! | `request` | parsing a REGISTER |
 //! | `register` | executing a REGISTER |
 //! | `response` | the 200 to a REGISTER |
@@ -26,7 +26,8 @@
 //!
 //! Invariant: a 200 never grants a binding beyond its committed lifetime.
 //!
-//! Invariant: an unauthenticated request leaves no state.
+//! Invariant: an unauthenticated request leaves no state, except in the count of wrong passwords
+//! for an account that exists.
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
@@ -43,8 +44,8 @@ mod request;
 mod response;
 mod state;
 
-pub use authenticate::{ChallengeScope, CheckedRequest, CredentialVerdict, hash_request};
-pub use directory::{Directory, NoUsers, Unreadable};
+pub use authenticate::{ChallengeScope, CheckedRequest, CredentialVerdict, Login, hash_request};
+pub use directory::{Directory, LoginCounts, NoUsers, Unreadable};
 pub use keepalive::{KeepaliveOptions, Keepalives, NatKeepalive};
 pub use locate::LocatedUri;
 pub use options::RegistrarOptions;

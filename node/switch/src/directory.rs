@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_call::{Directory, Unreadable};
+use holdline_call::{Directory, LoginCounts, Unreadable};
 use holdline_model::number::NumberTable;
 use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, UserRecord};
 use holdline_model::{RegistrationId, TrunkRegistration};
@@ -18,6 +18,8 @@ const MAX_USER_CALLS: usize = 16;
 pub struct StateDirectory {
     pub state: StateReader,
     pub raft: RaftHandle,
+    /// `None` for an engine that authenticates nobody.
+    pub logins: Option<Arc<dyn LoginCounts>>,
 }
 
 impl Directory for StateDirectory {
@@ -39,6 +41,10 @@ impl Directory for StateDirectory {
             .limits(|table| table.users().calls_of(user).take(MAX_USER_CALLS).collect::<Vec<_>>());
         let calls = calls.map_err(|error| unreadable(&error))?.into_iter();
         calls.filter_map(|call| self.call(call).transpose()).collect()
+    }
+
+    fn logins(&self) -> Option<Arc<dyn LoginCounts>> {
+        self.logins.clone()
     }
 
     fn numbers(&self) -> Arc<NumberTable> {

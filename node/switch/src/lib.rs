@@ -45,6 +45,7 @@ mod dispatcher;
 mod egress;
 mod flows;
 mod keepalives;
+mod logins;
 mod lookups;
 pub mod names;
 pub mod network;

@@ -320,7 +320,7 @@ impl Shard {
         let disabled = self.state.disabled_trunks();
         if self.disabled.as_ref() != Some(&disabled) {
             let unusable = self.parts.config.borrow().unusable_trunks().into_keys();
-            let names = disabled.trunks.iter().map(|it| it.trunk.clone());
+            let names = disabled.outbound().map(|it| it.trunk.clone());
             self.parts.engine.set_excluded_trunks(names.chain(unusable).collect());
             self.disabled = Some(disabled);
         }

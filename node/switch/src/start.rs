@@ -27,6 +27,7 @@ use crate::dispatcher::{self, Dispatcher, Sources};
 use crate::egress::Egress;
 use crate::flows::FlowLookup;
 use crate::keepalives::KeepaliveSender;
+use crate::logins::LoginCounter;
 use crate::lookups::PendingLookups;
 use crate::names::{self, KnownNames};
 use crate::network::Network;
@@ -206,8 +207,14 @@ impl Switch {
     ) -> Result<TrunkCalls, getrandom::Error> {
         let raft = &parts.raft;
         let capacity = Arc::new(CallCapacity::new(runtime.config.sip.capacity));
-        let directory: Arc<dyn Directory> =
-            Arc::new(StateDirectory { state: raft.state(), raft: raft.clone() });
+        let logins = Arc::new(LoginCounter::new(raft.state()));
+        let (me, clock) = (runtime.config.node.id, runtime.clock.clone());
+        runtime.spawn(Arc::clone(&logins).run(me, raft.clone(), clock));
+        let directory: Arc<dyn Directory> = Arc::new(StateDirectory {
+            state: raft.state(),
+            raft: raft.clone(),
+            logins: Some(logins),
+        });
         let mut trunk_calls = TrunkCalls::new();
         for (index, (inputs, calls)) in inputs.into_iter().zip(&self.calls).enumerate() {
             let options = runtime.config.call_options(&active.shared);

@@ -146,8 +146,8 @@ impl TrunkMonitor {
         self.feed(TrunkInput::Listeners(self.egress.listeners()));
         let reports = self.cluster_reports();
         self.feed(TrunkInput::Cluster(reports));
-        let disabled = self.state.disabled_trunks().trunks.into_iter();
-        self.feed(TrunkInput::Disabled(disabled.map(|disabled| disabled.trunk).collect()));
+        let disabled = self.state.disabled_trunks();
+        self.feed(TrunkInput::Disabled(disabled.outbound().map(|it| it.trunk.clone()).collect()));
         let named = self.config.borrow().host_names();
         let unresolved: BTreeSet<Name> = named
             .iter()

@@ -37,6 +37,14 @@ pub(crate) fn apply<S: LimitState>(
     if let Some(rejection) = merged::check(state, &record, admit, actions)? {
         return Ok(Err(rejection));
     }
+    // A call that the switch originates only names a trunk. It does not come from there.
+    if admit.callee.is_none()
+        && let Some(rejection) =
+            crate::customer::disabled_trunk(state, &admit.trunk, &admit.demand)?
+    {
+        let first = state.limits(|it| it.reject_invite(proposer, command.at, admit, rejection))?;
+        return Ok(Ok(Reply::Limited(first)));
+    }
     let verdict = state.limits(|table| {
         let verdict = table.admit(proposer, command.at, command.call, admit);
         if let LimitVerdict::Admitted(permit) = &verdict {

@@ -3,9 +3,10 @@
 
 use holdline_codec::{MAX_COMMAND_BYTES, MAX_RECORD_BYTES, encoded_len};
 use holdline_limit::LimitState;
+use holdline_model::limit::LimitRejection;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, CdrId, Controller, LegId, LegRecord, LegState, Phase,
-    Rejection, Reply, SlotRecord, limits, mutant,
+    CallChange, CallCommand, CallRecord, CdrId, Controller, LegId, LegRecord, LegState, NodeId,
+    Phase, Rejection, Reply, SlotRecord, limits, mutant,
 };
 
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
@@ -60,21 +61,9 @@ pub(crate) fn apply<S: LimitState>(
     if encoded_len(&record).is_none_or(|bytes| bytes > MAX_ACTIVE_BYTES) {
         return Ok(Err(Rejection::OutOfBounds { what: "size of the record".to_owned() }));
     }
-    let has_new_trunk = matches!(
-        command.change,
-        CallChange::Dial(_) | CallChange::Attempt(_) | CallChange::Redial(_)
-    );
-    // If the new trunk is at its concurrent call limit, nothing changes, and the proposer tries the
+    // If the new trunk is at one of its limits, nothing changes, and the proposer tries the
     // following target.
-    if has_new_trunk && let Some(rejection) = state.limits(|table| table.attempt(&record))? {
-        return Ok(Ok(Reply::Limited(rejection)));
-    }
-    if let CallChange::Dial(dial) = &command.change
-        && let Some(charge) = dial.transfer.as_ref().and_then(|it| it.charge.as_ref())
-        && let Some(rejection) = state.limits(|table| {
-            table.charge(slot.owner, (command.at, record.admission.utc_offset), charge)
-        })?
-    {
+    if let Some(rejection) = check_dial(state, slot.owner, command, &record)? {
         return Ok(Ok(Reply::Limited(rejection)));
     }
     if matches!(command.change, CallChange::Interim) {
@@ -85,12 +74,36 @@ pub(crate) fn apply<S: LimitState>(
     }
     let renews = matches!(command.change, CallChange::Reserve);
     state.limits(|table| {
+        table.settle(&record, command.at);
         table.update_call(&record);
         table.accounts_mut().follow(&mut record, command.at, position.index, renews);
     })?;
     let reply = first_reply(&record);
     standalone::put_call(state, record, actions)?;
     Ok(Ok(reply))
+}
+
+/// Checks the limits if a change dials a new target. `record` includes the change.
+fn check_dial<S: LimitState>(
+    state: &mut S,
+    proposer: NodeId,
+    command: &CallCommand,
+    record: &CallRecord,
+) -> Result<Option<LimitRejection>, S::Error> {
+    let charge = if let CallChange::Dial(dial) = &command.change {
+        dial.transfer.as_ref().and_then(|it| it.charge.as_ref())
+    } else if matches!(command.change, CallChange::Attempt(_) | CallChange::Redial(_)) {
+        None
+    } else {
+        return Ok(None);
+    };
+    if let Some(charge) = charge
+        && let Some(rejection) =
+            crate::customer::disabled_trunk(state, &charge.trunk, &charge.demand)?
+    {
+        return Ok(Some(rejection));
+    }
+    state.limits(|table| table.dial(proposer, command.at, record, charge.is_some()).err())
 }
 
 fn stale(slot: &SlotRecord, command: &CallCommand) -> Option<Rejection> {

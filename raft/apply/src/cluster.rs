@@ -84,19 +84,23 @@ pub(crate) fn set_trunk<S: State>(
     }
     let mut disabled = state.disabled_trunks()?;
     let place = disabled.trunks.binary_search_by(|other| other.trunk.cmp(&set.trunk));
-    match (place, set.enabled) {
-        (Ok(place), true) => {
+    match (place, set.disabled) {
+        (Ok(place), None) => {
             disabled.trunks.remove(place);
         }
-        (Err(_), false) if disabled.trunks.len() >= limits::MAX_DISABLED_TRUNKS => {
+        (Err(_), Some(_)) if disabled.trunks.len() >= limits::MAX_DISABLED_TRUNKS => {
             return Ok(Err(out_of_bounds("number of disabled trunks")));
         }
-        (Err(place), false) => {
+        (Err(place), Some(direction)) => {
             let trunk = set.trunk.clone();
-            disabled.trunks.insert(place, DisabledTrunk { trunk, since: set.at });
+            disabled.trunks.insert(place, DisabledTrunk { trunk, since: set.at, direction });
         }
-        // The trunk is already in the requested state.
-        (Ok(_), false) | (Err(_), true) => return Ok(Ok(Reply::At(position.index))),
+        (Ok(place), Some(direction)) => {
+            if let Some(trunk) = disabled.trunks.get_mut(place) {
+                trunk.direction = direction;
+            }
+        }
+        (Err(_), None) => return Ok(Ok(Reply::At(position.index))),
     }
     state.put_disabled_trunks(&disabled)?;
     Ok(Ok(Reply::At(position.index)))

@@ -40,6 +40,9 @@ pub(crate) fn set<S: LimitState>(
     if let Err(rejection) = state.limits(|it| it.accounts().check_limits(&set.spend_limits))? {
         return Ok(Err(rejection));
     }
+    if set.customers.fraud.len() > limits::MAX_FRAUD_RULES {
+        return Ok(Err(out_of_bounds("number of fraud rules")));
+    }
     if let Err(rejection) = set_limits_and_retention(state, set)? {
         return Ok(Err(rejection));
     }
@@ -84,6 +87,7 @@ fn set_limits_and_retention<S: LimitState>(
     {
         return Ok(Err(rejection));
     }
+    state.limits(|table| table.set_customers(&set.customers, set.config.at))?;
     let mut retention = state.cdr_retention()?;
     crate::cdrs::configure(&mut retention, keep_ms, set.at, set.config.version == 1);
     state.put_cdr_retention(&retention)?;

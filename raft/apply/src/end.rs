@@ -20,6 +20,11 @@ pub(crate) fn apply<S: LimitState>(
 ) -> Result<ApplyOutcome, S::Error> {
     let at = command.at;
     let mut ending = CallEnding::of(command);
+    if ending.cause.text.as_str() == EndReason::AdminHangup.text()
+        && state.limits(|table| table.is_ending(record.call))?
+    {
+        ending.cause = EndReason::Suspended.cause(ending.cause.status);
+    }
     if let CallChange::End(end) = &command.change {
         estimate(state, &record, end, &mut ending)?;
         let ran_out_at = state.limits(|table| table.accounts().ran_out_at(&record, ending.at))?;
@@ -33,9 +38,12 @@ pub(crate) fn apply<S: LimitState>(
         cdr::put(state, cdr, record.reservation(None))?;
     }
     state.put_expiry(at.plus_ms(limits::TOMBSTONE_MS), record.call)?;
-    state.limits(|table| table.untrack_call(record.call))?;
     record.change(&command.change, at, id);
     record.assert_consistent();
+    state.limits(|table| {
+        table.settle(&record, ending.at);
+        table.untrack_call(record.call);
+    })?;
     cdr::put_charged(state, position, (&record, slot), &charged, &ending)?;
     record.funds = None;
     if mutant::is("no-tombstone") && record.answer.is_some() {

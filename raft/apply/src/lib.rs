@@ -27,6 +27,7 @@ mod cdr;
 mod cdrs;
 mod cluster;
 mod config;
+mod customer;
 mod deck;
 mod end;
 mod idempotency;
@@ -85,6 +86,7 @@ pub fn apply<S: LimitState>(
         Command::LeaseTokens(command) => limits::lease(state, command)?,
         Command::LimitTick(command) => limits::tick(state, *command)?,
         Command::TopUp(command) => balance::top_up(state, position, command, actions)?,
+        Command::Customer(command) => customer::apply(state, position, command)?,
         Command::SetTrunk(command) => cluster::set_trunk(state, position, command)?,
         Command::TrunkRegistration(command) => trunk_registration::set(state, position, command)?,
         Command::AdmitNode(command) => members::admit_node(state, command)?,

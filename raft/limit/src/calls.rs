@@ -8,12 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
 
-use holdline_model::limit::{LimitReason, LimitRejection, LimitRequest, Operation};
+use holdline_model::limit::{Customer, LimitReason, LimitRejection, LimitRequest, Operation};
 use holdline_model::{CallId, CallRecord, ChargedParty, LegId, Millis, Name, Side, TrunkAttempts};
 
-use crate::TrunkNames;
+use crate::fraud::matching;
+use crate::payer::Payer;
 use crate::per_key::value_of;
-use crate::plan::{ConcurrentLimit, LimitPlan, truncate};
+use crate::plan::{ConcurrentLimit, LimitPlan, TENANT_CHANNELS, TRUNK_CHANNELS, truncate};
+use crate::{FraudKey, TrunkNames};
 
 /// The attributes of an active call that concurrent call limits and statistics use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +44,8 @@ pub struct ActiveCall {
     pub started_at: Millis,
     /// The targets tried so far.
     pub attempts: TrunkAttempts,
+    pub(crate) payer: Payer,
+    pub(crate) answered_at: Option<Millis>,
 }
 
 impl ActiveCall {
@@ -65,6 +69,8 @@ impl ActiveCall {
             route: record.terms().and_then(|terms| terms.decision.route.clone()),
             started_at: admission.at,
             attempts: record.attempts.clone(),
+            payer: Payer::of_record(record),
+            answered_at: record.answer.as_ref().map(|answer| answer.at),
         }
     }
 
@@ -84,7 +90,24 @@ impl ActiveCall {
             route: None,
             started_at: party.started_at,
             attempts: TrunkAttempts::default(),
+            payer: Payer::of_party(record, party),
+            answered_at: party.answer.map(|(_, at)| at),
         }
+    }
+
+    /// Returns the call itself, and its charged parties with their first targets.
+    pub(crate) fn parties(&self) -> impl Iterator<Item = (Option<u16>, &Self)> {
+        let charged = self.charged.iter().map(|(first, party)| (Some(*first), party));
+        [(None, self)].into_iter().chain(charged)
+    }
+
+    fn party(&self, party: Option<u16>) -> Option<&Self> {
+        self.parties().find(|(first, _)| *first == party).map(|(_, call)| call)
+    }
+
+    /// Returns the trunks of the outbound legs that no other party pays for.
+    fn trunks_out(&self) -> impl Iterator<Item = &Name> {
+        self.trunk_out.iter().filter(|_| !self.is_callee_charged).chain(&self.other_trunks)
     }
 
     fn request(&self) -> LimitRequest<'_> {
@@ -119,6 +142,11 @@ pub(crate) struct ActiveCalls {
     active: BTreeMap<CallId, ActiveCall>,
     /// Number of calls by limit index and key. Counts of zero are removed.
     counts: BTreeMap<(usize, Box<str>), u32>,
+    /// Number of calls by paying tenant, and of legs by trunk. Counts of zero are removed.
+    of_tenants: BTreeMap<Box<str>, u32>,
+    of_trunks: BTreeMap<Box<str>, u32>,
+    /// The calls and charged parties that each fraud counter covers. Empty sets are removed.
+    watched: BTreeMap<FraudKey, BTreeSet<(CallId, Option<u16>)>>,
     /// Calls are counted under the latest names of their trunks. Recount after changing this.
     pub(crate) trunks: TrunkNames,
 }
@@ -128,10 +156,48 @@ impl ActiveCalls {
         self.active.len()
     }
 
+    pub(crate) fn get(&self, call: CallId) -> Option<&ActiveCall> {
+        self.active.get(&call)
+    }
+
+    pub(crate) fn of_tenant(&self, tenant: &str) -> u32 {
+        self.of_tenants.get(tenant).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn of_trunk(&self, trunk: &str) -> u32 {
+        self.of_trunks.get(trunk).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn watched(&self) -> impl Iterator<Item = &FraudKey> {
+        self.watched.keys()
+    }
+
+    /// Returns the fraud counters of one rule that have active calls.
+    pub(crate) fn watched_by<'a>(&'a self, rule: &'a Name) -> impl Iterator<Item = &'a FraudKey> {
+        let first =
+            FraudKey { rule: rule.clone(), customer: Customer::of_tenant(&Name::default()) };
+        self.watched.range(first..).map(|(key, _)| key).take_while(move |key| key.rule == *rule)
+    }
+
+    pub(crate) fn watched_calls(&self, key: &FraudKey) -> u32 {
+        self.watched.get(key).map_or(0, |calls| u32::try_from(calls.len()).unwrap_or(u32::MAX))
+    }
+
+    pub(crate) fn watched_parties(&self, key: &FraudKey) -> impl Iterator<Item = &ActiveCall> {
+        let calls = self.watched.get(key).into_iter().flatten();
+        calls.filter_map(|(call, party)| self.active.get(call)?.party(*party))
+    }
+
+    /// Returns whether a call, or a charged party of it, already has an outbound leg on a trunk.
+    pub(crate) fn is_on_trunk(&self, (call, party): (CallId, Option<u16>), trunk: &str) -> bool {
+        let counted = self.active.get(&call).and_then(|call| call.party(party));
+        counted.is_some_and(|call| call.trunks_out().any(|it| self.trunks.resolve(it) == trunk))
+    }
+
     /// Adds a call, or updates it after it has moved to another outbound trunk.
     pub(crate) fn insert(&mut self, plan: &LimitPlan, call: CallId, tracked: ActiveCall) {
         self.remove(plan, call);
-        self.count(plan, &tracked, true);
+        self.count(plan, call, &tracked, true);
         self.active.insert(call, tracked);
     }
 
@@ -142,6 +208,7 @@ impl ActiveCalls {
             && tracked.other_trunks.iter().eq(other_trunks(record))
         {
             tracked.attempts.clone_from(&record.attempts);
+            tracked.answered_at = record.answer.as_ref().map(|answer| answer.at);
         } else {
             self.insert(plan, record.call, ActiveCall::new(record));
         }
@@ -157,7 +224,7 @@ impl ActiveCalls {
     /// Removes a call that has ended. Unknown calls are ignored.
     pub(crate) fn remove(&mut self, plan: &LimitPlan, call: CallId) {
         if let Some(tracked) = self.active.remove(&call) {
-            self.count(plan, &tracked, false);
+            self.count(plan, call, &tracked, false);
         }
         debug_assert!(
             !self.active.is_empty() || self.counts.is_empty(),
@@ -169,9 +236,12 @@ impl ActiveCalls {
     /// Recomputes all counts after the limits have changed.
     pub(crate) fn recount(&mut self, plan: &LimitPlan) {
         self.counts.clear();
+        self.of_tenants.clear();
+        self.of_trunks.clear();
+        self.watched.clear();
         let active = std::mem::take(&mut self.active);
-        for call in active.values() {
-            self.count(plan, call, true);
+        for (call, tracked) in &active {
+            self.count(plan, *call, tracked, true);
         }
         self.active = active;
     }
@@ -185,25 +255,45 @@ impl ActiveCalls {
         request: &LimitRequest<'_>,
         trunk_out: Option<&str>,
     ) -> Option<LimitRejection> {
-        let counted = self.active.get(&call).and_then(|call| match party {
-            Some(first) => call.charged.iter().find(|it| it.0 == first).map(|it| &it.1),
-            None => Some(call),
-        });
+        let counted = self.active.get(&call).and_then(|call| call.party(party));
+        if let Some(limit) = self.full_channels(plan, (call, party), request, trunk_out) {
+            return Some(rejection(limit.into(), plan.status));
+        }
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
             let Some(value) = self.value_in(concurrent, request, trunk_out) else { continue };
             if counted.is_some_and(|call| self.values_in(concurrent, call).contains(&value)) {
                 continue;
             }
             if self.counts.get(&(at, value)).copied().unwrap_or(0) >= concurrent.calls {
-                return Some(LimitRejection {
-                    class: concurrent.name.clone(),
-                    shortage: LimitReason::Calls,
-                    status: concurrent.status,
-                    retry_after_ms: RETRY_AFTER_MS,
-                });
+                return Some(rejection(concurrent.name.clone(), concurrent.status));
             }
         }
         None
+    }
+
+    /// Returns the name of the limit if the tenant or one of the trunks has no free channel.
+    fn full_channels(
+        &self,
+        plan: &LimitPlan,
+        (call, party): (CallId, Option<u16>),
+        request: &LimitRequest<'_>,
+        trunk_out: Option<&str>,
+    ) -> Option<&'static str> {
+        let is_new = self.active.get(&call).and_then(|call| call.party(party)).is_none();
+        let most = plan.of_tenant(request.tenant).channels;
+        if is_new && most.is_some_and(|most| self.of_tenant(request.tenant) >= most) {
+            return Some(TENANT_CHANNELS);
+        }
+        // The leg of a party that transfers or forwards a call is counted already.
+        let inbound = (is_new && party.is_none()).then(|| self.trunks.resolve(request.trunk));
+        let outbound = trunk_out.map(|name| self.trunks.resolve(name));
+        let outbound = outbound.filter(|trunk| !self.is_on_trunk((call, party), trunk));
+        let needed = if inbound == outbound { 2 } else { 1 };
+        let is_full = |trunk: &str| {
+            let most = plan.of_trunk(trunk).channels;
+            most.is_some_and(|most| self.of_trunk(trunk).saturating_add(needed) > most)
+        };
+        inbound.into_iter().chain(outbound).any(is_full).then_some(TRUNK_CHANNELS)
     }
 
     /// Returns the number of active calls per key for the limit at this index.
@@ -213,8 +303,26 @@ impl ActiveCalls {
         of_limit.map(|((_, value), count)| (&**value, *count))
     }
 
-    fn count(&mut self, plan: &LimitPlan, tracked: &ActiveCall, is_added: bool) {
-        tracked.charged.iter().for_each(|(_, party)| self.count(plan, party, is_added));
+    fn count(&mut self, plan: &LimitPlan, call: CallId, tracked: &ActiveCall, is_added: bool) {
+        adjust(&mut self.of_trunks, self.trunks.resolve(&tracked.trunk), is_added);
+        for (first, party) in tracked.parties() {
+            adjust(&mut self.of_tenants, &party.tenant, is_added);
+            for trunk in party.trunks_out() {
+                adjust(&mut self.of_trunks, self.trunks.resolve(trunk), is_added);
+            }
+            for (_, key) in matching(&plan.customers.fraud, &party.payer, &party.called) {
+                let mut calls = self.watched.remove(&key).unwrap_or_default();
+                match is_added {
+                    true => calls.insert((call, first)),
+                    false => calls.remove(&(call, first)),
+                };
+                self.watched.extend((!calls.is_empty()).then_some((key, calls)));
+            }
+            self.count_in_limits(plan, party, is_added);
+        }
+    }
+
+    fn count_in_limits(&mut self, plan: &LimitPlan, tracked: &ActiveCall, is_added: bool) {
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
             for value in self.values_in(concurrent, tracked) {
                 let key = (at, value);
@@ -261,6 +369,20 @@ impl ActiveCalls {
             None => Box::from(""),
         })
     }
+}
+
+/// Changes a count by one, and removes it at zero.
+fn adjust(counts: &mut BTreeMap<Box<str>, u32>, name: &str, is_added: bool) {
+    match (counts.get_mut(name), is_added) {
+        (Some(count), true) => *count = count.saturating_add(1),
+        (Some(count), false) if *count > 1 => *count -= 1,
+        (None, true) => _ = counts.insert(name.into(), 1),
+        (_, false) => _ = counts.remove(name),
+    }
+}
+
+const fn rejection(class: Name, status: u16) -> LimitRejection {
+    LimitRejection { class, shortage: LimitReason::Calls, status, retry_after_ms: RETRY_AFTER_MS }
 }
 
 /// The `Retry-After` of a rejection. It is a fixed value because the end of a call cannot be

@@ -1,14 +1,14 @@
 //! The records that storage persists after each batch, so that the limits survive a restart.
 
 use holdline_model::balance::Account;
-use holdline_model::limit::LimitConfig;
+use holdline_model::limit::{Customer, CustomerLimits, LimitConfig, Suspension};
 use holdline_model::{Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::lease::{LeaseKey, TokenLease};
 use crate::per_key::BucketKey;
 use crate::rejections::{InviteDigest, RememberedRejection};
-use crate::{Bucket, ClassLevels, LimitClock, TrunkNames};
+use crate::{Bucket, ClassLevels, FraudCounter, FraudKey, LimitClock, TrunkNames};
 
 /// The key of a stored record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +27,10 @@ pub enum LimitRecord {
     Rejection(InviteDigest),
     /// The [`TrunkNames`].
     Trunks,
+    /// The suspension of one customer.
+    Suspension(Customer),
+    /// One fraud counter.
+    Fraud(FraudKey),
 }
 
 /// The value of a stored record. There is one variant for each variant of [`LimitRecord`].
@@ -46,6 +50,10 @@ pub enum TableChange {
     Rejection(InviteDigest, RememberedRejection),
     /// The current and former names of the trunks.
     Trunks(TrunkNames),
+    /// The suspension of a customer.
+    Suspension(Customer, Suspension),
+    /// A fraud counter.
+    Fraud(FraudKey, FraudCounter),
 }
 
 /// The active limits configuration.
@@ -58,4 +66,6 @@ pub struct LimitSettings {
     pub set_at: Millis,
     /// The limits as configured.
     pub config: LimitConfig,
+    /// The limits of tenants, trunks and logins, and the fraud rules.
+    pub customers: CustomerLimits,
 }

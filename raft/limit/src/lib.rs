@@ -6,6 +6,9 @@
 //! `storage` persists its [`TableChange`]s, and `holdline limit simulate` runs the same code
 //! offline.
 //!
+//! The table also holds what restricts single customers: the `cps` and `channels` of tenants and
+//! trunks, suspensions, the counters of fraud rules, and wrong passwords.
+//!
 //! # Token flow
 //!
 //! Classes form trees, similar to Linux HTB. Tokens are created only at a root, at the root's
@@ -44,8 +47,10 @@ mod bucket;
 mod calls;
 mod change;
 mod clock;
+mod fraud;
 mod invites;
 mod lease;
+mod payer;
 mod per_key;
 mod plan;
 mod rejections;
@@ -64,13 +69,14 @@ pub use bucket::{Bucket, BucketShape};
 pub use calls::ActiveCall;
 pub use change::{LimitRecord, LimitSettings, TableChange};
 pub use clock::LimitClock;
+pub use fraud::{FraudCounter, FraudKey, FraudUsage};
 pub use invites::InviteIndex;
 pub use lease::{LeaseKey, TokenLease};
 pub use per_key::BucketKey;
 pub use plan::{LeasableClass, LimitPlan, check};
 pub use rejections::{InviteDigest, RememberedRejection};
 pub use state::LimitState;
-pub use table::{AdmissionRequest, LimitTable};
+pub use table::{AdmissionRequest, FraudStatus, LimitTable};
 pub use tree::ClassLevels;
 pub use trunk_names::TrunkNames;
 pub use users::UserIndex;

@@ -11,8 +11,8 @@ use holdline_model::limit::{Dimension, LimitRequest};
 use holdline_model::{Name, limits};
 use serde::{Deserialize, Serialize};
 
-use crate::bucket::Bucket;
-use crate::plan::{LimitPlan, PerKeyLimit, truncate};
+use crate::bucket::{Bucket, BucketShape};
+use crate::plan::{LimitPlan, truncate};
 
 /// Identifies a per-key bucket. An empty `value` is the overflow bucket, which new keys share when
 /// the table is full.
@@ -41,12 +41,11 @@ impl PerKeyBuckets {
     /// Returns a refilled copy of the bucket for `value`, and the key under which to store it.
     pub(crate) fn peek(
         &self,
-        per_key: &PerKeyLimit,
+        (limit, shape): (&Name, BucketShape),
         value: &str,
         now_ms: u64,
     ) -> (BucketKey, Bucket) {
-        let key =
-            |value: &str| BucketKey { limit: per_key.name.clone(), value: truncate(value).into() };
+        let key = |value: &str| BucketKey { limit: limit.clone(), value: truncate(value).into() };
         let own = key(value);
         let shared = |own: BucketKey| match self.buckets.len() < limits::MAX_LIMIT_BUCKETS {
             true => own,
@@ -55,17 +54,17 @@ impl PerKeyBuckets {
         let key = if self.buckets.contains_key(&own) { own } else { shared(own) };
         let known = self.buckets.get(&key).map(|(bucket, _)| *bucket);
         let mut bucket = known.unwrap_or(Bucket { missing: 0, at_ms: now_ms });
-        bucket.refill(now_ms, per_key.shape);
+        bucket.refill(now_ms, shape);
         (key, bucket)
     }
 
     /// Stores a bucket after tokens were taken from it.
-    pub(crate) fn put(&mut self, per_key: &PerKeyLimit, key: BucketKey, bucket: Bucket) {
+    pub(crate) fn put(&mut self, shape: BucketShape, key: BucketKey, bucket: Bucket) {
         if let Some((known, _)) = self.buckets.get_mut(&key) {
             *known = bucket;
             return;
         }
-        let check_at_ms = bucket.full_at_ms(per_key.shape);
+        let check_at_ms = bucket.full_at_ms(shape);
         self.eviction_checks.insert((check_at_ms, key.clone()));
         self.buckets.insert(key, (bucket, check_at_ms));
     }
@@ -91,10 +90,9 @@ impl PerKeyBuckets {
                 break;
             }
             let Some((_, key)) = self.eviction_checks.pop_first() else { break };
-            let per_key = plan.per_key.iter().find(|per_key| per_key.name == key.limit);
-            if let Some((per_key, (bucket, check_at_ms))) = per_key.zip(self.buckets.get_mut(&key))
-            {
-                let full_at_ms = bucket.full_at_ms(per_key.shape);
+            let shape = plan.shape_of(&key);
+            if let Some((shape, (bucket, check_at_ms))) = shape.zip(self.buckets.get_mut(&key)) {
+                let full_at_ms = bucket.full_at_ms(shape);
                 if full_at_ms > now_ms {
                     *check_at_ms = full_at_ms;
                     self.eviction_checks.insert((full_at_ms, key.clone()));

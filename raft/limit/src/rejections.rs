@@ -58,6 +58,10 @@ impl RecentRejections {
         self.by_transaction.get(&transaction).map(|rejected| &rejected.rejection)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
     /// Returns a rejection for storage.
     pub(crate) fn stored(&self, transaction: InviteDigest) -> Option<RememberedRejection> {
         self.by_transaction.get(&transaction).cloned()

@@ -193,6 +193,11 @@ declare_metrics! {
         sip_authentications_total(outcome): Counter;
         /// SIP requests with invalid credentials.
         auth_failures_total(): Counter;
+        /// Requests whose password was not checked, because their user or trunk has had too many
+        /// wrong passwords.
+        auth_throttled_total(): Counter;
+        /// The suspended tenants and users of the cluster. `kind` is `tenant` or `user`.
+        suspensions(kind): Gauge;
         /// Checks with the leader that this node's state is current, made before it reports a user
         /// as unknown or unregistered, rejects a password, or sends to a device whose connection
         /// has closed. `outcome` is `ok` or `failed` (no quorum).

@@ -60,6 +60,8 @@ pub enum Keyspace {
     Standalone = 60,
     /// [`crate::TrunkRegistration`], by [`crate::RegistrationId::key`].
     TrunkRegistrations = 40,
+    /// [`crate::limit::TrunkPeers`], by the name of the trunk.
+    TrunkPeers = 80,
     /// [`crate::proposal::Horizon`], under the empty key.
     Horizon = 16,
     /// [`crate::proposal::RememberedReply`], by the index that the proposer had seen and the

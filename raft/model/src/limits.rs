@@ -137,6 +137,24 @@ pub const LIMIT_STEP_MS: u64 = 5_000;
 /// The interval at which the leader advances the clock of idle buckets, in milliseconds.
 pub const LIMIT_TICK_MS: u64 = 1_000;
 
+/// The maximum number of fraud rules. Each is evaluated for every call.
+pub const MAX_FRAUD_RULES: usize = 64;
+
+/// The maximum number of fraud counters of one tenant. For further users, only active calls count.
+pub const MAX_FRAUD_COUNTERS: usize = 100_000;
+
+/// The maximum number of suspended users of one tenant. A fraud rule then suspends the tenant.
+pub const MAX_SUSPENDED_USERS: usize = 1_000;
+
+/// The maximum size of the reason for a suspension.
+pub const MAX_SUSPENSION_REASON_BYTES: usize = 256;
+
+/// The maximum number of logins in one [`crate::limit::LoginReport`].
+pub const MAX_REPORTED_LOGINS: usize = 1_024;
+
+/// The number of addresses that are remembered for a trunk that authenticates by digest.
+pub const MAX_TRUNK_PEERS: usize = 16;
+
 /// The maximum number of disabled trunks.
 pub const MAX_DISABLED_TRUNKS: usize = 1024;
 

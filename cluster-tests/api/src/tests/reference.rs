@@ -69,10 +69,11 @@ fn cdr_reference_is_current() {
 }
 
 /// OpenAPI tags and their section titles, in page order.
-const SECTIONS: [(&str, &str); 13] = [
+const SECTIONS: [(&str, &str); 14] = [
     ("calls", "Calls, traces and statistics"),
     ("cdrs", "CDRs"),
     ("trunks", "Trunk status"),
+    ("tenants", "Tenants, suspension and fraud"),
     ("configuration", "Configuration, routing and rate decks"),
     ("numbers", "Numbers (DIDs)"),
     ("users", "Users and registrations"),

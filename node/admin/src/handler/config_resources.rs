@@ -140,9 +140,14 @@ resources! {
     barrings: Barring, BARRINGS, "premium", {"prefixes": ["+49900"], "status": 603};
     "putBarring" "setBarring" "removeBarring"; "listBarrings" "getBarring"
 }
+// Tenants are read together with their usage, in `tenants`.
 resources! {
-    tenants: Tenant, TENANTS, "acme", {"description": "Acme Ltd"};
-    "putTenant" "setTenant" "removeTenant"; "listTenants" "getTenant"
+    tenants: Tenant, TENANTS, "acme", {"description": "Acme Ltd", "channels": 30};
+    "putTenant" "setTenant" "removeTenant"
+}
+resources! {
+    fraud_rules: FraudRule, FRAUD_RULES, "satellite", {"prefixes": ["+881"], "max_concurrent": 2};
+    "putFraudRule" "setFraudRule" "removeFraudRule"; "listFraudRules" "getFraudRule"
 }
 resources! {
     domains: Domain, DOMAINS, "example.com", {"tenant": "acme"};

@@ -32,6 +32,7 @@ mod route_tests;
 mod snapshot;
 mod stats;
 mod subscriptions;
+mod tenants;
 mod test_calls;
 mod tokens;
 mod traces;
@@ -118,6 +119,14 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .merge(config_resources::routes::router())
         .merge(config_resources::barrings::router())
         .merge(config_resources::tenants::router())
+        .routes(routes!(tenants::list))
+        .routes(routes!(tenants::show))
+        .routes(routes!(tenants::suspend_tenant))
+        .routes(routes!(tenants::resume_tenant))
+        .routes(routes!(tenants::suspend_user))
+        .routes(routes!(tenants::resume_user))
+        .routes(routes!(tenants::fraud_status))
+        .merge(config_resources::fraud_rules::router())
         .merge(config_resources::domains::router())
         .routes(routes!(decks::list))
         .routes(routes!(decks::show, deck_import::put, decks::remove))

@@ -5,17 +5,17 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use holdline_api as api;
-use holdline_api::kind::NotFound;
-use holdline_api::{PageView, Problem, TrunkChangedView, TrunkDetailView, TrunkView};
+use holdline_api::kind::{BadRequest, NotFound};
+use holdline_api::{DisableQuery, PageView, Problem, TrunkChangedView, TrunkDetailView, TrunkView};
 use holdline_config::ConfigSection;
 use holdline_control::ClusterApiError;
-use holdline_model::Name;
+use holdline_model::{Name, TrunkDirection};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::config_change::{Tagged, tagged};
 use super::{LOG_INDEX, LoggedChange};
-use crate::params::PathParams;
+use crate::params::{PathParams, QueryParams};
 use crate::{AdminOptions, Caller};
 
 /// List trunks and their state
@@ -60,14 +60,15 @@ pub(crate) async fn show(
     Ok(tagged(newest.version, TrunkDetailView { trunk, config }))
 }
 
-/// Stop routing calls to a trunk, on all nodes and across restarts; active calls continue
+/// Stop new calls from and to a trunk, on all nodes and across restarts; active calls continue
 #[utoipa::path(
     post, path = api::disable_trunk::PATH, operation_id = "disableTrunk", tag = "trunks",
-    params(TrunkPath),
+    params(TrunkPath, DisableQuery),
     responses(
         (status = 202, description = "The trunk; the change is in effect on all nodes except those in `nodes_behind`", body = TrunkChangedView, headers(
             ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
+        BadRequest,
         NotFound,
     ),
 )]
@@ -75,11 +76,12 @@ pub(crate) async fn disable(
     state: State<AdminOptions>,
     caller: Caller,
     path: PathParams<TrunkPath>,
+    QueryParams(query): QueryParams<DisableQuery>,
 ) -> Result<LoggedChange<Json<TrunkChangedView>>, Problem> {
-    set(state, caller, path, false).await
+    set(state, caller, path, Some(query.direction)).await
 }
 
-/// Resume routing calls to a disabled trunk
+/// Accept and route the calls of a disabled trunk again
 #[utoipa::path(
     delete, path = api::enable_trunk::PATH, operation_id = "enableTrunk", tag = "trunks",
     params(TrunkPath),
@@ -95,19 +97,21 @@ pub(crate) async fn enable(
     caller: Caller,
     path: PathParams<TrunkPath>,
 ) -> Result<LoggedChange<Json<TrunkChangedView>>, Problem> {
-    set(state, caller, path, true).await
+    set(state, caller, path, None).await
 }
 
 async fn set(
     State(options): State<AdminOptions>,
     caller: Caller,
     PathParams(TrunkPath { name }): PathParams<TrunkPath>,
-    enabled: bool,
+    disabled: Option<TrunkDirection>,
 ) -> Result<LoggedChange<Json<TrunkChangedView>>, Problem> {
     let before = find(&options, &caller, &name).await?;
     let trunk = Name::from(before.name);
-    let (index, behind) = options.api.set_trunk(&trunk, enabled).await?;
-    caller.changed("trunk.enabled", &before.disabled_since.is_none(), &enabled);
+    let (index, behind) = options.api.set_trunk(&trunk, disabled).await?;
+    let enabled = disabled.is_none();
+    caller.changed("trunk.enabled", &before.disabled.is_none(), &enabled);
+    caller.changed("trunk.disabled", &before.disabled, &disabled);
     tracing::info!(event = "trunk.change_requested", %trunk, enabled, "trunk enabled or disabled by an administrator");
     let nodes_behind = behind.into_iter().map(|node| node.0).collect();
     let view = TrunkChangedView { trunk: find(&options, &caller, &name).await?, nodes_behind };

@@ -72,7 +72,8 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     // The tenant's own trunks
     (
         "TrunkView",
-        "name tenant address resolves_to lookup_error state down_until disabled_since probed prober
+        "name tenant address resolves_to lookup_error state down_until disabled disabled_since
+         probed prober
          reachability latency_ms calls registrations",
     ),
     ("TrunkServerView", "server transport addresses priority weight"),
@@ -92,7 +93,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
         "TenantView.config",
         "name cps channels sell_deck currency unpriced prepaid credit_limit daily_limit low_balance",
     ),
-    ("TenantDetailView", "user_count users number_count numbers"),
+    ("TenantDetailView", "balance user_count users number_count numbers"),
     ("TenantTrunkView", "name cps channels calls"),
     (
         "BalanceView",

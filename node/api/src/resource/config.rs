@@ -171,7 +171,7 @@ pub const BARRINGS: ResourceKind = ResourceKind {
     write: OPERATE,
 };
 pub const TENANTS: ResourceKind =
-    ResourceKind { path: "/v1/tenants/{name}", read: VIEW, write: ADMINISTER };
+    ResourceKind { path: super::get_tenant::PATH, read: None, write: ADMINISTER };
 pub const FRAUD_RULES: ResourceKind =
     ResourceKind { path: "/v1/fraud/rules/{name}", read: VIEW, write: OPERATE };
 pub const DOMAINS: ResourceKind =
@@ -180,8 +180,8 @@ pub const CONCURRENT_LIMITS: ResourceKind =
     ResourceKind { path: "/v1/limits/concurrent/{name}", read: None, write: OPERATE };
 
 impl ResourceKind {
-    pub(super) const ALL: [Self; 7] =
-        [TRUNKS, GROUPS, ROUTES, BARRINGS, TENANTS, DOMAINS, CONCURRENT_LIMITS];
+    pub(super) const ALL: [Self; 8] =
+        [TRUNKS, GROUPS, ROUTES, BARRINGS, FRAUD_RULES, TENANTS, DOMAINS, CONCURRENT_LIMITS];
 
     /// Returns the path of the list.
     pub fn list_path(self) -> &'static str {

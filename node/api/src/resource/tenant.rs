@@ -65,6 +65,8 @@ pub struct TenantDetailView {
     /// The limits and the usage.
     #[serde(flatten)]
     pub tenant: TenantView,
+    /// The balance and the spend; `null` if no call has been charged and there is no `[[tenant]]`.
+    pub balance: Option<super::BalanceView>,
     /// The number of users.
     pub user_count: u64,
     /// The first 20 users. Empty for a token that may not list users.

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use holdline_model::{ClockReading, TrunkRegistration};
+use holdline_model::{ClockReading, TrunkDirection, TrunkRegistration};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::endpoint::declare;
 use crate::enums;
@@ -18,6 +18,16 @@ declare! {
     enable_trunk(name: &str) -> TrunkChangedView:
         DELETE "/v1/trunks/{name}/disable", OPERATOR, AllTenants, Change;
     list_trunks() -> PageView<TrunkView>: GET "/v1/trunks", VIEWER, OwnTenant, Never;
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct DisableQuery {
+    /// The calls to stop: those from the trunk, those to it, or by default both
+    #[serde(default)]
+    #[param(value_type = Option<enums::TrunkDirection>)]
+    pub direction: TrunkDirection,
 }
 
 /// A trunk's status, as seen by the responding node.
@@ -40,7 +50,10 @@ pub struct TrunkView {
     pub state: String,
     /// When a trunk that is down starts recovering, if known.
     pub down_until: Option<Timestamp>,
-    /// When an administrator disabled the trunk, if it is disabled.
+    /// The calls that an administrator has stopped: `both`, `inbound` or `outbound`; `null` if none.
+    #[schema(value_type = Option<enums::TrunkDirection>)]
+    pub disabled: Option<String>,
+    /// When an administrator stopped the calls to the trunk, if they are stopped.
     pub disabled_since: Option<Timestamp>,
     /// Whether the trunk is monitored with OPTIONS pings.
     pub probed: bool,

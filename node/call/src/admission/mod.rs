@@ -415,6 +415,8 @@ impl<'r> Router<'r> {
                 caller: calling,
                 is_emergency: screened.is_emergency,
                 emergency_throttled,
+                foreign_tenant: (!screened.is_paid_by(&caller.tenant))
+                    .then(|| caller.tenant.clone()),
                 called,
             },
             timer: self.env.options.session_timer,

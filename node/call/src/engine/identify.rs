@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use holdline_leg::reply::ErrorResponse;
 use holdline_model::{Aor, Epoch, Millis, SlotId, UserRecord};
 use holdline_registrar::{
-    ChallengeScope, CheckedRequest, CredentialVerdict, Registrar, USERS, hash_request,
+    ChallengeScope, CheckedRequest, CredentialVerdict, Login, Registrar, USERS, hash_request,
 };
 use holdline_routing::{PeerSecret, Routing, Trunk};
 use holdline_sip::digest::{Algorithms, Credentials, NonceUse};
@@ -200,7 +200,14 @@ impl Authenticator<'_> {
     ) -> Checked {
         let scope = ChallengeScope { realm: &credentials.realm, ..scope };
         let (hash, hashes) = (hash_request(request), [secret.ha1(credentials)]);
-        match self.registrar.verify(now, &scope, request, hash, (credentials, &hashes)) {
+        let login = Login::Trunk(&trunk.name);
+        match self.registrar.verify_login(
+            now,
+            &scope,
+            (request, hash),
+            login,
+            (credentials, &hashes),
+        ) {
             // The first challenge was sent before the trunk was known.
             CredentialVerdict::Verified(_) if !secret.algorithms.allows(credentials.algorithm) => {
                 Checked::Invalid(Authentication::Stale)

@@ -23,6 +23,7 @@ mod config_import;
 mod deck;
 mod doctor;
 mod drain;
+mod fraud;
 mod healthcheck;
 mod help;
 mod init;
@@ -155,6 +156,9 @@ pub(crate) enum CliCommand {
     /// Manage barring rules, which block called or calling numbers
     #[command(subcommand)]
     Barring(resource::SectionCommand),
+    /// Manage fraud rules, and show what they have counted and suspended
+    #[command(subcommand)]
+    Fraud(fraud::FraudCommand),
     /// Manage bans of source addresses
     #[command(subcommand)]
     Ban(ban::BanCommand),
@@ -314,6 +318,7 @@ pub(super) fn run(
         CliCommand::Config(it) => config::run(target, &it, output),
         CliCommand::Number(it) => number::run(target, it, output),
         CliCommand::Deck(it) => deck::run(target, &it, output),
+        CliCommand::Fraud(it) => fraud::run(target, &it, output),
         CliCommand::Init(it) => init::run(target, &it, output),
         CliCommand::Key(it) => key::run(target, &it, output),
         CliCommand::Limit(it) => limit::run(target, &it, output),
@@ -377,12 +382,16 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Import a carrier's rates", "deck apply carrier-a rates.csv --currency EUR"),
     ("Compare the price of a five-minute call", "deck lookup +4930123456 --duration 5m"),
     (
-        "Limit a tenant to 30 concurrent calls",
-        "limit concurrent add acme calls=30 match.tenant=acme",
+        "Limit each calling number to three concurrent calls",
+        "limit concurrent add per-caller calls=3 by=caller",
     ),
     (
         "Test limits against 100 CPS from one tenant",
         "limit simulate limits.toml --pattern 'tenant=acme rate=100/s for=60s'",
+    ),
+    (
+        "Suspend a user who makes three satellite calls at once",
+        "fraud add satellite per=user prefixes=+870,+881 max_concurrent=2 action=suspend",
     ),
     ("Ban a network for a day", "ban add 192.0.2.0/24 --for 1d"),
     ("Route calls to a SIP server on this host", "dev --carrier 127.0.0.1:5070"),

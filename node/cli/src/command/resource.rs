@@ -81,6 +81,8 @@ pub(super) const GROUPS: Kind = kind("group", "trunk group", Section::TrunkGroup
 pub(super) const ROUTES: Kind = kind("route", "route", Section::Route, api::ROUTES);
 pub(super) const TENANTS: Kind = kind("tenant", "tenant", Section::Tenant, api::TENANTS);
 pub(super) const BARRINGS: Kind = kind("barring", "barring rule", Section::Barring, api::BARRINGS);
+pub(super) const FRAUD_RULES: Kind =
+    kind("fraud", "fraud rule", Section::FraudRule, api::FRAUD_RULES);
 pub(super) const DOMAINS: Kind = kind("domain", "domain", Section::Domain, api::DOMAINS);
 pub(super) const CONCURRENT_LIMITS: Kind = kind(
     "limit concurrent",
@@ -88,8 +90,8 @@ pub(super) const CONCURRENT_LIMITS: Kind = kind(
     Section::ConcurrentLimit,
     api::CONCURRENT_LIMITS,
 );
-pub(super) const ALL: [Kind; 7] =
-    [TRUNKS, GROUPS, ROUTES, TENANTS, BARRINGS, DOMAINS, CONCURRENT_LIMITS];
+pub(super) const ALL: [Kind; 8] =
+    [TRUNKS, GROUPS, ROUTES, TENANTS, BARRINGS, FRAUD_RULES, DOMAINS, CONCURRENT_LIMITS];
 
 pub(super) fn run(
     target: &ClusterTarget,

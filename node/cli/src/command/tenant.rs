@@ -138,6 +138,20 @@ fn summary(detail: &TenantDetailView) -> Vec<(&'static str, String)> {
         ("state", format!("{}{}", tenant.state, suspension.unwrap_or_default())),
         ("usage", usage(tenant.calls, tenant.channels, tenant.cps)),
     ];
+    if let Some(it) = &detail.balance {
+        let unit = it.currency.as_ref().map(|code| format!(" {code}")).unwrap_or_default();
+        let of = |text: &str, limit: Option<&String>| {
+            limit.map(|limit| format!(", {text} {limit}")).unwrap_or_default()
+        };
+        let daily = of("daily limit", it.daily_limit.as_ref());
+        let credit = of("credit limit", it.credit_limit.as_ref());
+        let available = of("available", it.available.as_ref());
+        lines.push((
+            "spend",
+            format!("{}{unit} today{daily}, {} in total", it.spent_today, it.charged),
+        ));
+        lines.push(("balance", format!("{}{unit}{credit}{available}", it.balance)));
+    }
     lines.extend(detail.other_limits.iter().map(|limit| ("limit", limit.clone())));
     for it in &tenant.trunks {
         lines.push(("trunk", format!("{}: {}", it.name, usage(it.calls, it.channels, it.cps))));

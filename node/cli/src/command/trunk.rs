@@ -2,7 +2,8 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{TrunkChangedView, TrunkDetailView, TrunkServerView, TrunkView};
+use holdline_api::{DisableQuery, TrunkChangedView, TrunkDetailView, TrunkServerView, TrunkView};
+use holdline_model::TrunkDirection;
 
 use super::resource::{self, ResourceCommand};
 use crate::error::CliError;
@@ -19,15 +20,19 @@ pub(crate) enum TrunkCommand {
         /// Trunk name
         name: String,
     },
-    /// Stop routing calls to a trunk
+    /// Stop new calls from and to a trunk
     ///
-    /// Active calls are not affected. The trunk stays disabled on all nodes, also after a restart,
-    /// until it is enabled.
+    /// Active calls, and emergency calls from the trunk, are not affected. The trunk stays disabled
+    /// on all nodes, also after a restart, until it is enabled.
     Disable {
         /// Trunk name
         name: String,
+        /// Stop only the calls from the trunk (inbound) or to it (outbound)
+        #[arg(long, value_name = "DIRECTION", default_value = "both")]
+        #[arg(value_parser = human::one_of::<TrunkDirection>(["both", "inbound", "outbound"]))]
+        direction: TrunkDirection,
     },
-    /// Resume routing calls to a disabled trunk
+    /// Accept and route the calls of a disabled trunk again
     Enable {
         /// Trunk name
         name: String,
@@ -44,8 +49,8 @@ pub(crate) fn run(
     match command {
         TrunkCommand::List => list(target, output)?,
         TrunkCommand::Show { name } => show(target, name, output)?,
-        TrunkCommand::Disable { name } => set(target, name, false, output)?,
-        TrunkCommand::Enable { name } => set(target, name, true, output)?,
+        TrunkCommand::Disable { name, direction } => set(target, name, Some(*direction), output)?,
+        TrunkCommand::Enable { name } => set(target, name, None, output)?,
         TrunkCommand::Change(change) => {
             return resource::change(target, resource::TRUNKS, change, output);
         }
@@ -80,12 +85,21 @@ fn row(trunk: &TrunkView) -> Vec<String> {
     vec![
         trunk.name.clone(),
         trunk.address.clone(),
-        trunk.state.clone(),
+        state(trunk),
         human::dash(trunk.probed.then_some(&trunk.reachability)),
         human::dash(trunk.prober),
         human::dash(trunk.latency_ms.map(|ms| format!("{ms} ms"))),
         trunk.calls.to_string(),
     ]
+}
+
+/// Returns the state, with the direction if only one is disabled.
+fn state(trunk: &TrunkView) -> String {
+    match trunk.disabled.as_deref() {
+        Some("inbound") => format!("{} (inbound disabled)", trunk.state),
+        Some("outbound") => format!("{} (outbound only)", trunk.state),
+        _ => trunk.state.clone(),
+    }
 }
 
 fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), CliError> {
@@ -103,8 +117,9 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
         (true, None) => format!("{}, currently not probed by any node", trunk.reachability),
         (false, _) => "not probed".to_owned(),
     };
+    let state = state(&trunk);
     let cause = trunk.unusable_cause.map(|cause| format!(" on this node: {cause}"));
-    let state = trunk.state + &until.or(since).or(cause).unwrap_or_default();
+    let state = state + &until.or(since).or(cause).unwrap_or_default();
     for (label, value) in [
         ("trunk", trunk.name),
         ("address", trunk.address),
@@ -145,20 +160,27 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
 fn set(
     target: &ClusterTarget,
     name: &str,
-    enabled: bool,
+    disabled: Option<TrunkDirection>,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let request = if enabled { api::enable_trunk(name) } else { api::disable_trunk(name) };
+    let request = match disabled {
+        None => api::enable_trunk(name),
+        Some(direction) => api::disable_trunk(name).query(&DisableQuery { direction }),
+    };
     let Some(TrunkChangedView { trunk, nodes_behind }) = target.fetch(request, output)? else {
         return Ok(());
     };
-    let line = if enabled {
-        format!("trunk {name} enabled")
-    } else {
-        format!(
-            "trunk {name} disabled: no new calls are routed to it; active calls ({}) are not affected",
+    let effect = disabled.map(|direction| match direction {
+        TrunkDirection::Both => "no new calls are routed to it or accepted from it",
+        TrunkDirection::Inbound => "no new calls are accepted from it",
+        TrunkDirection::Outbound => "no new calls are routed to it",
+    });
+    let line = match effect {
+        None => format!("trunk {name} enabled"),
+        Some(effect) => format!(
+            "trunk {name} disabled: {effect}; active calls ({}) are not affected",
             trunk.calls
-        )
+        ),
     };
     output.line(&line)?;
     for node in nodes_behind {
@@ -184,6 +206,7 @@ mod tests {
             unusable_cause: None,
             state: "up".to_owned(),
             down_until: None,
+            disabled: None,
             disabled_since: None,
             probed: false,
             prober: None,

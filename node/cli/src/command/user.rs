@@ -14,7 +14,7 @@ use holdline_model::Aor;
 use holdline_sip::digest::{ha1, qualified_logins};
 
 use super::options::PageArgs;
-use super::paged;
+use super::{paged, tenant};
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
@@ -35,6 +35,20 @@ pub(crate) enum UserCommand {
     },
     /// Remove a user and its registrations
     Remove {
+        /// Address of record: user@domain
+        aor: String,
+    },
+    /// Reject a user's new calls, except emergency calls
+    ///
+    /// The user can still register and receive calls.
+    Suspend {
+        /// Address of record: user@domain
+        aor: String,
+        #[command(flatten)]
+        options: tenant::SuspendArgs,
+    },
+    /// End the suspension of a user
+    Resume {
         /// Address of record: user@domain
         aor: String,
     },
@@ -88,6 +102,12 @@ pub(crate) fn run(
             target.confirm(&format!("Remove user {aor} and its registrations?"), output)?;
             let done = format!("user {aor} and its registrations removed");
             target.perform(api::remove_user(aor), &done, output)?;
+        }
+        UserCommand::Suspend { aor, options } => {
+            tenant::suspend(target, options, |body| api::suspend_user(aor, body), output)?;
+        }
+        UserCommand::Resume { aor } => {
+            target.perform(api::resume_user(aor), &format!("user {aor} is active"), output)?;
         }
         UserCommand::Import { file, replace } => import(target, file, *replace, output)?,
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use holdline_guard::{MeterRate, OverloadOptions, SourceLimitOptions};
 use holdline_model::Cidr;
+use holdline_model::limit::LoginLimit;
 
 use crate::reader::{Table, keys, ty};
 
@@ -16,6 +17,8 @@ const NS_PER_MS: u64 = 1_000_000;
 pub struct ProtectionConfig {
     /// The per-source rate limits. `None` disables them.
     pub source_limit: Option<SourceLimitOptions>,
+    /// The cluster-wide limit on wrong passwords for each user and trunk.
+    pub logins: LoginLimit,
     /// The duration of an automatic ban.
     pub ban_for: Duration,
     /// Sources that are never limited or banned. [`crate::SharedConfig::sources`] adds the trunks.
@@ -31,8 +34,15 @@ pub struct ProtectionConfig {
 pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
     let source_limit = read_source_limit(table);
     let mut targets = OverloadOptions::default();
+    let mut logins = LoginLimit::default();
     let delay = || ty::int::<u64>(1..=60_000);
     keys! { table:
+        /// The sustained rate of wrong passwords for one user or trunk, from all addresses and on all
+        /// nodes together. Above it, only registered devices and known addresses can authenticate. 0
+        /// disables the limit.
+        account_auth_failures_per_hour: ty::int(0..=MAX_RATE) => logins.per_hour;
+        /// The number of wrong passwords that one user or trunk may have in a burst.
+        account_auth_failures_burst: ty::int(1..=MAX_RATE) => logins.burst;
         /// The duration of an automatic ban.
         ban_duration_ms: ty::millis(1_000..=30 * ty::DAY_MS), or(Duration::from_secs(600));
         /// Sources that are exempt from per-source limits and bans. Trunks and edge proxies always are.
@@ -64,6 +74,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
     targets.lag_target_ns = overload_lag_ms * NS_PER_MS;
     targets.commit_target_ns = overload_commit_ms * NS_PER_MS;
     Some(ProtectionConfig {
+        logins,
         source_limit,
         ban_for: ban_duration_ms,
         allow,

@@ -1,5 +1,6 @@
 //! `[[tenant]]` and `[[domain]]`.
 
+use holdline_model::limit::Capacity;
 use holdline_model::{Aor, Name};
 use holdline_routing::{RuleStage, Rules};
 use holdline_sip::digest::Algorithms;
@@ -17,6 +18,7 @@ pub struct TenantConfig {
     pub rating: super::rating::RatingConfig,
     /// The rules for calls from the tenant's users. Its trunks have their own.
     pub inbound: Rules,
+    pub capacity: Capacity,
     pub spend: holdline_model::balance::SpendLimits,
 }
 
@@ -41,9 +43,10 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfi
         inbound: rules::ty(RuleStage::Inbound), or_default();
     }
     table.unique("name", name.as_ref());
+    let capacity = super::fraud::read_of_tenant(table);
     let spend = super::spend::read(table);
     let rating = super::rating::read(table, deck_names);
-    Some(TenantConfig { name: name?, description, rating, spend, inbound })
+    Some(TenantConfig { name: name?, capacity, description, rating, spend, inbound })
 }
 
 pub(super) fn read_domain(table: &Table<'_>) -> Option<DomainConfig> {

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use holdline_call::USERS;
+use holdline_model::limit::Capacity;
 use holdline_model::{CertificatePolicy, Name, Transport};
 use holdline_routing::{
     Cidr, DialogKeepalive, DiversionPolicy, LocalAddress, RedirectPolicy, ReferPolicy, RuleStage,
@@ -43,6 +44,7 @@ pub struct TrunkConfig {
     pub has_implied_sources: bool,
     /// Whether the trunk is health-checked with OPTIONS.
     pub probe: bool,
+    pub capacity: Capacity,
     pub policy: TrunkPolicy,
     pub tls: TrunkTls,
 }
@@ -211,6 +213,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         outbound: rules::ty(RuleStage::Outbound), or_default();
     }
     table.unique("name", name.as_ref());
+    let capacity = super::fraud::read_of_trunk(table);
     table.requires("tls_certificate", "tls_key");
     table.requires("tls_key", "tls_certificate");
     table.requires("registration", "register");
@@ -263,6 +266,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             .map(|address| TrunkProxy { address, transport: transport.unwrap_or_default() }),
         sources: if table.has("sources") { sources } else { implied_sources },
         has_implied_sources: !table.has("sources"),
+        capacity,
         probe,
         policy: TrunkPolicy {
             proof,

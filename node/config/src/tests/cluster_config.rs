@@ -46,7 +46,7 @@ fn with_group(keys: &str) -> Result<(SharedConfig, Vec<String>), String> {
 #[test]
 fn a_minimal_document_gets_the_defaults() {
     let config = with("").unwrap();
-    assert_eq!(config.calls.max_call_duration, None);
+    assert_eq!(config.calls.max_call_duration, Some(std::time::Duration::from_secs(4 * 3_600)));
     assert_eq!(config.trunks[0].tenant.as_str(), "default");
     assert_eq!(config.trunks[0].sources, Some(vec!["127.0.0.1".parse().unwrap()]));
     assert_eq!(config.trunk_health.breaker.trial_timeout, Duration::from_secs(35));

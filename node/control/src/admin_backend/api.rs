@@ -13,7 +13,7 @@ use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
 use holdline_model::{
     CallId, CallRecord, Cdr, CdrId, CdrRange, ClockReading, ClusterId, Command, Listener, Millis,
-    Name, NodeId, SetTrunk, SlotRecord, Transport,
+    Name, NodeId, SetTrunk, SlotRecord, Transport, TrunkDirection,
 };
 use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange, RaftHandle};
 use holdline_routing::{TrunkAddress, TrunkState, TrunksView};
@@ -342,6 +342,7 @@ impl NodeApi {
                 }
                 health
             }),
+            disabled: disabled.get(&trunk.name).map(|it| it.direction),
             disabled_since: disabled.since(&trunk.name),
             registrations: trunk.policy.account.as_ref().map(registrations).unwrap_or_default(),
         });
@@ -394,11 +395,12 @@ impl NodeApi {
     pub async fn set_trunk(
         &self,
         trunk: &Name,
-        enabled: bool,
+        disabled: Option<TrunkDirection>,
     ) -> Result<(u64, Vec<NodeId>), ClusterApiError> {
-        let set = SetTrunk { trunk: trunk.clone(), enabled, at: self.clock.utc() };
+        let set = SetTrunk { trunk: trunk.clone(), disabled, at: self.clock.utc() };
         let index = self.committed(&Command::SetTrunk(set)).await?;
-        Ok((index, self.nodes_behind_trunk(trunk, enabled).await))
+        let is_routed_to = disabled.is_none_or(|it| it == TrunkDirection::Inbound);
+        Ok((index, self.nodes_behind_trunk(trunk, is_routed_to).await))
     }
 
     /// Returns the cluster status from memory, with all call counts set to zero.

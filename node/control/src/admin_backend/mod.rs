@@ -23,6 +23,7 @@
 //! | `registrar_api` | users and registrations |
 //! | `route_api` | route tests and replay of recent calls |
 //! | `stats_api` | call statistics |
+//! | `tenant_api` | tenants, suspensions and fraud counters |
 //! | `trace_api` | call traces from all nodes |
 //! | `validation` | checks a change on every node |
 
@@ -47,6 +48,7 @@ mod presence;
 mod registrar_api;
 mod route_api;
 mod stats_api;
+mod tenant_api;
 mod trace_api;
 mod validation;
 
@@ -56,3 +58,4 @@ pub use deck_api::{ActiveDeck, DeckUpload, ImportedRates};
 pub use join_tokens::{KeyGrant, KeyRequest, is_join_token};
 pub use number_api::NumberApi;
 pub use pages::{CallFilter, CallQuery, Page};
+pub use tenant_api::TenantApi;

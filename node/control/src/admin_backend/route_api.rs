@@ -30,7 +30,8 @@ impl NodeApi {
         let local = local.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 5060)));
         let flow = Flow::udp(local, SocketAddr::new(source.unwrap_or_else(|| local.ip()), 5060));
         let options = CallOptions { pop: self.pop.clone(), ..config.shared.calls.clone() };
-        let directory = StateDirectory { state: self.state.clone(), raft: self.raft.clone() };
+        let directory =
+            StateDirectory { state: self.state.clone(), raft: self.raft.clone(), logins: None };
         // This engine sends nothing, so it needs no real secrets.
         let mut engine = CallEngine::new(options, Arc::clone(&config.routing), [0; 32])
             .with_registrar(
@@ -46,6 +47,15 @@ impl NodeApi {
             let mut found = call.explain(engine, now, flow, &view);
             if let Some(record) = &found.record {
                 found.limits = state.limits(|table| table.applicable_limits(record))?;
+                if let Some(customer) = state.limits(|table| table.suspended_payer(record))? {
+                    let text = format!("{customer} is suspended").into();
+                    found.rejection = Some(holdline_model::Cause { status: 403, text });
+                } else if !record.admission.demand.is_emergency
+                    && state.disabled_trunks().stops_calls_from(&record.admission.trunk)
+                {
+                    let text = "calls from the trunk are disabled".into();
+                    found.rejection = Some(holdline_model::Cause { status: 503, text });
+                }
             }
             Ok::<_, StateError>(found)
         })

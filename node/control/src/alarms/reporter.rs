@@ -45,8 +45,24 @@ async fn report(api: &NodeApi, vitals: &NodeVitals) -> Option<NodeReport> {
     for (tenant, account) in api.balances().accounts().await.ok()? {
         export_account(&tenant, &account, api.clock.utc());
     }
+    let now = api.clock.now();
+    let fraud = api.read(move |state| state.limits(|it| fraud_findings(it, now))).await.ok()?;
     let trunks = api.trunks();
-    Some(NodeReport::new((&api.status_without_calls(), &api.local()), vitals, &trunks, &table))
+    let report =
+        NodeReport::new((&api.status_without_calls(), &api.local()), vitals, &trunks, &table);
+    Some(report.with_findings(fraud))
+}
+
+/// Exports the numbers of suspensions, and returns the findings about fraud.
+fn fraud_findings(
+    table: &holdline_limit::LimitTable,
+    now: holdline_model::Millis,
+) -> Vec<holdline_model::alarm::Finding> {
+    for (kind, is_user) in [("tenant", false), ("user", true)] {
+        let all = table.suspensions().filter(|(customer, _)| customer.user.is_some() == is_user);
+        holdline_metrics::suspensions(kind).set(all.count() as f64);
+    }
+    crate::health::fraud::findings(table, now)
 }
 
 fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) -> NodeVitals {

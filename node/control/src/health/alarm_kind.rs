@@ -168,6 +168,16 @@ alarm_kinds! {
             The alarm clears at 50."
         => "Find the sources with `holdline top sources`. Block them upstream, or add them to \
             the allow list if they are customers.";
+    FraudSuspected "fraud_suspected" Warning:
+        "The tenant or one of its users has exceeded a threshold of a fraud rule within the rule's \
+            window, or is suspended by a fraud rule."
+        => "Run `holdline fraud status`, and check the CDRs. Change stolen passwords. `holdline \
+            tenant resume` or `holdline user resume` ends a suspension and clears the alarm.";
+    PasswordGuessing "password_guessing" Warning:
+        "A user or trunk has used up most of its wrong passwords. At the limit, only its registered \
+            devices and known addresses can authenticate."
+        => "Run `holdline fraud status` for the accounts and `holdline top sources` for the \
+            addresses. Ban those, or fix the device that has an old password.";
     VersionMismatch "version_mismatch" Warning:
         "Members have been running different versions of Holdline for 60 times \
             `alarms.raise_after_ms` (10 minutes by default)."

@@ -8,6 +8,7 @@
 mod alarm_kind;
 mod balance;
 pub mod cdr_copies;
+pub(crate) mod fraud;
 mod observation;
 pub mod placement;
 pub mod pop_loss;

@@ -208,6 +208,13 @@ impl NodeReport {
         report.with_readiness(local)
     }
 
+    /// Adds findings that the node has derived from the replicated state.
+    #[must_use]
+    pub(crate) fn with_findings(mut self, found: Vec<Finding>) -> Self {
+        self.own.found.extend(found);
+        self
+    }
+
     /// Updates the parts of the report that change from one moment to the next.
     #[must_use]
     pub fn with_readiness(mut self, local: &LocalStatus) -> Self {

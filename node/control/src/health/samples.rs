@@ -171,6 +171,7 @@ pub(crate) fn trunk(name: &str) -> TrunkStatus {
         resolves_to: None,
         is_probed: true,
         health: None,
+        disabled: None,
         disabled_since: None,
         registrations: Vec::new(),
     }

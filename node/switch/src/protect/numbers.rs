@@ -17,6 +17,7 @@ fn strict() -> Arc<Protection> {
         ..SourceLimitOptions::default()
     };
     let config = ProtectionConfig {
+        logins: holdline_model::limit::LoginLimit::default(),
         source_limit: Some(limiter),
         ban_for: Duration::from_secs(60),
         allow: Vec::new(),

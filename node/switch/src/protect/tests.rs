@@ -17,6 +17,7 @@ const TRUNK: &str = "192.0.2.0/24";
 
 fn config() -> ProtectionConfig {
     ProtectionConfig {
+        logins: holdline_model::limit::LoginLimit::default(),
         source_limit: Some(SourceLimitOptions {
             packets: Some(MeterRate::new(1, 20)),
             transactions: Some(MeterRate::new(1, 5)),

@@ -159,7 +159,11 @@ impl TraceTap {
             Event::RequestRejected { reason, method: "INVITE", .. }
                 if !matches!(
                     reason,
-                    RejectReason::Limited | RejectReason::NoBalance | RejectReason::DailyLimit
+                    RejectReason::Suspended
+                        | RejectReason::TrunkDisabled
+                        | RejectReason::Limited
+                        | RejectReason::NoBalance
+                        | RejectReason::DailyLimit
                 ) =>
             {
                 self.rejection = Some(reason.as_str());

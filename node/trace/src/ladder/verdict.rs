@@ -228,6 +228,12 @@ fn not_admitted(cause: &str) -> (Blame, &'static str) {
             Configuration,
             "limit \"{detail}\" was reached, so the call was rejected with {status}; see `holdline limit list`",
         ),
+        "suspended" => {
+            (Caller, "the tenant or the user is suspended (403); see `holdline fraud status`")
+        }
+        "trunk_disabled" => {
+            (Configuration, "calls from the trunk are disabled (503); see `holdline trunk enable`")
+        }
         "no_balance" => (
             Caller,
             "the tenant's balance and credit limit did not cover the call's minimum charge (402); \

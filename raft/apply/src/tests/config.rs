@@ -20,6 +20,7 @@ fn set(cluster: &mut Cluster, config: ConfigVersion) -> Reply {
 
 pub(super) fn command(config: ConfigVersion) -> SetConfig {
     SetConfig {
+        customers: holdline_model::limit::CustomerLimits::default(),
         config,
         limits: LimitConfig::default(),
         trunks: Vec::new(),

@@ -1,9 +1,10 @@
-use holdline_model::{DisabledTrunk, Rejection, SetTrunk, State as _, limits};
+use holdline_model::{DisabledTrunk, Rejection, SetTrunk, State as _, TrunkDirection, limits};
 
 use super::*;
 
 fn set(cluster: &mut Cluster, trunk: &str, enabled: bool, at: u64) -> Reply {
-    let set = SetTrunk { trunk: Name::from(trunk), enabled, at: Millis(at) };
+    let disabled = (!enabled).then_some(TrunkDirection::Both);
+    let set = SetTrunk { trunk: Name::from(trunk), disabled, at: Millis(at) };
     cluster.run(&Command::SetTrunk(set))
 }
 
@@ -18,7 +19,11 @@ fn disabling_and_enabling_a_trunk_are_idempotent() {
     assert_eq!(set(&mut cluster, "b", false, 10), Reply::At(before + 1));
     assert_eq!(set(&mut cluster, "a", false, 20), Reply::At(before + 2));
     assert_eq!(set(&mut cluster, "b", false, 30), Reply::At(before + 3));
-    let of = |trunk: &str, since| DisabledTrunk { trunk: Name::from(trunk), since: Millis(since) };
+    let of = |trunk: &str, since| DisabledTrunk {
+        trunk: Name::from(trunk),
+        since: Millis(since),
+        direction: TrunkDirection::Both,
+    };
     assert_eq!(
         disabled(&cluster),
         [of("a", 20), of("b", 10)],
@@ -56,7 +61,10 @@ fn a_disabled_trunk_stays_disabled_when_it_is_renamed() {
     configure(&mut cluster, 1, "a");
     set(&mut cluster, "a", false, 10);
     configure(&mut cluster, 2, "b");
-    assert_eq!(disabled(&cluster), [DisabledTrunk { trunk: "b".into(), since: Millis(10) }]);
+    assert_eq!(
+        disabled(&cluster),
+        [DisabledTrunk { trunk: "b".into(), since: Millis(10), direction: TrunkDirection::Both }]
+    );
     set(&mut cluster, "b", true, 20);
     configure(&mut cluster, 3, "a");
     assert_eq!(disabled(&cluster), []);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdline_model::{Command, Reply, SetTrunk};
+use holdline_model::{Command, Reply, SetTrunk, TrunkDirection};
 
 use super::cluster::{Cluster, Kind, eventually, slow_tuning};
 use crate::{ReadError, clock};
@@ -10,7 +10,11 @@ use crate::{ReadError, clock};
 const SOON: Duration = Duration::from_secs(5);
 
 fn set(trunk: &str) -> Command {
-    Command::SetTrunk(SetTrunk { trunk: trunk.into(), enabled: false, at: clock_ms() })
+    Command::SetTrunk(SetTrunk {
+        trunk: trunk.into(),
+        disabled: Some(TrunkDirection::Both),
+        at: clock_ms(),
+    })
 }
 
 fn clock_ms() -> holdline_model::Millis {

@@ -64,7 +64,7 @@ fn names(config: &LimitConfig) -> Result<(), LimitConfigError> {
             let max = u32::try_from(limits::MAX_LIMIT_TEXT).unwrap_or(u32::MAX);
             return Err(LimitConfigError::Name { what: what.into(), len, max });
         }
-        if !seen.insert(name) {
+        if !seen.insert(name) || super::BUILT_IN.contains(&name.as_str()) {
             return Err(LimitConfigError::DuplicateName { name: name.clone() });
         }
     }

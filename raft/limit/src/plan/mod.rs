@@ -2,18 +2,23 @@
 //! rates.
 
 mod check;
+mod customers;
 mod matcher;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use holdline_model::limit::{
-    Borrow, ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, LimitConfigError,
-    LimitRequest, Operation, PerKeyConfig, Tokens,
+    Borrow, ClassConfig, ConcurrentConfig, CustomerLimits, Dimension, LimitAction, LimitConfig,
+    LimitConfigError, LimitRequest, Operation, PerKeyConfig, Tokens,
 };
 use holdline_model::{Name, limits};
 
 use crate::BucketShape;
 
+pub(crate) use customers::{
+    BUILT_IN, LOGIN, TENANT_CHANNELS, TENANT_CPS, TRUNK_CHANNELS, TRUNK_CPS,
+};
 pub(crate) use matcher::Matcher;
 
 /// A validated limits configuration.
@@ -26,6 +31,9 @@ pub struct LimitPlan {
     pub(crate) concurrent: Vec<ConcurrentLimit>,
     pub(crate) cost: BTreeMap<Operation, Tokens>,
     pub(crate) lease_ms: u64,
+    /// The status of rejections by the limits in `customers`.
+    pub(crate) status: u16,
+    pub(crate) customers: Arc<CustomerLimits>,
 }
 
 /// A node of a class tree. Rates are in billionths of a token per millisecond, amounts in
@@ -144,6 +152,8 @@ impl LimitPlan {
             classes,
             cost: config.cost.clone(),
             lease_ms: config.lease_ms,
+            status: config.status,
+            customers: Arc::default(),
         })
     }
 
@@ -156,6 +166,8 @@ impl LimitPlan {
             concurrent: Vec::new(),
             cost: BTreeMap::new(),
             lease_ms: LimitConfig::default().lease_ms,
+            status: LimitConfig::default().status,
+            customers: Arc::default(),
         }
     }
 

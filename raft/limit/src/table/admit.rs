@@ -1,17 +1,20 @@
 //! Call admission. All limits are checked first; tokens are taken only if every check passes.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use holdline_model::limit::{
-    Demand, LimitPermit, LimitReason, LimitRejection, LimitRequest, LimitVerdict, Operation,
+    Customer, Demand, LimitPermit, LimitReason, LimitRejection, LimitRequest, LimitVerdict,
+    Operation, Tokens,
 };
-use holdline_model::{Admit, CallId, CallRecord, Charge, Millis, Name, NodeId, Rate, UtcOffset};
+use holdline_model::{Admit, CallId, CallRecord, Charge, LegId, Millis, Name, NodeId, Rate};
 
 use super::LimitTable;
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, BucketShape};
 use crate::change::LimitRecord;
+use crate::payer::Payer;
 use crate::per_key::{BucketKey, value_of};
-use crate::plan::{LimitPlan, Penalty, truncate};
+use crate::plan::{LimitPlan, Penalty, TENANT_CPS, TRUNK_CPS, truncate};
 use crate::rejections::InviteDigest;
 use crate::tree::{MAX_RETRY_AFTER_MS, TokenSources};
 
@@ -29,8 +32,8 @@ pub struct AdmissionRequest<'a> {
 struct AdmissionTokens {
     /// For each tree: the request's class and the source of its tokens.
     classes: Vec<(usize, TokenSources)>,
-    /// For each per-key limit: its index, the bucket's key, and the bucket after the deduction.
-    buckets: Vec<(usize, BucketKey, Bucket)>,
+    /// For each per-key limit: the bucket's shape and key, and the bucket after the deduction.
+    buckets: Vec<(BucketShape, BucketKey, Bucket)>,
     permit: LimitPermit,
 }
 
@@ -85,6 +88,16 @@ impl LimitPlan {
         }
         let classes = self.classes_of(request).filter_map(|at| self.classes.get(at));
         let per_key = self.per_key.iter().filter(|per_key| per_key.matcher.matches(request, None));
+        let used: BTreeSet<&str> = trunks.clone().chain([request.trunk]).collect();
+        let own = used.into_iter().map(|name| ("trunk", name, self.of_trunk(name)));
+        let own =
+            [("tenant", request.tenant, self.of_tenant(request.tenant))].into_iter().chain(own);
+        let own = own.flat_map(|(kind, name, it)| {
+            let keys = [("cps", it.cps), ("channels", it.channels)].into_iter();
+            keys.filter_map(move |(key, most)| {
+                Some(format!("{key} = {} of {kind} \"{name}\"", most?))
+            })
+        });
         let trunks = trunks.map(Some).chain([None]);
         let concurrent = self
             .concurrent
@@ -101,6 +114,7 @@ impl LimitPlan {
                     concurrent.name, concurrent.calls
                 )
             }))
+            .chain(own)
             .collect()
     }
 }
@@ -109,7 +123,7 @@ impl LimitTable {
     /// Decides whether to admit a new call, and takes its tokens if so. A rejection is remembered,
     /// so the same INVITE is rejected again no matter which node proposes it.
     pub fn admit(&mut self, node: NodeId, at: Millis, call: CallId, admit: &Admit) -> LimitVerdict {
-        if self.settings.version == 0 && !self.accounts.is_limited(&admit.tenant) {
+        if self.is_unrestricted(&admit.tenant) && self.rejections.is_empty() {
             return LimitVerdict::Admitted(LimitPermit::default());
         }
         self.advance(node, at);
@@ -118,44 +132,102 @@ impl LimitTable {
         if let Some(rejection) = self.rejections.get(transaction) {
             return LimitVerdict::Rejected(rejection.clone());
         }
-        let request = AdmissionRequest::new(admit).request();
         if admit.demand.bypasses_limits() {
             return LimitVerdict::Admitted(LimitPermit::default());
         }
-        let (payer, utc) = (AdmissionRequest::new(admit), admit.utc_offset.to_utc(at));
-        if let Some(rejection) = self.unaffordable(payer, admit.sell_rate(), utc) {
-            return self.reject(transaction, rejection);
-        }
-        match self.first_available_target(call, &request, admit).and_then(|first| {
-            let mut tokens = self.check_rate_limits(&request)?;
-            tokens.permit.first = first;
-            tokens.permit.late_ms = self.clock.late_ms(node, at);
-            Ok(tokens)
-        }) {
-            Ok(tokens) => LimitVerdict::Admitted(self.take(tokens)),
+        match self.check_admission(at, call, admit) {
+            Ok(mut tokens) => {
+                tokens.permit.late_ms = self.clock.late_ms(node, at);
+                LimitVerdict::Admitted(self.take(tokens))
+            }
             Err(rejection) => self.reject(transaction, rejection),
         }
     }
 
-    /// Takes the tokens for a party that is dialed at another party's expense, or returns the
-    /// rejection. [`LimitTable::attempt`] checks its concurrent call limits.
-    pub fn charge(
+    /// Rejects a new call for a reason outside the limits, and remembers that like their own
+    /// rejections. Returns the first rejection of this INVITE.
+    pub fn reject_invite(
         &mut self,
         node: NodeId,
-        (at, utc_offset): (Millis, UtcOffset),
-        charge: &Charge,
-    ) -> Option<LimitRejection> {
-        let (payer, utc) = (AdmissionRequest::of_charge(charge), utc_offset.to_utc(at));
-        if let Some(rejection) = self.unaffordable(payer, charge.sell_rate(), utc) {
-            return Some(rejection);
+        at: Millis,
+        admit: &Admit,
+        rejection: LimitRejection,
+    ) -> LimitRejection {
+        self.advance(node, at);
+        self.evict(EVICTION_CHECKS);
+        let transaction = InviteDigest::of(admit);
+        self.rejections.get(transaction).cloned().unwrap_or_else(|| {
+            self.reject(transaction, rejection.clone());
+            rejection
+        })
+    }
+
+    /// Checks the current target of a call that has just moved on to it, and takes the tokens.
+    /// `is_new_party` is set if it is the first target of a party at another party's expense.
+    pub fn dial(
+        &mut self,
+        node: NodeId,
+        at: Millis,
+        record: &CallRecord,
+        is_new_party: bool,
+    ) -> Result<(), LimitRejection> {
+        let party = record.charged_party(LegId::Outbound(record.attempt));
+        let tenant = party.map_or(&record.admission.tenant, |it| &it.charge.tenant);
+        let is_exempt = party.is_none() && record.admission.demand.bypasses_limits();
+        if is_exempt || self.is_unrestricted(tenant) {
+            return Ok(());
         }
-        if self.settings.version == 0 {
-            return None;
+        let new =
+            party.filter(|_| is_new_party).map(|it| (&it.charge, Payer::of_party(record, it)));
+        new.iter().try_for_each(|(_, payer)| self.check_suspension(payer))?;
+        self.attempt(record).map_or(Ok(()), Err)?;
+        if let Some((charge, _)) = &new {
+            let (payer, utc) =
+                (AdmissionRequest::of_charge(charge), record.admission.utc_offset.to_utc(at));
+            self.unaffordable(payer, charge.sell_rate(), utc).map_or(Ok(()), Err)?;
         }
-        match self.admit_request(node, at, &AdmissionRequest::of_charge(charge).request()) {
-            LimitVerdict::Admitted(_) => None,
-            LimitVerdict::Rejected(rejection) => Some(rejection),
+        self.advance(node, at);
+        self.evict(EVICTION_CHECKS);
+        let mut tokens = AdmissionTokens::default();
+        if let Some((charge, _)) = &new {
+            tokens = self.check_rate_limits(&AdmissionRequest::of_charge(charge).request())?;
         }
+        if let Some(target) = record.targets.get(usize::from(record.attempt)) {
+            let trunk = self.calls.trunks.resolve(&target.trunk);
+            if !self.calls.is_on_trunk((record.call, party.map(|it| it.tried.start)), trunk) {
+                self.check_cps(TRUNK_CPS, trunk, &mut tokens)?;
+            }
+        }
+        if let Some((charge, payer)) = &new {
+            self.check_fraud(at, payer, &charge.demand.called)?;
+        }
+        self.take(tokens);
+        Ok(())
+    }
+
+    /// Describes the limits that apply to a call. Takes no tokens.
+    #[must_use]
+    pub fn applicable_limits(&self, record: &CallRecord) -> Vec<String> {
+        let trunks = record.targets.iter().map(|target| target.trunk.as_str());
+        let request = AdmissionRequest::of_record(record).request();
+        let mut all = self.plan.applicable_limits(&request, &record.admission.demand, trunks);
+        let payer = Payer::of_record(record);
+        let rules = crate::fraud::matching(&self.plan.customers.fraud, &payer, request.called);
+        all.extend(rules.map(|(rule, _)| format!("fraud rule \"{}\"", rule.name)));
+        all
+    }
+
+    /// Returns a suspended customer because of which a call would be rejected.
+    #[must_use]
+    pub fn suspended_payer(&self, record: &CallRecord) -> Option<Customer> {
+        Payer::of_record(record).customers().find(|customer| self.suspension(customer).is_some())
+    }
+
+    /// Returns whether no limit has ever been configured for a tenant, and nobody is suspended.
+    fn is_unrestricted(&self, tenant: &Name) -> bool {
+        self.settings.version == 0
+            && self.suspensions.is_empty()
+            && !self.accounts.is_limited(tenant)
     }
 
     /// Checks the spend limits. Even a throttled emergency call ignores them.
@@ -168,16 +240,32 @@ impl LimitTable {
         self.accounts.rejects(payer.tenant, rate.filter(|_| !payer.demand.is_emergency)?, utc)
     }
 
-    /// Describes the limits that apply to a call. Takes no tokens.
-    #[must_use]
-    pub fn applicable_limits(&self, record: &CallRecord) -> Vec<String> {
-        let trunks = record.targets.iter().map(|target| target.trunk.as_str());
-        let request = AdmissionRequest::of_record(record).request();
-        self.plan.applicable_limits(&request, &record.admission.demand, trunks)
+    fn check_admission(
+        &mut self,
+        at: Millis,
+        call: CallId,
+        admit: &Admit,
+    ) -> Result<AdmissionTokens, LimitRejection> {
+        let is_watched = !self.suspensions.is_empty() || !self.plan.customers.fraud.is_empty();
+        let payer = is_watched.then(|| Payer::of_admit(admit));
+        payer.iter().try_for_each(|payer| self.check_suspension(payer))?;
+        let (request, utc) = (AdmissionRequest::new(admit), admit.utc_offset.to_utc(at));
+        self.unaffordable(request, admit.sell_rate(), utc).map_or(Ok(()), Err)?;
+        let request = request.request();
+        let first = self.first_available_target(call, &request, admit)?;
+        let mut tokens = self.check_rate_limits(&request)?;
+        tokens.permit.first = first;
+        if let Some(target) = admit.targets.get(usize::from(first)) {
+            self.check_cps(TRUNK_CPS, &target.trunk, &mut tokens)?;
+        }
+        if let Some(payer) = &payer {
+            self.check_fraud(at, payer, &admit.demand.called)?;
+        }
+        Ok(tokens)
     }
 
-    /// Returns the index of the first target for which no concurrent call limit is reached, or the
-    /// rejection of the first target.
+    /// Returns the index of the first target for which no concurrent call limit is reached and whose
+    /// trunk is within its CPS, or the rejection of the first target.
     fn first_available_target(
         &self,
         call: CallId,
@@ -188,12 +276,37 @@ impl LimitTable {
         let nowhere = admit.targets.is_empty().then_some(None);
         let mut first_rejection = None;
         for (at, trunk_out) in (0_u16..).zip(trunks.chain(nowhere)) {
-            match self.calls.rejects(&self.plan, (call, None), request, trunk_out) {
+            let too_fast =
+                || self.check_cps(TRUNK_CPS, trunk_out?, &mut AdmissionTokens::default()).err();
+            let full = self.calls.rejects(&self.plan, (call, None), request, trunk_out);
+            match full.or_else(too_fast) {
                 None => return Ok(at),
                 Some(rejection) => first_rejection = first_rejection.or(Some(rejection)),
             }
         }
         first_rejection.map_or(Ok(0), Err)
+    }
+
+    /// Adds a token of a tenant's or a trunk's `cps` to `tokens`. A call that leaves on the trunk on
+    /// which it arrived takes one token.
+    fn check_cps(
+        &self,
+        limit: &str,
+        owner: &str,
+        tokens: &mut AdmissionTokens,
+    ) -> Result<(), LimitRejection> {
+        let Some(shape) = self.plan.cps_shape(limit, owner) else { return Ok(()) };
+        let class = Name::from(limit);
+        let (key, mut bucket) = self.buckets.peek((&class, shape), owner, self.clock.now_ms());
+        let wait_ms = bucket.wait_ms(Tokens::ONE.0, shape);
+        if wait_ms > 0 {
+            let (status, retry_after_ms) = (self.plan.status, wait_ms.min(MAX_RETRY_AFTER_MS));
+            let shortage = LimitReason::Tokens;
+            return Err(LimitRejection { class, shortage, status, retry_after_ms });
+        }
+        bucket.take(Tokens::ONE.0);
+        tokens.buckets.push((shape, key, bucket));
+        Ok(())
     }
 
     /// Like [`LimitTable::admit`], but checks only rate limits and does not remember rejections.
@@ -238,19 +351,20 @@ impl LimitTable {
             }
             tokens.classes.push((leaf, sources));
         }
-        for (at, per_key) in plan.per_key.iter().enumerate() {
+        for per_key in &plan.per_key {
             // Per-key limits apply only to calls, because a node cannot lease tokens for every
             // possible key.
             if request.operation != Operation::Invite || !per_key.matcher.matches(request, None) {
                 continue;
             }
             let value = value_of(per_key.by, request, None);
-            let (key, mut bucket) = self.buckets.peek(per_key, &value, now_ms);
+            let (key, mut bucket) =
+                self.buckets.peek((&per_key.name, per_key.shape), &value, now_ms);
             let wait_ms = bucket.wait_ms(cost, per_key.shape);
             match &per_key.penalty {
                 _ if wait_ms == 0 => {
                     bucket.take(cost);
-                    tokens.buckets.push((at, key, bucket));
+                    tokens.buckets.push((per_key.shape, key, bucket));
                 }
                 Penalty::Mark { header } => tokens.permit.marks.push(header.clone()),
                 Penalty::Drop { status } | Penalty::Delay { status, .. } => {
@@ -263,6 +377,10 @@ impl LimitTable {
                 }
             }
         }
+        if request.operation == Operation::Invite {
+            self.check_cps(TENANT_CPS, request.tenant, &mut tokens)?;
+            self.check_cps(TRUNK_CPS, request.trunk, &mut tokens)?;
+        }
         Ok(tokens)
     }
 
@@ -270,11 +388,9 @@ impl LimitTable {
         for (leaf, sources) in &tokens.classes {
             self.levels.take(&self.plan, *leaf, sources);
         }
-        for (at, key, bucket) in tokens.buckets {
-            if let Some(per_key) = self.plan.per_key.get(at) {
-                self.dirty.insert(LimitRecord::Bucket(key.clone()));
-                self.buckets.put(per_key, key, bucket);
-            }
+        for (shape, key, bucket) in tokens.buckets {
+            self.dirty.insert(LimitRecord::Bucket(key.clone()));
+            self.buckets.put(shape, key, bucket);
         }
         tokens.permit
     }

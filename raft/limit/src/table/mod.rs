@@ -4,17 +4,21 @@
 //! call records.
 
 mod admit;
+mod customers;
 mod lease;
 mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdline_model::limit::{Dimension, LimitConfig, LimitConfigError, LimitRejection};
+use holdline_model::limit::{
+    Customer, Dimension, LimitConfig, LimitConfigError, LimitRejection, Suspension,
+};
 use holdline_model::{CallId, CallRecord, LegId, Millis, Name, NodeId, Rejection, TrunkIdentity};
 
 use crate::calls::{ActiveCall, ActiveCalls};
 use crate::change::{LimitRecord, LimitSettings};
+use crate::fraud::FraudCounters;
 use crate::invites::InviteIndex;
 use crate::lease::{LeaseKey, TokenLease};
 use crate::per_key::{BucketKey, PerKeyBuckets};
@@ -24,6 +28,7 @@ use crate::tree::{ClassLevel, ClassLevels};
 use crate::{LimitClock, TrunkNames};
 
 pub use admit::AdmissionRequest;
+pub use customers::FraudStatus;
 
 /// All limits and their current state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +44,10 @@ pub struct LimitTable {
     users: crate::UserIndex,
     rejections: RecentRejections,
     leases: BTreeMap<LeaseKey, TokenLease>,
+    suspensions: BTreeMap<Customer, Suspension>,
+    /// The active calls that a suspension requires to end.
+    ending: BTreeSet<CallId>,
+    fraud: FraudCounters,
     dirty: BTreeSet<LimitRecord>,
 }
 
@@ -56,6 +65,9 @@ impl Default for LimitTable {
             users: crate::UserIndex::default(),
             rejections: RecentRejections::default(),
             leases: BTreeMap::new(),
+            suspensions: BTreeMap::new(),
+            ending: BTreeSet::new(),
+            fraud: FraudCounters::default(),
             dirty: BTreeSet::new(),
         }
     }
@@ -77,7 +89,10 @@ impl LimitTable {
     /// Returns whether the state changes with time, in which case the leader must propose ticks.
     #[must_use]
     pub fn needs_tick(&self) -> bool {
-        !self.levels.is_at_rest() || self.buckets.len() > 0 || !self.leases.is_empty()
+        !self.levels.is_at_rest()
+            || self.buckets.len() > 0
+            || !self.leases.is_empty()
+            || self.has_growing_spend()
     }
 
     /// Advances the clock, refills the buckets and evicts expired state. `stamp` is the time on
@@ -86,6 +101,7 @@ impl LimitTable {
         self.advance(node, stamp);
         self.expire_leases();
         self.evict(TICK_EVICTION_CHECKS);
+        self.check_spend(stamp);
         self.assert_leases();
     }
 
@@ -105,17 +121,18 @@ impl LimitTable {
     /// [`Rejection::Limits`] if it is invalid. Nothing is changed then.
     pub fn set(&mut self, config: &LimitConfig, at: Millis) -> Result<(), Rejection> {
         let plan = LimitPlan::new(config).map_err(|error| Rejection::Limits(Box::new(error)))?;
+        let plan = LimitPlan { customers: Arc::clone(&self.plan.customers), ..plan };
         self.levels = self.carried_over(&plan);
         for lease in self.leases.values() {
             lease.reserve(&plan, &mut self.levels);
         }
-        let removed =
-            self.buckets.retain(|per_key| plan.per_key.iter().any(|kept| kept.name == *per_key));
+        let removed = self.buckets.retain(|per_key| plan.has_per_key(per_key));
         self.dirty.extend(removed.into_iter().map(LimitRecord::Bucket));
         self.calls.recount(&plan);
         self.plan = Arc::new(plan);
         let version = self.settings.version + 1;
-        self.settings = Arc::new(LimitSettings { version, set_at: at, config: config.clone() });
+        let (config, customers) = (config.clone(), self.settings.customers.clone());
+        self.settings = Arc::new(LimitSettings { version, set_at: at, config, customers });
         self.dirty.extend([LimitRecord::Settings, LimitRecord::Levels]);
         self.assert_leases();
         Ok(())
@@ -135,7 +152,7 @@ impl LimitTable {
                 let [old, new] = [old, new]
                     .map(|it| BucketKey { limit: per_key.name.clone(), value: it.as_str().into() });
                 if let Some(bucket) = self.buckets.remove(&old) {
-                    self.buckets.put(per_key, new.clone(), bucket);
+                    self.buckets.put(per_key.shape, new.clone(), bucket);
                     self.dirty.extend([old, new].map(LimitRecord::Bucket));
                 }
             }
@@ -193,7 +210,7 @@ impl LimitTable {
     pub fn reset(&mut self, name: Option<&Name>) -> Result<(), Rejection> {
         let class = name.and_then(|name| self.plan.class_named(name));
         let is_selected = |one: &Name| name.is_none_or(|name| name == one);
-        let is_per_key = self.plan.per_key.iter().any(|set| Some(&set.name) == name);
+        let is_per_key = name.is_some_and(|name| self.plan.has_per_key(name));
         if let Some(name) = name
             && class.is_none()
             && !is_per_key
@@ -288,6 +305,19 @@ impl LimitTable {
     /// would be after a restart. [`LimitTable::attempt`] must have allowed a new trunk.
     pub fn update_call(&mut self, record: &CallRecord) {
         self.calls.update(&self.plan, record);
+        self.follow_ending(record.call);
+    }
+
+    /// Returns the number of active calls that are charged to a tenant.
+    #[must_use]
+    pub fn calls_of_tenant(&self, tenant: &str) -> u32 {
+        self.calls.of_tenant(tenant)
+    }
+
+    /// Returns the number of active calls from and to a trunk.
+    #[must_use]
+    pub fn calls_of_trunk(&self, trunk: &str) -> u32 {
+        self.calls.of_trunk(trunk)
     }
 
     /// Returns the active calls in ID order, starting after `call`.
@@ -301,6 +331,7 @@ impl LimitTable {
     /// Stops counting a call that has ended.
     pub fn untrack_call(&mut self, call: CallId) {
         self.calls.remove(&self.plan, call);
+        self.ending.remove(&call);
     }
 
     fn advance(&mut self, node: NodeId, stamp: Millis) {

@@ -31,6 +31,12 @@ impl LimitTable {
             LimitRecord::Settings => TableChange::Settings(Box::new((*self.settings).clone())),
             LimitRecord::Levels => TableChange::Levels(self.clock.clone(), self.levels.clone()),
             LimitRecord::Trunks => TableChange::Trunks(self.calls.trunks.clone()),
+            LimitRecord::Suspension(customer) => {
+                TableChange::Suspension(customer.clone(), self.suspensions.get(customer)?.clone())
+            }
+            LimitRecord::Fraud(key) => {
+                TableChange::Fraud(key.clone(), self.fraud.get(key)?.clone())
+            }
             LimitRecord::Bucket(key) => {
                 let (bucket, check_at_ms) = self.buckets.stored(key)?;
                 TableChange::Bucket(key.clone(), bucket, check_at_ms)
@@ -61,7 +67,9 @@ impl LimitTable {
         for change in stored {
             match change {
                 TableChange::Settings(settings) => {
-                    table.plan = Arc::new(LimitPlan::new(&settings.config)?);
+                    let customers = Arc::new(settings.customers.clone());
+                    table.plan =
+                        Arc::new(LimitPlan { customers, ..LimitPlan::new(&settings.config)? });
                     table.settings = Arc::from(settings);
                 }
                 TableChange::Levels(clock, levels) => (table.clock, table.levels) = (clock, levels),
@@ -70,6 +78,10 @@ impl LimitTable {
                     table.buckets.restore(key, bucket, check_at_ms);
                 }
                 TableChange::Account(tenant, account) => table.accounts.restore(tenant, *account),
+                TableChange::Suspension(customer, suspension) => {
+                    table.suspensions.insert(customer, suspension);
+                }
+                TableChange::Fraud(key, counter) => table.fraud.insert(key, counter),
                 TableChange::Lease(key, lease) => {
                     table.leases.insert(key, lease);
                 }
@@ -88,6 +100,7 @@ impl LimitTable {
         if record.phase != Phase::Finished {
             // The call may exceed a limit that was lowered after its admission.
             self.calls.insert(&self.plan, record.call, ActiveCall::new(record));
+            self.follow_ending(record.call);
         }
     }
 }

@@ -70,6 +70,8 @@ pub enum Command {
     LimitTick(LimitTick),
     /// Pays into the account of a tenant.
     TopUp(Box<crate::balance::TopUp>),
+    /// Suspends or resumes a tenant or a user, or counts wrong passwords.
+    Customer(Box<crate::limit::CustomerCommand>),
     /// Enables or disables a trunk.
     SetTrunk(SetTrunk),
     /// Changes the registration with a carrier.
@@ -387,14 +389,14 @@ pub struct LimitTick {
     pub at: Millis,
 }
 
-/// Enables or disables outbound calls to a trunk on all nodes. The setting survives restarts, and
+/// Enables or disables a trunk on all nodes. The setting survives restarts, and
 /// the trunk does not have to exist in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetTrunk {
     /// The name of the trunk, at most [`crate::limits::MAX_NAME_BYTES`].
     pub trunk: Name,
-    /// Whether calls may be routed to the trunk.
-    pub enabled: bool,
+    /// The calls that are stopped, or `None` to enable the trunk.
+    pub disabled: Option<crate::TrunkDirection>,
     /// The proposer's time.
     pub at: Millis,
 }
@@ -407,6 +409,8 @@ pub struct SetConfig {
     pub config: ConfigVersion,
     /// The limits and emergency numbers of the new version.
     pub limits: LimitConfig,
+    /// The limits of its tenants, trunks and logins, and its fraud rules.
+    pub customers: crate::limit::CustomerLimits,
     /// The spend limits of the new version, by tenant.
     pub spend_limits: std::collections::BTreeMap<Name, crate::balance::SpendLimits>,
     /// The trunks of the new version, in document order, for recognizing renamed ones.

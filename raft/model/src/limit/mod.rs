@@ -5,6 +5,7 @@
 //! millisecond, so no floating-point error can accumulate.
 
 mod config;
+mod customer;
 mod error;
 mod lease;
 mod rate;
@@ -14,6 +15,10 @@ mod verdict;
 
 pub use config::{
     Borrow, ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, Match, PerKeyConfig,
+};
+pub use customer::{
+    Capacity, Customer, CustomerCommand, CustomerLimits, FraudRule, LoginLimit, LoginReport,
+    SuspendedBy, Suspension, TrunkPeers,
 };
 pub use error::LimitConfigError;
 pub use lease::{LeaseTokens, TokenGrant};

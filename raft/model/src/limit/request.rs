@@ -57,6 +57,8 @@ pub struct Demand {
     /// Whether this is an emergency call above the rate allowed for emergency calls. Such a call is
     /// subject to limits like any other.
     pub emergency_throttled: bool,
+    /// The caller's tenant, if another tenant has forwarded the call and pays for it.
+    pub foreign_tenant: Option<Name>,
 }
 
 impl Demand {

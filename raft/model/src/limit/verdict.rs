@@ -64,6 +64,10 @@ pub enum LimitReason {
     DailyLimit,
     /// The concurrent call limit is reached.
     Calls,
+    /// The tenant or the user is suspended.
+    Suspended,
+    /// Calls from the trunk are disabled.
+    Disabled,
     /// The request would have to be delayed for longer than allowed.
     Queue,
 }
@@ -78,6 +82,8 @@ impl LimitReason {
             Self::Balance => "balance",
             Self::DailyLimit => "daily_limit",
             Self::Calls => "calls",
+            Self::Suspended => "suspended",
+            Self::Disabled => "disabled",
             Self::Queue => "queue",
         }
     }

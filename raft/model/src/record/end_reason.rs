@@ -42,6 +42,8 @@ end_reasons! {
     CalleeHangup = "hung up by the callee",
     /// The call was ended through the API (status 200, or 480 if it was not yet answered).
     AdminHangup = "hung up by an administrator",
+    /// The tenant or user that pays for the call was suspended with `--hang-up`, or by a fraud rule with `hang_up` (status 200, or 480 if it was not yet answered).
+    Suspended = "hung up because of a suspension",
     /// The call reached its configured maximum duration (status 200).
     MaxDuration = "maximum duration reached",
     /// The tenant's prepaid balance or credit limit was used up during the call (status 402).

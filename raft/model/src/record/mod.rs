@@ -60,6 +60,6 @@ pub use terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
 pub use transfer::{
     Charge, ChargedParty, Link, Notice, Refer, Referral, Transfer, TransferKind, Transfers,
 };
-pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkIdentity};
+pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkDirection, TrunkIdentity};
 pub use trunk_registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};
 pub use user::{Ha1, UserRecord};

@@ -13,35 +13,78 @@ pub struct TrunkIdentity {
     pub address: Name,
 }
 
-/// The trunks to which no calls are routed.
+/// The trunks that are disabled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisabledTrunks {
     /// Sorted by their unique names. At most [`crate::limits::MAX_DISABLED_TRUNKS`].
     pub trunks: Vec<DisabledTrunk>,
 }
 
-/// A trunk to which no calls are routed.
+/// A trunk that is disabled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisabledTrunk {
     /// The name of the trunk.
     pub trunk: Name,
     /// The time at which it was disabled.
     pub since: Millis,
+    /// The calls that are stopped.
+    pub direction: TrunkDirection,
+}
+
+/// The calls of a trunk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TrunkDirection {
+    /// The calls from and to the trunk.
+    #[default]
+    Both,
+    /// The calls from the trunk.
+    Inbound,
+    /// The calls to the trunk.
+    Outbound,
+}
+
+impl TrunkDirection {
+    /// Returns the name used in the API.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Both => "both",
+            Self::Inbound => "inbound",
+            Self::Outbound => "outbound",
+        }
+    }
 }
 
 impl DisabledTrunks {
-    /// Returns the time at which a trunk was disabled, or `None` if it is enabled.
+    /// Returns the state of a trunk, or `None` if it is enabled.
+    #[must_use]
+    pub fn get(&self, trunk: &str) -> Option<&DisabledTrunk> {
+        self.trunks.iter().find(|disabled| disabled.trunk.as_str() == trunk)
+    }
+
+    /// Returns the trunks to which no calls are routed.
+    pub fn outbound(&self) -> impl Iterator<Item = &DisabledTrunk> {
+        self.trunks.iter().filter(|it| it.direction != TrunkDirection::Inbound)
+    }
+
+    /// Returns since when no calls are routed to a trunk, or `None` if they are.
     #[must_use]
     pub fn since(&self, trunk: &str) -> Option<Millis> {
-        let found = self.trunks.iter().find(|disabled| disabled.trunk.as_str() == trunk);
-        found.map(|disabled| disabled.since)
+        self.outbound().find(|it| it.trunk.as_str() == trunk).map(|it| it.since)
+    }
+
+    /// Returns whether the calls from a trunk are rejected.
+    #[must_use]
+    pub fn stops_calls_from(&self, trunk: &str) -> bool {
+        self.get(trunk).is_some_and(|it| it.direction != TrunkDirection::Outbound)
     }
 
     /// Moves the state of a renamed trunk to its new name.
     pub fn rename(&mut self, old: &Name, new: &Name) {
-        let since = self.since(old);
+        let renamed = self.get(old).map(|it| DisabledTrunk { trunk: new.clone(), ..*it });
         self.trunks.retain(|disabled| disabled.trunk != *old && disabled.trunk != *new);
-        self.trunks.extend(since.map(|since| DisabledTrunk { trunk: new.clone(), since }));
+        self.trunks.extend(renamed);
         self.trunks.sort_by(|a, b| a.trunk.cmp(&b.trunk));
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod access;
 pub(crate) mod alarm;
 mod balance;
 mod changes;
+mod customer;
 mod deck;
 mod number;
 mod rejected;
@@ -114,7 +115,13 @@ pub(crate) fn cluster() -> ClusterRecord {
 }
 
 pub(crate) fn disabled_trunks() -> DisabledTrunks {
-    DisabledTrunks { trunks: vec![DisabledTrunk { trunk: "t1".into(), since: Millis(1000) }] }
+    DisabledTrunks {
+        trunks: vec![DisabledTrunk {
+            trunk: "t1".into(),
+            since: Millis(1000),
+            direction: holdline_model::TrunkDirection::Both,
+        }],
+    }
 }
 
 pub(crate) fn config_version() -> ConfigVersion {
@@ -130,6 +137,7 @@ pub(crate) fn config_version() -> ConfigVersion {
 
 fn set_config() -> holdline_model::SetConfig {
     holdline_model::SetConfig {
+        customers: customer::limits(),
         config: config_version(),
         limits: holdline_model::limit::LimitConfig::default(),
         trunks: vec![holdline_model::TrunkIdentity { name: "t1".into(), address: "h".into() }],
@@ -466,6 +474,7 @@ fn new_target() -> NewTarget {
 
 pub(crate) fn demand() -> Demand {
     Demand {
+        foreign_tenant: Some("other".into()),
         pop: "fra".into(),
         caller: "+491".to_owned(),
         called: "+492".to_owned(),
@@ -555,6 +564,8 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
     let mut config = limits();
     config.per_key.iter_mut().for_each(|each| each.matches = Match::default());
     table.set(&config, Millis(1000)).unwrap();
+    table.set_customers(&customer::limits(), Millis(1000));
+    table.suspend(&customer::user(), customer::suspension());
     table.tick(NodeId(2), Millis(1000));
     table.accounts_mut().set_limits(&balance::limits(), 3);
     table.lease(&LeaseTokens { class: "all".into(), ..lease_tokens(Millis(1001)) }).unwrap();
@@ -575,6 +586,8 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
         TableChange::Account(..) => "account",
         TableChange::Rejection(..) => "rejection",
         TableChange::Trunks(..) => "trunks",
+        TableChange::Suspension(..) => "suspension",
+        TableChange::Fraud(..) => "fraud",
     };
     let changes = table.take_changes().into_iter().filter_map(|(_, change)| change);
     changes.map(|change| (name(&change), change)).collect()
@@ -630,12 +643,13 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("set_format", Command::SetFormat(SetFormat { format: Format(3), at })),
         ("set_config", Command::SetConfig(Box::new(set_config()))),
         ("confirm_config", Command::ConfirmConfig(ConfirmConfig { version: 5, at })),
-        ("set_trunk", Command::SetTrunk(SetTrunk { trunk: "t1".into(), enabled: false, at })),
+        ("set_trunk", Command::SetTrunk(SetTrunk { trunk: "t1".into(), disabled: None, at })),
     ]);
     all.extend(membership_commands(at));
     all.extend(registrar_commands());
     all.extend(cdr_commands(at));
     all.extend(access::commands());
+    all.extend(customer::commands());
     all.extend(deck::commands());
     all.extend(rejected::commands());
     all.extend(standalone::commands());

@@ -8,7 +8,10 @@
 //! | `0x02` | length (u8) and name of the limit, key value | a per-key bucket, created on demand |
 //! | `0x03` | node (u64), class | a lease |
 //! | `0x04` | transaction (u128) | a rejection |
+//! | `0x05` | | the names of the trunks |
+//! | `0x06` | tenant, 0, user | a suspension |
 //! | `0x07` | tenant | an account |
+//! | `0x08` | rule, 0, tenant, 0, user | a fraud counter |
 //!
 //! The whole table is also held decoded in memory, because every admission reads it. The counts for
 //! concurrent call limits are rebuilt from the call records when the table is loaded.
@@ -16,8 +19,9 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use holdline_limit::{LimitRecord, LimitTable, TableChange};
-use holdline_model::{GroupId, Keyspace, StandaloneRecord};
+use holdline_limit::{FraudKey, LimitRecord, LimitTable, TableChange};
+use holdline_model::limit::Customer;
+use holdline_model::{Aor, GroupId, Keyspace, StandaloneRecord};
 
 use crate::engine::{EngineBatch, Read, Table};
 use crate::key::{TableKey, group_range};
@@ -42,11 +46,19 @@ pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
         }
         LimitRecord::Account(tenant) => [&*key.u8(7), tenant.as_bytes()].concat(),
         LimitRecord::Trunks => key.u8(5).to_vec(),
+        LimitRecord::Suspension(customer) => [key.u8(6).to_vec(), customer_key(customer)].concat(),
+        LimitRecord::Fraud(FraudKey { rule, customer }) => {
+            [key.u8(8).to_vec(), rule.as_bytes().to_vec(), vec![0], customer_key(customer)].concat()
+        }
         LimitRecord::Rejection(transaction) => {
             let key = key.u8(4);
             [&*key, transaction.0.to_be_bytes().as_slice()].concat()
         }
     }
+}
+
+fn customer_key(Customer { tenant, user }: &Customer) -> Vec<u8> {
+    format!("{tenant}\0{}", user.as_ref().map_or("", Aor::as_str)).into_bytes()
 }
 
 /// Loads the limits and counts the active calls and the subscriptions.

@@ -117,6 +117,7 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
                 quality: None,
                 calls: 0,
             }),
+            disabled: None,
             disabled_since: None,
         };
         let mut facts = facts.clone();

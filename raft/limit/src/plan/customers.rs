@@ -1,0 +1,62 @@
+//! The limits that tenants, trunks and logins have outside `[limits]`. They are per-key limits and
+//! concurrent call limits whose size depends on the key, so a call costs the same however many
+//! tenants have one.
+
+use holdline_model::Name;
+use holdline_model::limit::{Capacity, Tokens};
+
+use super::LimitPlan;
+use crate::{BucketKey, BucketShape};
+
+pub(crate) const TENANT_CPS: &str = "tenant.cps";
+pub(crate) const TENANT_CHANNELS: &str = "tenant.channels";
+pub(crate) const TRUNK_CPS: &str = "trunk.cps";
+pub(crate) const TRUNK_CHANNELS: &str = "trunk.channels";
+pub(crate) const LOGIN: &str = "account.auth_failures";
+
+/// The names of these limits, which no configured limit may have.
+pub(crate) const BUILT_IN: [&str; 5] =
+    [TENANT_CPS, TENANT_CHANNELS, TRUNK_CPS, TRUNK_CHANNELS, LOGIN];
+
+impl LimitPlan {
+    /// Returns the limits of a tenant.
+    #[must_use]
+    pub fn of_tenant(&self, tenant: &str) -> Capacity {
+        self.customers.tenants.get(tenant).copied().unwrap_or_default()
+    }
+
+    /// Returns the limits of a trunk.
+    #[must_use]
+    pub fn of_trunk(&self, trunk: &str) -> Capacity {
+        self.customers.trunks.get(trunk).copied().unwrap_or_default()
+    }
+
+    /// Returns the shape of a per-key bucket, or `None` if its limit no longer exists.
+    pub(crate) fn shape_of(&self, key: &BucketKey) -> Option<BucketShape> {
+        match key.limit.as_str() {
+            LOGIN => self.login_shape(),
+            TENANT_CPS | TRUNK_CPS => self.cps_shape(&key.limit, &key.value),
+            _ => self.per_key.iter().find(|it| it.name == key.limit).map(|it| it.shape),
+        }
+    }
+
+    /// Returns the shape of a bucket of [`TENANT_CPS`] or [`TRUNK_CPS`].
+    pub(crate) fn cps_shape(&self, limit: &str, owner: &str) -> Option<BucketShape> {
+        let own = if limit == TENANT_CPS { self.of_tenant(owner) } else { self.of_trunk(owner) };
+        let size = u64::from(own.cps?) * Tokens::ONE.0;
+        Some(BucketShape { rate: size / 1_000, size })
+    }
+
+    pub(crate) fn login_shape(&self) -> Option<BucketShape> {
+        let limit = self.customers.logins;
+        let [per_hour, size] =
+            [limit.per_hour, limit.burst].map(|it| u64::from(it) * Tokens::ONE.0);
+        (per_hour > 0).then_some(BucketShape { rate: per_hour / 3_600_000, size })
+    }
+
+    /// Returns whether a per-key limit of this name exists.
+    pub(crate) fn has_per_key(&self, name: &Name) -> bool {
+        [TENANT_CPS, TRUNK_CPS, LOGIN].contains(&name.as_str())
+            || self.per_key.iter().any(|it| it.name == *name)
+    }
+}
