@@ -28,6 +28,10 @@ use super::{consistency, handler, idempotency, metered, version};
 pub static DOCUMENT: LazyLock<String> =
     LazyLock::new(|| document().to_json().expect("all map keys are strings"));
 
+/// The parsed document, along whose schemas the view filters responses.
+pub(crate) static OPENAPI: LazyLock<serde_json::Value> =
+    LazyLock::new(|| serde_json::from_str(&DOCUMENT).expect("the document is JSON"));
+
 fn document() -> OpenApi {
     let mut document = OpenApiBuilder::new()
         .info(

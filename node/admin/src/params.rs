@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use utoipa::IntoParams;
 
-use super::{AdminOptions, Caller, guard};
+use super::{AdminOptions, guard};
 
 /// A query string. Unknown and repeated keys are rejected.
 #[derive(Debug)]
@@ -144,13 +144,12 @@ pub(super) fn number(name: &str, text: Option<&str>) -> Result<Option<NumberPatt
 
 /// Parses the filters that all call searches share.
 pub(super) fn criteria(
-    caller: &Caller,
     [phone, trunk, status, address]: [&Option<String>; 4],
 ) -> Result<CallCriteria, Problem> {
     Ok(CallCriteria {
         number: number("number", phone.as_deref())?,
         trunk: trunk.as_deref().map(Into::into),
-        is_for_tenant: caller.tenant.is_some(),
+        is_for_tenant: false,
         status: status.as_deref().map(|text| parse("status", text, "486")).transpose()?,
         address: address.as_deref().map(|text| parse("address", text, "192.0.2.7")).transpose()?,
     })

@@ -8,7 +8,7 @@ use axum::{Extension, Router};
 use holdline_api::Problem;
 use holdline_api::kind::{MethodNotAllowed, NotFound};
 
-use super::document::DOCUMENT;
+use super::document::{DOCUMENT, OPENAPI};
 use super::guard;
 use super::params::shortened;
 use super::pool::Pools;
@@ -31,7 +31,7 @@ pub fn router(options: AdminOptions) -> Router {
         .route_layer(from_fn(consistency::ignore))
         .merge(linearizable_endpoints)
         .route_layer(from_fn_with_state(options.clone(), idempotency::check))
-        .route_layer(from_fn_with_state(options.clone(), view::check))
+        .route_layer(from_fn_with_state((options.clone(), &OPENAPI), view::check))
         .route_layer(from_fn_with_state(options.clone(), metered::check))
         .route_layer(from_fn_with_state(options.limits, guard::check))
         .merge(Router::from(handler::probes()))

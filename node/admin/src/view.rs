@@ -15,7 +15,7 @@ mod mask;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequestParts, MatchedPath, Query, Request, State};
@@ -28,7 +28,7 @@ use holdline_api::{CallDetailView, CallView, CdrView, LegView, MEDIA_TYPE, Probl
 use holdline_control::ClusterApiError;
 use holdline_model::access::AccessRole;
 use holdline_model::{
-    CallRecord, Cdr, EndReason, LegId, Name, RouteDecision, Side, SlotRecord, Target,
+    CallCriteria, CallRecord, Cdr, EndReason, LegId, Name, RouteDecision, Side, SlotRecord, Target,
 };
 use holdline_sip::message::reason_phrase;
 use holdline_stats::{Dimension, OTHER, StatsReport};
@@ -39,25 +39,31 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use self::filter::Schema;
-use crate::params::shortened;
+use crate::params::{self, shortened};
 use crate::{AdminOptions, Caller};
 
 /// What a request's token sees. The default sees everything.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
-    /// The trunks of the tenant that the token is restricted to; `None` for all tenants.
-    own_trunks: Option<Arc<BTreeSet<Name>>>,
+    /// `None` for a token for all tenants.
+    tenant: Option<Arc<TenantFilter>>,
     masks_numbers: bool,
+}
+
+#[derive(Debug)]
+struct TenantFilter {
+    own_trunks: BTreeSet<Name>,
+    schemas: Schema,
 }
 
 /// Middleware that rejects filters on hidden fields, and applies the view to the response.
 pub(super) async fn check(
-    State(options): State<AdminOptions>,
+    State((options, openapi)): State<(AdminOptions, &'static LazyLock<Value>)>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let caller = request.extensions().get::<Caller>();
-    let view = caller.map(|caller| View::new(&options, caller)).unwrap_or_default();
+    let view = caller.map(|caller| View::new(&options, openapi, caller)).unwrap_or_default();
     request.extensions_mut().insert(view.clone());
     if view.is_complete() {
         return next.run(request).await;
@@ -77,11 +83,12 @@ pub(super) async fn check(
 }
 
 impl View {
-    fn new(options: &AdminOptions, caller: &Caller) -> Self {
-        Self {
-            own_trunks: caller.tenant.as_ref().map(|it| Arc::new(options.api.trunks_of(it))),
-            masks_numbers: caller.role == AccessRole::Support,
-        }
+    fn new(options: &AdminOptions, openapi: &'static LazyLock<Value>, caller: &Caller) -> Self {
+        let tenant = caller.tenant.as_ref().map(|tenant| {
+            let schemas = Schema::root(LazyLock::force(openapi));
+            Arc::new(TenantFilter { own_trunks: options.api.trunks_of(tenant), schemas })
+        });
+        Self { tenant, masks_numbers: caller.role == AccessRole::Support }
     }
 
     const fn is_complete(&self) -> bool {
@@ -89,13 +96,13 @@ impl View {
     }
 
     const fn is_for_tenant(&self) -> bool {
-        self.own_trunks.is_some()
+        self.tenant.is_some()
     }
 
     /// Returns whether the view shows the name of a trunk.
     pub(crate) fn shows_trunk(&self, trunk: &str) -> bool {
-        let is_own = |own: &BTreeSet<Name>| own.contains(&Name::from(trunk));
-        [Target::USERS, OTHER].contains(&trunk) || self.own_trunks.as_deref().is_none_or(is_own)
+        let is_own = |tenant: &TenantFilter| tenant.own_trunks.contains(&Name::from(trunk));
+        [Target::USERS, OTHER].contains(&trunk) || self.tenant.as_deref().is_none_or(is_own)
     }
 
     /// Returns whether the view shows the inbound leg of a call. A call that one of the tenant's
@@ -114,10 +121,15 @@ impl View {
             return Ok(value);
         }
         let shown = serde_json::to_value(value).and_then(|mut json| {
-            self.apply(&mut json, Some(Schema::named(&T::name())));
+            self.apply(&mut json, |schemas| Some(schemas.named(&T::name())));
             serde_json::from_value(json)
         });
         shown.map_err(|error| ClusterApiError::Unreadable(Box::new(error)))
+    }
+
+    /// Parses the filters that all call searches share: `number`, `trunk`, `status` and `address`.
+    pub(crate) fn criteria(&self, filters: [&Option<String>; 4]) -> Result<CallCriteria, Problem> {
+        Ok(CallCriteria { is_for_tenant: self.is_for_tenant(), ..params::criteria(filters)? })
     }
 
     /// Returns a CDR as the token sees it.
@@ -293,13 +305,14 @@ impl View {
             return Ok(Response::from_parts(head, Body::empty()));
         }
         let mut json: Value = serde_json::from_slice(&body).map_err(|_| unfiltered())?;
-        let schema = (!is_problem).then(|| Schema::of_response(method, path, head.status));
-        self.apply(&mut json, schema);
+        self.apply(&mut json, |all| {
+            (!is_problem).then(|| all.of_response(method, path, head.status))
+        });
         Ok(Response::from_parts(head, json.to_string().into()))
     }
 
-    fn apply(&self, json: &mut Value, schema: Option<Schema>) {
-        if let Some(schema) = schema.filter(|_| self.is_for_tenant()) {
+    fn apply(&self, json: &mut Value, schema: impl FnOnce(&Schema) -> Option<Schema>) {
+        if let Some(schema) = self.tenant.as_ref().and_then(|it| schema(&it.schemas)) {
             schema.filter(json, &|trunk| self.shows_trunk(trunk));
         }
         if self.masks_numbers {

@@ -1,13 +1,16 @@
-//! The identities in From and To as the callee sees them.
+//! The identities in From and To as the callee sees them, and the screening of display names.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
 
 use holdline_leg::dialog::name_addr;
-use holdline_leg::header_policy::is_withheld;
-use holdline_model::{Admit, Target};
-use holdline_routing::{Author, Routing, relayed_parameters};
-use holdline_sip::message::{Address, Identity, Message, Uri};
+use holdline_leg::header_policy::{is_named, is_withheld};
+use holdline_model::{Admit, Millis, Name, StirResult, Target};
+use holdline_routing::{Author, CallOrigin, Routing, RuleStage, Rules, relayed_parameters};
+use holdline_sip::message::{Address, Builder, Header, Identity, ListItems, Message, Uri};
+
+use crate::environment::Environment;
+use crate::stir::number::in_identity as number_in;
 
 /// Returns the default From, without a tag: the caller's identity, or anonymous if it is withheld
 /// from a registered user.
@@ -129,6 +132,60 @@ pub(crate) fn has_unscreened_name(identity: &str, is_allowed: impl Fn(&str) -> b
         !(is_plain && is_allowed(&number))
     })
 }
+
+/// Returns whether screening lets a number pass, and does not replace it.
+pub(crate) fn is_allowed(
+    rules: &Rules,
+    stage: RuleStage,
+    origin: &CallOrigin<'_>,
+    number: &str,
+) -> bool {
+    rules.calling(stage, number, origin).is_some_and(|it| it == rules.translated_caller(number))
+}
+
+/// Removes from a trunk's in-dialog request the asserted identities that its `caller_ids` do not allow,
+/// because phones update their display from them. Returns `None` if the result does not parse.
+pub(crate) fn screen_in_dialog(
+    env: &Environment,
+    trunk: &Name,
+    request: Message,
+) -> Option<Message> {
+    let is_asserting = |it: &Header<'_>| ASSERTING.iter().any(|name| is_named(it.raw_name, name));
+    if !request.is_request() || !request.headers().any(|it| is_asserting(&it)) {
+        return Some(request);
+    }
+    let Some(trunk) = env.routing.trunk(trunk) else { return Some(request) };
+    let rules = &trunk.policy.inbound;
+    if rules.caller_ids.is_none() {
+        return Some(request);
+    }
+    // Screening depends only on the tenant and its numbers.
+    let origin = CallOrigin {
+        now: Millis(0),
+        pop: &env.options.pop,
+        tenant: &trunk.tenant,
+        trunk: &trunk.name,
+        caller: "",
+        stir: StirResult::Unsigned,
+        numbers: Some(&*env.numbers),
+        route_by: None,
+    };
+    let passes = |number: &str| is_allowed(rules, RuleStage::Inbound, &origin, number);
+    let is_screened = |header: &Header<'_>| {
+        ListItems::new(header.value).all(|item| {
+            let identity = item.map(String::from_utf8_lossy).unwrap_or_default();
+            passes(&number_in(&identity)) && !has_unscreened_name(&identity, passes)
+        })
+    };
+    let kept = request.headers().filter(|it| !is_asserting(it) || is_screened(it));
+    let builder = Builder::request(request.method(), request.request_uri()?);
+    let builder = kept.fold(builder, |all, it| all.header_named(it.raw_name, it.value));
+    Message::parse(builder.body(request.body())).ok()
+}
+
+/// The headers besides From that can present a calling number.
+pub(crate) const ASSERTING: [&str; 3] =
+    ["P-Asserted-Identity", "P-Preferred-Identity", "Remote-Party-ID"];
 
 const MIN_NAMED_DIGITS: usize = 6;
 const MAX_E164_DIGITS: usize = 15;

@@ -130,7 +130,8 @@ declare_metrics! {
         /// SIP responses sent, by request method and status class (`1xx` to `6xx`).
         sip_responses_sent_total(method, class): Counter;
         /// SIP requests that were rejected statelessly. Common values of `reason`: `no_route`,
-        /// `unknown_source`, `not_registered`, `limited`, `trunks_down`, `overload`, `no_quorum`.
+        /// `unknown_source`, `not_registered`, `limited`, `trunks_down`, `overload`, `no_quorum`,
+        /// and `unexpected_source` (an in-dialog request that is not from the leg's peer).
         sip_requests_rejected_total(reason): Counter;
         /// SIP messages that were dropped without a response. Common values of `reason`:
         /// `stray_response` and `stray_ack` (no matching transaction), `unexpected_source` (a

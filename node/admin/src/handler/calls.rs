@@ -29,7 +29,7 @@ pub(crate) async fn list(
     view: View,
     QueryParams(query): QueryParams<CallsQuery>,
 ) -> Result<Json<PageView<CallView>>, Problem> {
-    let mut query = read(query, &caller)?;
+    let mut query = read(query, &view)?;
     query.tenant = caller.resolve_tenant(query.tenant)?;
     let page = options.api.calls(&query).await?;
     let slots: BTreeMap<_, _> =
@@ -38,12 +38,12 @@ pub(crate) async fn list(
     Ok(Json(PageView { items, next: page.next.map(|call| call.to_string()) }))
 }
 
-fn read(query: CallsQuery, caller: &Caller) -> Result<CallQuery, Problem> {
+fn read(query: CallsQuery, view: &View) -> Result<CallQuery, Problem> {
     let after = query.cursor.as_deref();
     let after = after.map(|text| params::parse::<CallId>("cursor", text, EXAMPLE)).transpose()?;
     Ok(CallQuery {
         state: query.state.into(),
-        criteria: params::criteria(caller, [&query.number, &query.trunk, &None, &query.address])?,
+        criteria: view.criteria([&query.number, &query.trunk, &None, &query.address])?,
         tenant: query.tenant.map(Into::into),
         call_id: query.call_id,
         after,

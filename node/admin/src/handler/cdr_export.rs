@@ -68,10 +68,7 @@ pub(crate) async fn export(
         tenant: caller.resolve_tenant(query.tenant.map(Into::into))?,
         caller: params::number("caller", query.caller.as_deref())?,
         callee: params::number("callee", query.callee.as_deref())?,
-        criteria: params::criteria(
-            &caller,
-            [&query.number, &query.trunk, &query.status, &query.address],
-        )?,
+        criteria: view.criteria([&query.number, &query.trunk, &query.status, &query.address])?,
         call_id: query.call_id,
         after,
         limit: PAGE,

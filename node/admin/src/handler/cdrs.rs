@@ -33,8 +33,7 @@ pub(crate) async fn list(
     headers: HeaderMap,
     QueryParams(query): QueryParams<CdrsQuery>,
 ) -> Result<Response, Problem> {
-    let criteria =
-        params::criteria(&caller, [&query.number, &query.trunk, &query.status, &query.address])?;
+    let criteria = view.criteria([&query.number, &query.trunk, &query.status, &query.address])?;
     let reverse = query.reverse;
     let mut query = CdrQuery { criteria, ..read(query, options.api.now())? };
     query.tenant = caller.resolve_tenant(query.tenant)?;

@@ -46,10 +46,7 @@ pub(crate) async fn list(
         tenant: caller.resolve_tenant(query.tenant.as_deref().map(Into::into))?,
         failed: query.failed.unwrap_or(false),
         rejected: query.rejected.unwrap_or(false),
-        criteria: params::criteria(
-            &caller,
-            [&query.number, &query.trunk, &query.status, &query.address],
-        )?,
+        criteria: view.criteria([&query.number, &query.trunk, &query.status, &query.address])?,
         from: from.unwrap_or(Millis(0)),
         before: cursor.into_iter().chain(to.map(|to| (to, TraceId(0)))).min(),
         limit,

@@ -10,7 +10,6 @@ use axum::http::{Method, StatusCode};
 use serde_json::Value;
 
 use super::fields;
-use crate::DOCUMENT;
 
 /// A schema in the OpenAPI document.
 #[derive(Clone, Debug)]
@@ -18,10 +17,8 @@ pub(super) struct Schema {
     /// The name under which [`fields::SHOWN`] lists its fields.
     name: String,
     json: &'static Value,
+    document: &'static Value,
 }
-
-pub(super) static OPENAPI: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_str(&DOCUMENT).expect("the document is JSON"));
 
 static SHOWN: LazyLock<HashMap<&str, HashSet<&str>>> = LazyLock::new(|| {
     let all = fields::SHOWN.iter();
@@ -31,23 +28,32 @@ static SHOWN: LazyLock<HashMap<&str, HashSet<&str>>> = LazyLock::new(|| {
 static UNKNOWN: Value = Value::Null;
 
 impl Schema {
-    pub(super) fn named(name: &str) -> Self {
+    /// Returns the starting point for finding the schemas of a document.
+    pub(super) fn root(document: &'static Value) -> Self {
+        Self { name: String::new(), json: &UNKNOWN, document }
+    }
+
+    pub(super) fn named(&self, name: &str) -> Self {
         // The instances of a generic type are named like `PageView_CallView`.
         let generic = name.split('_').next().unwrap_or(name);
-        Self { name: generic.to_owned(), json: &OPENAPI["components"]["schemas"][name] }
+        Self {
+            name: generic.to_owned(),
+            json: &self.document["components"]["schemas"][name],
+            ..*self
+        }
     }
 
     /// Returns the schema of a JSON response. An undocumented response has no fields.
-    pub(super) fn of_response(method: &Method, path: &str, status: StatusCode) -> Self {
-        let operation = &OPENAPI["paths"][path][method.as_str().to_ascii_lowercase()];
+    pub(super) fn of_response(&self, method: &Method, path: &str, status: StatusCode) -> Self {
+        let operation = &self.document["paths"][path][method.as_str().to_ascii_lowercase()];
         let content = &operation["responses"][status.as_str()]["content"]["application/json"];
-        Self { name: String::new(), json: &content["schema"] }
+        Self { name: String::new(), json: &content["schema"], ..*self }
     }
 
     /// Returns the schemas that this one consists of, with references resolved.
     pub(super) fn parts(&self) -> Vec<Self> {
         if let Some(name) = self.json["$ref"].as_str().and_then(|it| it.rsplit('/').next()) {
-            return Self::named(name).parts();
+            return self.named(name).parts();
         }
         match ["allOf", "oneOf", "anyOf"].iter().find_map(|key| self.json[*key].as_array()) {
             Some(parts) => parts.iter().flat_map(|json| self.within(json).parts()).collect(),
@@ -56,7 +62,7 @@ impl Schema {
     }
 
     fn within(&self, json: &'static Value) -> Self {
-        Self { name: self.name.clone(), json }
+        Self { name: self.name.clone(), json, ..*self }
     }
 
     /// Returns the schema of the items, if this is an array.
@@ -66,7 +72,7 @@ impl Schema {
 
     pub(super) fn property(&self, key: &str) -> Option<Self> {
         let json = self.json["properties"].get(key)?;
-        Some(Self { name: format!("{}.{key}", self.name), json })
+        Some(Self { name: format!("{}.{key}", self.name), json, ..*self })
     }
 
     fn shows(&self, key: &str) -> bool {
@@ -87,7 +93,7 @@ impl Schema {
                     let found = parts.iter().find_map(|part| Some((part, part.property(key)?)));
                     let Some((part, schema)) = found else {
                         let json = &UNKNOWN;
-                        Self { name: format!("{}.{key}", self.name), json }
+                        Self { name: format!("{}.{key}", self.name), json, ..*self }
                             .filter(value, shows_trunk);
                         return self.shows(key);
                     };

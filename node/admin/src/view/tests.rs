@@ -1,15 +1,17 @@
 use holdline_api::TenantScope;
 use serde_json::json;
 
-use super::filter::OPENAPI;
 use super::*;
+use crate::document::OPENAPI;
 
 fn tenant() -> View {
-    View { own_trunks: Some(Arc::new(["pbx".into()].into())), masks_numbers: false }
+    let filter =
+        TenantFilter { own_trunks: ["pbx".into()].into(), schemas: Schema::root(&OPENAPI) };
+    View { tenant: Some(Arc::new(filter)), masks_numbers: false }
 }
 
 fn filtered(schema: &str, mut value: Value) -> Value {
-    tenant().apply(&mut value, Some(Schema::named(schema)));
+    tenant().apply(&mut value, |all| Some(all.named(schema)));
     value
 }
 
@@ -17,7 +19,7 @@ fn filtered(schema: &str, mut value: Value) -> Value {
 fn every_listed_field_exists() {
     for (name, fields) in fields::SHOWN.iter().filter(|it| !it.0.contains('.')) {
         let name = if *name == "PageView" { "PageView_CallView" } else { name };
-        let parts = Schema::named(name).parts();
+        let parts = Schema::root(&OPENAPI).named(name).parts();
         for field in fields.split_ascii_whitespace() {
             assert!(parts.iter().any(|it| it.property(field).is_some()), "{name}.{field}");
         }
@@ -86,7 +88,7 @@ fn only_the_listed_keys_of_a_free_form_object_remain() {
 
 #[test]
 fn a_filter_cannot_ask_about_a_hidden_value() {
-    let masked = View { own_trunks: None, masks_numbers: true };
+    let masked = View { tenant: None, masks_numbers: true };
     for (query, expected) in [
         ("trunk=pbx&by=trunk_in,day&number=%2B4930123456", [true, true]),
         ("trunk=carrier", [false, true]),

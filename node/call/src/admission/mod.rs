@@ -46,7 +46,6 @@ pub(crate) use on_behalf::OnBehalf;
 pub(crate) use originate::synthetic_invite;
 pub use originate::{Originate, Party};
 pub(crate) use redirect::with_request_uri;
-pub(crate) use rewrite::screen_in_dialog;
 pub(crate) use transfer::{NamedDialogs, named_dialogs};
 
 /// The parts of an engine that route a call.

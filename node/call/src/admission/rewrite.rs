@@ -9,14 +9,13 @@
 use std::time::Duration;
 
 use holdline_leg::header_policy::{is_editable, is_named, is_removed, is_withheld};
-use holdline_model::{CallRecord, Millis, Name, Target, limits};
+use holdline_model::{CallRecord, Target, limits};
 use holdline_routing::{
     CallOrigin, HeaderAction, Route, Routing, RuleStage, Rules, Steps, with_number, with_user_phone,
 };
-use holdline_sip::message::{Address, Builder, Header, ListItems, Message, Uri};
+use holdline_sip::message::{Address, Header, ListItems, Message, Uri};
 
-use super::Caller;
-use crate::environment::Environment;
+use crate::caller_id::{ASSERTING, is_allowed};
 use crate::stir::number::in_identity as number_in;
 use crate::{USERS, caller_id};
 
@@ -291,43 +290,6 @@ impl DraftInvite<'_> {
     }
 }
 
-/// Returns whether screening lets a number pass, and does not replace it.
-fn is_allowed(rules: &Rules, stage: RuleStage, origin: &CallOrigin<'_>, number: &str) -> bool {
-    rules.calling(stage, number, origin).is_some_and(|it| it == rules.translated_caller(number))
-}
-
-/// Removes from a trunk's in-dialog request the asserted identities that its `caller_ids` do not allow,
-/// because phones update their display from them. Returns `None` if the result does not parse.
-pub(crate) fn screen_in_dialog(
-    env: &Environment,
-    trunk: &Name,
-    request: Message,
-) -> Option<Message> {
-    let is_asserting = |it: &Header<'_>| ASSERTING.iter().any(|name| is_named(it.raw_name, name));
-    if !request.is_request() || !request.headers().any(|it| is_asserting(&it)) {
-        return Some(request);
-    }
-    let Some(trunk) = env.routing.trunk(trunk) else { return Some(request) };
-    let rules = &trunk.policy.inbound;
-    if rules.caller_ids.is_none() {
-        return Some(request);
-    }
-    let caller = Caller { tenant: trunk.tenant.clone(), trunk: trunk.name.clone() };
-    // Screening depends on neither the time nor the number in From.
-    let origin = caller.origin(Millis(0), env, "");
-    let passes = |number: &str| is_allowed(rules, RuleStage::Inbound, &origin, number);
-    let is_screened = |header: &Header<'_>| {
-        ListItems::new(header.value).all(|item| {
-            let identity = item.map(String::from_utf8_lossy).unwrap_or_default();
-            passes(&number_in(&identity)) && !caller_id::has_unscreened_name(&identity, passes)
-        })
-    };
-    let kept = request.headers().filter(|it| !is_asserting(it) || is_screened(it));
-    let builder = Builder::request(request.method(), request.request_uri()?);
-    let builder = kept.fold(builder, |all, it| all.header_named(it.raw_name, it.value));
-    Message::parse(builder.body(request.body())).ok()
-}
-
 /// Returns the calling numbers in the asserted identity headers.
 pub(crate) fn asserted_numbers(invite: &Message) -> Vec<String> {
     let fields = invite
@@ -391,9 +353,6 @@ fn at_host(uri: &str, host: &str) -> Option<String> {
 const FROM: &str = "From";
 const TO: &str = "To";
 
-/// The headers besides From that can present a calling number.
-pub(super) const ASSERTING: [&str; 3] =
-    ["P-Asserted-Identity", "P-Preferred-Identity", "Remote-Party-ID"];
 /// The other headers whose display names a phone may show.
 const NAMING: [&str; 4] = ["Diversion", "History-Info", "Referred-By", "Reply-To"];
 const MAX_IDENTITIES: usize = 8;

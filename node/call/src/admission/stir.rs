@@ -15,9 +15,10 @@ use holdline_routing::{Routing, ScreenedCall, Steps, Trunk, VerifyPolicy};
 use holdline_sip::message::{Message, Method};
 
 use super::Router;
-use super::rewrite::{ASSERTING, DraftInvite, items};
+use super::rewrite::{DraftInvite, items};
 use super::transfer::uri_of;
 use crate::Event;
+use crate::caller_id::ASSERTING;
 use crate::controller::Outbox;
 use crate::environment::Environment;
 use crate::stir::passport::{Claims, Kind, Passports};

@@ -25,8 +25,7 @@ use holdline_sip::message::{HeaderName, Message, ReceivedRequest};
 use super::Call;
 use super::scope::{CallLeg, dialog_of, is_from};
 use crate::DropReason;
-use crate::admission::screen_in_dialog;
-use crate::caller_id::is_anonymous;
+use crate::caller_id::{is_anonymous, screen_in_dialog};
 use crate::environment::Environment;
 
 impl Call {
