@@ -45,6 +45,7 @@ mod ownership;
 mod pops;
 mod power;
 mod protection;
+mod rating;
 mod reads;
 mod records;
 mod registrations;
