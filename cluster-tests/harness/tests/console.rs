@@ -1,9 +1,10 @@
 //! Console tests that need no browser: single sign-on, and a thousand open consoles. The browser
-//! tests are in `pages`.
+//! tests are in `pages` and `tasks`.
 
 mod browser;
 mod pages;
 mod provider;
+mod tasks;
 
 use std::time::Duration;
 

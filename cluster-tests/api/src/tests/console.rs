@@ -64,12 +64,12 @@ async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
     let nav = html(&console, TOKEN, "home", "nav").await;
     let sections = attributes(&nav, "href").into_iter().zip(attributes(&nav, "data-key"));
     for (role, tenant, keys, may_act) in [
-        (Admin, None, "onctdbslfau", true),
-        (Operator, None, "onctdbslfa", true),
-        (Viewer, None, "ontsfa", false),
-        (Billing, None, "cs", false),
-        (Admin, Some("acme"), "ctdbsu", false),
-        (Viewer, Some("acme"), "ts", false),
+        (Admin, None, "ocsaedibtrmlnfyu", true),
+        (Operator, None, "ocsaedibtrmlnf", true),
+        (Viewer, None, "osaetrmnf", false),
+        (Billing, None, "csem", false),
+        (Admin, Some("acme"), "csedibtyu", false),
+        (Viewer, Some("acme"), "set", false),
     ] {
         let token = cluster.grant(keys, role, tenant);
         assert_eq!(
@@ -92,6 +92,7 @@ async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
             assert!(tenant.is_none() || !main.contains("49691"), "another tenant's call: {main}");
             actions.extend(attributes(&main, "data-action"));
         }
+        actions.retain(|it| !it.contains("revoke_token"));
         assert_eq!(!actions.is_empty(), may_act, "{role:?}: {actions:?}");
         actions.retain(|it| !it.contains("drain"));
         actions.push(r#"{"drain": 2}"#.to_owned());
@@ -111,7 +112,16 @@ async fn markup_from_the_network_the_configuration_and_the_url_is_escaped() {
     let cluster = Setup { cdrs, config: None, ..Setup::default() }.start();
     cluster.configure(&cluster.fill_in(CONFIG), EVIL);
     let (console, evil) = (console(&cluster), "%22%3E%3Cscript%3E%E2%80%AE%1B");
-    for page in ["calls", "config", "calls?number=$", "calls/$", "audit?actor=$", "stats?trunk=$"] {
+    for page in [
+        "calls",
+        "config",
+        "calls?number=$",
+        "calls/$",
+        "audit?actor=$",
+        "calls?trunk=$",
+        "tenants/top-up?name=$",
+        "stats?trunk=$",
+    ] {
         let main = html(&console, TOKEN, &page.replace('$', evil), "main").await;
         assert!(main.contains(r"&quot;&gt;&lt;script&gt;\u{202e}\u{1b}"), "{page}: {main}");
         assert!(!main.contains("<script") && !main.contains(['\u{202e}', '\u{1b}']), "{page}");
@@ -150,7 +160,12 @@ async fn cors_and_csp_allow_only_members() {
         assert!(policy.starts_with("default-src 'none';") && !policy.contains("unsafe"));
         assert_eq!(policy.split_once("connect-src ").unwrap().1, allowed);
     }
-    for line in ["OPTIONS /console/act", r#"POST /console/act {"drain": 2}"#] {
+    for line in [
+        "OPTIONS /console/act",
+        r#"POST /console/act {"drain": 2}"#,
+        "POST /console/apply/users/edit name=bob@example.com&yes=true",
+        "POST /console/calls.csv",
+    ] {
         for (origin, may) in [
             ("https://sip2.example.com", true),
             ("https://sip2.example.com.evil", false),
@@ -221,22 +236,133 @@ async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
     assert_eq!([event(&mut stream).await.0, event(&mut stream).await.0], ["page", "same"]);
 }
 
-#[tokio::test]
-async fn a_plan_is_not_applied_over_a_concurrent_change() {
-    let cluster = TestCluster::of(1);
-    let (console, text) = (console(&cluster), "%5B%5Btenant%5D%5D%0Aname%3D%27new%27");
-    let plan = send(&console, TOKEN, &format!("POST /console/plan version=1&text={text}")).await;
+async fn text(response: Response) -> String {
+    String::from_utf8(to_bytes(response.into_body(), 1 << 20).await.unwrap().into()).unwrap()
+}
+
+/// Plans a form. Returns the plan, and the request that applies it.
+async fn plan(console: &Router, form: &str, entries: &str) -> (String, String) {
     let plan =
-        String::from_utf8(to_bytes(plan.into_body(), 1 << 20).await.unwrap().into()).unwrap();
-    let apply =
-        format!("POST /console/act {}", attributes(&plan, "data-action").first().expect(&plan));
-    assert_eq!(
-        send(&console, TOKEN, "DELETE /v1/barrings/premium?yes=true&version=1").await.status(),
-        200
+        text(send(console, TOKEN, &format!("POST /console/plan/{form} {entries}")).await).await;
+    let confirmation = attributes(&plan, "data-confirm").pop().expect(&plan).replace("&amp;", "&");
+    (plan, format!("POST /console/apply/{form} {entries}&{confirmation}"))
+}
+
+#[tokio::test]
+async fn a_plan_changes_nothing_and_is_not_applied_over_a_concurrent_change() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    let status = async |line: &str| send(&console, TOKEN, line).await.status();
+    let forms = [
+        ("config/edit", "version=1&text=%5B%5Btenant%5D%5D%0Aname%3D%27new%27"),
+        ("routes/edit", "new=true&key.prefix=%2B33&key.trunks=a"),
+        ("trunks/edit", "name=a&key.probe=true"),
+    ];
+    let mut planned = Vec::new();
+    for (form, entries) in forms {
+        planned.push(plan(&console, form, entries).await.1);
+    }
+    assert_eq!(status("POST /console/apply/trunks/edit name=a&key.probe=true").await, 400);
+    assert_eq!(status("DELETE /v1/barrings/premium?yes=true&version=1").await, 200);
+    for apply in planned {
+        assert_eq!(status(&apply).await, 409, "{apply}");
+    }
+    assert_eq!(status(&plan(&console, "config/rollback", "rollback_to=1").await.1).await, 200);
+    assert_eq!(status(&plan(&console, forms[1].0, forms[1].1).await.1).await, 200);
+    assert_eq!(get(&cluster, "/v1/routes/%2B33").await.json()["config"]["trunks"], json!(["a"]));
+}
+
+#[tokio::test]
+async fn a_form_needs_its_right_repeats_no_password_and_adds_a_top_up_once() {
+    let cluster = TestCluster::of(1);
+    let (console, viewer) = (console(&cluster), cluster.grant("vic", Viewer, None));
+    for (form, entries) in [
+        ("users/edit", "name=bob@example.com&password=open+sesame+1234"),
+        ("trunks/edit", "name=a&key.credentials.username=u&key.credentials.password=open+sesame"),
+        ("tokens/create", "name=new&role=admin&ttl=1d"),
+        ("tenants/suspend", "name=acme"),
+        ("tenants/top-up", "name=acme&amount=12.5"),
+    ] {
+        let (shown, apply) = plan(&console, form, entries).await;
+        assert!(!shown.contains("sesame") && !shown.contains("hlt_"), "{shown}");
+        for line in [&apply.replace("/apply/", "/plan/"), &apply] {
+            assert_eq!(send(&console, &viewer, line).await.status(), 403, "{line}");
+        }
+        let applied = send(&console, TOKEN, &apply).await;
+        assert_eq!(applied.status(), 200, "{form}: {}", text(applied).await);
+        send(&console, TOKEN, &apply).await;
+    }
+    let payments = get(&cluster, "/v1/tenants/acme/top-ups").await.json();
+    assert_eq!(payments["items"].as_array().unwrap().len(), 1, "{payments}");
+    assert_eq!(get(&cluster, "/v1/users/bob@example.com").await.status, 200);
+}
+
+/// Sends an INVITE from trunk `carrier-a` that is rejected with 483 before admission.
+fn reject(cluster: &TestCluster, number: &str, call_id: &str) {
+    let socket = std::net::UdpSocket::bind(cluster.fill_in("NET.32:0")).unwrap();
+    let (local, switch) = (socket.local_addr().unwrap(), cluster.fill_in("NET.11:PORT"));
+    let invite = format!(
+        "INVITE sip:{number}@{switch} SIP/2.0\r\nVia: SIP/2.0/UDP {local};branch=z9hG4bK{number}\r\n\
+         Max-Forwards: 0\r\nFrom: <sip:eve@office.example>;tag=a\r\nTo: <sip:{number}@{switch}>\r\n\
+         Call-ID: {call_id}\r\nCSeq: 1 INVITE\r\nContact: <sip:eve@{local}>\r\nContent-Length: 0\r\n\r\n"
     );
-    assert_eq!(send(&console, TOKEN, &apply).await.status(), 409);
-    let back = r#"POST /console/act {"apply": {"rollback_to": 1, "version": 2}}"#;
-    assert_eq!(send(&console, TOKEN, back).await.status(), 200);
+    socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    socket.send_to(invite.as_bytes(), switch).unwrap();
+    let mut response = [0; 2048];
+    socket.recv(&mut response).unwrap();
+    assert!(response.starts_with(b"SIP/2.0 483"), "{}", String::from_utf8_lossy(&response));
+}
+
+#[tokio::test]
+async fn a_search_lists_each_call_once_across_pages_and_in_a_safe_csv_file() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    // First the CDRs fill a page, and then the rejected calls do.
+    for n in 0..40 {
+        cluster.call(&format!("77{n:02}"), 486);
+        for k in 0..if n < 12 { 3 } else { n % 2 } {
+            reject(&cluster, &format!("88{n:02}{k}"), &format!("-2+3+cmd{n}-{k}"));
+        }
+    }
+    cluster.call("7799", 200);
+    let listed = async || get(&cluster, "/v1/traces?rejected=true").await;
+    eventually(listed, |it| it.json()["items"].as_array().unwrap().len() == 50).await;
+
+    let (mut rows, mut pages) = (Vec::new(), vec!["#/calls".to_owned()]);
+    while let Some(page) = pages.pop() {
+        let main = html(&console, TOKEN, &page[2..].replace("&amp;", "&"), "main").await;
+        rows.extend(attributes(&main, "id").into_iter().filter(|id| id.contains('-')));
+        pages.extend(attributes(&main, "href").into_iter().filter(|it| it.starts_with("#/calls?")));
+    }
+    let count = |kind: &str| rows.iter().filter(|id| id.starts_with(kind)).count();
+    assert_eq!([count("active-"), count("cdr-"), count("rejected-")], [1, 43, 50]);
+    assert_eq!(rows.iter().collect::<std::collections::BTreeSet<_>>().len(), 94);
+
+    let csv = async |token: &str, filter: &str| {
+        text(send(&console, token, &format!("POST /console/calls.csv?{filter}")).await).await
+    };
+    let callers = cluster.fill_in("address=NET.32");
+    for (filter, found) in [
+        ("", 94),
+        ("status=483", 50),
+        ("status=486&trunk=a", 40),
+        ("status=2xx", 2),
+        ("number=880", 30),
+        ("state=active", 1),
+        ("call_id=7799@office", 1),
+        ("call_id=7703@office", 1),
+        ("tenant=acme", 1),
+        ("to=2026-11-23T00:02", 1),
+        (&*callers, 91),
+        ("address=192.0.2.0/24", 0),
+    ] {
+        let file = csv(TOKEN, filter).await;
+        assert_eq!(file.lines().count() - 1, found, "{filter}: {file}");
+    }
+    let file = csv(TOKEN, "state=rejected").await;
+    assert!(file.contains(",'-2+3+cmd0-0,") && !file.contains(",-2+3"), "{file}");
+    let own = csv(&cluster.grant("acme", Operator, Some("acme")), "").await;
+    assert!(own.lines().count() == 2 && !own.contains("carrier-a"), "{own}");
 }
 
 #[tokio::test]

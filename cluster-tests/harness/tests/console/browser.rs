@@ -23,6 +23,8 @@ pub(super) struct Browser {
     pub(super) requests: Vec<String>,
     /// Exceptions, script dialogs and Content-Security-Policy violations.
     pub(super) errors: Vec<String>,
+    /// Whether the question about discarding a form's entries is expected, and is confirmed.
+    pub(super) accepts_leaving: bool,
     _program: Program,
 }
 
@@ -45,8 +47,16 @@ impl Browser {
             assert!(Instant::now() < end, "{}", program.printed());
             sleep(POLL_INTERVAL).await;
         };
-        let (requests, errors) = Default::default();
-        let mut tab = Self { socket, session: None, last: 0, requests, errors, _program: program };
+        let (requests, errors, accepts_leaving) = Default::default();
+        let mut tab = Self {
+            socket,
+            session: None,
+            last: 0,
+            requests,
+            errors,
+            accepts_leaving,
+            _program: program,
+        };
         let mut target = tab.call("Target.createTarget", json!({"url": "about:blank"})).await;
         target["flatten"] = true.into();
         tab.session = Some(tab.call("Target.attachToTarget", target).await["sessionId"].take());
@@ -82,6 +92,56 @@ impl Browser {
         self.call("Input.insertText", json!({"text": text})).await;
     }
 
+    /// Replaces the text of a field, or chooses an option of a list.
+    pub(super) async fn set(&mut self, selector: &str, value: &str) {
+        self.with(selector, "", "it.focus(); it.select?.()").await;
+        let choose = format!(
+            "{{ const it = document.activeElement; if (it.options) {{ it.value = {}; \
+             it.dispatchEvent(new Event('input', {{ bubbles: true }})) }}; !!it.options }}",
+            json!(value)
+        );
+        if self.eval(&choose).await != true {
+            self.call("Input.insertText", json!({"text": value})).await;
+        }
+    }
+
+    /// Chooses a file in a file field.
+    pub(super) async fn attach(&mut self, selector: &str, file: &Path) {
+        self.wait_for(selector, "").await;
+        let expression = format!("document.querySelector({})", json!(selector));
+        let field = self.call("Runtime.evaluate", json!({"expression": expression})).await;
+        let files = json!({"objectId": field["result"]["objectId"], "files": [file]});
+        self.call("DOM.setFileInputFiles", files).await;
+    }
+
+    /// Clicks the middle of an element with the mouse.
+    pub(super) async fn point(&mut self, selector: &str) {
+        let locate =
+            "it.scrollIntoView({block: 'center'}); window.box = it.getBoundingClientRect()";
+        self.with(selector, "", locate).await;
+        let mut event = self.eval("({x: box.x + box.width / 2, y: box.y + box.height / 2})").await;
+        (event["button"], event["clickCount"]) = ("left".into(), 1.into());
+        for kind in ["mousePressed", "mouseReleased"] {
+            event["type"] = kind.into();
+            self.call("Input.dispatchMouseEvent", event.clone()).await;
+        }
+    }
+
+    /// Clicks a button, and returns the file that the browser saves at `path`.
+    pub(super) async fn download(&mut self, button: &str, path: &Path) -> String {
+        let behavior = json!({"behavior": "allow", "downloadPath": path.parent()});
+        self.call("Browser.setDownloadBehavior", behavior).await;
+        self.click("button", button).await;
+        let end = Instant::now() + TIMEOUT;
+        loop {
+            match std::fs::read_to_string(path) {
+                Ok(text) if !text.is_empty() => return text,
+                _ => assert!(Instant::now() < end, "no download: {:#?}", self.errors),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
     pub(super) async fn press(&mut self, keys: &[&str]) {
         for &key in keys {
             let (text, code) = match key {
@@ -106,7 +166,10 @@ impl Browser {
             let found = found.as_array().unwrap().iter();
             self.errors.extend(found.map(|fault| format!("{name}, {width} px, {theme}: {fault}")));
             if let Ok(dir) = std::env::var("HOLDLINE_SCREENSHOTS") {
-                let shot = self.call("Page.captureScreenshot", json!({})).await;
+                let height = self.eval("document.documentElement.scrollHeight").await;
+                let clip = json!({"x": 0, "y": 0, "width": width, "height": height, "scale": 1});
+                let whole = json!({"clip": clip, "captureBeyondViewport": true});
+                let shot = self.call("Page.captureScreenshot", whole).await;
                 let picture = STANDARD.decode(shot["data"].as_str().unwrap()).unwrap();
                 std::fs::write(format!("{dir}/{name}-{width}-{theme}.png"), picture).unwrap();
                 let html =
@@ -165,6 +228,13 @@ impl Browser {
                 None if message["id"] == self.last => return message,
                 Some("Network.requestWillBeSent") => {
                     self.requests.push(text["request"]["url"].as_str().unwrap().to_owned());
+                }
+                Some("Page.javascriptDialogOpening") if self.accepts_leaving => {
+                    let accept = json!({
+                        "id": 0, "sessionId": self.session,
+                        "method": "Page.handleJavaScriptDialog", "params": {"accept": true},
+                    });
+                    self.socket.send(Message::text(accept.to_string())).await.unwrap();
                 }
                 Some("Log.entryAdded") if text["entry"]["source"] != "security" => {}
                 Some(

@@ -43,7 +43,7 @@ async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_vi
     {
         tab.click("nav a", page).await;
         tab.wait_for("#main", text).await;
-        let offered = "document.querySelectorAll('[data-action], [href$=edit], [href$=calls], [href$=audit]').length";
+        let offered = "document.querySelectorAll('[data-action], [href*=edit], [href$=calls], [href$=audit]').length";
         assert_eq!(tab.eval(offered).await, 0, "{page}");
     }
     stage.cluster.admin(2).request("DELETE", "/v1/tokens/vic").await.unwrap();
@@ -104,13 +104,13 @@ async fn single_sign_on_over_https_survives_a_hung_node_and_loss_of_quorum() {
     cluster.pass().unwrap();
 }
 
-async fn sign_in(tab: &mut Browser, token: &str) {
+pub(super) async fn sign_in(tab: &mut Browser, token: &str) {
     tab.write("#token", token).await;
     tab.press(&["Enter"]).await;
 }
 
 /// Checks the dialog's command, and confirms with the keyboard.
-async fn confirm(tab: &mut Browser, command: &str) {
+pub(super) async fn confirm(tab: &mut Browser, command: &str) {
     tab.wait_for("#command", command).await;
     tab.press(&["Tab", "Enter"]).await;
     tab.wait_for("#toast", command).await;
@@ -121,22 +121,22 @@ async fn configure(tab: &mut Browser, cluster: &Cluster) {
     tab.click("nav a", "Configuration").await;
     tab.click("a", "Edit").await;
     tab.write(
-        "#text",
+        "#field-text",
         &format!("\n# </textarea>{SCRIPT}\n[[route]]\nprefix = \"+33\"\ntrunks = ["),
     )
     .await;
     tab.click("button.primary", "Plan").await;
     tab.wait_for("#plan .bad", "").await;
     assert_eq!(tab.eval("getSelection().toString()").await, "trunks = [");
-    tab.write("#text", "\"backup\"]\n").await;
+    tab.write("#field-text", "\"backup\"]\n").await;
     tab.write("[name=comment]", SCRIPT).await;
     tab.eval("document.querySelector('select').value = 1800").await;
     tab.press(&["Enter"]).await;
-    tab.wait_for("#plan td", "+33").await;
+    tab.wait_for("#plan li", "+33").await;
     tab.inspect("plan").await;
     assert!(!run(cluster, "config show").contains("+33"));
     tab.click("#plan button", "Apply").await;
-    confirm(tab, "holdline config apply").await;
+    tab.wait_for("#toast", "holdline config apply").await;
     tab.wait_for("#version-2", SCRIPT).await;
     tab.inspect("config").await;
     tab.click("#unconfirmed button", "Confirm").await;
@@ -191,8 +191,10 @@ async fn look_around(tab: &mut Browser) {
         tab.wait_for(selector, text).await;
         tab.inspect(&page.to_lowercase()).await;
     }
-    tab.click("a", "Failed and rejected").await;
-    tab.click("[id^=failed] a", "100300001").await;
+    tab.set("[name=status]", "5xx").await;
+    tab.press(&["Enter"]).await;
+    tab.wait_for("#results .command", "5xx").await;
+    tab.click("[id^=cdr] a", "100300001").await;
     tab.wait_for("#verdict", "502").await;
     tab.click("summary", "502").await;
     tab.wait_for("details pre", "SIP/2.0 502").await;
