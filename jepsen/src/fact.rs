@@ -229,6 +229,22 @@ pub struct Limit {
     pub burst: u64,
 }
 
+/// `:prepaid`: a tenant was made prepaid.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prepaid {
+    pub tenant: String,
+    /// The highest price of one billing increment.
+    pub increment: String,
+}
+
+/// `:top-up`: a payment by a client. `:ledger`: one that the cluster lists at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopUpFact {
+    /// The idempotency key.
+    pub key: String,
+    pub amount: String,
+}
+
 /// `:write`, `:read`: an operation on a register, which is a node's drain flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterFact {

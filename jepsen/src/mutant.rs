@@ -26,7 +26,7 @@ const fn mutant(
 }
 
 /// All mutants.
-pub const ALL: [Mutant; 11] = [
+pub const ALL: [Mutant; 12] = [
     mutant(
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
@@ -70,6 +70,12 @@ pub const ALL: [Mutant; 11] = [
         "a call at its maximum duration is hung up before the hang-up is committed",
         "--fault quorum-loss-timer",
         "commit-first",
+    ),
+    mutant(
+        "reservations-not-shared",
+        "a call reserves money regardless of what other calls hold",
+        "--workload balance --fault kill-follower",
+        "balance",
     ),
     mutant(
         "no-tombstone",

@@ -7,6 +7,7 @@
 //! | [`check`] | checkers for the messages that a switch sends |
 //! | [`consensus`] | the replicated state in memory |
 //! | [`driver`] | one engine on that state, stepped one message at a time |
+//! | [`money`] | a sell deck, and the accounts of tenants |
 //!
 //! Only `check::commit_first` looks inside call commands and records.
 
@@ -15,4 +16,5 @@
 pub mod check;
 pub mod consensus;
 pub mod driver;
+pub mod money;
 pub mod peer;

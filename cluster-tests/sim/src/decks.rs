@@ -26,8 +26,11 @@ pub(crate) fn apply(hosts: &[Host], now_ms: u64) {
 }
 
 async fn put(api: Arc<NodeApi>, cents: usize) -> anyhow::Result<()> {
-    // Large enough for two chunks.
-    let file = format!("prefix,rate\n1,0.0{cents}\n2,0.0{cents}\n1000000-1006999,0.1");
+    // Large enough for two chunks. The calls that must succeed after healing are free.
+    let file = format!(
+        "prefix,rate,duration,increment\n1,0.{cents}1,1,1\n2,0.{cents}1,2,2\n10,0,1,1\n\
+         3000000-3006998,0.1,1,1"
+    );
     let (file, (layout, before)) = (file.into_bytes(), Default::default());
     let rates = api.import_rates(DeckUpload { file, layout, before, now: Millis(0) }).await??;
     api.stage_rates("callee".into(), &rates).await?;
@@ -37,7 +40,7 @@ async fn put(api: Arc<NodeApi>, cents: usize) -> anyhow::Result<()> {
     // The first deck of a trunk needs confirmation.
     api.change_config(ConfigChange { yes: true, ..ConfigChange::new(NewConfig::Edited(edit)) })
         .await?;
-    Ok(())
+    Ok(crate::invariants::balance::limit(&api, "callee", cents).await?)
 }
 
 /// Returns a description if the configured rates are not stored and active on the node.

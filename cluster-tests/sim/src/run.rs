@@ -263,6 +263,7 @@ impl Run {
             if self.world.layout.sites == 1 {
                 crate::decks::apply(&self.world.hosts, now);
                 self.administrator.work(now, &self.world.hosts);
+                invariants::balance::pay(&self.world.hosts, now);
             } else if now.is_multiple_of(PROBE_MS) {
                 self.world.probe();
             }
@@ -316,6 +317,7 @@ impl Run {
         let records = ledgers::records(&state)?;
         if violations.is_empty() {
             violations.extend(ledgers::violations(&world.caller.ledger, &state, &records)?);
+            violations.extend(invariants::balance::violations(&state, &records)?);
             if plan.sites.is_some() {
                 let World { layout, caller, callees, unready, .. } = &world;
                 let seen = invariants::sites::Observed { caller, callees, unready };

@@ -5,6 +5,7 @@
 //! requires is `Idle`. A run that the harness aborted neither passes nor fails: see [`Outcome`].
 
 mod alarms;
+mod balance;
 mod call_leak;
 mod cdr_cursor;
 mod cdr_once;
@@ -114,7 +115,7 @@ pub struct Checker {
 }
 
 /// All checkers, in report order.
-pub const ALL: [Checker; 22] = [
+pub const ALL: [Checker; 23] = [
     effect::CHECKER,
     ledgers::CHECKER,
     no_481::CHECKER,
@@ -135,6 +136,7 @@ pub const ALL: [Checker; 22] = [
     resources::CHECKER,
     restored::CHECKER,
     window::CHECKER,
+    balance::CHECKER,
     configuration::CHECKER,
     alarms::CHECKER,
 ];

@@ -36,6 +36,7 @@ fn write(out: &mut String, network: &Network) -> std::fmt::Result {
     )?;
     writeln!(out, "  {:22} calls, and concurrent configuration changes", "configuration")?;
     writeln!(out, "  {:22} calls, and a rate-limited class under overload", "limits")?;
+    writeln!(out, "  {:22} calls, and a prepaid tenant that runs out of money", "balance")?;
     writeln!(out, "  {:22} calls, and alarms delivered to a webhook", "alarms")?;
     let phases: Vec<&str> = workload::Kind::PHASES.iter().map(|kind| kind.phase).collect();
     writeln!(out, "\nCall phases that every fault hits: {}", phases.join(", "))?;

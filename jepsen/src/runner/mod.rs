@@ -30,7 +30,8 @@ use crate::fact::{Aborted, Converged};
 use crate::history::{History, Recorder};
 use crate::workload::{
     ADMINISTRATORS, Calls, HealthProbe, Kind, ProbeWorkload, Registers, Replicated, administer,
-    consume, final_states, limit, resources, run_alarms, storm,
+    consume, final_balances, final_states, limit, make_prepaid, pay, resources, run_alarms, spend,
+    storm, watch_balance,
 };
 use crate::world::{DRAINED, Needs, Network, Stuck, World};
 
@@ -111,16 +112,7 @@ impl Run<'_> {
             self.plan.request.rate,
             self.rng.fork(),
         ));
-        if self.plan.workload == Workload::Limits {
-            limit(&self.world.cluster, &recorder)?;
-            let (agents, to) = (Arc::clone(&self.world.agents), self.addresses());
-            let storm = storm(agents, to, self.rng.fork());
-            traffic.spawn(async move {
-                if let Err(error) = storm.await {
-                    eprintln!("jepsen: the limits workload failed: {error}");
-                }
-            });
-        }
+        self.overload(&mut traffic)?;
         for number in (1..=ADMINISTRATORS).filter(|_| self.plan.workload == Workload::Configuration)
         {
             let (admins, rng) = (self.world.admins(), self.rng.fork());
@@ -163,7 +155,33 @@ impl Run<'_> {
         }
         resources(&mut self.world, "after").await;
         final_states(&self.world, SAME_LIMIT).await.context("cannot read the final state")?;
+        if self.plan.workload == Workload::Balance {
+            final_balances(&self.world).await.context("cannot read the final balance")?;
+        }
         self.calls.record_ledgers();
+        Ok(())
+    }
+
+    /// Sets the limit of a workload that has one, and starts the traffic that exceeds it.
+    fn overload(&mut self, traffic: &mut JoinSet<()>) -> anyhow::Result<()> {
+        let (agents, to) = (Arc::clone(&self.world.agents), self.addresses());
+        let World { cluster, recorder, .. } = &self.world;
+        if self.plan.workload == Workload::Limits {
+            limit(cluster, recorder)?;
+            let storm = storm(agents, to, self.rng.fork());
+            traffic.spawn(async move {
+                if let Err(error) = storm.await {
+                    eprintln!("jepsen: the limits workload failed: {error}");
+                }
+            });
+        } else if self.plan.workload == Workload::Balance {
+            make_prepaid(cluster, recorder)?;
+            traffic.spawn(spend(agents, to, self.rng.fork()));
+            traffic.spawn(pay(self.world.admins(), recorder.clone(), self.rng.fork()));
+            for (_, admin) in self.world.admins() {
+                traffic.spawn(watch_balance(admin, recorder.clone()));
+            }
+        }
         Ok(())
     }
 

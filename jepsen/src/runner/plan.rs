@@ -26,6 +26,8 @@ pub enum Workload {
     Admin,
     /// Calls, and a rate-limited class offered four times its limit.
     Limits,
+    /// Calls, and a prepaid tenant that keeps running out of money and being topped up.
+    Balance,
     /// Calls, and concurrent writes and reads of the cluster configuration.
     Configuration,
     /// Calls, and alarms that are raised, cleared and delivered to a webhook.
@@ -131,6 +133,7 @@ impl Plan {
             Workload::Calls => (names(&["calls", "cdr-consumer"]), names(&CHECKERS)),
             Workload::Admin => (names(&["calls", "cdr-consumer", "admin"]), names(&CHECKERS)),
             Workload::Limits => (names(&["calls", "cdr-consumer", "limits"]), names(&CHECKERS)),
+            Workload::Balance => (names(&["calls", "cdr-consumer", "balance"]), names(&CHECKERS)),
             Workload::Alarms => (names(&["calls", "cdr-consumer", "alarms"]), names(&CHECKERS)),
             Workload::Configuration => {
                 (names(&["calls", "cdr-consumer", "configuration"]), names(&CHECKERS))
@@ -141,6 +144,9 @@ impl Plan {
         }
         if self.workload == Workload::Alarms {
             checkers.push("alarms".into());
+        }
+        if self.workload == Workload::Balance {
+            checkers.push("balance".into());
         }
         if self.workload == Workload::Admin {
             checkers.extend(names(&["linearizable", "log-index"]));
@@ -178,6 +184,7 @@ impl Plan {
             Workload::Calls => "calls",
             Workload::Admin => "admin",
             Workload::Limits => "limits",
+            Workload::Balance => "balance",
             Workload::Alarms => "alarms",
             Workload::Configuration => "configuration",
         };

@@ -2,6 +2,7 @@
 
 mod admin;
 mod alarms;
+mod balance;
 mod calls;
 mod cdrs;
 mod configuration;
@@ -12,6 +13,7 @@ mod sites;
 
 pub use admin::Registers;
 pub use alarms::run_alarms;
+pub use balance::{final_balances, make_prepaid, pay, spend, watch_balance};
 pub use calls::{Calls, Kind};
 pub use cdrs::consume;
 pub use configuration::{ADMINISTRATORS, administer};

@@ -176,7 +176,7 @@ impl ConfigHistory {
             limits,
             trunks: trunks.collect(),
             customers: shared.customers.clone(),
-            spend_limits: shared.tenants.iter().map(|it| (it.name.clone(), it.spend)).collect(),
+            spend_limits: shared.spend_limits(),
             cdr_keep_ms,
             if_unconfirmed: false,
             at,

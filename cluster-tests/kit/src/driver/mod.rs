@@ -182,9 +182,13 @@ impl World {
             } else if action == Action::OutageRecorded {
                 self.load_outages();
             } else if action == Action::ReservationsRevoked {
-                self.input(Input::Revoked(Arc::new(self.state.limits.accounts().revocations())));
+                self.load_revocations();
             }
         }
+    }
+
+    fn load_revocations(&mut self) {
+        self.input(Input::Revoked(Arc::new(self.state.limits.accounts().revocations())));
     }
 
     fn load_outages(&mut self) {
@@ -321,6 +325,7 @@ impl World {
         self.held.clear();
         self.sent.clear();
         self.load_outages();
+        self.load_revocations();
         self.input(self.state.gained(SLOT));
         let records = self.state.scan_keyed(&[], usize::MAX).unwrap().into_iter();
         self.input(Input::Standalone { slot: SLOT, records: records.map(|it| it.1).collect() });

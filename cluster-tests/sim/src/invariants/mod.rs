@@ -11,12 +11,14 @@
 //! | `alarms` | exactly the committed events are delivered, in order | every notification |
 //! | `tolerance` | a green status claims no more failure tolerance than there is | four times a second |
 //! | `ledgers` | every call ends; one CDR per admitted call; nothing acknowledged is lost | at the end |
+//! | `balance` | top-ups minus CDRs equals the balance; no reservation leaks; overruns are flagged | at the end |
 //! | `sites` | calls move, last and are billed as promised; healthy sites lose nothing | at the end |
 //! | `convergence` | after healing: one leader, all nodes caught up, new calls succeed | at the end |
 //!
 //! [`SKIPPED`] lists what is not checked.
 
 pub mod alarms;
+pub(crate) mod balance;
 pub mod checker;
 pub mod committed;
 pub mod convergence;

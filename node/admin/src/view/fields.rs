@@ -33,7 +33,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
          admitted_at answered_at ended_at duration_ms disposition status cause hangup_by owners
          takeovers relocation kind diverted_by q850_cause emergency stir_result stir_signed
          record_type caller callee received_caller received_callee pop pdd_ms ack_missing
-         answered_after_cancel rating billed_seconds price currency sell_deck sell_deck_version
+         answered_after_cancel rating billed_seconds price overrun currency sell_deck sell_deck_version
          sell_prefix sell_rate sell_connect_fee sell_minimum_s sell_increment_s user",
     ),
     ("LostCdrsView", "from to detected_at accepted"),
@@ -43,6 +43,13 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
         "day from to tenant trunk_in trunk destination prefix user calls answered rejected attempts
          asr_percent pdd_avg_ms duration_ms billed_seconds unpriced ack_missing currency price",
     ),
+    // Money
+    (
+        "BalanceView",
+        "tenant currency balance topped_up charged overrun spent_today reserved reserving_calls
+         available prepaid credit_limit daily_limit low_balance limit_reached",
+    ),
+    ("TopUpView", "number at key amount balance"),
     // Traces
     ("TracesView", "items next since gaps"),
     (

@@ -6,6 +6,7 @@ use holdline_model::limit::{
 use holdline_model::{Millis, NodeId};
 
 use holdline_kit::consensus::{Consensus, one_cps_class};
+use holdline_kit::money::cents;
 
 /// The configured limit and its state when the call arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,18 +21,29 @@ pub(crate) enum Limit {
     Holds,
     /// This target's trunk is at its concurrent call limit.
     FullTarget(u8),
+    /// The tenant is prepaid and has this many cents, each of which pays for one second.
+    Prepaid(u8),
 }
 
 impl Limit {
     /// Returns whether the call may be rejected, which leaves neither a record nor a CDR.
     pub(crate) const fn may_reject(self) -> bool {
-        matches!(self, Self::NoCalls | Self::NoToken)
+        matches!(self, Self::NoCalls | Self::NoToken | Self::Prepaid(0))
+    }
+
+    /// Returns the status of that rejection.
+    pub(crate) const fn status(self) -> u16 {
+        if matches!(self, Self::Prepaid(_)) { 402 } else { 503 }
     }
 
     /// Installs the limit in the replicated state.
     pub(crate) fn set(self, tables: &mut Consensus, now: Millis) {
         let config = match self {
             Self::Free => return,
+            Self::Prepaid(balance) => {
+                tables.set_credit_limit("acme", cents(0));
+                return tables.top_up("acme", cents(balance.into()));
+            }
             Self::NoCalls => {
                 LimitConfig { concurrent: vec![concurrent_limit(None)], ..LimitConfig::default() }
             }

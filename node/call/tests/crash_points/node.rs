@@ -214,5 +214,9 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
     }));
     let inbound = (0..script.callers.len()).map(|index| trunk(UaRole::Caller, index));
     let routing = Routing::new(inbound.chain(outbound).collect(), routes);
-    Arc::new(routing.expect("the test's routing is valid"))
+    let routing = routing.expect("the test's routing is valid");
+    match script.limit {
+        super::limit::Limit::Prepaid(_) => holdline_kit::money::priced(&routing, &["acme"]),
+        _ => Arc::new(routing),
+    }
 }

@@ -421,6 +421,12 @@ scripts! {
         limit: Limit::FullTarget(1),
         ..plain(&[UNAVAILABLE, ANSWERS, ANSWERS])
     },
+    money_missing: Script { limit: Limit::Prepaid(0), ..plain(&[ANSWERS]) },
+    money_runs_out: Script { limit: Limit::Prepaid(14), ..call(waits(), &[ANSWERS]) },
+    money_runs_out_forwarded: Script {
+        limit: Limit::Prepaid(28),
+        ..passed_on(call(waits(), &[FORWARDS, ANSWERS]))
+    },
     fork_first_answers: fork(plain(&[ANSWERS, RINGS, RINGS])),
     fork_second_answers: fork(plain(&[RINGS, ANSWERS])),
     // The caller gets the best of three failure responses, regardless of their order.

@@ -1,7 +1,8 @@
 //! Checks the outcome of a run, both on its own and against the fault-free baseline.
 
+use holdline_kit::money::cents;
 use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole};
-use holdline_model::{Disposition, HangupBy};
+use holdline_model::{Disposition, HangupBy, Money, limits};
 
 use super::limit::Limit;
 use super::node::Counts;
@@ -100,6 +101,7 @@ fn violations_at_one_address(world: &World, outcome: &Outcome) -> Vec<String> {
     let mut violations = contradictions(outcome, script.limit);
     violations.extend(cdr_violations(world, outcome));
     violations.extend(transfer_violations(world));
+    violations.extend(money_violation(world));
     if script.reconfigured {
         violations.extend(super::versions::violations(world));
     }
@@ -186,7 +188,7 @@ fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
     let caller = outcome.parties.iter().find(|party| party.role == UaRole::Caller);
     let saw = |status| caller.is_none_or(|it| it.status == Some(status));
     if limit.may_reject() && outcome.cdrs.is_empty() {
-        if !saw(503) || callees.clone().any(|callee| callee.has_call) {
+        if !saw(limit.status()) || callees.clone().any(|callee| callee.has_call) {
             violations.push(format!("rejected, but the peers saw {:?}", outcome.parties));
         }
         return violations;
@@ -269,6 +271,22 @@ fn transfer_violations(world: &World) -> Vec<String> {
         violations.push(format!("the transferor was notified of {notified:?}"));
     }
     violations
+}
+
+/// Checks that a prepaid call has spent the whole balance, and more only during an outage.
+fn money_violation(world: &World) -> Option<String> {
+    let Limit::Prepaid(paid) = world.script().limit else { return None };
+    let (account, cdrs) = (world.consensus.account("acme"), &world.consensus.cdrs);
+    let charged: Money = cdrs.iter().filter_map(|cdr| cdr.rating.price).sum();
+    let overrun: Money = cdrs.iter().map(|cdr| cdr.rating.overrun).sum();
+    let had_outage = world.takeover_delay().as_millis() > limits::OUTAGE_MS.into();
+    // If two parties pay, one may have reserved a last second that the other could not.
+    let unspent = cents(paid.into()) + overrun - charged;
+    let is_right = account.balance() == cents(paid.into()) - charged
+        && account.reserved == Money::ZERO
+        && (Money::ZERO..=cents(2)).contains(&unspent)
+        && (had_outage || overrun == Money::ZERO);
+    (!is_right).then(|| format!("{charged} charged with an overrun of {overrun}: {account:?}"))
 }
 
 fn cdr_violations(world: &World, outcome: &Outcome) -> Vec<String> {

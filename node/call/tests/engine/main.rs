@@ -7,6 +7,7 @@
 mod advertised;
 mod allowance;
 mod answer;
+mod balance;
 mod bounds;
 mod cancel;
 mod carrier_registration;

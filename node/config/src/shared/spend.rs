@@ -1,10 +1,23 @@
 //! The spend limits of a `[[tenant]]`.
 
-use holdline_model::Money;
-use holdline_model::balance::SpendLimits;
+use std::collections::BTreeMap;
 
+use holdline_model::balance::SpendLimits;
+use holdline_model::{Money, Name};
+
+use super::SharedConfig;
 use crate::error::invalid;
 use crate::reader::{Table, keys, ty};
+
+impl SharedConfig {
+    /// Returns the limits of each tenant, in its currency.
+    pub(crate) fn spend_limits(&self) -> BTreeMap<Name, SpendLimits> {
+        let limits = self.tenants.iter().map(|it| {
+            (it.name.clone(), SpendLimits { currency: self.billed_in(&it.rating), ..it.spend })
+        });
+        limits.collect()
+    }
+}
 
 /// Reads the keys into limits that have no currency yet.
 pub(super) fn read(table: &Table<'_>) -> SpendLimits {
@@ -25,6 +38,10 @@ pub(super) fn read(table: &Table<'_>) -> SpendLimits {
     if low_balance.is_some() && credit.is_none() {
         let problem = "the tenant has no limit on its balance";
         table.error("low_balance", invalid(problem, "set `prepaid = true` or `credit_limit`"));
+    }
+    if credit.or(daily_limit).is_some() && !table.has("sell_deck") {
+        let warning = "a tenant has a spend limit but no `sell_deck`, so its calls cost nothing";
+        table.warn(format!("{warning} and the limit never applies"));
     }
     SpendLimits { currency: None, credit, daily: daily_limit, low_balance }
 }

@@ -1,6 +1,7 @@
 //! Tests of `apply` on in-memory tables.
 
 mod access;
+mod balance;
 mod calls;
 mod cdrs;
 mod config;

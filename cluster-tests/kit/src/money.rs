@@ -1,0 +1,61 @@
+//! A sell deck in which every second costs one cent, and the accounts that pay for it.
+
+use std::sync::Arc;
+
+use holdline_model::balance::{Account, SpendLimits, TopUp};
+use holdline_model::limit::LimitConfig;
+use holdline_model::{Command, ConfigVersion, Millis, Money, Reply, SetConfig, State as _};
+use holdline_routing::{RateDeck, Routing, SellTerms, UnpricedPolicy};
+
+use crate::consensus::Consensus;
+
+const DECK: &[u8] = b"prefix,rate,duration,increment\n1,0.60,1,1\n49,0.60,1,1\n";
+
+/// Returns this many cents.
+#[must_use]
+pub const fn cents(cents: i128) -> Money {
+    Money(cents * (Money::ONE.0 / 100))
+}
+
+/// Returns the routing with the sell deck for these tenants.
+#[must_use]
+pub fn priced(routing: &Routing, tenants: &[&str]) -> Arc<Routing> {
+    let table = holdline_deck::import(DECK, Default::default(), None, Millis(0)).unwrap().table;
+    let (name, version) = ("retail".into(), holdline_deck::rates_id(DECK));
+    let deck = RateDeck { name, version, table: table.into(), exchange_rate: None, currency: None };
+    let terms = SellTerms { deck: Some(deck), currency: None, unpriced: UnpricedPolicy::Pass };
+    let terms = tenants.iter().map(|tenant| ((*tenant).to_owned(), terms.clone()));
+    Arc::new(routing.clone().with_sell_terms(terms.collect()))
+}
+
+impl Consensus {
+    /// Commits a configuration whose only limit is this credit limit.
+    pub fn set_credit_limit(&mut self, tenant: &str, limit: Money) {
+        let version = self.config().unwrap().map_or(0, |it| it.version) + 1;
+        let (text, author, comment, at) = (String::new(), String::new(), String::new(), Millis(0));
+        let limits = SpendLimits { credit: Some(limit), ..SpendLimits::default() };
+        let reply = self.apply(&Command::SetConfig(Box::new(SetConfig {
+            config: ConfigVersion { version, text, at, author, comment, confirm_by: None },
+            limits: LimitConfig::default(),
+            spend_limits: [(tenant.into(), limits)].into(),
+            trunks: Vec::new(),
+            cdr_keep_ms: 0,
+            if_unconfirmed: false,
+            at,
+        })));
+        assert!(matches!(reply, Reply::At(_)), "{reply:?}");
+    }
+
+    /// Commits a top-up with a new key.
+    pub fn top_up(&mut self, tenant: &str, amount: Money) {
+        let (key, at) = (self.account(tenant).top_ups.to_string(), Millis(0));
+        let (tenant, note, actor) = (tenant.into(), String::new(), String::new());
+        self.apply(&Command::TopUp(Box::new(TopUp { tenant, key, amount, note, actor, at })));
+    }
+
+    /// Returns the account of a tenant.
+    #[must_use]
+    pub fn account(&self, tenant: &str) -> Account {
+        self.limits.accounts().get(&tenant.into()).cloned().unwrap_or_default()
+    }
+}

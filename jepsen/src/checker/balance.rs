@@ -1,0 +1,203 @@
+//! Checks the money of a prepaid tenant.
+//!
+//! - Each acknowledged top-up is in the ledger exactly once, and the ledger has no others.
+//! - On every node, the final balance is the top-ups minus the prices of the CDRs, and nothing is
+//!   left reserved.
+//! - No sample of the balance is overspent by more than one increment per active call, apart from
+//!   what the CDRs flag as overrun.
+//! - A CDR flags more than one increment only if its call overlapped a fault that can stop service.
+
+use std::collections::BTreeMap;
+
+use holdline_api::{BalanceView, CdrView};
+use holdline_cluster_tests::ua::UaRole;
+use holdline_model::Money;
+
+use super::{CheckResult, Checker, Finding, Verdict};
+use crate::fact::{Converged, Inject, Prepaid, TopUpFact};
+use crate::history::{History, HistoryOp, OpType, edn, entries, pairs};
+
+pub(super) const CHECKER: Checker = Checker {
+    name: "balance",
+    about: "top-ups minus rated CDRs equals the balance, which is not overspent",
+    check,
+};
+
+/// The faults during which a quorum keeps serving all calls.
+const KEEPS_QUORUM: [&str; 8] = [
+    "kill-leader",
+    "kill-follower",
+    "kill-bystander",
+    "kill-random",
+    "kill-long",
+    "partition-leader",
+    "partition-follower",
+    "drain",
+];
+
+/// An unreadable amount becomes one that no sum can equal.
+fn money(text: &str) -> Money {
+    text.parse().unwrap_or(Money(i128::MIN / 2))
+}
+
+fn check(history: &History) -> CheckResult {
+    let Some((_, prepaid)) = history.facts::<Prepaid>("prepaid").next() else {
+        return CheckResult::idle(CHECKER.name, "no prepaid tenant");
+    };
+    let cdrs = history.facts::<CdrView>("cdr").filter(|(_, cdr)| cdr.tenant == prepaid.tenant);
+    let cdrs: Vec<_> = cdrs.collect();
+    let charged: Money = cdrs.iter().filter_map(|(_, it)| it.price.as_deref()).map(money).sum();
+    let overrun: Money = cdrs.iter().filter_map(|(_, it)| it.overrun.as_deref()).map(money).sum();
+    let (paid, mut findings) = top_ups(history);
+    let finals: Vec<_> = history.facts::<BalanceView>("final-balance").collect();
+    for (op, last) in &finals {
+        let found = [&last.balance, &last.overrun, &last.reserved].map(|it| money(it));
+        if found != [paid - charged, overrun, Money::ZERO] {
+            let detail = format!(
+                "top-ups are {paid}, prices {charged} and overruns {overrun}, but a node has the \
+                 balance {}, the overrun {} and {} reserved",
+                last.balance, last.overrun, last.reserved
+            );
+            findings.push(Finding::new(detail, &[*op]));
+        }
+    }
+    let increment = money(&prepaid.increment);
+    findings.extend(overspent(history, increment));
+    findings.extend(unexplained_overruns(history, &cdrs, increment));
+    let ended = cdrs.iter().filter(|(_, cdr)| cdr.status == 402).count();
+    let callers = entries(history, UaRole::Caller);
+    let rejected = callers.filter(|it| it.first(false, "402 INVITE").is_some()).count();
+    let summary = format!(
+        "{paid} paid, {charged} charged, {overrun} overrun; for lack of money {ended} calls were \
+         ended and {rejected} rejected"
+    );
+    if findings.is_empty() && (finals.is_empty() || ended == 0) {
+        let summary = format!("{summary}: the limit was not tested");
+        return CheckResult { checker: CHECKER.name, verdict: Verdict::Unknown, summary, findings };
+    }
+    CheckResult::of(CHECKER.name, summary, findings)
+}
+
+/// Returns the sum of the top-ups that took effect, as the client sent them.
+fn top_ups(history: &History) -> (Money, Vec<Finding>) {
+    let mut ledger: Vec<_> = history.facts::<TopUpFact>("ledger").collect();
+    let (mut paid, mut findings) = (Money::ZERO, Vec::new());
+    for pair in pairs(history, &["top-up"]) {
+        let Ok(sent) = edn::from_value::<TopUpFact>(&pair.invoke.value) else { continue };
+        let is_it = |it: &TopUpFact| it.key == sent.key && money(&it.amount) == money(&sent.amount);
+        if let Some(at) = ledger.iter().position(|(_, it)| is_it(it)) {
+            ledger.swap_remove(at);
+            paid += money(&sent.amount);
+        } else if pair.outcome() == OpType::Ok {
+            findings.push(Finding::new(format!("top-up {} is lost", sent.key), &[pair.invoke]));
+        }
+    }
+    let surplus = |(op, it): (&HistoryOp, TopUpFact)| {
+        Finding::new(format!("top-up {} took effect twice, or was never sent", it.key), &[op])
+    };
+    findings.extend(ledger.into_iter().map(surplus));
+    (paid, findings)
+}
+
+/// Returns the first sample in which more is spent and promised to calls than the limit allows.
+fn overspent(history: &History, increment: Money) -> Option<Finding> {
+    let mut samples = history.facts::<BalanceView>("balance").chain(history.facts("final-balance"));
+    samples.find_map(|(op, it)| {
+        let excess = money(&it.reserved) - money(&it.balance) - money(&it.overrun);
+        let calls = it.reserving_calls;
+        (excess > increment.scaled(calls.into(), 1)).then(|| {
+            Finding::new(format!("overspent by {excess} with {calls} active calls"), &[op])
+        })
+    })
+}
+
+fn unexplained_overruns(
+    history: &History,
+    cdrs: &[(&HistoryOp, CdrView)],
+    increment: Money,
+) -> Vec<Finding> {
+    let recovered = history.facts::<Converged>("converged").map(|(op, it)| (it.after, op.time));
+    let recovered: BTreeMap<_, _> = recovered.collect();
+    let outages: Vec<(u64, u64)> = (history.facts::<Inject>("inject"))
+        .filter(|(_, it)| !KEEPS_QUORUM.contains(&it.fault.as_str()))
+        .map(|(op, it)| (op.time, recovered.get(&Some(it.id)).copied().unwrap_or(u64::MAX)))
+        .collect();
+    let calls: BTreeMap<String, (u64, u64)> = entries(history, UaRole::Caller)
+        .filter_map(|it| Some((it.number.clone(), (it.events.first()?.at, it.events.last()?.at))))
+        .collect();
+    let is_explained = |number: &str| {
+        let overlaps =
+            |(from, to): &(u64, u64)| outages.iter().any(|it| it.0 < *to && it.1 > *from);
+        calls.get(number).is_some_and(overlaps)
+    };
+    let unexplained = |(op, cdr): &(&HistoryOp, CdrView)| {
+        let (overrun, number) = (money(cdr.overrun.as_deref()?), cdr.number());
+        let detail = format!("call {number} overran by {overrun} although there was a quorum");
+        (overrun > increment && !is_explained(number)).then(|| Finding::new(detail, &[*op]))
+    };
+    cdrs.iter().filter_map(unexplained).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::builder::HistoryBuilder;
+    use super::*;
+
+    fn view(balance: &str, reserved: &str, overrun: &str) -> BalanceView {
+        let [balance, reserved, overrun] = [balance, reserved, overrun].map(str::to_owned);
+        BalanceView { balance, reserved, overrun, reserving_calls: 2, ..BalanceView::default() }
+    }
+
+    /// Returns a run with one acknowledged top-up of 1, which the ledger has `times`, and one call that
+    /// was ended for lack of money.
+    fn run(times: usize, fault: &str, price: &str, overrun: Option<&str>) -> HistoryBuilder {
+        let top_up = TopUpFact { key: "a".into(), amount: "1".into() };
+        let sample = HistoryBuilder::default().cdr("5.0", "103", 1_000).done();
+        let (_, cdr) = sample.facts::<CdrView>("cdr").next().unwrap();
+        let (price, overrun) = (Some(price.to_owned()), overrun.map(str::to_owned));
+        let history = HistoryBuilder::default()
+            .fact("prepaid", &Prepaid { tenant: "t".into(), increment: "0.01".into() })
+            .op(OpType::Invoke, 1, "top-up", &top_up)
+            .op(OpType::Ok, 1, "top-up", &top_up)
+            .inject(1, fault)
+            .ledgers("103", 5_000, &[])
+            .fact("cdr", &CdrView { price, overrun, status: 402, ..cdr });
+        (0..times).fold(history, |history, _| history.fact("ledger", &top_up))
+    }
+
+    fn verdict(run: HistoryBuilder, last: &BalanceView) -> Verdict {
+        check(&run.fact("final-balance", last).done()).verdict
+    }
+
+    #[test]
+    fn detects_a_balance_that_is_off_in_the_last_decimal_or_still_reserved() {
+        let with = |last| verdict(run(1, "drain", "0.75", None), &last);
+        assert_eq!(with(view("0.25", "0", "0")), Verdict::Valid);
+        assert_eq!(with(view("0.250000000001", "0", "0")), Verdict::Invalid);
+        assert_eq!(with(view("0.25", "0.01", "0")), Verdict::Invalid);
+    }
+
+    #[test]
+    fn detects_a_lost_and_a_repeated_top_up() {
+        assert_eq!(verdict(run(0, "drain", "0", None), &view("0", "0", "0")), Verdict::Invalid);
+        assert_eq!(verdict(run(2, "drain", "0", None), &view("1", "0", "0")), Verdict::Invalid);
+    }
+
+    #[test]
+    fn detects_overspending_by_more_than_an_increment_per_call() {
+        let with = |reserved| {
+            let run = run(1, "drain", "1", None).fact("balance", &view("1", reserved, "0"));
+            verdict(run, &view("0", "0", "0"))
+        };
+        assert_eq!((with("1.02"), with("1.03")), (Verdict::Valid, Verdict::Invalid));
+    }
+
+    #[test]
+    fn accepts_an_overrun_only_if_it_is_flagged_and_there_was_an_outage() {
+        let last = view("-0.5", "0", "0.5");
+        assert_eq!(verdict(run(1, "quorum-loss", "1.5", Some("0.5")), &last), Verdict::Valid);
+        assert_eq!(verdict(run(1, "kill-leader", "1.5", Some("0.5")), &last), Verdict::Invalid);
+        let unflagged = run(1, "quorum-loss", "1.5", None);
+        assert_eq!(verdict(unflagged, &view("-0.5", "0", "0")), Verdict::Invalid);
+    }
+}

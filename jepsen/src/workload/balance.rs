@@ -1,0 +1,118 @@
+//! The balance workload: the caller's tenant is prepaid, and its calls through all nodes want more
+//! money than it is given. Every top-up is sent to two nodes at once, and repeated until one
+//! acknowledges it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use holdline_api as api;
+use holdline_api::{PagingQuery, TopUpBody};
+use holdline_cluster_tests::cluster::{Admin, Cluster};
+use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Order};
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+use rand_xoshiro::SplitMix64;
+
+use crate::fact::{Prepaid, TopUpFact};
+use crate::history::{OpType, Recorder};
+use crate::world::{Agents, World};
+
+const TENANT: &str = "caller";
+/// The number prefixes that cost money. No other scenario uses them.
+const PREFIXES: [&str; 2] = ["103", "104"];
+/// All other numbers are free, so the calls that the faults target go on without money.
+const DECK: &str = "prefix,rate,connect fee,duration,increment\n\
+                    1,0,0,1,1\n103,0.60,0,1,1\n104,0.2971,0.0013,3,2\n";
+/// The most that one increment of that deck costs.
+const INCREMENT: &str = "0.01";
+/// The first process number of the top-ups. Lower numbers belong to calls.
+const TOP_UPS_FROM: u64 = 900_000_000;
+
+/// Gives the caller's tenant the sell deck and makes it prepaid.
+///
+/// # Errors
+/// Fails if the cluster rejects that.
+pub fn make_prepaid(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()> {
+    let file = cluster.dir().join("retail.csv");
+    std::fs::write(&file, DECK).with_context(|| file.display().to_string())?;
+    let deck = ["deck", "apply", "retail", &file.display().to_string(), "--currency", "EUR"];
+    for args in [&deck[..], &["tenant", "set", TENANT, "sell_deck=retail", "prepaid=true"]] {
+        let output = cluster.operator(args).output()?;
+        anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+    recorder.fact(
+        "run",
+        "prepaid",
+        &Prepaid { tenant: TENANT.into(), increment: INCREMENT.into() },
+    );
+    Ok(())
+}
+
+/// Places about eight calls per second, of up to eight seconds, until dropped.
+pub async fn spend(agents: Arc<Agents>, to: Vec<(u64, SocketAddr)>, mut rng: SplitMix64) {
+    let script = |prefix: &str| Order::Script(prefix.into(), CalleeScript::answer_after_ms(200));
+    let mut orders = agents.callee.order(PREFIXES.map(script).into()).await;
+    for (sequence, prefix) in (0_u64..).zip(PREFIXES.into_iter().cycle()) {
+        let Some((_, to)) = to.choose(&mut rng).copied().filter(|_| orders.is_ok()) else { return };
+        let plan = CallerPlan::hold(format!("{prefix}{sequence:06}"), to);
+        let plan = plan.hang_up_after_ms(rng.random_range(200..=8_000));
+        orders = agents.caller.order(vec![Order::Place(plan)]).await;
+        tokio::time::sleep(Duration::from_millis(rng.random_range(50..=200))).await;
+    }
+}
+
+/// Pays in about half of what the calls would spend, until dropped.
+pub async fn pay(admins: Vec<(u64, Admin)>, recorder: Recorder, mut rng: SplitMix64) {
+    for process in TOP_UPS_FROM.. {
+        let amount = format!("0.{:012}", rng.random_range(100_000_000_000_u64..500_000_000_000));
+        let fact = TopUpFact { key: format!("payment-{process}"), amount };
+        let (amount, key) = (fact.amount.clone(), Some(fact.key.clone()));
+        let body = TopUpBody { amount, key, note: String::new() };
+        recorder.invoke(process, "top-up", &fact);
+        loop {
+            let both = admins.choose(&mut rng).zip(admins.choose(&mut rng));
+            let Some(((_, one), (_, other))) = both else { return };
+            let request = || api::top_up(TENANT, &body);
+            let (one, other) = tokio::join!(one.fetch(request()), other.fetch(request()));
+            if one.is_ok() || other.is_ok() {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        recorder.end(process, OpType::Ok, "top-up", &fact, None);
+        tokio::time::sleep(Duration::from_millis(rng.random_range(500..=3_500))).await;
+    }
+}
+
+/// Records the balance as one node reports it, until dropped.
+pub async fn watch_balance(admin: Admin, recorder: Recorder) {
+    loop {
+        if let Ok(balance) = admin.fetch(api::get_balance(TENANT)).await {
+            recorder.fact("probe", "balance", &balance);
+        }
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    }
+}
+
+/// Records the balance on each node, and the top-ups. All calls must have ended.
+///
+/// # Errors
+/// Fails if a node does not respond.
+pub async fn final_balances(world: &World) -> anyhow::Result<()> {
+    for (_, admin) in world.admins() {
+        let balance = admin.fetch(api::get_balance(TENANT)).await?;
+        world.recorder.fact("probe", "final-balance", &balance);
+    }
+    let (admin, mut query) = (world.cluster.admin(1), PagingQuery::default());
+    loop {
+        let page = admin.fetch(api::list_top_ups(TENANT, &query)).await?;
+        for top_up in page.items {
+            let fact = TopUpFact { key: top_up.key, amount: top_up.amount };
+            world.recorder.fact("probe", "ledger", &fact);
+        }
+        let Some(next) = page.next else { return Ok(()) };
+        query.cursor = Some(next);
+    }
+}

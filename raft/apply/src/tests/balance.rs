@@ -1,0 +1,326 @@
+//! Top-ups, reservations and charges. Unless a test says otherwise, a second costs one cent.
+
+use std::sync::Arc;
+
+use holdline_limit::LimitTable;
+use holdline_model::balance::{Account, Reservation, SpendLimits, TopUp};
+use holdline_model::deck::RatesId;
+use holdline_model::limit::LimitReason;
+use holdline_model::{
+    CallTerms, Disposition, HangupBy, Money, Price, Pricing, Rate, RateTerms, Rejection,
+    RouteDecision, SetConfig,
+};
+use proptest::prelude::*;
+
+use super::calls::{answer, end, fail};
+use super::*;
+
+const DAY_MS: u64 = 86_400_000;
+const PER_SECOND: RateTerms = RateTerms {
+    per_minute: Price::from_millionths(600_000),
+    connect_fee: Price(0),
+    minimum_s: 1,
+    increment_s: 1,
+};
+const PER_MINUTE: RateTerms = RateTerms { minimum_s: 60, increment_s: 60, ..PER_SECOND };
+
+fn cents(cents: i128) -> Money {
+    Money(cents * Money::ONE.0 / 100)
+}
+
+fn credit(limit: i128) -> SpendLimits {
+    SpendLimits { credit: Some(cents(limit)), ..SpendLimits::default() }
+}
+
+fn prepaid(balance: i128) -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.limit(credit(0));
+    cluster.top_up("first", balance);
+    cluster
+}
+
+fn admission(call: u64, terms: RateTerms) -> Box<Admit> {
+    let CallChange::Admit(mut admit) = admit() else { unreachable!() };
+    let (deck, version, prefix) = ("retail".into(), RatesId([1; 16]), "1".into());
+    let rate = Rate { deck, version, prefix, terms, exchange_rate: None, currency: None };
+    let pricing = Pricing::Rated(Arc::new(rate));
+    let decision = RouteDecision { pricing, ..RouteDecision::default() };
+    admit.terms = Some(Arc::new(CallTerms { decision, ..CallTerms::default() }));
+    admit.call_id = format!("call-{call}");
+    admit
+}
+
+const fn id(nonce: u64) -> CallId {
+    CallId { nonce, ..CALL }
+}
+
+fn shortage(reply: Reply) -> Option<(LimitReason, u16)> {
+    if let Reply::Limited(it) = reply { Some((it.shortage, it.status)) } else { None }
+}
+
+impl Cluster {
+    fn limit(&mut self, limits: SpendLimits) -> Reply {
+        let version =
+            holdline_model::State::config(&self.state).unwrap().map_or(0, |it| it.version);
+        let spend_limits = [("acme".into(), limits)].into();
+        let set = SetConfig { spend_limits, ..config::command(config::version(version + 1)) };
+        self.run(&Command::SetConfig(Box::new(set)))
+    }
+
+    fn top_up(&mut self, key: &str, amount: i128) -> Reply {
+        let (key, note, actor) = (key.to_owned(), String::new(), "ann".to_owned());
+        let (tenant, amount, at) = ("acme".into(), cents(amount), Millis(self.index));
+        self.run(&Command::TopUp(Box::new(TopUp { tenant, key, amount, note, actor, at })))
+    }
+
+    fn account(&self) -> Account {
+        self.state.limits.accounts().get(&"acme".into()).cloned().unwrap_or_default()
+    }
+
+    /// Commits the next step of a call.
+    fn next(&mut self, call: u64, at: u64, change: CallChange) -> Reply {
+        let step = self.state.calls.get(&id(call)).map_or(0, |it| it.step.0);
+        self.run(&call_command(id(call), 1, step + 1, at, change))
+    }
+
+    fn dial(&mut self, call: u64, at: u64, terms: RateTerms) -> Reply {
+        self.next(call, at, CallChange::Admit(admission(call, terms)))
+    }
+
+    fn connect(&mut self, call: u64, at: u64, terms: RateTerms) {
+        assert!(matches!(self.dial(call, at, terms), Reply::Reserved(..)));
+        assert!(matches!(self.next(call, at, answer()), Reply::Reserved(..)));
+    }
+
+    fn held(&self, call: u64) -> Reservation {
+        self.state.calls[&id(call)].reservations()[0].clone()
+    }
+
+    /// Acts as the owners of all calls until `until`: renews each reservation when it is due, and ends
+    /// the call if that fails.
+    fn talk(&mut self, until: u64) {
+        loop {
+            let calls = self.state.calls.values();
+            let due =
+                calls.filter_map(|it| Some((it.reservation(None)?.due_at()?.0, it.call.nonce)));
+            let Some((at, call)) = due.min().filter(|(at, _)| *at <= until) else { return };
+            self.next(call, at, CallChange::Reserve);
+            if self.state.calls[&id(call)]
+                .reservation(None)
+                .is_some_and(|it| it.exhausted.is_some())
+            {
+                self.next(call, at, end(HangupBy::Switch));
+            }
+        }
+    }
+
+    fn billed_seconds(&self) -> Vec<u64> {
+        self.state.cdrs.iter().filter_map(|cdr| cdr.rating.billed_seconds).collect()
+    }
+}
+
+#[test]
+fn a_top_up_takes_effect_once_per_key() {
+    let mut cluster = Cluster::new();
+    let first = cluster.top_up("a", 500);
+    assert_eq!(cluster.top_up("a", 500), first);
+    let reused = Rejection::TopUpKeyUsed { amount: cents(500) };
+    assert_eq!(cluster.top_up("a", 600), Reply::Rejected(reused));
+    assert!(matches!(cluster.top_up("b", 0), Reply::Rejected(_)));
+    assert_ne!(cluster.top_up("b", -200), first);
+    assert_eq!((cluster.account().balance(), cluster.account().top_ups), (cents(300), 2));
+}
+
+#[test]
+fn a_ringing_call_holds_only_its_minimum_charge_and_returns_it() {
+    let mut cluster = prepaid(3);
+    for call in 1..=3 {
+        assert_eq!(shortage(cluster.dial(call, 2_000, PER_SECOND)), None);
+    }
+    let rejected = Some((LimitReason::Balance, 402));
+    assert_eq!(shortage(cluster.dial(4, 2_000, PER_SECOND)), rejected);
+    cluster.next(1, 3_000, fail(486, Disposition::Busy));
+    assert_eq!(shortage(cluster.dial(4, 3_000, PER_SECOND)), rejected, "a retransmission");
+    assert_eq!(shortage(cluster.dial(5, 3_000, PER_SECOND)), None);
+    assert_eq!((cluster.account().reserved, cluster.account().balance()), (cents(3), cents(3)));
+}
+
+#[test]
+fn with_plenty_of_money_a_call_of_five_minutes_needs_no_renewal() {
+    let mut cluster = prepaid(10_000);
+    cluster.connect(1, 2_000, PER_SECOND);
+    assert_eq!(cluster.held(1).until, Some(Millis(302_000)));
+    let duplicate = cluster.run(&call_command(id(1), 1, 2, 2_000, answer()));
+    assert!(
+        matches!(duplicate, Reply::Reserved(funds, _) if funds.reservations == [cluster.held(1)])
+    );
+    cluster.next(1, 9_500, end(HangupBy::Caller));
+    let Account { reserved, reservations, charged, .. } = cluster.account();
+    assert_eq!((reserved, reservations, charged), (Money::ZERO, 0, cents(8)));
+}
+
+#[test]
+fn concurrent_calls_use_up_the_balance_together_and_end_together() {
+    let mut cluster = prepaid(1_000);
+    (1..=10).for_each(|call| cluster.connect(call, 2_000, PER_SECOND));
+    cluster.talk(u64::MAX);
+    assert_eq!(cluster.account().balance(), Money::ZERO);
+    let billed = cluster.billed_seconds();
+    assert!(billed.len() == 10 && billed.iter().all(|it| (95..=125).contains(it)), "{billed:?}");
+    assert_eq!(cluster.account().calls_exhausted, 10);
+}
+
+#[test]
+fn a_call_ends_before_an_increment_that_it_cannot_pay() {
+    let mut cluster = prepaid(170);
+    cluster.connect(1, 2_000, PER_MINUTE);
+    cluster.talk(u64::MAX);
+    assert_eq!((cluster.billed_seconds(), cluster.account().balance()), (vec![120], cents(50)));
+}
+
+#[test]
+fn money_from_a_top_up_or_another_call_prolongs_a_call() {
+    let mut cluster = prepaid(70);
+    cluster.dial(1, 2_000, PER_MINUTE);
+    cluster.connect(2, 2_000, PER_SECOND);
+    cluster.talk(8_000);
+    cluster.next(1, 8_000, fail(486, Disposition::Busy));
+    cluster.top_up("second", 30);
+    cluster.talk(u64::MAX);
+    assert_eq!(cluster.billed_seconds(), [0, 100]);
+}
+
+#[test]
+fn a_short_delay_of_the_end_is_not_billed_but_an_outage_is_billed_and_flagged() {
+    for (late_ms, seconds, overrun) in [(2_500, 5, 0), (20_000, 25, 20)] {
+        let mut cluster = prepaid(5);
+        cluster.connect(1, 2_000, PER_SECOND);
+        cluster.talk(6_000);
+        cluster.next(1, 7_000 + late_ms, end(HangupBy::Caller));
+        assert_eq!(cluster.billed_seconds(), [seconds]);
+        assert_eq!(cluster.state.cdrs[0].rating.overrun, cents(overrun));
+        assert_eq!(cluster.account().balance(), cents(-overrun));
+    }
+}
+
+#[test]
+fn time_beyond_the_reservation_is_billed_as_usual_if_there_is_money() {
+    let mut cluster = prepaid(10_000);
+    cluster.connect(1, 0, PER_SECOND);
+    cluster.next(1, 302_000, end(HangupBy::Caller));
+    assert_eq!(cluster.billed_seconds(), [302]);
+    assert_eq!(cluster.account().overrun, Money::ZERO);
+}
+
+#[test]
+fn the_daily_limit_starts_again_at_midnight() {
+    let mut cluster = Cluster::new();
+    cluster.limit(SpendLimits { daily: Some(cents(30)), ..SpendLimits::default() });
+    cluster.connect(1, DAY_MS, PER_SECOND);
+    cluster.talk(u64::MAX);
+    let rejected = Some((LimitReason::DailyLimit, 402));
+    assert_eq!(shortage(cluster.dial(2, 2 * DAY_MS - 1, PER_SECOND)), rejected);
+    cluster.connect(3, 2 * DAY_MS, PER_SECOND);
+    cluster.talk(u64::MAX);
+    assert_eq!(cluster.billed_seconds(), [30, 30]);
+    // A node whose clock is behind does not bring the previous day back.
+    assert_eq!(shortage(cluster.dial(4, 2 * DAY_MS - 1, PER_SECOND)), rejected);
+}
+
+#[test]
+fn emergency_calls_and_free_calls_need_no_money() {
+    let mut cluster = prepaid(-100);
+    let mut emergency = admission(1, PER_SECOND);
+    (emergency.demand.is_emergency, emergency.demand.emergency_throttled) = (true, true);
+    assert_eq!(shortage(cluster.next(1, 2_000, CallChange::Admit(emergency))), None);
+    let free = RateTerms { per_minute: Price(0), ..PER_SECOND };
+    assert_eq!(shortage(cluster.dial(2, 2_000, free)), None);
+    assert_eq!([1, 2].map(|call| cluster.next(call, 3_000, answer())), [Reply::Done, Reply::Done]);
+}
+
+#[test]
+fn after_a_limit_is_lowered_the_calls_share_what_is_left() {
+    let mut cluster = Cluster::new();
+    cluster.limit(credit(100_000));
+    (1..=4).for_each(|call| cluster.connect(call, 0, PER_SECOND));
+    cluster.actions.clear();
+    cluster.limit(credit(100));
+    assert!(cluster.actions.contains(&Action::ReservationsRevoked));
+    for call in 1..=4 {
+        cluster.next(call, 9_900, CallChange::Reserve);
+        assert_eq!(cluster.held(call).exhausted, None, "others still hold too much");
+    }
+    cluster.talk(u64::MAX);
+    assert_eq!(cluster.account().balance(), cents(-100));
+}
+
+#[test]
+fn only_a_loss_of_money_revokes_reservations() {
+    let mut cluster = prepaid(10_000);
+    cluster.connect(1, 0, PER_SECOND);
+    cluster.actions.clear();
+    cluster.limit(credit(1));
+    cluster.top_up("small", -100);
+    assert!(!cluster.actions.contains(&Action::ReservationsRevoked));
+    cluster.top_up("large", -9_800);
+    assert!(cluster.actions.contains(&Action::ReservationsRevoked));
+}
+
+#[test]
+fn a_call_that_outlives_its_tenants_limits_releases_its_reservation() {
+    let mut cluster = prepaid(5);
+    cluster.connect(1, 0, PER_SECOND);
+    cluster.limit(SpendLimits::default());
+    cluster.talk(u64::MAX);
+    assert_eq!((cluster.account().reserved, cluster.state.cdrs.len()), (Money::ZERO, 0));
+}
+
+#[test]
+fn the_currency_of_a_balance_cannot_change() {
+    let with = |code: &str| SpendLimits { currency: code.parse().ok(), ..credit(0) };
+    let mut cluster = prepaid(5);
+    cluster.limit(with("EUR"));
+    cluster.limit(SpendLimits::default());
+    assert!(matches!(cluster.limit(with("USD")), Reply::Rejected(Rejection::CurrencyInUse { .. })));
+    cluster.top_up("refund", -5);
+    assert!(matches!(cluster.limit(with("USD")), Reply::At(_)));
+}
+
+#[test]
+fn accounts_survive_a_restart() {
+    let mut cluster = prepaid(50);
+    cluster.connect(1, 0, PER_SECOND);
+    let stored = cluster.state.limits.take_changes().into_iter().filter_map(|(_, change)| change);
+    let restored = LimitTable::restore(stored).unwrap();
+    assert_eq!(restored.accounts().get(&"acme".into()), Some(&cluster.account()));
+}
+
+proptest! {
+    #[test]
+    fn the_account_agrees_with_the_records_and_is_never_overspent(
+        steps in prop::collection::vec((0..5_u8, 1..12_u64, 0..4_000_u64), 1..120),
+    ) {
+        let (mut cluster, mut now, mut paid) = (prepaid(20), 0, 20);
+        for (kind, call, pause_ms) in steps {
+            now += pause_ms;
+            cluster.talk(now);
+            let terms = RateTerms { connect_fee: Price(7), minimum_s: 3, increment_s: 2, ..PER_SECOND };
+            match kind {
+                0 => cluster.dial(call, now, if call % 2 == 0 { terms } else { PER_SECOND }),
+                1 => cluster.next(call, now, answer()),
+                2 => cluster.next(call, now, end(HangupBy::Caller)),
+                3 => cluster.next(call, now, fail(486, Disposition::Busy)),
+                _ => {
+                    paid += 5;
+                    cluster.top_up(&paid.to_string(), 5)
+                }
+            };
+            let account = cluster.account();
+            let held = cluster.state.calls.values().flat_map(|it| it.reservations());
+            let prices = cluster.state.cdrs.iter().filter_map(|cdr| cdr.rating.price);
+            prop_assert_eq!(account.reserved, held.map(|it| it.amount).sum::<Money>());
+            prop_assert_eq!(account.balance(), cents(paid) - prices.sum::<Money>());
+            prop_assert!(account.balance() >= account.reserved, "{:?}", account);
+        }
+    }
+}
