@@ -39,6 +39,7 @@ impl Consensus {
             limits: LimitConfig::default(),
             spend_limits: [(tenant.into(), limits)].into(),
             trunks: Vec::new(),
+            customers: holdline_model::limit::CustomerLimits::default(),
             cdr_keep_ms: 0,
             if_unconfirmed: false,
             at,

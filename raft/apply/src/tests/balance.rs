@@ -78,18 +78,18 @@ impl Cluster {
     }
 
     /// Commits the next step of a call.
-    fn next(&mut self, call: u64, at: u64, change: CallChange) -> Reply {
+    fn step(&mut self, call: u64, at: u64, change: CallChange) -> Reply {
         let step = self.state.calls.get(&id(call)).map_or(0, |it| it.step.0);
         self.run(&call_command(id(call), 1, step + 1, at, change))
     }
 
     fn dial(&mut self, call: u64, at: u64, terms: RateTerms) -> Reply {
-        self.next(call, at, CallChange::Admit(admission(call, terms)))
+        self.step(call, at, CallChange::Admit(admission(call, terms)))
     }
 
     fn connect(&mut self, call: u64, at: u64, terms: RateTerms) {
         assert!(matches!(self.dial(call, at, terms), Reply::Reserved(..)));
-        assert!(matches!(self.next(call, at, answer()), Reply::Reserved(..)));
+        assert!(matches!(self.step(call, at, answer()), Reply::Reserved(..)));
     }
 
     fn held(&self, call: u64) -> Reservation {
@@ -104,12 +104,12 @@ impl Cluster {
             let due =
                 calls.filter_map(|it| Some((it.reservation(None)?.due_at()?.0, it.call.nonce)));
             let Some((at, call)) = due.min().filter(|(at, _)| *at <= until) else { return };
-            self.next(call, at, CallChange::Reserve);
+            self.step(call, at, CallChange::Reserve);
             if self.state.calls[&id(call)]
                 .reservation(None)
                 .is_some_and(|it| it.exhausted.is_some())
             {
-                self.next(call, at, end(HangupBy::Switch));
+                self.step(call, at, end(HangupBy::Switch));
             }
         }
     }
@@ -139,7 +139,7 @@ fn a_ringing_call_holds_only_its_minimum_charge_and_returns_it() {
     }
     let rejected = Some((LimitReason::Balance, 402));
     assert_eq!(shortage(cluster.dial(4, 2_000, PER_SECOND)), rejected);
-    cluster.next(1, 3_000, fail(486, Disposition::Busy));
+    cluster.step(1, 3_000, fail(486, Disposition::Busy));
     assert_eq!(shortage(cluster.dial(4, 3_000, PER_SECOND)), rejected, "a retransmission");
     assert_eq!(shortage(cluster.dial(5, 3_000, PER_SECOND)), None);
     assert_eq!((cluster.account().reserved, cluster.account().balance()), (cents(3), cents(3)));
@@ -154,7 +154,7 @@ fn with_plenty_of_money_a_call_of_five_minutes_needs_no_renewal() {
     assert!(
         matches!(duplicate, Reply::Reserved(funds, _) if funds.reservations == [cluster.held(1)])
     );
-    cluster.next(1, 9_500, end(HangupBy::Caller));
+    cluster.step(1, 9_500, end(HangupBy::Caller));
     let Account { reserved, reservations, charged, .. } = cluster.account();
     assert_eq!((reserved, reservations, charged), (Money::ZERO, 0, cents(8)));
 }
@@ -184,7 +184,7 @@ fn money_from_a_top_up_or_another_call_prolongs_a_call() {
     cluster.dial(1, 2_000, PER_MINUTE);
     cluster.connect(2, 2_000, PER_SECOND);
     cluster.talk(8_000);
-    cluster.next(1, 8_000, fail(486, Disposition::Busy));
+    cluster.step(1, 8_000, fail(486, Disposition::Busy));
     cluster.top_up("second", 30);
     cluster.talk(u64::MAX);
     assert_eq!(cluster.billed_seconds(), [0, 100]);
@@ -196,7 +196,7 @@ fn a_short_delay_of_the_end_is_not_billed_but_an_outage_is_billed_and_flagged() 
         let mut cluster = prepaid(5);
         cluster.connect(1, 2_000, PER_SECOND);
         cluster.talk(6_000);
-        cluster.next(1, 7_000 + late_ms, end(HangupBy::Caller));
+        cluster.step(1, 7_000 + late_ms, end(HangupBy::Caller));
         assert_eq!(cluster.billed_seconds(), [seconds]);
         assert_eq!(cluster.state.cdrs[0].rating.overrun, cents(overrun));
         assert_eq!(cluster.account().balance(), cents(-overrun));
@@ -207,7 +207,7 @@ fn a_short_delay_of_the_end_is_not_billed_but_an_outage_is_billed_and_flagged() 
 fn time_beyond_the_reservation_is_billed_as_usual_if_there_is_money() {
     let mut cluster = prepaid(10_000);
     cluster.connect(1, 0, PER_SECOND);
-    cluster.next(1, 302_000, end(HangupBy::Caller));
+    cluster.step(1, 302_000, end(HangupBy::Caller));
     assert_eq!(cluster.billed_seconds(), [302]);
     assert_eq!(cluster.account().overrun, Money::ZERO);
 }
@@ -232,10 +232,10 @@ fn emergency_calls_and_free_calls_need_no_money() {
     let mut cluster = prepaid(-100);
     let mut emergency = admission(1, PER_SECOND);
     (emergency.demand.is_emergency, emergency.demand.emergency_throttled) = (true, true);
-    assert_eq!(shortage(cluster.next(1, 2_000, CallChange::Admit(emergency))), None);
+    assert_eq!(shortage(cluster.step(1, 2_000, CallChange::Admit(emergency))), None);
     let free = RateTerms { per_minute: Price(0), ..PER_SECOND };
     assert_eq!(shortage(cluster.dial(2, 2_000, free)), None);
-    assert_eq!([1, 2].map(|call| cluster.next(call, 3_000, answer())), [Reply::Done, Reply::Done]);
+    assert_eq!([1, 2].map(|call| cluster.step(call, 3_000, answer())), [Reply::Done, Reply::Done]);
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn after_a_limit_is_lowered_the_calls_share_what_is_left() {
     cluster.limit(credit(100));
     assert!(cluster.actions.contains(&Action::ReservationsRevoked));
     for call in 1..=4 {
-        cluster.next(call, 9_900, CallChange::Reserve);
+        cluster.step(call, 9_900, CallChange::Reserve);
         assert_eq!(cluster.held(call).exhausted, None, "others still hold too much");
     }
     cluster.talk(u64::MAX);
@@ -307,9 +307,9 @@ proptest! {
             let terms = RateTerms { connect_fee: Price(7), minimum_s: 3, increment_s: 2, ..PER_SECOND };
             match kind {
                 0 => cluster.dial(call, now, if call % 2 == 0 { terms } else { PER_SECOND }),
-                1 => cluster.next(call, now, answer()),
-                2 => cluster.next(call, now, end(HangupBy::Caller)),
-                3 => cluster.next(call, now, fail(486, Disposition::Busy)),
+                1 => cluster.step(call, now, answer()),
+                2 => cluster.step(call, now, end(HangupBy::Caller)),
+                3 => cluster.step(call, now, fail(486, Disposition::Busy)),
                 _ => {
                     paid += 5;
                     cluster.top_up(&paid.to_string(), 5)
