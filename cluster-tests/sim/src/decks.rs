@@ -40,7 +40,14 @@ async fn put(api: Arc<NodeApi>, cents: usize) -> anyhow::Result<()> {
     // The first deck of a trunk needs confirmation.
     api.change_config(ConfigChange { yes: true, ..ConfigChange::new(NewConfig::Edited(edit)) })
         .await?;
-    Ok(crate::invariants::balance::limit(&api, "callee", cents).await?)
+    // The caller buys at the same prices, within a credit limit that rises and falls.
+    let keys = [("sell_deck", "callee".to_owned()), ("credit_limit", format!("0.0{cents}"))];
+    let change =
+        ResourceChange::Put(keys.map(|(key, it)| (key.to_owned(), Some(it.into()))).into());
+    let edit = ConfigEdit { section: ConfigSection::Tenant, name: "caller".to_owned(), change };
+    api.change_config(ConfigChange { yes: true, ..ConfigChange::new(NewConfig::Edited(edit)) })
+        .await?;
+    Ok(())
 }
 
 /// Returns a description if the configured rates are not stored and active on the node.

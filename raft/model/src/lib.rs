@@ -12,7 +12,6 @@
 pub mod access;
 pub mod alarm;
 mod aor;
-pub mod balance;
 mod certificate;
 mod certified;
 mod change;

@@ -1,5 +1,5 @@
-//! The caller's tenant pays for some of its calls, within a credit limit that keeps changing. Each
-//! top-up is sent to two nodes.
+//! The caller's tenant pays for some of its calls, within a credit limit that `decks` keeps changing.
+//! Each top-up is sent to two nodes.
 //!
 //! Invariant: at the end, its balance is its top-ups, each counted once, minus the prices of its CDRs.
 //! Nothing is left reserved, and whatever exceeds the highest credit limit is flagged as overrun.
@@ -7,8 +7,6 @@
 use std::collections::BTreeSet;
 
 use futures::FutureExt as _;
-use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
-use holdline_control::{ClusterApiError, ConfigChange, NodeApi};
 use holdline_model::Money;
 use holdline_model::balance::{LedgerEntry, TopUp};
 use holdline_storage::StateReader;
@@ -19,16 +17,6 @@ use crate::host::Host;
 const TENANT: &str = "caller";
 const AMOUNT: Money = Money(10_000_000_007);
 const EVERY_MS: u64 = 900;
-
-/// Makes the tenant buy its calls at the prices of a deck, with a credit limit of `cents`.
-pub(crate) async fn limit(api: &NodeApi, deck: &str, cents: usize) -> Result<(), ClusterApiError> {
-    let keys = [("sell_deck", deck.to_owned()), ("credit_limit", format!("0.0{cents}"))];
-    let keys = keys.map(|(key, value)| (key.to_owned(), Some(value.into())));
-    let (section, name) = (ConfigSection::Tenant, TENANT.to_owned());
-    let edit = ConfigEdit { section, name, change: ResourceChange::Put(keys.into()) };
-    let change = ConfigChange { yes: true, ..ConfigChange::new(NewConfig::Edited(edit)) };
-    api.change_config(change).await.map(drop)
-}
 
 /// Sends a top-up to two nodes, if one is due.
 pub(crate) fn pay(hosts: &[Host], now_ms: u64) {

@@ -1,6 +1,7 @@
 //! The stored records, one per file. `storage` defines their keys and encoding.
 
 mod attempt;
+pub mod balance;
 mod call;
 mod cdr;
 mod cdr_range;

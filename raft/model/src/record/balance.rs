@@ -102,7 +102,7 @@ pub struct Funds {
     pub checked_at: u64,
 }
 
-/// Money that is set aside for one CDR.
+/// Money that is reserved for one CDR.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reservation {
     /// The [`Payer::party`].
@@ -254,7 +254,7 @@ impl CallRecord {
         own.into_iter().chain(parties).filter(|payer| !payer.rate.is_free())
     }
 
-    /// Returns the money that is set aside for the call's CDRs.
+    /// Returns the money that is reserved for the call's CDRs.
     #[must_use]
     pub fn reservations(&self) -> &[Reservation] {
         self.funds.as_deref().map_or(&[], |funds| &funds.reservations)
