@@ -26,6 +26,7 @@ pub(crate) enum ConsoleAction {
     Silence { kind: String, subject: String, hours: u8 },
     Unsilence(u64),
     ResumeTenant(String),
+    ResumeUser(String),
     RevokeToken { name: String, tenant: Option<String> },
     Confirm(u64),
 }
@@ -71,6 +72,7 @@ impl ConsoleAction {
             }
             Self::Unsilence(id) => api::remove_silence(*id).reading(),
             Self::ResumeTenant(name) => api::resume_tenant(name).reading(),
+            Self::ResumeUser(aor) => api::resume_user(aor).reading(),
             Self::RevokeToken { name, tenant } => {
                 api::revoke_token(name, &TokenQuery { tenant: tenant.clone() }).reading()
             }
@@ -96,6 +98,7 @@ impl ConsoleAction {
             ),
             Self::Unsilence(id) => format!("alarm unsilence {id}"),
             Self::ResumeTenant(name) => format!("tenant resume {}", quoted(name)),
+            Self::ResumeUser(aor) => format!("user resume {}", quoted(aor)),
             Self::RevokeToken { name, tenant } => with_options(
                 &format!("token revoke {}", quoted(name)),
                 &[("tenant", tenant.as_deref().unwrap_or_default())],
@@ -119,6 +122,7 @@ impl ConsoleAction {
             }
             Self::Unsilence(id) => ("End", format!("silence {id}")),
             Self::ResumeTenant(name) => ("Resume", format!("tenant {name}")),
+            Self::ResumeUser(aor) => ("Resume", format!("user {aor}")),
             Self::RevokeToken { name, .. } => ("Revoke", format!("token {name}")),
             Self::Confirm(version) => ("Confirm", format!("version {version}")),
         }
@@ -129,8 +133,8 @@ impl ConsoleAction {
             Self::Drain(_) => "Its slots and calls move to the other nodes.",
             Self::Undrain(_) => "Its slots and their calls move back to it.",
             Self::HangUp(_) => "Both legs are disconnected. This cannot be undone.",
-            Self::DisableTrunk(_) => "No new calls are routed to it. Active calls continue.",
-            Self::EnableTrunk(_) => "New calls are routed to it again.",
+            Self::DisableTrunk(_) => "New calls to it and from it stop. Active calls continue.",
+            Self::EnableTrunk(_) => "New calls to it and from it are accepted again.",
             Self::Refill(_) => "A full burst can pass immediately.",
             Self::LiftBan(_) => "All nodes accept its traffic again.",
             Self::Acknowledge(_) => {
@@ -140,7 +144,7 @@ impl ConsoleAction {
                 "No notifications are sent for it during this time. It stays in the list."
             }
             Self::Unsilence(_) => "Notifications resume.",
-            Self::ResumeTenant(_) => "Its new calls are accepted again.",
+            Self::ResumeTenant(_) | Self::ResumeUser(_) => "Its new calls are accepted again.",
             Self::RevokeToken { .. } => "It stops working on all nodes. This cannot be undone.",
             Self::Confirm(_) => "It stays active and is not rolled back.",
         }

@@ -162,6 +162,7 @@ const CACHED: &[(&str, Duration)] = &[
     (api::list_slots::PATH, Duration::from_millis(900)),
     (api::list_alarms::PATH, Duration::from_millis(900)),
     (api::list_trunks::PATH, Duration::from_secs(2)),
+    (api::get_tenant::PATH, Duration::from_secs(4)),
     (api::show_stats::PATH, Duration::from_secs(3)),
     (api::summarize_cdrs::PATH, Duration::from_secs(5)),
     (api::list_pops::PATH, Duration::from_secs(5)),

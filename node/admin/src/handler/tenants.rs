@@ -44,6 +44,9 @@ pub(crate) async fn list(
     let newest = options.api.config().await?;
     let mut items = options.api.tenants().list().await?;
     items.retain(|tenant| caller.can_see(&tenant.name));
+    for tenant in &mut items {
+        tenant.balance = options.api.balances().show(&tenant.name.as_str().into()).await?;
+    }
     if may_read_keys(&caller) {
         let mut keys = BTreeMap::from_iter(ConfigSection::Tenant.list(&newest.text));
         for tenant in &mut items {
@@ -71,7 +74,7 @@ pub(crate) async fn show(
     let (newest, tenant) = (options.api.config().await?, Name::from(name.as_str()));
     let mut detail =
         options.api.tenants().show(tenant.clone()).await?.ok_or_else(|| unknown(&name))?;
-    detail.balance = options.api.balances().show(&tenant).await?;
+    detail.tenant.balance = options.api.balances().show(&tenant).await?;
     if may_read_keys(&caller) {
         detail.tenant.config = ConfigSection::Tenant.find(&newest.text, &name).unwrap_or_default();
     }

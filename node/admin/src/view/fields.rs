@@ -94,13 +94,13 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     // The tenant itself
     (
         "TenantView",
-        "name state suspension suspended_users cps channels calls trunks domains config",
+        "name state suspension suspended_users cps channels calls balance trunks domains config",
     ),
     (
         "TenantView.config",
         "name cps channels sell_deck currency unpriced prepaid credit_limit daily_limit low_balance",
     ),
-    ("TenantDetailView", "balance user_count users number_count numbers"),
+    ("TenantDetailView", "user_count users number_count numbers"),
     ("TenantTrunkView", "name cps channels calls"),
     (
         "BalanceView",

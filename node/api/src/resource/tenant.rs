@@ -36,6 +36,8 @@ pub struct TenantView {
     pub channels: Option<u32>,
     /// The active calls that are charged to the tenant, across the cluster.
     pub calls: u32,
+    /// The balance and the spend; `null` if no call has been charged and there is no `[[tenant]]`.
+    pub balance: Option<super::BalanceView>,
     /// The tenant's trunks.
     pub trunks: Vec<TenantTrunkView>,
     /// The tenant's SIP domains.
@@ -65,8 +67,6 @@ pub struct TenantDetailView {
     /// The limits and the usage.
     #[serde(flatten)]
     pub tenant: TenantView,
-    /// The balance and the spend; `null` if no call has been charged and there is no `[[tenant]]`.
-    pub balance: Option<super::BalanceView>,
     /// The number of users.
     pub user_count: u64,
     /// The first 20 users. Empty for a token that may not list users.

@@ -138,7 +138,7 @@ fn summary(detail: &TenantDetailView) -> Vec<(&'static str, String)> {
         ("state", format!("{}{}", tenant.state, suspension.unwrap_or_default())),
         ("usage", usage(tenant.calls, tenant.channels, tenant.cps)),
     ];
-    if let Some(it) = &detail.balance {
+    if let Some(it) = &detail.tenant.balance {
         let unit = it.currency.as_ref().map(|code| format!(" {code}")).unwrap_or_default();
         let of = |text: &str, limit: Option<&String>| {
             limit.map(|limit| format!(", {text} {limit}")).unwrap_or_default()

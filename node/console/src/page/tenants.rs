@@ -26,11 +26,14 @@ pub(super) async fn list(user: &ConsoleUser) -> Markup {
             td { (state(it)) }
             td.num { (usage(it.calls, it.channels)) }
             td.num { (dash(it.cps)) }
+            @let account = it.balance.as_ref().filter(|it| it.currency.is_some());
+            td.num { (dash(account.map(|it| amount(&it.balance, it.currency.as_deref())))) }
+            td.num { (dash(account.map(|it| amount(&it.spent_today, it.currency.as_deref())))) }
             td { (dash(it.config.get("sell_deck").map(key_text))) }
             td.num { (EDIT.button(user, "Edit", &it.name)) }
         } } };
         table(
-            "Tenant|State|>Active calls|>CPS limit|Sell deck|",
+            "Tenant|State|>Active calls|>CPS limit|>Balance|>Spent today|Sell deck|",
             "There are no tenants yet.",
             &rows,
         )
@@ -44,9 +47,8 @@ pub(super) async fn list(user: &ConsoleUser) -> Markup {
 pub(super) async fn page(user: &ConsoleUser, name: &str) -> Markup {
     let trends = Trends { tenant: name, trunk: "", since: "30d", step: "day" };
     let recent = PagingQuery { limit: Some(TOP_UPS), cursor: None };
-    let (detail, account, payments, graphs) = tokio::join!(
+    let (detail, payments, graphs) = tokio::join!(
         user.read(api::get_tenant(name)),
-        user.read(api::get_balance(name)),
         user.part(api::list_top_ups(name, &recent)),
         trends.graphs(user),
     );
@@ -65,7 +67,7 @@ pub(super) async fn page(user: &ConsoleUser, name: &str) -> Markup {
         html! {
             (heading(&format!("Tenant {name}"), &buttons))
             @if let Some(it) = &tenant.suspension { div #suspended { (suspension(it)) } }
-            div #money .stack { (render(&account, money)) }
+            @if let Some(account) = &tenant.balance { div #money .stack { (money(account)) } }
             dl #usage .tiles {
                 (tile("Active calls", &grouped(tenant.calls.into()), &tenant.channels.map_or("no limit".into(), |it| format!("limit {it}"))))
                 (tile("CPS limit", &dash(tenant.cps), ""))
@@ -77,7 +79,7 @@ pub(super) async fn page(user: &ConsoleUser, name: &str) -> Markup {
                 (card("Settings", &format!("tenant show {}", quoted(name)), &settings(detail)))
                 (card("Trunks", "", &trunks(user, tenant)))
             }
-            @if let Some(payments) = &payments { div #top-ups {
+            @if let Some(payments) = payments.as_ref().filter(|_| tenant.balance.is_some()) { div #top-ups {
                 (card("Latest top-ups", &format!("tenant top-ups {}", quoted(name)), &render(payments, |it| top_ups(user, &it.items))))
             } }
         }
@@ -120,7 +122,12 @@ fn top_ups(user: &ConsoleUser, all: &[TopUpView]) -> Markup {
 }
 
 fn state(tenant: &TenantView) -> Markup {
-    badge(if tenant.suspension.is_some() { Tone::Bad } else { Tone::Good }, &tenant.state)
+    match tenant.balance.as_ref().and_then(|it| it.limit_reached.as_deref()) {
+        _ if tenant.suspension.is_some() => badge(Tone::Bad, &tenant.state),
+        Some("daily_limit") => badge(Tone::Bad, "daily limit reached"),
+        Some(_) => badge(Tone::Bad, "balance used up"),
+        None => badge(Tone::Good, &tenant.state),
+    }
 }
 
 fn usage(calls: u32, limit: Option<u32>) -> Markup {

@@ -1,10 +1,11 @@
 //! The page of SIP users and their domains.
 
 use holdline_api as api;
-use holdline_api::PagingQuery;
+use holdline_api::{FraudStatusView, PagingQuery};
 use maud::{Markup, html};
 
 use super::PageQuery;
+use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::form::{Form, Resource, key_text};
 use crate::text::{dash, given, with_query};
@@ -31,7 +32,8 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
             @if let Some(next) = next { a.more href=(with_query("#/users", &[("cursor", next)])) { "Next" } }
         }
     });
-    let domains = user.part(api::DOMAINS.list()).await;
+    let (domains, fraud) =
+        tokio::join!(user.part(api::DOMAINS.list()), user.part(api::get_fraud_status()));
     let buttons = html! { (Form::User.button(user, "Add a user", "")) (DOMAIN.button(user, "Add a domain", "")) };
     html! {
         (heading("Users", &buttons))
@@ -39,6 +41,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
             label { "User" input name="user" value=(query.user) placeholder="user@domain"; }
             button.primary { "Show" }
         }
+        @if let Some(fraud) = &fraud { (render(fraud, |it| suspended(user, it))) }
         (card("Users", "user list", &users))
         @if let Some(domains) = &domains { (card("Domains", "domain list", &render(domains, |page| {
             table("Domain|Tenant|", "Add a domain before its users.", &html! { @for it in &page.items { tr {
@@ -48,4 +51,14 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
             } } })
         }))) }
     }
+}
+
+fn suspended(user: &ConsoleUser, fraud: &FraudStatusView) -> Markup {
+    let rows = html! { @for it in &fraud.suspensions { @if let Some(aor) = &it.user { tr {
+        th { (aor) }
+        td { (timestamp(&it.since, user.now())) }
+        td.wrap { (dash(it.rule.as_ref().or(it.by.as_ref()))) small { (it.reason.as_deref().unwrap_or_default()) } }
+        td.num { (ConsoleAction::ResumeUser(aor.clone()).button(user)) }
+    } } } };
+    html! { @if !rows.0.is_empty() { div #suspended { (card("Suspended users", "", &table("User|Since|By|", "", &rows))) } } }
 }
