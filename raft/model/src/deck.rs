@@ -15,11 +15,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use crate::ids::RatesId;
 use crate::{ConfigVersion, Keyed, Keyspace, Millis, Name};
-
-/// Identifies a set of rates by a hash of its bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct RatesId(pub [u8; 16]);
 
 /// The text is not a valid [`RatesId`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -208,6 +208,10 @@ impl FromStr for CdrId {
     }
 }
 
+/// Identifies a set of rates by a hash of its bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RatesId(pub [u8; 16]);
+
 #[cfg(test)]
 mod tests {
     use super::*;

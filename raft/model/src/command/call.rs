@@ -226,6 +226,12 @@ pub struct Admit {
 }
 
 impl Admit {
+    /// Returns the rate at which the tenant pays for the call.
+    #[must_use]
+    pub fn sell_rate(&self) -> Option<&crate::Rate> {
+        self.terms.as_ref()?.decision.pricing.rate()
+    }
+
     /// Distinguishes this INVITE and its retransmissions from other copies of the same request.
     #[must_use]
     pub fn copy_id(&self) -> u64 {

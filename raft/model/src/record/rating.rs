@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::deck::RatesId;
-use crate::{Admit, CallRecord, Cdr, Charge, Currency, Money, Name, Price, RouteDecision};
+use crate::ids::RatesId;
+use crate::{CallRecord, Cdr, Charge, Currency, Money, Name, Price, RouteDecision};
 
 /// How the duration of a call is converted to an amount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,14 +162,6 @@ impl Rating {
             cost_rate,
             ..Self::default()
         }
-    }
-}
-
-impl Admit {
-    /// Returns the rate at which the tenant pays for the call.
-    #[must_use]
-    pub fn sell_rate(&self) -> Option<&Rate> {
-        self.terms.as_ref()?.decision.pricing.rate()
     }
 }
 
