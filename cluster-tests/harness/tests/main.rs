@@ -56,6 +56,7 @@ mod sessions;
 mod sipp_calls;
 mod startup_errors;
 mod stats;
+mod tenants;
 mod traces;
 mod transfers;
 mod trunks;

@@ -19,6 +19,7 @@ mod reads;
 mod reference;
 mod roles;
 mod slips;
+mod tenants;
 mod writes;
 
 use std::time::Duration;

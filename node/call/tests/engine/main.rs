@@ -18,6 +18,7 @@ mod failover;
 mod floods;
 mod forking;
 mod forwarding;
+mod guessing;
 mod hangup;
 mod identify;
 mod keepalive;

@@ -5,6 +5,7 @@ mod balance;
 mod calls;
 mod cdrs;
 mod config;
+mod customers;
 mod deck;
 mod fencing;
 mod joining;

@@ -79,7 +79,7 @@ impl LimitPlan {
     #[must_use]
     pub fn applicable_limits<'a>(
         &self,
-        request: &LimitRequest<'_>,
+        request: &LimitRequest<'a>,
         demand: &Demand,
         trunks: impl Iterator<Item = &'a str> + Clone,
     ) -> Vec<String> {

@@ -1,0 +1,78 @@
+//! A tenant as one object, and who may suspend, resume and change it.
+
+use holdline_model::access::AccessRole::{Admin, Operator};
+
+use super::*;
+
+async fn accepted(cluster: &TestCluster, line: &str) -> Value {
+    let response = run(cluster, line).await;
+    assert_eq!(response.status, 200, "{line}: {}", response.body);
+    response.json()
+}
+
+#[tokio::test]
+async fn one_request_creates_or_edits_a_tenant_with_its_limits() {
+    let cluster = TestCluster::of(1);
+    assert_eq!(run(&cluster, "GET /v1/tenants/globex").await.status, 404);
+    assert_eq!(run(&cluster, "POST /v1/tenants/globex/suspend").await.status, 404);
+    accepted(&cluster, r#"PATCH /v1/tenants/globex {"cps": 10}"#).await;
+    accepted(&cluster, r#"PATCH /v1/tenants/globex {"channels": 30}"#).await;
+    let trunk = r#"{"tenant": "globex", "address": "192.0.2.88", "channels": 4}"#;
+    accepted(&cluster, &format!("PUT /v1/trunks/globex-pbx {trunk}")).await;
+    accepted(&cluster, r#"PUT /v1/fraud/rules/sat {"prefixes": ["+881"], "max_spend": 5}"#).await;
+    let shown = accepted(&cluster, "GET /v1/tenants/globex").await;
+    let fields = ["state", "cps", "channels", "trunks", "other_limits"].map(|it| shown[it].clone());
+    let trunks = json!([{"name": "globex-pbx", "cps": null, "channels": 4, "calls": 0}]);
+    assert_eq!(json!(fields), json!(["active", 10, 30, trunks, ["fraud rule sat"]]));
+    assert_eq!(accepted(&cluster, "GET /v1/tenants/acme").await["user_count"], 1);
+}
+
+#[tokio::test]
+async fn a_fraud_rule_that_could_never_act_is_rejected() {
+    let cluster = TestCluster::of(1);
+    for (keys, problem) in [
+        (r#"{"prefixes": ["+881"]}"#, "has no threshold"),
+        (r#"{"prefixes": ["+881*"], "max_spend": 5}"#, "is not a prefix"),
+        (r#"{"tenants": ["acne"], "max_spend": 5}"#, "does not exist"),
+        (r#"{"hang_up": true, "max_spend": 5}"#, "ends no calls"),
+    ] {
+        let response = run(&cluster, &format!("PUT /v1/fraud/rules/sat {keys}")).await;
+        assert!(response.status.is_client_error(), "{keys}");
+        assert!(response.body.contains(problem), "{}", response.body);
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_can_neither_resume_itself_nor_change_its_limits_or_prices() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, r#"PATCH /v1/tenants/acme {"channels": 1}"#).await;
+    let operator = cluster.grant("noc", Operator, None);
+    let suspend = request(r#"POST /v1/tenants/acme/suspend {"reason": "unpaid"}"#);
+    assert_eq!(send_as(&cluster, &operator, suspend).await.json()["by"], "noc");
+    accepted(&cluster, "POST /v1/users/alice@example.com/suspend").await;
+    let own = cluster.grant("boss", Admin, Some("acme"));
+    for line in [
+        "POST /v1/tenants/acme/resume",
+        "POST /v1/users/alice@example.com/resume",
+        r#"PATCH /v1/tenants/acme {"channels": 99}"#,
+        r#"PATCH /v1/tenants/acme {"sell_deck": null}"#,
+        r#"PATCH /v1/trunks/a {"cps": 99}"#,
+        "DELETE /v1/tenants/acme",
+        "DELETE /v1/fraud/rules/sat",
+        "POST /v1/limits/reset",
+        r#"PUT /v1/config {"rollback_to": 1}"#,
+    ] {
+        assert_eq!(send_as(&cluster, &own, request(line)).await.status, 403, "{line}");
+    }
+    let seen = send_as(&cluster, &own, request("GET /v1/tenants/acme")).await;
+    assert_eq!(
+        json!([seen.json()["state"], seen.json()["suspended_users"]]),
+        json!(["suspended", 1])
+    );
+    assert!(!seen.body.contains("unpaid") && !seen.body.contains("noc"), "{}", seen.body);
+    assert_eq!(send_as(&cluster, &own, request("GET /v1/tenants/default")).await.status, 404);
+    assert_eq!(run(&cluster, "POST /v1/tenants/acme/resume").await.status, 204);
+    let left = accepted(&cluster, "GET /v1/fraud").await;
+    assert_eq!(left["suspensions"].as_array().unwrap().len(), 1);
+    assert_eq!(left["suspensions"][0]["user"], "alice@example.com");
+}
