@@ -32,7 +32,9 @@ async fn put(api: Arc<NodeApi>, cents: usize) -> anyhow::Result<()> {
          3000000-3006998,0.1,1,1"
     );
     let (file, (layout, before)) = (file.into_bytes(), Default::default());
-    let rates = api.import_rates(DeckUpload { file, layout, before, now: Millis(0) }).await??;
+    let rates = api
+        .import_rates(DeckUpload { file, layout, before, is_merge: false, now: Millis(0) })
+        .await??;
     api.stage_rates("callee".into(), &rates).await?;
     let change =
         ResourceChange::Put([("rates".to_owned(), Some(rates.id.to_string().into()))].into());

@@ -1,5 +1,7 @@
 //! The US jurisdiction of a call, derived from the area codes (NPA) of caller and callee.
 
+use crate::prefix::international;
+
 /// Selects which of a tariff's three rates applies to a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Jurisdiction {
@@ -12,10 +14,12 @@ pub enum Jurisdiction {
 }
 
 impl Jurisdiction {
-    /// Returns the jurisdiction of a call between two numbers.
+    /// Returns the jurisdiction of a call between two numbers. The caller may have ten digits, as it
+    /// often has between North American switches.
     #[must_use]
     pub fn of(caller: &str, called: &str) -> Self {
-        match state(caller).zip(state(called)) {
+        let with_country = |number| state(international(number).strip_prefix('1')?);
+        match with_country(caller).or_else(|| state(caller)).zip(with_country(called)) {
             Some((from, to)) if from == to => Self::Intrastate,
             Some(_) => Self::Interstate,
             None => Self::Indeterminate,
@@ -33,9 +37,8 @@ impl Jurisdiction {
     }
 }
 
-/// Returns the state or territory of a number, by the NANPA assignments in libphonenumber 9.0.
-fn state(number: &str) -> Option<&'static str> {
-    let national = crate::prefix::international(number).strip_prefix('1')?;
+/// Returns the state or territory of ten digits, by the NANPA assignments in libphonenumber 9.0.
+fn state(national: &str) -> Option<&'static str> {
     let area: u16 = national.get(..3).filter(|_| national.len() == 10)?.parse().ok()?;
     Some(match area {
         907 => "AK",

@@ -14,6 +14,7 @@
 )]
 
 mod encoding;
+mod export;
 mod import;
 mod jurisdiction;
 mod layout;
@@ -24,7 +25,7 @@ mod tariff;
 pub use encoding::{CorruptRates, rates_id};
 pub use holdline_model::{Currency, InvalidPrice, Price};
 pub use import::{
-    DeckImport, ImportError, ImportReport, MAX_FILE_BYTES, RowError, RowProblem, import,
+    DeckImport, ImportError, ImportReport, Importer, MAX_FILE_BYTES, RowError, RowProblem, import,
 };
 pub use jurisdiction::Jurisdiction;
 pub use layout::{Column, DateOrder, DeckLayout, Headings, LayoutError, ZoneOffset};

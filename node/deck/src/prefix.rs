@@ -30,6 +30,11 @@ impl DialPrefix {
         16 - self.0.trailing_zeros() / 4
     }
 
+    /// Returns the prefix without its last digit, or `None` if it is empty.
+    pub(crate) const fn shorter(self) -> Option<Self> {
+        if self.0 == 0 { None } else { Some(Self(self.0 & !(0xf << (64 - 4 * self.len())))) }
+    }
+
     pub(crate) const fn is_prefix_of(self, number: Self) -> bool {
         (self.0 ^ number.0).leading_zeros() >= 4 * self.len()
     }

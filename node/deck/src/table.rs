@@ -181,6 +181,7 @@ impl RateTable {
         self.rows.chunk_by(|a, b| a.prefix == b.prefix)
     }
 
+    /// Returns the rates of exactly this prefix, oldest first.
     pub(crate) fn rates_of(&self, prefix: DialPrefix) -> impl Iterator<Item = DeckRate<'_>> {
         let rows = self.rows.iter().skip(self.rows.partition_point(|row| row.prefix < prefix));
         rows.take_while(move |row| row.prefix == prefix).filter_map(|row| self.rate(row))

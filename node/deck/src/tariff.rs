@@ -39,6 +39,11 @@ impl Tariff {
     /// The `until` of a tariff that never expires.
     pub const NO_END: Millis = Millis(u64::MAX);
 
+    /// Returns whether two tariffs differ in nothing but their period.
+    pub(crate) fn has_terms_of(&self, other: &Self) -> bool {
+        Self { from: other.from, until: other.until, ..*self } == *other
+    }
+
     /// Returns the price per minute.
     #[must_use]
     pub const fn rate(&self, jurisdiction: Jurisdiction) -> Price {

@@ -160,6 +160,13 @@ impl ChangeRequest {
         self.query.yes && names_version
     }
 
+    /// Requires `version` to be active, unless the caller has named a version. This confirms nothing.
+    pub(super) fn expect_by_default(&mut self, version: u64) {
+        if self.query.version.is_none() && self.headers.if_match.is_none() {
+            (self.query.version, self.query.yes) = (Some(version), false);
+        }
+    }
+
     /// Returns whether a PUT must not replace an existing resource.
     pub(super) fn only_adds(&self) -> bool {
         self.headers.if_none_match.is_some() || self.query.replace == Some(false)

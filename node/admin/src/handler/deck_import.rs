@@ -19,11 +19,12 @@ use holdline_api::{ConfigChangedView, ConfigQuery, DeckChangedView, DeckQuery, P
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
 use holdline_control::{ClusterApiError, DeckUpload, ImportedRates};
 use holdline_deck::{DeckLayout, MAX_FILE_BYTES, RateChanges};
+use holdline_model::deck::RatesId;
 use tokio::sync::Mutex;
 
 use super::config_change::{ChangeRequest, ConfigHeaders, Tagged};
 use super::decks::DeckPath;
-use crate::params::{PathParams, QueryParams, parse};
+use crate::params::{PathParams, QueryParams, parse, shortened};
 use crate::{AdminOptions, guard};
 
 /// Serializes imports, so that a node holds only one file in memory. The lock is taken before the
@@ -51,14 +52,20 @@ pub(crate) async fn put(
     parts: Parts,
     body: Body,
 ) -> Result<Tagged<DeckChangedView>, Problem> {
-    let (layout, request) = (layout(&query)?, change_request(&options, &parts).await?);
+    let (layout, mut request) = (layout(&query)?, change_request(&options, &parts).await?);
     let _alone = imports.0.lock().await;
     let file = receive(body, options.limits.head_timeout, MAX_FILE_BYTES).await?;
     let all = options.api.decks().await?;
     let known = all.decks.into_iter().find(|deck| *deck.config.name == *name);
     let is_new = known.is_none() || request.only_adds();
+    let (is_merge, base) =
+        (query.merge == Some(true), known.as_ref().and_then(|it| it.config.rates));
+    if is_merge && base.is_none() {
+        let detail = format!("deck \"{}\" has no rates to merge into", shortened(&name));
+        return Err(NotFound::problem(detail, "check the name, or import a complete deck first"));
+    }
     let (stored, before) = known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
-    let upload = DeckUpload { file, layout: layout.or(stored), before, now: all.now };
+    let upload = DeckUpload { file, layout: layout.or(stored), before, is_merge, now: all.now };
     let rates = options.api.import_rates(upload).await?.map_err(|error| {
         holdline_metrics::deck_imports_rejected_total().increment(1);
         InvalidDeck::problem(
@@ -79,7 +86,8 @@ pub(crate) async fn put(
             let version = Some(version);
             return Err(ClusterApiError::ConfirmationRequired { effects, version }.into());
         }
-        options.api.stage_rates(name.into(), &rates).await?;
+        options.api.stage_rates(name.as_str().into(), &rates).await?;
+        require_rates(&options, &mut request, &name, base).await?;
     }
     let (tag, Json(mut config)) = request.make(to).await?;
     let RateChanges { added, removed, increased, decreased } = rates.changes;
@@ -87,12 +95,40 @@ pub(crate) async fn put(
         config.changes.push(format!(
             "prefixes: {added} added, {removed} removed or blocked, {increased} increased, {decreased} decreased"
         ));
+        if let outliers @ 1.. = rates.report.outliers {
+            config.changes.push(format!("prices far out of line: {outliers}; see the warnings"));
+        }
     }
     Ok((tag, Json(DeckChangedView { file: rates.report.into(), config })))
 }
 
-const DECK_PARAMETERS: [&str; 7] =
-    ["trunks", "exchange_rate", "columns", "currency", "dates", "utc_offset", "country_code"];
+/// Makes a change fail if the deck no longer has the rates `base`. The new rates contain some of
+/// them, so an import through another node would be undone.
+async fn require_rates(
+    options: &AdminOptions,
+    request: &mut ChangeRequest,
+    name: &str,
+    base: Option<RatesId>,
+) -> Result<(), Problem> {
+    let all = options.api.decks().await?;
+    if all.decks.iter().find(|it| *it.config.name == *name).and_then(|it| it.config.rates) != base {
+        let detail = format!("deck \"{name}\" was changed during this import");
+        return Err(ConfigChanged::problem(detail, "import the file again"));
+    }
+    request.expect_by_default(all.version);
+    Ok(())
+}
+
+const DECK_PARAMETERS: &[&str] = &[
+    "merge",
+    "trunks",
+    "exchange_rate",
+    "columns",
+    "currency",
+    "dates",
+    "utc_offset",
+    "country_code",
+];
 
 fn layout(query: &DeckQuery) -> Result<DeckLayout, Problem> {
     let DeckQuery { columns, currency, dates, utc_offset, country_code, .. } = query;
@@ -115,6 +151,10 @@ fn layout(query: &DeckQuery) -> Result<DeckLayout, Problem> {
 /// Returns the keys for the deck's configuration section.
 fn keys(query: DeckQuery, rates: &ImportedRates) -> BTreeMap<String, Option<toml::Value>> {
     let mut keys = toml::Table::try_from(&rates.report.layout).unwrap_or_default();
+    // A sheet of changes often has other columns than the carrier's complete deck.
+    if query.merge == Some(true) {
+        keys.remove("columns");
+    }
     let trunks = query.trunks.as_ref().map(|it| it.split_terminator(',').collect::<Vec<_>>());
     keys.extend(trunks.map(|trunks| ("trunks".to_owned(), trunks.into())));
     keys.extend(query.exchange_rate.map(|rate| ("exchange_rate".to_owned(), rate.into())));

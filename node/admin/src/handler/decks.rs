@@ -1,18 +1,28 @@
 //! `/v1/decks` and `/v1/rates`: rate decks and rate lookups.
 
+use std::convert::Infallible;
+use std::sync::Arc;
+
 use axum::Json;
+use axum::body::Body;
 use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse as _, Response};
+use futures::{StreamExt as _, stream};
 use holdline_api as api;
 use holdline_api::kind::{
     AwaitingConfirmation, BadRequest, ConfigChanged, ConfirmationRequired, InvalidConfig, NotFound,
     PreconditionFailed,
 };
 use holdline_api::{
-    ConfigChangedView, ConfigQuery, DeckRateView, DeckView, PageView, Problem, RateQuery, RatedCall,
+    ConfigChangedView, ConfigQuery, DeckExportQuery, DeckRateView, DeckVersionView, DeckView,
+    PageView, Problem, RateQuery, RatedCall,
 };
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
 use holdline_control::ActiveDeck;
-use holdline_deck::{DialPrefix, Jurisdiction};
+use holdline_deck::{DialPrefix, Jurisdiction, RateTable};
+use holdline_model::Name;
+use holdline_model::deck::KEPT_RATES;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -54,6 +64,49 @@ pub(crate) async fn show(
     Ok(tagged(all.version, find(all.decks, &path.name)?.into()))
 }
 
+/// List the versions of a rate deck, newest first, as far as the configuration history reaches
+#[utoipa::path(
+    get, path = api::list_deck_versions::PATH, operation_id = "listDeckVersions", tag = "configuration",
+    params(DeckPath),
+    responses((status = 200, description = "The versions, on one page", body = PageView<DeckVersionView>), BadRequest, NotFound),
+)]
+pub(crate) async fn versions(
+    State(options): State<AdminOptions>,
+    PathParams(DeckPath { name }): PathParams<DeckPath>,
+) -> Result<Json<PageView<DeckVersionView>>, Problem> {
+    let items = options.api.deck_versions(name.clone()).await?;
+    if items.is_empty() {
+        find(options.api.decks().await?.decks, &name)?;
+    }
+    Ok(Json(PageView { items, next: None }))
+}
+
+/// Export the rates of a deck as a CSV file that can be imported again
+#[utoipa::path(
+    get, path = api::export_deck::PATH, operation_id = "exportDeck", tag = "configuration",
+    params(DeckPath, DeckExportQuery),
+    responses((status = 200, description = "One row per prefix and effective date", body = String, content_type = "text/csv"), BadRequest, NotFound),
+)]
+pub(crate) async fn export(
+    State(options): State<AdminOptions>,
+    PathParams(DeckPath { name }): PathParams<DeckPath>,
+    QueryParams(query): QueryParams<DeckExportQuery>,
+) -> Result<Response, Problem> {
+    let table = match &query.version {
+        Some(version) => stored(&options, version).await?.1,
+        None => find(options.api.decks().await?.decks, &name)?.table,
+    };
+    let head = stream::iter([table.csv_header()]);
+    let parts = stream::unfold((table, 0), |(table, first)| async move {
+        // Calls share these threads.
+        tokio::task::yield_now().await;
+        let part = table.csv_rows(first..first + EXPORTED_AT_ONCE);
+        (!part.is_empty()).then_some((part, (table, first + EXPORTED_AT_ONCE)))
+    });
+    let body = Body::from_stream(head.chain(parts).map(Ok::<_, Infallible>));
+    Ok(([(header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present")], body).into_response())
+}
+
 /// Remove a rate deck; its trunks become eligible for every number again
 #[utoipa::path(
     delete, path = api::remove_deck::PATH, operation_id = "removeDeck", tag = "configuration",
@@ -93,12 +146,14 @@ pub(crate) async fn rates(
     let all = options.api.decks().await?;
     let at = query.at.map_or(Ok(all.now), |at| params::time("at", &at))?;
     let (jurisdiction, seconds) = (Jurisdiction::of(from, number), query.duration_s.unwrap_or(60));
-    let decks = match query.deck {
-        Some(name) => vec![find(all.decks, &name)?],
-        None => all.decks,
+    let named = |deck: ActiveDeck| (deck.config.name, deck.table);
+    let decks = match (query.version, query.deck) {
+        (Some(version), _) => vec![stored(&options, &version).await?],
+        (None, Some(name)) => vec![named(find(all.decks, &name)?)],
+        (None, None) => all.decks.into_iter().map(named).collect(),
     };
     let call = RatedCall { to, at, jurisdiction, seconds };
-    let items = decks.iter().map(|deck| DeckRateView::new(&deck.config.name, &deck.table, call));
+    let items = decks.iter().map(|(name, table)| DeckRateView::new(name, table, call));
     Ok(Json(PageView { items: items.collect(), next: None }))
 }
 
@@ -108,3 +163,15 @@ fn find(decks: Vec<ActiveDeck>, name: &str) -> Result<ActiveDeck, Problem> {
         NotFound::problem(detail, "see holdline deck list, or GET /v1/decks")
     })
 }
+
+async fn stored(options: &AdminOptions, version: &str) -> Result<(Name, Arc<RateTable>), Problem> {
+    let id = params::parse("version", version, "0123456789abcdef0123456789abcdef")?;
+    options.api.stored_rates(id).await?.ok_or_else(|| {
+        NotFound::problem(
+            format!("version {id} is not stored: only the last {KEPT_RATES} of each deck are"),
+            "see holdline deck history; a CDR also contains its own rate and increments",
+        )
+    })
+}
+
+const EXPORTED_AT_ONCE: usize = 500;

@@ -130,6 +130,8 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .merge(config_resources::domains::router())
         .routes(routes!(decks::list))
         .routes(routes!(decks::show, deck_import::put, decks::remove))
+        .routes(routes!(decks::versions))
+        .routes(routes!(decks::export))
         .routes(routes!(decks::rates))
         .routes(routes!(limits::show, limits::replace))
         .routes(routes!(limits::reset))

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::{ConfigChangedView, ConfigQuery};
-use crate::endpoint::declare;
+use crate::endpoint::{Raw, declare};
 use crate::page::PageView;
 use crate::time::{self, Timestamp};
 
@@ -17,6 +17,10 @@ declare! {
     get_deck(name: &str) -> DeckView: GET "/v1/decks/{name}", ANY, AllTenants, Never;
     remove_deck(name: &str) ?ConfigQuery -> ConfigChangedView:
         DELETE "/v1/decks/{name}", OPERATOR, AllTenants, Change;
+    list_deck_versions(name: &str) -> PageView<DeckVersionView>:
+        GET "/v1/decks/{name}/versions", RECORDS, AllTenants, Never;
+    export_deck(name: &str) ?DeckExportQuery -> Raw:
+        GET "/v1/decks/{name}/export", RECORDS, AllTenants, Never;
     look_up_rates() ?RateQuery -> PageView<DeckRateView>:
         GET "/v1/rates", RECORDS, AllTenants, Never;
     put_deck(name: &str) ?DeckQuery -> DeckChangedView:
@@ -30,7 +34,7 @@ pub struct DeckView {
     pub name: String,
     /// The trunks whose calls it prices.
     pub trunks: Vec<String>,
-    /// The id of the current rates; `null` until a file has been imported.
+    /// The version of the current rates, as CDRs cite it; `null` until a file has been imported.
     pub rates: Option<String>,
     /// The number of prefixes.
     pub prefixes: usize,
@@ -46,6 +50,33 @@ pub struct DeckView {
     pub layout: holdline_deck::DeckLayout,
 }
 
+/// A version of a deck's rates, and when it was active.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeckVersionView {
+    /// The version, as in a CDR's `sell_deck_version` and `cost_deck_version`.
+    pub version: String,
+    /// The configuration version that activated it, or the oldest one that is retained.
+    pub config_version: u64,
+    /// When that configuration version became active.
+    pub activated_at: Timestamp,
+    /// When the rates were replaced; `null` for the current ones.
+    pub replaced_at: Option<Timestamp>,
+    /// The author of the configuration version.
+    pub author: String,
+    /// The author's comment.
+    pub comment: String,
+    /// Whether the rates are still stored, so that they can be looked up, exported and restored.
+    pub stored: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct DeckExportQuery {
+    /// The version of the rates; defaults to the current one
+    pub version: Option<String>,
+}
+
 /// How a carrier's file was interpreted.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DeckFileView {
@@ -57,6 +88,10 @@ pub struct DeckFileView {
     pub blocked: usize,
     /// The number of rates with an effective date in the future.
     pub future: usize,
+    /// The future date before which the file changes nothing; `null` if it takes effect at once.
+    pub effective_at: Option<Timestamp>,
+    /// The number of prices that are far out of line. `warnings` lists the most extreme.
+    pub outliers: usize,
     /// The currency of the prices.
     pub currency: Option<String>,
     /// The file's column headings, by field.
@@ -123,8 +158,18 @@ pub struct RatedCall {
 
 impl From<ImportReport> for DeckFileView {
     fn from(report: ImportReport) -> Self {
-        let ImportReport { layout, columns, guesses, warnings, rows, prefixes, blocked, later } =
-            report;
+        let ImportReport {
+            layout,
+            columns,
+            guesses,
+            warnings,
+            rows,
+            prefixes,
+            blocked,
+            later,
+            start,
+            outliers,
+        } = report;
         let columns = columns.into_iter().map(|(column, at)| (column.to_string(), at)).collect();
         let explicit_columns = layout.columns.keys().map(ToString::to_string).collect();
         let currency = layout.currency.map(|currency| currency.to_string());
@@ -133,6 +178,8 @@ impl From<ImportReport> for DeckFileView {
             prefixes,
             blocked,
             future: later,
+            effective_at: start.map(time::format),
+            outliers,
             currency,
             columns,
             explicit_columns,
@@ -190,6 +237,8 @@ pub struct RateQuery {
     pub duration_s: Option<u32>,
     /// Only this deck
     pub deck: Option<String>,
+    /// Only this version of a deck's rates, as a CDR cites it
+    pub version: Option<String>,
 }
 
 /// The result of a rate deck import.
@@ -202,10 +251,12 @@ pub struct DeckChangedView {
     pub config: ConfigChangedView,
 }
 
-/// Import settings. They are stored with the deck and reused for its next file.
+/// Import settings. Except for `merge`, they are stored with the deck and reused for its next file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DeckQuery {
+    /// The file lists only changes: keep the prefixes that it omits
+    pub merge: Option<bool>,
     /// Comma-separated trunks that the deck prices; a new deck defaults to the trunk with the same
     /// name
     pub trunks: Option<String>,

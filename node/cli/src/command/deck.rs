@@ -35,9 +35,9 @@ pub(crate) enum RateDeckCommand {
     },
     /// Show what importing a CSV file would change
     Plan(DeckFileArgs),
-    /// Import a CSV file, atomically replacing the deck's rates
+    /// Import a CSV file atomically: a complete deck, or with --merge a sheet of changes
     ///
-    /// The layout options are saved and reused for the deck's next import.
+    /// Nothing changes before the file's effective dates. The layout options are saved and reused for the deck's next import.
     Apply {
         #[command(flatten)]
         deck: DeckFileArgs,
@@ -50,6 +50,19 @@ pub(crate) enum RateDeckCommand {
     Show {
         /// Deck name
         name: String,
+    },
+    /// List the versions of a deck's rates, which CDRs cite
+    History {
+        /// Deck name
+        name: String,
+    },
+    /// Print a deck's rates as a CSV file
+    Export {
+        /// Deck name
+        name: String,
+        /// Version of the rates. Defaults to the current one
+        #[arg(long, value_name = "VERSION")]
+        version: Option<String>,
     },
     /// Look up the price of a call in each deck
     Lookup(LookupArgs),
@@ -68,6 +81,9 @@ pub(crate) struct DeckFileArgs {
     name: String,
     /// CSV file, or - for standard input
     file: PathBuf,
+    /// The file lists only changes: keep the prefixes that it omits
+    #[arg(long)]
+    merge: bool,
     /// Outbound trunks that the deck prices, comma-separated. A new deck defaults to the trunk of
     /// the same name
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -96,6 +112,9 @@ pub(crate) struct LookupArgs {
     /// Only this deck
     #[arg(long, value_name = "NAME")]
     deck: Option<String>,
+    /// Only this version of a deck's rates, as a CDR cites it
+    #[arg(long, value_name = "VERSION", conflicts_with = "file")]
+    version: Option<String>,
     /// Look up the price in this CSV file, without a cluster
     #[arg(long, conflicts_with = "deck")]
     file: Option<PathBuf>,
@@ -195,6 +214,18 @@ pub(super) fn run(
             let Some(deck) = target.fetch(api::get_deck(name), output)? else { return Ok(()) };
             show(&deck, output)?;
         }
+        RateDeckCommand::History { name } => {
+            let request = api::list_deck_versions(name);
+            let Some(page) = target.fetch(request, output)? else { return Ok(()) };
+            let header =
+                ["VERSION", "CONFIG", "ACTIVATED", "REPLACED", "STORED", "AUTHOR", "COMMENT"];
+            output.table(&header, &[1], page.items.into_iter().map(version_row).collect())?;
+        }
+        RateDeckCommand::Export { name, version } => {
+            let request =
+                api::export_deck(name, &api::DeckExportQuery { version: version.clone() });
+            super::number::download(target, request, "the exported rates", output)?;
+        }
         RateDeckCommand::Remove { name, options } => {
             change(target, options, output, |query| api::remove_deck(name, query))?;
         }
@@ -216,9 +247,12 @@ fn upload(
         ));
     }
     let trunks = (!deck.trunk.is_empty()).then(|| deck.trunk.join(","));
+    let merge = deck.merge.then_some(true);
     let exchange_rate = deck.exchange_rate.map(|rate| rate.to_string());
-    let request =
-        api::put_deck(&deck.name, &DeckQuery { trunks, exchange_rate, ..DeckQuery::default() });
+    let request = api::put_deck(
+        &deck.name,
+        &DeckQuery { merge, trunks, exchange_rate, ..DeckQuery::default() },
+    );
     let request = request.query(&keys(&deck.layout.layout())).csv(file);
     let client = target.client()?.with_timeout(UPLOAD_TIMEOUT);
     let request = |yes, version| request.clone().query(&options.query(yes, version));
@@ -237,6 +271,7 @@ fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRate
             at: at.map(|at| at.to_string()),
             duration_s: Some(seconds),
             deck: args.deck.clone(),
+            version: args.version.clone(),
         };
         return Ok(target.client()?.fetch(api::look_up_rates(&query))?);
     };
@@ -256,6 +291,9 @@ fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> 
     }
     for guess in &file.guesses {
         output.line(&format!("detected: {guess}"))?;
+    }
+    if let Some(at) = &file.effective_at {
+        output.line(&format!("the file changes nothing before {} UTC", human::time(at)))?;
     }
     for warning in &file.warnings {
         output.error(&format!("warning: {warning}"));
@@ -309,6 +347,18 @@ fn show(deck: &DeckView, output: &mut Console) -> Result<(), CliError> {
     Ok(())
 }
 
+fn version_row(it: api::DeckVersionView) -> Vec<String> {
+    vec![
+        it.version,
+        it.config_version.to_string(),
+        human::time(&it.activated_at),
+        dash(it.replaced_at.as_deref().map(human::time)),
+        if it.stored { "yes" } else { "no" }.to_owned(),
+        it.author,
+        it.comment,
+    ]
+}
+
 fn row(deck: &DeckView) -> Vec<String> {
     vec![
         deck.name.clone(),
@@ -352,7 +402,7 @@ pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, CliError> {
 }
 
 const HEADER: [&str; 7] =
-    ["DECK", "TRUNKS", "PREFIXES", "MEMORY", "CURRENCY", "EXCHANGE RATE", "RATES"];
+    ["DECK", "TRUNKS", "PREFIXES", "MEMORY", "CURRENCY", "EXCHANGE RATE", "VERSION"];
 
 /// Uploading a larger file takes several seconds, so a notice is printed first.
 const LARGE_BYTES: usize = 4 << 20;

@@ -115,7 +115,10 @@ pub(super) fn run(
             let file = deck::read(&file, MAX_FILE_BYTES)?;
             change(cluster, options, output, |query| api::import_numbers(query).csv(file.clone()))
         }
-        NumberCommand::Export { tenant } => export(cluster, &NumberExportQuery { tenant }, output),
+        NumberCommand::Export { tenant } => {
+            let request = api::export_numbers(&NumberExportQuery { tenant });
+            download(cluster, request, "the exported numbers", output)
+        }
     }
 }
 
@@ -137,15 +140,17 @@ fn change(
     Ok(())
 }
 
-fn export(
+/// Prints a file as it arrives. `what` names it in an error.
+pub(super) fn download(
     cluster: &ClusterTarget,
-    query: &NumberExportQuery,
+    request: Request<api::Raw>,
+    what: &str,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let client = cluster.client()?.with_timeout(TRANSFER_TIMEOUT);
-    let mut stream = client.stream(api::export_numbers(query))?;
+    let mut stream = client.stream(request)?;
     loop {
-        let interrupted = |error| CliError::File { path: "the exported numbers".into(), error };
+        let interrupted = |error| CliError::File { path: what.into(), error };
         let part = stream.body.fill_buf().map_err(interrupted)?;
         let length = part.len();
         if length == 0 || !output.data(part)? {

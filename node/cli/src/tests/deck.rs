@@ -77,3 +77,30 @@ fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
     apply("--exchange-rate=0.92").result.unwrap();
     assert!(shown(&cluster, &["deck", "show", "a"]).contains("exchange rate  0.9200\n"));
 }
+
+#[test]
+fn changes_are_merged_and_each_version_can_be_looked_up() {
+    let cluster = TestCluster::of(1);
+    let with = |words: &[&str], text| {
+        let file = written(text);
+        holdline(&[words, &[file.path().to_str().unwrap(), "--url", &cluster.url]].concat())
+    };
+    let price = |more: &[&str]| shown(&cluster, &[&["deck", "lookup", "+49151"], more].concat());
+    let changes = "code,rate\n4915,0.009\n";
+    has(&with(&["deck", "apply", "a", "--merge"], changes).error().1, &["no rates to merge into"]);
+    let complete = "code,EUR,increment\n49,0.005,1/1\n4915,0.09,1/1\n";
+    with(&["deck", "apply", "a", "--yes"], complete).result.unwrap();
+    let planned = with(&["deck", "plan", "a", "--merge"], changes).out;
+    has(&planned, &["0 removed or blocked", "1 decreased", "prices far out of line: 1"]);
+    with(&["deck", "apply", "a", "--merge"], changes).result.unwrap();
+    has(&price(&[]), &["1/1 60 s 0.0090 EUR"]);
+    has(&shown(&cluster, &["deck", "export", "a"]), &["49,\"\",0.0050,", "4915,\"\",0.0090,"]);
+    let history = shown(&cluster, &["deck", "history", "a"]);
+    let versions: Vec<_> = history.lines().skip(1).filter_map(|it| it.split(' ').next()).collect();
+    assert_eq!(versions.len(), 2, "{history}");
+    has(&shown(&cluster, &["deck", "show", "a"]), &[versions[0]]);
+    has(&price(&["--version", versions[1]]), &["0.0900 EUR"]);
+    has(&shown(&cluster, &["deck", "export", "a", "--version", versions[1]]), &["0.0900"]);
+    let unknown = ["deck", "lookup", "+49", "--version", &"0".repeat(32), "--url", &cluster.url];
+    has(&holdline(&unknown).error().1, &["is not stored"]);
+}

@@ -2,12 +2,15 @@
 //! that an import does not delay calls.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_api::DeckView;
-use holdline_config::{DeckConfig, SharedConfig};
-use holdline_deck::{DeckImport, DeckLayout, ImportError, ImportReport, RateChanges, RateTable};
+use holdline_api::{DeckVersionView, DeckView, time};
+use holdline_config::{ConfigSection, DeckConfig, SharedConfig};
+use holdline_deck::{
+    DeckImport, DeckLayout, ImportError, ImportReport, Importer, RateChanges, RateTable,
+};
 use holdline_model::deck::{CHUNK_BYTES, DeckCommand, RatesChunk, RatesId, StoredRates};
 use holdline_model::{Command, Millis, Name};
 use holdline_routing::Routing;
@@ -45,6 +48,8 @@ pub struct DeckUpload {
     pub layout: DeckLayout,
     /// The rates that the file replaces.
     pub before: Arc<RateTable>,
+    /// Whether the file lists only changes to `before`.
+    pub is_merge: bool,
     /// The time of the import.
     pub now: Millis,
 }
@@ -66,14 +71,25 @@ pub struct ImportedRates {
 
 impl DeckUpload {
     /// Parses the file. This takes seconds for a million rows.
-    fn import(self) -> Result<ImportedRates, ImportError> {
-        let Self { file, layout, before, now } = self;
-        let DeckImport { table, report } =
-            holdline_deck::import(&file, layout, Some(&before), now)?;
+    fn import(self, canceled: &AtomicBool) -> Result<ImportedRates, ImportError> {
+        let Self { file, layout, before, is_merge, now } = self;
+        let canceled = Some(canceled);
+        let importer = Importer { layout, before: Some(&before), is_merge, now, canceled };
+        let DeckImport { table, report } = importer.import(&file)?;
         drop(file);
         let (bytes, changes) = (Bytes::from(table.encode()), before.changes(&table, now));
         let id = holdline_deck::rates_id(&bytes);
         Ok(ImportedRates { id, bytes, table: Arc::new(table), report, changes })
+    }
+}
+
+/// Cancels an import when the request that waits for it is dropped.
+#[derive(Default)]
+struct CancelOnDrop(Arc<AtomicBool>);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
     }
 }
 
@@ -106,8 +122,61 @@ impl NodeApi {
         Ok(ActiveDecks { version: active.version, now: self.clock.utc(), decks })
     }
 
+    /// Returns the versions of a deck that the retained configuration versions had, newest first.
+    pub async fn deck_versions(
+        &self,
+        name: String,
+    ) -> Result<Vec<DeckVersionView>, ClusterApiError> {
+        self.read(move |state| {
+            let (mut versions, mut ids, mut active) =
+                (Vec::<DeckVersionView>::new(), Vec::new(), None);
+            for config in state.configs() {
+                // Parsing a document is slow, and most versions change no deck.
+                let named: Vec<_> = RatesId::named_in(&config.text).collect();
+                if std::mem::replace(&mut ids, named) == ids {
+                    continue;
+                }
+                let deck = ConfigSection::Deck.find(&config.text, &name).unwrap_or_default();
+                let id = deck.get("rates").and_then(|it| it.as_str()?.parse::<RatesId>().ok());
+                if std::mem::replace(&mut active, id) == id {
+                    continue;
+                }
+                if let Some(last) = versions.last_mut() {
+                    last.replaced_at.get_or_insert_with(|| time::format(config.at));
+                }
+                let Some(id) = id else { continue };
+                versions.push(DeckVersionView {
+                    version: id.to_string(),
+                    config_version: config.version,
+                    activated_at: time::format(config.at),
+                    replaced_at: None,
+                    author: config.author.clone(),
+                    comment: config.comment.clone(),
+                    stored: state.keyed::<StoredRates>(&id.0)?.is_some(),
+                });
+            }
+            versions.reverse();
+            Ok::<_, ClusterApiError>(versions)
+        })
+        .await
+    }
+
+    /// Returns a version of rates and the deck that first had it, or `None` if it is not stored.
+    pub async fn stored_rates(
+        &self,
+        id: RatesId,
+    ) -> Result<Option<(Name, Arc<RateTable>)>, ClusterApiError> {
+        let cache = Arc::clone(&self.config.borrow().rates);
+        self.read(move |state| {
+            let stored = state.keyed::<StoredRates>(&id.0)?.filter(StoredRates::is_whole);
+            let Some(stored) = stored else { return Ok(None) };
+            Ok::<_, ClusterApiError>(Some((stored.deck, cache.table(id)?)))
+        })
+        .await
+    }
+
     /// Parses a rate file off the async threads. A dry run of the configuration may refer
-    /// to the rates for as long as the result is held.
+    /// to the rates for as long as the result is held. Dropping the future stops the work.
     pub async fn import_rates(
         &self,
         upload: DeckUpload,
@@ -115,7 +184,10 @@ impl NodeApi {
         let cache = Arc::clone(&self.config.borrow().rates);
         let shared =
             move |it: ImportedRates| ImportedRates { table: cache.share(it.id, it.table), ..it };
-        let imported = holdline_raft::low_priority(&self.tasks, || upload.import().map(shared));
+        let guard = CancelOnDrop::default();
+        let canceled = Arc::clone(&guard.0);
+        let import = move || upload.import(&canceled).map(shared);
+        let imported = holdline_raft::low_priority(&self.tasks, import);
         imported.await.map_err(|_| ClusterApiError::Stopping)
     }
 

@@ -4,9 +4,10 @@ use std::collections::{BTreeSet, HashMap};
 
 use holdline_model::Millis;
 
+use super::previous::Succession;
 use super::{ImportError, ImportReport, RowError, RowProblem, counted, shortened};
 use crate::table::RateRow;
-use crate::{DialPrefix, RateStatus, RateTable, Tariff};
+use crate::{DialPrefix, MAX_RATES, RateStatus, RateTable, Tariff};
 
 #[derive(Debug, Default)]
 pub(super) struct TableBuilder {
@@ -41,6 +42,13 @@ impl TableBuilder {
         }
     }
 
+    /// Takes the invalid rows, if there are any.
+    pub(super) fn errors(&mut self) -> Option<ImportError> {
+        let (mut errors, count) = (std::mem::take(&mut self.errors), self.error_count);
+        errors.sort_by_key(|error| error.line);
+        (count > 0).then_some(ImportError::Rows { errors, count })
+    }
+
     /// Sorts the rows and removes exact duplicates. Fails if any row is invalid or conflicts with
     /// another.
     pub(super) fn check(&mut self, report: &mut ImportReport) -> Result<(), ImportError> {
@@ -63,10 +71,8 @@ impl TableBuilder {
             }
             is_repeated
         });
-        if self.error_count > 0 {
-            self.errors.sort_by_key(|error| error.line);
-            let errors = std::mem::take(&mut self.errors);
-            return Err(ImportError::Rows { errors, count: self.error_count });
+        if let Some(invalid) = self.errors() {
+            return Err(invalid);
         }
         if rows.len() < before {
             let repeated = counted(before - rows.len(), "rate is", "rates are");
@@ -76,41 +82,63 @@ impl TableBuilder {
         if before == 0 { Err(ImportError::Empty) } else { Ok(()) }
     }
 
-    /// Keeps the rate of the previous deck for each prefix whose first rate starts in the future.
-    /// Carriers announce an increase days ahead and list only the new price.
-    pub(super) fn carry_over(&mut self, old: &RateTable, now: Millis, report: &mut ImportReport) {
-        let firsts = self.table.by_prefix().filter_map(|rows| self.table.rate(rows.first()?));
-        let later = firsts.map(|rate| (rate.prefix, rate.tariff.from));
-        let later: Vec<_> = later.filter(|(_, start)| *start > now).collect();
-        let mut kept = 0;
-        for (prefix, start) in later {
-            let before = self.table.rows.len();
-            let rates = old.rates_of(prefix);
-            for rate in rates.filter(|rate| rate.tariff.from < start && rate.tariff.until > now) {
-                let tariff = Tariff { until: rate.tariff.until.min(start), ..*rate.tariff };
-                self.add(&[prefix], tariff, rate.destination(), 0);
-            }
-            kept += usize::from(self.table.rows.len() > before);
+    /// Adds the rates of the previous deck that stay: all that a merged file does not change, or
+    /// else those that apply until the file takes effect.
+    pub(super) fn carry_over(
+        &mut self,
+        old: &RateTable,
+        (now, is_merge): (Millis, bool),
+        report: &mut ImportReport,
+    ) -> Result<(), ImportError> {
+        let succession = Succession::new(old, &self.table, now, is_merge);
+        let (start, kept) = (succession.start(), succession.kept());
+        if let Some((old, new)) = old.currency.zip(self.table.currency).filter(|(a, b)| a != b) {
+            let is_mixed = is_merge || !kept.rates.is_empty();
+            return if is_mixed { Err(ImportError::MixedCurrencies { old, new }) } else { Ok(()) };
         }
-        if kept > 0 {
-            let kept = counted(kept, "prefix keeps", "prefixes keep");
-            report.warnings.push(format!(
-                "{kept} the price from the previous deck until the new price takes effect"
-            ));
-            self.sort();
+        if kept.rates.len() + self.table.rows.len() > MAX_RATES {
+            return Err(ImportError::TooManyKept);
+        }
+        report.start = start;
+        for (count, what) in [
+            (
+                kept.until_changed,
+                "the price from the previous deck until the new price takes effect",
+            ),
+            (kept.until_removed, "a price only until the file takes effect, because it omits them"),
+            (kept.announced, "a later price that was announced before this change"),
+        ] {
+            if count > 0 {
+                report
+                    .warnings
+                    .push(format!("{} {what}", counted(count, "prefix keeps", "prefixes keep")));
+            }
+        }
+        if !kept.rates.is_empty() {
+            self.table.has_jurisdictions |= old.has_jurisdictions;
+            self.table.currency = self.table.currency.or(old.currency);
+        }
+        for (prefix, tariff, name) in kept.rates {
+            self.add(&[prefix], tariff, name, 0);
+        }
+        self.sort();
+        // Each import may add the maximum, so a deck may hold those of two.
+        match self.table.by_prefix().any(|rows| rows.len() > 2 * MAX_DATES) {
+            true => Err(ImportError::TooManyKept),
+            false => Ok(()),
         }
     }
 
-    /// Returns the finished table. Adds statistics to the report, and warnings about rates that
-    /// look unintended at `now`.
-    pub(super) fn finish(self, now: Millis, report: &mut ImportReport) -> RateTable {
+    /// Counts the rates of the file, and warns about those that look unintended at `now`.
+    pub(super) fn describe(&self, now: Millis, report: &mut ImportReport) {
         let (mut idle, mut free) = (0, 0);
         for rows in self.table.by_prefix() {
             let mut tariffs = rows.iter().filter_map(|row| Some(self.table.rate(row)?.tariff));
+            let expired = tariffs.clone().filter(|tariff| tariff.until <= now).count();
             report.prefixes += 1;
             report.later += tariffs.clone().filter(|tariff| tariff.from > now).count();
             match tariffs.rfind(|tariff| (tariff.from..tariff.until).contains(&now)) {
-                None => idle += 1,
+                None => idle += usize::from(rows.len() == expired),
                 Some(tariff) => match tariff.status {
                     RateStatus::Blocked => report.blocked += 1,
                     RateStatus::Priced => {
@@ -126,20 +154,20 @@ impl TableBuilder {
                 row.line
             ));
         }
-        for (count, what) in [(idle, "no currently effective rate"), (free, "a rate of 0")] {
+        for (count, what) in [(idle, "only expired rates"), (free, "a rate of 0")] {
             if count > 0 {
                 report
                     .warnings
                     .push(format!("{} {what}", counted(count, "prefix has", "prefixes have")));
             }
         }
-        self.table.linked()
     }
 
     fn sort(&mut self) {
         let RateTable { rows, tariffs, .. } = &mut self.table;
         let start = |row: &RateRow| (tariffs.get(row.tariff as usize).map(|it| it.from), row.line);
-        rows.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| start(a).cmp(&start(b))));
+        // Stable, because the rates of the previous deck have no line to order them.
+        rows.sort_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| start(a).cmp(&start(b))));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Parsing of prefixes, prefix lists and ranges: `+49`, `44 7`, `1-268`, `15, 160, 170-179`.
 
-use super::RowProblem;
+use super::{RowProblem, lists};
 use crate::DialPrefix;
 use crate::prefix::international;
 
@@ -18,21 +18,30 @@ pub(super) fn is_hyphenated(cell: &str) -> bool {
 }
 
 /// Appends each code in the cell to each of `heads`. With `hyphens_join`, `44-77` means 4477
-/// instead of a range.
+/// instead of a range. `spent` counts every prefix that is made, also those of an invalid cell.
 pub(super) fn extended(
     heads: &[DialPrefix],
     cell: &str,
     hyphens_join: bool,
+    spent: &mut usize,
 ) -> Result<Vec<DialPrefix>, RowProblem> {
     if matches!(cell, "" | "*" | "-") || cell.eq_ignore_ascii_case("default") {
         return Ok(heads.to_vec());
     }
     let is_first = heads == [DialPrefix::default()];
+    let items = match is_digits(cell) {
+        true => Vec::new(),
+        false => {
+            check_unformatted(cell, is_first)?;
+            lists::items(cell, is_first, spent)?
+        }
+    };
     let mut all = Vec::new();
     let mut add = |code: &str| {
         if is_first && code.starts_with('0') {
             return Err(RowProblem::NoCountry);
         }
+        *spent += heads.len();
         for head in heads {
             all.push(head.append(code).filter(|_| !code.is_empty()).ok_or(RowProblem::Prefix)?);
         }
@@ -42,12 +51,9 @@ pub(super) fn extended(
         add(if is_first { international(cell) } else { cell })?;
         return Ok(all);
     }
-    check_unformatted(cell, is_first)?;
-    let cell = cell.replace(['–', '—', '~'], "-").replace("..", "-").replace(" to ", "-");
-    let items = cell.split([',', ';', '|', '\n', '\r']).map(str::trim);
-    let head = items.clone().next().and_then(|item| international(item).split_once(' '));
+    let head = items.first().and_then(|item| international(item).split_once(' '));
     let country = head.map(|(head, _)| head).filter(|head| is_first && is_country(head));
-    for item in items.filter(|item| !item.is_empty()) {
+    for item in &items {
         // In `49 151, 160`, the 160 almost certainly lacks its country code and is not a North
         // American prefix.
         if country
@@ -109,18 +115,22 @@ fn expand(
 
 /// Returns whether `digits` has the length of the E.164 country code that it starts with.
 fn is_country(digits: &str) -> bool {
-    let length = match digits.get(..2).unwrap_or(digits).parse::<u8>() {
+    is_digits(digits) && digits.len() == country_digits(digits)
+}
+
+/// Returns the length of the E.164 country code that `digits` starts with.
+pub(super) fn country_digits(digits: &str) -> usize {
+    match digits.get(..2).unwrap_or(digits).parse::<u8>() {
         Ok(1 | 7 | 10..=19 | 70..=79) => 1,
         Ok(20 | 27 | 30..=34 | 36 | 39..=41 | 43..=49 | 51..=58 | 60..=66) => 2,
         Ok(81 | 82 | 84 | 86 | 90..=95 | 98) => 2,
         _ => 3,
-    };
-    is_digits(digits) && digits.len() == length
+    }
 }
 
-fn is_digits(text: &str) -> bool {
+pub(super) fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// The maximum number of prefixes that one row may expand to.
-const MAX_CODES: usize = 100_000;
+pub(super) const MAX_CODES: usize = 100_000;

@@ -23,9 +23,12 @@ pub(super) struct Conventions {
     pub(super) hyphens_join: bool,
     /// Whether `205-300` is one NPA-NXX prefix instead of a range.
     pub(super) is_npa_nxx: bool,
-    /// The minimum and increment, in seconds, for rows that specify neither.
-    pub(super) steps: (u16, u16),
+    /// The minimum and increment, in seconds, that are stated above the header.
+    pub(super) steps: Option<(u16, u16)>,
 }
+
+/// The minimum and increment of a rate for which the file states neither.
+pub(super) const DEFAULT_STEPS: (u16, u16) = (60, 60);
 
 /// Evidence collected in a first pass over the rows.
 #[derive(Debug, Default)]
@@ -125,10 +128,9 @@ fn announced_date(header: &SheetHeader) -> Option<String> {
     })
 }
 
-/// Finds a line such as `Billing increment: 30/6` above a header that has no increment column. The
-/// default is 60/60.
-fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> (u16, u16) {
-    let mut steps = (60, 60);
+/// Finds a line such as `Billing increment: 30/6` above a header that has no increment column.
+fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> Option<(u16, u16)> {
+    let mut steps = None;
     if header.has(Column::Minimum) || header.has(Column::Increment) {
         return steps;
     }
@@ -153,15 +155,12 @@ fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> (u16, u16
     stated.dedup();
     match stated.as_slice() {
         [] => {}
-        [one] => steps = *one,
+        [one] => steps = Some(*one),
         _ => report.warnings.push(
             "the text above the header names several increments, so none is used: add an increment column"
                 .to_owned(),
         ),
     }
-    report
-        .guesses
-        .push(format!("there is no increment column: calls are billed {}/{}", steps.0, steps.1));
     steps
 }
 

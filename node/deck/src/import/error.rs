@@ -44,6 +44,26 @@ pub enum ImportError {
         /// The currency in the layout.
         expected: Currency,
     },
+    /// Rates of the previous deck would stay beside rates in another currency.
+    #[error(
+        "the deck has prices in {old}, and some of them would stay beside the file's prices in \
+         {new}: import the file under a new deck name, or without --merge once it takes effect"
+    )]
+    MixedCurrencies {
+        /// The currency of the previous deck.
+        old: Currency,
+        /// The currency of the file.
+        new: Currency,
+    },
+    /// The file and the rates that stay are too many.
+    #[error(
+        "together with the rates that stay, the deck would have more than {MAX_RATES} rates, or too \
+         many effective dates for one prefix: import a complete deck that is effective now"
+    )]
+    TooManyKept,
+    /// Nobody waits for the result any longer.
+    #[error("the import was canceled")]
+    Canceled,
     /// The file contains no rates.
     #[error(
         "the file contains no row with a prefix and a price: check that it is a rate deck in CSV format"

@@ -10,17 +10,22 @@ mod conventions;
 mod dates;
 mod error;
 mod header;
+mod lists;
+mod outliers;
+mod previous;
 mod row;
 mod sheet;
 mod vocabulary;
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdline_model::Millis;
 
 pub use error::{ImportError, RowError, RowProblem};
 
-use crate::{Column, DeckLayout, MAX_RATES, RateTable};
+use crate::{Column, DeckLayout, DialPrefix, MAX_RATES, RateStatus, RateTable, Tariff};
 use builder::TableBuilder;
-use conventions::Conventions;
+use conventions::{Conventions, DEFAULT_STEPS};
 use header::{DELIMITERS, SheetHeader};
 use row::RowParser;
 use sheet::SheetReader;
@@ -54,63 +59,169 @@ pub struct ImportReport {
     pub blocked: usize,
     /// The number of rates that take effect in the future.
     pub later: usize,
+    /// The future date before which the file changes nothing in the previous deck, if there is one.
+    pub start: Option<Millis>,
+    /// The number of prices that are far out of line. The warnings list the most extreme.
+    pub outliers: usize,
 }
 
-/// Imports a file at the time `now`. `before` is the table that it replaces, if any.
+/// The circumstances of an import.
+#[derive(Debug, Default)]
+pub struct Importer<'a> {
+    /// The known parts of the file's layout. The rest is detected.
+    pub layout: DeckLayout,
+    /// The deck's current rates, if it has any.
+    pub before: Option<&'a RateTable>,
+    /// Whether the file lists only changes, so that the prefixes that it omits stay as they are.
+    pub is_merge: bool,
+    /// The time of the import.
+    pub now: Millis,
+    /// Stops the import when another thread sets it.
+    pub canceled: Option<&'a AtomicBool>,
+}
+
+/// Imports a complete deck at the time `now`. `before` is the table that it replaces, if any.
 ///
 /// # Errors
-/// The file cannot be read as a rate deck, or has invalid rows. All invalid rows are reported
-/// together.
+/// As for [`Importer::import`].
 pub fn import(
     file: &[u8],
     layout: DeckLayout,
     before: Option<&RateTable>,
     now: Millis,
 ) -> Result<DeckImport, ImportError> {
-    let (text, encoding) = sheet::decode(file)?;
-    let header = SheetHeader::find(&text, &layout)?;
-    let mut report = ImportReport::new(layout, encoding, &header);
-    let conventions = Conventions::of(&text, &header, &mut report)?;
-    let mut parser = RowParser::new(&header, &conventions, &mut report);
-    let mut builder = TableBuilder::default();
-    builder.table.currency = conventions.currency;
-    builder.table.has_jurisdictions =
-        header.has(Column::Interstate) || header.has(Column::Intrastate);
-    // Reserve up front: growing by doubling could need twice the memory.
-    builder.table.rows.reserve(text.lines().count().min(MAX_RATES));
-    let (mut reader, mut skipped) = (SheetReader::new(&text, header.delimiter), 0);
-    while let Some(row) = reader.next_after(header.line) {
-        match parser.read(row) {
-            Ok(Some((prefixes, tariff))) => {
-                report.rows += 1;
-                builder.add(&prefixes, tariff, header.cell(row, Column::Destination), row.line);
+    Importer { layout, before, now, ..Importer::default() }.import(file)
+}
+
+impl Importer<'_> {
+    /// Imports a file.
+    ///
+    /// # Errors
+    /// The file cannot be read as a rate deck, or has invalid rows. All invalid rows are reported
+    /// together.
+    pub fn import(&self, file: &[u8]) -> Result<DeckImport, ImportError> {
+        let (text, encoding) = sheet::decode(file)?;
+        let header = SheetHeader::find(&text, &self.layout)?;
+        let mut report = ImportReport::new(self.layout.clone(), encoding, &header);
+        let conventions = Conventions::of(&text, &header, &mut report)?;
+        let mut builder = self.read_rows(&text, &header, &conventions, &mut report)?;
+        builder.check(&mut report)?;
+        builder.describe(self.now, &mut report);
+        self.proceed()?;
+        if let Some(before) = self.before {
+            builder.carry_over(before, (self.now, self.is_merge), &mut report)?;
+        }
+        self.proceed()?;
+        outliers::within(&builder.table, &mut report);
+        let table = builder.table.linked();
+        let is_comparable =
+            |old: &&RateTable| old.currency.is_none_or(|it| Some(it) == table.currency);
+        if let Some(before) = self.before.filter(is_comparable) {
+            outliers::between(before, &table, self.now, &mut report);
+        }
+        self.proceed()?;
+        Ok(DeckImport { table, report })
+    }
+
+    fn proceed(&self) -> Result<(), ImportError> {
+        let is_canceled = self.canceled.is_some_and(|it| it.load(Ordering::Relaxed));
+        if is_canceled { Err(ImportError::Canceled) } else { Ok(()) }
+    }
+
+    fn read_rows(
+        &self,
+        text: &str,
+        header: &SheetHeader,
+        conventions: &Conventions,
+        report: &mut ImportReport,
+    ) -> Result<TableBuilder, ImportError> {
+        let has_steps = header.has(Column::Minimum) || header.has(Column::Increment);
+        let omitted = Omitted {
+            steps: !has_steps && conventions.steps.is_none(),
+            connect_fee: !header.has(Column::ConnectFee),
+        };
+        let (minimum, increment) = conventions.steps.unwrap_or(DEFAULT_STEPS);
+        report.guesses.extend((!has_steps).then(|| match self.is_merge && omitted.steps {
+            true => "there is no increment column: each prefix keeps its increments".to_owned(),
+            false => {
+                format!("there is no increment column: calls are billed {minimum}/{increment}")
             }
-            Ok(None) => {
-                parser.follow_title(row, &mut report);
-                skipped += 1;
-                if skipped <= MAX_SKIPPED {
-                    let (line, text) = (row.line, shortened(&row.text()));
-                    report.guesses.push(format!(
-                        "line {line} was skipped because it is not a rate: {text:?}"
-                    ));
+        }));
+        let mut parser = RowParser::new(header, conventions, report);
+        let mut builder = TableBuilder::default();
+        builder.table.currency = conventions.currency;
+        builder.table.has_jurisdictions =
+            header.has(Column::Interstate) || header.has(Column::Intrastate);
+        // Reserve up front: growing by doubling could need twice the memory.
+        builder.table.rows.reserve(text.lines().count().min(MAX_RATES));
+        let (mut reader, mut skipped) = (SheetReader::new(text, header.delimiter), 0);
+        while let Some(row) = reader.next_after(header.line) {
+            self.proceed()?;
+            match parser.read(row) {
+                Ok(Some((prefixes, tariff))) => {
+                    report.rows += 1;
+                    let name = header.cell(row, Column::Destination);
+                    match self.before.filter(|_| self.is_merge) {
+                        None => builder.add(&prefixes, tariff, name, row.line),
+                        Some(old) => prefixes.into_iter().for_each(|prefix| {
+                            let (tariff, name) =
+                                omitted.fill(old, prefix, (tariff, name), self.now);
+                            builder.add(&[prefix], tariff, name, row.line);
+                        }),
+                    }
                 }
+                Ok(None) => {
+                    parser.follow_title(row, report);
+                    skipped += 1;
+                    if skipped <= MAX_SKIPPED {
+                        let (line, text) = (row.line, shortened(&row.text()));
+                        report.guesses.push(format!(
+                            "line {line} was skipped because it is not a rate: {text:?}"
+                        ));
+                    }
+                }
+                Err(error) => builder.reject(error),
             }
-            Err(error) => builder.reject(error),
+            if builder.table.rows.len() > MAX_RATES || parser.expanded > MAX_EXPANDED {
+                return Err(builder.errors().unwrap_or(ImportError::TooManyRates(row.line)));
+            }
         }
-        if builder.table.rows.len() > MAX_RATES {
-            return Err(ImportError::TooManyRates(row.line));
+        if skipped > MAX_SKIPPED {
+            report.warnings.push(format!(
+                "{skipped} lines below the header were skipped because they are not rates"
+            ));
         }
+        Ok(builder)
     }
-    if skipped > MAX_SKIPPED {
-        report.warnings.push(format!(
-            "{skipped} lines below the header were skipped because they are not rates"
-        ));
+}
+
+/// The terms for which a file has no column. A sheet of changes often has only prefixes and prices.
+struct Omitted {
+    steps: bool,
+    connect_fee: bool,
+}
+
+impl Omitted {
+    /// Completes a merged rate and its destination name from the rate that it supersedes.
+    fn fill<'a>(
+        &self,
+        old: &'a RateTable,
+        prefix: DialPrefix,
+        (mut tariff, name): (Tariff, &'a str),
+        now: Millis,
+    ) -> (Tariff, &'a str) {
+        let Some(rate) = old.lookup(prefix, tariff.from.max(now)) else { return (tariff, name) };
+        let was = rate.tariff;
+        if [tariff.status, was.status] == [RateStatus::Priced; 2] {
+            if self.steps {
+                (tariff.minimum_s, tariff.increment_s) = (was.minimum_s, was.increment_s);
+            }
+            if self.connect_fee {
+                tariff.connect_fee = was.connect_fee;
+            }
+        }
+        (tariff, if name.is_empty() && rate.prefix == prefix { rate.destination() } else { name })
     }
-    builder.check(&mut report)?;
-    if let Some(before) = before.filter(|before| before.currency == conventions.currency) {
-        builder.carry_over(before, now, &mut report);
-    }
-    Ok(DeckImport { table: builder.finish(now, &mut report), report })
 }
 
 impl ImportReport {
@@ -155,6 +266,10 @@ fn counted(count: usize, one: &str, several: &str) -> String {
 
 /// The maximum size of a file, in bytes.
 pub const MAX_FILE_BYTES: usize = 256 << 20;
+
+/// The maximum number of prefixes that an import makes, including those of invalid rows and the
+/// intermediate ones of prefixes that span several columns or brackets.
+const MAX_EXPANDED: usize = 3 * MAX_RATES;
 
 /// The maximum number of skipped rows that are listed. Further ones are only counted.
 const MAX_SKIPPED: usize = 10;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdline_model::Millis;
 
-use super::conventions::Conventions;
+use super::conventions::{Conventions, DEFAULT_STEPS};
 use super::header::SheetHeader;
 use super::sheet::SheetRow;
 use super::vocabulary::{
@@ -26,6 +26,8 @@ pub(super) struct RowParser<'a> {
     statuses: BTreeMap<(usize, String), Option<RateStatus>>,
     /// The status that the most recent section title gives to the rows below it.
     section: RateStatus,
+    /// The number of prefixes made so far, including those of invalid rows.
+    pub(super) expanded: usize,
 }
 
 impl<'a> RowParser<'a> {
@@ -64,6 +66,7 @@ impl<'a> RowParser<'a> {
             dates: BTreeMap::new(),
             statuses: BTreeMap::new(),
             section: RateStatus::Priced,
+            expanded: 0,
         }
     }
 
@@ -132,7 +135,7 @@ impl<'a> RowParser<'a> {
         is_total() || !(has_price() || (has_digit && self.status(row).is_some()))
     }
 
-    fn prefixes(&self, row: &SheetRow) -> Result<Vec<DialPrefix>, RowError> {
+    fn prefixes(&mut self, row: &SheetRow) -> Result<Vec<DialPrefix>, RowError> {
         let (mut all, indexes) =
             (vec![self.conventions.country], self.header.indexes(Column::Prefix));
         let end = self.header.cell(row, Column::RangeEnd);
@@ -153,7 +156,8 @@ impl<'a> RowParser<'a> {
             if part > 0 && all == [DialPrefix::default()] && !cell.is_empty() {
                 return Err(error(RowProblem::NoCountry));
             }
-            all = codes::extended(&all, cell, self.conventions.hyphens_join).map_err(error)?;
+            let hyphens_join = self.conventions.hyphens_join;
+            all = codes::extended(&all, cell, hyphens_join, &mut self.expanded).map_err(error)?;
         }
         let name = self.header.cell(row, Column::Destination);
         if all == [DialPrefix::default()]
@@ -246,10 +250,9 @@ impl<'a> RowParser<'a> {
             seconds.transpose().map_err(|problem| RowError::new(row.line, cell, problem))
         });
         let (minimum, increment) = (minimum?, increment?);
-        let first = minimum
-            .or(increment)
-            .map_or(self.conventions.steps.0, |(first, step)| first.unwrap_or(step));
-        Ok((first, increment.or(minimum).map_or(self.conventions.steps.1, |(_, step)| step.max(1))))
+        let default = self.conventions.steps.unwrap_or(DEFAULT_STEPS);
+        let first = minimum.or(increment).map_or(default.0, |(first, step)| first.unwrap_or(step));
+        Ok((first, increment.or(minimum).map_or(default.1, |(_, step)| step.max(1))))
     }
 
     fn date(&mut self, row: &SheetRow, column: Column) -> Result<Option<Millis>, RowError> {

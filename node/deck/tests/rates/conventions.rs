@@ -220,3 +220,53 @@ fn doubtful_input_is_imported_with_a_warning() {
         assert!(deck.report.warnings.iter().any(|it| it.contains(warning)), "{file}");
     }
 }
+
+#[test]
+fn lists_of_prefixes_are_read_in_every_notation() {
+    let prefixes = |cell: &str| {
+        let table = read(format!("code\trate\n{cell}\t0.1\n"))?.table;
+        let rows = table.csv_rows(0..100);
+        let codes: Vec<_> = rows.lines().filter_map(|row| row.split(',').next()).collect();
+        Ok::<_, ImportError>(codes.join(" "))
+    };
+    let notations = "4366/4367#4366 / 4367#+4366/+4367#004366/004367#4366/7#4366/67#4366\\4367#\
+        4366 & 4367#4366 and 4367#4366 + 4367#43(66,67)#+43 (66, 67)#43(66|67)#43(66/67)#43{66-67}#\
+        436[67]#436[6-7]#436[6,7]#43[66-67]#^436[67]*#4366 thru 4367#4366...4367#43 66/43 67";
+    for cell in notations.split('#') {
+        assert_eq!(prefixes(cell).as_deref(), Ok("4366 4367"), "{cell}");
+    }
+    for (cell, expected) in [
+        ("43660/61/64, 4367", "43660 43661 43664 4367"),
+        ("436[1-35]0", "43610 43620 43630 43650"),
+        ("4930 (1234, 1235)", "49301234 49301235"),
+        ("4360-4361/4365", "4360 4361 4365"),
+        ("420/421", "420 421"),
+        ("(+49) 151", "49151"),
+    ] {
+        assert_eq!(prefixes(cell).as_deref(), Ok(expected), "{cell}");
+    }
+    // Each of these is also a way to write one prefix.
+    for cell in ["49/30", "43/660", "1/268", "4930/1234", "4367/6"] {
+        let error = prefixes(cell).unwrap_err().to_string();
+        assert!(error.contains("could be one prefix or several"), "{cell}: {error}");
+    }
+    let areas = read("country code,area code,rate\n43,660/664,0.1\n").unwrap().table;
+    assert_eq!(describe(&areas, "+436641", TODAY), "43664 0.1000 60/60");
+}
+
+#[test]
+fn invalid_rows_count_toward_the_bound_on_expansion() {
+    for cell in ["4900000-4999999", "49[0-9][0-9][0-9][0-9][0-9]"] {
+        let file = format!("code,rate\n{}", format!("{cell},-1\n").repeat(100_000));
+        let Err(ImportError::Rows { count, .. }) = read(file) else { panic!("{cell}") };
+        assert!(count <= 121, "{cell}: {count} rows were expanded");
+    }
+}
+
+#[test]
+fn a_canceled_import_stops() {
+    let canceled = std::sync::atomic::AtomicBool::new(true);
+    let importer = Importer { canceled: Some(&canceled), ..Importer::default() };
+    let file = format!("code,rate\n{}", "4900000-4999999,0.1\n".repeat(50));
+    assert_eq!(importer.import(file.as_bytes()).unwrap_err(), ImportError::Canceled);
+}

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod changes;
 mod conventions;
 mod fuzz;
 
@@ -141,6 +142,8 @@ fn area_codes_determine_the_jurisdiction() {
     let callers = ["+12515550100", "13125550100", "+18005550100", "anonymous", "+4930123"];
     let found = callers.map(|caller| Jurisdiction::of(caller, "+12052010123"));
     assert_eq!(found, [Intrastate, Interstate, Indeterminate, Indeterminate, Indeterminate]);
+    let found = ["2515550100", "+2515550100"].map(|it| Jurisdiction::of(it, "+12052010123"));
+    assert_eq!(found, [Intrastate, Indeterminate]);
 }
 
 /// A failure means that the encoding has changed and stored decks can no longer be read.

@@ -9,7 +9,7 @@ use holdline_model::{Currency, Name, Rate};
 
 use super::outbound::Exclusion;
 use super::{ResolvedMember, Routing, Trunk};
-use crate::CallOrigin;
+use crate::{CallOrigin, RuleStage, Rules};
 
 /// A rate deck, as it prices the calls of a trunk or a tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,37 @@ impl Routing {
         number: &str,
         origin: &CallOrigin<'_>,
     ) -> Option<Arc<Rate>> {
-        self.decks.get(trunk)?.priced(number, origin).ok().map(Arc::new)
+        let origin = self.as_shown_to(trunk, number, origin);
+        self.decks.get(trunk)?.priced(number, &origin).ok().map(Arc::new)
+    }
+
+    /// Returns the origin of a call with the caller ID by which a trunk's carrier determines the
+    /// jurisdiction: the one that is left after the route and the trunk have screened it.
+    fn as_shown_to<'a>(
+        &'a self,
+        trunk: &Name,
+        number: &str,
+        origin: &CallOrigin<'a>,
+    ) -> CallOrigin<'a> {
+        let matters = self.decks.get(trunk).is_some_and(|deck| deck.table.has_jurisdictions());
+        if !(matters && self.has_rules) {
+            return *origin;
+        }
+        let route = self.route(&format!("sip:{number}@invalid"), origin);
+        let stages = [
+            (RuleStage::Route, route.map_or(Rules::NONE, |route| &route.rules)),
+            (RuleStage::Outbound, self.trunk(trunk).map_or(Rules::NONE, |it| &it.policy.outbound)),
+        ];
+        // A translation changes only the format of a number, so `caller` does not follow it.
+        let (mut caller, mut shown) = (origin.caller, origin.caller.to_owned());
+        for (stage, rules) in stages {
+            let Some(next) = rules.calling(stage, &shown, origin) else { break };
+            if next != rules.translated_caller(&shown) {
+                caller = rules.default_caller_id.as_deref().unwrap_or(caller);
+            }
+            shown = next.into_owned();
+        }
+        CallOrigin { caller, ..*origin }
     }
 
     /// Returns the reason why a trunk's deck excludes a call to `number`, if it does.
@@ -64,9 +94,11 @@ impl Routing {
         number: &str,
         origin: &CallOrigin<'_>,
     ) -> Option<Price> {
-        let Some(deck) = self.decks.get(&self.trunks.get(member.trunk)?.name) else {
+        let trunk = &self.trunks.get(member.trunk)?.name;
+        let Some(deck) = self.decks.get(trunk) else {
             return member.cost.map(Price::from_millionths);
         };
+        let origin = &self.as_shown_to(trunk, number, origin);
         let rate = deck.rate(number, origin).filter(|it| it.tariff.status == RateStatus::Priced)?;
         let minute = rate.tariff.price(Jurisdiction::of(origin.caller, number), 60);
         Some(minute.exchanged(deck.exchange_rate.unwrap_or(Price::ONE)))
@@ -79,7 +111,11 @@ impl Routing {
         number: &str,
         origin: &CallOrigin<'_>,
     ) -> Option<String> {
-        Some(self.decks.get(&trunk.name)?.describe(number, origin))
+        Some(
+            self.decks
+                .get(&trunk.name)?
+                .describe(number, &self.as_shown_to(&trunk.name, number, origin)),
+        )
     }
 }
 
