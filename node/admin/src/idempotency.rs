@@ -26,8 +26,10 @@ pub(super) async fn check(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    // A route test changes nothing, so its keys must not evict those of real changes.
-    let changes = request.method() == Method::POST && request.uri().path() != "/v1/route-tests";
+    // These can be repeated safely, and their requests and responses must not be stored.
+    let is_exempt =
+        ["/v1/route-tests", "/v1/privacy/"].iter().any(|it| request.uri().path().starts_with(it));
+    let changes = request.method() == Method::POST && !is_exempt;
     let (true, Some(key), Some(caller)) =
         (changes, request.headers().get(KEY), request.extensions().get::<Caller>())
     else {

@@ -45,7 +45,7 @@ mod suspended_calls;
 
 pub use admin_backend::{
     ActiveDeck, BalanceApi, CallFilter, CallQuery, DeckUpload, ImportedRates, KeyGrant, KeyRequest,
-    NodeApi, NumberApi, Page, is_join_token,
+    NodeApi, NumberApi, Page, PersonalData, PrivacyApi, PrivacyCursor, is_join_token,
 };
 pub use drain::drain;
 pub use error::ClusterApiError;

@@ -5,6 +5,7 @@ use std::io;
 
 use holdline_api::{FindingView, NodeReportView, TestCallBody, TestCallView};
 use holdline_cluster::forward::Query;
+use holdline_model::privacy::PersonalNumber;
 use holdline_model::{CallId, Name, NodeId};
 use holdline_trace::{NodeTraces, TraceRequest};
 use holdline_trust::KeyringStatus;
@@ -40,6 +41,8 @@ queries! {
     GetAlarmReport() -> NodeReport;
     /// Returns the health verdict, if the node is the leader.
     GetHealth() -> Option<HealthVerdict>;
+    /// Erases the node's traces of a number. Returns how many, or `None` if it is still working.
+    EraseTraces(PersonalNumber) -> Option<usize>;
     /// Checks the node's host for `holdline doctor`.
     RunCheckup() -> Checkup;
     /// Returns the node's part of a support report.

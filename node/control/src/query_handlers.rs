@@ -11,8 +11,8 @@ use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::diagnostics::report;
 use crate::admin_backend::health;
 use crate::queries::{
-    AwaitConfig, AwaitTrunk, GetAlarmReport, GetHealth, GetSupportReport, HangUp, HangUpOutcome,
-    ReadTraces, RunCheckup, SyncKeys, TestCall, ValidateConfig,
+    AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetHealth, GetSupportReport, HangUp,
+    HangUpOutcome, ReadTraces, RunCheckup, SyncKeys, TestCall, ValidateConfig,
 };
 
 /// Registers the handler of each query. They serve for as long as `api` exists.
@@ -31,6 +31,9 @@ pub(crate) fn serve(api: &Arc<NodeApi>) {
     node.serve(api, |api, from, SyncKeys(keys)| async move { api.keys.accept(from, &keys).await });
     node.serve(api, |api, _, ReadTraces(request)| async move {
         api.traces.read(request).await.map_err(|error| error.to_string())
+    });
+    node.serve(api, |api, _, EraseTraces(number)| async move {
+        api.traces.erase(number).await.map_err(|error| error.to_string())
     });
     node.serve(api, |api, _, RunCheckup()| async move { Ok(api.diagnostics.checkup(&api).await) });
     node.serve(

@@ -1,7 +1,7 @@
 //! Maps a dialed number to its destination prefix. The set of prefixes is bounded, and a prefix is
 //! too short to identify a person.
 
-use holdline_model::Name;
+use holdline_model::{Name, country_code_digits};
 
 /// Returns the number's country code (ITU-T E.164), or its route's prefix if that is longer. A
 /// national number with a leading 0 yields its first three digits.
@@ -17,22 +17,8 @@ pub fn destination(number: &str, route: Option<&str>) -> Name {
     }
     let routed = route.filter(|prefix| number.starts_with(prefix)).map_or(0, str::len);
     let routed = routed.saturating_sub(number.len() - rest.len()).min(MAX_DIGITS);
-    let prefix = &rest[..code_digits(rest.as_bytes()).max(routed).min(digits)];
+    let prefix = &rest[..country_code_digits(rest.as_bytes()).max(routed).min(digits)];
     if international.is_some() { ["+", prefix].concat().into() } else { prefix.into() }
-}
-
-const fn code_digits(number: &[u8]) -> usize {
-    match number {
-        [b'1' | b'7', ..] => 1,
-        [b'2', b'0' | b'7', ..]
-        | [b'3', b'0'..=b'4' | b'6' | b'9', ..]
-        | [b'4', b'0' | b'1' | b'3'..=b'9', ..]
-        | [b'5', b'1'..=b'8', ..]
-        | [b'6', b'0'..=b'6', ..]
-        | [b'8', b'1' | b'2' | b'4' | b'6', ..]
-        | [b'9', b'0'..=b'5' | b'8', ..] => 2,
-        _ => 3,
-    }
 }
 
 const MAX_DIGITS: usize = 5;

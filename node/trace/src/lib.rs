@@ -36,7 +36,9 @@ pub use ladder::{Ladder, LadderRow, printable};
 pub use observation::{AdmittedCall, Observation, RecoveredCall};
 pub use options::{HepCollector, HepTransport, TraceBodies, TraceOptions};
 pub use recorder::{Recorder, TraceBatch};
-pub use store::{GatheredTraces, NodeTraces, TraceLoss, TraceReader, TraceRequest, TraceWriter};
+pub use store::{
+    GatheredTraces, NodeTraces, TraceErasure, TraceLoss, TraceReader, TraceRequest, TraceWriter,
+};
 pub use summary::{CallSummary, TraceSearch};
 
 /// Counts trace entries that should have been recorded but were dropped.

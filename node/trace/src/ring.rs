@@ -10,7 +10,8 @@
 //! Nothing is synced to disk. Readers share only the files with the writer.
 //!
 //! Invariants:
-//! - The total size of the files never exceeds the budget.
+//! - The total size of the files never exceeds the budget, except by one segment that is being
+//!   rewritten.
 //! - A new segment starts after every restart or error, so no nonce is reused and only the end of a
 //!   segment can be torn.
 
@@ -131,6 +132,22 @@ impl RingWriter {
         Ok(())
     }
 
+    /// Returns a writer for new segments in the same directory, which [`Self::replace`] adopts.
+    pub(crate) fn sibling(&self) -> io::Result<Self> {
+        let compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
+        let (directory, key) = (self.directory.clone(), self.key);
+        Ok(Self { directory, key, segments: VecDeque::new(), open: None, compressor })
+    }
+
+    /// Removes a segment, and adopts the segments that a sibling has written in its place.
+    pub(crate) fn replace(&mut self, old: &Segment) -> io::Result<()> {
+        for file in old.files() {
+            unless_gone(fs::remove_file(file))?;
+        }
+        *self = Self::open(&self.directory, self.key)?;
+        Ok(())
+    }
+
     /// Removes segments that wrong clocks dated in the future. New segments are named after them,
     /// so none would expire.
     fn remove_after(&mut self, latest: Millis) -> io::Result<()> {
@@ -192,12 +209,21 @@ impl Segment {
 
     /// Returns the blocks that have at least one of the `wanted` terms, in write order.
     pub(crate) fn find(&self, wanted: &[u32]) -> io::Result<Vec<BlockLocation>> {
+        self.select(Some(wanted))
+    }
+
+    /// Returns all blocks, in write order.
+    pub(crate) fn blocks(&self) -> io::Result<Vec<BlockLocation>> {
+        self.select(None)
+    }
+
+    fn select(&self, wanted: Option<&[u32]>) -> io::Result<Vec<BlockLocation>> {
         let [index, _] = self.files();
         let index = unless_gone(fs::read(index))?.unwrap_or_default();
         let (mut rest, mut offset, mut found) = (index.as_slice(), 0, Vec::new());
         while let Some((at, length, terms)) = index_line(&mut rest) {
             let has = |term| terms.binary_search_by_key(term, |it| u32::from_le_bytes(*it)).is_ok();
-            if wanted.iter().any(has) {
+            if wanted.is_none_or(|wanted| wanted.iter().any(has)) {
                 found.push(BlockLocation { at, offset, length });
             }
             offset += u64::from(length);
@@ -248,7 +274,7 @@ fn nonce(offset: u64) -> Nonce {
     Nonce::assume_unique_for_key(nonce)
 }
 
-fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

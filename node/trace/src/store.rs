@@ -1,16 +1,17 @@
 //! Writes traces to a node's ring and queries them.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use holdline_model::privacy::PersonalNumber;
 use holdline_model::{Millis, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::keys::IndexTerm;
-use crate::ring::{RingWriter, Segment};
-use crate::{CallSummary, TraceBatch, TraceEntry, TraceId, TraceKeys, TraceSearch};
+use crate::ring::{BlockLocation, RingWriter, Segment, unless_gone};
+use crate::{CallSummary, TraceBatch, TraceEntry, TraceEvent, TraceId, TraceKeys, TraceSearch};
 
 /// A query to one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,11 +81,59 @@ pub struct TraceReader {
     pub keys: TraceKeys,
 }
 
+/// The traces that contain a number, and the segments that hold them.
+#[derive(Debug, Default)]
+pub struct TraceErasure {
+    traces: BTreeSet<TraceId>,
+    segments: Vec<Segment>,
+}
+
+impl TraceErasure {
+    /// Returns the number of traces.
+    #[must_use]
+    pub fn traces(&self) -> usize {
+        self.traces.len()
+    }
+
+    /// Returns the number of segments that [`TraceWriter::erase`] must rewrite.
+    #[must_use]
+    pub fn segments(&self) -> usize {
+        self.segments.len()
+    }
+}
+
 impl TraceWriter {
     /// Opens the ring in a directory. Writes fail until [`TraceWriter::set_limits`] is called.
     pub fn open(directory: &Path, keys: TraceKeys) -> io::Result<Self> {
         let key = keys.encryption.first().ok_or(io::ErrorKind::InvalidInput)?;
-        Ok(Self { ring: RingWriter::open(directory, *key)?, keys, budget: 0 })
+        let mut ring = RingWriter::open(directory, *key)?;
+        // The number of an erasure that was interrupted is unknown, so all traces must go.
+        for marker in unfinished_erasures(directory)? {
+            ring.trim(0, Millis(u64::MAX))?;
+            std::fs::remove_file(marker)?;
+        }
+        Ok(Self { ring, keys, budget: 0 })
+    }
+
+    /// Rewrites one of the segments of an erasure without its traces. Blocks that cannot be read
+    /// are dropped too.
+    pub fn erase(&mut self, erasure: &TraceErasure, segment: usize) -> io::Result<()> {
+        let Some(segment) = erasure.segments.get(segment) else { return Ok(()) };
+        let mut copy =
+            Self { ring: self.ring.sibling()?, keys: self.keys.clone(), budget: u64::MAX };
+        for location in segment.blocks()? {
+            let mut batch = TraceBatch::default();
+            match read_block(segment, location, &self.keys) {
+                Some(RingBlock::Summaries(summaries)) => batch.summaries = summaries,
+                Some(RingBlock::Entries(entries)) => batch.entries = entries,
+                Some(RingBlock::Loss(loss)) => copy.write_loss(location.at, loss)?,
+                None => {}
+            }
+            batch.summaries.retain(|it| !erasure.traces.contains(&it.trace));
+            batch.entries.retain(|it| !erasure.traces.contains(&it.trace));
+            copy.write(location.at, &batch)?;
+        }
+        self.ring.replace(segment)
     }
 
     /// Limits the ring to `bytes` from now on, and removes the segments that lie before `oldest`.
@@ -103,7 +152,9 @@ impl TraceWriter {
     pub fn write(&mut self, now: Millis, batch: &TraceBatch) -> io::Result<()> {
         let traces = batch.entries.chunk_by(|a, b| a.trace == b.trace).flat_map(<[_]>::first);
         let terms = traces.map(|entry| IndexTerm::Entries(entry.trace));
-        self.append(now, terms, &RingBlock::Entries(&batch.entries))?;
+        if !batch.entries.is_empty() {
+            self.append(now, terms, &RingBlock::Entries(&batch.entries))?;
+        }
         if batch.summaries.is_empty() {
             return Ok(());
         }
@@ -135,6 +186,52 @@ impl TraceWriter {
 }
 
 impl TraceReader {
+    /// Creates a file that marks an erasure as unfinished until the caller removes it. If a writer
+    /// is opened before that, it discards all traces. Returns `None` if there are no traces.
+    pub fn begin_erasure(&self, id: u64) -> io::Result<Option<PathBuf>> {
+        let path = self.directory.join(format!("{id}.{ERASING}"));
+        let Some(marker) = unless_gone(std::fs::File::create(&path))? else { return Ok(None) };
+        marker.sync_all().map(|()| Some(path))
+    }
+
+    /// Reads the whole ring, and returns the traces that contain a number in any message.
+    pub fn find_number(&self, number: &PersonalNumber) -> io::Result<TraceErasure> {
+        let is_in = |entry: &&TraceEntry| match &entry.event {
+            TraceEvent::Message(it) | TraceEvent::RecoveredInvite(it) => {
+                number.is_in_text(&it.bytes)
+            }
+            TraceEvent::Remark(text) => number.is_in_text(text.as_bytes()),
+            _ => false,
+        };
+        let mut found = TraceErasure::default();
+        for segment in Segment::list(&self.directory)? {
+            for location in segment.blocks()? {
+                match read_block(&segment, location, &self.keys) {
+                    Some(RingBlock::Summaries(all)) => {
+                        found
+                            .traces
+                            .extend(all.iter().filter(|it| it.contains(number)).map(|it| it.trace));
+                    }
+                    Some(RingBlock::Entries(all)) => {
+                        found.traces.extend(all.iter().filter(is_in).map(|it| it.trace))
+                    }
+                    Some(RingBlock::Loss(_)) | None => {}
+                }
+            }
+        }
+        let terms = found
+            .traces
+            .iter()
+            .flat_map(|it| [IndexTerm::Entries(*it), IndexTerm::Call(it.as_call())]);
+        let terms: Vec<u32> = terms.map(|term| self.keys.term(term)).collect();
+        for segment in Segment::list(&self.directory)? {
+            if !segment.find(&terms)?.is_empty() {
+                found.segments.push(segment);
+            }
+        }
+        Ok(found)
+    }
+
     /// Runs a query on the data written since `oldest`. It reads the newest data first and stops
     /// when `is_late` returns true. Blocks on disk I/O.
     ///
@@ -172,8 +269,7 @@ impl TraceReader {
                     break;
                 }
                 let known = found.entries.len();
-                let plain = segment.read(location, &self.keys.encryption);
-                match plain.and_then(|plain| holdline_codec::decode_message(&plain).ok()) {
+                match read_block(segment, location, &self.keys) {
                     Some(block) => not_before = not_before.max(found.take(request, block)),
                     None => found.is_damaged = true,
                 }
@@ -256,6 +352,18 @@ impl GatheredTraces {
     }
 }
 
+fn read_block(segment: &Segment, location: BlockLocation, keys: &TraceKeys) -> Option<RingBlock> {
+    holdline_codec::decode_message(&segment.read(location, &keys.encryption)?).ok()
+}
+
+fn unfinished_erasures(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let files = unless_gone(std::fs::read_dir(directory))?.into_iter().flatten().flatten();
+    Ok(files
+        .map(|it| it.path())
+        .filter(|it| it.extension().is_some_and(|it| it == ERASING))
+        .collect())
+}
+
 fn newest_first(summaries: impl Iterator<Item = CallSummary>) -> Vec<CallSummary> {
     let mut summaries: Vec<_> = summaries.collect();
     summaries.sort_by_key(|it| it.trace);
@@ -274,4 +382,6 @@ fn newest_first(summaries: impl Iterator<Item = CallSummary>) -> Vec<CallSummary
 /// call.
 const EARLIER_MS: u64 = 600_000;
 const MAX_RESPONSE_BYTES: usize = 2 << 20;
+/// The extension of the file that marks an unfinished erasure.
+const ERASING: &str = "erasing";
 const MAX_LOSSES: usize = 8;

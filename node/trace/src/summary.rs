@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use holdline_model::privacy::PersonalNumber;
 use holdline_model::{CallCriteria, CallId, Millis, Name, SearchedCall};
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +53,8 @@ pub struct TraceSearch {
     /// Matches a phone number, with or without its `+`, or a caller's Call-ID. If `call` is also
     /// set, either may match.
     pub text: Option<String>,
+    /// Matches only summaries that contain this number.
+    pub person: Option<PersonalNumber>,
     /// Matches only this tenant's traces.
     pub tenant: Option<Name>,
     /// Matches only failed calls.
@@ -138,6 +141,11 @@ impl CallSummary {
         self.numbers().chain([self.call_id.as_str()])
     }
 
+    pub(crate) fn contains(&self, number: &PersonalNumber) -> bool {
+        let detail = self.rejection.iter().map(|(_, detail)| detail.as_str());
+        self.texts().chain(detail).any(|text| number.is_in_field(text))
+    }
+
     fn ids(&self) -> impl Iterator<Item = CallId> {
         self.calls.iter().copied().chain([self.trace.as_call()])
     }
@@ -173,6 +181,7 @@ impl TraceSearch {
             || summary.numbers().chain(call_id).any(|it| Some(it.trim_start_matches('+')) == text);
         is_named
             && self.criteria.matches(summary)
+            && self.person.as_ref().is_none_or(|number| summary.contains(number))
             && summary.started >= self.from
             && (!self.rejected || summary.rejection.is_some())
             && (self.tenant.is_none() || self.tenant == summary.tenant)

@@ -445,3 +445,32 @@ fn a_failed_register_is_found_by_its_user_and_a_successful_one_is_not_traced() {
     assert!(!format!("{:?}", ladder.rows).contains("secret"));
     assert!(ladder.verdict.unwrap().text.contains("bob@h could not register"));
 }
+
+#[test]
+fn an_erasure_removes_the_traces_of_a_number_and_no_others() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    let (erased, kept, diverted) = (30_123_456, 30_123_457, 30_999_999);
+    for n in [erased, kept, diverted] {
+        node.begin(n);
+    }
+    let header = "INVITE sip:x@h SIP/2.0\r\nDiversion: <sip:030123456@h>";
+    node.round([Observation::Received(flow(7), message(header, diverted, ""))]);
+    [erased, kept, diverted].into_iter().for_each(|n| node.end(n, 486, "Busy"));
+    let (number, before) = ("+4930123456".parse().unwrap(), ladder(&[&node], kept).rows);
+    let erasure = node.reader.find_number(&number).unwrap();
+    assert_eq!((erasure.traces(), erasure.segments()), (2, 1));
+    node.writer.erase(&erasure, 0).unwrap();
+    assert_eq!(node.reader.find_number(&number).unwrap().traces(), 0);
+    assert_eq!(ladder(&[&node], kept).rows.len(), before.len());
+    node.begin(1);
+    assert_eq!(node.search(TraceSearch { limit: 9, ..TraceSearch::default() }).summaries.len(), 2);
+}
+
+#[test]
+fn a_restart_during_an_erasure_discards_all_traces() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    node.begin(1);
+    node.reader.begin_erasure(7).unwrap().unwrap();
+    TraceWriter::open(&node.reader.directory, node.reader.keys.clone()).unwrap();
+    assert!(node.files().is_empty());
+}

@@ -12,7 +12,7 @@ use holdline_model::access::{
 use holdline_model::{ConfigVersion, Millis, NodeId, Rejection, Reply, State, limits};
 
 use crate::outcome::out_of_bounds;
-use crate::{ApplyOutcome, LogPosition, idempotency};
+use crate::{ApplyOutcome, LogPosition, idempotency, privacy};
 
 pub(crate) fn apply<S: State>(
     state: &mut S,
@@ -29,6 +29,10 @@ pub(crate) fn apply<S: State>(
         AccessCommand::PurgeAudit { chains, at } => {
             let log: AuditLog = state.keyed(&[])?.unwrap_or_default();
             Ok(purge(state, chains.iter().take(AuditLog::MAX_APPEND), log.retention, *at)?)
+        }
+        AccessCommand::Erase { cdrs, interim } => privacy::erase(state, cdrs, interim)?,
+        AccessCommand::DiscardTraces { nodes, before } => {
+            Ok(privacy::discard_traces(state, nodes, *before)?)
         }
         AccessCommand::Attempt { key, record } => Ok(idempotency::apply(state, key, record)?),
         AccessCommand::RetainAudit(retention) if retention.is_within_bounds() => {

@@ -55,6 +55,7 @@ pub(crate) fn apply<S: State>(
     state.put_cdr_retention(&retention)?;
     if matches!(command, CdrCommand::Purge(_)) {
         crate::interim::purge(state, crate::interim::PER_PURGE)?;
+        crate::privacy::purge(state)?;
     }
     Ok(Ok(Reply::At(position.index)))
 }

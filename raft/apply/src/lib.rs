@@ -39,6 +39,7 @@ mod merged;
 mod number;
 mod outage;
 mod outcome;
+mod privacy;
 mod proposal;
 mod registrar;
 mod rejected;

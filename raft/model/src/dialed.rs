@@ -8,6 +8,22 @@ pub fn normalized(number: &str) -> String {
     plain(number).chars().filter(|c| !matches!(c, '-' | '.' | '(' | ')')).collect()
 }
 
+/// Returns the length of the country code (ITU-T E.164) with which these digits start.
+#[must_use]
+pub const fn country_code_digits(number: &[u8]) -> usize {
+    match number {
+        [b'1' | b'7', ..] => 1,
+        [b'2', b'0' | b'7', ..]
+        | [b'3', b'0'..=b'4' | b'6' | b'9', ..]
+        | [b'4', b'0' | b'1' | b'3'..=b'9', ..]
+        | [b'5', b'1'..=b'8', ..]
+        | [b'6', b'0'..=b'6', ..]
+        | [b'8', b'1' | b'2' | b'4' | b'6', ..]
+        | [b'9', b'0'..=b'5' | b'8', ..] => 2,
+        _ => 3,
+    }
+}
+
 /// Decodes unnecessary escapes (RFC 3261 section 19.1.2). A carrier reads `%2B1900` as `+1900`, so
 /// routes and limits must do the same.
 #[must_use]

@@ -26,6 +26,10 @@ pub enum Keyspace {
     AuditEntries = 2,
     /// [`crate::access::AuditChain`], by name.
     AuditChains = 85,
+    /// [`crate::privacy::CdrErasure`], by the ID of the CDR.
+    CdrErasures = 86,
+    /// [`crate::privacy::TraceCutoff`], by node.
+    TraceCutoffs = 87,
     /// [`crate::deck::StoredRates`], by ID.
     Decks = 3,
     /// [`crate::deck::RatesChunk`], by ID and index.

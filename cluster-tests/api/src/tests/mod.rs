@@ -13,6 +13,7 @@ mod idempotency;
 mod limits;
 mod numbers;
 mod plan;
+mod privacy;
 mod protection;
 mod quotas;
 mod reads;

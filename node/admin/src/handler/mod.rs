@@ -26,6 +26,7 @@ mod limits;
 mod members;
 mod node;
 mod numbers;
+mod privacy;
 mod protection;
 mod registrations;
 mod route_tests;
@@ -155,6 +156,8 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(tokens::create_for_join))
         .routes(routes!(tokens::renew))
         .routes(routes!(tokens::revoke))
+        .routes(routes!(privacy::export))
+        .routes(routes!(privacy::erase))
         .routes(routes!(audit::list))
         .routes(routes!(audit::show, audit::retain))
         .routes(routes!(cluster::drain, cluster::undrain))

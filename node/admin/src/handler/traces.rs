@@ -43,6 +43,7 @@ pub(crate) async fn list(
     let search = TraceSearch {
         call: text.and_then(|text| text.parse().ok().or_else(|| of_leg(text))),
         text: text.map(str::to_owned),
+        person: None,
         tenant: caller.resolve_tenant(query.tenant.as_deref().map(Into::into))?,
         failed: query.failed.unwrap_or(false),
         rejected: query.rejected.unwrap_or(false),

@@ -125,7 +125,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     ("TokenView", "expired created_at created_by certificate secret"),
     (
         "AuditEntryView",
-        "seq at kind actor tenant source node action status count details request previous hash",
+        "seq at kind actor tenant role source node action status count details request previous hash",
     ),
 ];
 

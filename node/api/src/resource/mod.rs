@@ -15,6 +15,7 @@ mod limits;
 mod member;
 mod node;
 mod number;
+mod privacy;
 mod protection;
 mod retention;
 mod route;
@@ -42,6 +43,7 @@ pub use limits::*;
 pub use member::*;
 pub use node::*;
 pub use number::*;
+pub use privacy::*;
 pub use protection::*;
 pub use retention::*;
 pub use route::*;
@@ -77,6 +79,7 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
         member::ENDPOINTS,
         node::ENDPOINTS,
         number::ENDPOINTS,
+        privacy::ENDPOINTS,
         protection::ENDPOINTS,
         retention::ENDPOINTS,
         route::ENDPOINTS,

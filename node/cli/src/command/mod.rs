@@ -39,6 +39,7 @@ mod options;
 mod paged;
 mod pop;
 mod pop_dns;
+mod privacy;
 mod protection;
 mod registration;
 mod resource;
@@ -147,6 +148,9 @@ pub(crate) enum CliCommand {
     /// List and remove SIP registrations
     #[command(subcommand)]
     Registration(registration::RegistrationCommand),
+    /// Export or erase the data about a phone number
+    #[command(subcommand)]
+    Privacy(privacy::PrivacyCommand),
     /// List subscriptions for busy lamps and message waiting
     #[command(subcommand)]
     Subscription(subscription::SubscriptionCommand),
@@ -324,6 +328,7 @@ pub(super) fn run(
         CliCommand::Limit(it) => limit::run(target, &it, output),
         CliCommand::Member(it) => member::run(target, &it, output),
         CliCommand::Registration(it) => registration::run(target, &it, output),
+        CliCommand::Privacy(it) => privacy::run(target, &it, output),
         CliCommand::Subscription(it) => subscription::run(target, &it, output),
         CliCommand::Route(it) => route::run(target, &it, output),
         CliCommand::Snapshot(it) => snapshot::run(target, &it, output),

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, TrySendError};
 
 use holdline_model::Millis;
-use holdline_trace::{TraceBatch, TraceLoss, TraceReader, TraceWriter, count_dropped};
+use holdline_trace::{
+    TraceBatch, TraceErasure, TraceLoss, TraceReader, TraceWriter, count_dropped,
+};
 use tokio::sync::oneshot;
 use tracing::{error, warn};
 
@@ -17,6 +19,7 @@ pub(super) struct RingThread {
     loss: Arc<UnwrittenLoss>,
 }
 
+#[derive(Debug)]
 pub(super) enum RingJob {
     Bound {
         bytes: u64,
@@ -25,6 +28,8 @@ pub(super) enum RingJob {
     Write(Millis, Arc<TraceBatch>),
     /// Signals when all earlier jobs are done.
     Flush(oneshot::Sender<()>),
+    /// Rewrites one segment of an erasure, and signals if that succeeded.
+    Erase(Arc<TraceErasure>, usize, oneshot::Sender<()>),
 }
 
 impl RingThread {
@@ -64,6 +69,9 @@ fn run(mut writer: TraceWriter, jobs: &mpsc::Receiver<RingJob>, loss: &Unwritten
             RingJob::Write(now, batch) => {
                 write(&mut writer, now, &batch, loss).map(|()| has_warned = false)
             }
+            RingJob::Erase(erasure, segment, done) => writer.erase(&erasure, segment).map(|()| {
+                let _or_gone = done.send(());
+            }),
             RingJob::Flush(done) => {
                 let _or_gone = done.send(());
                 continue;

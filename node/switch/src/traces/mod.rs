@@ -7,6 +7,7 @@
 //! | [`failure_log`] | logs one line per failed call | a task, since logging may block |
 //! | [`recording`] | runs the recorder five times a second | one task |
 //! | [`disk`] | writes the ring | a thread, so that a hung disk blocks nothing |
+//! | [`erasure`] | removes the traces of a phone number | one task per erasure |
 //! | [`collector`] | sends HEP3 | one task per collector |
 //!
 //! Invariant: no stage waits for the next. Excess data is dropped and counted, and ladder diagrams
@@ -14,6 +15,7 @@
 
 mod collector;
 mod disk;
+mod erasure;
 mod failure_log;
 mod recording;
 pub(crate) mod tap;
@@ -23,7 +25,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::Config;
-use holdline_model::Millis;
+use holdline_model::privacy::TraceCutoff;
+use holdline_model::{Millis, NodeId};
 use holdline_storage::StateReader;
 use holdline_storage::encryption::EncryptionKey;
 use holdline_trace::{
@@ -34,6 +37,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::task::TaskTracker;
 
+use self::disk::RingJob;
 use crate::active_config::ActiveConfig;
 use crate::clock::Clock;
 use crate::protect::disk::DiskFill;
@@ -42,6 +46,7 @@ use crate::runtime::NodeRuntime;
 /// This node's traces.
 #[derive(Debug)]
 pub struct Traces {
+    me: NodeId,
     reader: TraceReader,
     /// `None` on a machine without a disk, where nothing is stored.
     fill: Option<watch::Receiver<DiskFill>>,
@@ -52,8 +57,9 @@ pub struct Traces {
     queue: Mutex<ObservationQueue>,
     /// The period of dropped data that is not yet recorded in the ring.
     loss: Arc<UnwrittenLoss>,
-    /// Requests that everything observed so far be written.
-    flush: mpsc::Sender<oneshot::Sender<()>>,
+    /// Jobs that run after everything observed so far has been written.
+    jobs: mpsc::Sender<RingJob>,
+    erasures: erasure::Erasures,
     readers: Arc<Semaphore>,
     failed: mpsc::Sender<failure_log::FailedCall>,
 }
@@ -77,7 +83,7 @@ impl Traces {
         config: watch::Receiver<Arc<ActiveConfig>>,
         fill: Option<watch::Receiver<DiskFill>>,
     ) -> Arc<Self> {
-        let (flush, flushes) = mpsc::channel(READERS);
+        let (jobs, queued) = mpsc::channel(READERS);
         let directory = runtime.config.node.data_dir.join("traces");
         let traces = Arc::new(Self {
             reader: TraceReader { directory, keys: keys(&runtime.config) },
@@ -88,12 +94,14 @@ impl Traces {
             tasks: runtime.tasks.clone(),
             queue: Mutex::default(),
             loss: Arc::default(),
-            flush,
+            jobs,
+            me: runtime.config.node.id,
+            erasures: erasure::Erasures::default(),
             failed: failure_log::start(&runtime.tasks, runtime.halt.clone()),
             readers: Arc::new(Semaphore::new(READERS)),
         });
         let recording = recording::Recording::new(Arc::clone(&traces), &runtime.config);
-        runtime.tasks.spawn(recording.run(flushes, runtime.halt.clone()));
+        runtime.tasks.spawn(recording.run(queued, runtime.halt.clone()));
         traces
     }
 
@@ -107,7 +115,7 @@ impl Traces {
             let permit =
                 Arc::clone(&self.readers).acquire_owned().await.map_err(io::Error::other)?;
             let (done, written) = oneshot::channel();
-            self.flush.send(done).await.map_err(io::Error::other)?;
+            self.jobs.send(RingJob::Flush(done)).await.map_err(io::Error::other)?;
             let _or_dropped = written.await;
             let (reader, oldest) = (self.reader.clone(), self.oldest(&self.options()));
             let loss = *self.loss.0.lock();
@@ -143,8 +151,11 @@ impl Traces {
         self.config.borrow().shared.trace.clone()
     }
 
+    /// Returns the time before which traces are neither shown nor kept.
     fn oldest(&self, options: &TraceOptions) -> Millis {
-        Millis(self.clock.utc().since(Millis::from(options.keep)))
+        let missed = self.state.keyed::<TraceCutoff>(&self.me.0.to_be_bytes()).ok().flatten();
+        let cutoff = missed.unwrap_or_default().0.max(self.erasures.failed_at());
+        Millis(self.clock.utc().since(Millis::from(options.keep))).max(cutoff)
     }
 }
 

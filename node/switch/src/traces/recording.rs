@@ -34,20 +34,16 @@ impl Recording {
         Self { traces, me, ring_bytes, disk, last_bound: None, collectors: Vec::new() }
     }
 
-    pub(super) async fn run(
-        mut self,
-        mut flushes: mpsc::Receiver<oneshot::Sender<()>>,
-        stop: CancellationToken,
-    ) {
+    pub(super) async fn run(mut self, mut jobs: mpsc::Receiver<RingJob>, stop: CancellationToken) {
         let keys = self.traces.reader.keys.clone();
         let mut recorder = Box::new(Recorder::new(keys, TraceOptions::default()));
         let mut config = self.traces.config.clone();
         config.mark_changed();
         loop {
-            let done = tokio::select! {
+            let job = tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                done = flushes.recv() => done,
+                job = jobs.recv() => job,
                 () = tokio::time::sleep(RECORD_EVERY) => None,
             };
             if config.has_changed().unwrap_or(false) {
@@ -55,19 +51,19 @@ impl Recording {
                 recorder.options = self.traces.options();
                 self.connect(&recorder.options);
             }
-            let Some(back) = self.round(recorder, done).await else { return };
+            let Some(back) = self.round(recorder, job).await else { return };
             recorder = back;
         }
         let (done, written) = oneshot::channel();
-        self.round(recorder, Some(done)).await;
+        self.round(recorder, Some(RingJob::Flush(done))).await;
         let _or_hangs = tokio::time::timeout(LAST_WRITE_WITHIN, written).await;
     }
 
-    /// Processes the queued observations. Returns `None` if the runtime is shutting down.
+    /// Processes the queued observations, and then queues `job`. Returns `None` if the runtime is shutting down.
     async fn round(
         &mut self,
         mut recorder: Box<Recorder>,
-        done: Option<oneshot::Sender<()>>,
+        job: Option<RingJob>,
     ) -> Option<Box<Recorder>> {
         let observed = std::mem::take(&mut *self.traces.queue.lock()).items;
         let now = self.traces.clock.utc();
@@ -83,8 +79,8 @@ impl Recording {
             (batches, recorder) = holdline_raft::offload(&self.traces.tasks, record).await.ok()?;
             batches.into_iter().for_each(|batch| self.dispatch(now, Arc::new(batch)));
         }
-        if let Some((disk, done)) = self.disk.as_ref().zip(done) {
-            disk.offer(RingJob::Flush(done));
+        if let Some((disk, job)) = self.disk.as_ref().zip(job) {
+            disk.offer(job);
         }
         Some(recorder)
     }

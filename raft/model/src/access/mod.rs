@@ -12,12 +12,13 @@ pub use token::{AccessRole, ApiToken};
 
 use serde::{Deserialize, Serialize};
 
+use crate::privacy::CdrErasure;
 use crate::{Millis, Name, NodeId};
 
 /// A SHA-256 hash.
 pub type Sha256Hash = [u8; 32];
 
-/// A change to the API tokens, the audit log or the idempotency keys.
+/// A change to the API tokens, the audit log or the idempotency keys, or an erasure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessCommand {
     /// Creates or renews a token.
@@ -45,6 +46,10 @@ pub enum AccessCommand {
         /// The proposer's time.
         at: Millis,
     },
+    /// Erases fields from CDRs and interim records, at most [`CdrErasure::MAX_PER_COMMAND`] of each.
+    Erase { cdrs: Vec<CdrErasure>, interim: Vec<CdrErasure> },
+    /// Makes nodes that missed an erasure discard the traces that they recorded before it.
+    DiscardTraces { nodes: Vec<NodeId>, before: Millis },
     /// Sets the retention of the audit log.
     RetainAudit(AuditRetention),
     /// Claims a free idempotency key, or records the outcome of the attempt that holds it.

@@ -1,5 +1,5 @@
-//! The call detail record (CDR). The log entry that ends a call also writes its CDR, which never
-//! changes afterwards.
+//! The call detail record (CDR). The log entry that ends a call also writes its CDR, which changes
+//! afterwards only if a number is erased from it ([`crate::privacy`]).
 
 use std::net::SocketAddr;
 use std::str::FromStr;

@@ -2,7 +2,8 @@
 //!
 //! 1. Write and sync a marker that names the file.
 //! 2. Delete the old state and write the new one, bypassing the write-ahead log. Existing CDRs are
-//!    retained, and the first batch records the missing ones as a gap.
+//!    retained, and the first batch records the missing ones as a gap. Erasures are then applied to
+//!    the retained ones.
 //! 3. Flush the state.
 //! 4. Remove the marker and sync.
 //!
@@ -17,7 +18,7 @@ use crate::engine::{Durability, Engine, EngineBatch, EngineError, Table};
 use crate::key::group_range;
 use crate::log::installing_key;
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
-use crate::tables::{StateError, reconcile_cdrs};
+use crate::tables::{StateError, apply_erasures, reconcile_cdrs};
 
 /// The size at which a write batch is submitted to the engine, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
@@ -88,6 +89,8 @@ fn replace(engine: &dyn Engine, group: GroupId, file: &SnapshotFile) -> Result<(
         Ok(())
     })?;
     engine.write(batch, Durability::State)?;
+    apply_erasures(engine, group)
+        .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
     engine.flush_state()?;
     remove_mark(engine, group)?;
     Ok(())

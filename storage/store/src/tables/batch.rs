@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use holdline_codec as codec;
 use holdline_limit::{LimitState, LimitTable};
+use holdline_model::privacy::CdrErasure;
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
     DisabledTrunks, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord,
@@ -25,7 +26,7 @@ use crate::tables::reader::read_written_call;
 use crate::tables::registrar::RegistrarWrites;
 use crate::tables::shared::StateShared;
 use crate::tables::unwritten::BatchWrites;
-use crate::tables::{StateError, cdrs, expiry, membership_key, meta, nodes, slots};
+use crate::tables::{StateError, cdr_erasures, cdrs, expiry, membership_key, meta, nodes, slots};
 
 /// Uncommitted writes on top of the committed state. Dropping the batch without
 /// [`StateBatch::commit`] discards them.
@@ -93,14 +94,18 @@ impl StateBatch {
         holdline_metrics::cdrs_written_total().increment(self.writes.cdrs.len() as u64);
         self.move_floor();
         let mut urgent = self.urgent()?;
-        let purging = match self.purge {
-            Some(before) => {
-                let mut held = self.shared.holdings();
-                held.purge(self.shared.group, before, &mut urgent)?;
-                Some(held)
+        let erasures = self.keyed.written::<CdrErasure>(self.shared.group)?;
+        // The lock keeps a gap from being filled between these changes and their write.
+        let mut held =
+            (self.purge.is_some() || !erasures.is_empty()).then(|| self.shared.holdings());
+        if let Some((before, held)) = self.purge.zip(held.as_mut()) {
+            held.purge(self.shared.group, before, &mut urgent)?;
+        }
+        for erasure in erasures.into_iter().filter_map(|(_, it)| it) {
+            if self.purge.is_none_or(|before| before <= erasure.id) {
+                erase(&self.shared, erasure, &mut self.writes, &mut urgent)?;
             }
-            None => None,
-        };
+        }
         let is_urgent = !urgent.is_empty();
         let mut unwritten = self.shared.unwritten();
         unwritten.check()?;
@@ -111,7 +116,7 @@ impl StateBatch {
         if is_urgent || unwritten.is_full() {
             self.shared.write(&mut unwritten, urgent)?;
         }
-        drop((unwritten, purging));
+        drop((unwritten, held));
         self.limits_touched = false;
         let lost = self.retention.as_ref().map(|it| it.lost_ranges().collect());
         if is_urgent {
@@ -484,6 +489,25 @@ impl StateBatch {
         let table = Table::Expiry;
         malformed.map_or(Ok(entries), |key| Err(StateError::MalformedKey { table, key }))
     }
+}
+
+/// Adds the erased form of a CDR to `writes`, if this node has the CDR.
+fn erase(
+    shared: &StateShared,
+    erasure: CdrErasure,
+    writes: &mut BatchWrites,
+    urgent: &mut EngineBatch,
+) -> Result<(), StateError> {
+    let (engine, group) = (shared.engine()?, shared.group);
+    let stored = match writes.cdrs.get(&erasure.id) {
+        Some(written) => Some(written.to_vec()),
+        None => engine.get(Table::Cdrs, &cdrs::key(group, erasure.id))?,
+    };
+    if let Some(stored) = stored {
+        let erased = cdr_erasures::rewrite(engine, group, (erasure, &stored), urgent)?;
+        writes.cdrs.insert(erasure.id, erased.into());
+    }
+    Ok(())
 }
 
 pub(super) fn put<T: Serialize>(

@@ -105,6 +105,6 @@ impl KeyedWrites {
     }
 }
 
-fn whole<R: Keyed>(group: GroupId, key: &[u8]) -> Vec<u8> {
+pub(super) fn whole<R: Keyed>(group: GroupId, key: &[u8]) -> Vec<u8> {
     [&*meta::keyspace(group, R::KEYSPACE as u8), key].concat()
 }

@@ -1,7 +1,7 @@
 //! Samples of API tokens and the audit log.
 
 use holdline_model::access::*;
-use holdline_model::{Command, Millis, NodeId};
+use holdline_model::{CdrId, Command, Millis, NodeId};
 
 pub(crate) fn token() -> ApiToken {
     ApiToken {
@@ -48,16 +48,25 @@ pub(crate) fn audit_log() -> AuditLog {
     }
 }
 
-pub(super) fn commands() -> [(&'static str, Command); 6] {
+pub(super) fn commands() -> [(&'static str, Command); 8] {
     let (headers, body) = (vec![("a".into(), "b".into())], Some("c".into()));
     let state = AttemptState::Completed { status: 200, headers, body };
     let record = IdempotencyRecord { attempt: 1, fingerprint: [7; 32], at: Millis(2), state };
+    let cdrs = vec![holdline_model::privacy::CdrErasure {
+        id: CdrId { index: 1, position: 2 },
+        fields: 3,
+    }];
     let events = vec![audit_entry().event];
     [
         ("put_token", AccessCommand::PutToken { token: token(), replaces: Some([8; 32]) }),
         ("revoke_token", AccessCommand::RevokeToken([8; 32])),
         ("audit", AccessCommand::Audit { node: NodeId(3), events, at: Millis(9) }),
         ("purge_audit", AccessCommand::PurgeAudit { chains: vec!["a".into()], at: Millis(9) }),
+        ("erase", AccessCommand::Erase { interim: cdrs.clone(), cdrs }),
+        (
+            "discard_traces",
+            AccessCommand::DiscardTraces { nodes: vec![NodeId(3)], before: Millis(9) },
+        ),
         ("retain_audit", AccessCommand::RetainAudit(audit_log().retention)),
         ("idempotency_key", AccessCommand::Attempt { key: [8; 32], record }),
     ]

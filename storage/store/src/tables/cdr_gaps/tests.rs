@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use holdline_model::privacy::CdrErasure;
 use holdline_model::{Cdr, CdrId, CdrRange, CdrRetention, GroupId, LostCdrs, Millis, State as _};
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -26,6 +27,8 @@ enum Entry {
     Purge(CdrId),
     /// Records these CDRs as lost.
     Lose(CdrRange),
+    /// Erases fields from a CDR.
+    Erase(CdrErasure),
 }
 
 struct GapsNode {
@@ -75,6 +78,7 @@ impl GapsNode {
                         .put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() })
                         .unwrap();
                 }
+                Entry::Erase(it) => batch.put_keyed(&CdrErasure::key(it.id), &it).unwrap(),
                 Entry::Lose(range) => {
                     let mut retention = batch.cdr_retention().unwrap();
                     retention.lost.push(LostCdrs { range, at: Millis(1), accepted: false });
@@ -155,6 +159,9 @@ fn records(log: &[Entry]) -> Vec<Cdr> {
     for (at, entry) in log.iter().enumerate() {
         match *entry {
             Entry::Records(records) => all.extend((0..records).map(|n| cdr(at as u64, n))),
+            Entry::Erase(it) => {
+                all.iter_mut().filter(|cdr| cdr.id == it.id).for_each(|cdr| it.apply(cdr))
+            }
             Entry::Purge(floor) => all.retain(|cdr: &Cdr| cdr.id >= floor),
             Entry::Lose(range) => all.retain(|cdr: &Cdr| !range.contains(cdr.id)),
         }
@@ -430,5 +437,43 @@ fn a_lost_range_holds_up_no_list_index_purge_or_new_node() {
         check(&survivor);
         check(&survivor.crash());
         check(&new);
+    }
+}
+
+#[test]
+fn an_erasure_reaches_every_copy_of_a_cdr() {
+    let original = cdr(0, 1);
+    let callee = Cdr { to: "tel:+4930123456".to_owned(), ..original.clone() };
+    let erasure = "+4930123456"
+        .parse::<holdline_model::privacy::PersonalNumber>()
+        .unwrap()
+        .find_in(&callee)
+        .unwrap();
+    let log = [Entry::Records(3), Entry::Erase(erasure), Entry::Records(1)];
+    let [leader, down, behind, empty] = [(); 4].map(|()| GapsNode::new());
+    for node in [&leader, &down, &behind] {
+        node.apply(&log[..1]);
+        node.state.write_out().unwrap();
+        node.reader().index_cdrs(9).unwrap();
+    }
+    leader.apply(&log);
+    // One node keeps its old copy through a snapshot, and another fetches an old copy.
+    for node in [&down, &empty] {
+        node.install_from(&leader);
+        for source in [&behind, &leader] {
+            if let Some(batch) = node.batch_from(source, usize::MAX) {
+                node.reader().fill_cdr_gap(&batch).unwrap();
+            }
+        }
+    }
+    behind.apply(&log);
+    for node in [&leader, &down.crash(), &behind, &empty] {
+        let (cdrs, error) = node.list();
+        assert!(error.is_none() && cdrs.len() == 4);
+        assert_eq!((cdrs[1].callee(), &cdrs[0], &cdrs[2]), ("erased", &cdr(0, 0), &cdr(0, 2)));
+        assert_eq!((cdrs[1].caller(), &cdrs[1].rating), (original.caller(), &original.rating));
+        assert_eq!(node.stored(), leader.stored());
+        let query = CdrQuery { callee: "erased".parse().ok(), ..CdrQuery::default() };
+        assert_eq!(node.reader().cdrs(&query).unwrap().cdrs, cdrs[1..2]);
     }
 }

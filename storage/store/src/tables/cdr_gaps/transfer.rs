@@ -11,7 +11,7 @@ use super::{CdrRange, end, save};
 use crate::engine::{Durability, EngineBatch, KeyRange, ScanOrder, Table};
 use crate::tables::cdr_index::{id_from, successor};
 use crate::tables::shared::StateShared;
-use crate::tables::{StateError, cdrs};
+use crate::tables::{StateError, cdr_erasures, cdrs};
 
 /// All CDRs in a range, in their stored encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,11 +130,19 @@ pub(crate) fn fill(shared: &StateShared, received: &CdrBatch) -> Result<(), CdrB
     let Some((filled, gap_end)) = held.gaps.iter().find_map(overlap) else { return Ok(()) };
     let gaps = CdrRange::subtract(&held.gaps, [filled]);
     let mut batch = EngineBatch::with_capacity(received.records.len() + 1);
+    let engine = shared.raw_engine();
+    // The sender may not have applied these erasures yet.
+    let erasures = cdr_erasures::within(engine, group, filled, usize::MAX)?;
     for (id, bytes) in received.records.iter().filter(|(id, _)| filled.contains(*id)) {
-        batch.put(Table::Cdrs, cdrs::key(group, *id), bytes.clone());
+        let erasure =
+            erasures.binary_search_by_key(id, |it| it.id).ok().and_then(|at| erasures.get(at));
+        let bytes = match erasure {
+            Some(it) => cdr_erasures::rewrite(engine, group, (*it, bytes), &mut batch)?.into(),
+            None => bytes.clone(),
+        };
+        batch.put(Table::Cdrs, cdrs::key(group, *id), bytes);
     }
     save(&mut batch, group, &gaps)?;
-    let engine = shared.raw_engine();
     engine.write(batch, Durability::State).map_err(StateError::from)?;
     held.gaps = gaps;
     if filled.to == gap_end {

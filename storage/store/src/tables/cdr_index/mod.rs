@@ -23,10 +23,10 @@ mod terms;
 mod tests;
 
 use holdline_codec as codec;
-use holdline_model::{CdrId, GroupId, Millis};
+use holdline_model::{Cdr, CdrId, GroupId, Millis};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::{IndexFloor, Read, Table};
+use crate::engine::{Engine, EngineBatch, IndexFloor, Read, Table};
 use crate::key::TableKey;
 use crate::tables::StateError;
 
@@ -69,6 +69,27 @@ fn progress(
     let Some(bytes) = engine.get(Table::CdrIndex, &key)? else { return Ok(None) };
     // An undecodable record was written by another version, so the index is rebuilt.
     Ok(codec::decode::<IndexProgress>(&bytes).ok().filter(|it| it.fingerprint == fingerprint))
+}
+
+/// Adds the replacement of a CDR's entries to a batch. If the CDR is not indexed yet, indexing
+/// writes the new entries again.
+pub(super) fn replace(
+    engine: &dyn Engine,
+    group: GroupId,
+    [old, new]: [&Cdr; 2],
+    batch: &mut EngineBatch,
+) {
+    let hash = terms::TermHasher::new(group, engine.index_key());
+    let mut kept = Vec::new();
+    hash.of(new, |term, hints| {
+        kept.push(term);
+        batch.put(Table::CdrIndex, term.entry(new.id), hints.to_vec());
+    });
+    hash.of(old, |term, _| {
+        if !kept.contains(&term) {
+            batch.delete(Table::CdrIndex, term.entry(old.id));
+        }
+    });
 }
 
 fn time_key(group: GroupId, bucket: u64) -> TableKey {

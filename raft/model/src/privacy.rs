@@ -1,0 +1,339 @@
+//! Finds a person's phone number in records, and erases it from CDRs.
+//!
+//! Invariant: the replicated record of an erasure names CDRs and their fields, never the number or
+//! a hash of it.
+
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::dialed::{country_code_digits, normalized};
+use crate::record::user_of;
+use crate::{Cdr, CdrId, InterimRecord, Keyed, Keyspace, Millis, Target};
+
+/// A phone number, which matches its usual notations.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PersonalNumber {
+    /// The digits, without `+` or `00`.
+    digits: String,
+    /// Whether the number was given with `+` or `00`, so that it starts with a country code.
+    is_international: bool,
+}
+
+/// The text is not a valid [`PersonalNumber`]. The message omits it, because errors are logged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid number: expected 3 to 20 digits, preferably in international format (+4930123456)"
+)]
+pub struct InvalidPersonalNumber;
+
+/// How a text relates to a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Match {
+    None,
+    /// It has the national form, which means another number in another country.
+    National,
+    Exact,
+}
+
+impl FromStr for PersonalNumber {
+    type Err = InvalidPersonalNumber;
+
+    fn from_str(text: &str) -> Result<Self, InvalidPersonalNumber> {
+        let text = normalized(&text.replace("(0)", "").replace([' ', '/'], ""));
+        let international = text.strip_prefix('+').or_else(|| text.strip_prefix("00"));
+        let digits = international.unwrap_or(&text).to_owned();
+        let is_valid =
+            (3..=20).contains(&digits.len()) && digits.bytes().all(|it| it.is_ascii_digit());
+        let number = Self { digits, is_international: international.is_some() };
+        is_valid.then_some(number).ok_or(InvalidPersonalNumber)
+    }
+}
+
+impl PersonalNumber {
+    /// Returns whether a number or URI names this number or contains it.
+    #[must_use]
+    pub fn is_in_field(&self, field: &str) -> bool {
+        self.in_field(field) != Match::None
+    }
+
+    /// Returns whether free text, such as a SIP message, contains the number without separators.
+    /// Short numbers are never found, because they also occur as ports and sequence numbers.
+    #[must_use]
+    pub fn is_in_text(&self, text: &[u8]) -> bool {
+        self.in_text(text) != Match::None
+    }
+
+    /// Returns the erasure that removes the number from a CDR, or `None` if it does not contain it.
+    #[must_use]
+    pub fn find_in(&self, cdr: &Cdr) -> Option<CdrErasure> {
+        let found = CdrField::ALL.map(|it| it.of(cdr).map_or(Match::None, |it| self.in_field(it)));
+        let mut fields = 0;
+        for field in CdrField::ALL {
+            let party = field.party();
+            let number = user_of(party.and_then(|it| it.of(cdr)).unwrap_or_default());
+            // All forms of a party's number go with it, including an extension or a prefixed one.
+            let is_party = party.is_some_and(|it| found[it as usize] != Match::None);
+            let is_erased = match found[field as usize] {
+                Match::Exact => true,
+                Match::National => is_party || !number.starts_with('+'),
+                Match::None => is_party,
+            };
+            fields |= u16::from(is_erased) << field as u16;
+        }
+        (fields != 0).then_some(CdrErasure { id: cdr.id, fields })
+    }
+
+    fn in_field(&self, field: &str) -> Match {
+        let user = normalized(user_of(field));
+        let (has_plus, digits) = user.strip_prefix('+').map_or((false, &*user), |it| (true, it));
+        self.compare(has_plus, digits.as_bytes()).max(self.in_text(field.as_bytes()))
+    }
+
+    fn in_text(&self, text: &[u8]) -> Match {
+        let (mut best, mut has_plus) = (Match::None, false);
+        for run in text.chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit()) {
+            if run.len() >= MIN_DIGITS_IN_TEXT {
+                best = best.max(self.compare(has_plus, run));
+            }
+            has_plus = run.ends_with(b"+");
+        }
+        best
+    }
+
+    fn compare(&self, has_plus: bool, digits: &[u8]) -> Match {
+        let own = self.digits.as_bytes();
+        let has = |prefixes: &[&str], rest: &[u8]| {
+            let prefix = digits.strip_suffix(rest);
+            prefixes.iter().any(|it| prefix == Some(it.as_bytes()))
+        };
+        let is_long = own.len() >= MIN_DIGITS_IN_TEXT;
+        if digits == own || (!has_plus && is_long && has(&["00", "011"], own)) {
+            return Match::Exact;
+        }
+        if !self.is_international {
+            // A national number also matches its international form, in any country.
+            let national = own.strip_prefix(b"0").filter(|_| has_plus && is_long);
+            let rest = digits.get(country_code_digits(digits)..);
+            return if national.is_some() && national == rest { Match::Exact } else { Match::None };
+        }
+        let (code, national) = own.split_at(country_code_digits(own).min(own.len()));
+        let trunk_prefix = match code {
+            b"7" => "8",
+            b"36" => "06",
+            _ => "0",
+        };
+        match has_plus {
+            // As in +49(0)30123456.
+            true if digits.strip_prefix(code).and_then(|it| it.strip_prefix(b"0"))
+                == Some(national) =>
+            {
+                Match::Exact
+            }
+            false if is_long && has(&["", trunk_prefix], national) => Match::National,
+            true | false => Match::None,
+        }
+    }
+}
+
+/// Omits the number, so that it cannot reach a log.
+impl std::fmt::Debug for PersonalNumber {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("PersonalNumber(…)")
+    }
+}
+
+/// The fields of a CDR that can contain a number. Their order is part of the storage format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CdrField {
+    From,
+    ReceivedFrom,
+    SentCaller,
+    VerifiedCaller,
+    To,
+    ReceivedTo,
+    SentCallee,
+    DivertedBy,
+    User,
+    CallerCallId,
+    Cause,
+}
+
+impl CdrField {
+    const ALL: [Self; 11] = [
+        Self::From,
+        Self::ReceivedFrom,
+        Self::SentCaller,
+        Self::VerifiedCaller,
+        Self::To,
+        Self::ReceivedTo,
+        Self::SentCallee,
+        Self::DivertedBy,
+        Self::User,
+        Self::CallerCallId,
+        Self::Cause,
+    ];
+
+    /// Returns the field with the routed number of the party that this field describes.
+    const fn party(self) -> Option<Self> {
+        match self {
+            Self::From | Self::ReceivedFrom | Self::SentCaller | Self::VerifiedCaller => {
+                Some(Self::From)
+            }
+            Self::To | Self::ReceivedTo | Self::SentCallee => Some(Self::To),
+            Self::DivertedBy | Self::User | Self::CallerCallId | Self::Cause => None,
+        }
+    }
+
+    fn of(self, cdr: &Cdr) -> Option<&str> {
+        let (details, decision) = (&cdr.details, cdr.decision.as_ref());
+        match self {
+            Self::From => Some(&cdr.from),
+            Self::ReceivedFrom => decision?.received_from.as_deref(),
+            Self::SentCaller => details.sent_caller.as_deref(),
+            Self::VerifiedCaller => decision?.verification.as_ref()?.number.as_deref(),
+            Self::To => Some(&cdr.to),
+            Self::ReceivedTo => decision?.received_to.as_deref(),
+            Self::SentCallee => details.sent_callee.as_deref(),
+            Self::DivertedBy => details.diverted_by.as_deref(),
+            Self::User => Some(details.user.as_ref()?.as_str()),
+            Self::CallerCallId => Some(&cdr.caller_call_id),
+            Self::Cause => Some(cdr.cause.text.as_str()),
+        }
+    }
+
+    fn erase(self, cdr: &mut Cdr) {
+        let (details, decision) = (&mut cdr.details, cdr.decision.as_mut());
+        let (text, replacement) = match self {
+            Self::From => {
+                // A user's address is that of a person's device, and a trunk's is not.
+                details.caller_address.take_if(|_| details.user.is_some());
+                (Some(&mut cdr.from), ERASED_URI)
+            }
+            Self::To => {
+                details.callee_address.take_if(|_| cdr.trunk_out.as_deref() == Some(Target::USERS));
+                (Some(&mut cdr.to), ERASED_URI)
+            }
+            Self::ReceivedFrom => (decision.and_then(|it| it.received_from.as_mut()), ERASED_URI),
+            Self::ReceivedTo => (decision.and_then(|it| it.received_to.as_mut()), ERASED_URI),
+            Self::VerifiedCaller => {
+                (decision.and_then(|it| it.verification.as_mut()?.number.as_mut()), ERASED)
+            }
+            Self::SentCaller => (details.sent_caller.as_mut(), ERASED),
+            Self::SentCallee => (details.sent_callee.as_mut(), ERASED),
+            Self::DivertedBy => (details.diverted_by.as_mut(), ERASED_URI),
+            Self::CallerCallId => (Some(&mut cdr.caller_call_id), ERASED),
+            Self::User => {
+                details.user = None;
+                return;
+            }
+            Self::Cause => {
+                cdr.cause.text = ERASED.into();
+                return;
+            }
+        };
+        if let Some(text) = text {
+            replacement.clone_into(text);
+        }
+    }
+}
+
+/// The fields that are erased from one CDR. It is stored until the CDR is purged, so that a node
+/// also erases a copy that it kept while it was down, or fetches from a node that is behind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CdrErasure {
+    pub id: CdrId,
+    /// One bit per field.
+    pub fields: u16,
+}
+
+impl CdrErasure {
+    /// The maximum number of erasures in one command.
+    pub const MAX_PER_COMMAND: usize = 256;
+
+    /// Returns the storage key for a CDR.
+    #[must_use]
+    pub fn key(id: CdrId) -> Vec<u8> {
+        InterimRecord::key(id)
+    }
+
+    /// Erases the fields. Times, durations, trunks, rates and amounts stay as they are.
+    pub fn apply(self, cdr: &mut Cdr) {
+        let fields = CdrField::ALL.into_iter().filter(|it| self.fields & (1 << *it as u16) != 0);
+        fields.for_each(|field| field.erase(cdr));
+    }
+}
+
+impl Keyed for CdrErasure {
+    const KEYSPACE: Keyspace = Keyspace::CdrErasures;
+}
+
+/// The time before which a node must discard all of its traces, because it missed an erasure and
+/// cannot be told the number later. It is stored under the node's ID, big endian.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TraceCutoff(pub Millis);
+
+impl Keyed for TraceCutoff {
+    const KEYSPACE: Keyspace = Keyspace::TraceCutoffs;
+}
+
+const ERASED: &str = "erased";
+const ERASED_URI: &str = "sip:erased@erased.invalid";
+const MIN_DIGITS_IN_TEXT: usize = 7;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn number(text: &str) -> PersonalNumber {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn a_number_matches_its_notations_and_no_other_number() {
+        for given in ["+4930123456", "0049 30 123456", "+49 (0)30 123-456"] {
+            for field in [
+                "+4930123456",
+                "sip:4930123456@192.0.2.1",
+                "sip:004930123456@h;user=phone",
+                "sip:0114930123456@h",
+                "tel:+49-30-123(456)",
+                "sip:+49(0)30123456@h",
+                "sip:%2B49301234%356@h",
+                "sip:030123456@h",
+                "7701#4930123456",
+                "sip:+15551234;rn=+4930123456@h",
+                "call-4930123456-17@h",
+            ] {
+                assert!(number(given).is_in_field(field), "{given} in {field}");
+            }
+            for field in [
+                "+49301234567",
+                "+493012345",
+                "+4430123456",
+                "+14930123456",
+                "+49-30-123456-7",
+                "+030123456",
+                "",
+            ] {
+                assert!(!number(given).is_in_field(field), "{given} in {field}");
+            }
+        }
+        assert!(number("030123456").is_in_field("sip:+4930123456@h"));
+        assert!(number("+12125550100").is_in_field("sip:(212)555-0100@h"));
+    }
+
+    #[test]
+    fn a_short_number_matches_only_a_whole_user_part() {
+        assert!(number("5060").is_in_field("sip:5060@h"));
+        assert!(!number("5060").is_in_field("sip:alice@h:5060"));
+        assert!(!number("5060").is_in_text(b"Via: SIP/2.0/UDP h:5060"));
+    }
+
+    #[test]
+    fn a_pattern_or_a_name_is_not_a_number() {
+        for text in ["", "+", "12", "+4930*", "alice", "+49+30", &"1".repeat(21)] {
+            assert_eq!(text.parse::<PersonalNumber>(), Err(InvalidPersonalNumber), "{text}");
+        }
+    }
+}
