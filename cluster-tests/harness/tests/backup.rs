@@ -15,6 +15,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 const PASSWORD: &str = "correct horse battery";
+const TOP_UP: [&str; 6] = ["tenant", "top-up", "caller", "900", "--key", "before-the-backup"];
 const LIMITS: &str = r#"
 status = 429
 [[class]]
@@ -111,6 +112,8 @@ async fn prepare(stage: &mut Stage, dir: &Path) {
     stdout(&holdline(cluster, &["limit", "set", limits.to_str().unwrap()]));
     stdout(&holdline(cluster, &["cdr", "retention", "set", "30d", "--yes"]));
     stdout(&holdline(cluster, &["trunk", "disable", "backup"]));
+    crate::balance::make_prepaid(cluster);
+    stdout(&holdline(cluster, &TOP_UP));
     wait_listed(cluster, 2, Admin::users).await;
     let local = cluster.site().backup();
     let mut phone = Phone::new(local, "8001", "users.test", PASSWORD, local).await.unwrap();
@@ -219,6 +222,8 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
 
     wait_listed(&stage.cluster, 30, Admin::cdrs).await;
     assert_eq!(documents(&stage.cluster).await, before);
+    stdout(&holdline(&stage.cluster, &TOP_UP));
+    crate::balance::assert_reconciles(&stage.cluster, "900").await;
     let after = stage.cluster.any_admin().unwrap().cdrs().await.unwrap();
     let kept = after.iter().filter(|cdr| finished.iter().any(|n| n == cdr.number()));
     let kept: Vec<_> = kept.map(|cdr| format!("{cdr:?}")).collect();

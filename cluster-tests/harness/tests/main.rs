@@ -7,6 +7,7 @@ mod agents_on_sockets;
 mod alarms;
 mod attacks;
 mod backup;
+mod balance;
 mod bit_rot;
 mod calls;
 mod calls_over_connections;

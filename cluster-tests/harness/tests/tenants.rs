@@ -17,7 +17,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 const PASSWORD: &str = "correct horse battery";
 
 /// Places a call through a node, and returns its final status. An answered call stays up.
-async fn call(stage: &mut Stage, node: u64, number: Option<&str>) -> u16 {
+pub(crate) async fn call(stage: &mut Stage, node: u64, number: Option<&str>) -> u16 {
     let script = CalleeScript::answer_after_ms(20);
     let number = match number {
         Some(number) => {
