@@ -12,7 +12,7 @@ use holdline_guard::BanScope;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
 use holdline_model::alarm::{AlarmCommand, AlarmReview, Silence};
 use holdline_model::{
-    CallId, CallRecord, Cdr, CdrRetention, CdrSink, Phase, StandaloneChange, StandaloneCommand,
+    CallId, CallRecord, Cdr, CdrCursor, CdrRetention, Phase, StandaloneChange, StandaloneCommand,
     StandaloneRecord, State as _, Subscription, SubscriptionBounds, SubscriptionState,
 };
 use holdline_storage::MemoryEngine;
@@ -48,14 +48,15 @@ pub struct Setup {
 }
 
 impl Default for Setup {
-    /// One node with three CDRs, of which the sink `billing` has consumed the first.
+    /// One node with three CDRs, of which the consumer `billing` has committed the first.
     fn default() -> Self {
-        let sink = CdrSink { name: "billing".into(), cursor: records::cdr(0).id, at: START };
+        let (name, position) = ("billing".into(), records::cdr(0).id);
+        let consumer = CdrCursor { name, position, at: START, ..CdrCursor::default() };
         Self {
             nodes: 1,
             config: Some(CONFIG.to_owned()),
             cdrs: (0..3).map(records::cdr).collect(),
-            retention: CdrRetention { sinks: vec![sink], ..CdrRetention::default() },
+            retention: CdrRetention { cursors: vec![consumer], ..CdrRetention::default() },
         }
     }
 }

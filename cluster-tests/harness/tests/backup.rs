@@ -167,7 +167,7 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     stage.hang_up(&finished).await.unwrap();
     let billed = stage.cdrs_of(&finished).await.unwrap();
     let last = billed.iter().map(|cdr| cdr.id.clone()).next_back().unwrap();
-    stdout(&holdline(&stage.cluster, &["cdr", "sink", "commit", "billing", &last]));
+    stdout(&holdline(&stage.cluster, &["cdr", "consumer", "create", "billing", "--start", &last]));
     let up = stage.bring_up(10, 2).await.unwrap();
 
     let key = secret(&dir, "backup.key", &"07".repeat(32));
@@ -264,7 +264,8 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
         let printed = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(6) && printed.contains(words), "{output:?}");
     }
-    stdout(&holdline(&stage.cluster, &["cdr", "export", "--sink", "has-seen-nothing"]));
+    stdout(&holdline(&stage.cluster, &["cdr", "consumer", "create", "has-seen-nothing"]));
+    stdout(&holdline(&stage.cluster, &["cdr", "export", "--consumer", "has-seen-nothing"]));
     let none = ["cdr", "export", "--after", &seen[0], "--tenant", "no-such-tenant"];
     let output = holdline(&stage.cluster, &none);
     assert_eq!(

@@ -505,7 +505,7 @@ async fn a_slip_in_a_script_destroys_nothing() {
     for line in [
         "domain add users.test tenant=acme",
         "user import users.csv --replace",
-        "cdr sink commit billing 1.0",
+        "cdr consumer create billing",
         "deck apply callee all.csv --currency EUR --yes",
     ] {
         let words: Vec<_> = line.split(' ').collect();
@@ -520,7 +520,7 @@ async fn a_slip_in_a_script_destroys_nothing() {
         ("domain remove users.test", "its 1 users can no longer register"),
         ("cdr retention set 60s --confirm 5m", "from 90d to 1min: about 2 CDRs"),
         ("cdr purge --before 2126-01-01 --force", "deletes 2 CDRs"),
-        ("cdr sink remove billing", "removes sink"),
+        ("cdr consumer remove billing", "removes consumer"),
         ("user import users.csv --replace", "1 existing users"),
     ] {
         assert_needs_confirmation(cluster, line, effect);

@@ -68,8 +68,8 @@ async fn wait_logged(log: &Path, text: &str) {
 async fn fill_log(stage: &Stage) {
     let admin = stage.cluster.admin(1);
     for _ in 0..60 {
-        let cursor = admin.request("PUT", "/v1/cdrs/sinks/audit?cursor=1.0").await.unwrap();
-        assert_eq!(cursor.status, 200, "{}", cursor.body);
+        let resumed = admin.request("POST", "/v1/cdrs/retention/resume").await.unwrap();
+        assert_eq!(resumed.status, 200, "{}", resumed.body);
     }
     let end = Instant::now() + Duration::from_secs(20);
     let has = |id: u64, ending: &str| {

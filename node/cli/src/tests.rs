@@ -2,6 +2,7 @@
 
 mod audit;
 mod console;
+mod consumers;
 mod deck;
 mod docs;
 mod escaping;
@@ -331,7 +332,7 @@ fn destructive_actions_need_confirmation_with_and_without_a_terminal() {
     };
     for command in [
         &purge[..],
-        &["cdr", "sink", "remove", "billing"],
+        &["cdr", "consumer", "remove", "billing"],
         &["member", "remove", "3"],
         &["member", "replace", "3", "2"],
         &["user", "remove", "alice@example.com"],
@@ -401,11 +402,11 @@ fn validation_rejects_an_empty_file_and_unknown_names() {
 }
 
 #[test]
-fn retention_purge_and_sink_commands_print_their_results() {
+fn retention_and_purge_commands_print_their_results() {
     let cluster = TestCluster::of(1);
     let text = shown(&cluster, &["cdr", "retention", "show"]);
     assert!(text.starts_with("retention  90d after the end of the call\n"), "{text}");
-    assert!(text.contains("last sink  billing\n"), "{text}");
+    assert!(text.contains("slowest    consumer billing, at 1.0\n"), "{text}");
     let text = shown(&cluster, &["cdr", "retention", "set", "36h", "--if-version", "1", "--yes"]);
     assert!(
         text.contains("cdrs (not set) → 36h\nconfirmed: shortens the CDR retention from 90d"),
@@ -413,14 +414,6 @@ fn retention_purge_and_sink_commands_print_their_results() {
     );
     let text = shown(&cluster, &["cdr", "retention", "show"]);
     assert!(text.contains("\npending    1d12h from"), "{text}");
-    let text = shown(&cluster, &["cdr", "sink", "commit", "audit", "1.1"]);
-    assert!(text.starts_with("sink audit is at CDR 1.1, committed 20"), "{text}");
-    let export = ["cdr", "export", "--sink", "billing", "--format", "csv", "-o", "json"];
-    assert_eq!(shown(&cluster, &export).lines().count(), 2, "after 1.0");
-    assert!(shown(&cluster, &["cdr", "sink", "show", "billing"]).contains("is at CDR 1.2"));
-    shown(&cluster, &["cdr", "sink", "remove", "billing", "--yes"]);
-    let (code, _) = holdline(&["cdr", "sink", "show", "billing", "--url", &cluster.url]).error();
-    assert_eq!(code, NOT_FOUND);
     let purge = ["cdr", "purge", "--before", "2026-11-24T00:00:00Z", "--force", "--yes"];
     assert_eq!(shown(&cluster, &purge), "3 CDRs purged\n");
     for wrong in ["90", "30s", "0m", "d", "soon"] {

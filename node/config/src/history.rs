@@ -178,6 +178,7 @@ impl ConfigHistory {
             customers: shared.customers.clone(),
             spend_limits: shared.spend_limits(),
             cdr_keep_ms,
+            sinks: shared.sinks.iter().map(|sink| (sink.name.clone(), sink.start)).collect(),
             if_unconfirmed: false,
             at,
         };

@@ -46,12 +46,15 @@ pub use reader::ConfigKey;
 pub use references::{DefinedNames, NameKind, Reference};
 pub use secret::{UNCHANGED, hide_secrets, is_secret, read_secret};
 pub use shared::SharedConfig;
-pub use shared::alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat};
+pub use shared::alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat, Webhook};
 pub use shared::deck::DeckConfig;
 pub use shared::limits::{Quotas, format_retention};
 pub use shared::protection::ProtectionConfig;
 pub use shared::push::PushWebhook;
 pub use shared::rating::RatingConfig;
+pub use shared::sink::{
+    Destination, KafkaSink, Login, PostgresSink, S3Sink, SaslMechanism, SinkConfig,
+};
 pub use shared::tenant::{DomainConfig, TenantConfig};
 pub use shared::trunk::{TrunkConfig, TrunkTls};
 

@@ -150,6 +150,11 @@ impl SharedConfig {
             let owner = format!("the transit of trunk \"{}\"", trunk.name);
             check(&owner, NameKind::Transit, &trunk.policy.transit);
         }
+        for sink in &self.sinks {
+            let owner = format!("sink \"{}\"", sink.name);
+            check(&owner, NameKind::Tenant, &sink.filter.tenants);
+            check(&owner, NameKind::Trunk, &sink.filter.trunks);
+        }
         check("[trace]", NameKind::Trunk, &self.trace.trunks);
         check("[trace]", NameKind::Tenant, &self.trace.tenants);
         unknown

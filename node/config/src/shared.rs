@@ -15,6 +15,7 @@ pub(crate) mod rating;
 mod registrar;
 pub(crate) mod route;
 mod rules;
+pub(crate) mod sink;
 mod spend;
 mod stir;
 pub(crate) mod tenant;
@@ -85,6 +86,7 @@ pub struct SharedConfig {
     /// The limits of single tenants, trunks and logins, and `[[fraud_rule]]`.
     pub customers: CustomerLimits,
     pub decks: Vec<DeckConfig>,
+    pub sinks: Vec<sink::SinkConfig>,
 }
 
 pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
@@ -140,6 +142,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         protection: ty::table(protection::read), or_empty();
         /// How long records are kept.
         retention: ty::table(limits::read_retention), or_empty();
+        /// A destination to which the cluster pushes CDRs. CDRs are not purged until every sink has
+        /// them.
+        sink: ty::tables(sink::read).length(0..=holdline_model::limits::MAX_SINKS), or_default();
         /// Alarm timing and notifications.
         alarms: ty::table(alarms::read), or_default();
         /// SIP message traces. By default every call is traced. A call must match all filters that
@@ -180,6 +185,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         trace,
         quotas: Quotas { limits: limits?, cdr_keep_ms: retention? },
         decks: deck,
+        sinks: sink,
     };
     if root.is_valid() {
         let routing = root.check("route", config.routing().map_err(see_reference))?;

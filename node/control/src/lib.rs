@@ -12,6 +12,7 @@
 //! | [`health`] | evaluates status: readiness, alarm conditions and the health verdict |
 //! | `initial_config` | commits the first cluster configuration |
 //! | `key_rotation` | rotates the cluster key |
+//! | `outbox`, `sinks` | deliver alarms and CDRs to the outside |
 //! | `plan` | checks a configuration change: rights, names and destructive effects |
 //! | `queries`, `query_handlers` | the queries between nodes |
 //! | `leader` | the leader's tasks |
@@ -31,6 +32,7 @@ pub mod health;
 mod initial_config;
 mod key_rotation;
 mod leader;
+mod outbox;
 mod plan;
 mod problem;
 mod queries;
@@ -39,13 +41,14 @@ pub mod raft_timing;
 pub mod reencrypt;
 mod round_trips;
 pub mod scrub;
+mod sinks;
 mod start;
 mod status;
 mod suspended_calls;
 
 pub use admin_backend::{
-    ActiveDeck, BalanceApi, CallFilter, CallQuery, DeckUpload, ImportedRates, KeyGrant, KeyRequest,
-    NodeApi, NumberApi, Page, PersonalData, PrivacyApi, PrivacyCursor, is_join_token,
+    ActiveDeck, BalanceApi, CallFilter, CallQuery, CursorApi, DeckUpload, ImportedRates, KeyGrant,
+    KeyRequest, NodeApi, NumberApi, Page, PersonalData, PrivacyApi, PrivacyCursor, is_join_token,
 };
 pub use drain::drain;
 pub use error::ClusterApiError;

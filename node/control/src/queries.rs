@@ -43,6 +43,8 @@ queries! {
     GetHealth() -> Option<HealthVerdict>;
     /// Erases the node's traces of a number. Returns how many, or `None` if it is still working.
     EraseTraces(PersonalNumber) -> Option<usize>;
+    /// Returns the state of each sink, if the node is the leader.
+    GetSinkStates() -> BTreeMap<Name, crate::outbox::DeliveryState>;
     /// Checks the node's host for `holdline doctor`.
     RunCheckup() -> Checkup;
     /// Returns the node's part of a support report.

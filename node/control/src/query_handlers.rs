@@ -10,9 +10,11 @@ use holdline_switch::shard_of;
 use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::diagnostics::report;
 use crate::admin_backend::health;
+use crate::outbox::FeedKind;
 use crate::queries::{
-    AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetHealth, GetSupportReport, HangUp,
-    HangUpOutcome, ReadTraces, RunCheckup, SyncKeys, TestCall, ValidateConfig,
+    AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetHealth, GetSinkStates,
+    GetSupportReport, HangUp, HangUpOutcome, ReadTraces, RunCheckup, SyncKeys, TestCall,
+    ValidateConfig,
 };
 
 /// Registers the handler of each query. They serve for as long as `api` exists.
@@ -28,6 +30,7 @@ pub(crate) fn serve(api: &Arc<NodeApi>) {
         Ok(api.alarm_report().unwrap_or_default().with_readiness(&api.local()))
     });
     node.serve(api, |api, _, GetHealth()| async move { Ok(health::as_leader(&api).await) });
+    node.serve(api, |api, _, GetSinkStates()| async move { Ok(api.outbox.states(FeedKind::Sink)) });
     node.serve(api, |api, from, SyncKeys(keys)| async move { api.keys.accept(from, &keys).await });
     node.serve(api, |api, _, ReadTraces(request)| async move {
         api.traces.read(request).await.map_err(|error| error.to_string())

@@ -73,6 +73,7 @@ pub fn start(
     let rejected_moves = start_leader_tasks(runtime, parts);
     let api = Arc::new(backend(runtime, parts, rejected_moves)?);
     query_handlers::serve(&api);
+    crate::sinks::start(runtime, &api);
     runtime.spawn(initial_config::run(runtime.clone(), Arc::clone(&api)));
     Ok(api)
 }
@@ -127,6 +128,7 @@ fn backend(
         traces: Arc::clone(&switch.traces),
         keys: KeyRotation::start(runtime, parts.keyring.clone(), raft, forwarder),
         diagnostics: Diagnostics::new(parts.metrics.clone()),
+        outbox: crate::outbox::Outbox::default(),
         alarm_report: watch::Sender::default(),
         data_dir: Arc::clone(&parts.data_dir),
         fill: switch.fill.clone(),

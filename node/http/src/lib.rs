@@ -34,12 +34,12 @@ pub struct Client {
     pub roots: Vec<Vec<u8>>,
 }
 
-/// A GET, or a POST if it has a body.
+/// A GET, POST or PUT.
 #[derive(Clone, Debug)]
 pub struct Request {
     url: String,
     headers: Vec<(String, String)>,
-    body: Option<Vec<u8>>,
+    body: Option<(http::Method, Vec<u8>)>,
 }
 
 /// A response of any status.
@@ -68,7 +68,11 @@ impl Request {
     }
 
     pub fn post(url: impl Into<String>, body: impl Into<Vec<u8>>) -> Self {
-        Self { body: Some(body.into()), ..Self::get(url) }
+        Self { body: Some((http::Method::POST, body.into())), ..Self::get(url) }
+    }
+
+    pub fn put(url: impl Into<String>, body: impl Into<Vec<u8>>) -> Self {
+        Self { body: Some((http::Method::PUT, body.into())), ..Self::get(url) }
     }
 
     #[must_use]
@@ -122,7 +126,7 @@ impl Client {
             .into_iter()
             .fold(http::Request::get(url), |head, (name, value)| head.header(name, value));
         let response: http::Response<Body> = match body {
-            Some(body) => self.agent().run(head.method(http::Method::POST).body(body)?)?,
+            Some((method, body)) => self.agent().run(head.method(method).body(body)?)?,
             None => self.agent().run(head.body(())?)?,
         };
         let status = response.status().as_u16();

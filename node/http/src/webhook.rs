@@ -1,10 +1,41 @@
-//! The headers of Standard Webhooks 1.0, which alarms and push notifications share.
+//! Standard Webhooks 1.0, which alarms, sinks and push notifications share.
+
+use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac as _};
 use holdline_model::Millis;
 use sha2::Sha256;
+
+use crate::{Client, Request};
+
+impl Client {
+    /// Posts a JSON `body` with the headers of [`webhook_headers`].
+    ///
+    /// # Errors
+    /// Fails unless a 2xx response arrives in time. [`io::ErrorKind::InvalidInput`] means that the
+    /// receiver rejected the content.
+    pub async fn post_webhook(
+        &self,
+        url: &str,
+        (id, body): (&str, &str),
+        now: Millis,
+        secrets: (Option<&[u8]>, Option<&str>),
+    ) -> io::Result<()> {
+        let mut request = Request::post(url, body);
+        for (name, value) in webhook_headers(id, body, now, secrets) {
+            request = request.header(name, value);
+        }
+        let status = self.send(request).await.map_err(io::Error::other)?.status;
+        let kind = match status {
+            200..300 => return Ok(()),
+            400 | 413 | 422 => io::ErrorKind::InvalidInput,
+            _ => io::ErrorKind::Other,
+        };
+        Err(io::Error::new(kind, format!("HTTP status {status}")))
+    }
+}
 
 /// Returns the headers for posting a JSON `body` at the UTC time `now`. The signature by `key` covers
 /// that time, so that a receiver can detect replays.

@@ -65,6 +65,7 @@ pub enum Resource {
     /// A sell deck.
     Deck(Name),
     Receiver(Name),
+    Sink(Name),
     Collector(Name),
     /// The `[stir]` table.
     Stir,
@@ -76,6 +77,7 @@ impl fmt::Display for NodeProblem {
             Resource::Trunk(name) => ("trunk", name),
             Resource::Deck(name) => ("deck", name),
             Resource::Receiver(name) => ("alarm receiver", name),
+            Resource::Sink(name) => ("sink", name),
             Resource::Collector(name) => ("HEP collector", name),
             Resource::Stir => return write!(f, "[stir]: {}", self.cause),
         };
@@ -88,9 +90,11 @@ impl ActiveConfig {
     pub fn unusable_trunks(&self) -> BTreeMap<Name, Name> {
         let trunks = self.problems.iter().rev().filter_map(|it| match &it.resource {
             Resource::Trunk(name) => Some((name.clone(), it.cause.as_str().into())),
-            Resource::Deck(_) | Resource::Receiver(_) | Resource::Collector(_) | Resource::Stir => {
-                None
-            }
+            Resource::Deck(_)
+            | Resource::Receiver(_)
+            | Resource::Sink(_)
+            | Resource::Collector(_)
+            | Resource::Stir => None,
         });
         trunks.collect()
     }

@@ -134,12 +134,15 @@ impl<W: Write> Write for EscapedLine<W> {
 
 /// Returns the filter directives for a configured level.
 ///
-/// The plain levels `info` and `warn` silence two libraries. openraft warns about every slow
+/// The plain levels `info` and `warn` silence some libraries. openraft warns about every slow
 /// heartbeat, which is noise on a busy host. rustls would let any unauthenticated peer add a log
-/// line per handshake. Other levels and explicit filters are used unchanged.
+/// line per handshake. The outbox reports the errors of the clients for sinks once.
+/// Other levels and explicit filters are used unchanged.
 fn directives(level: &str) -> String {
     match level.trim() {
-        plain @ ("info" | "warn") => format!("{plain},openraft=error,rustls=off"),
+        plain @ ("info" | "warn") => {
+            format!("{plain},openraft=error,rskafka=off,rustls=off,tokio_postgres=off")
+        }
         other => other.to_owned(),
     }
 }
@@ -177,7 +180,10 @@ mod tests {
 
     #[test]
     fn only_plain_levels_silence_libraries() {
-        assert_eq!(directives("info"), "info,openraft=error,rustls=off");
+        assert_eq!(
+            directives("info"),
+            "info,openraft=error,rskafka=off,rustls=off,tokio_postgres=off"
+        );
         assert_eq!(directives("debug"), "debug");
         assert_eq!(directives("info,openraft=warn"), "info,openraft=warn");
     }

@@ -1,6 +1,6 @@
-//! `CdrCommand`: the retention, sink cursors, purges and lost ranges.
+//! `CdrCommand`: the retention, purges and lost ranges.
 //!
-//! Invariant: a purge removes only CDRs that every sink has processed, unless it is forced.
+//! Invariant: a purge removes only CDRs that every sink and consumer has read, unless it is forced.
 //!
 //! Invariant: the floor never decreases.
 //!
@@ -8,8 +8,8 @@
 //! has been configured for a whole grace period.
 
 use holdline_model::{
-    CdrCommand, CdrCursor, CdrId, CdrRange, CdrRetention, CdrSink, LostCdrs, Millis,
-    PendingRetention, PurgeCdrs, Rejection, Reply, State, limits,
+    CdrCommand, CdrId, CdrRange, CdrRetention, LostCdrs, Millis, PendingRetention, PurgeCdrs,
+    Rejection, Reply, State, limits,
 };
 
 use crate::outcome::out_of_bounds;
@@ -22,7 +22,7 @@ pub(crate) fn apply<S: State>(
 ) -> Result<ApplyOutcome, S::Error> {
     let mut retention = state.cdr_retention()?;
     let outcome = match command {
-        CdrCommand::Cursor(cursor) => set_cursor(&mut retention, position, cursor),
+        CdrCommand::Cursor(cursor) => crate::cursors::apply(&mut retention, position, cursor),
         CdrCommand::Purge(purge) => raise_floor(&mut retention, position, *purge),
         CdrCommand::Lose { range, at } => lose(&mut retention, position, *range, *at),
         CdrCommand::AcceptLoss(range) => {
@@ -78,44 +78,6 @@ fn activate(retention: &mut CdrRetention, keep_ms: u64) {
     (retention.keep_ms, retention.pending) = (keep_ms, None);
 }
 
-fn set_cursor(
-    retention: &mut CdrRetention,
-    position: LogPosition,
-    command: &CdrCursor,
-) -> Result<(), Rejection> {
-    let sink = command.sink.clone();
-    if sink.is_empty() || sink.len() > limits::MAX_NAME_BYTES {
-        return Err(out_of_bounds("length of the sink's name"));
-    }
-    let place = retention.sinks.binary_search_by(|other| other.name.cmp(&sink));
-    match (place, command.cursor) {
-        (Ok(place), None) => {
-            retention.sinks.remove(place);
-        }
-        // The sink is already gone. This is a retry after an unknown outcome.
-        (Err(_), None) => {}
-        // A cursor beyond the end of the log would allow purging CDRs that the sink has never seen.
-        (_, Some(cursor)) if cursor.index >= position.index => {
-            return Err(out_of_bounds("a cursor beyond the end of the log"));
-        }
-        (Ok(place), Some(cursor)) => {
-            let Some(known) = retention.sinks.get_mut(place) else { return Ok(()) };
-            if cursor < known.cursor {
-                let (committed, proposed) = (known.cursor, cursor);
-                return Err(Rejection::CursorGoesBack { sink, committed, proposed });
-            }
-            (known.cursor, known.at) = (cursor, command.at);
-        }
-        (Err(_), Some(_)) if retention.sinks.len() >= limits::MAX_CDR_SINKS => {
-            return Err(out_of_bounds("number of sinks"));
-        }
-        (Err(place), Some(cursor)) => {
-            retention.sinks.insert(place, CdrSink { name: sink, cursor, at: command.at });
-        }
-    }
-    Ok(())
-}
-
 /// Records the parts of `range` that are neither purged nor recorded already.
 fn lose(
     retention: &mut CdrRetention,
@@ -156,13 +118,14 @@ fn raise_floor(
     if purge.before < purge.floor || purge.before.index > position.index || purge.records > bound {
         return Err(out_of_bounds("purge"));
     }
-    // The sink has processed the CDR at its cursor, so that one may be purged too.
-    let held = retention.slowest().filter(|sink| purge.before > successor(sink.cursor));
-    if let Some(sink) = held.filter(|_| !purge.forced) {
-        return Err(Rejection::CdrHeld { sink: sink.name.clone(), cursor: sink.cursor });
+    // The CDR at a cursor has been read, so that one may be purged too.
+    let held = retention.slowest().filter(|it| purge.before > successor(it.position));
+    if let Some(cursor) = held.filter(|_| !purge.forced) {
+        return Err(Rejection::CdrHeld { name: cursor.name.clone(), position: cursor.position });
     }
     retention.floor = purge.before;
     retention.purged = retention.purged.saturating_add(u64::from(purge.records));
+    crate::cursors::skip_purged(retention);
     Ok(())
 }
 

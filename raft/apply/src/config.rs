@@ -43,7 +43,7 @@ pub(crate) fn set<S: LimitState>(
     if set.customers.fraud.len() > limits::MAX_FRAUD_RULES {
         return Ok(Err(out_of_bounds("number of fraud rules")));
     }
-    if let Err(rejection) = set_limits_and_retention(state, set)? {
+    if let Err(rejection) = set_limits_and_retention(state, position, set)? {
         return Ok(Err(rejection));
     }
     if state.limits(|table| table.accounts_mut().set_limits(&set.spend_limits, position.index))? {
@@ -76,8 +76,12 @@ fn follow_trunks<S: LimitState>(state: &mut S, set: &SetConfig) -> Result<(), S:
 /// unchanged limits keep their buckets.
 fn set_limits_and_retention<S: LimitState>(
     state: &mut S,
+    position: LogPosition,
     set: &SetConfig,
 ) -> Result<Result<(), Rejection>, S::Error> {
+    if set.sinks.len() > limits::MAX_SINKS {
+        return Ok(Err(out_of_bounds("number of sinks")));
+    }
     let keep_ms = set.cdr_keep_ms;
     if keep_ms != 0 && keep_ms < limits::MIN_CDR_KEEP_MS {
         return Ok(Err(out_of_bounds("CDR retention")));
@@ -90,6 +94,7 @@ fn set_limits_and_retention<S: LimitState>(
     state.limits(|table| table.set_customers(&set.customers, set.config.at))?;
     let mut retention = state.cdr_retention()?;
     crate::cdrs::configure(&mut retention, keep_ms, set.at, set.config.version == 1);
+    crate::cursors::configure(&mut retention, position, &set.sinks, set.config.at);
     state.put_cdr_retention(&retention)?;
     Ok(Ok(()))
 }

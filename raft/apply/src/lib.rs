@@ -27,6 +27,7 @@ mod cdr;
 mod cdrs;
 mod cluster;
 mod config;
+mod cursors;
 mod customer;
 mod deck;
 mod end;

@@ -392,8 +392,14 @@ declare_metrics! {
         cdr_copies(): Gauge;
         /// Lost ranges of CDRs whose loss has not been accepted with `holdline cdr accept-loss`.
         cdr_lost_ranges(): Gauge;
-        /// CDR consumers for which the cluster stores a cursor. Reported by the leader.
-        cdr_sinks(): Gauge;
+        /// How long the oldest CDR that a sink does not have yet has been waiting. Cluster-wide.
+        sink_lag_seconds(sink): Gauge;
+        /// CDRs that this node, as leader, wrote to a sink, including repeats.
+        sink_records_total(sink): Counter;
+        /// Failed attempts of this node, as leader, to connect or write to a sink.
+        sink_failures_total(sink): Counter;
+        /// How long the oldest CDR that a consumer has not committed has been waiting. Cluster-wide.
+        cdr_consumer_lag_seconds(consumer): Gauge;
     }
 
     "Slots and leases" {

@@ -184,8 +184,11 @@ pub const MIN_CDR_KEEP_MS: u64 = 60_000;
 /// How long a shorter CDR retention waits before it takes effect, in milliseconds: one day.
 pub const RETENTION_GRACE_MS: u64 = 24 * 3_600 * 1_000;
 
-/// The maximum number of CDR sinks.
-pub const MAX_CDR_SINKS: usize = 64;
+/// The maximum number of CDR consumers.
+pub const MAX_CDR_CONSUMERS: usize = 64;
+
+/// The maximum number of configured sinks, and of removed ones whose cursors are remembered.
+pub const MAX_SINKS: usize = 16;
 
 /// The maximum number of lost ranges of CDRs that the cluster records.
 pub const MAX_LOST_CDR_RANGES: usize = 128;

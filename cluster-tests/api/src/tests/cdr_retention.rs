@@ -37,7 +37,7 @@ async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
     let retention_s =
         async || get(&cluster, "/v1/cdrs/retention").await.json()["retention_s"].clone();
     let shown = get(&cluster, "/v1/cdrs/retention").await.json();
-    assert_eq!((&shown["held_by"], &shown["purged"]), (&json!("billing"), &json!(0)));
+    assert_eq!((&shown["held_by"], &shown["purged"]), (&json!("consumer billing"), &json!(0)));
     assert_eq!(retention_s().await, 7_776_000);
     let set = put(&cluster, "/v1/cdrs/retention?version=1", r#"{"cdrs": "forever"}"#).await.json();
     assert_eq!(set["changes"], json!(["changed: [retention]: cdrs (not set) → forever"]));
@@ -56,26 +56,30 @@ async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
 }
 
 #[tokio::test]
-async fn sinks_are_created_advanced_and_removed() {
+async fn consumers_are_created_committed_and_removed() {
     let cluster = TestCluster::of(1);
-    let sink = "/v1/cdrs/sinks/billing";
-    assert_eq!(get(&cluster, sink).await.json()["cursor"], "1.0");
-    let moved = run(&cluster, "PUT /v1/cdrs/sinks/billing?cursor=1.1").await;
-    assert_eq!(moved.json()["cursor"], "1.1");
-    let back = run(&cluster, "PUT /v1/cdrs/sinks/billing?cursor=1.0").await;
-    assert_eq!(back.status, 409);
-    assert!(back.problem().detail.contains("cannot move back"), "{}", back.body);
-    assert_eq!(run(&cluster, "PUT /v1/cdrs/sinks/new?cursor=x").await.status, 400);
-    assert_eq!(run(&cluster, "PUT /v1/cdrs/sinks/new?cursor=1.0").await.status, 200);
-    let long = format!("/v1/cdrs/sinks/{}?cursor=1.0", "x".repeat(65));
-    assert_eq!(run(&cluster, &format!("PUT {long}")).await.status, 400);
-    let confirmed = format!("{sink}?yes=true");
-    assert_eq!(run(&cluster, &format!("DELETE {confirmed}")).await.status, 204);
-    assert_eq!(run(&cluster, &format!("DELETE {sink}")).await.problem().status, 404);
+    let commit = async |name: &str, ids: &str| {
+        run(&cluster, &format!("POST /v1/cdrs/consumers/{name}/commit?{ids}")).await
+    };
+    assert_eq!(commit("billing", "from=1.0&to=1.1").await.status, 204);
+    let consumer = "/v1/cdrs/consumers/billing";
+    assert_eq!(get(&cluster, consumer).await.json()["cursor"], "1.1");
+    let late = commit("billing", "from=1.0&to=1.2").await;
+    assert!(late.status == 409 && late.problem().detail.contains("at CDR 1.1"), "{}", late.body);
+    assert_eq!(commit("billing", "from=1.1&to=1.0").await.status, 409);
+    assert_eq!(commit("billing", "from=1.1&to=x").await.status, 400);
+    assert_eq!(commit("biling", "from=1.1&to=1.2").await.status, 404);
+    assert_eq!(put(&cluster, consumer, "{}").await.status, 409);
+    assert_eq!(put(&cluster, &format!("{consumer}{}", "x".repeat(64)), "{}").await.status, 400);
+    assert_eq!(put(&cluster, &format!("{consumer}2"), r#"{"tenants": []}"#).await.status, 400);
+    assert_eq!(get(&cluster, "/v1/cdrs/export?consumer=billing").await.body.lines().count(), 1);
+    assert_eq!(get(&cluster, "/v1/cdrs/export?consumer=billing&tenant=acme").await.status, 400);
+    assert_eq!(run(&cluster, &format!("DELETE {consumer}?yes=true")).await.status, 204);
+    assert_eq!(run(&cluster, &format!("DELETE {consumer}")).await.problem().status, 404);
 }
 
 #[tokio::test]
-async fn a_purge_stops_at_the_slowest_sink_unless_forced() {
+async fn a_purge_stops_at_the_slowest_consumer_unless_forced() {
     let cluster = TestCluster::of(1);
     let purge = async |query| run(&cluster, &format!("POST /v1/cdrs/purge?yes=true&{query}")).await;
     assert_eq!(purge("before=2026-11-24T00:00:00Z").await.json()["purged"], 1);

@@ -166,7 +166,7 @@ async fn deleting_records_needs_confirmation() {
     for (line, effect) in [
         ("POST /v1/cdrs/retention/resume", "older than 90d"),
         ("POST /v1/cdrs/purge?before=2126-01-01&force=true", "deletes 3 CDRs"),
-        ("DELETE /v1/cdrs/sinks/billing", "CDRs after 1.0"),
+        ("DELETE /v1/cdrs/consumers/billing", "CDRs after 1.0"),
         ("PUT /v1/audit/retention?retention_s=86400", "to 1d and"),
         ("PUT /v1/audit/retention?max_mib=1", "and 1 MiB"),
     ] {

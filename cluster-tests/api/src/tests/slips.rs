@@ -64,8 +64,8 @@ fn step() -> impl Strategy<Value = Step> {
             let before = records::ago(days * DAY_MS).0;
             format!("POST /v1/cdrs/purge?before={before}&force={force}")
         }),
-        1 => (0..60).prop_map(|it| format!("PUT /v1/cdrs/sinks/billing?cursor=1.{it}")),
-        1 => Just("DELETE /v1/cdrs/sinks/billing".to_owned()),
+        1 => (0..60).prop_map(|it| format!("PUT /v1/cdrs/consumers/billing {{\"start\": \"1.{it}\"}}")),
+        1 => Just("DELETE /v1/cdrs/consumers/billing".to_owned()),
         1 => Just("POST /v1/cdrs/retention/resume".to_owned()),
     ];
     let token = select(vec![TOKEN, TOKEN, TOKEN, "hlt_operator", "hlt_billing"]);

@@ -17,10 +17,10 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use holdline_api as api;
-use holdline_api::kind::{BadRequest, RecordsGone};
+use holdline_api::kind::{BadRequest, NotFound, RecordsGone};
 use holdline_api::{CSV_HEADER, ExportFormat, ExportQuery, Problem, RESTORED_HEADER};
 use holdline_control::{CdrQuery, ClusterApiError, NodeApi, Page};
-use holdline_model::{Cdr, CdrId, CdrRange};
+use holdline_model::{Cdr, CdrCursor, CdrFilter, CdrId, CdrRange, CursorKind};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -43,7 +43,7 @@ use crate::{AdminOptions, Caller, PoolPermit};
              log index at which the ids of the restored cluster start. CDRs that were not in the backup are lost, and \
              calls that were active in it get a new CDR"),
                 ("holdline-lost" = String, description = "Set only if CDRs in the requested part of the log are lost: their ranges as `FROM-TO`, which excludes `TO`"))),
-        BadRequest, RecordsGone,
+        BadRequest, NotFound, RecordsGone,
     ),
 )]
 pub(crate) async fn export(
@@ -56,6 +56,9 @@ pub(crate) async fn export(
     let permit = pools.exports.take(&caller.holder())?;
     let after = query.after.as_deref();
     let after = after.map(|text| params::parse::<CdrId>("after", text, "4711.0")).transpose()?;
+    let consumer = consumer(&options.api, &caller, &query)?;
+    let head = if after.is_none() && query.format == ExportFormat::Csv { CSV_HEADER } else { "" };
+    let after = after.or(consumer.as_ref().map(|it| it.position));
     let (from, to) = params::time_range(
         options.api.now(),
         query.since.as_deref(),
@@ -83,6 +86,7 @@ pub(crate) async fn export(
         api: options.api,
         lost: retention.lost_ranges().collect(),
         pages,
+        filter: consumer.map(|it| it.filter).unwrap_or_default(),
         format: query.format,
         view,
         left: query.limit.unwrap_or(u64::MAX),
@@ -94,7 +98,6 @@ pub(crate) async fn export(
     };
     // Read the first page before sending the status, so that an immediate failure is reported as a
     // problem.
-    let head = if after.is_none() && query.format == ExportFormat::Csv { CSV_HEADER } else { "" };
     let first = export.page().await?;
     let first = Bytes::from([head.as_bytes(), &first].concat());
     let rest = stream::unfold(export, |mut export| async move {
@@ -109,6 +112,25 @@ pub(crate) async fn export(
     Ok(([(header::CONTENT_TYPE, kind)], restored, lost, Body::from_stream(body)).into_response())
 }
 
+/// Returns the consumer that the query names.
+fn consumer(
+    api: &NodeApi,
+    caller: &Caller,
+    query: &ExportQuery,
+) -> Result<Option<CdrCursor>, Problem> {
+    let Some(name) = &query.consumer else { return Ok(None) };
+    let ExportQuery { since, from, to, tenant, callee, number, trunk, status, address, .. } = query;
+    let filters = [since, from, to, tenant, callee, number, trunk, status, address];
+    let is_filtered =
+        filters.into_iter().chain([&query.caller, &query.call_id]).any(Option::is_some);
+    // A commit after such an export would move the cursor past the CDRs that were left out.
+    if is_filtered || caller.tenant.is_some() {
+        let detail = "consumer cannot be combined with a filter or a tenant's token";
+        return Err(BadRequest::problem(detail, "create a consumer that has this filter"));
+    }
+    super::sinks::find(api, CursorKind::Consumer, name).map(Some)
+}
+
 /// The state of a running export.
 struct CdrExport {
     api: Arc<NodeApi>,
@@ -116,6 +138,8 @@ struct CdrExport {
     lost: Vec<CdrRange>,
     /// The query for the next page.
     pages: CdrQuery,
+    /// The filter of the consumer, if there is one.
+    filter: CdrFilter,
     format: ExportFormat,
     view: View,
     /// How many more CDRs may be sent.
@@ -160,7 +184,9 @@ impl CdrExport {
         }
         let _turn = Arc::clone(&self.turn).lock_owned().await;
         let began = Instant::now();
-        let Page { items, next } = self.api.cdrs(&CdrQuery { limit, ..self.pages.clone() }).await?;
+        let Page { mut items, next } =
+            self.api.cdrs(&CdrQuery { limit, ..self.pages.clone() }).await?;
+        items.retain(|cdr| self.filter.matches(cdr));
         // The page may have skipped a range that the header does not name. The client resumes, and
         // gets a new header.
         if self.api.cdr_retention().lost_ranges().any(|it| !self.lost.contains(&it)) {

@@ -30,6 +30,7 @@ mod privacy;
 mod protection;
 mod registrations;
 mod route_tests;
+mod sinks;
 mod snapshot;
 mod stats;
 mod subscriptions;
@@ -105,7 +106,12 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(cdr_retention::resume))
         .routes(routes!(cdr_retention::purge))
         .routes(routes!(cdr_loss::accept))
-        .routes(routes!(cdr_retention::sink, cdr_retention::set_cursor, cdr_retention::remove))
+        .routes(routes!(sinks::list))
+        .routes(routes!(sinks::show))
+        .routes(routes!(sinks::seek))
+        .routes(routes!(sinks::consumers))
+        .routes(routes!(sinks::consumer, sinks::create, sinks::remove))
+        .routes(routes!(sinks::commit))
         .routes(routes!(cdr_summary::show))
         .routes(routes!(stats::show))
         .routes(routes!(stats::compare))

@@ -75,7 +75,7 @@ problem_kinds! {
     KeyRotationFailed: CONFLICT "key-rotation-failed" "Key rotation failed";
     /// The membership change is not possible now, for example because it would lose the quorum.
     MembershipChangeRejected: CONFLICT "membership-change-rejected" "Membership change rejected";
-    /// The request would move a sink's cursor backwards, or conflicts with the sinks in another way.
+    /// The request conflicts with the cursor of a sink or consumer.
     CdrsHeld: CONFLICT "cdr-conflict" "CDR conflict";
     /// The resource cannot be removed, because others refer to it.
     InUse: CONFLICT "in-use" "Resource in use";

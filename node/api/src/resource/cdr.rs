@@ -376,6 +376,9 @@ pub struct ExportQuery {
     pub format: ExportFormat,
     /// Only CDRs after the one with this id
     pub after: Option<String>,
+    /// Use this consumer's filter, and start at its cursor unless `after` is set. The cursor does not
+    /// move. Cannot be combined with other filters
+    pub consumer: Option<String>,
     /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
     pub since: Option<String>,
     /// Only calls that ended at or after this time: RFC 3339, a date, or Unix milliseconds

@@ -19,6 +19,7 @@ mod privacy;
 mod protection;
 mod retention;
 mod route;
+mod sink;
 mod slot;
 mod stats;
 mod subscription;
@@ -47,6 +48,7 @@ pub use privacy::*;
 pub use protection::*;
 pub use retention::*;
 pub use route::*;
+pub use sink::*;
 pub use slot::*;
 pub use stats::*;
 pub use subscription::*;
@@ -83,6 +85,7 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
         protection::ENDPOINTS,
         retention::ENDPOINTS,
         route::ENDPOINTS,
+        sink::ENDPOINTS,
         slot::ENDPOINTS,
         stats::ENDPOINTS,
         subscription::ENDPOINTS,

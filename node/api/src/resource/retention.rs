@@ -1,6 +1,6 @@
-//! CDR retention, sinks and lost CDRs.
+//! CDR retention and lost CDRs.
 
-use holdline_model::{CdrRetention, CdrSink, ClockReading, LostCdrs, Millis};
+use holdline_model::{CdrRetention, ClockReading, LostCdrs, Millis};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
@@ -18,13 +18,6 @@ declare! {
     purge_cdrs() ?PurgeQuery -> PurgedView: POST "/v1/cdrs/purge", ADMIN, AllTenants, Change;
     resume_cdr_retention() ?YesQuery -> CdrRetentionView:
         POST "/v1/cdrs/retention/resume", ADMIN, AllTenants, Change;
-    get_cdr_sink(name: &str) -> CdrSinkView: GET "/v1/cdrs/sinks/{name}", ANY, AllTenants, Never;
-    // A consumer commits its cursor every second. Audited as changes, these entries would evict
-    // all others.
-    set_cdr_cursor(name: &str) ?CursorQuery -> CdrSinkView:
-        PUT "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Read;
-    remove_cdr_sink(name: &str) ?YesQuery -> ():
-        DELETE "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Change;
 }
 
 /// A range of CDRs of which no member has a copy.
@@ -66,7 +59,7 @@ pub struct PurgeQuery {
     /// Purge the CDRs of calls that ended before this time: RFC 3339, a date, or Unix milliseconds
     #[param(example = "2026-11-23T00:02:00Z")]
     pub before: String,
-    /// Also purge CDRs that a sink has not consumed
+    /// Also purge CDRs that a sink or consumer has not read
     #[param(default = false)]
     #[serde(default)]
     pub force: bool,
@@ -83,15 +76,6 @@ pub struct PurgeQuery {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct CursorQuery {
-    /// The id of the last CDR that the sink has processed
-    #[param(example = "4701.0")]
-    pub cursor: String,
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub struct YesQuery {
     /// Confirm that CDRs may be purged as a result
     #[param(default = false)]
@@ -99,7 +83,7 @@ pub struct YesQuery {
     pub yes: bool,
 }
 
-/// The CDR retention period and the sinks' cursors.
+/// The CDR retention period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CdrRetentionView {
     /// How long a record is kept after its call's end, in seconds; 0: for ever.
@@ -112,10 +96,10 @@ pub struct CdrRetentionView {
     pub purged_before: String,
     /// The total number of purged CDRs.
     pub purged: u64,
-    /// The slowest sink. CDRs after its cursor are not purged.
+    /// The sink or consumer that is furthest behind, such as `consumer billing`.
     pub held_by: Option<String>,
-    /// All sinks.
-    pub sinks: Vec<CdrSinkView>,
+    /// Its cursor. CDRs after it are not purged.
+    pub held_after: Option<String>,
     /// The ranges of CDRs that the cluster has lost.
     pub lost: Vec<LostCdrsView>,
 }
@@ -129,17 +113,6 @@ pub struct PendingRetentionView {
     pub effective_at: Timestamp,
     /// The CDRs of calls that ended before this time will then be purged.
     pub purges_before: Timestamp,
-}
-
-/// A sink: a named consumer of CDRs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CdrSinkView {
-    /// The sink's name.
-    pub name: String,
-    /// The id of the last CDR that the sink has processed.
-    pub cursor: String,
-    /// When the cursor was committed.
-    pub at: Timestamp,
 }
 
 /// The result of a purge.
@@ -174,8 +147,8 @@ impl CdrRetentionView {
             paused: retention.is_paused,
             purged_before: retention.floor.to_string(),
             purged: retention.purged,
-            held_by: retention.slowest().map(|sink| sink.name.to_string()),
-            sinks: retention.sinks.iter().map(CdrSinkView::from).collect(),
+            held_by: retention.slowest().map(|it| format!("{} {}", it.kind.as_str(), it.name)),
+            held_after: retention.slowest().map(|it| it.position.to_string()),
             lost: retention.lost.iter().map(LostCdrsView::from).collect(),
         }
     }
@@ -198,12 +171,5 @@ impl CdrRetentionView {
             ),
             "to keep them, restore the previous period with `holdline cdr retention set`",
         ))
-    }
-}
-
-impl From<&CdrSink> for CdrSinkView {
-    fn from(sink: &CdrSink) -> Self {
-        let (name, cursor) = (sink.name.to_string(), sink.cursor.to_string());
-        Self { name, cursor, at: time::format(sink.at) }
     }
 }

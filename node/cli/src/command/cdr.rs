@@ -8,7 +8,7 @@ use holdline_api::{CdrPageView, CdrView, CdrsQuery, PageView};
 use holdline_model::Millis;
 
 use super::cdr_export::{self, CdrExportArgs};
-use super::cdr_retention::{self, RetentionCommand, SinkCommand};
+use super::cdr_retention::{self, RetentionCommand};
 use super::options::{CdrFilterArgs, PageArgs};
 use super::{cdr_loss, paged};
 use crate::error::{CDRS_MISSING, CliError};
@@ -40,12 +40,12 @@ pub(crate) enum CdrCommand {
     /// Show or set the retention period of CDRs
     #[command(subcommand)]
     Retention(RetentionCommand),
-    /// Delete old CDRs that every sink has consumed
+    /// Delete old CDRs that every sink and consumer has read
     Purge {
         /// Delete the CDRs of calls that ended before this time
         #[arg(long, value_name = "TIME", value_parser = human::instant)]
         before: Millis,
-        /// Also delete CDRs that a sink has not consumed yet
+        /// Also delete CDRs that a sink or consumer has not read yet
         #[arg(long)]
         force: bool,
         /// Count the CDRs without deleting them
@@ -56,9 +56,9 @@ pub(crate) enum CdrCommand {
     ///
     /// Lists and exports still name the lost ranges until the retention period has passed them.
     AcceptLoss,
-    /// Manage sinks: the cursors of CDR consumers, such as a billing system
+    /// Manage consumers: the cursors and filters of clients that pull CDRs
     #[command(subcommand)]
-    Sink(SinkCommand),
+    Consumer(super::sink::ConsumerCommand),
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -99,7 +99,7 @@ pub(crate) fn run(
         }
         CdrCommand::Interim(args) => interim(target, args, output)?,
         CdrCommand::AcceptLoss => cdr_loss::accept(target, output)?,
-        CdrCommand::Sink(command) => cdr_retention::sink(target, command, output)?,
+        CdrCommand::Consumer(command) => super::sink::consumer(target, command, output)?,
     }
     Ok(ExitCode::SUCCESS)
 }

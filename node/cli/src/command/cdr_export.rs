@@ -1,27 +1,35 @@
-//! `holdline cdr export`: streams CDRs to standard output, one per line.
+//! `holdline cdr export`: writes CDRs to standard output or to a consumer's file, one per line.
 //!
 //! Records are fetched in batches. Each batch resumes after the last line written, on another node
 //! if necessary, so every record is written exactly once even if a node is killed.
+//!
+//! Invariant: a consumer's cursor moves only past CDRs that are synced to its file. Nothing shows
+//! that the reader of a pipe has processed a line, so an export to standard output never moves it.
 
 use std::collections::BTreeSet;
-use std::io::BufRead as _;
+use std::io::{self, BufRead as _};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::{
-    Client, ClientError, ExportFormat, ExportQuery, LOST_HEADER, RESTORED_HEADER, ResponseStream,
+    CSV_HEADER, Client, ClientError, CommitQuery, ExportFormat, ExportQuery, LOST_HEADER,
+    RESTORED_HEADER, ResponseStream,
 };
-use serde::Deserialize;
+use holdline_model::CdrId;
 
+use super::cdr_file::{ExportFile, id_of};
 use super::options::CdrFilterArgs;
 use crate::error::{CDRS_MISSING, CliError};
 use crate::human;
 use crate::output::Console;
 use crate::repeat::pause;
-use crate::target::ClusterTarget;
+use crate::target::{ClusterTarget, OutputFormat};
 
 #[derive(Clone, Debug, clap::Args)]
+// Replaces the global option, whose long name is needed for the file.
+#[command(arg = clap::Arg::new("output").short('o').hide(true).value_parser(clap::value_parser!(OutputFormat)))]
 pub(crate) struct CdrExportArgs {
     /// Export format: one JSON object per line, or CSV with a header line unless the export is
     /// resumed
@@ -30,9 +38,13 @@ pub(crate) struct CdrExportArgs {
     /// Resume after the CDR with this ID
     #[arg(long, value_name = "ID")]
     after: Option<String>,
-    /// Resume at this sink's cursor, and advance the cursor as CDRs are written
-    #[arg(long, value_name = "NAME", conflicts_with = "after")]
-    sink: Option<String>,
+    /// Export the CDRs after this consumer's cursor that pass its filter. The cursor moves only
+    /// with --output
+    #[arg(long, value_name = "NAME", alias = "sink", conflicts_with_all = OTHER_SELECTIONS)]
+    consumer: Option<String>,
+    /// Append the consumer's CDRs to this file, each exactly once, and commit its cursor
+    #[arg(long = "output", value_name = "FILE", requires = "consumer")]
+    file: Option<PathBuf>,
     /// Keep exporting new CDRs until Ctrl-C
     #[arg(short, long)]
     follow: bool,
@@ -45,28 +57,74 @@ pub(crate) fn run(
     args: &CdrExportArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let client = target.client()?;
-    let after = match &args.sink {
-        Some(sink) => super::cdr_retention::cursor(&client, sink)?,
-        None => args.after.clone(),
-    };
-    let resumes = after.is_some();
+    let (mut client, after) = (target.client()?, args.after.clone());
+    let (resumes, lost) = (after.is_some(), BTreeSet::new());
     let mut export =
-        CdrDownload { args, after, resumes, restored: None, lost: BTreeSet::new(), failures: 0 };
+        CdrDownload { args, after, resumes, restored: None, lost, failures: 0, consumer: None };
+    if let Some(name) = &args.consumer {
+        // A stale node could make the cursor pass CDRs that it does not have yet.
+        client = client.with_stale_reads(false);
+        export.start_consumer(&client, name, output)?;
+    }
+    let start = export.after.clone();
     loop {
-        let written = export.batch(&client, output)?;
-        match written {
+        match export.batch(&client, output)? {
             BatchOutcome::Some => {}
             BatchOutcome::None if args.follow => {
-                export.resumes = true;
+                export.resumes |= args.consumer.is_none();
                 pause(POLL_INTERVAL);
             }
-            BatchOutcome::None | BatchOutcome::ReaderGone => {
-                let is_whole = export.restored.is_none() && export.lost.is_empty();
-                return Ok(if is_whole { ExitCode::SUCCESS } else { CDRS_MISSING.into() });
-            }
+            BatchOutcome::None => break,
+            BatchOutcome::ReaderGone => return Ok(export.exit_code()),
         }
     }
+    if let (Some(name), None, Some((from, to))) =
+        (&args.consumer, &args.file, start.zip(export.after.clone()))
+        && from != to
+    {
+        output.note(&format!(
+            "the cursor has not moved; when these CDRs are stored, run: holdline cdr consumer \
+             commit {name} {to} --after {from}"
+        ));
+    }
+    Ok(export.exit_code())
+}
+
+/// A consumer whose CDRs go to a file.
+struct FileConsumer<'a> {
+    name: &'a str,
+    path: &'a Path,
+    file: ExportFile,
+    /// The cursor, as this run last read or committed it.
+    committed: CdrId,
+    run: Option<u64>,
+}
+
+impl FileConsumer<'_> {
+    /// Syncs the batch, and commits the cursor.
+    fn commit(&mut self, client: &Client, to: CdrId) -> Result<(), CliError> {
+        self.file.sync().map_err(unwritable(self.path))?;
+        let query =
+            CommitQuery { from: self.committed.to_string(), to: to.to_string(), run: self.run };
+        match client.send(api::commit_cdr_consumer(self.name, &query)) {
+            Ok(_) => self.committed = to,
+            // Another run has committed these CDRs, and so has them in its own file.
+            Err(ClientError::Rejected(problem)) if problem.kind.ends_with(":cdr-conflict") => {
+                self.file.roll_back().map_err(unwritable(self.path))?;
+                return Err(ClientError::Rejected(problem).into());
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+}
+
+fn unwritable(path: &Path) -> impl Fn(io::Error) -> CliError {
+    move |error| CliError::failed(format!("cannot export to {}: {error}", path.display()))
+}
+
+fn parse_id(text: &str) -> Result<CdrId, CliError> {
+    text.parse::<CdrId>().map_err(CliError::failed)
 }
 
 struct CdrDownload<'a> {
@@ -82,6 +140,7 @@ struct CdrDownload<'a> {
     lost: BTreeSet<String>,
     /// Consecutive batches that were interrupted. Reset when a batch delivers records.
     failures: usize,
+    consumer: Option<FileConsumer<'a>>,
 }
 
 /// The result of fetching one batch.
@@ -92,10 +151,78 @@ enum BatchOutcome {
     ReaderGone,
 }
 
-impl CdrDownload<'_> {
+impl<'a> CdrDownload<'a> {
+    fn start_consumer(
+        &mut self,
+        client: &Client,
+        name: &'a str,
+        output: &mut Console,
+    ) -> Result<(), CliError> {
+        let args = self.args;
+        // The first read keeps a misspelled name from creating a file.
+        let mut view = client.fetch(api::get_cdr_consumer(name))?;
+        if let Some(path) = &args.file {
+            let mut file = ExportFile::lock(path).map_err(unwritable(path))?;
+            // The previous holder of the lock may have committed meanwhile.
+            view = client.fetch(api::get_cdr_consumer(name))?;
+            let (committed, run) = (parse_id(&view.cursor)?, getrandom::u64().ok());
+            file.resume(args.format, committed).map_err(unwritable(path))?;
+            self.consumer = Some(FileConsumer { name, path, file, committed, run });
+        } else if args.format == ExportFormat::Csv {
+            output.data(CSV_HEADER.as_bytes())?;
+        }
+        (self.after, self.resumes) = (Some(view.cursor), view.restored);
+        Ok(())
+    }
+
+    fn exit_code(&self) -> ExitCode {
+        if self.has_gaps() { CDRS_MISSING.into() } else { ExitCode::SUCCESS }
+    }
+
+    fn has_gaps(&self) -> bool {
+        self.restored.is_some() || !self.lost.is_empty()
+    }
+
+    /// Writes a line of the response. Returns false if the reader has gone.
+    fn write(
+        &mut self,
+        id: Option<CdrId>,
+        line: &[u8],
+        output: &mut Console,
+    ) -> Result<bool, CliError> {
+        let has_gaps = self.has_gaps();
+        Ok(match (&mut self.consumer, id) {
+            (Some(to), Some(id)) => {
+                to.file.add(id, line, has_gaps).map_err(unwritable(to.path))?;
+                true
+            }
+            (Some(_), None) => true,
+            // Escaping does not change JSON, but it would change CSV.
+            (None, _) if line.starts_with(b"{") => {
+                output.record(String::from_utf8_lossy(line).trim_end())?
+            }
+            (None, _) => output.data(line)?,
+        })
+    }
+
+    /// Ends a consumer's batch. `examined` is the newest CDR from before a batch that ran to the end.
+    fn checkpoint(&mut self, client: &Client, examined: Option<CdrId>) -> Result<(), CliError> {
+        let has_gaps = self.has_gaps();
+        let (Some(_), Some(after)) = (&self.args.consumer, &self.after) else { return Ok(()) };
+        let reached = parse_id(after)?.max(examined.unwrap_or_default());
+        self.after = Some(reached.to_string());
+        let Some(consumer) = &mut self.consumer else { return Ok(()) };
+        if examined.is_some() {
+            consumer.file.check_end(has_gaps).map_err(unwritable(consumer.path))?;
+        }
+        if reached > consumer.committed { consumer.commit(client, reached) } else { Ok(()) }
+    }
+
     fn batch(&mut self, client: &Client, output: &mut Console) -> Result<BatchOutcome, CliError> {
         // Each failure moves on to the next node.
         let node = client.clone().rotated(self.failures).with_timeout(BATCH_TIMEOUT);
+        let view = self.args.consumer.as_ref().map(|name| node.fetch(api::get_cdr_consumer(name)));
+        let newest = view.transpose()?.and_then(|it| it.newest?.parse::<CdrId>().ok());
         let mut stream = node.stream(api::export_cdrs(&self.query()))?;
         self.warn_about_restore(&stream, output);
         self.warn_about_losses(&stream, output);
@@ -109,27 +236,24 @@ impl CdrDownload<'_> {
                 Ok(_) => {}
                 Err(_) => break false,
             }
-            // Escaping does not change JSON, but it would change CSV.
-            let is_open = match line.starts_with(b"{") {
-                true => output.record(String::from_utf8_lossy(&line).trim_end())?,
-                false => output.data(&line)?,
-            };
-            if !is_open {
+            let id = id_of(self.args.format, &line);
+            if id.is_none() && !line.starts_with(b"id,") {
+                let detail = "a line of the export has no CDR ID".to_owned();
+                return Err(ClientError::Unexpected { url: stream.url.clone(), detail }.into());
+            }
+            if !self.write(id, &line, output)? {
                 return Ok(BatchOutcome::ReaderGone);
             }
-            if let Some(id) = self.id(&line, &stream)? {
-                self.after = Some(id);
+            if let Some(id) = id {
+                self.after = Some(id.to_string());
                 records += 1;
             }
         };
         if !output.flush()? {
             return Ok(BatchOutcome::ReaderGone);
         }
-        // Commit only after the flush. A crash in between repeats lines, which the consumer can
-        // recognize by their IDs, but never skips any.
-        if let (Some(sink), Some(after), true) = (&self.args.sink, &self.after, records > 0) {
-            super::cdr_retention::commit(client, sink, after)?;
-        }
+        let is_at_end = is_complete && records < BATCH_SIZE;
+        self.checkpoint(&node, is_at_end.then(|| newest.unwrap_or_default()))?;
         match (records, is_complete) {
             (0, true) => Ok(BatchOutcome::None),
             (0, false) if self.failures >= MAX_FAILURES => {
@@ -165,6 +289,7 @@ impl CdrDownload<'_> {
         ExportQuery {
             format,
             after,
+            consumer: self.args.consumer.clone(),
             since: None,
             from,
             to,
@@ -209,32 +334,14 @@ impl CdrDownload<'_> {
             }
         }
     }
-
-    /// Returns the ID of the record on a line, or `None` for the CSV header.
-    fn id(&self, line: &[u8], stream: &ResponseStream) -> Result<Option<String>, ClientError> {
-        #[derive(Deserialize)]
-        struct ExportedRecord {
-            id: String,
-        }
-        let unexpected = |detail: &str| ClientError::Unexpected {
-            url: stream.url.clone(),
-            detail: detail.to_owned(),
-        };
-        let id = match self.args.format {
-            ExportFormat::Jsonl => {
-                let record = serde_json::from_slice::<ExportedRecord>(line);
-                record.map_err(|error| unexpected(&error.to_string()))?.id
-            }
-            ExportFormat::Csv => {
-                let text = str::from_utf8(line).map_err(|error| unexpected(&error.to_string()))?;
-                let (id, _) =
-                    text.split_once(',').ok_or_else(|| unexpected("a CSV line has no comma"))?;
-                id.to_owned()
-            }
-        };
-        Ok((id != "id").then_some(id))
-    }
 }
+
+/// A consumer has its own position and filter. Another filter would move its cursor past the CDRs
+/// that were left out.
+const OTHER_SELECTIONS: [&str; 12] = [
+    "after", "since", "from", "to", "tenant", "caller", "callee", "number", "trunk", "status",
+    "address", "call_id",
+];
 
 /// Records per request.
 const BATCH_SIZE: u64 = 20_000;

@@ -1,10 +1,8 @@
-//! `holdline cdr retention`, `purge` and `sink`.
+//! `holdline cdr retention` and `purge`.
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{
-    CdrSinkView, Client, ClientError, CursorQuery, PurgeQuery, PurgedView, Response, YesQuery,
-};
+use holdline_api::{PurgeQuery, PurgedView, YesQuery};
 use holdline_model::Millis;
 
 use super::config::{self, ApplyArgs};
@@ -15,7 +13,7 @@ use crate::target::ClusterTarget;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RetentionCommand {
-    /// Show the retention period, and which sink delays purging
+    /// Show the retention period, and which sink or consumer delays purging
     Show,
     /// Resume purging expired CDRs, which a restore pauses
     Resume,
@@ -27,27 +25,6 @@ pub(crate) enum RetentionCommand {
         period: String,
         #[command(flatten)]
         options: ApplyArgs,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum SinkCommand {
-    /// Show a sink's cursor
-    Show {
-        /// Sink name
-        name: String,
-    },
-    /// Move a sink's cursor, marking a CDR and all earlier ones as consumed
-    Commit {
-        /// Sink name
-        name: String,
-        /// ID of the last consumed CDR
-        id: String,
-    },
-    /// Remove a sink, so that it no longer delays the purging of CDRs
-    Remove {
-        /// Sink name
-        name: String,
     },
 }
 
@@ -85,7 +62,8 @@ pub(crate) fn retention(
             format!("{warning}; {next_step}"),
         ));
     }
-    lines.extend([("purged", purged), ("last sink", human::dash(retention.held_by))]);
+    let held = retention.held_by.zip(retention.held_after).map(|(by, at)| format!("{by}, at {at}"));
+    lines.extend([("purged", purged), ("slowest", human::dash(held))]);
     for (label, value) in lines {
         output.line(&format!("{label:<10} {value}"))?;
     }
@@ -94,13 +72,6 @@ pub(crate) fn retention(
         let state = if lost.accepted { "accepted" } else { "not accepted" };
         let range = format!("from {from} up to but excluding {to}");
         output.line(&format!("{:<10} {range} (detected {at} UTC, {state})", "lost"))?;
-    }
-    if !retention.sinks.is_empty() {
-        output.table(
-            &["SINK", "CURSOR", "COMMITTED"],
-            &[],
-            retention.sinks.iter().map(row).collect(),
-        )?;
     }
     Ok(())
 }
@@ -136,49 +107,4 @@ pub(crate) fn purge(
     output
         .line(&format!("{purged} CDRs {}", if dry_run { "would be purged" } else { "purged" }))?;
     Ok(())
-}
-
-pub(crate) fn sink(
-    target: &ClusterTarget,
-    command: &SinkCommand,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let client = target.client()?;
-    let response = match command {
-        SinkCommand::Show { name } => client.send(api::get_cdr_sink(name))?,
-        SinkCommand::Commit { name, id } => commit(&client, name, id)?,
-        SinkCommand::Remove { name } => {
-            target.send_confirmed(&client, output, |yes, _| {
-                api::remove_cdr_sink(name, &YesQuery { yes })
-            })?;
-            output.line(&format!("sink {name} removed"))?;
-            return Ok(());
-        }
-    };
-    let Some(sink) = target.view(&response, output)? else { return Ok(()) };
-    let at = human::time(&sink.at);
-    output.line(&format!("sink {} is at CDR {}, committed {at} UTC", sink.name, sink.cursor))?;
-    Ok(())
-}
-
-/// Returns a sink's cursor, or `None` if the sink does not exist yet.
-pub(crate) fn cursor(client: &Client, sink: &str) -> Result<Option<String>, ClientError> {
-    match client.fetch(api::get_cdr_sink(sink)) {
-        Ok(sink) => Ok(Some(sink.cursor)),
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Moves a sink's cursor to the record `id`.
-pub(crate) fn commit(
-    client: &Client,
-    sink: &str,
-    id: &str,
-) -> Result<Response<CdrSinkView>, ClientError> {
-    client.send(api::set_cdr_cursor(sink, &CursorQuery { cursor: id.to_owned() }))
-}
-
-fn row(sink: &CdrSinkView) -> Vec<String> {
-    vec![sink.name.clone(), sink.cursor.clone(), human::time(&sink.at)]
 }

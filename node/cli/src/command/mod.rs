@@ -13,6 +13,7 @@ mod call;
 mod call_trace;
 mod cdr;
 mod cdr_export;
+mod cdr_file;
 mod cdr_loss;
 mod cdr_retention;
 mod cdr_summary;
@@ -45,6 +46,7 @@ mod registration;
 mod resource;
 mod route;
 mod selftest;
+mod sink;
 mod snapshot;
 mod stats;
 mod status;
@@ -112,6 +114,9 @@ pub(crate) enum CliCommand {
     /// List, export and purge call detail records (CDRs)
     #[command(subcommand)]
     Cdr(cdr::CdrCommand),
+    /// Show and move the sinks to which the cluster pushes CDRs
+    #[command(subcommand)]
+    Sink(sink::SinkCommand),
     /// Show call statistics: ASR, NER, ACD, PDD and failure codes
     ///
     /// The time options select calls by their start time. The default period is the last hour.
@@ -329,6 +334,7 @@ pub(super) fn run(
         CliCommand::Member(it) => member::run(target, &it, output),
         CliCommand::Registration(it) => registration::run(target, &it, output),
         CliCommand::Privacy(it) => privacy::run(target, &it, output),
+        CliCommand::Sink(it) => sink::run(target, &it, output),
         CliCommand::Subscription(it) => subscription::run(target, &it, output),
         CliCommand::Route(it) => route::run(target, &it, output),
         CliCommand::Snapshot(it) => snapshot::run(target, &it, output),
@@ -357,7 +363,9 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
         "Export a tenant's CDRs for one month",
         "cdr export --format csv --tenant acme --from 2026-12-01 --to 2027-01-01",
     ),
-    ("Stream CDRs to billing, resuming after a restart", "cdr export --sink billing --follow"),
+    ("Append each CDR to a file exactly once", "cdr export --consumer billing --output cdrs.jsonl"),
+    ("Create a consumer for one tenant's CDRs", "cdr consumer create billing --tenant acme"),
+    ("Skip a CDR that a sink rejects", "sink seek billing 4711.0"),
     ("Clear the alarm for lost CDRs after reconciling them", "cdr accept-loss"),
     ("Count the CDRs that a purge would delete", "cdr purge --before 2026-01-01 --dry-run"),
     ("Silence a trunk's alarms during maintenance", "alarm silence --subject carrier-a --for 2h"),

@@ -47,25 +47,61 @@ impl Default for AlarmsConfig {
     }
 }
 
-/// An endpoint for alarm notifications. `Debug` does not print its secrets.
-#[derive(Clone, PartialEq, Eq)]
+/// An endpoint for alarm notifications.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlarmReceiver {
     pub name: Name,
-    /// The HTTP or HTTPS URL to post to. It may contain a secret.
-    pub url: String,
+    pub webhook: Webhook,
     pub format: ReceiverFormat,
     pub min_severity: Severity,
-    /// The key for signing notifications.
-    pub secret: Option<Vec<u8>>,
-    /// The value of the `Authorization` header.
-    pub authorization: Option<String>,
     /// CA certificates in PEM that replace the public CAs.
     pub tls_ca: Option<PathBuf>,
 }
 
-impl fmt::Debug for AlarmReceiver {
+/// A URL to post to, and its credentials. `Debug` prints neither.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Webhook {
+    /// The HTTP or HTTPS URL. It may contain a secret.
+    pub url: String,
+    /// The key for signing requests.
+    pub secret: Option<Vec<u8>>,
+    /// The value of the `Authorization` header.
+    pub authorization: Option<String>,
+}
+
+impl fmt::Debug for Webhook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AlarmReceiver").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Webhook").finish_non_exhaustive()
+    }
+}
+
+impl Webhook {
+    /// Combines the keys `url`, `secret`, `token`, and `username` with `password`.
+    pub(super) fn new(
+        table: &Table<'_>,
+        mut url: String,
+        secret: Option<Vec<u8>>,
+        token: Option<String>,
+        basic: Option<(String, String)>,
+    ) -> Self {
+        table.at_most_one("token", "password");
+        let authorization = match (token, basic) {
+            (Some(token), _) if url.contains(TOKEN_PLACEHOLDER) => {
+                url = url.replace(TOKEN_PLACEHOLDER, &token);
+                None
+            }
+            (Some(token), _) => Some(format!("Bearer {token}")),
+            (None, Some((user, password))) => {
+                Some(format!("Basic {}", BASE64.encode(format!("{user}:{password}"))))
+            }
+            (None, None) => None,
+        };
+        if !is_url_without_credentials(&url) {
+            let fix =
+                "use http:// or https:// and a host, and put credentials in token or password";
+            table.error("url", invalid("the URL is invalid or contains credentials", fix));
+        }
+        Self { url, secret, authorization }
     }
 }
 
@@ -114,7 +150,7 @@ fn read_receiver(table: &Table<'_>) -> Option<AlarmReceiver> {
         /// prefix. Generate it with `openssl rand -base64 32`.
         secret: ty::text("string", parse_signing_key);
         /// A bearer token. If `url` contains `{token}`, the token is inserted there instead.
-        token: ty::text("string", |token| check_bearer_token(token).map(|()| token.to_owned()));
+        token: ty::text("string", parse_token);
         /// The user name for HTTP basic authentication.
         username: ty::string::<String>();
         /// The password for HTTP basic authentication.
@@ -123,29 +159,17 @@ fn read_receiver(table: &Table<'_>) -> Option<AlarmReceiver> {
         tls_ca: ty::absolute_path(), defaults_to("the public CAs");
     }
     table.unique("name", name.as_ref());
-    table.at_most_one("token", "password");
     table.requires("username", "password");
     table.requires("password", "username");
-    let mut url = url?;
-    let authorization = match (token, username.zip(password)) {
-        (Some(token), _) if url.contains(TOKEN_PLACEHOLDER) => {
-            url = url.replace(TOKEN_PLACEHOLDER, &token);
-            None
-        }
-        (Some(token), _) => Some(format!("Bearer {token}")),
-        (None, Some((user, password))) => {
-            Some(format!("Basic {}", BASE64.encode(format!("{user}:{password}"))))
-        }
-        (None, None) => None,
-    };
-    if !is_url_without_credentials(&url) {
-        let fix = "use http:// or https:// and a host, and put credentials in token or password";
-        table.error("url", invalid("the URL is invalid or contains credentials", fix));
+    let mut webhook = Webhook::new(table, url?, secret, token, username.zip(password));
+    if format == ReceiverFormat::Alertmanager && !webhook.url.contains(ALERTMANAGER_PATH) {
+        webhook.url = format!("{}{ALERTMANAGER_PATH}", webhook.url.trim_end_matches('/'));
     }
-    if format == ReceiverFormat::Alertmanager && !url.contains(ALERTMANAGER_PATH) {
-        url = format!("{}{ALERTMANAGER_PATH}", url.trim_end_matches('/'));
-    }
-    Some(AlarmReceiver { name: name?, url, format, min_severity, secret, authorization, tls_ca })
+    Some(AlarmReceiver { name: name?, webhook, format, min_severity, tls_ca })
+}
+
+pub(super) fn parse_token(token: &str) -> Result<String, InvalidValue> {
+    check_bearer_token(token).map(|()| token.to_owned())
 }
 
 /// Decodes a key the way the Standard Webhooks libraries do.

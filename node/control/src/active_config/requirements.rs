@@ -73,10 +73,13 @@ impl NodeSetup<'_> {
         let receivers = shared.alarms.receivers.iter();
         let receivers = receivers
             .filter_map(|it| Some((Resource::Receiver(it.name.clone()), it.tls_ca.as_ref()?)));
+        let sinks = shared.sinks.iter();
+        let sinks =
+            sinks.filter_map(|it| Some((Resource::Sink(it.name.clone()), it.tls_ca.as_ref()?)));
         let collectors = shared.trace.collectors.iter();
         let collectors = collectors.filter(|it| has_sip && it.transport == HepTransport::Tls);
         let collectors = collectors.map(|it| (Resource::Collector(it.name.clone()), &it.tls_ca));
-        for (resource, path) in receivers.chain(collectors) {
+        for (resource, path) in receivers.chain(sinks).chain(collectors) {
             if let Err(error) = read_authorities(path) {
                 add(resource, error.to_string());
             }

@@ -77,6 +77,7 @@ pub struct NodeApi {
     /// The cluster key and its rotation.
     pub keys: KeyRotation,
     pub(crate) diagnostics: Diagnostics,
+    pub(crate) outbox: crate::outbox::Outbox,
     /// This node's latest alarm report, which the leader collects.
     pub(crate) alarm_report: watch::Sender<Option<NodeReport>>,
     pub(crate) data_dir: Arc<DataDir>,

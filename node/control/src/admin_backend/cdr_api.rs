@@ -1,8 +1,7 @@
-//! Admin API backend: CDR lookup, retention, export cursors and purging.
+//! Admin API backend: CDR lookup, retention and purging.
 
 use holdline_model::{
-    CallId, Cdr, CdrCommand, CdrCursor, CdrCutoff, CdrId, CdrRange, CdrRetention, Command,
-    InterimRecord, Name,
+    CallId, Cdr, CdrCommand, CdrCutoff, CdrId, CdrRange, CdrRetention, Command, InterimRecord,
 };
 use holdline_raft::low_priority;
 use holdline_storage::{CdrQuery, StateError};
@@ -50,19 +49,9 @@ impl NodeApi {
         }
     }
 
-    /// Returns the retention period and each sink's cursor.
+    /// Returns the retention period and the cursors.
     pub fn cdr_retention(&self) -> CdrRetention {
         self.state.cdr_retention()
-    }
-
-    /// Moves a sink's cursor, or removes the sink if `cursor` is `None`. Returns the log index.
-    pub async fn set_cdr_cursor(
-        &self,
-        sink: Name,
-        cursor: Option<CdrId>,
-    ) -> Result<u64, ClusterApiError> {
-        let at = self.clock.utc();
-        self.committed(&Command::Cdr(CdrCommand::Cursor(CdrCursor { sink, cursor, at }))).await
     }
 
     /// Commits that the loss of the lost ranges within `range` is accepted, and returns the log
@@ -83,7 +72,7 @@ impl NodeApi {
         forced: bool,
     ) -> Result<u64, ClusterApiError> {
         let retention = self.state.cdr_retention();
-        let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
+        let last = retention.slowest().map(|it| it.position).filter(|_| !forced);
         let reader = self.state.clone();
         let count =
             low_priority(&self.tasks, move || reader.oldest_cdrs(cutoff, last, usize::MAX, forced))

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::admin_backend::api::NodeApi;
 use crate::error::ClusterApiError;
-use crate::health::{self, AlarmKind, HealthVerdict, NodeReport, Observation};
+use crate::health::{self, HealthVerdict, NodeReport, Observation};
 use crate::queries::{GetAlarmReport, GetHealth};
 use crate::status::ClusterStatus;
 
@@ -48,9 +48,7 @@ pub(crate) async fn as_leader(api: &NodeApi) -> Option<HealthVerdict> {
     let table = api.alarms().await.ok()?;
     let reports = reports(api, REPORT_WITHIN).await;
     let status = api.status_without_calls();
-    let mut seen = observe(api, &status, &reports, &table).await;
-    // Only the notifier knows whether a receiver works again.
-    seen.unknown.push(AlarmKind::ReceiverFailing.matcher(None));
+    let seen = observe(api, &status, &reports, &table).await;
     leading_term(api).map(|_| health::verdict(&status, &reports, &seen, &table))
 }
 
@@ -63,6 +61,7 @@ pub(crate) async fn observe(
 ) -> Observation {
     let mut observation = Observation::of_cluster(status, reports, table);
     observation.found.extend(of_retention(api).await);
+    super::sink_api::observe(api, &mut observation).await;
     for (tenant, account) in api.balances().accounts().await.unwrap_or_default() {
         observation.found.extend(health::of_account(&tenant, &account, api.clock.utc()));
     }

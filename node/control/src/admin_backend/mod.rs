@@ -8,7 +8,7 @@
 //! | `api_protection` | bans, top talkers and overload status |
 //! | `backup_api` | backup streaming |
 //! | `balance_api` | the balances and top-ups of tenants |
-//! | `cdr_api` | CDR retention, export cursors and purging |
+//! | `cdr_api` | CDR retention and purging |
 //! | `cdrs_reverse` | lists CDRs newest first |
 //! | `config_api` | the cluster configuration |
 //! | `deck_api` | rate decks |
@@ -22,6 +22,7 @@
 //! | `presence` | node liveness and blocked ports |
 //! | `registrar_api` | users and registrations |
 //! | `route_api` | route tests and replay of recent calls |
+//! | `sink_api` | sinks and consumers of CDRs |
 //! | `stats_api` | call statistics |
 //! | `tenant_api` | tenants, suspensions and fraud counters |
 //! | `trace_api` | call traces from all nodes |
@@ -48,6 +49,7 @@ mod presence;
 mod privacy_api;
 mod registrar_api;
 mod route_api;
+pub(crate) mod sink_api;
 mod stats_api;
 mod tenant_api;
 mod trace_api;
@@ -60,4 +62,5 @@ pub use join_tokens::{KeyGrant, KeyRequest, is_join_token};
 pub use number_api::NumberApi;
 pub use pages::{CallFilter, CallQuery, Page};
 pub use privacy_api::{PersonalData, PrivacyApi, PrivacyCursor};
+pub use sink_api::CursorApi;
 pub use tenant_api::TenantApi;

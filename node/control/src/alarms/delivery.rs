@@ -97,14 +97,6 @@ impl Notification {
         let id = format!("active_{now}");
         (!alerts.is_empty()).then(|| Self { id, body: Value::from(alerts).to_string() })
     }
-
-    /// Returns the HTTP headers for one delivery attempt. The signature covers the timestamp, so
-    /// that a receiver can detect replays.
-    #[must_use]
-    pub fn headers(&self, receiver: &AlarmReceiver, now: Millis) -> Vec<(&'static str, String)> {
-        let secrets = (receiver.secret.as_deref(), receiver.authorization.as_deref());
-        holdline_http::webhook_headers(&self.id, &self.body, now, secrets)
-    }
 }
 
 fn alert(cluster: &str, alarm: &Alarm, ends_at: Option<Millis>) -> Value {

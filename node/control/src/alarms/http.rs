@@ -1,15 +1,15 @@
 //! Posts notifications over HTTP.
 
 use std::io;
-use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use holdline_config::AlarmReceiver;
-use holdline_http::{Client, Request};
+use holdline_config::{AlarmReceiver, Webhook};
+use holdline_http::Client;
 use holdline_model::Millis;
 
 use super::delivery::Notification;
+use crate::outbox::trusted_roots;
 
 /// Delivers notifications to receivers.
 #[async_trait]
@@ -40,26 +40,11 @@ impl AlarmSender for HttpSender {
         notification: Notification,
         now: Millis,
     ) -> io::Result<()> {
-        let roots = to.tls_ca.as_deref().map(authorities).transpose()?.unwrap_or_default();
-        let mut request = Request::post(&to.url, notification.body.clone());
-        for (name, value) in notification.headers(to, now) {
-            request = request.header(name, value);
-        }
-        let client = Client { roots, ..Client::new(TIMEOUT) };
-        let kind = |status| match status {
-            400 | 413 | 422 => io::ErrorKind::InvalidInput,
-            _ => io::ErrorKind::Other,
-        };
-        match client.send(request).await.map_err(io::Error::other)?.status {
-            200..300 => Ok(()),
-            status => Err(io::Error::new(kind(status), format!("HTTP status {status}"))),
-        }
+        let client = Client { roots: trusted_roots(to.tls_ca.as_deref())?, ..Client::new(TIMEOUT) };
+        let Webhook { url, secret, authorization } = &to.webhook;
+        let secrets = (secret.as_deref(), authorization.as_deref());
+        client.post_webhook(url, (&notification.id, &notification.body), now, secrets).await
     }
-}
-
-fn authorities(path: &Path) -> io::Result<Vec<Vec<u8>>> {
-    let all = holdline_transport::read_authorities(path).map_err(io::Error::other)?;
-    Ok(all.iter().map(|der| der.to_vec()).collect())
 }
 
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,13 +4,12 @@
 //!
 //! - `reporter` runs on every node. It checks local conditions and exports the alarm metrics.
 //! - `reviewer` runs on the leader. It collects the reports, and raises and clears alarms.
-//! - `notifier` runs on the leader. It delivers notifications through `http` and commits each
-//!   receiver's cursor.
+//! - `feed` runs on the leader, in the outbox. It delivers notifications through `http`.
 
 mod delivery;
+mod feed;
 mod http;
 mod hysteresis;
-mod notifier;
 mod reporter;
 mod reviewer;
 #[cfg(test)]
@@ -37,7 +36,8 @@ pub fn start(
     certificates: Vec<(PathBuf, Tls)>,
 ) {
     runtime.spawn(reporter::run(Arc::clone(api), certificates));
-    runtime.spawn(reviewer::run(Arc::clone(api), sender));
+    runtime.spawn(reviewer::run(Arc::clone(api)));
+    runtime.spawn(feed::run(Arc::clone(api), sender));
     runtime.spawn(health::export_metrics(Arc::clone(api)));
 }
 

@@ -76,9 +76,11 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
     let describe = |problems: &[NodeProblem]| {
         let is_disabled = |it: &&NodeProblem| match &it.resource {
             Resource::Trunk(name) => disabled.since(name).is_some(),
-            Resource::Deck(_) | Resource::Receiver(_) | Resource::Collector(_) | Resource::Stir => {
-                false
-            }
+            Resource::Deck(_)
+            | Resource::Receiver(_)
+            | Resource::Sink(_)
+            | Resource::Collector(_)
+            | Resource::Stir => false,
         };
         problems.iter().filter(|it| !is_disabled(it)).map(ToString::to_string).collect()
     };

@@ -6,32 +6,29 @@ use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, Finding};
 use tracing::{info, warn};
 
 use super::hysteresis::Hysteresis;
-use super::notifier::Notifier;
-use super::{AlarmSender, period, still_leads};
+use super::{period, still_leads};
 use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::health::{REPORT_WITHIN, leading_term, observe, reports};
 use crate::health::{AlarmKind, Observation};
 
-pub(super) async fn run(api: Arc<NodeApi>, sender: Arc<dyn AlarmSender>) {
+pub(super) async fn run(api: Arc<NodeApi>) {
     api.clock.wait_until_set().await;
     loop {
         holdline_metrics::alarms_suppressed().set(0.0);
         tokio::time::sleep(period(&api)).await;
         if let Some(term) = leading_term(&api) {
-            lead(&api, &sender, term).await;
+            lead(&api, term).await;
         }
     }
 }
 
 /// Runs for one leadership term. No in-memory state outlives the term.
-async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
+async fn lead(api: &Arc<NodeApi>, term: u64) {
     let mut hysteresis = Hysteresis::default();
-    let mut notifier = Notifier::new(Arc::clone(api), Arc::clone(sender), term);
     while leading_term(api) == Some(term) {
         let Ok(table) = api.alarms().await else { return };
         let active = Arc::clone(&api.config.borrow());
         let config = &active.shared.alarms;
-        notifier.poll(&config.receivers, &table);
         let reports = reports(api, REPORT_WITHIN).await;
         let mut observation = observe(api, &api.status_without_calls(), &reports, &table).await;
         // `no_quorum` could be committed only once it is no longer true. While it holds, all other
@@ -39,7 +36,6 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
         if observation.found.iter().any(|it| it.key.kind == AlarmKind::NoQuorum.as_str()) {
             observation = Observation { found: Vec::new(), unknown: vec![Default::default()] };
         }
-        notifier.observe(&mut observation);
         let review = hysteresis.review(api.clock.utc(), &observation, &table, config);
         holdline_metrics::alarms_suppressed().set(hysteresis.suppressed() as f64);
         // A partitioned leader sees all other nodes as down, so confirm leadership after observing.

@@ -85,7 +85,7 @@ alarm_kinds! {
         => "Run `holdline trunk show NAME`, and check `credentials` and `registration` with the \
             carrier. The cluster retries with backoff, and at once when the trunk is changed.";
     ResourceUnusable "resource_unusable" Critical:
-        "A node lacks a file, listener, name server or rate table that a trunk, alarm receiver or \
+        "A node lacks a file, listener, name server or rate table that a trunk, sink, alarm receiver or \
             HEP collector needs, and sends nothing to it. Or it cannot load a file of `[stir]`, and \
             uses its earlier copy, or else does not sign or verify calls."
         => "Provide what the alarm names, or change the resource. The node finds a new file within \
@@ -150,6 +150,16 @@ alarm_kinds! {
         "A node's system clock differs from cluster time by more than 1 s. The alarm clears \
             at 0.5 s."
         => "Synchronize the clock with NTP. Calls use cluster time meanwhile.";
+    SinkFailing "sink_failing" Warning:
+        "CDRs cannot be delivered to a sink. They are kept, and calls are not affected."
+        => "Run `holdline sink list` for the current error, and fix the destination or the \
+            `[[sink]]`. If the destination rejects one CDR for good, skip it with `holdline sink seek`.";
+    SinkLagging "sink_lagging" Warning:
+        "A CDR has been waiting for a sink for longer than its `interval_ms` plus `max_lag_s`."
+        => "Run `holdline sink list`. If the sink works but is too slow, raise its `batch_size`.";
+    ConsumerStalled "consumer_stalled" Warning:
+        "Expired CDRs are not purged, because a consumer has not committed them."
+        => "Restart the consumer's export, or run `holdline cdr consumer remove NAME`.";
     RetentionPending "retention_pending" Warning:
         "A shorter CDR retention will purge existing CDRs when its grace period of 24 hours ends."
         => "Run `holdline cdr retention show`. If the change was a mistake, set the previous \

@@ -100,7 +100,6 @@ impl CdrMaintenance {
     /// Purges expired CDRs, one bounded batch per log entry, until a batch is not full.
     async fn purge_old(&self) {
         let retention = self.state.cdr_retention();
-        holdline_metrics::cdr_sinks().set(retention.sinks.len() as f64);
         // Delete nothing under a retention period that may still be rolled back.
         if self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
             return;
@@ -180,7 +179,7 @@ pub(crate) async fn purge(
     at: Millis,
 ) -> Result<PurgedBatch, ClusterApiError> {
     let retention = state.cdr_retention();
-    let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
+    let last = retention.slowest().map(|it| it.position).filter(|_| !forced);
     let reader = state.clone();
     // Only a forced purge skips CDRs that this node has not fetched.
     let scan = move || reader.oldest_cdrs(cutoff, last, PURGE_BATCH, forced);

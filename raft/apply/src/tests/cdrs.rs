@@ -1,8 +1,9 @@
-//! CDR retention, sink cursors and purges.
+//! CDR retention, cursors and purges.
 
 use holdline_model::{
-    CallChange, Cause, CdrCommand, CdrCursor, CdrId, CdrRange, Command, Disposition, Fail,
-    HangupBy, Millis, PurgeCdrs, Rejection, Reply, SetConfig, UtcOffset, limits,
+    CallChange, Cause, CdrCommand, CdrCursor, CdrFilter, CdrId, CdrRange, Command, CursorChange,
+    CursorCommand, CursorKind, CursorStart, Disposition, Fail, HangupBy, Millis, PlannedBatch,
+    PurgeCdrs, Rejection, Reply, SetConfig, UtcOffset, limits,
 };
 
 use super::{Cluster, admit, call_command};
@@ -47,9 +48,33 @@ fn retain_at(cluster: &mut Cluster, cdr_keep_ms: u64, at: u64) -> Reply {
     cluster.run(&Command::SetConfig(Box::new(set)))
 }
 
-fn cursor(cluster: &mut Cluster, sink: &str, cursor: Option<CdrId>) -> Reply {
-    let cursor = CdrCursor { sink: sink.into(), cursor, at: Millis(9_000) };
-    cluster.run(&Command::Cdr(CdrCommand::Cursor(cursor)))
+fn change(cluster: &mut Cluster, name: &str, change: CursorChange) -> Reply {
+    let command = CursorCommand { name: name.into(), change, at: Millis(9_000) };
+    cluster.run(&Command::Cdr(CdrCommand::Cursor(Box::new(command))))
+}
+
+fn create(cluster: &mut Cluster, name: &str, after: CdrId) -> Reply {
+    let (filter, start) = (CdrFilter::default(), CursorStart::After(after));
+    change(cluster, name, CursorChange::Create { filter, start })
+}
+
+fn commit(cluster: &mut Cluster, name: &str, (from, to): (CdrId, CdrId), run: u64) -> Reply {
+    change(cluster, name, CursorChange::Commit { from, to, run })
+}
+
+fn configure_sinks(cluster: &mut Cluster, names: &[&str], start: CursorStart) {
+    let next = super::config::version(cluster.state.configs.len() as u64 + 1);
+    let sinks = names.iter().map(|name| ((*name).into(), start)).collect();
+    let set = SetConfig { sinks, ..super::config::command(next) };
+    assert!(took_effect(&cluster.run(&Command::SetConfig(Box::new(set)))));
+}
+
+fn sink(cluster: &Cluster) -> &CdrCursor {
+    cluster.state.retention.cursor(CursorKind::Sink, "db").unwrap()
+}
+
+fn claim(cluster: &mut Cluster) -> u64 {
+    change(cluster, "db", CursorChange::Claim).entry().unwrap().unwrap()
 }
 
 fn purge(cluster: &mut Cluster, before: CdrId, forced: bool) -> Reply {
@@ -173,16 +198,16 @@ fn a_purge_based_on_an_outdated_retention_is_rejected() {
 }
 
 #[test]
-fn only_a_forced_purge_removes_cdrs_that_a_sink_has_not_processed() {
+fn only_a_forced_purge_removes_cdrs_that_a_consumer_has_not_read() {
     let mut cluster = with_cdrs(4);
     let all = ids(&cluster);
-    assert!(took_effect(&cursor(&mut cluster, "billing", Some(all[1]))));
-    assert!(took_effect(&cursor(&mut cluster, "audit", Some(all[0]))));
+    assert!(took_effect(&create(&mut cluster, "billing", all[1])));
+    assert!(took_effect(&create(&mut cluster, "audit", all[0])));
     let held = purge(&mut cluster, all[1], false);
-    assert!(!took_effect(&held), "the audit sink has not processed all of these: {held:?}");
-    cursor(&mut cluster, "audit", Some(all[3]));
+    assert!(!took_effect(&held), "audit has not read all of these: {held:?}");
+    commit(&mut cluster, "audit", (all[0], all[3]), 0);
     let held = purge(&mut cluster, all[3], false);
-    let expected = Rejection::CdrHeld { sink: "billing".into(), cursor: all[1] };
+    let expected = Rejection::CdrHeld { name: "billing".into(), position: all[1] };
     assert_eq!(held, Reply::Rejected(expected));
     assert_eq!(ids(&cluster), all);
     let next = CdrId { position: all[1].position + 1, ..all[1] };
@@ -193,23 +218,85 @@ fn only_a_forced_purge_removes_cdrs_that_a_sink_has_not_processed() {
 }
 
 #[test]
-fn a_cursor_only_moves_forward_until_its_sink_is_removed() {
-    let mut cluster = with_cdrs(2);
+fn a_consumer_is_created_explicitly_and_committed_by_compare_and_set() {
+    let mut cluster = with_cdrs(3);
     let all = ids(&cluster);
-    cursor(&mut cluster, "billing", Some(all[1]));
-    let back = cursor(&mut cluster, "billing", Some(all[0]));
-    let (committed, proposed) = (all[1], all[0]);
-    let expected = Rejection::CursorGoesBack { sink: "billing".into(), committed, proposed };
-    assert_eq!(back, Reply::Rejected(expected));
-    assert!(took_effect(&cursor(&mut cluster, "billing", Some(all[1]))), "a retry");
-    assert!(took_effect(&cursor(&mut cluster, "billing", None)));
-    assert_eq!(cluster.state.retention.sinks, []);
-    let beyond = cursor(&mut cluster, "billing", Some(CdrId { index: 1_000, position: 0 }));
-    assert!(matches!(beyond, Reply::Rejected(Rejection::OutOfBounds { .. })), "{beyond:?}");
-    for n in 0..limits::MAX_CDR_SINKS {
-        assert!(took_effect(&cursor(&mut cluster, &format!("s{n}"), Some(all[0]))));
+    let misspelled = commit(&mut cluster, "biling", (all[0], all[1]), 1);
+    assert_eq!(misspelled, Reply::Rejected(Rejection::UnknownCursor { name: "biling".into() }));
+    create(&mut cluster, "billing", all[0]);
+    assert!(took_effect(&commit(&mut cluster, "billing", (all[0], all[1]), 1)));
+    assert!(took_effect(&commit(&mut cluster, "billing", (all[0], all[1]), 1)), "a retry");
+    let moved =
+        Reply::Rejected(Rejection::CursorMoved { name: "billing".into(), position: all[1] });
+    for (to, run) in [(all[1], 2), (all[1], 0), (all[2], 1)] {
+        assert_eq!(commit(&mut cluster, "billing", (all[0], to), run), moved);
     }
-    assert!(!took_effect(&cursor(&mut cluster, "one too many", Some(all[0]))));
+    for to in [all[0], CdrId { index: 1_000, position: 0 }] {
+        let reply = commit(&mut cluster, "billing", (all[1], to), 1);
+        assert!(matches!(reply, Reply::Rejected(Rejection::OutOfBounds { .. })), "{reply:?}");
+    }
+    let filter = CdrFilter { answered_only: true, ..CdrFilter::default() };
+    let again = CursorChange::Create { filter, start: CursorStart::Now };
+    assert!(!took_effect(&change(&mut cluster, "billing", again)));
+    assert!(took_effect(&change(&mut cluster, "billing", CursorChange::Remove)));
+    assert_eq!(cluster.state.retention.cursors, []);
+    for n in 0..limits::MAX_CDR_CONSUMERS {
+        assert!(took_effect(&create(&mut cluster, &format!("s{n}"), all[0])));
+    }
+    assert!(!took_effect(&create(&mut cluster, "one too many", all[0])));
+}
+
+#[test]
+fn only_the_newest_claim_moves_a_sink_and_a_successor_inherits_the_plan() {
+    let mut cluster = with_cdrs(3);
+    let all = ids(&cluster);
+    configure_sinks(&mut cluster, &["db"], CursorStart::Oldest);
+    let plan = |fence, last| CursorChange::Plan {
+        fence,
+        batch: PlannedBatch { first: all[0], last, date: Millis(1) },
+    };
+    let old = claim(&mut cluster);
+    assert!(took_effect(&change(&mut cluster, "db", plan(old, all[1]))));
+    let new = claim(&mut cluster);
+    let advance = |fence| CursorChange::Advance { fence, to: all[1] };
+    assert!(!took_effect(&change(&mut cluster, "db", advance(old))));
+    assert!(!took_effect(&change(&mut cluster, "db", plan(new, all[2]))));
+    assert_eq!(sink(&cluster).planned.map(|it| it.last), Some(all[1]));
+    assert!(took_effect(&change(&mut cluster, "db", advance(new))));
+    assert!(!took_effect(&change(&mut cluster, "db", plan(new, all[1]))), "a late duplicate");
+    assert_eq!((sink(&cluster).position, sink(&cluster).planned), (all[1], None));
+    let epoch = sink(&cluster).epoch;
+    change(&mut cluster, "db", CursorChange::Seek(CursorStart::Oldest));
+    assert!(!took_effect(&change(&mut cluster, "db", advance(new))));
+    assert!(sink(&cluster).position < all[0] && sink(&cluster).epoch > epoch);
+}
+
+#[test]
+fn a_sink_holds_cdrs_from_its_configuration_on_and_records_a_forced_purge() {
+    let mut cluster = with_cdrs(3);
+    let all = ids(&cluster);
+    configure_sinks(&mut cluster, &["db"], CursorStart::Oldest);
+    assert!(!took_effect(&purge(&mut cluster, all[1], false)));
+    assert_eq!(sink(&cluster).missed_before, None);
+    assert!(took_effect(&purge(&mut cluster, all[1], true)));
+    assert_eq!(sink(&cluster).missed_before, Some(all[1]));
+    assert!((all[0]..all[1]).contains(&sink(&cluster).position));
+}
+
+#[test]
+fn a_removed_sink_holds_nothing_and_resumes_after_a_rollback() {
+    let mut cluster = with_cdrs(3);
+    let all = ids(&cluster);
+    configure_sinks(&mut cluster, &["db"], CursorStart::After(all[0]));
+    configure_sinks(&mut cluster, &[], CursorStart::Now);
+    assert_eq!(cluster.state.retention.slowest(), None);
+    configure_sinks(&mut cluster, &["db"], CursorStart::Now);
+    assert_eq!(sink(&cluster).position, all[0]);
+    for n in 0..20 {
+        configure_sinks(&mut cluster, &[&format!("s{n}")], CursorStart::Now);
+    }
+    assert_eq!(cluster.state.retention.cursors.len(), limits::MAX_SINKS + 1);
+    assert!(cluster.state.retention.slowest().unwrap().position > all[2]);
 }
 
 #[test]

@@ -26,6 +26,7 @@ pub(super) fn command(config: ConfigVersion) -> SetConfig {
         trunks: Vec::new(),
         spend_limits: std::collections::BTreeMap::new(),
         cdr_keep_ms: limits::DEFAULT_CDR_KEEP_MS,
+        sinks: Vec::new(),
         if_unconfirmed: false,
         at: Millis(1_000),
     }

@@ -417,6 +417,8 @@ pub struct SetConfig {
     pub trunks: Vec<TrunkIdentity>,
     /// The CDR retention of the new version in milliseconds, or 0 to keep CDRs forever.
     pub cdr_keep_ms: u64,
+    /// The sinks of the new version, each with the place where a new one starts.
+    pub sinks: Vec<(Name, crate::CursorStart)>,
     /// Whether to apply the command only if the current version is still unconfirmed.
     pub if_unconfirmed: bool,
     /// The proposer's cluster clock. The grace period of a shorter retention starts then.
@@ -435,8 +437,8 @@ pub struct ConfirmConfig {
 /// A change to the CDR bookkeeping.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CdrCommand {
-    /// Moves or removes the cursor of a sink.
-    Cursor(CdrCursor),
+    /// Changes the cursor of a sink or consumer.
+    Cursor(Box<crate::CursorCommand>),
     /// Removes the oldest CDRs.
     Purge(PurgeCdrs),
     /// Records that every member lacks these CDRs, so that the nodes stop waiting for them.
@@ -456,17 +458,6 @@ pub enum CdrCommand {
     Resume,
 }
 
-/// The new cursor of a sink, an external consumer of CDRs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CdrCursor {
-    /// The name of the sink, at most [`crate::limits::MAX_NAME_BYTES`].
-    pub sink: Name,
-    /// The last CDR that the sink has processed. `None` removes the sink.
-    pub cursor: Option<CdrId>,
-    /// The proposer's time.
-    pub at: Millis,
-}
-
 /// Removes all CDRs before a given one.
 ///
 /// The proposer checks the ages of the CDRs. The command includes the state that the decision was
@@ -481,7 +472,7 @@ pub struct PurgeCdrs {
     pub floor: CdrId,
     /// The [`crate::CdrRetention::version`] that the proposer saw.
     pub version: u64,
-    /// Whether to purge even CDRs that a sink has not processed yet.
+    /// Whether to purge even CDRs that a sink or consumer has not read yet.
     pub forced: bool,
     /// The proposer's time.
     pub at: Millis,

@@ -224,27 +224,33 @@ pub enum Rejection {
         /// The current version.
         current: u64,
     },
-    /// A purge includes CDRs that a sink has not processed.
-    #[error(
-        "sink \"{sink}\" has processed CDRs only up to {cursor}, so later CDRs cannot be purged"
-    )]
+    /// A purge includes CDRs that a sink or consumer has not read.
+    #[error("\"{name}\" has read CDRs only up to {position}, so later CDRs cannot be purged")]
     CdrHeld {
-        /// The name of the sink.
-        sink: Name,
-        /// The sink's cursor.
-        cursor: CdrId,
+        /// The name of the sink or consumer.
+        name: Name,
+        /// The position of its cursor.
+        position: CdrId,
     },
-    /// The command would move a sink's cursor backwards.
-    #[error(
-        "the cursor of sink \"{sink}\" is at CDR {committed} and cannot move back to {proposed}"
-    )]
-    CursorGoesBack {
-        /// The name of the sink.
-        sink: Name,
-        /// The sink's current cursor.
-        committed: CdrId,
-        /// The cursor in the command.
-        proposed: CdrId,
+    /// Somebody else has moved or claimed the cursor since the proposer read it.
+    #[error("the cursor of \"{name}\" has been changed meanwhile, and is at CDR {position}")]
+    CursorMoved {
+        /// The name of the sink or consumer.
+        name: Name,
+        /// The position of its cursor.
+        position: CdrId,
+    },
+    /// There is no such sink or consumer.
+    #[error("\"{name}\" does not exist")]
+    UnknownCursor {
+        /// The name in the command.
+        name: Name,
+    },
+    /// A consumer with this name exists.
+    #[error("consumer \"{name}\" already exists")]
+    CursorExists {
+        /// The name in the command.
+        name: Name,
     },
     /// Another purge was applied after this one was prepared.
     #[error("another purge has already removed the CDRs before {floor}")]

@@ -1,9 +1,9 @@
-//! CDR retention, purge progress and sink cursors. They share one record because every purge reads
+//! CDR retention, purge progress and cursors. They share one record because every purge reads
 //! all of them.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Cdr, CdrId, CdrRange, ClockReading, LostCdrs, Millis, Name};
+use crate::{Cdr, CdrCursor, CdrId, CdrRange, ClockReading, CursorKind, LostCdrs, Millis};
 
 /// The retention state of CDRs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,8 +21,8 @@ pub struct CdrRetention {
     pub floor: CdrId,
     /// The total number of CDRs purged.
     pub purged: u64,
-    /// The sinks, sorted by their unique names. At most [`crate::limits::MAX_CDR_SINKS`].
-    pub sinks: Vec<CdrSink>,
+    /// The cursors of sinks and consumers, oldest first. Each of the two has its own names.
+    pub cursors: Vec<CdrCursor>,
     /// The lost ranges, sorted and disjoint. One is dropped when it has been accepted and `floor`
     /// has passed it. At most [`crate::limits::MAX_LOST_CDR_RANGES`].
     pub lost: Vec<LostCdrs>,
@@ -74,17 +74,6 @@ impl CdrCutoff {
     }
 }
 
-/// An external consumer of CDRs and its progress.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CdrSink {
-    /// The name of the sink.
-    pub name: Name,
-    /// The last CDR that the sink has processed.
-    pub cursor: CdrId,
-    /// The time at which the cursor was last committed.
-    pub at: Millis,
-}
-
 impl Default for CdrRetention {
     fn default() -> Self {
         Self {
@@ -94,7 +83,7 @@ impl Default for CdrRetention {
             is_paused: false,
             floor: CdrId { index: 0, position: 0 },
             purged: 0,
-            sinks: Vec::new(),
+            cursors: Vec::new(),
             lost: Vec::new(),
         }
     }
@@ -122,10 +111,25 @@ impl CdrRetention {
         CdrCutoff::of_retention(self.configured_ms(), due)
     }
 
-    /// Returns the sink that is furthest behind. Only a forced purge removes CDRs after its cursor.
+    /// Returns the cursors of the configured sinks and of the consumers.
+    pub fn active_cursors(&self) -> impl Iterator<Item = &CdrCursor> {
+        self.cursors.iter().filter(|cursor| cursor.kind != CursorKind::RemovedSink)
+    }
+
+    /// Returns the cursor that is furthest behind. Only a forced purge removes CDRs after it.
     #[must_use]
-    pub fn slowest(&self) -> Option<&CdrSink> {
-        self.sinks.iter().min_by_key(|sink| sink.cursor)
+    pub fn slowest(&self) -> Option<&CdrCursor> {
+        self.active_cursors().min_by_key(|cursor| cursor.position)
+    }
+
+    /// Returns the position of a cursor that stands just before the oldest retained CDR.
+    #[must_use]
+    pub fn last_purged(&self) -> CdrId {
+        match (self.floor.index, self.floor.position) {
+            (0, 0) => self.floor,
+            (index, 0) => CdrId { index: index - 1, position: u16::MAX.into() },
+            (index, position) => CdrId { index, position: position - 1 },
+        }
     }
 
     /// Returns the ranges in [`Self::lost`].
@@ -133,9 +137,9 @@ impl CdrRetention {
         self.lost.iter().map(|lost| lost.range)
     }
 
-    /// Returns the sink with this name.
+    /// Returns the cursor of a sink or consumer.
     #[must_use]
-    pub fn sink(&self, name: &str) -> Option<&CdrSink> {
-        self.sinks.iter().find(|sink| sink.name.as_str() == name)
+    pub fn cursor(&self, kind: CursorKind, name: &str) -> Option<&CdrCursor> {
+        self.cursors.iter().find(|cursor| cursor.kind == kind && cursor.name.as_str() == name)
     }
 }

@@ -4,6 +4,7 @@ mod attempt;
 pub mod balance;
 mod call;
 mod cdr;
+mod cdr_cursor;
 mod cdr_range;
 mod cdr_retention;
 mod cluster;
@@ -35,8 +36,11 @@ pub use call::{
 };
 pub(crate) use cdr::user_of;
 pub use cdr::{Cause, Cdr, CdrDetails, Disposition, HangupBy, InvalidPattern, NumberPattern};
+pub use cdr_cursor::{
+    CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
+};
 pub use cdr_range::{CdrRange, LostCdrs};
-pub use cdr_retention::{CdrCutoff, CdrRetention, CdrSink, PendingRetention};
+pub use cdr_retention::{CdrCutoff, CdrRetention, PendingRetention};
 pub use cluster::ClusterRecord;
 pub use config::ConfigVersion;
 pub use dialing::{BranchFailure, Dial};

@@ -143,6 +143,7 @@ fn set_config() -> holdline_model::SetConfig {
         trunks: vec![holdline_model::TrunkIdentity { name: "t1".into(), address: "h".into() }],
         spend_limits: balance::limits(),
         cdr_keep_ms: 2,
+        sinks: vec![("s1".into(), CursorStart::Now)],
         if_unconfirmed: true,
         at: Millis(1_000),
     }
@@ -693,8 +694,10 @@ pub(crate) fn replies() -> Vec<Reply> {
         Rejection::NodeRemoved { node: NodeId(3) },
         Rejection::StillOwner { node: NodeId(3), slots: 5 },
         Rejection::CdrRetention { expected: 4, current: 5 },
-        Rejection::CdrHeld { sink: "a".into(), cursor },
-        Rejection::CursorGoesBack { sink: "a".into(), committed: cursor, proposed: floor },
+        Rejection::CdrHeld { name: "a".into(), position: cursor },
+        Rejection::CursorMoved { name: "a".into(), position: cursor },
+        Rejection::UnknownCursor { name: "a".into() },
+        Rejection::CursorExists { name: "a".into() },
         Rejection::CdrsPurged { floor },
         Rejection::ConfigVersion { proposed: 4, current: 5 },
     ];
@@ -744,7 +747,8 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
 
 fn cdr_commands(at: Millis) -> [(&'static str, Command); 4] {
     let (before, floor) = (CdrId { index: 5, position: 6 }, CdrId { index: 1, position: 2 });
-    let cursor = CdrCursor { sink: "s1".into(), cursor: Some(before), at };
+    let change = CursorChange::Commit { from: floor, to: before, run: 8 };
+    let cursor = Box::new(CursorCommand { name: "s1".into(), change, at });
     let purge = PurgeCdrs { before, records: 7, floor, version: 3, forced: true, at };
     let range = CdrRange { from: floor, to: before };
     [
@@ -757,7 +761,17 @@ fn cdr_commands(at: Millis) -> [(&'static str, Command); 4] {
 
 pub(crate) fn cdr_retention() -> CdrRetention {
     let (floor, cursor) = (CdrId { index: 1, position: 2 }, CdrId { index: 5, position: 6 });
-    let sinks = vec![CdrSink { name: "s1".into(), cursor, at: Millis(1000) }];
+    let cursors = vec![CdrCursor {
+        kind: CursorKind::Sink,
+        name: "s1".into(),
+        position: cursor,
+        at: Millis(1000),
+        epoch: 4,
+        fence: 8,
+        filter: CdrFilter { tenants: vec!["t".into()], ..CdrFilter::default() },
+        planned: Some(PlannedBatch { first: floor, last: cursor, date: Millis(9) }),
+        missed_before: Some(floor),
+    }];
     let range = CdrRange { from: floor, to: cursor };
     let lost = vec![LostCdrs { range, at: Millis(2000), accepted: true }];
     let pending = Some(holdline_model::PendingRetention { keep_ms: 60_000, due: Millis(7) });
@@ -768,7 +782,7 @@ pub(crate) fn cdr_retention() -> CdrRetention {
         is_paused: true,
         floor,
         purged: 9,
-        sinks,
+        cursors,
         lost,
     }
 }

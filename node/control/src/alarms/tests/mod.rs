@@ -154,9 +154,10 @@ fn an_alarm_storm_hides_no_other_kind_and_all_tables_are_bounded() {
 
 #[test]
 fn the_signature_matches_the_standard_webhooks_test_vector() {
-    let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek".into(), r#"{"test": 2432232314}"#.into());
-    let receiver = &config(&format!("{HOOK}username = \"u\"\npassword = \"p\"")).receivers[0];
-    let headers = Notification { id, body }.headers(receiver, Millis(1_614_265_330_999));
+    let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
+    let hook = &config(&format!("{HOOK}username = \"u\"\npassword = \"p\"")).receivers[0].webhook;
+    let secrets = (hook.secret.as_deref(), hook.authorization.as_deref());
+    let headers = holdline_http::webhook_headers(id, body, Millis(1_614_265_330_999), secrets);
     assert_eq!(headers[3].1, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     assert_eq!(headers[4].1, "Basic dTpw");
 }
@@ -164,7 +165,7 @@ fn the_signature_matches_the_standard_webhooks_test_vector() {
 #[test]
 fn the_token_replaces_its_placeholder_in_the_url() {
     let text = format!("{}token = \"T0/B1\"", HOOK.replace(":9", ":9/{token}"));
-    let receiver = &config(&text).receivers[0];
+    let receiver = &config(&text).receivers[0].webhook;
     assert_eq!((&*receiver.url, &receiver.authorization), ("http://127.0.0.1:9/T0/B1", &None));
 }
 

@@ -1,0 +1,256 @@
+//! The outbox's feed of CDRs for one sink, and the metrics of all cursors.
+//!
+//! A feed claims the sink's cursor once, and then repeats: read a batch, commit its bounds if the
+//! destination names batches by them, write it, and advance the cursor.
+//!
+//! Invariant: a CDR that the destination rejects is never skipped. The batch is halved until that CDR
+//! is alone, and the sink then fails until the destination accepts it or an operator moves the cursor.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use holdline_config::{Destination, SinkConfig};
+use holdline_model::{CdrCursor, CdrId, CursorChange, CursorKind, Name, PlannedBatch, Rejection};
+use holdline_sink::{Batch, Claim, Connection, Record};
+use holdline_storage::{CdrQuery, CdrReadError, StateReader};
+use holdline_switch::active_config::ActiveConfig;
+use holdline_switch::runtime::NodeRuntime;
+
+use crate::admin_backend::api::NodeApi;
+use crate::admin_backend::sink_api::{CursorApi, outbox_context};
+use crate::error::ClusterApiError;
+use crate::outbox::{Failure, Feed, FeedKind, trusted_roots};
+
+pub(crate) fn start(runtime: &NodeRuntime, api: &Arc<NodeApi>) {
+    runtime.spawn(run(Arc::clone(api)));
+    runtime.spawn(export_metrics(Arc::clone(api)));
+}
+
+async fn run(api: Arc<NodeApi>) {
+    api.clock.wait_until_set().await;
+    let configured = |active: &ActiveConfig| {
+        let sinks = active.shared.sinks.iter();
+        sinks.map(|it| (it.name.clone(), it.clone())).collect::<Vec<_>>()
+    };
+    let feed = |config: SinkConfig| SinkFeed {
+        api: Arc::clone(&api),
+        limit: config.batch_size,
+        config: Arc::new(config),
+        fence: None,
+        connection: None,
+    };
+    api.outbox.run(outbox_context(&api), FeedKind::Sink, configured, feed).await;
+}
+
+struct SinkFeed {
+    api: Arc<NodeApi>,
+    config: Arc<SinkConfig>,
+    /// The claim that this feed holds. It is given up when the outcome of a commit is unknown.
+    fence: Option<u64>,
+    connection: Option<Connection>,
+    /// The size of the next batch, which is small while a rejected CDR is being isolated.
+    limit: usize,
+}
+
+#[async_trait]
+impl Feed for SinkFeed {
+    /// The batch, and whether more CDRs are waiting.
+    type Batch = (Batch, bool);
+    type Position = CdrId;
+
+    fn period(&self) -> Duration {
+        POLL_EVERY
+    }
+
+    async fn is_due(&mut self) -> bool {
+        let Ok(cursor) = cursor(&self.api, &self.config.name) else { return true };
+        let is_open = self.connection.is_some() && self.fence == Some(cursor.fence);
+        !is_open || !CursorApi(&self.api).unread(&cursor, 1).await.is_ok_and(|cdrs| cdrs.is_empty())
+    }
+
+    async fn read(&mut self) -> Result<Option<(Batch, bool)>, Failure> {
+        // A leader that has yet to activate a new filter must not move the cursor by the old one.
+        let version = self.api.config.borrow().version;
+        if self.api.state.config().is_some_and(|newest| newest.version > version) {
+            return Err(ClusterApiError::Undecided.into());
+        }
+        let fence = self.open().await?;
+        let cursor = cursor(&self.api, &self.config.name)?;
+        let (config, limit, is_planned) =
+            (Arc::clone(&self.config), self.limit, cursor.planned.is_some());
+        let found = self.api.read(move |state| collect(state, &config, &cursor, limit)).await?;
+        let is_named = matches!(self.config.destination, Destination::S3(_));
+        if let Some((Batch { bounds, records }, _)) = &found
+            && (is_named && !is_planned && !records.is_empty())
+        {
+            self.change(CursorChange::Plan { fence, batch: *bounds }).await?;
+        }
+        Ok(found)
+    }
+
+    async fn write(
+        &mut self,
+        (batch, has_more): (Batch, bool),
+    ) -> (Option<CdrId>, Result<Duration, Failure>) {
+        let Some(connection) = &mut self.connection else { return (None, Ok(POLL_EVERY)) };
+        let (name, count) = (&self.config.name, batch.records.len());
+        let Err(error) = connection.write(&batch, self.api.clock.utc()).await else {
+            holdline_metrics::sink_records_total(name.to_string()).increment(count as u64);
+            self.limit = self.limit.saturating_mul(2).min(self.config.batch_size);
+            let pause = if has_more { BACKLOG_PAUSE } else { self.config.interval };
+            return (Some(batch.bounds.last), Ok(pause));
+        };
+        self.connection = None;
+        let outcome = match (error.kind(), count) {
+            (io::ErrorKind::InvalidInput, 2..) => {
+                self.limit = count / 2;
+                Ok(BACKLOG_PAUSE)
+            }
+            (io::ErrorKind::InvalidInput, 1) => {
+                let id = batch.bounds.first;
+                self.limit = 1;
+                Err(self.failure(&format!(
+                    "CDR {id} was rejected (to skip it, run `holdline sink seek {name} {id}`): {error}"
+                )))
+            }
+            _ => Err(self.failure(&error)),
+        };
+        (None, outcome)
+    }
+
+    async fn commit(&mut self, to: CdrId) -> Result<(), Failure> {
+        let fence = self.fence.ok_or(ClusterApiError::Undecided)?;
+        self.change(CursorChange::Advance { fence, to }).await.map(drop)
+    }
+}
+
+impl SinkFeed {
+    /// Claims the cursor and connects, unless that is done. Returns the fence.
+    async fn open(&mut self) -> Result<u64, Failure> {
+        let mut current = cursor(&self.api, &self.config.name)?;
+        if self.fence != Some(current.fence) {
+            self.connection = None;
+            let fence = self.change(CursorChange::Claim).await?;
+            current = cursor(&self.api, &self.config.name)?;
+            if current.fence != fence {
+                return Err(ClusterApiError::Undecided.into());
+            }
+            self.fence = Some(fence);
+        }
+        let CdrCursor { fence, epoch, position, .. } = current;
+        if self.connection.is_none() {
+            let cluster_id = self.api.state.cluster().map_or(0, |it| it.cluster.0);
+            let cluster_name = self.api.cluster.to_string();
+            let claim = Claim { cluster_id, cluster_name, fence, epoch, position };
+            let roots = trusted_roots(self.config.tls_ca.as_deref());
+            let roots = roots.map_err(|error| self.failure(&error))?;
+            let opened = Connection::open(&self.config, roots, &claim).await;
+            let (connection, stored) = opened.map_err(|error| self.failure(&error))?;
+            if stored != position {
+                self.change(CursorChange::Advance { fence, to: stored }).await?;
+            }
+            self.connection = Some(connection);
+        }
+        Ok(fence)
+    }
+
+    async fn change(&mut self, change: CursorChange) -> Result<u64, Failure> {
+        let changed = CursorApi(&self.api).change(self.config.name.clone(), change).await;
+        changed.map_err(|error| {
+            // The command may still be applied. A new claim makes it harmless.
+            (self.fence, self.connection) = (None, None);
+            match error {
+                ClusterApiError::Rejected(Rejection::OutOfBounds { .. }) => self.failure(
+                    &"the cursor in the destination is ahead of the cluster's log: set it with \
+                      `holdline sink seek`",
+                ),
+                other => other.into(),
+            }
+        })
+    }
+
+    fn failure(&self, cause: &impl std::fmt::Display) -> Failure {
+        holdline_metrics::sink_failures_total(self.config.name.to_string()).increment(1);
+        Failure::Delivery(cause.to_string())
+    }
+}
+
+fn cursor(api: &NodeApi, name: &Name) -> Result<CdrCursor, ClusterApiError> {
+    let found = api.state.cdr_retention().cursor(CursorKind::Sink, name).cloned();
+    found.ok_or_else(|| Rejection::UnknownCursor { name: name.clone() }.into())
+}
+
+/// Reads the planned batch, or else up to `limit` matching CDRs. Also returns whether more follow.
+fn collect(
+    state: &StateReader,
+    config: &SinkConfig,
+    cursor: &CdrCursor,
+    limit: usize,
+) -> Result<Option<(Batch, bool)>, CdrReadError> {
+    let (mut bounds, mut records, mut examined) = (cursor.planned, Vec::new(), 0);
+    let is_beyond_plan = |id| cursor.planned.is_some_and(|plan| id > plan.last);
+    let after = Some(cursor.position).filter(|it| *it > state.cdr_retention().last_purged());
+    let mut query = CdrQuery { after, limit: PAGE, ..CdrQuery::default() };
+    let has_more = 'pages: loop {
+        let page = state.cdrs(&query)?;
+        for cdr in page.cdrs {
+            let is_full = records.len() >= limit || examined >= MAX_EXAMINED;
+            if is_beyond_plan(cdr.id) || (is_full && cursor.planned.is_none()) {
+                break 'pages true;
+            }
+            examined += 1;
+            if cursor.planned.is_none() {
+                let alone = PlannedBatch { first: cdr.id, last: cdr.id, date: cdr.ended_at };
+                let begun = bounds.filter(|_| !records.is_empty());
+                bounds = Some(PlannedBatch { last: cdr.id, ..begun.unwrap_or(alone) });
+            }
+            if config.filter.matches(&cdr) {
+                records.push(Record::new(&config.destination, &cdr));
+            }
+        }
+        query.after = page.next;
+        if page.next.is_none_or(is_beyond_plan) {
+            break page.next.is_some();
+        }
+    };
+    Ok(bounds.map(|bounds| (Batch { bounds, records }, has_more)))
+}
+
+/// Keeps the lag metrics current on every node, so that they do not jump with the leader.
+async fn export_metrics(api: Arc<NodeApi>) {
+    let gauge = |(is_sink, name): &(bool, Name)| match is_sink {
+        true => holdline_metrics::sink_lag_seconds(name.to_string()),
+        false => holdline_metrics::cdr_consumer_lag_seconds(name.to_string()),
+    };
+    let mut known = BTreeSet::new();
+    loop {
+        tokio::time::sleep(METRICS_EVERY).await;
+        let mut removed = std::mem::take(&mut known);
+        let cursors: Vec<_> = api.state.cdr_retention().active_cursors().cloned().collect();
+        for cursor in cursors {
+            let key = (cursor.kind == CursorKind::Sink, cursor.name.clone());
+            if let Ok(cdrs) = CursorApi(&api).unread(&cursor, 1).await {
+                gauge(&key).set(CursorApi(&api).lag(&cdrs).as_secs_f64());
+            }
+            removed.remove(&key);
+            known.insert(key);
+        }
+        removed.iter().for_each(|key| gauge(key).set(0.0));
+    }
+}
+
+const POLL_EVERY: Duration = Duration::from_millis(500);
+
+/// Leaves the disk and the log to calls between the batches of a backlog.
+const BACKLOG_PAUSE: Duration = Duration::from_millis(10);
+
+const METRICS_EVERY: Duration = Duration::from_secs(2);
+
+/// CDRs per read.
+const PAGE: usize = 256;
+
+/// The most CDRs that one batch examines, however few of them pass the filter.
+const MAX_EXAMINED: usize = 50_000;

@@ -1,0 +1,166 @@
+//! The cursors of sinks and consumers.
+//!
+//! Invariant: a sink has a cursor from the entry that configures it, so no later purge passes it
+//! unless it is forced.
+//!
+//! Invariant: only the holder of the newest claim plans or advances a sink's cursor.
+//!
+//! Invariant: a consumer's cursor moves only forward, and only from the position that the client
+//! has read.
+
+use holdline_model::{
+    CdrCursor, CdrFilter, CdrId, CdrRetention, CursorChange, CursorCommand, CursorKind,
+    CursorStart, Millis, Name, Rejection, limits,
+};
+
+use crate::LogPosition;
+use crate::outcome::out_of_bounds;
+
+pub(crate) fn apply(
+    retention: &mut CdrRetention,
+    entry: LogPosition,
+    command: &CursorCommand,
+) -> Result<(), Rejection> {
+    let CursorCommand { name, change, at } = command;
+    let oldest = retention.last_purged();
+    let kind = match change {
+        CursorChange::Create { filter, start } => {
+            let cursor = new(CursorKind::Consumer, name, resolve(*start, oldest, entry)?, entry);
+            return create(retention, CdrCursor { at: *at, ..cursor }, filter);
+        }
+        CursorChange::Remove => {
+            retention.cursors.retain(|it| it.kind != CursorKind::Consumer || it.name != *name);
+            return Ok(());
+        }
+        CursorChange::Commit { .. } => CursorKind::Consumer,
+        CursorChange::Claim
+        | CursorChange::Plan { .. }
+        | CursorChange::Advance { .. }
+        | CursorChange::Seek(_) => CursorKind::Sink,
+    };
+    let cursor = retention.cursors.iter_mut().find(|it| it.kind == kind && it.name == *name);
+    let cursor = cursor.ok_or_else(|| Rejection::UnknownCursor { name: name.clone() })?;
+    let moved = Rejection::CursorMoved { name: name.clone(), position: cursor.position };
+    match *change {
+        CursorChange::Commit { from, to, run } => {
+            let is_repeat = run != 0 && (cursor.fence, cursor.position) == (run, to);
+            if cursor.position != from && !is_repeat {
+                return Err(moved);
+            }
+            if to < from {
+                return Err(out_of_bounds("a commit that moves the cursor backward"));
+            }
+            cursor.position = resolve(CursorStart::After(to), oldest, entry)?;
+            (cursor.fence, cursor.at) = (run, *at);
+        }
+        CursorChange::Claim => cursor.fence = entry.index,
+        CursorChange::Plan { fence, .. } | CursorChange::Advance { fence, .. }
+            if fence != cursor.fence =>
+        {
+            return Err(moved);
+        }
+        // A plan is never replaced, because its batch may have been written.
+        CursorChange::Plan { batch, .. } => {
+            if cursor.planned.is_some_and(|it| it != batch) || batch.first <= cursor.position {
+                return Err(moved);
+            }
+            cursor.planned = Some(batch);
+        }
+        CursorChange::Advance { to, .. } => {
+            cursor.position = resolve(CursorStart::After(to), oldest, entry)?;
+            (cursor.planned, cursor.at) = (cursor.planned.filter(|it| it.last > to), *at);
+        }
+        CursorChange::Seek(start) => {
+            let position = resolve(start, oldest, entry)?;
+            *cursor = CdrCursor { at: *at, ..new(kind, name, position, entry) };
+        }
+        CursorChange::Create { .. } | CursorChange::Remove => {}
+    }
+    skip_purged(retention);
+    Ok(())
+}
+
+/// Gives each sink of a new configuration version a cursor, and retires those of all other sinks.
+pub(crate) fn configure(
+    retention: &mut CdrRetention,
+    entry: LogPosition,
+    sinks: &[(Name, CursorStart)],
+    at: Millis,
+) {
+    let oldest = retention.last_purged();
+    for cursor in retention.cursors.iter_mut().filter(|it| it.kind != CursorKind::Consumer) {
+        let is_configured = sinks.iter().any(|(name, _)| *name == cursor.name);
+        cursor.kind = if is_configured { CursorKind::Sink } else { CursorKind::RemovedSink };
+    }
+    for (name, start) in sinks {
+        if retention.cursor(CursorKind::Sink, name).is_none() {
+            let position = resolve(*start, oldest, entry).unwrap_or(oldest);
+            retention
+                .cursors
+                .push(CdrCursor { at, ..new(CursorKind::Sink, name, position, entry) });
+        }
+    }
+    // The cursors are in the order of their creation, so the oldest are forgotten first.
+    let mut excess = count(retention, CursorKind::RemovedSink).saturating_sub(limits::MAX_SINKS);
+    retention.cursors.retain(|cursor| {
+        let is_forgotten = cursor.kind == CursorKind::RemovedSink && excess > 0;
+        excess -= usize::from(is_forgotten);
+        !is_forgotten
+    });
+    skip_purged(retention);
+}
+
+/// Moves each sink past the purged CDRs, and records that it missed them. A consumer stays, so that
+/// its next export fails.
+pub(crate) fn skip_purged(retention: &mut CdrRetention) {
+    let (floor, purged) = (retention.floor, retention.last_purged());
+    for cursor in &mut retention.cursors {
+        if cursor.kind == CursorKind::Sink && cursor.position < purged {
+            (cursor.position, cursor.missed_before) = (purged, Some(floor));
+            cursor.planned = cursor.planned.filter(|it| it.last > purged);
+        }
+    }
+}
+
+fn create(
+    retention: &mut CdrRetention,
+    cursor: CdrCursor,
+    filter: &CdrFilter,
+) -> Result<(), Rejection> {
+    let name = &cursor.name;
+    if let Some(existing) = retention.cursor(CursorKind::Consumer, name) {
+        let is_repeat = existing.at == cursor.at && existing.filter == *filter;
+        return if is_repeat {
+            Ok(())
+        } else {
+            Err(Rejection::CursorExists { name: name.clone() })
+        };
+    }
+    if name.is_empty() || name.len() > limits::MAX_NAME_BYTES || !filter.is_bounded() {
+        return Err(out_of_bounds("length of the consumer's name or filter"));
+    }
+    if count(retention, CursorKind::Consumer) >= limits::MAX_CDR_CONSUMERS {
+        return Err(out_of_bounds("number of consumers"));
+    }
+    retention.cursors.push(CdrCursor { filter: filter.clone(), ..cursor });
+    Ok(())
+}
+
+fn new(kind: CursorKind, name: &Name, position: CdrId, entry: LogPosition) -> CdrCursor {
+    CdrCursor { kind, name: name.clone(), position, epoch: entry.index, ..CdrCursor::default() }
+}
+
+fn count(retention: &CdrRetention, kind: CursorKind) -> usize {
+    retention.cursors.iter().filter(|it| it.kind == kind).count()
+}
+
+fn resolve(start: CursorStart, oldest: CdrId, entry: LogPosition) -> Result<CdrId, Rejection> {
+    let now = CdrId { index: entry.index, position: entry.position };
+    match start {
+        CursorStart::Oldest => Ok(oldest),
+        CursorStart::Now => Ok(now),
+        CursorStart::After(id) if id <= now => Ok(id),
+        // Such a cursor would skip CDRs that are yet to be written.
+        CursorStart::After(_) => Err(out_of_bounds("a cursor beyond the end of the log")),
+    }
+}
