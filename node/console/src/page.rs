@@ -13,6 +13,7 @@ mod limits;
 mod numbers;
 mod overview;
 mod routes;
+mod sinks;
 mod stats;
 mod subscriptions;
 mod tenants;
@@ -110,6 +111,7 @@ pub(crate) const SECTIONS: &[NavSection] = &[
     section("Routing", "limits", "Limits", 'l', api::get_limits::ENDPOINT),
     section("System", "nodes", "Nodes", 'n', api::cluster_health::ENDPOINT),
     section("System", "config", "Configuration", 'f', api::get_config::ENDPOINT),
+    section("System", "sinks", "Sinks", 'x', api::list_sinks::ENDPOINT),
     section("System", "tokens", "Tokens", 'y', api::list_tokens::ENDPOINT),
     section("System", "audit", "Audit", 'u', api::list_audit::ENDPOINT),
 ];
@@ -205,6 +207,7 @@ impl PageRequest {
             ("routes", "") => routes::page(user).boxed(),
             ("decks", "") => decks::page(user, &self.query).boxed(),
             ("users", "") => users::page(user, &self.query).boxed(),
+            ("sinks", "") => sinks::page(user).boxed(),
             ("tokens", "") => tokens::page(user).boxed(),
             ("alarms", "") => alarms::page(user, &self.query).boxed(),
             ("audit", "") => audit::page(user, &self.query).boxed(),

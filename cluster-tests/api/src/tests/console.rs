@@ -64,10 +64,10 @@ async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
     let nav = html(&console, TOKEN, "home", "nav").await;
     let sections = attributes(&nav, "href").into_iter().zip(attributes(&nav, "data-key"));
     for (role, tenant, keys, may_act) in [
-        (Admin, None, "ocsaedibtrmlnfyu", true),
-        (Operator, None, "ocsaedibtrmlnf", true),
-        (Viewer, None, "osaetrmnf", false),
-        (Billing, None, "csem", false),
+        (Admin, None, "ocsaedibtrmlnfxyu", true),
+        (Operator, None, "ocsaedibtrmlnfx", true),
+        (Viewer, None, "osaetrmnfx", false),
+        (Billing, None, "csemx", false),
         (Admin, Some("acme"), "csedibtyu", false),
         (Viewer, Some("acme"), "set", false),
     ] {

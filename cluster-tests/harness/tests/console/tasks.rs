@@ -15,7 +15,10 @@ use super::{run, slow_timers};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium; run with make chaos"]
 async fn a_customer_is_set_up_with_forms_and_its_calls_are_found_and_priced() {
-    let options = ClusterOptions { nodes: 1, ..slow_timers() };
+    // Nothing listens at the sink's address.
+    let more =
+        "[[sink]]\nname = \"billing\"\ntype = \"https\"\nurl = \"https://127.0.0.1:9/cdrs\"\n";
+    let options = ClusterOptions { nodes: 1, more: more.to_owned(), ..slow_timers() };
     let mut stage = Stage::open_at(Site::claim(1).unwrap(), &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
     let ann = run(&stage.cluster, "token create ann --role admin");
@@ -30,6 +33,12 @@ async fn a_customer_is_set_up_with_forms_and_its_calls_are_found_and_priced() {
     let answered = place_calls(&mut tab, &mut stage).await;
     search(&mut tab, stage.cluster.dir(), &answered).await;
     drill_down(&mut tab, &answered).await;
+    run(&stage.cluster, "cdr consumer create invoices");
+    tab.click("nav a", "Sinks").await;
+    tab.wait_for("#sink-billing", "failing").await;
+    tab.wait_for("#sink-billing td:nth-child(4)", "4").await;
+    tab.wait_for("#consumer-invoices", "").await;
+    tab.inspect("sinks").await;
     let own = create_a_token(&mut tab).await;
 
     tab.click("button", "Sign out").await;

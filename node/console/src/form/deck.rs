@@ -84,6 +84,7 @@ fn interpretation(file: &DeckFileView) -> Markup {
     html! { dl.details.more {
         @for (name, count) in counts { dt { (name) } dd { (grouped(count as u64)) } }
         dt { "Currency" } dd { (dash(file.currency.as_ref())) }
+        @if let Some(at) = &file.effective_at { dt { "Takes effect" } dd { (at.to_string()) } }
         dt { "Columns" }
         dd { @for (field, headings) in &file.columns { div { code { (field) } " from “" (headings.join("”, “")) "”" } } }
         @if !file.guesses.is_empty() { dt { "Detected" } dd { @for guess in &file.guesses { div { (guess) } } } }
