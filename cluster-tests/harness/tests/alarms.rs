@@ -241,3 +241,48 @@ async fn a_carrier_that_turns_busy_is_an_anomaly() {
     assert!(text.contains("to 0% since") && text.contains("more 486 responses"), "{text}");
     cluster.pass().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejected_calls_count_in_the_statistics_of_every_node_and_raise_an_alarm() {
+    let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
+    cluster.seed(QUICK).unwrap();
+    cluster.start_all().await.unwrap();
+    cli(&cluster, "trunk set sipp-caller channels=4");
+    let (site, dir) = (cluster.site(), cluster.dir());
+    let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
+    let callee = callee.start(dir, "callee").unwrap();
+    // Each node must have read the counts once, because it exports only what is added later.
+    for id in 1..=3 {
+        crate::stats::complete(&cluster.admin(id), None).await;
+    }
+    let scenario = Scenario::Ours("uac_limited.xml");
+    let plan = SippPlan::caller(scenario, site.sipp_caller(), cluster.sip(1), 53, 53);
+    let caller = SippPlan { hold_ms: 500, ..plan }.start(dir, "caller").unwrap();
+    let report = caller.wait(LIMIT).await.unwrap();
+    callee.end().await.unwrap();
+    let [answered, rejected] = ["invite", "rejected"].map(|it| report.measured[it].len() as u64);
+    assert!(rejected >= 20 && answered + rejected == 53, "{answered} and {rejected}");
+
+    for id in 1..=3 {
+        let (admin, query) = (cluster.admin(id), api::show_stats(&Default::default()));
+        let stats = crate::stats::once(&admin, query, |it| it.total.stats.attempts >= 53).await;
+        let total = &stats.total.stats;
+        assert_eq!((total.attempts, total.answered, total.rejected), (53, answered, rejected));
+        let [only] = &stats.rejections[..] else { panic!("{:?}", stats.rejections) };
+        assert_eq!(
+            (&*only.trunk_in, &*only.reason, only.count),
+            ("sipp-caller", "limited", rejected)
+        );
+        let metrics = admin.metrics().await.unwrap();
+        let exported = metrics.sum("holdline_stats_rejected_calls_total", &["reason=\"limited\""]);
+        let attempts = metrics.sum("holdline_stats_attempts_total", &["dimension=\"tenant\""]);
+        assert_eq!((exported, attempts), (rejected as f64, 53.0), "node {id}");
+    }
+    let shown = cli(&cluster, "stats");
+    assert!(shown.contains("sipp-caller  limited"), "{shown}");
+    let tenant = crate::stats::complete(&cluster.admin(1), None).await.rejections.remove(0).tenant;
+    let subject = format!("{tenant}/sipp-caller");
+    let alarm = raised(&cluster, "calls_rejected", &subject).await;
+    assert!(alarm.cause.contains("with 503 (limited)"), "{}", alarm.cause);
+    cluster.pass().unwrap();
+}

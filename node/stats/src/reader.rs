@@ -73,12 +73,15 @@ impl<S: RollupStore> StatsReader<'_, S> {
         let defect = set.defect.filter(|it| !is_total || *it != RollupDefect::Overflowed);
         let (coverage, omitted) = (self.coverage(period.start, defect), set.omitted);
         let mut rejections = set.rejections();
-        rejections.truncate(query.limit);
         let mut rows = self.finished(set)?;
         if !query.by.is_empty() {
             let all = StatsQuery { by: Vec::new(), ..query.clone() };
-            rows.extend(self.finished(self.sums(&all, &[])?)?);
+            let set = self.sums(&all, &[])?;
+            // Rows by outbound trunk have no rejected calls, but their total does.
+            rejections = set.rejections();
+            rows.extend(self.finished(set)?);
         }
+        rejections.truncate(query.limit);
         let total = StatsRow { subject: query.filter.clone(), ..rows.pop().unwrap_or_default() };
         Ok(Ok(StatsReport { period, coverage, total, rows, omitted, rejections }))
     }

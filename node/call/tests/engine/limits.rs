@@ -55,6 +55,9 @@ fn a_call_over_the_rate_limit_is_rejected_with_retry_after_and_leaves_no_record(
         };
         assert!(world.events.contains(&event), "{:?}", world.events);
         assert!(was_rejected(&world.events, RejectReason::Limited));
+        world.receive(caller(), invite("1"));
+        let counted = format!("pbx limited {}", status.unwrap_or(503));
+        assert_eq!(super::rejected_calls(&world.events), [counted]);
     }
 }
 

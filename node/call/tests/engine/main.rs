@@ -72,6 +72,19 @@ fn was_rejected(events: &[holdline_call::Event], wanted: holdline_call::RejectRe
         .any(|it| matches!(it, holdline_call::Event::RequestRejected { reason, .. } if *reason == wanted))
 }
 
+/// Returns the trunk, reason and status of each rejected call, and whether it also has a CDR.
+/// Retransmissions are left out, as the switch does.
+fn rejected_calls(events: &[holdline_call::Event]) -> Vec<String> {
+    let mut attempts = std::collections::BTreeSet::new();
+    let calls = events.iter().filter_map(|event| {
+        let holdline_call::Event::CallRejected(call) = event else { return None };
+        let cdr = if call.has_cdr { " with a CDR" } else { "" };
+        let text = format!("{} {} {}{cdr}", call.trunk, call.reason, call.status);
+        attempts.insert(call.attempt).then_some(text)
+    });
+    calls.collect()
+}
+
 /// The Allow header value that the switch sends.
 const ALLOW: &str =
     "INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, REFER, NOTIFY, SUBSCRIBE, MESSAGE";

@@ -200,3 +200,22 @@ fn relayed_420_and_405_responses_include_unsupported_and_allow() {
         );
     }
 }
+
+#[test]
+fn each_rejected_call_counts_once_and_other_rejections_do_not() {
+    let mut world = World::new();
+    let without_hops = |id| invite(id).replace("Max-Forwards: 70", "Max-Forwards: 0");
+    for text in [without_hops("1"), without_hops("1"), without_hops("2")] {
+        world.receive(caller(), text);
+    }
+    world.receive(caller(), invite("3").replace("INVITE", "PUBLISH"));
+    world.receive("203.0.113.9:5060".parse().unwrap(), invite("4"));
+    world.receive(caller(), invite("5"));
+    world.receive(caller(), invite("5").replace("z9hG4bKcaller5", "z9hG4bKother"));
+    assert!(was_rejected(&world.events, RejectReason::Merged));
+    assert_eq!(super::rejected_calls(&world.events), ["pbx too_many_hops 483"; 2]);
+    world.events.clear();
+    world.receive(caller(), invite_to("6", "+7000", SDP));
+    world.pass(5);
+    assert_eq!(super::rejected_calls(&world.events), ["pbx no_route 404 with a CDR"]);
+}

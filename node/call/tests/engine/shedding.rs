@@ -17,6 +17,7 @@ fn a_new_call_gets_503_with_retry_after_and_creates_no_state() {
     let rejection = world.expect_sent("503 INVITE > caller").message();
     assert_eq!(values(&rejection, "Retry-After"), ["7"]);
     assert!(was_rejected(&world.events, RejectReason::Overload));
+    assert_eq!(super::rejected_calls(&world.events), ["pbx overload 503"]);
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0));
 }
 

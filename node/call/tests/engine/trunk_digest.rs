@@ -392,6 +392,8 @@ fn a_trunk_can_be_authenticated_by_both_source_address_and_password() {
     assert!(values(&again, "Proxy-Authenticate")[0].contains("stale=true"));
     world.receive(caller(), answered("6", &again, "theirs", 1));
     world.expect_sent("INVITE > target0");
+    let counted = super::rejected_calls(&world.events);
+    assert_eq!(counted, ["pbx wrong_password 407"], "challenges and unknown sources do not count");
 }
 
 #[test]

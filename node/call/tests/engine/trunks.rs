@@ -93,6 +93,7 @@ fn a_call_is_rejected_with_retry_after_when_all_trunks_are_down() {
     let answer = world.expect_sent("503 INVITE > caller").message();
     assert_eq!(values(&answer, "Retry-After"), ["7"]);
     assert!(was_rejected(&world.events, RejectReason::TrunksDown));
+    assert_eq!(super::rejected_calls(&world.events), ["pbx trunks_down 503"]);
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0), "no state is created");
 }
 

@@ -83,3 +83,33 @@ fn the_monitor_fails_over_and_reports_when_no_node_responds() {
         assert_eq!(screen(&state, width, height).lines().count(), usize::from(height));
     }
 }
+
+#[test]
+fn cdr_summary_totals_by_tenant_trunk_and_day_also_after_a_purge() {
+    let start = Millis(records::ago(60 * MINUTE_MS).0 / MINUTE_MS * MINUTE_MS);
+    let rated = |n: u32| {
+        let mut cdr = records::cdr_at(n, start.plus_ms(u64::from(n) * 1_000));
+        cdr.decision.get_or_insert_default().currency = "EUR".parse().ok();
+        if cdr.answered_at.is_some() {
+            (cdr.rating.price, cdr.rating.cost) = ("0.1".parse().ok(), "0.033333".parse().ok());
+            cdr.rating.billed_seconds = Some(60);
+        }
+        cdr
+    };
+    let cluster = Setup { cdrs: (0..5).map(rated).collect(), ..Setup::default() }.start();
+    let summary = |more: &[&str]| shown(&cluster, &[&["cdr", "summary"], more].concat());
+    let total = "total 5 4 0 80.0% 3.8 240 0.4000 0.133332 0.266668 EUR";
+    has(&summary(&[]), &["acme 1 1 0 100.0% 1.0 60 0.1000 0.033333 0.066667 EUR", total]);
+    let ended = holdline_api::time::format(start.plus_ms(MINUTE_MS));
+    let by_day = format!("{} carrier-a 49 5 4", &ended[..10]);
+    has(&summary(&["--by", "day,trunk,destination"]), &[&by_day, total]);
+    // A period that starts within a minute is read from the CDRs.
+    let from = start.plus_ms(MINUTE_MS + 3_000).to_string();
+    has(&summary(&["--from", &from]), &["total 2 2 0 100.0% 1.9 120 0.2000"]);
+    let run =
+        |more: &[&str]| holdline(&[&["cdr", "summary", "--url", &cluster.url], more].concat());
+    has(&run(&["--by", "moon"]).error().1, &["group by tenant"]);
+    shown(&cluster, &["cdr", "purge", "--before", "2100-01-01", "--yes"]);
+    has(&summary(&[]), &[total]);
+    assert_eq!(run(&["--from", &from]).result.unwrap(), ExitCode::from(crate::error::CDRS_MISSING));
+}

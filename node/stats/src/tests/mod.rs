@@ -3,7 +3,10 @@
 mod anomalies;
 mod counting;
 mod folding;
+mod rejected;
+mod summaries;
 
+use holdline_model::rejected::RejectedGroup;
 use holdline_model::{
     CallId, Cause, Cdr, CdrId, Disposition, HangupBy, Millis, Relocation, SlotId, TrunkAttempt,
 };
@@ -99,6 +102,17 @@ impl Node {
                 seizure.status = cdr.answered_at.filter(|at| *at <= now).map(|_| 200);
                 self.live.push(seizure);
             }
+        }
+    }
+
+    /// Records calls from acme's office that were rejected `after_ms` after the start.
+    fn reject(&mut self, after_ms: u64, (reason, status, has_cdr): (&str, u16, bool), count: u64) {
+        let [tenant, trunk, pop, destination, reason] =
+            ["acme", "office", "fra", "+33", reason].map(Into::into);
+        let group = RejectedGroup { tenant, trunk, pop, destination, reason, status, has_cdr };
+        for resolution in Resolution::ALL {
+            let key = (resolution, resolution.floor(START.plus_ms(after_ms)));
+            self.rollups.store.rejected.entry(key).or_default().add(group.clone(), count);
         }
     }
 

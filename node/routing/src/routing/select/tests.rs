@@ -312,3 +312,31 @@ fn trunk_rules_do_not_change_112_or_911_even_if_unconfigured() {
         assert_eq!([&targets[0], &redirected].map(|it| Routing::number(&it.uri)), [want; 2]);
     }
 }
+
+#[test]
+fn a_carrier_prices_the_jurisdiction_of_the_caller_id_that_it_is_shown() {
+    let (alabama, illinois) = ("+12515550100", "+13125550100");
+    let mut carrier = trunk("a", 1);
+    carrier.policy.outbound.caller_ids = Some([alabama, illinois].into_iter().collect());
+    carrier.policy.outbound.default_caller_id = Some(alabama.to_owned());
+    let edit = crate::NumberEdit::Splice { strip: 1, prepend: "77".into() };
+    carrier.policy.outbound.caller = vec![crate::NumberRule { prefix: String::new(), edit }];
+    let file = b"code,inter,intra,ij\n1205,0.005,0.05,0.02\n";
+    let table =
+        holdline_deck::import(file, Default::default(), None, Millis(0)).unwrap().table.into();
+    let (name, version) = ("a".into(), holdline_deck::rates_id(file));
+    let deck = crate::RateDeck { name, version, table, exchange_rate: None, currency: None };
+    let any = Route { trunks: vec!["a".into()], ..Route::default() };
+    let routing = Routing::new(vec![carrier], vec![any]).unwrap();
+    let routing = routing.with_decks([("a".into(), deck)].into());
+    for (caller, want) in [
+        (illinois, "0.0050"),
+        (alabama, "0.0500"),
+        ("+12125550100", "0.0500"),
+        ("anonymous", "0.0200"),
+    ] {
+        let origin = CallOrigin { caller, ..CallOrigin::default() };
+        let rate = routing.cost_rate(&"a".into(), "+12052010123", &origin).unwrap();
+        assert_eq!(rate.terms.per_minute.to_string(), want, "{caller}");
+    }
+}
