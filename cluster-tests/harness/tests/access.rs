@@ -222,3 +222,35 @@ fn no_endpoint_shows_a_tenant_its_carriers_or_support_a_number() {
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
     assert!(output.status.success(), "{stdout}{stderr}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revocation_closes_the_streams_of_a_token_on_every_node() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let secret = root(&cluster, "token create wall --role viewer");
+    let mut streams = Vec::new();
+    for node in 1..=3 {
+        for path in ["/v1/whoami", "/console/live/trunks"] {
+            let admin = cluster.admin(node);
+            let host = admin.url().trim_start_matches("http://");
+            let mut stream = tokio::net::TcpStream::connect(host).await.unwrap();
+            let head = format!(
+                "GET {path} HTTP/1.1\r\nHost: {host}\r\nAuthorization: Bearer {secret}\r\n\r\n"
+            );
+            stream.write_all(head.as_bytes()).await.unwrap();
+            let mut status = [0; 12];
+            stream.read_exact(&mut status).await.unwrap();
+            assert_eq!(&status, b"HTTP/1.1 200");
+            streams.push(stream);
+        }
+    }
+    root(&cluster, "token revoke wall");
+    // An idle connection would otherwise stay open for 10 s.
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(5);
+    for mut stream in streams {
+        let mut rest = Vec::new();
+        let _closed =
+            tokio::time::timeout_at(deadline, stream.read_to_end(&mut rest)).await.unwrap();
+    }
+    cluster.pass().unwrap();
+}

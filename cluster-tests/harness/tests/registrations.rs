@@ -264,3 +264,47 @@ async fn users_are_managed_by_the_command_line() {
     cluster.check_alive().unwrap();
     cluster.pass().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_erased_number_is_gone_from_every_node_including_one_that_was_down() {
+    let mut stage = open(&options()).await;
+    let domain = stage.cluster.sip(1).ip().to_string();
+    let users = ["8030123456", "8030654321"].map(str::to_owned);
+    import(&stage.cluster, &users, &domain).await;
+    let script = CalleeScript::answer_after_ms(20);
+    stage.callee.order(vec![Order::Script("80".into(), script)]).await.unwrap();
+    let (callee, third) = (stage.cluster.site().phones(), stage.cluster.sip(3));
+    for user in &users {
+        let mut phone = Phone::new(callee, user, &domain, PASSWORD, callee).await.unwrap();
+        assert_eq!(phone.register(stage.cluster.sip(1), 600).await.unwrap().status, 200);
+    }
+    wait_bindings(&stage.cluster, 2).await;
+    call_all(&mut stage, &users, third).await;
+    let cluster = &mut stage.cluster;
+    let found = |cluster: &Cluster, number: &str| {
+        let export = stdout(&holdline(cluster, &["privacy", "export", number]));
+        let export: serde_json::Value = export.parse().unwrap();
+        ["cdrs", "traces", "registrations"].map(|it| export[it].as_array().unwrap().len())
+    };
+    assert_eq!(found(cluster, &users[0]), [1, 1, 1]);
+
+    cluster.kill(3).unwrap();
+    let unconfirmed = cluster.unconfirmed(&["privacy", "erase", &users[0]]).output().unwrap();
+    assert!(!unconfirmed.status.success());
+    let erased = holdline(cluster, &["privacy", "erase", &users[0]]);
+    assert!(stdout(&erased).contains("from 1 CDRs, 0 interim records, 1 bindings"), "{erased:?}");
+    assert!(String::from_utf8_lossy(&erased.stderr).contains("node 3 did not respond"));
+    cluster.restart(3).unwrap();
+    cluster.wait_healthy(Duration::from_secs(60)).await.unwrap();
+    for node in 1..=3 {
+        for path in ["/v1/cdrs", "/v1/traces", "/v1/registrations"] {
+            let body = cluster.admin(node).request("GET", path).await.unwrap().body;
+            assert!(!body.contains(&users[0]), "node {node}, {path}: {body}");
+            assert!(
+                path == "/v1/traces" || body.contains(&users[1]),
+                "node {node}, {path}: {body}"
+            );
+        }
+    }
+    assert_eq!(found(cluster, &users[0]), [0, 0, 0]);
+}

@@ -2,7 +2,7 @@
 
 use holdline_model::{
     Binding, BindingChange, FormerContact, LocationRecord, PutUser, Register, Rejection,
-    RemoveBindings, RemoveUser, Reply, State, SweepBindings, UserRecord, limits,
+    RemoveBindings, RemoveUser, Reply, State, SweepBindings, UserCount, UserRecord, limits,
 };
 
 use crate::outcome::{fenced, out_of_bounds};
@@ -34,8 +34,20 @@ pub(crate) fn put_user<S: State>(
         totals.users += 1;
         state.put_registrar_totals(totals)?;
     }
+    if let Some(before) = before {
+        count_user(state, &before.tenant, -1)?;
+    }
+    count_user(state, &command.record.tenant, 1)?;
     state.put_user(command.record.clone())?;
     Ok(Ok(Reply::At(position.index)))
+}
+
+fn count_user<S: State>(state: &mut S, tenant: &str, change: i64) -> Result<(), S::Error> {
+    let count = state.keyed::<UserCount>(tenant.as_bytes())?.unwrap_or_default();
+    match count.0.saturating_add_signed(change) {
+        0 => state.delete_keyed::<UserCount>(tenant.as_bytes()),
+        count => state.put_keyed(tenant.as_bytes(), &UserCount(count)),
+    }
 }
 
 /// Removes a user and their bindings. A REGISTER that is already in flight is rejected when it is
@@ -45,9 +57,8 @@ pub(crate) fn remove_user<S: State>(
     position: LogPosition,
     command: &RemoveUser,
 ) -> Result<ApplyOutcome, S::Error> {
-    if state.user(&command.aor)?.is_none() {
-        return Ok(Err(Rejection::UnknownUser));
-    }
+    let Some(user) = state.user(&command.aor)? else { return Ok(Err(Rejection::UnknownUser)) };
+    count_user(state, &user.tenant, -1)?;
     state.delete_user(&command.aor)?;
     let mut totals = state.registrar_totals()?;
     totals.users = totals.users.saturating_sub(1);

@@ -30,6 +30,8 @@ pub enum Keyspace {
     CdrErasures = 86,
     /// [`crate::privacy::TraceCutoff`], by node.
     TraceCutoffs = 87,
+    /// [`crate::UserCount`], by tenant.
+    UserCounts = 88,
     /// [`crate::deck::StoredRates`], by ID.
     Decks = 3,
     /// [`crate::deck::RatesChunk`], by ID and index.

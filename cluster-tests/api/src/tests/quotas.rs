@@ -183,3 +183,24 @@ async fn invalid_requests_evict_no_record_of_a_change() {
 async fn status_as(cluster: &TestCluster, secret: &str, line: &str) -> StatusCode {
     send_as(cluster, secret, request(line)).await.status
 }
+
+#[tokio::test]
+async fn a_tenant_cannot_fill_the_table_of_users() {
+    use holdline_model::{State as _, UserCount};
+    let config = Some(CONFIG.replace("[[domain]]\n", "[[domain]]\ntenant = 'acme'\n"));
+    let cluster = Setup { config, ..Setup::default() }.start();
+    let secret = cluster.grant("ops", Operator, Some("acme"));
+    cluster.tamper(|it| it.put_keyed(b"acme", &UserCount(UserCount::SELF_SERVICE - 1)).unwrap());
+    for (secret, request, expected) in [
+        (&*secret, "PUT /v1/users/a", 200),
+        (&secret, "PUT /v1/users/b", 409),
+        (&secret, "PUT /v1/users/a", 200),
+        (&secret, "DELETE /v1/users/a", 204),
+        (&secret, "PUT /v1/users/b", 200),
+        (TOKEN, "PUT /v1/users/c", 200),
+    ] {
+        let line =
+            format!(r#"{request}@example.com {{"password": "correct horse!", "replace": true}}"#);
+        assert_eq!(status_as(&cluster, secret, &line).await, expected, "{request}");
+    }
+}

@@ -8,7 +8,7 @@ use holdline_api as api;
 use holdline_api::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, InUse, NotFound};
 use holdline_api::{MIN_PASSWORD, PageView, PagingQuery, Problem, UserBody, UserView};
 use holdline_control::{ClusterApiError, Page};
-use holdline_model::{Aor, Ha1, Millis, Name, UserRecord};
+use holdline_model::{Aor, Ha1, Millis, Name, UserCount, UserRecord};
 use holdline_sip::digest::{ha1, qualified_logins};
 
 use super::numbers::check_unused;
@@ -89,6 +89,14 @@ pub(crate) async fn put(
     }
     written.tenant = written.tenant.or_else(|| owner.map(|it| it.to_string()));
     let before = options.api.user(aor.clone()).await?.filter(|user| caller.can_see(&user.tenant));
+    if let Some(tenant) = caller.tenant.clone().filter(|_| before.is_none())
+        && options.api.user_count(tenant).await? >= UserCount::SELF_SERVICE
+    {
+        return Err(ChangeRejected::problem(
+            format!("the tenant has reached its limit of {} users", UserCount::SELF_SERVICE),
+            "remove some, or have an operator for all tenants add the user",
+        ));
+    }
     // A tenant may replace only its own users.
     let replace = written.replace && (before.is_some() || caller.tenant.is_none());
     let record = record(written, aor, &caller)?;

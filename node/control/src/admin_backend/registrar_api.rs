@@ -1,8 +1,8 @@
 //! Admin API backend: users and registrations.
 
 use holdline_model::{
-    Aor, CallId, Command, LocationRecord, PutUser, RemoveBindings, RemoveUser, Reply,
-    StandaloneRecord, UserRecord,
+    Aor, CallId, Command, LocationRecord, Name, PutUser, RemoveBindings, RemoveUser, Reply,
+    StandaloneRecord, UserCount, UserRecord,
 };
 use holdline_storage::{StateError, StateReader};
 
@@ -43,6 +43,12 @@ impl NodeApi {
         select: impl Fn(&StandaloneRecord) -> Option<T> + Send + 'static,
     ) -> Result<Page<T, CallId>, ClusterApiError> {
         self.read(move |state| scan_subscriptions(state, after, limit, select)).await
+    }
+
+    /// Returns the number of a tenant's users.
+    pub async fn user_count(&self, tenant: Name) -> Result<u64, ClusterApiError> {
+        let count = self.read(move |state| state.keyed::<UserCount>(tenant.as_bytes())).await?;
+        Ok(count.unwrap_or_default().0)
     }
 
     /// Returns one user.

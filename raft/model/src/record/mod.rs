@@ -67,4 +67,4 @@ pub use transfer::{
 };
 pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkDirection, TrunkIdentity};
 pub use trunk_registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};
-pub use user::{Ha1, UserRecord};
+pub use user::{Ha1, UserCount, UserRecord};

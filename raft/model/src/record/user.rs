@@ -8,7 +8,21 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Aor, Millis, Name};
+use crate::{Aor, Keyed, Keyspace, Millis, Name};
+
+/// The number of users of one tenant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserCount(pub u64);
+
+impl UserCount {
+    /// The number up to which a tenant's own tokens may add users, so that no tenant can fill the
+    /// table of [`crate::limits::MAX_USERS`].
+    pub const SELF_SERVICE: u64 = 20_000;
+}
+
+impl Keyed for UserCount {
+    const KEYSPACE: Keyspace = Keyspace::UserCounts;
+}
 
 /// The record of one user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
