@@ -220,7 +220,7 @@ pub(crate) const EXIT_CODES: [(u8, &str); 8] = [
     (UNREACHABLE, "No node is reachable"),
     (NOT_FOUND, "The requested resource does not exist"),
     (UNHEALTHY, "`status` is red, or `doctor`, `selftest` or `stats compare` found a problem"),
-    (CDRS_MISSING, "CDRs after the cursor were purged or lost"),
+    (CDRS_MISSING, "CDRs after the cursor were purged or lost, or a summary is incomplete"),
     (WAIT_TIMEOUT, "`--wait` timed out"),
 ];
 

@@ -47,8 +47,9 @@ mod status;
 mod suspended_calls;
 
 pub use admin_backend::{
-    ActiveDeck, BalanceApi, CallFilter, CallQuery, CursorApi, DeckUpload, ImportedRates, KeyGrant,
-    KeyRequest, NodeApi, NumberApi, Page, PersonalData, PrivacyApi, PrivacyCursor, is_join_token,
+    ActiveDeck, BalanceApi, CallFilter, CallQuery, CursorApi, DeckUpload, DeckVersionApi,
+    ImportedRates, KeyGrant, KeyRequest, NodeApi, NumberApi, Page, PersonalData, PrivacyApi,
+    PrivacyCursor, SummaryApi, is_join_token,
 };
 pub use drain::drain;
 pub use error::ClusterApiError;

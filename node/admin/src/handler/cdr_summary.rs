@@ -5,6 +5,7 @@ use axum::extract::State;
 use holdline_api as api;
 use holdline_api::kind::BadRequest;
 use holdline_api::{Problem, SummaryParams, SummaryView};
+use holdline_control::SummaryApi;
 use holdline_model::Name;
 use holdline_stats::{CdrDimension, CdrGroup, Resolution, SummaryQuery};
 
@@ -24,7 +25,7 @@ pub(crate) async fn show(
     QueryParams(params): QueryParams<SummaryParams>,
 ) -> Result<Json<SummaryView>, Problem> {
     let query = read(params, &caller)?;
-    let summary = options.api.summarize_cdrs(query).await?;
+    let summary = SummaryApi(&options.api).summarize_cdrs(query).await?;
     let summary = summary.map_err(|it| BadRequest::problem(it.to_string(), it.next_step()))?;
     let mut view = SummaryView::from(&summary);
     let retention = options.api.cdr_retention();

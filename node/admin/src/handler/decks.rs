@@ -19,7 +19,7 @@ use holdline_api::{
     PageView, Problem, RateQuery, RatedCall,
 };
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
-use holdline_control::ActiveDeck;
+use holdline_control::{ActiveDeck, DeckVersionApi};
 use holdline_deck::{DialPrefix, Jurisdiction, RateTable};
 use holdline_model::Name;
 use holdline_model::deck::KEPT_RATES;
@@ -74,7 +74,7 @@ pub(crate) async fn versions(
     State(options): State<AdminOptions>,
     PathParams(DeckPath { name }): PathParams<DeckPath>,
 ) -> Result<Json<PageView<DeckVersionView>>, Problem> {
-    let items = options.api.deck_versions(name.clone()).await?;
+    let items = DeckVersionApi(&options.api).deck_versions(name.clone()).await?;
     if items.is_empty() {
         find(options.api.decks().await?.decks, &name)?;
     }
@@ -166,7 +166,7 @@ fn find(decks: Vec<ActiveDeck>, name: &str) -> Result<ActiveDeck, Problem> {
 
 async fn stored(options: &AdminOptions, version: &str) -> Result<(Name, Arc<RateTable>), Problem> {
     let id = params::parse("version", version, "0123456789abcdef0123456789abcdef")?;
-    options.api.stored_rates(id).await?.ok_or_else(|| {
+    DeckVersionApi(&options.api).stored_rates(id).await?.ok_or_else(|| {
         NotFound::problem(
             format!("version {id} is not stored: only the last {KEPT_RATES} of each deck are"),
             "see holdline deck history; a CDR also contains its own rate and increments",

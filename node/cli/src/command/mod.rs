@@ -365,6 +365,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ),
     ("Append each CDR to a file exactly once", "cdr export --consumer billing --output cdrs.jsonl"),
     ("Create a consumer for one tenant's CDRs", "cdr consumer create billing --tenant acme"),
+    ("Show the margin per carrier and day", "cdr summary --by trunk,day --since 7d"),
     ("Skip a CDR that a sink rejects", "sink seek billing 4711.0"),
     ("Clear the alarm for lost CDRs after reconciling them", "cdr accept-loss"),
     ("Count the CDRs that a purge would delete", "cdr purge --before 2026-01-01 --dry-run"),
@@ -393,6 +394,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Ring a user for a number", "number add +4930555100 user:alice@example.com"),
     ("Give a PBX a hundred numbers", "number add +49305552XX trunk:office"),
     ("Import a carrier's rates", "deck apply carrier-a rates.csv --currency EUR"),
+    ("Import a sheet of changes", "deck apply carrier-a changes.csv --merge"),
     ("Compare the price of a five-minute call", "deck lookup +4930123456 --duration 5m"),
     (
         "Limit each calling number to three concurrent calls",

@@ -108,6 +108,67 @@ impl From<ActiveDeck> for DeckView {
     }
 }
 
+/// The past versions of rate decks.
+#[derive(Clone, Copy, Debug)]
+pub struct DeckVersionApi<'a>(pub &'a NodeApi);
+
+impl DeckVersionApi<'_> {
+    /// Returns the versions of a deck that the retained configuration versions had, newest first.
+    pub async fn deck_versions(
+        self,
+        name: String,
+    ) -> Result<Vec<DeckVersionView>, ClusterApiError> {
+        self.0
+            .read(move |state| {
+                let (mut versions, mut ids, mut active) =
+                    (Vec::<DeckVersionView>::new(), Vec::new(), None);
+                for config in state.configs() {
+                    // Parsing a document is slow, and most versions change no deck.
+                    let named: Vec<_> = RatesId::named_in(&config.text).collect();
+                    if std::mem::replace(&mut ids, named) == ids {
+                        continue;
+                    }
+                    let deck = ConfigSection::Deck.find(&config.text, &name).unwrap_or_default();
+                    let id = deck.get("rates").and_then(|it| it.as_str()?.parse::<RatesId>().ok());
+                    if std::mem::replace(&mut active, id) == id {
+                        continue;
+                    }
+                    if let Some(last) = versions.last_mut() {
+                        last.replaced_at.get_or_insert_with(|| time::format(config.at));
+                    }
+                    let Some(id) = id else { continue };
+                    versions.push(DeckVersionView {
+                        version: id.to_string(),
+                        config_version: config.version,
+                        activated_at: time::format(config.at),
+                        replaced_at: None,
+                        author: config.author.clone(),
+                        comment: config.comment.clone(),
+                        stored: state.keyed::<StoredRates>(&id.0)?.is_some(),
+                    });
+                }
+                versions.reverse();
+                Ok::<_, ClusterApiError>(versions)
+            })
+            .await
+    }
+
+    /// Returns a version of rates and the deck that first had it, or `None` if it is not stored.
+    pub async fn stored_rates(
+        self,
+        id: RatesId,
+    ) -> Result<Option<(Name, Arc<RateTable>)>, ClusterApiError> {
+        let cache = Arc::clone(&self.0.config.borrow().rates);
+        self.0
+            .read(move |state| {
+                let stored = state.keyed::<StoredRates>(&id.0)?.filter(StoredRates::is_whole);
+                let Some(stored) = stored else { return Ok(None) };
+                Ok::<_, ClusterApiError>(Some((stored.deck, cache.table(id)?)))
+            })
+            .await
+    }
+}
+
 impl NodeApi {
     /// Returns the active decks.
     pub async fn decks(&self) -> Result<ActiveDecks, ClusterApiError> {
@@ -120,59 +181,6 @@ impl NodeApi {
         };
         let decks = active.shared.decks.iter().map(to_active_deck).collect();
         Ok(ActiveDecks { version: active.version, now: self.clock.utc(), decks })
-    }
-
-    /// Returns the versions of a deck that the retained configuration versions had, newest first.
-    pub async fn deck_versions(
-        &self,
-        name: String,
-    ) -> Result<Vec<DeckVersionView>, ClusterApiError> {
-        self.read(move |state| {
-            let (mut versions, mut ids, mut active) =
-                (Vec::<DeckVersionView>::new(), Vec::new(), None);
-            for config in state.configs() {
-                // Parsing a document is slow, and most versions change no deck.
-                let named: Vec<_> = RatesId::named_in(&config.text).collect();
-                if std::mem::replace(&mut ids, named) == ids {
-                    continue;
-                }
-                let deck = ConfigSection::Deck.find(&config.text, &name).unwrap_or_default();
-                let id = deck.get("rates").and_then(|it| it.as_str()?.parse::<RatesId>().ok());
-                if std::mem::replace(&mut active, id) == id {
-                    continue;
-                }
-                if let Some(last) = versions.last_mut() {
-                    last.replaced_at.get_or_insert_with(|| time::format(config.at));
-                }
-                let Some(id) = id else { continue };
-                versions.push(DeckVersionView {
-                    version: id.to_string(),
-                    config_version: config.version,
-                    activated_at: time::format(config.at),
-                    replaced_at: None,
-                    author: config.author.clone(),
-                    comment: config.comment.clone(),
-                    stored: state.keyed::<StoredRates>(&id.0)?.is_some(),
-                });
-            }
-            versions.reverse();
-            Ok::<_, ClusterApiError>(versions)
-        })
-        .await
-    }
-
-    /// Returns a version of rates and the deck that first had it, or `None` if it is not stored.
-    pub async fn stored_rates(
-        &self,
-        id: RatesId,
-    ) -> Result<Option<(Name, Arc<RateTable>)>, ClusterApiError> {
-        let cache = Arc::clone(&self.config.borrow().rates);
-        self.read(move |state| {
-            let stored = state.keyed::<StoredRates>(&id.0)?.filter(StoredRates::is_whole);
-            let Some(stored) = stored else { return Ok(None) };
-            Ok::<_, ClusterApiError>(Some((stored.deck, cache.table(id)?)))
-        })
-        .await
     }
 
     /// Parses a rate file off the async threads. A dry run of the configuration may refer

@@ -57,10 +57,11 @@ mod validation;
 
 pub use api::NodeApi;
 pub use balance_api::BalanceApi;
-pub use deck_api::{ActiveDeck, DeckUpload, ImportedRates};
+pub use deck_api::{ActiveDeck, DeckUpload, DeckVersionApi, ImportedRates};
 pub use join_tokens::{KeyGrant, KeyRequest, is_join_token};
 pub use number_api::NumberApi;
 pub use pages::{CallFilter, CallQuery, Page};
 pub use privacy_api::{PersonalData, PrivacyApi, PrivacyCursor};
 pub use sink_api::CursorApi;
+pub use stats_api::SummaryApi;
 pub use tenant_api::TenantApi;

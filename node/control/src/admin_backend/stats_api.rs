@@ -10,22 +10,18 @@ use holdline_storage::CdrQuery;
 use super::api::NodeApi;
 use crate::error::ClusterApiError;
 
-impl NodeApi {
-    /// Runs a statistics query. The inner error means that the query is invalid.
-    pub async fn stats(
-        &self,
-        query: StatsQuery,
-    ) -> Result<Result<StatsReport, StatsQueryError>, ClusterApiError> {
-        Ok(self.stats.read(move |reader| reader.report(&query)).await?)
-    }
+/// Summaries of CDRs.
+#[derive(Clone, Copy, Debug)]
+pub struct SummaryApi<'a>(pub &'a NodeApi);
 
+impl SummaryApi<'_> {
     /// Sums the CDRs of a period. The inner error means that the query is too large. Dropping the
     /// future stops the work after the current page.
     pub async fn summarize_cdrs(
-        &self,
+        self,
         query: SummaryQuery,
     ) -> Result<Result<Summary, SummaryError>, ClusterApiError> {
-        let mut summary = match self.stats.read(move |reader| reader.summary(query)).await? {
+        let mut summary = match self.0.stats.read(move |reader| reader.summary(query)).await? {
             Ok(summary) => summary,
             Err(error) => return Ok(Err(error)),
         };
@@ -40,7 +36,7 @@ impl NodeApi {
                 if pages.next().is_none() {
                     return Ok(Err(SummaryError::TooManyCdrs));
                 }
-                let page = self.cdrs(&query).await?;
+                let page = self.0.cdrs(&query).await?;
                 if let Err(error) = page.items.iter().try_for_each(|cdr| summary.add_cdr(cdr)) {
                     return Ok(Err(error));
                 }
@@ -48,14 +44,24 @@ impl NodeApi {
                 query.after = Some(next);
             }
         }
-        if let Some(gap) = summary.gaps.first().filter(|_| self.cdr_retention().purged > 0) {
-            let oldest = self.cdrs(&CdrQuery { limit: 1, ..all }).await?.items.pop();
-            let oldest = oldest.map_or(self.clock.utc(), |cdr| cdr.ended_at);
+        if let Some(gap) = summary.gaps.first().filter(|_| self.0.cdr_retention().purged > 0) {
+            let oldest = self.0.cdrs(&CdrQuery { limit: 1, ..all }).await?.items.pop();
+            let oldest = oldest.map_or(self.0.clock.utc(), |cdr| cdr.ended_at);
             if gap.start < oldest {
                 summary.coverage = Coverage::TooOld(oldest);
             }
         }
         Ok(Ok(summary))
+    }
+}
+
+impl NodeApi {
+    /// Runs a statistics query. The inner error means that the query is invalid.
+    pub async fn stats(
+        &self,
+        query: StatsQuery,
+    ) -> Result<Result<StatsReport, StatsQueryError>, ClusterApiError> {
+        Ok(self.stats.read(move |reader| reader.report(&query)).await?)
     }
 
     /// Returns the anomalies of the last `before_ms`. For a tenant, only its destinations are

@@ -61,7 +61,7 @@ pub enum ImportError {
          many effective dates for one prefix: import a complete deck that is effective now"
     )]
     TooManyKept,
-    /// Nobody waits for the result any longer.
+    /// The client that sent the file has disconnected.
     #[error("the import was canceled")]
     Canceled,
     /// The file contains no rates.
