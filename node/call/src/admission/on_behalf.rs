@@ -11,8 +11,8 @@ use holdline_leg::header_policy::{
     TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
 };
 use holdline_model::{
-    CallRecord, Cause, Charge, ChargedParty, Controller, Dial, Flow, LegId, Millis, Phase, Refer,
-    RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
+    CallRecord, Cause, Charge, ChargedParty, Controller, Dial, Flow, LegId, Millis, Phase, Pricing,
+    Refer, RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
 };
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust};
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest, Uri};
@@ -275,6 +275,9 @@ impl OnBehalf<'_, '_> {
             rejected @ Redirected::Rejected(_) => return Some(rejected),
             Redirected::Number { .. } | Redirected::Forward(_) => return None,
         };
+        // A free party must not reach a carrier.
+        let is_free = charge.decision.as_ref().is_some_and(|it| it.pricing == Pricing::Free);
+        targets.retain(|target| !is_free || target.cost.is_none());
         let is_history =
             |field: &&String| [DIVERSION, HISTORY_INFO].iter().any(|it| field.starts_with(it));
         for target in &mut targets {

@@ -10,8 +10,11 @@ use holdline_model::hash::mix;
 use holdline_model::number::NumberTable;
 use holdline_model::{Cdr, Name, Trust};
 
-use super::{FoundRoute, InboundCall, Policy, Routing, Selector, Trunk, TrunkChoice, TrunkRequest};
-use crate::{CallOrigin, Rules, Steps};
+use super::{
+    FoundRoute, InboundCall, Policy, Routing, SaleRequest, Selector, Trunk, TrunkChoice,
+    TrunkRequest,
+};
+use crate::{CallOrigin, RouteBy, Rules, Steps};
 
 /// The first destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,10 +85,34 @@ impl Routing {
         let Some((found, dialled)) = self.find(request.uri, &request.origin) else {
             return Destination::Rejected(404);
         };
-        let number = request.origin.routing_number(dialled.number());
-        match Selector::new(cdr.call.nonce).trunks(self, found, &number, &request) {
+        self.selected(found, dialled.number(), &request, cdr.call.nonce)
+    }
+
+    /// Returns the first trunk of a route that may carry a call, unless the call cannot be priced.
+    fn selected(
+        &self,
+        found: FoundRoute<'_>,
+        called: String,
+        request: &TrunkRequest<'_>,
+        call: u64,
+    ) -> Destination {
+        let is_internal = || {
+            matches!(request.origin.route_by, Some(RouteBy::Trunk(name))
+                if self.trunk(name).is_some_and(|it| it.tenant.as_str() == request.origin.tenant))
+        };
+        let sale = SaleRequest {
+            number: &called,
+            origin: &request.origin,
+            is_emergency: request.is_emergency,
+            is_internal: &is_internal,
+        };
+        if let (_, Some(cause)) = self.sell(&sale, &mut Steps::default()) {
+            return Destination::Rejected(cause.status);
+        }
+        let number = request.origin.routing_number(called);
+        match Selector::new(call).trunks(self, found, &number, request) {
             Ok(trunks) => self
-                .first(found, &trunks, cdr.call.nonce)
+                .first(found, &trunks, call)
                 .map_or(Destination::Rejected(503), Destination::Party),
             Err(TrunkChoice::Rejected(cause)) => Destination::Rejected(cause.status),
             Err(_) => Destination::Rejected(403),
