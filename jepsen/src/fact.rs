@@ -229,6 +229,28 @@ pub struct Limit {
     pub burst: u64,
 }
 
+/// `:sink-ahead`: before a fault, a sink's destination has CDRs that its cursor has not passed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SinkAhead {
+    /// The [`Inject::id`] of the fault that follows.
+    pub fault: u64,
+    pub sink: String,
+    pub cursor: String,
+    /// The newest CDR in the destination.
+    pub stored: String,
+}
+
+/// `:sink-content`: the CDRs in a sink's destination at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SinkContent {
+    pub sink: String,
+    /// Whether a repeat is an error.
+    pub exactly_once: bool,
+    /// The sink's filter.
+    pub answered_only: bool,
+    pub ids: Vec<String>,
+}
+
 /// `:prepaid`: a tenant was made prepaid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prepaid {

@@ -26,7 +26,7 @@ const fn mutant(
 }
 
 /// All mutants.
-pub const ALL: [Mutant; 12] = [
+pub const ALL: [Mutant; 13] = [
     mutant(
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
@@ -76,6 +76,12 @@ pub const ALL: [Mutant; 12] = [
         "a call reserves money regardless of what other calls hold",
         "--workload balance --fault kill-follower",
         "balance",
+    ),
+    mutant(
+        "batch-not-planned",
+        "an S3 object is written before its range of CDRs is committed",
+        "--workload sinks --fault kill-leader",
+        "sinks",
     ),
     mutant(
         "no-tombstone",

@@ -54,6 +54,7 @@ mod restart;
 mod retention;
 mod routing;
 mod sessions;
+mod sinks;
 mod sipp_calls;
 mod startup_errors;
 mod stats;

@@ -25,6 +25,7 @@ mod one_owner;
 mod protocol;
 mod resources;
 mod restored;
+mod sinks;
 pub mod sites;
 mod tolerance;
 mod window;
@@ -115,7 +116,7 @@ pub struct Checker {
 }
 
 /// All checkers, in report order.
-pub const ALL: [Checker; 23] = [
+pub const ALL: [Checker; 24] = [
     effect::CHECKER,
     ledgers::CHECKER,
     no_481::CHECKER,
@@ -139,6 +140,7 @@ pub const ALL: [Checker; 23] = [
     balance::CHECKER,
     configuration::CHECKER,
     alarms::CHECKER,
+    sinks::CHECKER,
 ];
 
 impl Checker {

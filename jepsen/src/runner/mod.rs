@@ -29,9 +29,9 @@ use crate::checker;
 use crate::fact::{Aborted, Converged};
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, Calls, HealthProbe, Kind, ProbeWorkload, Registers, Replicated, administer,
-    consume, final_balances, final_states, limit, make_prepaid, pay, resources, run_alarms, spend,
-    storm, watch_balance,
+    ADMINISTRATORS, Calls, HealthProbe, Kind, ProbeWorkload, Registers, Replicated, Stores,
+    administer, consume, final_balances, final_states, limit, make_prepaid, pay, resources,
+    run_alarms, spend, storm, watch_balance,
 };
 use crate::world::{DRAINED, Needs, Network, Stuck, World};
 
@@ -58,6 +58,8 @@ struct Run<'a> {
     world: World,
     calls: Arc<Calls>,
     registers: Arc<Registers>,
+    /// The destinations of the sinks workload.
+    stores: Option<Stores>,
     rng: SplitMix64,
     progress: Progress<'a>,
 }
@@ -78,7 +80,11 @@ pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyho
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), recorder.clone()).await?);
     let registers = Registers::new(world.admins(), recorder.clone());
     let rng = SplitMix64::seed_from_u64(plan.seed);
-    let mut run = Run { plan, world, calls, registers, rng, progress };
+    let stores = match plan.workload {
+        Workload::Sinks => Some(Stores::start(&world).await?),
+        _ => None,
+    };
+    let mut run = Run { plan, world, calls, registers, stores, rng, progress };
     let outcome = run.execute().await;
     // Keep the history of an aborted run for diagnosis.
     if let Err(error) = &outcome {
@@ -152,6 +158,9 @@ impl Run<'_> {
         no_more.send_replace(true);
         if tokio::time::timeout(END_LIMIT, consumer.join_all()).await.is_err() {
             (self.progress)("the CDR or alarm consumer did not finish in time");
+        }
+        if let Some(stores) = &self.stores {
+            stores.record(&self.world).await.context("cannot read the sinks")?;
         }
         resources(&mut self.world, "after").await;
         final_states(&self.world, SAME_LIMIT).await.context("cannot read the final state")?;

@@ -15,7 +15,7 @@ use super::target_calls::{Half, TargetCalls};
 use crate::fact::{Effect, Heal, Inject, Outage};
 use crate::fault::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::runner::Workload;
-use crate::workload::{Kind, Registers};
+use crate::workload::{Kind, Registers, Stores};
 use crate::world::World;
 
 /// Maximum delay between the first half of the racing requests and the fault.
@@ -41,6 +41,9 @@ impl Run<'_> {
         let via = (owner, self.world.cluster.sip(owner));
         let mut target_calls = TargetCalls::set_up(&calls, id, via).await?;
         let mut clients = self.admin_clients(spec, target).await;
+        if let Some(stores) = &self.stores {
+            stores.hold(&self.world, target.leader, id).await?;
+        }
 
         if spec.name == crate::checker::TIMER_FAULT {
             // Stagger the calls, so that some expire before the node detects the loss of quorum.
@@ -60,6 +63,7 @@ impl Run<'_> {
         let inject = Inject { id, fault: name, targets, leader: Some(target.leader) };
         recorder.fact("nemesis", "inject", &inject);
         fault.inject(&mut self.world, target).await.context("cannot inject the fault")?;
+        self.stores.iter().for_each(Stores::release);
         target_calls.send_racing(Half::After).await?;
         fault.proceed(&mut self.world, target).await.context("the fault's second step failed")?;
         let from = recorder.nanos(Instant::now());

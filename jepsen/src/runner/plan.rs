@@ -32,6 +32,8 @@ pub enum Workload {
     Configuration,
     /// Calls, and alarms that are raised, cleared and delivered to a webhook.
     Alarms,
+    /// Calls, and sinks that push the CDRs to PostgreSQL, S3 and a webhook.
+    Sinks,
 }
 
 /// The parameters of a run.
@@ -134,6 +136,7 @@ impl Plan {
             Workload::Admin => (names(&["calls", "cdr-consumer", "admin"]), names(&CHECKERS)),
             Workload::Limits => (names(&["calls", "cdr-consumer", "limits"]), names(&CHECKERS)),
             Workload::Balance => (names(&["calls", "cdr-consumer", "balance"]), names(&CHECKERS)),
+            Workload::Sinks => (names(&["calls", "cdr-consumer", "sinks"]), names(&CHECKERS)),
             Workload::Alarms => (names(&["calls", "cdr-consumer", "alarms"]), names(&CHECKERS)),
             Workload::Configuration => {
                 (names(&["calls", "cdr-consumer", "configuration"]), names(&CHECKERS))
@@ -141,6 +144,9 @@ impl Plan {
         };
         if self.workload == Workload::Configuration {
             checkers.push("configuration".into());
+        }
+        if self.workload == Workload::Sinks {
+            checkers.push("sinks".into());
         }
         if self.workload == Workload::Alarms {
             checkers.push("alarms".into());
@@ -186,6 +192,7 @@ impl Plan {
             Workload::Limits => "limits",
             Workload::Balance => "balance",
             Workload::Alarms => "alarms",
+            Workload::Sinks => "sinks",
             Workload::Configuration => "configuration",
         };
         let faults = self.request.faults.join(",");

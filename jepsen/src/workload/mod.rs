@@ -9,6 +9,7 @@ mod configuration;
 mod health;
 mod limits;
 mod probe;
+mod sinks;
 mod sites;
 
 pub use admin::Registers;
@@ -20,4 +21,5 @@ pub use configuration::{ADMINISTRATORS, administer};
 pub use health::{HealthProbe, Replicated};
 pub use limits::{limit, storm};
 pub use probe::{ProbeWorkload, final_states, resources};
+pub use sinks::Stores;
 pub use sites::{Dialer, ping, watch_cdrs, watch_readiness};

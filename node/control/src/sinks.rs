@@ -82,7 +82,8 @@ impl Feed for SinkFeed {
         let (config, limit, is_planned) =
             (Arc::clone(&self.config), self.limit, cursor.planned.is_some());
         let found = self.api.read(move |state| collect(state, &config, &cursor, limit)).await?;
-        let is_named = matches!(self.config.destination, Destination::S3(_));
+        let is_named = matches!(self.config.destination, Destination::S3(_))
+            && !holdline_model::mutant::is("batch-not-planned");
         if let Some((Batch { bounds, records }, _)) = &found
             && (is_named && !is_planned && !records.is_empty())
         {

@@ -1,4 +1,5 @@
-//! Third-party SIP software used as peers of the switch, and a DNS server.
+//! Third-party SIP software used as peers of the switch, a DNS server, and the
+//! destinations of sinks.
 //!
 //! If a peer is not installed, the test fails with installation instructions. It is never skipped.
 
@@ -8,6 +9,7 @@ mod linphone;
 mod name_server;
 mod program;
 mod sipsak;
+mod stores;
 
 pub use baresip::{Baresip, PhonePlan};
 pub use kamailio::{Proxy, ProxyPlan};
@@ -15,3 +17,4 @@ pub use linphone::{Linphone, LinphonePlan};
 pub use name_server::NameServer;
 pub use program::{PeerError, Program};
 pub use sipsak::ping;
+pub use stores::{PostgresServer, S3Server, STORE_SECRET, withholding_proxy};
