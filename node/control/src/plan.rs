@@ -251,6 +251,8 @@ impl ConfigChange {
         if history.current() > 0 {
             effects.extend(shorter_retention(plan, context)?);
         }
+        let similar = similar_tenants(plan);
+        plan.warnings.extend(similar);
         effects.extend(new_emergency_wildcards(plan));
         let lockouts = self.source.map(|source| plan.lockouts(source, &context.config.node.pop));
         let lockouts = lockouts.into_iter().flatten().map(|how| format!("locks you out: {how}"));
@@ -302,6 +304,19 @@ fn check_rights(role: AccessRole, sections: &BTreeSet<String>) -> Result<(), Clu
         Some(section) => Err(ClusterApiError::SectionForbidden { section: section.clone(), role }),
         None => Ok(()),
     }
+}
+
+/// Describes the new tenants whose names resemble an existing one. `tenant set` creates a tenant, so
+/// a misspelled name would leave the intended one unchanged.
+fn similar_tenants(plan: &ConfigPlan) -> Vec<String> {
+    let Some(active) = &plan.active else { return Vec::new() };
+    let known = active.defined_names().tenants;
+    let added = plan.shared.tenants.iter().map(|it| &it.name).filter(|it| !known.contains(*it));
+    let describe = |name: &Name| {
+        let similar = active.misspelled_tenant(name)?;
+        Some(format!("this creates tenant \"{name}\"; did you mean \"{similar}\"?"))
+    };
+    added.take(MAX_SPELL_CHECKS).filter_map(describe).collect()
 }
 
 /// Describes the wildcards that the plan adds to the emergency numbers of an active version.
@@ -528,5 +543,8 @@ const ROUTINE_REMOVAL_PERCENT: usize = 5;
 
 /// Counting reads each CDR, so it stops here to keep a plan fast.
 const MAX_COUNTED_CDRS: usize = 250_000;
+
+/// Each check compares a name with those of all tenants.
+const MAX_SPELL_CHECKS: usize = 8;
 
 const USERS_PER_READ: usize = 1_000;

@@ -18,7 +18,7 @@ const MAX_USER_CALLS: usize = 16;
 pub struct StateDirectory {
     pub state: StateReader,
     pub raft: RaftHandle,
-    /// `None` for an engine that authenticates nobody.
+    /// `None` for an engine that checks no passwords.
     pub logins: Option<Arc<dyn LoginCounts>>,
 }
 

@@ -90,7 +90,7 @@ impl PerKeyBuckets {
                 break;
             }
             let Some((_, key)) = self.eviction_checks.pop_first() else { break };
-            let shape = plan.shape_of(&key);
+            let shape = plan.shape_of(&key.limit, &key.value);
             if let Some((shape, (bucket, check_at_ms))) = shape.zip(self.buckets.get_mut(&key)) {
                 let full_at_ms = bucket.full_at_ms(shape);
                 if full_at_ms > now_ms {

@@ -25,6 +25,8 @@ async fn one_request_creates_or_edits_a_tenant_with_its_limits() {
     let trunks = json!([{"name": "globex-pbx", "cps": null, "channels": 4, "calls": 0}]);
     assert_eq!(json!(fields), json!(["active", 10, 30, trunks, ["fraud rule sat"]]));
     assert_eq!(accepted(&cluster, "GET /v1/tenants/acme").await["user_count"], 1);
+    let slip = accepted(&cluster, r#"PATCH /v1/tenants/globix {"cps": 1}"#).await;
+    assert!(slip["warnings"].to_string().contains("did you mean"), "{slip}");
 }
 
 #[tokio::test]

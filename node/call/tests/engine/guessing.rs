@@ -122,11 +122,11 @@ fn elsewhere(at: usize) -> String {
 #[test]
 fn at_the_limit_a_right_password_looks_like_a_wrong_one_and_like_an_unknown_user() {
     let (mut world, counts) = world();
-    for user in ["alice", "nobody"] {
+    for user in ["alice", "unknown"] {
         guess(&mut world, user, elsewhere);
     }
     for method in ["REGISTER", "INVITE"] {
-        let seen = [["alice", PASSWORD], ["alice", "wrong"], ["nobody", "wrong"]].map(|login| {
+        let seen = [["alice", PASSWORD], ["alice", "wrong"], ["unknown", "wrong"]].map(|login| {
             let response = attempt(&mut world, &elsewhere(9), method, login);
             assert!(is_challenged(&response), "{method} {login:?}");
             let challenges =

@@ -40,8 +40,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         progress_timeout_ms: ty::timeout().or_zero() => calls.progress_timeout;
         /// The final response codes that trigger failover to the next target.
         failover_statuses: ty::list(ty::int(300..=599)) => calls.failover_statuses;
-        /// The maximum duration of an answered call. It bounds the cost of a call that nobody
-        /// hangs up. 0 means no limit.
+        /// The maximum duration of an answered call. It bounds the cost of a call that is
+        /// never hung up. 0 means no limit.
         max_call_duration_ms: ty::millis(0..=30 * ty::DAY_MS), or(calls.max_call_duration.unwrap_or_default());
         /// The time between the interim records of an answered call. 0 disables them.
         interim_interval_ms: ty::millis(1_000..=ty::DAY_MS).or_zero(), or(calls.interim_interval.unwrap_or_default());

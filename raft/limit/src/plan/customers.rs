@@ -6,7 +6,7 @@ use holdline_model::Name;
 use holdline_model::limit::{Capacity, Tokens};
 
 use super::LimitPlan;
-use crate::{BucketKey, BucketShape};
+use crate::BucketShape;
 
 pub(crate) const TENANT_CPS: &str = "tenant.cps";
 pub(crate) const TENANT_CHANNELS: &str = "tenant.channels";
@@ -32,11 +32,11 @@ impl LimitPlan {
     }
 
     /// Returns the shape of a per-key bucket, or `None` if its limit no longer exists.
-    pub(crate) fn shape_of(&self, key: &BucketKey) -> Option<BucketShape> {
-        match key.limit.as_str() {
+    pub(crate) fn shape_of(&self, limit: &str, key: &str) -> Option<BucketShape> {
+        match limit {
             LOGIN => self.login_shape(),
-            TENANT_CPS | TRUNK_CPS => self.cps_shape(&key.limit, &key.value),
-            _ => self.per_key.iter().find(|it| it.name == key.limit).map(|it| it.shape),
+            TENANT_CPS | TRUNK_CPS => self.cps_shape(limit, key),
+            _ => self.per_key.iter().find(|it| it.name.as_str() == limit).map(|it| it.shape),
         }
     }
 

@@ -223,7 +223,7 @@ impl LimitTable {
         Payer::of_record(record).customers().find(|customer| self.suspension(customer).is_some())
     }
 
-    /// Returns whether no limit has ever been configured for a tenant, and nobody is suspended.
+    /// Returns whether no limit has ever been configured for a tenant, and there is no suspension.
     fn is_unrestricted(&self, tenant: &Name) -> bool {
         self.settings.version == 0
             && self.suspensions.is_empty()

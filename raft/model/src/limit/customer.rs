@@ -1,7 +1,7 @@
 //! What restricts single tenants, users and trunks: their own limits, fraud rules, suspensions and
 //! wrong passwords.
 //!
-//! The limits and rules are configuration. A suspension is state, so a rollback resumes nobody.
+//! The limits and rules are configuration. A suspension is state, so a rollback does not end it.
 
 use std::collections::BTreeMap;
 use std::fmt;
