@@ -104,12 +104,12 @@ async fn postgres_gets_each_cdr_once_through_an_outage_a_rejected_row_and_its_ow
         let text = text.replace(&format!("username = '{from}'"), &format!("username = '{to}'"));
         admin.set_config(&text, None).await.unwrap();
     };
-    set_user("holdline", "nobody").await;
+    set_user("holdline", "unknown").await;
     database.resume().await.unwrap();
     let poison = all.remove(6).id;
     database.query(&format!("ALTER TABLE holdline_cdrs ADD CHECK (id <> '{poison}')")).unwrap();
     failure(&stage, "db", "28P01").await;
-    set_user("nobody", "holdline").await;
+    set_user("unknown", "holdline").await;
     failure(&stage, "db", &format!("holdline sink seek db {poison}")).await;
     assert_eq!(stored(&database, "holdline_cdrs"), ids(&all[..6]));
     cli(&stage.cluster, &format!("sink seek db {poison}"));

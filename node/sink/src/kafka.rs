@@ -63,7 +63,7 @@ impl Kafka {
     }
 
     pub(crate) async fn write(&self, batch: &Batch, now: Millis) -> io::Result<()> {
-        // With the time of the call, the broker could expire a backlog before anybody has read it.
+        // With the time of the call, the broker could expire a backlog before it is read.
         let timestamp = i64::try_from(now.0).ok().and_then(DateTime::from_timestamp_millis);
         let mut shares = vec![Vec::new(); self.0.len()];
         for record in &batch.records {

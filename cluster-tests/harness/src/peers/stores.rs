@@ -127,7 +127,7 @@ impl Drop for PostgresServer {
     }
 }
 
-/// PostgreSQL does not run as root, so root runs it as `nobody`.
+/// PostgreSQL does not run as root, so root runs it as the unprivileged user 65534.
 fn unprivileged() -> Option<u32> {
     rustix::process::geteuid().is_root().then_some(65_534)
 }

@@ -232,7 +232,7 @@ pub enum Rejection {
         /// The position of its cursor.
         position: CdrId,
     },
-    /// Somebody else has moved or claimed the cursor since the proposer read it.
+    /// Another client or leader has moved or claimed the cursor since the proposer read it.
     #[error("the cursor of \"{name}\" has been changed meanwhile, and is at CDR {position}")]
     CursorMoved {
         /// The name of the sink or consumer.

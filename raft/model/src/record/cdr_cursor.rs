@@ -129,7 +129,7 @@ pub enum CursorChange {
     Commit {
         from: CdrId,
         to: CdrId,
-        /// Identifies the client, so that its own repeat succeeds. 0 identifies nobody.
+        /// Identifies the client, so that its own repeat succeeds. 0 identifies no client.
         run: u64,
     },
     Remove,
