@@ -41,6 +41,7 @@ impl Consensus {
             trunks: Vec::new(),
             customers: holdline_model::limit::CustomerLimits::default(),
             cdr_keep_ms: 0,
+            sinks: Vec::new(),
             if_unconfirmed: false,
             at,
         })));
