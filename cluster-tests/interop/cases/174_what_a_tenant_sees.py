@@ -48,6 +48,7 @@ trunks = ["zebra-east", "zebra-west"]
 """
 CALLER, ENDED, ACTIVE, FAILED = "+49305550174", "+49691234561", "+49691234562", "+49691234563"
 OWN, FORWARD, OUTSIDER, RIVALS = "+49305550100", "+49408888888", "+49897654321", "+49711223344"
+WITHHELD = "+49221998877"
 MEDIA, COST, PHRASE = "198.51.100.174", "0.0073519", "Okapi Networks account 4711"
 PASSPORT = base64.urlsafe_b64encode(json.dumps({"orig": {"tn": CALLER[1:]}}).encode()).decode().rstrip("=")
 
@@ -160,6 +161,8 @@ def run(t):
     leg, forwarded = place(t, east, OWN, (east, west), callid="okapi-1", **inbound)
     t.hang_up(leg, callee_leg(west, forwarded, "okapi"))
     place(t, east, OWN, (east, west), callid="okapi-2", **inbound)
+    withheld = {"frm": f"<sip:{WITHHELD}@{east.ip}>", "headers": ["Privacy: id"]}
+    place(t, east, OWN, (east, west), 486, **withheld)
     leg, rivals = place(t, rival, "+49691234564", (east, west), frm=f"<sip:{RIVALS}@{rival.ip}>")
     t.hang_up(leg, callee_leg(west, rivals, "okapi"))
 
@@ -171,15 +174,15 @@ def run(t):
     document = root.json("/v1/openapi.json")["paths"]
     operations = {path: item["get"] for path, item in document.items() if "get" in item and path != "/v1/openapi.json"}
     calls = [call["id"] for call in root.json("/v1/traces?tenant=acme")["items"]]
-    t.check(len(calls) == 5, f"the customer has {len(calls)} traces instead of 5")
+    t.check(len(calls) == 6, f"the customer has {len(calls)} traces instead of 6")
     names = [*calls, "acme", "acme-pbx", OWN]
     legs = [value for invite in (ended, active, failed, forwarded) for value in (invite.callid, invite.tag("from"))]
-    hidden = ["zebra", "wholesale", "quagga", "rival", "okapi", "770177", east.ip, west.ip, rival.ip, MEDIA, COST, RIVALS[1:], *legs]
+    hidden = ["zebra", "wholesale", "quagga", "rival", "okapi", "770177", east.ip, west.ip, rival.ip, MEDIA, COST, RIVALS[1:], WITHHELD[1:], *legs]
     numbers = [number[1:] for number in (CALLER, ENDED, ACTIVE, FAILED, FORWARD, OUTSIDER, RIVALS)] + ["30 5550 174", PASSPORT]
 
     # Every planted string must be there to be found.
     readable = {path: it for path, it in operations.items() if re.match("/v1/(calls|cdrs|traces|stats)", path)}
-    everything = "".join(text for _, text in root.walk(readable, names[:5]).values()).lower()
+    everything = "".join(text for _, text in root.walk(readable, calls).values()).lower()
     for word in hidden + numbers:
         t.check(word.lower() in everything, f"the administrator does not see {word}")
     packed = {ip: bytes(map(int, ip.split("."))).decode("latin-1").lower() for ip in (east.ip, west.ip)}
@@ -203,7 +206,7 @@ def run(t):
         "tenant": [("rivalco", "bongoco")],
         "address": [(west.ip, "127.41.174.99")],
         "call_id|q": [(active.callid, "x" + active.callid[1:]), (ended.callid, "x" + ended.callid[1:]), ("okapi-1", "bongo-1"), ("okapi-2", "bongo-2")],
-        "number|calle[er]|q": [(RIVALS, "+49711223355"), ("770177" + ENDED, "880188" + ENDED)],
+        "number|calle[er]|q": [(RIVALS, "+49711223355"), (WITHHELD, "+49221998866"), ("770177" + ENDED, "880188" + ENDED)],
         r"\{": [("zebra-west", "bongo-west"), ("rivalco", "bongoco"), (RIVALS, "+49711223355"), (rivals_call, rivals_call[:4] + "0" * 16)],
     }
     for path, operation in operations.items():

@@ -141,10 +141,10 @@ impl View {
     pub(crate) fn cdr_as(&self, mut shown: CdrView, cdr: &Cdr) -> Result<CdrView, ClusterApiError> {
         if !self.shows_caller(&cdr.trunk_in, cdr.decision.as_ref()) {
             shown.caller_call_id.clear();
-            shown.caller_address = None;
+            (shown.caller_address, shown.user) = (None, None);
             shown.diverted_by.iter_mut().for_each(hide_host);
             // The "number" of a URI without a user part is its host.
-            if !has_user(&cdr.from) {
+            if !has_user(&cdr.from) || cdr.hides_caller() {
                 shown.caller.clear();
                 shown.received_caller.clear();
             }
@@ -204,6 +204,9 @@ impl View {
         decision: Option<&RouteDecision>,
     ) {
         if !self.shows_caller(trunk, decision) {
+            if decision.is_some_and(|it| it.hides_caller) {
+                from.clear();
+            }
             hide_host(from);
             hide_host(to);
         } else if self.is_for_tenant() && decision.is_some_and(|it| it.is_redirected) {

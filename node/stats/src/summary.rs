@@ -143,7 +143,9 @@ impl Summary {
     /// Fails if the summary has too many rows.
     pub fn add_cdr(&mut self, cdr: &Cdr) -> Result<(), SummaryError> {
         let prefix = cdr.pricing().rate().map(|rate| format!("+{}", rate.prefix).into());
-        let user = cdr.details.user.as_ref().map(|user| user.as_str().into());
+        // The user of another tenant does not pay for a forwarded call, and this tenant must not see it.
+        let is_own = cdr.decision.as_ref().is_none_or(|it| !it.has_foreign_caller);
+        let user = cdr.details.user.as_ref().filter(|_| is_own).map(|user| user.as_str().into());
         let group = CdrGroup::of_cdr(cdr).with(CdrDimension::Prefix, prefix);
         self.add(cdr.ended_at, &group.with(CdrDimension::User, user), &CdrTotals::of_cdr(cdr))
     }

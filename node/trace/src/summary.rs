@@ -27,6 +27,8 @@ pub struct CallSummary {
     pub trunk: Option<Name>,
     /// Whether the call's tenant has forwarded it for a caller of another tenant.
     pub has_foreign_caller: bool,
+    /// Whether that caller has withheld its number.
+    pub hides_caller: bool,
     /// The caller's number.
     pub from: Name,
     /// The dialed number.
@@ -100,7 +102,15 @@ impl CallSummary {
         if self.has_own_caller(is_own) {
             return self;
         }
-        Self { trunk: None, call_id: Name::default(), source: None, ..self }
+        let from = if self.hides_caller { "anonymous".into() } else { self.from };
+        Self {
+            trunk: None,
+            call_id: Name::default(),
+            source: None,
+            from,
+            aliases: Vec::new(),
+            ..self
+        }
     }
 
     /// Returns the sort key, which is also the pagination cursor.
@@ -120,6 +130,7 @@ impl CallSummary {
         }
         self.started = self.started.min(other.started);
         self.has_foreign_caller |= other.has_foreign_caller;
+        self.hides_caller |= other.hides_caller;
         if self.calls.is_empty() {
             self.calls = other.calls;
         }
@@ -161,6 +172,7 @@ impl<'a> From<&'a CallSummary> for SearchedCall<'a> {
     fn from(summary: &'a CallSummary) -> Self {
         Self {
             numbers: [summary.from.as_str(), summary.to.as_str()],
+            hides_caller: summary.hides_caller,
             trunk_in: summary.trunk.as_ref(),
             trunks_out: Vec::new(),
             status: summary.status,
@@ -174,11 +186,15 @@ impl TraceSearch {
     #[must_use]
     pub fn matches(&self, summary: &CallSummary) -> bool {
         let text = self.text.as_deref().map(|text| text.trim_start_matches('+'));
-        let is_hidden = self.criteria.is_for_tenant && summary.has_foreign_caller;
-        let call_id = (!is_hidden).then_some(summary.call_id.as_str());
+        let is_text = |it: &str| Some(it.trim_start_matches('+')) == text;
+        let has_text = match self.criteria.is_for_tenant && summary.has_foreign_caller {
+            true if summary.hides_caller => is_text(&summary.to),
+            true => summary.numbers().any(is_text),
+            false => summary.texts().any(is_text),
+        };
         let is_named = (self.call.is_none() && text.is_none())
             || summary.ids().any(|id| Some(id) == self.call)
-            || summary.numbers().chain(call_id).any(|it| Some(it.trim_start_matches('+')) == text);
+            || has_text;
         is_named
             && self.criteria.matches(summary)
             && self.person.as_ref().is_none_or(|number| summary.contains(number))

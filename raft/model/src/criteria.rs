@@ -14,7 +14,7 @@ pub struct CallCriteria {
     pub number: Option<NumberPattern>,
     /// The inbound trunk, or an outbound trunk that was tried.
     pub trunk: Option<Name>,
-    /// Whether the search is a tenant's, and so must not match the Call-ID of a leg that is hidden.
+    /// Whether the search is a tenant's, and so must not match a hidden Call-ID or number.
     pub is_for_tenant: bool,
     /// The final status. A call that has none yet does not match.
     pub status: Option<StatusPattern>,
@@ -26,6 +26,8 @@ pub struct CallCriteria {
 #[derive(Clone, Debug, Default)]
 pub struct SearchedCall<'a> {
     pub numbers: [&'a str; 2],
+    /// See [`crate::RouteDecision::hides_caller`].
+    pub hides_caller: bool,
     pub trunk_in: Option<&'a Name>,
     pub trunks_out: Vec<&'a Name>,
     pub status: Option<u16>,
@@ -60,7 +62,9 @@ impl CallCriteria {
         if self.is_empty() {
             return true;
         }
-        let SearchedCall { numbers, trunk_in, trunks_out, status, addresses } = call.into();
+        let SearchedCall { numbers, hides_caller, trunk_in, trunks_out, status, addresses } =
+            call.into();
+        let numbers = &numbers[usize::from(hides_caller && self.is_for_tenant)..];
         let uses = |trunk| trunk_in == Some(trunk) || trunks_out.contains(&trunk);
         self.number.as_ref().is_none_or(|number| numbers.iter().any(|it| number.matches(it)))
             && self.trunk.as_ref().is_none_or(uses)
@@ -74,6 +78,7 @@ impl<'a> From<&'a Cdr> for SearchedCall<'a> {
         let addresses = [cdr.details.caller_address, cdr.details.callee_address];
         Self {
             numbers: [cdr.caller(), cdr.callee()],
+            hides_caller: cdr.hides_caller(),
             trunk_in: Some(&cdr.trunk_in),
             trunks_out: cdr.attempts.iter().map(|it| &it.trunk).chain(&cdr.trunk_out).collect(),
             status: Some(cdr.cause.status),
@@ -87,6 +92,7 @@ impl<'a> From<&'a CallRecord> for SearchedCall<'a> {
         let (admission, target) = (&call.admission, call.targets.get(usize::from(call.attempt)));
         Self {
             numbers: [admission.from.as_str(), admission.to.as_str()].map(crate::record::user_of),
+            hides_caller: call.terms().is_some_and(|terms| terms.decision.hides_caller),
             trunk_in: Some(&admission.trunk),
             trunks_out: target
                 .map(|it| &it.trunk)
@@ -160,6 +166,7 @@ mod tests {
         let (office, carrier) = (Name::from("office"), Name::from("carrier"));
         let call = SearchedCall {
             numbers: ["+4930", "+4420"],
+            hides_caller: false,
             trunk_in: Some(&office),
             trunks_out: vec![&carrier],
             status: None,

@@ -148,6 +148,7 @@ pub(super) const STREAMS: &[&str] = &[
     api::export_cdrs::PATH,
     api::download_trace::PATH,
     api::export_numbers::PATH,
+    api::export_deck::PATH,
     api::metrics::PATH,
     api::openapi::PATH,
 ];

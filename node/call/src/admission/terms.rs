@@ -100,6 +100,7 @@ fn decision(
         is_emergency: admit.demand.is_emergency,
         has_foreign_caller: !screened.is_paid_by(&sender.tenant),
         is_redirected: false,
+        hides_caller: admit.presentation.is_withheld && !screened.is_paid_by(&sender.tenant),
         verification: None,
         attestation: None,
         received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),

@@ -72,6 +72,7 @@ impl OpenTrace {
         let summary = &mut self.summary;
         summary.belongs_to(admitted.tenant.clone());
         summary.trunk = Some(admitted.trunk.clone());
+        summary.hides_caller |= admitted.decision.hides_caller;
         summary.has_foreign_caller |= admitted.decision.has_foreign_caller;
         summary.call_id = shortened(admitted.call_id.clone());
         summary.from = admitted.demand.caller.as_str().into();

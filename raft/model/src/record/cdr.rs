@@ -127,6 +127,12 @@ impl Cdr {
         (from, decision.and_then(|it| it.received_to.as_ref()).unwrap_or(&self.to))
     }
 
+    /// Returns whether the calling number is withheld from the CDR's tenant.
+    #[must_use]
+    pub fn hides_caller(&self) -> bool {
+        self.decision.as_ref().is_some_and(|decision| decision.hides_caller)
+    }
+
     /// Returns the called number.
     #[must_use]
     pub fn callee(&self) -> &str {

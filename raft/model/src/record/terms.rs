@@ -38,6 +38,8 @@ pub struct RouteDecision {
     pub has_foreign_caller: bool,
     /// Whether the called URI comes from a 3xx response, and not from the caller.
     pub is_redirected: bool,
+    /// Whether a foreign caller has withheld its number, which the call's tenant must then not see.
+    pub hides_caller: bool,
     /// The STIR/SHAKEN verification, unless the call was not verified.
     pub verification: Option<Box<Verification>>,
     /// The attestation with which the switch signed the call for its first signing trunk.

@@ -799,6 +799,7 @@ pub(crate) fn terms() -> CallTerms {
         decision: RouteDecision {
             has_foreign_caller: true,
             is_redirected: true,
+            hides_caller: true,
             version: 7,
             route: Some("r".into()),
             is_emergency: true,

@@ -88,7 +88,9 @@ impl CdrQuery {
         self.ended_from.is_none_or(|from| cdr.ended_at >= from)
             && self.ended_before.is_none_or(|before| cdr.ended_at < before)
             && self.tenant.as_ref().is_none_or(|tenant| cdr.tenant == *tenant)
-            && self.caller.as_ref().is_none_or(|caller| caller.matches(cdr.caller()))
+            && self.caller.as_ref().is_none_or(|caller| {
+                caller.matches(cdr.caller()) && !(self.criteria.is_for_tenant && cdr.hides_caller())
+            })
             && self.callee.as_ref().is_none_or(|callee| callee.matches(cdr.callee()))
             && self.criteria.matches(cdr)
             && self.call_id.as_ref().is_none_or(|id| {
