@@ -43,7 +43,7 @@ enum Credential {
 pub(super) async fn check(
     State(options): State<AdminOptions>,
     Extension(pools): Extension<Pools>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let (api, path, headers) = (&*options.api, request.uri().path(), request.headers());
@@ -76,8 +76,11 @@ pub(super) async fn check(
         }
     };
     request_span::record_principal(&caller.name);
+    let holder = caller.holder();
     let owner = request.extensions().get::<Arc<ConnectionOwner>>();
-    if let Some(Err(problem)) = owner.map(|owner| owner.charge(&caller, &pools.connections)) {
+    if let Some(Err(problem)) =
+        owner.map(|owner| owner.charge(caller.digest, &holder, &pools.connections))
+    {
         let mut response =
             audit::reject(api, audit::event(api, &request, Some(&caller)), problem).await;
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -92,13 +95,14 @@ pub(super) async fn check(
     if let Err(problem) = browser::check_content_type(&request) {
         return problem.into_response();
     }
-    let slot = match pools.requests.take(&caller.holder()) {
+    let slot = match pools.requests.take(&holder) {
         Ok(slot) => slot,
         Err(problem) => {
             return audit::reject(api, audit::event(api, &request, Some(&caller)), problem).await;
         }
     };
     let (api, is_import) = (Arc::clone(&options.api), guard::import_limit(&request).is_some());
+    request.extensions_mut().insert(holder);
     let work = Box::pin(async move {
         let _slot = slot;
         audit::run(&api, (caller, right.audit), request, next).await

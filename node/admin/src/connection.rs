@@ -13,11 +13,11 @@ use axum::http::request::Parts;
 use holdline_api::Problem;
 use holdline_control::NodeApi;
 use holdline_model::Millis;
-use holdline_model::access::Sha256Hash;
+use holdline_model::access::{Holder, Sha256Hash};
 use holdline_transport::ConnectionPermit;
 use parking_lot::Mutex;
 
-use crate::{Caller, Pool, PoolPermit};
+use crate::pool::{Pool, PoolPermit};
 
 /// The token that last used a connection. The server adds it to each request's extensions.
 #[derive(Debug)]
@@ -32,11 +32,16 @@ impl ConnectionOwner {
         Self { permit, token: Mutex::default() }
     }
 
-    /// Charges the connection to the caller, which protects it from eviction.
-    pub(crate) fn charge(&self, caller: &Caller, pool: &Pool) -> Result<(), Problem> {
+    /// Charges the connection to a token, which protects it from eviction.
+    pub(crate) fn charge(
+        &self,
+        digest: Option<Sha256Hash>,
+        holder: &Holder,
+        pool: &Pool,
+    ) -> Result<(), Problem> {
         let mut token = self.token.lock();
-        if token.as_ref().is_none_or(|(digest, _)| *digest != caller.digest) {
-            *token = Some((caller.digest, pool.take(&caller.holder())?));
+        if token.as_ref().is_none_or(|(charged, _)| *charged != digest) {
+            *token = Some((digest, pool.take(holder)?));
             self.permit.mark_trusted();
         }
         Ok(())

@@ -10,10 +10,11 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::kind::{BodyTimeout, BodyTooLarge, Timeout};
 use holdline_api::{AuditRule, Problem, Right};
+use holdline_model::access::Holder;
 use tokio::time::{Instant, timeout_at};
 
+use super::AdminLimits;
 use super::pool::Pools;
-use super::{AdminLimits, Caller};
 
 /// Middleware that enforces the limits.
 pub(super) async fn check(
@@ -42,8 +43,7 @@ pub(super) async fn check(
             Err(_) => return body_timeout().into_response(),
         }
     }
-    let querier = request.extensions().get::<Caller>().filter(|_| is_query(&request));
-    let querier = querier.map(Caller::holder);
+    let querier = request.extensions().get::<Holder>().filter(|_| is_query(&request)).cloned();
     let response = timeout_at(deadline, async {
         let _turn = match &querier {
             Some(holder) => Some(pools.queries.wait(holder).await),

@@ -8,7 +8,7 @@ use holdline_model::access::{
     AccessCommand, ApiToken, AuditChain, AuditEntry, AuditEvent, AuditLog, IdempotencyRecord,
     Sha256Hash,
 };
-use holdline_storage::{ScanOrder, StateError};
+use holdline_storage::{ScanOrder, StateError, StateReader};
 
 use super::api::NodeApi;
 use crate::error::ClusterApiError;
@@ -69,40 +69,46 @@ impl NodeApi {
         order: ScanOrder,
         limit: usize,
     ) -> Result<Vec<AuditEntry>, ClusterApiError> {
-        self.read(move |state| {
-            // Each chain is queued at the nearest position at which it may have an entry, and is
-            // read only when that position is reached.
-            let queued = |from: u64, at: usize| Reverse((from.abs_diff(bound), from, at));
-            let starts = chains.iter().enumerate().filter_map(|(at, chain)| match order {
-                ScanOrder::Forward => {
-                    (chain.last >= bound).then(|| queued(bound.max(chain.purged), at))
-                }
-                ScanOrder::Backward => {
-                    (chain.purged < bound).then(|| queued(bound.min(chain.last + 1), at))
-                }
-            });
-            let (mut queue, mut entries) = (starts.collect::<BinaryHeap<_>>(), Vec::new());
-            while entries.len() < limit
-                && let Some(Reverse((_, from, at))) = queue.pop()
-            {
-                let name = &chains[at].name;
-                let key = AuditEntry::key(name, from);
-                let found = match order {
-                    ScanOrder::Forward => state.scan_keyed::<AuditEntry>(&key, 1)?.pop(),
-                    ScanOrder::Backward => state.scan_keyed_back::<AuditEntry>(&key, 1)?.pop(),
-                };
-                let Some((_, entry)) = found.filter(|(_, it)| it.event.chain() == *name) else {
-                    continue;
-                };
-                let (position, next) = match order {
-                    ScanOrder::Forward => (entry.seq, entry.seq + 1),
-                    ScanOrder::Backward => (entry.seq + 1, entry.seq),
-                };
-                queue.push(queued(if position == from { next } else { position }, at));
-                entries.extend((position == from).then_some(entry));
-            }
-            Ok::<_, StateError>(entries)
-        })
-        .await
+        self.read(move |state| merge(state, &chains, bound, order, limit)).await
     }
+}
+
+/// Implements [`NodeApi::audit_entries`].
+fn merge(
+    state: &StateReader,
+    chains: &[AuditChain],
+    bound: u64,
+    order: ScanOrder,
+    limit: usize,
+) -> Result<Vec<AuditEntry>, StateError> {
+    // Each chain is queued at the nearest position at which it may have an entry, and is
+    // read only when that position is reached.
+    let queued = |from: u64, at: usize| Reverse((from.abs_diff(bound), from, at));
+    let starts = chains.iter().enumerate().filter_map(|(at, chain)| match order {
+        ScanOrder::Forward => (chain.last >= bound).then(|| queued(bound.max(chain.purged), at)),
+        ScanOrder::Backward => {
+            (chain.purged < bound).then(|| queued(bound.min(chain.last + 1), at))
+        }
+    });
+    let (mut queue, mut entries) = (starts.collect::<BinaryHeap<_>>(), Vec::new());
+    while entries.len() < limit
+        && let Some(Reverse((_, from, at))) = queue.pop()
+    {
+        let name = &chains[at].name;
+        let key = AuditEntry::key(name, from);
+        let found = match order {
+            ScanOrder::Forward => state.scan_keyed::<AuditEntry>(&key, 1)?.pop(),
+            ScanOrder::Backward => state.scan_keyed_back::<AuditEntry>(&key, 1)?.pop(),
+        };
+        let Some((_, entry)) = found.filter(|(_, it)| it.event.chain() == *name) else {
+            continue;
+        };
+        let (position, next) = match order {
+            ScanOrder::Forward => (entry.seq, entry.seq + 1),
+            ScanOrder::Backward => (entry.seq + 1, entry.seq),
+        };
+        queue.push(queued(if position == from { next } else { position }, at));
+        entries.extend((position == from).then_some(entry));
+    }
+    Ok(entries)
 }
