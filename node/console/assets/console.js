@@ -173,6 +173,7 @@ function signOut(why) {
     shown = null;
     for (const id of ["main", "nav", "who", "toast"]) $(id).replaceChildren();
   }
+  for (const field of $("main").querySelectorAll("[type=password]")) field.value = field.defaultValue;
   $("confirmation").close();
   $("sign-in-error").textContent = why;
   document.title = "Holdline";
@@ -259,7 +260,7 @@ const clicks = {
   async download(button) {
     button.disabled = true;
     try {
-      const response = await post(button.dataset.path);
+      const response = await post(button.form ? `${button.dataset.path}?${fields(button.form)}` : button.dataset.path);
       const href = URL.createObjectURL(await response.blob());
       Object.assign(document.createElement("a"), { href, download: button.dataset.file }).click();
       URL.revokeObjectURL(href);

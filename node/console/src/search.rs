@@ -88,7 +88,7 @@ impl CallSearch {
         all.split('&').filter(|pair| !pair.ends_with('=')).collect::<Vec<_>>().join("&")
     }
 
-    pub(crate) fn first_page(&self) -> Self {
+    fn first_page(&self) -> Self {
         let (cursor, rejected_to, rejected_cursor) = Default::default();
         Self { cursor, rejected_to, rejected_cursor, ..self.clone() }
     }

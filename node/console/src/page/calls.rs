@@ -63,8 +63,7 @@ fn form(user: &ConsoleUser, search: &CallSearch) -> Markup {
         div.actions {
             button.primary { "Search" }
             @if *search != CallSearch::default() { a.button href="#/calls" { "Clear" } }
-            button type="button" data-click="download" data-file="calls.csv"
-                data-path={ "calls.csv?" (search.first_page().query()) } { "Download CSV" }
+            button type="button" data-click="download" data-file="calls.csv" data-path="calls.csv" { "Download CSV" }
         }
     } }
 }
