@@ -226,7 +226,7 @@ fn no_endpoint_shows_a_tenant_its_carriers_or_support_a_number() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revocation_closes_the_streams_of_a_token_on_every_node() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let secret = root(&cluster, "token create wall --role viewer");
     let mut streams = Vec::new();
     for node in 1..=3 {
