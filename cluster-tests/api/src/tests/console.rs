@@ -211,6 +211,13 @@ async fn a_stream_sends_changes_and_ends_when_its_token_is_revoked() {
     assert!(stream.next().await.is_none());
 }
 
+/// Returns the response's stream if it stays open after the first page.
+async fn live_stream(response: Response) -> Option<BodyDataStream> {
+    let mut stream = (response.status() != 503).then(|| response.into_body().into_data_stream())?;
+    let is_live = event(&mut stream).await.0 == "page" && event(&mut stream).await.0 == "same";
+    is_live.then_some(stream)
+}
+
 #[tokio::test]
 async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
     let (cluster, began) = (TestCluster::of(1), tokio::time::Instant::now());
@@ -221,13 +228,7 @@ async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
     for token in tokens {
         responses.push(send(&console, token, "GET /console/live/none").await);
     }
-    let all = join_all(responses.into_iter().map(async |response| {
-        let mut stream =
-            (response.status() != 503).then(|| response.into_body().into_data_stream())?;
-        let is_live = event(&mut stream).await.0 == "page" && event(&mut stream).await.0 == "same";
-        is_live.then_some(stream)
-    }));
-    let all = all.await;
+    let all = join_all(responses.into_iter().map(live_stream)).await;
     assert_eq!([&all[..100], &all[..]].map(|it| it.iter().flatten().count()), [7, 36]);
     let least = Duration::from_millis(2_400);
     assert!(began.elapsed() > least, "29 pages at 20 per second, plus one update interval");
