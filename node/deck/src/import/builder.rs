@@ -83,14 +83,16 @@ impl TableBuilder {
     }
 
     /// Adds the rates of the previous deck that stay: all that a merged file does not change, or
-    /// else those that apply until the file takes effect.
+    /// else those that apply until the file takes effect. `dates` are the current time, and the date
+    /// that is stated above the header.
     pub(super) fn carry_over(
         &mut self,
         old: &RateTable,
-        (now, is_merge): (Millis, bool),
+        dates: (Millis, Option<Millis>),
+        is_merge: bool,
         report: &mut ImportReport,
     ) -> Result<(), ImportError> {
-        let succession = Succession::new(old, &self.table, now, is_merge);
+        let succession = Succession::new(old, &self.table, dates, is_merge);
         let (start, kept) = (succession.start(), succession.kept());
         if let Some((old, new)) = old.currency.zip(self.table.currency).filter(|(a, b)| a != b) {
             let is_mixed = is_merge || !kept.rates.is_empty();

@@ -1,6 +1,8 @@
 //! Detection of conventions that apply to a whole file, such as date order, decimal separator and
 //! currency.
 
+use holdline_model::Millis;
+
 use super::header::SheetHeader;
 use super::sheet::SheetReader;
 use super::vocabulary::{self, CellWords};
@@ -12,8 +14,8 @@ use crate::{Column, Currency, DateOrder, DeckLayout, DialPrefix, ZoneOffset};
 pub(super) struct Conventions {
     pub(super) dates: DateOrder,
     pub(super) zone: ZoneOffset,
-    /// The effective date stated above the header, used if there is no date column. Empty if none
-    /// is stated.
+    /// The effective date stated above the header, which applies to rows without a date. Empty if
+    /// none is stated.
     pub(super) effective: String,
     pub(super) decimal_mark: char,
     pub(super) currency: Option<Currency>,
@@ -48,6 +50,11 @@ struct SheetSurvey {
 }
 
 impl Conventions {
+    /// Returns the effective date that is stated above the header.
+    pub(super) fn stated_date(&self) -> Option<Millis> {
+        dates::read(&self.effective, self.dates, self.zone, false)
+    }
+
     /// Detects the conventions. Adds each guess to the report, and stores a confirmed date order
     /// and the currency in the report's layout.
     pub(super) fn of(
@@ -115,10 +122,9 @@ fn announced_zone(header: &SheetHeader, report: &mut ImportReport) -> Option<Zon
     Some(zone)
 }
 
-/// Finds a line such as `Effective date: 1 Nov 2026` above a header that has no date column.
+/// Finds a line such as `Effective date: 1 Nov 2026` above the header.
 fn announced_date(header: &SheetHeader) -> Option<String> {
-    let lines = header.preamble.iter().filter(|_| !header.has(Column::Effective));
-    lines.map(|row| super::shortened(&row.text())).find_map(|line| {
+    header.preamble.iter().map(|row| super::shortened(&row.text())).find_map(|line| {
         let mut splits = line.match_indices([' ', ':']).map(|(at, _)| line.split_at(at + 1));
         let (label, date) = splits.find(|(_, date)| dates::is_date(date))?;
         let label = CellWords::of(label);

@@ -109,7 +109,8 @@ impl Importer<'_> {
         builder.describe(self.now, &mut report);
         self.proceed()?;
         if let Some(before) = self.before {
-            builder.carry_over(before, (self.now, self.is_merge), &mut report)?;
+            let dates = (self.now, conventions.stated_date());
+            builder.carry_over(before, dates, self.is_merge, &mut report)?;
         }
         self.proceed()?;
         outliers::within(&builder.table, &mut report);

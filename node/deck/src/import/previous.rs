@@ -38,13 +38,16 @@ pub(super) struct Kept<'a> {
 }
 
 impl<'a, 'f> Succession<'a, 'f> {
+    /// `stated` is the effective date above the file's header.
     pub(super) fn new(
         old: &'a RateTable,
         file: &'f RateTable,
-        now: Millis,
+        (now, stated): (Millis, Option<Millis>),
         is_merge: bool,
     ) -> Self {
-        let (mut dates, mut news, mut has_current) = (BTreeSet::new(), BTreeSet::new(), false);
+        let mut dates: BTreeSet<_> =
+            stated.into_iter().filter(|it| *it > now && !is_merge).collect();
+        let (mut news, mut has_current) = (dates.clone(), false);
         for rows in file.by_prefix().filter(|_| !is_merge) {
             let Some(prefix) = rows.first().map(|row| row.prefix) else { continue };
             let known = || old.rates_of(prefix).map(|rate| rate.tariff);

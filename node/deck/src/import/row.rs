@@ -258,7 +258,7 @@ impl<'a> RowParser<'a> {
     fn date(&mut self, row: &SheetRow, column: Column) -> Result<Option<Millis>, RowError> {
         let (conventions, is_end) = (self.conventions, column == Column::Expires);
         let parts: Vec<_> = self.header.indexes(column).iter().map(|at| row.cell(*at)).collect();
-        let cell = if parts.is_empty() && !is_end {
+        let cell = if parts.iter().all(|part| is_blank(part)) && !is_end {
             conventions.effective.clone()
         } else {
             parts.join(" ")

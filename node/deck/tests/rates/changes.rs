@@ -35,6 +35,7 @@ fn a_deck_dated_next_week_changes_nothing_today() {
     for file in [
         "code,rate,date\n49,0.006,2026-12-25\n39,0.02,2026-12-25\n",
         "Effective date: 2026-12-25\ncode,rate\n49,0.006\n39,0.02\n",
+        "Effective date: 2026-12-25\ncode,rate,date\n49,0.006,\n39,0.02,2026-12-25\n",
         "code,rate (EUR),date\n49,0.006,2026-12-25\n39,0.02,2026-12-25\n",
         // The rate that has expired does not bridge the week.
         "code,rate,effective,expires\n49,0.004,2026-01-01,2026-06-30\n49,0.006,2026-12-25,\n39,0.02,2026-12-25,\n",
@@ -58,6 +59,11 @@ fn unchanged_rows_with_their_old_dates_do_not_make_a_deck_effective_today() {
     let table = over(&old(), file, false).table;
     assert_eq!(prices(&table, TODAY), "0.0050 0.0900 0.0100 -");
     assert_eq!(prices(&table, NEXT_WEEK), "0.0050 0.0050 0.0200 -");
+    // Here the only change is an omission, and only the text above the header has its date.
+    let omits = format!("Effective date: 2026-12-25\n{}", file.split("33,").next().unwrap());
+    let table = over(&old(), &omits, false).table;
+    assert_eq!(prices(&table, TODAY), "0.0050 0.0900 0.0100 -");
+    assert_eq!(prices(&table, NEXT_WEEK), "0.0050 0.0050 - -");
 }
 
 #[test]
