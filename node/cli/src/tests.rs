@@ -506,7 +506,7 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
     let disabled = shown(&cluster, &["trunk", "disable", "a"]);
     assert_eq!(
         disabled,
-        "trunk a disabled: no new calls are routed to it; active calls (1) are not affected\n"
+        "trunk a disabled: no new calls are routed to it or accepted from it; active calls are not affected\n"
     );
     let enabled = shown(&cluster, &["trunk", "enable", "a"]);
     assert_eq!(enabled, "trunk a enabled\n");

@@ -95,6 +95,10 @@ impl RecentRejections {
             self.by_transaction.remove(&first);
             removed.push(first);
         }
+        // A replica that restarts now would start from 0, and must store the same numbers.
+        if self.order.is_empty() {
+            self.next = 0;
+        }
         removed
     }
 

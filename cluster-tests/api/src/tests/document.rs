@@ -73,7 +73,8 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     // The examples assume that the active configuration is version 1, so it includes the limits.
     let limits: toml::Table =
         serde_json::from_value(json!({ "limits": *super::limits::LIMITS })).unwrap();
-    let config = Some(CONFIG.to_owned() + &toml::to_string(&limits).unwrap());
+    let rule = "[[fraud_rule]]\nname = 'satellite'\nprefixes = ['+870']\nmax_attempts = 9\n";
+    let config = Some(CONFIG.to_owned() + rule + &toml::to_string(&limits).unwrap());
     let cluster = Setup { nodes, config, ..Setup::default() }.start();
     cluster.raise_alarms();
     let forward = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;

@@ -102,11 +102,6 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     ),
     ("TenantDetailView", "user_count users number_count numbers"),
     ("TenantTrunkView", "name cps channels calls"),
-    (
-        "BalanceView",
-        "tenant currency balance topped_up charged overrun spent_today reserved reserving_calls
-         available prepaid credit_limit daily_limit low_balance limit_reached",
-    ),
     ("TopUpView", "number at key amount balance"),
     ("SuspensionView", "tenant user since hang_up"),
     // Users and numbers

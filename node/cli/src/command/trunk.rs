@@ -167,7 +167,7 @@ fn set(
         None => api::enable_trunk(name),
         Some(direction) => api::disable_trunk(name).query(&DisableQuery { direction }),
     };
-    let Some(TrunkChangedView { trunk, nodes_behind }) = target.fetch(request, output)? else {
+    let Some(TrunkChangedView { nodes_behind, .. }) = target.fetch(request, output)? else {
         return Ok(());
     };
     let effect = disabled.map(|direction| match direction {
@@ -177,10 +177,7 @@ fn set(
     });
     let line = match effect {
         None => format!("trunk {name} enabled"),
-        Some(effect) => format!(
-            "trunk {name} disabled: {effect}; active calls ({}) are not affected",
-            trunk.calls
-        ),
+        Some(effect) => format!("trunk {name} disabled: {effect}; active calls are not affected"),
     };
     output.line(&line)?;
     for node in nodes_behind {

@@ -107,7 +107,7 @@ fn invalid_edits_are_rejected() {
         (ConfigSection::Trunk, "remove a", "trunk \"a\" is still used by trunk_group \"g\""),
         (ConfigSection::TrunkGroup, "remove g", "is still used by route \"any\""),
         (ConfigSection::Tenant, "remove acme", "is still used by trunk \"a\", trunk \"b\""),
-        (ConfigSection::Tenant, "set acne", "(did you mean \"acme\"?)"),
+        (ConfigSection::Tenant, "remove acne", "(did you mean \"acme\"?)"),
         (ConfigSection::Tenant, "add acme", "tenant \"acme\" already exists"),
         (ConfigSection::Trunk, "set b name=c", "cannot be renamed"),
     ] {
