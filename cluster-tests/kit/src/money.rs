@@ -25,7 +25,7 @@ pub fn priced(routing: &Routing, tenants: &[&str]) -> Arc<Routing> {
     let deck = RateDeck { name, version, table: table.into(), exchange_rate: None, currency: None };
     let terms = SellTerms { deck: Some(deck), currency: None, unpriced: UnpricedPolicy::Pass };
     let terms = tenants.iter().map(|tenant| ((*tenant).to_owned(), terms.clone()));
-    Arc::new(routing.clone().with_sell_terms(terms.collect()))
+    Arc::new(routing.clone().with_version(1).with_sell_terms(terms.collect()))
 }
 
 impl Consensus {
