@@ -15,9 +15,21 @@ use holdline_model::{
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
 use crate::params::{self, PathParams, QueryParams, RequestBody};
 use crate::{AdminOptions, Caller};
+
+pub(super) fn router() -> OpenApiRouter<AdminOptions> {
+    OpenApiRouter::default()
+        .routes(routes!(list))
+        .routes(routes!(show))
+        .routes(routes!(seek))
+        .routes(routes!(consumers))
+        .routes(routes!(consumer, create, remove))
+        .routes(routes!(commit))
+}
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]

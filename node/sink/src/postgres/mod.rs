@@ -136,7 +136,9 @@ fn without_nul(json: &str) -> String {
 }
 
 fn fenced() -> io::Error {
-    io::Error::other(format!("another writer has changed the sink's row in {CURSORS}"))
+    io::Error::other(format!(
+        "another writer has changed the sink's row in {CURSORS}; if this persists, delete that row"
+    ))
 }
 
 const CURSORS: &str = "holdline_cursors";
