@@ -33,7 +33,8 @@ async fn add(stage: &Stage, sinks: &str) {
 async fn calls(stage: &mut Stage, count: usize, node: u64) -> Vec<CdrView> {
     let numbers = stage.bring_up(count, node).await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
-    stage.cdrs_of(&numbers).await.unwrap()
+    let all = stage.cdrs_of(&numbers).await.unwrap().into_iter();
+    all.filter(|cdr| numbers.iter().any(|number| number == cdr.number())).collect()
 }
 
 async fn wait_sink(stage: &Stage, name: &str, holds: impl Fn(&SinkView) -> bool) -> SinkView {

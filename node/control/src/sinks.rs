@@ -77,8 +77,8 @@ impl Feed for SinkFeed {
         if self.api.state.config().is_some_and(|newest| newest.version > version) {
             return Err(ClusterApiError::Undecided.into());
         }
-        let fence = self.open().await?;
-        let cursor = cursor(&self.api, &self.config.name)?;
+        let cursor = self.open().await?;
+        let fence = cursor.fence;
         let (config, limit, is_planned) =
             (Arc::clone(&self.config), self.limit, cursor.planned.is_some());
         let found = self.api.read(move |state| collect(state, &config, &cursor, limit)).await?;
@@ -129,8 +129,9 @@ impl Feed for SinkFeed {
 }
 
 impl SinkFeed {
-    /// Claims the cursor and connects, unless that is done. Returns the fence.
-    async fn open(&mut self) -> Result<u64, Failure> {
+    /// Claims the cursor and connects, unless that is done. Returns the cursor as of this claim:
+    /// reading it again could pair the position of a later seek with this fence.
+    async fn open(&mut self) -> Result<CdrCursor, Failure> {
         let mut current = cursor(&self.api, &self.config.name)?;
         if self.fence != Some(current.fence) {
             self.connection = None;
@@ -152,10 +153,11 @@ impl SinkFeed {
             let (connection, stored) = opened.map_err(|error| self.failure(&error))?;
             if stored != position {
                 self.change(CursorChange::Advance { fence, to: stored }).await?;
+                current.position = stored;
             }
             self.connection = Some(connection);
         }
-        Ok(fence)
+        Ok(current)
     }
 
     async fn change(&mut self, change: CursorChange) -> Result<u64, Failure> {

@@ -70,6 +70,10 @@ impl Session {
 /// Leaves out the detail of a server's error, which repeats the row with its phone numbers.
 fn failure(error: Error) -> io::Error {
     let Some(cause) = error.as_db_error() else {
+        let io_error = error.source().and_then(|it| it.downcast_ref::<io::Error>());
+        if io_error.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof) {
+            return io::Error::other("the server closed the connection");
+        }
         let cause = error.source().map(|it| format!(": {it}")).unwrap_or_default();
         return io::Error::other(format!("{error}{cause}"));
     };
