@@ -74,7 +74,9 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     let limits: toml::Table =
         serde_json::from_value(json!({ "limits": *super::limits::LIMITS })).unwrap();
     let rule = "[[fraud_rule]]\nname = 'satellite'\nprefixes = ['+870']\nmax_attempts = 9\n";
-    let config = Some(CONFIG.to_owned() + rule + &toml::to_string(&limits).unwrap());
+    let sink =
+        "[[sink]]\nname = 'billing'\ntype = 'https'\nurl = 'http://127.0.0.1:9'\nstart = 'now'\n";
+    let config = Some(CONFIG.to_owned() + sink + rule + &toml::to_string(&limits).unwrap());
     let cluster = Setup { nodes, config, ..Setup::default() }.start();
     cluster.raise_alarms();
     let forward = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;

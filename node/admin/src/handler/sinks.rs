@@ -134,7 +134,8 @@ pub(crate) async fn consumer(
 /// CDRs are not purged until the consumer has committed them.
 #[utoipa::path(
     put, path = api::create_cdr_consumer::PATH, operation_id = "createCdrConsumer", tag = "cdrs",
-    params(CursorPath), request_body = CdrConsumerBody,
+    params(("name" = String, Path, description = "The consumer's name", max_length = 64, example = "erp")),
+    request_body(content = CdrConsumerBody, example = json!({"start": "oldest"})),
     responses((status = 200, description = "The consumer", body = CdrConsumerView),
         BadRequest, AlreadyExists, CdrsHeld),
 )]
@@ -148,7 +149,8 @@ pub(crate) async fn create(
     let invalid = |error: &dyn std::fmt::Display| {
         BadRequest::problem(format!("invalid consumer: {error}"), example)
     };
-    let body: CdrConsumerBody = serde_json::from_slice(&body).map_err(|error| invalid(&error))?;
+    let body: &[u8] = if body.is_empty() { b"{}" } else { &body };
+    let body: CdrConsumerBody = serde_json::from_slice(body).map_err(|error| invalid(&error))?;
     let filter = body.filter.parse().map_err(|error| invalid(&error))?;
     check(&options.api, &name, &filter)?;
     let start = start("start", body.start.as_deref().unwrap_or("oldest"))?;

@@ -86,21 +86,27 @@ impl SinkState {
     }
 }
 
-/// Selects CDRs. A CDR must pass every list that is not empty.
+/// Selects CDRs. A CDR must pass every list that is not empty. A request may omit any field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CdrFilterView {
     /// Only the CDRs of these tenants.
+    #[schema(required = true)]
     pub tenants: Vec<String>,
     /// No CDRs of these tenants.
+    #[schema(required = true)]
     pub exclude_tenants: Vec<String>,
     /// Only calls that came from or went to one of these trunks.
+    #[schema(required = true)]
     pub trunks: Vec<String>,
     /// Only calls from these numbers; a trailing * matches a prefix.
+    #[schema(required = true)]
     pub callers: Vec<String>,
     /// Only calls to these numbers; a trailing * matches a prefix.
+    #[schema(required = true)]
     pub callees: Vec<String>,
     /// Only calls that were answered.
+    #[schema(required = true)]
     pub answered_only: bool,
 }
 
