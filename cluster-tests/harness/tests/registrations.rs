@@ -273,13 +273,13 @@ async fn an_erased_number_is_gone_from_every_node_including_one_that_was_down() 
     import(&stage.cluster, &users, &domain).await;
     let script = CalleeScript::answer_after_ms(20);
     stage.callee.order(vec![Order::Script("80".into(), script)]).await.unwrap();
-    let (callee, third) = (stage.cluster.site().phones(), stage.cluster.sip(3));
+    let (callee, first) = (stage.cluster.site().phones(), stage.cluster.sip(1));
     for user in &users {
         let mut phone = Phone::new(callee, user, &domain, PASSWORD, callee).await.unwrap();
         assert_eq!(phone.register(stage.cluster.sip(1), 600).await.unwrap().status, 200);
     }
     wait_bindings(&stage.cluster, 2).await;
-    call_all(&mut stage, &users, third).await;
+    call_all(&mut stage, &users, first).await;
     let cluster = &mut stage.cluster;
     let found = |cluster: &Cluster, number: &str| {
         let export = stdout(&holdline(cluster, &["privacy", "export", number]));
@@ -288,13 +288,17 @@ async fn an_erased_number_is_gone_from_every_node_including_one_that_was_down() 
     };
     assert_eq!(found(cluster, &users[0]), [1, 1, 1]);
 
-    cluster.kill(3).unwrap();
+    let cdrs = cluster.admin(1).cdrs().await.unwrap();
+    let owner = cdrs.iter().find(|it| it.to.contains(&users[0])).unwrap().owners[0].node;
+    cluster.kill(owner).unwrap();
     let unconfirmed = cluster.unconfirmed(&["privacy", "erase", &users[0]]).output().unwrap();
     assert!(!unconfirmed.status.success());
     let erased = holdline(cluster, &["privacy", "erase", &users[0]]);
     assert!(stdout(&erased).contains("from 1 CDRs, 0 interim records, 1 bindings"), "{erased:?}");
-    assert!(String::from_utf8_lossy(&erased.stderr).contains("node 3 did not respond"));
-    cluster.restart(3).unwrap();
+    assert!(
+        String::from_utf8_lossy(&erased.stderr).contains(&format!("node {owner} did not respond"))
+    );
+    cluster.restart(owner).unwrap();
     cluster.wait_healthy(Duration::from_secs(60)).await.unwrap();
     for node in 1..=3 {
         for path in ["/v1/cdrs", "/v1/traces", "/v1/registrations"] {
