@@ -123,6 +123,11 @@ function show(frame, route) {
 function fill(element, html) {
   const template = document.createElement("template");
   template.innerHTML = policy?.createHTML(html) ?? html;
+  // On a phone, the rows of a table with actions become cards, whose cells need their column's name.
+  for (const table of template.content.querySelectorAll("table:has(thead .unseen)")) {
+    const names = table.tHead.rows[0].cells;
+    for (const cell of table.querySelectorAll("td:not(:last-child)")) cell.dataset.label = names[cell.cellIndex].textContent;
+  }
   patch(element, template.content);
 }
 
@@ -365,6 +370,7 @@ addEventListener("input", ({ target: { form } }) => {
   if (form?.dataset.submit !== "plan") return;
   if (!("harmless" in form.dataset)) form.dataset.edited = true;
   form.turn = null;
+  $("toast").replaceChildren();
   $("plan").replaceChildren();
 });
 addEventListener("beforeunload", (event) => isEdited() && event.preventDefault());

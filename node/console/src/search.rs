@@ -356,7 +356,9 @@ impl From<CdrView> for FoundCall {
 
 impl From<TracedCallView> for FoundCall {
     fn from(call: TracedCallView) -> Self {
-        let by = call.rejected_by.map(|by| format!(": {by}")).unwrap_or_default();
+        // The detail of any other reason only repeats it.
+        let limit = call.rejected_by.filter(|_| call.rejection.as_deref() == Some("limited"));
+        let by = limit.map(|by| format!(": {by}")).unwrap_or_default();
         Self {
             key: format!("rejected-{}", call.id),
             id: call.id,

@@ -166,6 +166,7 @@ impl Browser {
             let found = found.as_array().unwrap().iter();
             self.errors.extend(found.map(|fault| format!("{name}, {width} px, {theme}: {fault}")));
             if let Ok(dir) = std::env::var("HOLDLINE_SCREENSHOTS") {
+                self.eval("document.getElementById('toast').replaceChildren()").await;
                 let height = self.eval("document.documentElement.scrollHeight").await;
                 let clip = json!({"x": 0, "y": 0, "width": width, "height": height, "scale": 1});
                 let whole = json!({"clip": clip, "captureBeyondViewport": true});
@@ -179,7 +180,7 @@ impl Browser {
         }
     }
 
-    async fn screen(&mut self, width: u32, theme: &str) {
+    pub(super) async fn screen(&mut self, width: u32, theme: &str) {
         let size = json!({"width": width, "height": 860, "deviceScaleFactor": 1, "mobile": false});
         self.call("Emulation.setDeviceMetricsOverride", size).await;
         let features = json!({"features": [

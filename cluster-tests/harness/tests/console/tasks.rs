@@ -46,7 +46,7 @@ async fn a_customer_is_set_up_with_forms_and_its_calls_are_found_and_priced() {
     tab.wait_for("#who", "portal: operator for caller").await;
     tab.click("nav a", "Calls").await;
     tab.click("[id^=cdr] a", &answered).await;
-    tab.wait_for("#charges", "0.06 EUR").await;
+    tab.wait_for("#charges", "0.0600 EUR").await;
     let page = tab.eval("document.getElementById('charges').innerText").await.to_string();
     assert!(!page.contains("Cost") && !page.contains("wholesale"), "{page}");
     tab.click("nav a", "Tenants").await;
@@ -258,6 +258,13 @@ async fn search(tab: &mut Browser, dir: &Path, answered: &str) {
     tab.click("nav a", "Calls").await;
     tab.wait_for("[id^=rejected] .reason", "suspended").await;
     tab.inspect("search").await;
+    tab.screen(360, "light").await;
+    tab.wait_for("#menu[aria-expanded=false]", "").await;
+    assert_eq!(tab.eval("document.getElementById('nav').checkVisibility()").await, false);
+    tab.point("#menu").await;
+    tab.wait_for("nav a", "Rate decks").await;
+    tab.inspect("menu").await;
+    tab.click("nav a", "Calls").await;
     tab.set("[name=status]", "failed").await;
     tab.set("[name=trunk]", "caller").await;
     tab.set("[name=address]", "127.0.0.0/8").await;
@@ -286,7 +293,7 @@ async fn drill_down(tab: &mut Browser, answered: &str) {
     tab.click("a.button", "Clear").await;
     tab.wait_for(".search:not(:has(a.button))", "").await;
     tab.click("[id^=cdr] a", answered).await;
-    for amount in ["0.06 EUR", "0.02 EUR", "0.04 EUR"] {
+    for amount in ["0.0600 EUR", "0.0200 EUR", "0.0400 EUR"] {
         tab.wait_for("#charges", amount).await;
     }
     tab.inspect("call-price").await;

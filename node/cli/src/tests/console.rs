@@ -5,6 +5,23 @@ use std::io::{BufRead as _, BufReader};
 
 use super::*;
 
+/// The path and the body of a plan for each kind of form.
+const FORMS: [&str; 13] = [
+    "config/edit version=2&text=%5Bsip%5D&comment=-why&confirm_within_s=300",
+    "trunks/edit new=true&name=b&key.address=127.0.0.9&comment=why",
+    "routes/group name=carriers&remove=true",
+    "routes/test to=49&from=1&trunk=carrier-a&at=2026-11-23",
+    "tenants/suspend name=acme&hang_up=true&reason=why",
+    "tenants/top-up name=acme&amount=-5&key=k&note=why",
+    "numbers/edit name=%2B4930555100&target=trunk:a&tenant=default",
+    "numbers/import number,tenant,target\n+4930555100,default,trunk:a\n",
+    "decks/upload?name=carrier-a&trunks=a&currency=EUR&dates=day_first&country_code=1 prefix,rate\n202,0.01\n",
+    "users/edit name=alice@example.com&tenant=acme&max_bindings=2",
+    "users/edit name=alice@example.com&remove=true",
+    "tokens/create name=t&role=viewer&tenant=acme&ttl=forever",
+    "tokens/renew name=t&tenant=acme&ttl=1d&rotate=true",
+];
+
 #[test]
 fn every_command_shown_in_the_console_parses() {
     let cluster = TestCluster::of(2);
@@ -17,15 +34,18 @@ fn every_command_shown_in_the_console_parses() {
         .header("authorization", &bearer)
         .send(limits)
         .unwrap();
-    let plan = |form: &str| {
-        let plan = agent.post(format!("{}/console/plan", cluster.url));
-        let plan = plan.header("authorization", &bearer).send(form);
-        plan.unwrap().into_body().read_to_string().unwrap()
+    let plan = |line: &str| {
+        let (form, body) = line.split_once(' ').unwrap();
+        let plan = agent.post(format!("{}/console/plan/{form}", cluster.url));
+        let plan = plan.header("authorization", &bearer).send(body);
+        let plan = plan.unwrap().into_body().read_to_string().unwrap();
+        assert!(plan.contains("Copy\">holdline "), "{line}: {plan}");
+        plan
     };
-    let rollback = plan("version=2&rollback_to=1");
+    let rollback = plan("config/rollback rollback_to=1");
     assert!(rollback.contains("removes 1 of 1 limit classes"), "{rollback}");
-    assert!(rollback.contains("&quot;yes&quot;:true"), "{rollback}");
-    let mut html = rollback + &plan("version=2&text=%5Bsip%5D&comment=-why&confirm_within_s=300");
+    assert!(rollback.contains("version=2&amp;yes=true"), "{rollback}");
+    let mut html = rollback + &FORMS.map(plan).concat();
     let mut read = |page: &str| {
         let request = agent
             .get(format!("{}/console/live/{page}", cluster.url))
@@ -33,7 +53,10 @@ fn every_command_shown_in_the_console_parses() {
         let lines = BufReader::new(request.call().unwrap().into_body().into_reader()).lines();
         html.extend(lines.map(Result::unwrap).find(|line| line.starts_with("data: ")));
     };
-    let pages = "calls?number=49 numbers trunks stats?trunk=a limits config config/edit alarms audit?actor=a";
+    let pages = "calls?number=49&status=5xx&tenant=t&trunk=a&address=::1&call_id=c&from=2026-11-23 \
+                 calls?state=active&address=::1 calls?state=rejected numbers trunks limits config \
+                 stats?trunk=a&tenant=acme tenants tenants/show?name=acme routes decks?number=49 \
+                 users tokens sinks alarms audit?actor=a";
     pages.split(' ').for_each(&mut read);
     read(&format!("calls/{}", cluster.call("49691", 200)));
     for line in ["node drain 2", "barring remove premium -y"] {

@@ -204,8 +204,14 @@ fn key_fields(path: &str, keys: &[ConfigKey], values: Option<&Table>, fields: &m
         let mut field = Field::new(&format!("{NEW}{label}"), &label).hint(key.description);
         field.input = input(key, &default, &value);
         field.is_required = key.default == "required" && path.is_empty() && key.name != "prefix";
-        if key.is_list && key.keys.is_empty() {
-            field.hint.push_str(" Separate items with commas.");
+        if key.is_list {
+            field.hint.push_str(match (key.name, key.keys.is_empty()) {
+                (_, true) => " Separate items with commas.",
+                ("members", _) => {
+                    " Write `a, b` or `{ trunk = \"a\", weight = 3 }, { trunk = \"b\" }`."
+                }
+                _ => " Write each as `{ key = \"value\" }`, and separate them with commas.",
+            });
         }
         fields.push(field.value(&value).placeholder(&default));
     }
@@ -235,8 +241,12 @@ pub(crate) fn key_text(value: &Value) -> String {
     match value {
         Value::String(text) if is_plain(text) => text.clone(),
         Value::Array(items) if !items.is_empty() => {
-            let words =
-                items.iter().map(|it| it.as_str().filter(|it| is_plain(it) && !it.contains(',')));
+            let words = items.iter().map(|item| {
+                // A member of a trunk group that has no other keys is written as its name.
+                let member =
+                    item.as_table().filter(|it| it.len() == 1).and_then(|it| it.get("trunk"));
+                member.unwrap_or(item).as_str().filter(|it| is_plain(it) && !it.contains(','))
+            });
             match words.collect::<Option<Vec<_>>>() {
                 Some(words) => words.join(", "),
                 None if items.iter().any(Value::is_table) => {
@@ -267,12 +277,17 @@ mod tests {
             local = ["a,b", "c"]
             probe = true
             progress_timeout_ms = 5
-            inbound = [{ set = "a" }, { set = "b" }]
+            "inbound.callee" = [{ strip = 1, prepend = "+" }, { strip = 2 }]
         "#
         .parse()
         .unwrap();
         for (key, value) in &keys {
             assert_eq!(&ConfigSection::Trunk.read_value(key, &key_text(value)), value, "{key}");
+        }
+        for members in [r#"[{ trunk = "a" }, { trunk = "b" }]"#, r#"[{ trunk = "a", weight = 2 }]"#]
+        {
+            let value: Value = members.parse().unwrap();
+            assert_eq!(ConfigSection::TrunkGroup.read_value("members", &key_text(&value)), value);
         }
     }
 

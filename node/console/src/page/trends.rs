@@ -60,8 +60,8 @@ impl Trends<'_> {
                     div #spend { (card(&format!("Spend per {step}"), "", &html! { p.empty { "No rated calls in this period." } })) }
                 }
             }
-            div #intervals { (card("Click a bar to see its calls", &with_options("cdr summary", &options), &html! { details {
-                summary.more { "Show the graphs as a table" }
+            div #intervals { (card(&format!("Totals per {step}"), &with_options("cdr summary", &options), &html! { details {
+                summary.more { "Show the graphs as a table" span.muted { ". Click a bar or a row to see its calls." } }
                 (listed(&all))
             } })) }
         }
