@@ -41,6 +41,9 @@ tenant = "rivalco"
 address = "$d:5060"
 transit = ["wholesale"]
 
+[circuit_breaker]
+enabled = false
+
 [[route]]
 name = "quagga"
 prefix = "+49"

@@ -143,8 +143,7 @@ fn a_forged_reinvite_does_not_move_a_trunks_leg() {
     let before = world.dialogs()[0].clone();
     let forged = request_from_caller("INVITE", 2, &ok, SDP).replace("192.0.2.10:5060", FORGER);
     world.receive(FORGER.parse().unwrap(), forged);
-    let relayed = world.expect_sent("INVITE > target0").message();
-    world.receive(target(0), response(&relayed, 200, SDP));
+    world.expect_sent(&format!("403 INVITE > {FORGER}"));
     let after = world.dialogs()[0];
     assert_eq!((after.flow, &after.remote_target), (before.flow, &before.remote_target));
 }
