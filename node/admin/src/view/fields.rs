@@ -102,7 +102,6 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     ),
     ("TenantDetailView", "user_count users number_count numbers"),
     ("TenantTrunkView", "name cps channels calls"),
-    ("TopUpView", "number at key amount balance"),
     ("SuspensionView", "tenant user since hang_up"),
     // Users and numbers
     ("UserView", "aor tenant max_bindings changed_at"),
