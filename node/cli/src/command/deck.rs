@@ -61,7 +61,7 @@ pub(crate) enum RateDeckCommand {
         /// Deck name
         name: String,
         /// Version of the rates. Defaults to the current one
-        #[arg(long, value_name = "VERSION")]
+        #[arg(long = "deck-version", value_name = "VERSION")]
         version: Option<String>,
     },
     /// Look up the price of a call in each deck
@@ -113,7 +113,7 @@ pub(crate) struct LookupArgs {
     #[arg(long, value_name = "NAME")]
     deck: Option<String>,
     /// Only this version of a deck's rates, as a CDR cites it
-    #[arg(long, value_name = "VERSION", conflicts_with = "file")]
+    #[arg(long = "deck-version", value_name = "VERSION", conflicts_with = "file")]
     version: Option<String>,
     /// Look up the price in this CSV file, without a cluster
     #[arg(long, conflicts_with = "deck")]

@@ -99,8 +99,9 @@ fn changes_are_merged_and_each_version_can_be_looked_up() {
     let versions: Vec<_> = history.lines().skip(1).filter_map(|it| it.split(' ').next()).collect();
     assert_eq!(versions.len(), 2, "{history}");
     has(&shown(&cluster, &["deck", "show", "a"]), &[versions[0]]);
-    has(&price(&["--version", versions[1]]), &["0.0900 EUR"]);
-    has(&shown(&cluster, &["deck", "export", "a", "--version", versions[1]]), &["0.0900"]);
-    let unknown = ["deck", "lookup", "+49", "--version", &"0".repeat(32), "--url", &cluster.url];
+    has(&price(&["--deck-version", versions[1]]), &["0.0900 EUR"]);
+    has(&shown(&cluster, &["deck", "export", "a", "--deck-version", versions[1]]), &["0.0900"]);
+    let unknown =
+        ["deck", "lookup", "+49", "--deck-version", &"0".repeat(32), "--url", &cluster.url];
     has(&holdline(&unknown).error().1, &["is not stored"]);
 }

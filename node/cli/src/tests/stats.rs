@@ -49,7 +49,9 @@ fn stats_prints_a_table_and_compare_reports_anomalies() {
         &[&anomaly, "with more 503 responses", "40 attempts before the change, 20 after"],
     );
     assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
-    has(&shown(&cluster, &["stats", "compare", "--since", "5m"]), &["too few calls"]);
+    // For all tenants, the node would also list the anomaly that it has found by itself by now.
+    let recent = ["stats", "compare", "--since", "5m", "--tenant", "default"];
+    has(&shown(&cluster, &recent), &["too few calls"]);
     has(
         &holdline(&["stats", "--by", "moon", "--url", &cluster.url]).error().1,
         &["group by trunk"],
@@ -109,7 +111,7 @@ fn cdr_summary_totals_by_tenant_trunk_and_day_also_after_a_purge() {
     let run =
         |more: &[&str]| holdline(&[&["cdr", "summary", "--url", &cluster.url], more].concat());
     has(&run(&["--by", "moon"]).error().1, &["group by tenant"]);
-    shown(&cluster, &["cdr", "purge", "--before", "2100-01-01", "--yes"]);
+    shown(&cluster, &["cdr", "purge", "--before", "2100-01-01", "--force", "--yes"]);
     has(&summary(&[]), &[total]);
     assert_eq!(run(&["--from", &from]).result.unwrap(), ExitCode::from(crate::error::CDRS_MISSING));
 }
