@@ -67,7 +67,7 @@ pub(crate) fn apply<S: LimitState>(
         return Ok(Ok(Reply::Limited(rejection)));
     }
     if matches!(command.change, CallChange::Interim) {
-        interim::put(state, position, (&record, &slot), &CallEnding::of(command))?;
+        interim::put(state, position, (&record, &slot), CallEnding::of(command))?;
     }
     if !charged.is_empty() {
         cdr::put_charged(state, position, (&record, &slot), &charged, &CallEnding::of(command))?;

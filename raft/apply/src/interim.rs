@@ -13,8 +13,11 @@ pub(crate) fn put<S: State>(
     state: &mut S,
     position: LogPosition,
     (record, slot): (&CallRecord, &SlotRecord),
-    ending: &CallEnding,
+    mut ending: CallEnding,
 ) -> Result<(), S::Error> {
+    // A timer that fires a millisecond late must not add a billing increment.
+    ending.at = record.last_interim().unwrap_or(ending.at);
+    let ending = &ending;
     let parties = record.charged().iter().filter(|it| it.is_active && it.answer.is_some());
     let own = cdr::compose(position, record, slot, ending);
     let all = [own].into_iter().chain(cdr::of_parties(position, (record, slot), parties, ending));

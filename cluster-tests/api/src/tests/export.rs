@@ -16,13 +16,17 @@ async fn an_export_has_one_line_per_cdr() {
     let ids: Vec<_> = csv.body.lines().map(|line| line.split(',').next().unwrap()).collect();
     assert_eq!(ids, ["id", "1.0", "1.1", "1.2"]);
     let lines: Vec<_> = csv.body.lines().collect();
+    let (cells, attempts) = lines[2].split_once(",\"").unwrap();
     assert_eq!(
-        lines[2],
+        cells.trim_end_matches(','),
         "1.1,0001000000000000abc1,default,office,carrier-a,sip:alice@office.example,\
          sip:49691@127.0.0.11,call-1@office,hl…c,2026-11-23T00:01:00.000Z,\
-         2026-11-23T00:01:00.002Z,,2026-11-23T00:02:00.000Z,0,BUSY,486,Busy Here,callee,2>3>2,2,none,,,call,,,,,,"
+         2026-11-23T00:01:00.002Z,,2026-11-23T00:02:00.000Z,0,BUSY,486,Busy Here,callee,2>3>2,2,none,,,\
+         call,,,,,,,,,false,,,cdr,alice,49691,alice,49691,,fra,,false,false,no_deck"
     );
-    assert_eq!(lines[2].split(',').count(), lines[0].split(',').count());
+    assert_eq!(cells.split(',').count() + 1, lines[0].split(',').count());
+    let attempts = attempts.strip_suffix('"').unwrap().replace("\"\"", "\"");
+    assert_eq!(serde_json::from_str::<Value>(&attempts).unwrap(), list["items"][1]["attempts"]);
 }
 
 #[tokio::test]

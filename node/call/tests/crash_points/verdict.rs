@@ -54,6 +54,7 @@ pub(crate) struct Run {
     pub(crate) point: Point,
     pub(crate) outcome: Outcome,
     pub(crate) duration_ms: u64,
+    is_ack_missing: bool,
     pub(crate) counts: Counts,
     pub(crate) second_counts: Counts,
     pub(crate) takeovers: u32,
@@ -86,6 +87,7 @@ pub(crate) fn run(point: &Point) -> Run {
             .iter()
             .rfind(|it| it.details.kind.is_none())
             .map_or(0, |cdr| cdr.duration_ms),
+        is_ack_missing: world.consensus.cdrs.iter().any(|cdr| cdr.rating.is_ack_missing),
         counts: world.counts(),
         second_counts: world.second_counts(),
         takeovers: world.takeovers,
@@ -137,7 +139,9 @@ pub(crate) fn against(run: &Run, baseline: &Run) -> Vec<String> {
         violations.push(format!("{got:?}\n      instead of {expected:?}"));
     }
     let error_ms = run.duration_ms.abs_diff(baseline.duration_ms);
-    let allowed_ms = allowed_duration_error_ms(run);
+    // A successor retransmits the 2xx for T2 even after the ACK timeout, and the callee stays up.
+    let resent_ms = if baseline.is_ack_missing { 4_000 * u64::from(run.takeovers) } else { 0 };
+    let allowed_ms = allowed_duration_error_ms(run) + resent_ms;
     if error_ms > allowed_ms {
         violations.push(format!(
             "{} ms billed instead of {}: error {error_ms} ms, tolerance {allowed_ms} ms",

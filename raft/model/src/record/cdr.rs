@@ -99,8 +99,8 @@ impl CdrDetails {
         let from = from.rsplit('<').next().and_then(|it| it.split('>').next()).unwrap_or(from);
         Self {
             callee_address: Some(target.flow.peer),
-            sent_caller: Some(user_of(from).to_owned()),
-            sent_callee: Some(user_of(&target.uri).to_owned()),
+            sent_caller: Some(plain_number(from)),
+            sent_callee: Some(plain_number(&target.uri)),
             ..Self::default()
         }
     }
@@ -180,6 +180,11 @@ fn with_normalized_number(uri: &str) -> Option<String> {
     let is_number = !digits.is_empty() && digits.bytes().all(is_digit);
     let rest = rest.strip_prefix(user).filter(|_| is_number && number != user)?;
     Some(format!("{scheme}:{number}{rest}"))
+}
+
+/// Returns the user part of a URI, normalized if it is a phone number.
+fn plain_number(uri: &str) -> String {
+    user_of(with_normalized_number(uri).as_deref().unwrap_or(uri)).to_owned()
 }
 
 /// Returns the part of a URI between the scheme and the `@` or the first parameter.

@@ -30,13 +30,18 @@ impl Keyed for InterimRecord {
 }
 
 impl CallRecord {
-    /// Returns when the next interim record is due: at a whole number of intervals after the answer.
-    /// Those that an outage has prevented are not made up for.
+    /// Returns the time that the latest interim record describes: a whole number of intervals after
+    /// the answer. Records that an outage has prevented are not made up for.
+    #[must_use]
+    pub fn last_interim(&self) -> Option<Millis> {
+        let (answer, every) = (self.answer.as_ref()?, self.terms()?.interim_interval?);
+        let elapsed = answer.interim_at.since(answer.at);
+        Some(answer.at.plus_ms(elapsed - elapsed.checked_rem(Millis::from(every).0)?))
+    }
+
+    /// Returns when the next interim record is due.
     #[must_use]
     pub fn next_interim(&self) -> Option<Millis> {
-        let (answer, every) = (self.answer.as_ref()?, self.terms()?.interim_interval?);
-        let every = Millis::from(every).0;
-        let written = answer.interim_at.since(answer.at).checked_div(every)?;
-        Some(answer.at.plus_ms(written.saturating_add(1).saturating_mul(every)))
+        Some(self.last_interim()? + self.terms()?.interim_interval?)
     }
 }
