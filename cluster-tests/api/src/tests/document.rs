@@ -111,6 +111,8 @@ async fn every_example_of_a_read_gets_the_documented_response() {
     assert_eq!(PARSED["openapi"], "3.1.0");
     let (mut cluster, call) = populated(3).await;
     put(&cluster, "/v1/nodes/2/test-calls/monday", "{}").await;
+    let top_up = operations().into_iter().find(|it| it.2["operationId"] == "topUp").unwrap();
+    assert_eq!(send(cluster.options(), example(&top_up, call, None)).await.status, 201);
     // A dead node ensures that lists of problems are not empty.
     cluster.kill_last_node();
     cluster.call("49692", 486);

@@ -283,12 +283,16 @@ fn money_violation(world: &World) -> Option<String> {
     let (account, cdrs) = (world.consensus.account("acme"), &world.consensus.cdrs);
     let charged: Money = cdrs.iter().filter_map(|cdr| cdr.rating.price).sum();
     let overrun: Money = cdrs.iter().map(|cdr| cdr.rating.overrun).sum();
-    let had_outage = world.takeover_delay().as_millis() > limits::OUTAGE_MS.into();
-    // If two parties pay, one may have reserved a last second that the other could not.
+    // A renewal and the end are two commits, and each takeover may repeat one.
+    let delay = (world.takeover_delay() + world.commit_delay()) * world.takeovers;
+    let had_outage = (delay + 2 * world.commit_delay()).as_millis() > limits::OUTAGE_MS.into();
+    // If two parties pay, one may have reserved the last seconds, which the other could not. Lost
+    // datagrams may end the call early.
     let unspent = cents(paid.into()) + overrun - charged;
     let is_right = account.balance() == cents(paid.into()) - charged
         && account.reserved == Money::ZERO
-        && (Money::ZERO..=cents(2)).contains(&unspent)
+        && unspent >= Money::ZERO
+        && (unspent <= cents(4) || world.is_lossy())
         && (had_outage || overrun == Money::ZERO);
     (!is_right).then(|| format!("{charged} charged with an overrun of {overrun}: {account:?}"))
 }

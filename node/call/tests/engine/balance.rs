@@ -93,6 +93,7 @@ fn a_successor_enforces_the_limit_and_does_not_bill_the_takeover() {
     serve(&mut world, 19);
     world.skip(2_500);
     world.take_over();
+    world.pass(0);
     assert_eq!(sorted_summaries(&mut world), BYES);
     assert_ran_out(&world, 20);
 }
