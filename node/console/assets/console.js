@@ -126,7 +126,9 @@ function fill(element, html) {
   // On a phone, the rows of a table with actions become cards, whose cells need their column's name.
   for (const table of template.content.querySelectorAll("table:has(thead .unseen)")) {
     const names = table.tHead.rows[0].cells;
-    for (const cell of table.querySelectorAll("td:not(:last-child)")) cell.dataset.label = names[cell.cellIndex].textContent;
+    for (const cell of table.querySelectorAll("td:not(:last-child)")) {
+      cell.dataset.label = cell.textContent === "–" ? "" : names[cell.cellIndex].textContent;
+    }
   }
   patch(element, template.content);
 }

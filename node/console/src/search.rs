@@ -15,6 +15,7 @@ use holdline_api::{
     number_of,
 };
 use holdline_model::Millis;
+use holdline_model::access::AccessRole;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -94,9 +95,9 @@ impl CallSearch {
     }
 
     /// Returns the number as the API's pattern. A pasted number may contain spaces.
-    pub(crate) fn pattern(&self) -> Option<String> {
+    pub(crate) fn pattern(&self, user: &ConsoleUser) -> Option<String> {
         let digits: String = self.number.trim().trim_end_matches('*').split_whitespace().collect();
-        given(&digits).map(|digits| format!("{digits}*"))
+        given(&digits).map(|digits| if finds_prefixes(user) { digits + "*" } else { digits })
     }
 
     /// Returns `from` and `to`.
@@ -147,7 +148,7 @@ impl CallSearch {
         if let Some(bottom) =
             bottom.filter(|it| wants("rejected") && top.is_none_or(|top| *it < top))
             && let Some(traces) =
-                user.part(api::list_traces(&self.rejected(bottom, top, limit))).await
+                user.part(api::list_traces(&self.rejected(user, bottom, top, limit))).await
         {
             let traces = traces?;
             (next.rejected_to, next.rejected_cursor) = (bottom.to_string(), String::new());
@@ -176,7 +177,7 @@ impl CallSearch {
         found: &mut FoundCalls,
     ) -> Result<(), Problem> {
         let mut query = CallsQuery {
-            number: self.pattern(),
+            number: self.pattern(user),
             tenant: given(self.tenant.trim()),
             trunk: given(self.trunk.trim()),
             address: given(self.address.trim()),
@@ -211,7 +212,7 @@ impl CallSearch {
         let mut query = CdrsQuery {
             from,
             to,
-            number: self.pattern(),
+            number: self.pattern(user),
             status: given(self.status.trim()),
             tenant: given(self.tenant.trim()),
             trunk: given(self.trunk.trim()),
@@ -240,12 +241,18 @@ impl CallSearch {
         Ok((cdrs, query.cursor))
     }
 
-    fn rejected(&self, from: Millis, to: Option<Millis>, limit: usize) -> TracesQuery {
+    fn rejected(
+        &self,
+        user: &ConsoleUser,
+        from: Millis,
+        to: Option<Millis>,
+        limit: usize,
+    ) -> TracesQuery {
         TracesQuery {
             rejected: Some(true),
             from: Some(from.to_string()),
             to: to.map(|it| it.to_string()),
-            number: self.pattern(),
+            number: self.pattern(user),
             status: given(self.status.trim()),
             tenant: given(self.tenant.trim()),
             trunk: given(self.trunk.trim()),
@@ -256,6 +263,12 @@ impl CallSearch {
             ..TracesQuery::default()
         }
     }
+}
+
+/// Returns whether the user may search by the beginning of a number. A role that sees numbers
+/// masked may not, because it could find the hidden digits one by one.
+pub(crate) fn finds_prefixes(user: &ConsoleUser) -> bool {
+    user.identity.role != AccessRole::Support
 }
 
 /// Responds with the results of a search as CSV. The status is 206 if some may be missing.

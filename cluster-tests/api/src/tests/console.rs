@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use holdline_admin::{ChannelSecurity, ClientConnection, Person, Sessions};
 use holdline_console::ConsoleOptions;
 use holdline_model::Cdr;
-use holdline_model::access::AccessRole::{Admin, Billing, Operator, Viewer};
+use holdline_model::access::AccessRole::{Admin, Billing, Operator, Support, Viewer};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -141,6 +141,11 @@ async fn a_search_finds_calls_and_cdrs_by_either_number() {
             found,
             "{main}"
         );
+    }
+    let support = cluster.grant("sam", Support, None);
+    for (number, found) in [("49691", 1), ("4969", 0)] {
+        let main = html(&console, &support, &format!("calls?number={number}"), "main").await;
+        assert!(main.matches("\"cdr-").count() == found && !main.contains("data-status"), "{main}");
     }
 }
 

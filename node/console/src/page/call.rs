@@ -48,10 +48,10 @@ pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
         div #call .beside {
             (card("Ladder", &command, &render(&trace, ladder::diagram)))
             @if let Ok(call) = &call { div.stack {
-                (card("Call", &format!("call show {}", quoted(id)), &details(user, call)))
                 @if let Some(cdrs) = &cdrs { div #charges .stack { (render(cdrs, |page| html! { @for cdr in &page.items {
                     (card(&format!("Charges{}", cdr.kind_note()), "", &charges(cdr)))
                 } })) } }
+                (card("Call", &format!("call show {}", quoted(id)), &details(user, call)))
             } }
         }
     }

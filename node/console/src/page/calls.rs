@@ -6,7 +6,7 @@ use holdline_model::Millis;
 use maud::{Markup, html};
 
 use crate::client::ConsoleUser;
-use crate::search::{CallSearch, FoundCall, FoundCalls};
+use crate::search::{CallSearch, FoundCall, FoundCalls, finds_prefixes};
 use crate::text::{amount, dash, duration, encoded, with_options};
 use crate::widget::{Tone, badge, card, notice, render, select, table, timestamp};
 
@@ -15,7 +15,7 @@ pub(super) async fn page(user: &ConsoleUser, search: &CallSearch) -> Markup {
     let found = Box::pin(search.page(user, limit)).await;
     html! {
         (form(user, search))
-        div #results { (card("Calls", &command(search), &render(&found, |it| results(user, search, it)))) }
+        div #results { (card("Calls", &command(user, search), &render(&found, |it| results(user, search, it)))) }
     }
 }
 
@@ -44,7 +44,7 @@ fn form(user: &ConsoleUser, search: &CallSearch) -> Markup {
     let states = [("", "all"), ("active", "active"), ("ended", "ended"), ("rejected", "rejected")];
     html! { form.search role="search" data-submit="filter" data-page="calls" data-keep {
         label.long {
-            "Number or its beginning"
+            @if finds_prefixes(user) { "Number or its beginning" } @else { "Complete number" }
             input #search type="search" name="number" value=(search.number) placeholder="+4930" maxlength="120" autocomplete="off";
         }
         (text("Status", "status", &search.status, "486, 5xx or failed"))
@@ -69,8 +69,8 @@ fn form(user: &ConsoleUser, search: &CallSearch) -> Markup {
 }
 
 /// Returns the command that lists the same calls, as far as there is one.
-fn command(search: &CallSearch) -> String {
-    let number = search.pattern().unwrap_or_default();
+fn command(user: &ConsoleUser, search: &CallSearch) -> String {
+    let number = search.pattern(user).unwrap_or_default();
     let period = search.period().unwrap_or_default();
     let [from, to] = period.map(|at| at.map(|at| time::format(at).to_string()).unwrap_or_default());
     let options = [
@@ -89,7 +89,7 @@ fn command(search: &CallSearch) -> String {
 }
 
 fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Markup {
-    let if_empty = match (&found.next, search.pattern()) {
+    let if_empty = match (&found.next, search.pattern(user)) {
         (Some(_), _) => {
             "No match among the calls searched so far. Continue with Older, or add a period."
         }
