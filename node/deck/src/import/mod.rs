@@ -211,7 +211,10 @@ impl Omitted {
         (mut tariff, name): (Tariff, &'a str),
         now: Millis,
     ) -> (Tariff, &'a str) {
-        let Some(rate) = old.lookup(prefix, tariff.from.max(now)) else { return (tariff, name) };
+        let superseded = old.lookup(prefix, tariff.from.max(now));
+        let Some(rate) = superseded.filter(|_| tariff.status != RateStatus::Deleted) else {
+            return (tariff, name);
+        };
         let was = rate.tariff;
         if [tariff.status, was.status] == [RateStatus::Priced; 2] {
             if self.steps {
