@@ -80,8 +80,8 @@ fn without_an_ack_both_sides_get_a_bye_after_64_t1() {
     assert_eq!(cdr.hangup_by, HangupBy::Timer);
     assert_eq!(
         (cdr.duration_ms, cdr.cause.status),
-        (0, 408),
-        "an unconfirmed call has no billable duration"
+        (32_000, 408),
+        "answered time is billed without an ACK"
     );
     assert_eq!(cdr.ended_at.since(cdr.answered_at.unwrap()), 32_000);
     let what = Unconfirmed::Answer;

@@ -346,7 +346,7 @@ fn after_an_outage_both_sides_of_a_call_that_cannot_be_moved_are_probed() {
 }
 
 #[test]
-fn a_caller_that_gave_up_while_ringing_is_not_billed_for_the_second_call() {
+fn a_caller_that_gave_up_while_ringing_is_billed_only_until_its_481() {
     let mut world = World::new();
     world.ringing();
     lose_address(&mut world, false);
@@ -356,7 +356,7 @@ fn a_caller_that_gave_up_while_ringing_is_not_billed_for_the_second_call() {
     let invite = world.expect_sent("INVITE > caller").message();
     respond(&mut world, 0, &invite, 481, "");
     world.expect_sent("BYE > target0");
-    assert_eq!(world.cdr().duration_ms, 0);
+    assert_eq!((world.cdr().duration_ms, world.cdr().rating.is_ack_missing), (1_000, true));
 }
 
 #[test]
