@@ -334,7 +334,7 @@ function selectLine(field, index) {
 }
 
 function step(by) {
-  const rows = [...$("main").querySelectorAll("tbody th a, summary")];
+  const rows = [...$("main").querySelectorAll("tbody th a, summary:not(form *)")].filter((it) => it.checkVisibility());
   rows[Math.max(0, rows.indexOf(document.activeElement) + by)]?.focus();
 }
 
