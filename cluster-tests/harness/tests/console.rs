@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdline_api as api;
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
@@ -24,6 +24,11 @@ pub(crate) async fn exchange(
     fields: &str,
     body: &str,
 ) -> std::io::Result<String> {
+    let mut response = String::new();
+    send(admin, line, fields, body).await?.read_to_string(&mut response).await.map(|_| response)
+}
+
+async fn send(admin: &Admin, line: &str, fields: &str, body: &str) -> std::io::Result<TcpStream> {
     let (host, token) = (admin.url().trim_start_matches("http://"), admin.token().unwrap());
     let mut stream = TcpStream::connect(host).await?;
     // The API rejects requests from web pages.
@@ -35,8 +40,7 @@ pub(crate) async fn exchange(
         body.len()
     );
     stream.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.map(|_| response)
+    Ok(stream)
 }
 
 async fn post(admin: &Admin, path: &str, body: &str) -> Value {
@@ -164,8 +168,13 @@ async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
         assert!(began.elapsed() < Duration::from_secs(120), "the node never shed load");
     };
     let (after, seconds) = (cluster.node(1).unwrap().usage(), began.elapsed().as_secs_f64());
-    let clicked = exchange(&admin, "GET /console/live/nodes", "", "").await.unwrap();
-    assert!(clicked.contains("Round-trip times"), "{clicked}");
+    // An admin still gets a stream, so the response does not end.
+    let clicked = send(&admin, "GET /console/live/nodes", "", "").await.unwrap();
+    let (mut lines, mut text) = (BufReader::new(clicked).lines(), String::new());
+    while !text.contains("Round-trip times") {
+        let line = lines.next_line().await.unwrap().expect(&text);
+        text.push_str(&line);
+    }
     let pages = metrics.sum("holdline_console_renders_total", &[]) / seconds;
     let grown = after.rss_bytes.saturating_sub(before.rss_bytes) >> 20;
     let reads = run(&cluster, "audit export --kind read").matches("\"wall").count();
