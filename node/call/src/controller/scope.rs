@@ -401,7 +401,13 @@ impl<'a> Scope<'a> {
         let Some((from, to)) = record.trunk_of(from).zip(record.trunk_of(to)) else { return true };
         let is_foreign = [from, to].iter().all(|trunk| trunk.as_str() == Target::USERS)
             && (record.transfers.is_some() || legs.into_iter().any(is_foreign_user));
-        !is_foreign && self.env.routing.may_direct(record, from, to)
+        let routing = &self.env.routing;
+        let payer = routing
+            .trunk(from)
+            .map(|trunk| trunk.tenant.clone())
+            .or_else(|| self.users.tenant_of(&format!("sip:{}", record.user_of(legs[0])?)));
+        let avoids_price = payer.is_some_and(|tenant| routing.avoids_price(&tenant, to));
+        !is_foreign && !avoids_price && routing.may_direct(record, from, to)
     }
 
     /// Sends the 200 to a BYE or CANCEL. A response to a CANCEL should carry the same tag as the

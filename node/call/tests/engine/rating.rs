@@ -359,6 +359,31 @@ fn a_redirect_to_another_number_is_priced_by_that_number() {
     assert_eq!(billed, ["rated 0 0.0000 0.0000", "rated 60 6.0000 0.0500"]);
 }
 
+#[test]
+fn a_customer_cannot_make_the_carrier_place_a_call() {
+    for has_deck in [false, true] {
+        let sell = Setup::default().sell.into_iter().filter(|_| has_deck).collect();
+        let mut world = Setup { sell, ..Setup::default() }.world();
+        let (_, ok) = world.up();
+        let refer = request_from_caller("REFER", 2, &ok, "");
+        let refer_to = "Refer-To: <sip:+8821@192.0.2.1>\r\nMax-Forwards";
+        world.receive(caller(), refer.replace("Max-Forwards", refer_to));
+        world.expect_sent(if has_deck { "INVITE > target0" } else { "REFER > target0" });
+        let charged = world.record().charged().iter().filter_map(|it| it.charge.sell_rate());
+        assert!(charged.map(|rate| rate.prefix.as_str()).eq(has_deck.then_some("882")));
+
+        // Carrier B stands for a customer's PBX, which redirects a call from the carrier.
+        let sell = Setup::default().sell.into_iter().filter(|_| has_deck).collect();
+        let mut world = Setup { sell, ..Setup::default() }.world();
+        world.receive(caller(), invite_to("1", "+4930", SDP));
+        let first = world.expect_sent("INVITE > target0");
+        world.respond(&first, 503, "");
+        let second = world.expect_sent("INVITE > target1").message();
+        world.receive(target(1), super::redirects::moved(&second, "sip:+8821@192.0.2.1"));
+        world.expect_sent(if has_deck { "480 INVITE > caller" } else { "302 INVITE > caller" });
+    }
+}
+
 /// Returns a world in which the PBX has called Bob, a user of `tenant`.
 fn calling_bob(tenant: &str, setup: Setup) -> registrar_world::World {
     let mut world = registrar_world::World::new();

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdline_model::{Cause, Currency, EndReason, Pricing};
+use holdline_model::{Cause, Currency, EndReason, Name, Pricing, Trust};
 
 use super::outbound::Exclusion;
 use super::{RateDeck, Routing, Trunk, TrunkRequest};
@@ -53,6 +53,16 @@ impl Routing {
     #[must_use]
     pub fn currency_of(&self, tenant: &str) -> Option<Currency> {
         self.sell_terms.get(tenant)?.currency
+    }
+
+    /// Returns whether `tenant` would get a call for free by referring or redirecting the party `to`.
+    /// A carrier places that call itself, on our account. Only the tenant's own inside trunk is known
+    /// not to be a carrier.
+    #[must_use]
+    pub fn avoids_price(&self, tenant: &Name, to: &Name) -> bool {
+        let is_own = |it: &Trunk| it.tenant == *tenant && it.policy.trust == Trust::Internal;
+        self.sell_terms.contains_key(tenant.as_str())
+            && self.trunk(to).is_some_and(|it| !is_own(it))
     }
 
     /// Returns how a call is priced, and the cause if it must be rejected.
