@@ -155,10 +155,12 @@ impl ConfigSection {
     #[must_use]
     pub fn read_value(self, key: &str, text: &str) -> Value {
         let as_toml = |text: &str| text.parse::<Value>().ok();
+        let key = ConfigKey::find(self.keys(), key);
         if let Some(value) = as_toml(text).filter(|_| text.starts_with(['"', '\'', '[', '{'])) {
-            return value;
+            let is_one_item = value.is_table() && key.is_some_and(|key| key.is_list);
+            return if is_one_item { Value::Array(vec![value]) } else { value };
         }
-        let Some(key) = ConfigKey::find(self.keys(), key) else { return text.into() };
+        let Some(key) = key else { return text.into() };
         let item = |text: &str| match key.name {
             "members" => Value::from(BTreeMap::from([("trunk", text)])),
             _ => as_toml(text).filter(|_| key.is_literal).unwrap_or_else(|| text.into()),

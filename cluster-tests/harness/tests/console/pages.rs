@@ -51,7 +51,8 @@ async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_vi
 
     let nodes = [1, 2, 3].map(|id| format!("{}/", stage.cluster.admin(id).url()));
     assert!(tab.requests.len() > 20);
-    for url in &tab.requests {
+    // The browser draws the icon of a date field from a data: URL.
+    for url in tab.requests.iter().filter(|url| !url.starts_with("data:")) {
         assert!(nodes.iter().any(|node| url.starts_with(node)) && !url.contains("hlt_"), "{url}");
     }
     assert!(tab.errors.is_empty(), "{:#?}", tab.errors);
