@@ -492,3 +492,12 @@ fn the_local_side_and_the_pins_of_a_trunk_are_validated() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn a_trunk_that_reaches_no_other_gets_a_warning_unless_it_has_transit() {
+    let trunk = "[[trunk]]\nname = 'b'\naddress = '127.0.0.99:5060'\ntenant = 'wholesale'\n";
+    let (_, warnings) = load_cluster(&format!("{VALID}{trunk}")).unwrap();
+    assert!(warnings[0].starts_with("calls from trunk \"b\" cannot reach"), "{warnings:?}");
+    let (_, warnings) = load_cluster(&format!("{VALID}{trunk}transit = ['acme']\n")).unwrap();
+    assert!(warnings.iter().all(|it| !it.contains("cannot reach")), "{warnings:?}");
+}

@@ -258,9 +258,11 @@ impl Routing {
     }
 
     /// Returns true if routes lead to other trunks, but calls from this trunk may use none of them.
+    /// A trunk with `transit` is not confined: it can reach those tenants' users and numbers.
     #[must_use]
     pub fn is_confined(&self, name: &Name) -> bool {
-        let Some(from) = self.trunk(name) else { return false };
+        let from = self.trunk(name).filter(|trunk| trunk.policy.transit.is_empty());
+        let Some(from) = from else { return false };
         let groups = self.routes.iter().filter_map(|route| self.groups.get(route.group));
         let members = groups.flat_map(|group| group.tiers.iter().flatten());
         let mut others = members
