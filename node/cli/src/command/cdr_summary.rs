@@ -70,7 +70,7 @@ impl SummaryArgs {
         let is_wide = self.wide || has_findings;
         let groups: Vec<_> = self.by.iter().map(|it| it.to_uppercase()).collect();
         let mut header: Vec<_> = groups.iter().map(String::as_str).collect();
-        header.extend(["CALLS", "ANSWERED", "REJECTED", "ASR", "MINUTES", "BILLED SECONDS"]);
+        header.extend(["ATTEMPTS", "ANSWERED", "REJECTED", "ASR", "MINUTES", "BILLED SECONDS"]);
         header.extend(["PDD", "UNPRICED", "NO ACK"].iter().filter(|_| is_wide));
         header.push("PRICE");
         header.extend(["COST", "MARGIN"].iter().filter(|_| has_costs));
@@ -78,7 +78,7 @@ impl SummaryArgs {
         header.push("CURRENCY");
         let row = |row: &SummaryRowView, mut cells: Vec<String>| {
             cells.resize(groups.len(), String::new());
-            cells.extend([row.calls, row.answered, row.rejected].map(|it| it.to_string()));
+            cells.extend([row.attempts, row.answered, row.rejected].map(|it| it.to_string()));
             cells.push(human::percent(row.asr_percent));
             cells.push(format!("{:.1}", row.duration_ms as f64 / 60_000.0));
             cells.push(row.billed_seconds.to_string());
