@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use holdline_admin::DOCUMENT;
 use holdline_api::{AuditRule, Right};
-use holdline_model::CallId;
+use holdline_model::{CallId, InterimRecord, State as _};
 
 use super::*;
 
@@ -113,6 +113,9 @@ async fn every_example_of_a_read_gets_the_documented_response() {
     put(&cluster, "/v1/nodes/2/test-calls/monday", "{}").await;
     let top_up = operations().into_iter().find(|it| it.2["operationId"] == "topUp").unwrap();
     assert_eq!(send(cluster.options(), example(&top_up, call, None)).await.status, 201);
+    // No call of a test lasts the hour after which it would get an interim record.
+    let interim = InterimRecord(records::cdr(0));
+    cluster.tamper(|tables| tables.put_keyed(&InterimRecord::key(interim.0.id), &interim).unwrap());
     // A dead node ensures that lists of problems are not empty.
     cluster.kill_last_node();
     cluster.call("49692", 486);
