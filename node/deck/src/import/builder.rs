@@ -107,7 +107,10 @@ impl TableBuilder {
                 kept.until_changed,
                 "the price from the previous deck until the new price takes effect",
             ),
-            (kept.until_removed, "a price only until the file takes effect, because it omits them"),
+            (
+                kept.until_removed,
+                "a price only until the file takes effect (not listed in the file)",
+            ),
             (kept.announced, "a later price that was announced before this change"),
         ] {
             if count > 0 {
