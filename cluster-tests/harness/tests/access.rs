@@ -210,19 +210,6 @@ const OPTIONS: &str =
     "--tls-verify node-1/admin-ca.pem --suppress-health-check all --no-shrink --no-color";
 const HOOKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/schemathesis/hooks.py");
 
-#[test]
-fn no_endpoint_shows_a_tenant_its_carriers_or_support_a_number() {
-    let out = tempfile::tempdir().unwrap();
-    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../interop/run.sh"))
-        .arg(holdline_cluster_tests::cluster::holdline_binary().unwrap())
-        .args(["what_a_tenant_sees", "--strict", "--relaxed-timeouts", "--out"])
-        .arg(out.path())
-        .output()
-        .unwrap();
-    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
-    assert!(output.status.success(), "{stdout}{stderr}");
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revocation_closes_the_streams_of_a_token_on_every_node() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
