@@ -129,12 +129,16 @@ impl Accounts {
         account
     }
 
+    /// Returns the limit that does not cover the minimum charge of a new call.
+    #[must_use]
+    pub fn shortage(&self, tenant: &Name, rate: &Rate, utc: Millis) -> Option<LimitReason> {
+        let (left, shortage) = self.get(tenant)?.available(utc)?;
+        (rate.charge(1) > left && !rate.is_free()).then_some(shortage)
+    }
+
     /// Returns the rejection of a new call or party whose tenant cannot pay the minimum charge.
     pub fn rejects(&mut self, tenant: &Name, rate: &Rate, utc: Millis) -> Option<LimitRejection> {
-        let (left, shortage) = self.get(tenant)?.available(utc)?;
-        if rate.charge(1) <= left || rate.is_free() {
-            return None;
-        }
+        let shortage = self.shortage(tenant, rate, utc)?;
         let account = self.edit(tenant);
         account.reached = Some((shortage, account.day(utc)));
         let class = shortage.as_str().into();

@@ -160,10 +160,12 @@ fn a_call_that_did_not_survive_the_outage_is_billed_to_its_start() {
 /// forward and transfer calls to +49 at its own expense.
 fn with_paying_callee(limit: i128) -> World {
     let mut trunks = routing().trunks().to_vec();
-    trunks.iter_mut().for_each(|trunk| trunk.policy.transit = vec!["*".into()]);
+    for trunk in &mut trunks {
+        (trunk.policy.transit, trunk.policy.refer) = (vec!["*".into()], ReferPolicy::Handle);
+    }
     let callee = trunks.iter_mut().find(|it| it.name.as_str() == "carrier-a").unwrap();
     callee.tenant = "bobs".into();
-    (callee.policy.redirect, callee.policy.refer) = (RedirectPolicy::Forward, ReferPolicy::Handle);
+    callee.policy.redirect = RedirectPolicy::Forward;
     let mut routes = routes();
     routes[1].trunks.remove(0);
     let mut world = World::new();

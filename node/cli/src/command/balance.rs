@@ -2,9 +2,10 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{BalanceView, PagingQuery, TopUpBody, TopUpView};
+use holdline_api::{BalanceView, TopUpBody, TopUpView};
 use holdline_model::Money;
 
+use super::options::PageArgs;
 use super::paged;
 use crate::error::CliError;
 use crate::human;
@@ -39,12 +40,8 @@ pub(crate) enum BalanceCommand {
     TopUps {
         /// Tenant name
         name: String,
-        /// Maximum number of top-ups
-        #[arg(long)]
-        limit: Option<usize>,
-        /// Continue after the previous page
-        #[arg(long)]
-        cursor: Option<String>,
+        #[command(flatten)]
+        page: PageArgs,
     },
 }
 
@@ -75,9 +72,8 @@ pub(super) fn run(
                 output,
             )
         }
-        BalanceCommand::TopUps { name, limit, cursor } => {
-            let request =
-                api::list_top_ups(name, &PagingQuery { limit: *limit, cursor: cursor.clone() });
+        BalanceCommand::TopUps { name, page } => {
+            let request = api::list_top_ups(name, &page.query());
             let Some(page) = target.fetch(request, output)? else { return Ok(()) };
             let row = |it: &TopUpView| {
                 let TopUpView { number, at, key, amount, balance, actor, note } = it.clone();

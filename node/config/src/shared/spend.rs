@@ -39,6 +39,10 @@ pub(super) fn read(table: &Table<'_>) -> SpendLimits {
         let problem = "the tenant has no limit on its balance";
         table.error("low_balance", invalid(problem, "set `prepaid = true` or `credit_limit`"));
     }
+    if let Some(limit) = credit_limit.filter(|limit| prepaid && *limit > Money::ZERO) {
+        let warning = format!("a prepaid tenant also has a `credit_limit` of {limit}");
+        table.warn(format!("{warning}, and may spend that much without paying: remove one key"));
+    }
     if credit.or(daily_limit).is_some() && !table.has("sell_deck") {
         let warning = "a tenant has a spend limit but no `sell_deck`, so its calls cost nothing";
         table.warn(format!("{warning} and the limit never applies"));

@@ -55,6 +55,10 @@ impl NodeApi {
                 {
                     let text = "calls from the trunk are disabled".into();
                     found.rejection = Some(holdline_model::Cause { status: 503, text });
+                } else if let Some(cause) =
+                    state.limits(|it| unaffordable(it.accounts(), record))?
+                {
+                    found.rejection = Some(cause);
                 }
             }
             Ok::<_, StateError>(found)
@@ -121,3 +125,15 @@ const INTERVALS: u64 = 12;
 const INTERVAL_MS: u64 = 3_600_000 / INTERVALS;
 const CALLS_PER_INTERVAL: usize = 4_000;
 const MAX_MOVES: usize = 20;
+
+/// Returns the rejection of a call whose tenant cannot pay its minimum charge now.
+fn unaffordable(
+    accounts: &holdline_limit::Accounts,
+    record: &holdline_model::CallRecord,
+) -> Option<holdline_model::Cause> {
+    let (payer, admission) = (record.payers().next()?, &record.admission);
+    let utc = admission.utc_offset.to_utc(admission.at);
+    let limit = accounts.shortage(payer.tenant, payer.rate, utc)?.as_str();
+    let text = format!("the {limit} of tenant \"{}\" does not cover the call", payer.tenant).into();
+    Some(holdline_model::Cause { status: holdline_model::balance::PAYMENT_REQUIRED, text })
+}

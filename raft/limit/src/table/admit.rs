@@ -214,6 +214,15 @@ impl LimitTable {
         let payer = Payer::of_record(record);
         let rules = crate::fraud::matching(&self.plan.customers.fraud, &payer, request.called);
         all.extend(rules.map(|(rule, _)| format!("fraud rule \"{}\"", rule.name)));
+        for account in record.payers().filter_map(|payer| self.accounts.get(payer.tenant)) {
+            let limits = account.limits;
+            all.extend(
+                limits
+                    .credit
+                    .map(|it| format!("credit limit {it} (balance {})", account.balance())),
+            );
+            all.extend(limits.daily.map(|it| format!("daily limit {it}")));
+        }
         all
     }
 
