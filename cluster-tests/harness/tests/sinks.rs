@@ -69,6 +69,7 @@ fn stored(database: &PostgresServer, table: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes half a minute; run by make chaos"]
 async fn postgres_gets_each_cdr_once_through_an_outage_a_rejected_row_and_its_own_restore() {
     let mut stage = open().await;
     let at = stage.cluster.site().address(61, 5432);
@@ -129,9 +130,15 @@ async fn postgres_gets_each_cdr_once_through_an_outage_a_rejected_row_and_its_ow
     assert_eq!(stored(&database, "holdline_cdrs"), ids(&stage.cdrs().await.unwrap()));
     until("no alarm", async || is_raised(&cli(&stage.cluster, "alarm list")) == [false; 2]).await;
 
+    // A unique index of the operator's own must stop the sink, and not swallow the CDR.
+    let own = "DELETE FROM holdline_cdrs; CREATE UNIQUE INDEX one ON holdline_cdrs (tenant)";
+    database.query(own).unwrap();
+    calls(&mut stage, 2, 1).await;
+    failure(&stage, "db", "23505").await;
+
     let untrusted = database.sink("untrusted", at).replace("tls_ca", "# tls_ca");
     add(&stage, &untrusted).await;
-    failure(&stage, "untrusted", "invalid peer certificate").await;
+    failure(&stage, "untrusted", "set tls_ca").await;
     stage.cluster.pass().unwrap();
 }
 

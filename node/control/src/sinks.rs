@@ -177,7 +177,9 @@ impl SinkFeed {
 
     fn failure(&self, cause: &impl std::fmt::Display) -> Failure {
         holdline_metrics::sink_failures_total(self.config.name.to_string()).increment(1);
-        Failure::Delivery(cause.to_string())
+        let cause = cause.to_string();
+        let remedy = REMEDIES.iter().find(|(symptom, _)| cause.contains(symptom));
+        Failure::Delivery(cause + remedy.map_or("", |it| it.1))
     }
 }
 
@@ -244,6 +246,12 @@ async fn export_metrics(api: Arc<NodeApi>) {
         removed.iter().for_each(|key| gauge(key).set(0.0));
     }
 }
+
+/// The libraries' errors cannot name our keys.
+const REMEDIES: [(&str, &str); 2] = [
+    ("UnknownIssuer", "; set tls_ca to the certificate of the destination's CA"),
+    ("server does not support TLS", "; enable TLS there, or set tls = false"),
+];
 
 const POLL_EVERY: Duration = Duration::from_millis(500);
 

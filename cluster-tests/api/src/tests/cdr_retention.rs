@@ -72,6 +72,10 @@ async fn consumers_are_created_committed_and_removed() {
     assert_eq!(put(&cluster, consumer, "{}").await.status, 409);
     assert_eq!(put(&cluster, &format!("{consumer}{}", "x".repeat(64)), "{}").await.status, 400);
     assert_eq!(put(&cluster, &format!("{consumer}2"), r#"{"tenants": []}"#).await.status, 400);
+    for slip in [json!({"tenants": ["acmee"]}), json!({"trunks": ["carier-a"]})] {
+        let body = json!({ "filter": slip }).to_string();
+        assert_eq!(put(&cluster, &format!("{consumer}2"), &body).await.status, 400, "{slip}");
+    }
     assert_eq!(get(&cluster, "/v1/cdrs/export?consumer=billing").await.body.lines().count(), 1);
     assert_eq!(get(&cluster, "/v1/cdrs/export?consumer=billing&tenant=acme").await.status, 400);
     assert_eq!(run(&cluster, &format!("DELETE {consumer}?yes=true")).await.status, 204);

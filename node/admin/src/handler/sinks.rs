@@ -11,7 +11,8 @@ use holdline_api::{
 };
 use holdline_control::{ClusterApiError, CursorApi, NodeApi};
 use holdline_model::{
-    CdrCursor, CdrFilter, CdrId, CursorChange, CursorKind, CursorStart, Rejection, limits,
+    CdrCursor, CdrFilter, CdrId, CursorChange, CursorKind, CursorStart, Name, Rejection, Target,
+    limits,
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -226,6 +227,13 @@ fn check(api: &NodeApi, name: &str, filter: &CdrFilter) -> Result<(), Problem> {
     if !filter.is_bounded() {
         let next_step = format!("use at most {} values in each list", CdrFilter::MAX_VALUES);
         return Err(BadRequest::problem("the filter is too long", next_step));
+    }
+    let trunks = api.trunks();
+    let exists =
+        |name: &Name| name.as_str() == Target::USERS || trunks.iter().any(|it| it.name == *name);
+    if let Some(name) = filter.trunks.iter().find(|name| !exists(name)) {
+        let detail = format!("trunk \"{name}\" does not exist");
+        return Err(BadRequest::problem(detail, "see holdline trunk list"));
     }
     for tenant in &filter.tenants {
         if let Some(intended) = api.misspelled_tenant(tenant) {

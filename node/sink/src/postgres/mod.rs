@@ -71,7 +71,7 @@ impl Postgres {
              WHERE cluster = $1 AND sink = $2 AND fence = $3::bigint AND last_id = $4 RETURNING last_id), \
              stored AS (INSERT INTO {table} ({names}) \
              SELECT {names} FROM json_to_recordset($6::json) AS batch ({types}) \
-             WHERE EXISTS (SELECT FROM moved) ON CONFLICT DO NOTHING) \
+             WHERE EXISTS (SELECT FROM moved) ON CONFLICT (id, call) DO NOTHING) \
              SELECT last_id FROM moved",
             types = definitions(&columns),
         );
