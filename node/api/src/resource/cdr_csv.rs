@@ -40,8 +40,10 @@ impl CdrView {
 pub fn csv_field(value: &str) -> String {
     let value = value.replace(['\r', '\n'], " ");
     // Prevents formula injection in spreadsheets: the caller controls some of these values.
-    // An E.164 number or a negative amount is harmless, and must stay as it is.
-    let is_number = value.bytes().skip(1).all(|byte| byte.is_ascii_digit() || byte == b'.');
+    // An E.164 number or a negative amount is harmless, also as a user's name, and stays as it is.
+    let (number, domain) = value.split_once('@').unwrap_or((&value, ""));
+    let is_number = number.bytes().skip(1).all(|byte| byte.is_ascii_digit() || byte == b'.')
+        && domain.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
     let is_signed = value.starts_with(['+', '-']);
     let value = match value.starts_with(['=', '@', '\t']) || (is_signed && !is_number) {
         true => format!("'{value}"),
@@ -61,6 +63,8 @@ mod tests {
             ("two\r\nlines", "two  lines"),
             ("=HYPERLINK(1)", "'=HYPERLINK(1)"),
             ("+4930123", "+4930123"),
+            ("+4930@acme.example", "+4930@acme.example"),
+            ("+1@SUM(1)", "'+1@SUM(1)"),
             ("+1+cmd", "'+1+cmd"),
             ("plain", "plain"),
         ] {

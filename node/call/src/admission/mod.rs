@@ -443,10 +443,10 @@ impl<'r> Router<'r> {
 
     /// Returns the To for a call from the trunk `from`. See [`caller_id::callee`].
     fn callee(&self, from: &Name, demand: &Demand, to: &str, invite: &Message) -> Option<String> {
-        let author = match self.env.routing.trust(from) {
+        let author = match self.env.routing.is_network(from) {
             _ if demand.is_emergency => Author::Emergency,
-            Trust::Trusted | Trust::Internal => Author::Network,
-            Trust::Untrusted => Author::Subscriber,
+            true => Author::Network,
+            false => Author::Subscriber,
         };
         caller_id::callee(to, invite, author)
     }

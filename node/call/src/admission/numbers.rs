@@ -2,7 +2,7 @@
 
 use holdline_model::{Aor, Flow, Millis, Name, Target};
 use holdline_registrar::{LocatedUri, Registrar, USERS};
-use holdline_routing::{Routing, ScreenedCall, Trunk, Trust, with_number};
+use holdline_routing::{Routing, ScreenedCall, Trunk, with_number};
 use holdline_sip::message::Uri;
 
 use super::{CallNumbers, Caller, Router};
@@ -41,7 +41,7 @@ impl Router<'_> {
         CallNumbers { caller: calling, screened }: &mut CallNumbers,
         uri: &str,
     ) {
-        if self.env.routing.trust(&caller.trunk) != Trust::Untrusted && uri.contains(';') {
+        if uri.contains(';') && self.env.routing.is_network(&caller.trunk) {
             let (uri, origin) =
                 (screened.routed_uri(uri).to_owned(), self.origin(now, caller, calling));
             self.env.routing.accept_portability(&uri, &origin, screened, self.steps);

@@ -384,6 +384,15 @@ fn a_customer_cannot_make_the_carrier_place_a_call() {
     }
 }
 
+#[test]
+fn a_customer_cannot_reach_a_dear_number_by_its_own_routing_number() {
+    let mut world = Setup::default().world();
+    world.receive(caller(), invite_to("1", "+1555;rn=+8821234;npdi", SDP));
+    let sent = world.expect_sent("INVITE > target0");
+    assert!(!String::from_utf8_lossy(&sent.bytes).contains("+882"), "{sent:?}");
+    assert_eq!(world.record().targets[0].cost.as_ref().unwrap().prefix.as_str(), "1");
+}
+
 /// Returns a world in which the PBX has called Bob, a user of `tenant`.
 fn calling_bob(tenant: &str, setup: Setup) -> registrar_world::World {
     let mut world = registrar_world::World::new();

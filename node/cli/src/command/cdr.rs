@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{CdrPageView, CdrView, CdrsQuery, PageView};
-use holdline_model::Millis;
+use holdline_model::{EndReason, Millis};
 
 use super::cdr_export::{self, CdrExportArgs};
 use super::cdr_retention::{self, RetentionCommand};
@@ -160,7 +160,9 @@ fn price(cdr: &CdrView) -> String {
     match (&cdr.price, &cdr.currency) {
         (Some(price), Some(currency)) => format!("{price} {currency}"),
         (Some(price), None) => price.clone(),
-        (None, _) if cdr.rating == "unpriced" => cdr.rating.clone(),
+        // A call that failed for another reason has lost no revenue.
+        (None, _) if cdr.rating == "unpriced" && cdr.answered_at.is_some() => cdr.rating.clone(),
+        (None, _) if cdr.cause == EndReason::Unpriced.text() => cdr.rating.clone(),
         (None, _) => "-".to_owned(),
     }
 }

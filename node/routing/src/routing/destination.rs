@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use holdline_model::hash::mix;
 use holdline_model::number::NumberTable;
-use holdline_model::{Cdr, Name, Trust};
+use holdline_model::{Cdr, Name};
 
 use super::{
     FoundRoute, InboundCall, Policy, Routing, SaleRequest, Selector, Trunk, TrunkChoice,
@@ -62,7 +62,7 @@ impl Routing {
         let uri = translated.as_deref().unwrap_or(uri);
         let origin = CallOrigin { caller: shown.as_deref().unwrap_or(origin.caller), ..origin };
         self.deliver(uri, &origin, &mut screened, &mut Steps::default());
-        if from.is_some_and(|from| from.policy.trust != Trust::Untrusted) {
+        if self.is_network(&cdr.trunk_in) {
             self.accept_portability(uri, &origin, &mut screened, &mut Steps::default());
         }
         match &screened.rejection {

@@ -65,6 +65,17 @@ impl Routing {
             && self.trunk(to).is_some_and(|it| !is_own(it))
     }
 
+    /// Returns whether a party may set parameters such as `rn`, which override the dialed number. A
+    /// customer pays by the dialed number, so its trunk must be trusted explicitly.
+    #[must_use]
+    pub fn is_network(&self, party: &Name) -> bool {
+        self.trunk(party).is_some_and(|trunk| match trunk.policy.trust {
+            Trust::Internal => true,
+            Trust::Trusted => !self.sell_terms.contains_key(trunk.tenant.as_str()),
+            Trust::Untrusted => false,
+        })
+    }
+
     /// Returns how a call is priced, and the cause if it must be rejected.
     pub fn sell(&self, request: &SaleRequest<'_>, steps: &mut Steps) -> (Pricing, Option<Cause>) {
         let SaleRequest { number, origin, is_emergency, is_internal } = *request;

@@ -17,7 +17,7 @@ use super::order::{PolicyMemory, TrunkCandidate};
 use super::outbound::Exclusion;
 use super::parameters::{self, Author};
 use super::{
-    FoundRoute, HashOver, Policy, ResolvedMember, Routing, ServerSelection, Trunk, Trust, WhenDown,
+    FoundRoute, HashOver, Policy, ResolvedMember, Routing, ServerSelection, Trunk, WhenDown,
 };
 use crate::sips::{as_dialled, secured};
 use crate::trunks::{TrunkState, TrunksView};
@@ -146,10 +146,10 @@ impl Selector {
         if let Some(first) = usable.first() {
             *self.given.entry(first.name.clone()).or_default() += 1;
         }
-        let author = match request.from.map(|from| from.policy.trust) {
+        let author = match request.from {
             _ if is_emergency => Author::Emergency,
-            Some(Trust::Trusted | Trust::Internal) => Author::Network,
-            Some(Trust::Untrusted) | None => Author::Subscriber,
+            Some(from) if routing.is_network(&from.name) => Author::Network,
+            Some(_) | None => Author::Subscriber,
         };
         let [of_user, of_uri] = parameters::for_trunk(request.uri, author);
         let user = dialled.with_parameters(found.route.strip, &of_user);
