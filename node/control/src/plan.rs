@@ -245,6 +245,7 @@ impl ConfigChange {
         if let Some(active) = &plan.active {
             effects.extend(orphaned_numbers(active, &plan.shared, &context.state.numbers()));
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
+            effects.extend(unrated_trunks(active, &plan.shared));
             effects.extend(restricted_trunks(active, &plan.shared, context)?);
             effects.extend(repriced_tenants(active, &plan.shared, context)?);
         }
@@ -317,6 +318,24 @@ fn similar_tenants(plan: &ConfigPlan) -> Vec<String> {
         Some(format!("this creates tenant \"{name}\"; did you mean \"{similar}\"?"))
     };
     added.take(MAX_SPELL_CHECKS).filter_map(describe).collect()
+}
+
+/// Describes the trunks that move from a tenant with a sell deck to one without.
+fn unrated_trunks(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
+    let is_rated = |config: &SharedConfig, tenant: &Name| {
+        config.tenants.iter().any(|it| it.name == *tenant && it.rating.sell_deck.is_some())
+    };
+    let moved = new.trunks.iter().filter_map(|trunk| {
+        let (name, to) = (&trunk.name, &trunk.tenant);
+        let from = &old.trunks.iter().find(|it| it.name == *name)?.tenant;
+        (from != to && is_rated(old, from) && !is_rated(new, to)).then(|| {
+            format!(
+                "moves trunk \"{name}\" from tenant \"{from}\" to \"{to}\", which has no sell \
+                 deck: its calls are no longer priced or bound by spend limits"
+            )
+        })
+    });
+    moved.collect()
 }
 
 /// Describes the wildcards that the plan adds to the emergency numbers of an active version.

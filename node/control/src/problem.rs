@@ -122,7 +122,7 @@ impl From<ClusterApiError> for Problem {
 fn of_config(error: &ClusterApiError, detail: String) -> Problem {
     match error {
         ClusterApiError::Config(PlanError::Edit(EditError::Unknown(..))) => {
-            NotFound::problem(detail, "GET /v1/config shows the configuration")
+            NotFound::problem(detail, "list the existing ones, as with holdline route list")
         }
         ClusterApiError::Config(PlanError::Edit(EditError::Needed { .. })) => {
             InUse::problem(detail, "change or remove the resources that refer to it first")

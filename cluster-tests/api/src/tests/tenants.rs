@@ -30,6 +30,17 @@ async fn one_request_creates_or_edits_a_tenant_with_its_limits() {
 }
 
 #[tokio::test]
+async fn moving_a_trunk_to_a_tenant_without_prices_needs_confirmation() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, "PUT /v1/decks/retail prefix,rate (EUR)\n49,0.01\n").await;
+    accepted(&cluster, r#"PATCH /v1/tenants/globex {"sell_deck": "retail"}"#).await;
+    accepted(&cluster, r#"PUT /v1/trunks/pbx {"tenant": "globex", "address": "192.0.2.88"}"#).await;
+    let moved = run(&cluster, r#"PATCH /v1/trunks/pbx {"tenant": "globix"}"#).await;
+    assert!(moved.status.is_client_error(), "{}", moved.body);
+    assert!(moved.body.contains("no longer priced"), "{}", moved.body);
+}
+
+#[tokio::test]
 async fn a_fraud_rule_that_could_never_act_is_rejected() {
     let cluster = TestCluster::of(1);
     for (keys, problem) in [

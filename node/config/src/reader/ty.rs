@@ -144,7 +144,10 @@ pub(crate) fn reference(section: &str, names: &[&str]) -> impl Type<Output = Nam
         if names.contains(&text) {
             return Ok(text.into());
         }
-        let add = format!("add a [[{section}]] with this name");
+        let add = match section {
+            "deck" => "import it first with `holdline deck apply NAME FILE`".to_owned(),
+            _ => format!("add a [[{section}]] with this name"),
+        };
         let problem = format!("there is no {} {text:?}", section.replace('_', " "));
         Err(invalid(problem, suggest(text, names.iter().copied(), &add)))
     })

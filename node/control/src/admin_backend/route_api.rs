@@ -60,6 +60,9 @@ impl NodeApi {
                 {
                     found.rejection = Some(cause);
                 }
+                if found.rejection.is_some() {
+                    found.targets.clear();
+                }
             }
             Ok::<_, StateError>(found)
         })
