@@ -268,19 +268,21 @@ impl<T> ActiveLeg<'_, T> {
         self.send(dialog, Request::new(kind, Method::Bye, content), resend_at);
     }
 
-    /// Retries our BYE with credentials if `response` challenges its first try. Returns whether it
-    /// did.
-    pub fn retry_bye(&mut self, response: &Message, content: Content<'_>) -> bool {
+    /// Retries our BYE once, without content, if `response` challenges its first try or that had
+    /// relayed content. Returns whether it did.
+    pub fn retry_bye(&mut self, response: &Message, had_content: bool) -> bool {
         let cseq = response.cseq().number;
         let first = self.view.dialog().filter(|it| it.local_cseq.saturating_add(1) == cseq);
         let Some(dialog) = first else { return false };
         let authorization =
             self.view.authorize(self.env.routing, response, address(dialog).uri, None);
-        if authorization.is_none() {
+        if authorization.is_none() && (!had_content || matches!(response.status(), Some(401 | 407)))
+        {
             return false;
         }
         self.leg.finish(RequestKind::Bye(cseq));
-        let request = Request::new(RequestKind::Bye(cseq.saturating_add(1)), Method::Bye, content);
+        let request =
+            Request::new(RequestKind::Bye(cseq.saturating_add(1)), Method::Bye, Content::Empty);
         self.send(dialog, Request { authorization, ..request }, None);
         true
     }

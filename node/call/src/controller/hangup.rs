@@ -4,8 +4,8 @@
 use holdline_leg::reply::{q850_of, status_of};
 use holdline_leg::{Content, RequestKind, Served};
 use holdline_model::{
-    CallChange, CancelCause, Cause, End, EndReason, Fail, HangupBy, LegId, LegState, Millis, Phase,
-    Side,
+    CallChange, CancelCause, Cause, Dialog, End, EndReason, Fail, HangupBy, LegId, LegState,
+    Millis, Phase, Side,
 };
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
@@ -13,6 +13,8 @@ use super::dialer::{self, is_superseded};
 use super::liveness::Liveness;
 use super::scope::{CallEvent, NO_DIALOG, Scope};
 use crate::{DropReason, Event, Unconfirmed};
+
+const MAX_RELAYED_BYE_BYTES: usize = 4 << 10;
 
 /// The BYE or CANCEL that ends the call, whose Reason and other content are relayed. It is not
 /// replicated: a new owner sends the same transactions without that content.
@@ -49,9 +51,10 @@ impl Hangup {
 
     /// Handles the final response to our BYE.
     pub(super) fn on_bye_response(&self, cx: &mut Scope<'_>, leg: LegId, response: &Message) {
-        let content = self.content(cx);
+        // A customer could otherwise keep the carrier connected with a BYE that the carrier rejects.
+        let had_content = matches!(self.content(cx), Content::Relayed(_));
         let is_failure = matches!(status_of(response), 300..=407 | 409..=480 | 482..);
-        if is_failure && !cx.leg(leg).retry_bye(response, content) {
+        if is_failure && !cx.leg(leg).retry_bye(response, had_content) {
             // The call has ended for us regardless (section 15.1.1), but the carrier may keep
             // billing it.
             cx.out.event(Event::GaveUp { call: cx.record.call, what: Unconfirmed::Bye });
@@ -61,6 +64,9 @@ impl Hangup {
     fn content(&self, cx: &Scope<'_>) -> Content<'_> {
         let bye =
             self.request().filter(|it| *it.method() == Method::Bye && cx.record.answer.is_some());
+        // The recipient would reject an unknown extension, and may never get a large message.
+        let bye =
+            bye.filter(|it| it.require().is_empty() && it.bytes().len() <= MAX_RELAYED_BYE_BYTES);
         bye.map_or(Content::Empty, Content::Relayed)
     }
 }
@@ -96,8 +102,10 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
             };
             let mut end = with_byes(cx, by, reason.cause(200), Some(leg));
             for (other, number) in &mut end.byes {
-                // The relayed BYE takes its translated CSeq number in the other dialog.
-                *number = record.dialog(*other).map_or(0, |it| it.relayed_cseq(cseq)).max(*number);
+                // The relayed BYE takes its translated CSeq number in the other dialog, but leaves one
+                // for a retry.
+                let relayed = record.dialog(*other).map_or(0, |it| it.relayed_cseq(cseq));
+                *number = relayed.min(Dialog::MAX_CSEQ - 1).max(*number);
             }
             (end.hung_up, end.q850) = (Some((leg, cseq)), q850_of(&request.message));
             cx.propose(CallChange::End(end), Some(CallEvent::Request(leg, request)));

@@ -193,3 +193,24 @@ fn bye_headers_and_body_are_relayed() {
         assert_eq!(values(&passed, "Call-ID").len(), 1);
     }
 }
+
+#[test]
+fn a_caller_cannot_keep_the_callee_connected_with_a_bye_that_it_rejects() {
+    let padding = format!("X-Padding: {}", "x".repeat(5_000));
+    for (field, is_relayed) in [("Date: never", true), ("Require: foo", false), (&padding, false)] {
+        let mut world = World::new();
+        let (_, ok) = world.up();
+        let bye = request_from_caller("BYE", (1 << 31) - 1, &ok, "");
+        world.receive(caller(), bye.replace("Max-Forwards", &format!("{field}\r\nMax-Forwards")));
+        let mut sent = world.expect_sent("BYE > target0");
+        let has_field = |sent: &Sent| String::from_utf8_lossy(&sent.bytes).contains(field);
+        assert_eq!(has_field(&sent), is_relayed);
+        if is_relayed {
+            let first = sent.message();
+            world.receive(target(0), response(&first, 400, ""));
+            sent = world.expect_sent("BYE > target0");
+            assert_eq!(sent.message().cseq().number, first.cseq().number + 1);
+        }
+        assert!(!has_field(&sent));
+    }
+}

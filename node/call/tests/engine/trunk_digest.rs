@@ -177,6 +177,8 @@ fn a_rejected_bye_is_reported_once() {
         world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
         let bye = world.expect_sent("BYE > target0").message();
         world.receive(target(0), response(&bye, status, ""));
+        let bye = if is_reported { world.expect_sent("BYE > target0").message() } else { bye };
+        world.receive(target(0), response(&bye, status, ""));
         world.receive(target(0), response(&bye, status, ""));
         let what = Unconfirmed::Bye;
         let reports = world
