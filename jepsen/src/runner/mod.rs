@@ -250,7 +250,12 @@ impl Run<'_> {
 
     async fn wait_over(&mut self) {
         let deadline = Instant::now() + END_LIMIT;
-        while self.calls.still_open() > 0 && Instant::now() < deadline {
+        // The calls of the balance workload are no operations, and may last for seconds.
+        let is_spending = || {
+            let caller = self.world.agents.caller.ledger();
+            self.plan.workload == Workload::Balance && caller.entries().iter().any(|it| !it.over)
+        };
+        while (self.calls.still_open() > 0 || is_spending()) && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
