@@ -40,7 +40,7 @@ impl Hangup {
     pub(super) fn release(&self, cx: &mut Scope<'_>, id: LegId, resend_at: Option<Millis>) {
         let is_due = cx.record.leg(id).is_some_and(|leg| leg.state == LegState::Releasing)
             && !cx.record.is_notifying(id);
-        let content = self.content(cx);
+        let content = self.content(cx, id);
         let is_cut = cx.view(id).is_cut();
         let mut leg = cx.leg(id);
         if is_due && (is_cut || !leg.leg.served(Served::Invite).is_some_and(|it| it.awaits_ack())) {
@@ -52,7 +52,7 @@ impl Hangup {
     /// Handles the final response to our BYE.
     pub(super) fn on_bye_response(&self, cx: &mut Scope<'_>, leg: LegId, response: &Message) {
         // A customer could otherwise keep the carrier connected with a BYE that the carrier rejects.
-        let had_content = matches!(self.content(cx), Content::Relayed(_));
+        let had_content = matches!(self.content(cx, leg), Content::Relayed(_));
         let is_failure = matches!(status_of(response), 300..=407 | 409..=480 | 482..);
         if is_failure && !cx.leg(leg).retry_bye(response, had_content) {
             // The call has ended for us regardless (section 15.1.1), but the carrier may keep
@@ -61,7 +61,11 @@ impl Hangup {
         }
     }
 
-    fn content(&self, cx: &Scope<'_>) -> Content<'_> {
+    fn content(&self, cx: &Scope<'_>, to: LegId) -> Content<'_> {
+        // A paying caller could craft a BYE that the carrier drops, and talk on after its CDR.
+        if cx.record.sell_rate().is_some() && cx.record.side_of(to) != Some(Side::Caller) {
+            return Content::Empty;
+        }
         let bye =
             self.request().filter(|it| *it.method() == Method::Bye && cx.record.answer.is_some());
         // The recipient would reject an unknown extension, and may never get a large message.

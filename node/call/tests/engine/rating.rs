@@ -463,3 +463,13 @@ fn a_long_call_has_one_interim_record_an_hour_and_one_cdr() {
     world.state.apply(&Command::Cdr(CdrCommand::Purge(purge)));
     assert_eq!(interim(&world), [""; 0], "they are purged like CDRs");
 }
+
+#[test]
+fn nothing_of_a_paying_callers_bye_reaches_the_carrier() {
+    let mut world = Setup::default().world();
+    let (_, ok) = world.up();
+    let bye = request_from_caller("BYE", 2, &ok, "");
+    world.receive(caller(), bye.replace("Max-Forwards", "Date: never\r\nMax-Forwards"));
+    let sent = world.expect_sent("BYE > target0");
+    assert!(!String::from_utf8_lossy(&sent.bytes).contains("Date: never"));
+}
