@@ -88,7 +88,8 @@ impl Setup {
             cluster.configure(&network.fill_in(text), "ops");
         }
         cluster.grant("grafana", AccessRole::Viewer, None);
-        let ban = cluster.api.ban("198.51.100.7".parse().unwrap(), DAY_MS, BanScope::New);
+        let ban =
+            cluster.api.protection().ban("198.51.100.7".parse().unwrap(), DAY_MS, BanScope::New);
         cluster.block_on(ban).unwrap();
         cluster
     }

@@ -30,13 +30,13 @@ pub(super) async fn check(
     }
     let peer = request.extensions().get::<RequestSource>();
     let source = peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.0.to_canonical());
-    let mut allowed = options.api.allow(source, false);
+    let mut allowed = options.api.protection().allow(source, false);
     for _ in 0..MAX_RETRIES {
         if !matches!(allowed, Allowed::Wait(_)) {
             break;
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
-        allowed = options.api.allow(source, true);
+        allowed = options.api.protection().allow(source, true);
     }
     match allowed {
         Allowed::Pass => next.run(request).await,

@@ -49,7 +49,7 @@ mod suspended_calls;
 pub use admin_backend::{
     ActiveDeck, BalanceApi, CallFilter, CallQuery, CursorApi, DeckUpload, DeckVersionApi,
     ImportedRates, KeyGrant, KeyRequest, NodeApi, NumberApi, Page, PersonalData, PrivacyApi,
-    PrivacyCursor, SummaryApi, TenantApi, is_join_token,
+    PrivacyCursor, ProtectionApi, SummaryApi, TenantApi, is_join_token,
 };
 pub use drain::drain;
 pub use error::ClusterApiError;

@@ -41,7 +41,11 @@ async fn invalid_bans_are_explained() {
         let problem = run(&cluster, &format!("POST {path}")).await.problem();
         assert!(problem.status == 400 && problem.detail.contains(part), "{path}: {problem:?}");
     }
-    assert_eq!(cluster.api.bans().len(), 1, "only the ban that the cluster starts with");
+    assert_eq!(
+        cluster.api.protection().bans().len(),
+        1,
+        "only the ban that the cluster starts with"
+    );
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ use crate::{AdminOptions, Caller};
     responses((status = 200, description = "The status", body = ProtectionView)),
 )]
 pub(crate) async fn protection(State(options): State<AdminOptions>) -> Json<ProtectionView> {
-    Json(options.api.protection())
+    Json(options.api.protection().status())
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -57,7 +57,7 @@ pub(crate) async fn top(
         let detail = format!("limit {limit} is out of range");
         return Err(BadRequest::problem(detail, format!("use 1 to {MAX_TOP}")));
     }
-    Ok(Json(TopView::new(dimension, options.api.top(dimension, limit, here))))
+    Ok(Json(TopView::new(dimension, options.api.protection().top(dimension, limit, here))))
 }
 
 const DEFAULT_TOP: usize = 20;
@@ -83,7 +83,7 @@ impl BanPath {
     responses((status = 200, description = "All active bans", body = PageView<BanView>)),
 )]
 pub(crate) async fn bans(State(options): State<AdminOptions>) -> Json<PageView<BanView>> {
-    let items = options.api.bans().iter().map(BanView::from).collect();
+    let items = options.api.protection().bans().iter().map(BanView::from).collect();
     Json(PageView { items, next: None })
 }
 
@@ -113,7 +113,7 @@ pub(crate) async fn add_ban(
         BanExtent::New => BanScope::New,
         BanExtent::All => BanScope::All,
     };
-    let ban = options.api.ban(block, duration_s * 1000, scope).await?;
+    let ban = options.api.protection().ban(block, duration_s * 1000, scope).await?;
     caller.changed("ban", &(), &BanView::from(&ban));
     Ok((StatusCode::CREATED, Json(BanView::from(&ban))))
 }
@@ -130,7 +130,7 @@ pub(crate) async fn remove_ban(
     PathParams(path): PathParams<BanPath>,
 ) -> Result<StatusCode, Problem> {
     let block = path.block()?;
-    options.api.lift_ban(block).await?;
+    options.api.protection().lift_ban(block).await?;
     caller.changed("ban.cidr", &block.to_string(), &());
     Ok(StatusCode::NO_CONTENT)
 }

@@ -13,17 +13,30 @@ use tokio::sync::oneshot;
 use super::api::NodeApi;
 use crate::error::ClusterApiError;
 
+/// The bans, top talkers and overload status of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct ProtectionApi<'a>(&'a NodeApi);
+
 impl NodeApi {
+    /// Returns the part of the backend that concerns protection against floods.
+    #[must_use]
+    pub const fn protection(&self) -> ProtectionApi<'_> {
+        ProtectionApi(self)
+    }
+}
+
+impl ProtectionApi<'_> {
     /// Returns this node's protection status.
-    pub fn protection(&self) -> ProtectionView {
-        let (sources, max_sources) = self.protection.sources();
-        let (calls, (overload, load)) = (self.protection.gate.counts(), self.protection.overload());
+    pub fn status(self) -> ProtectionView {
+        let (sources, max_sources) = self.0.protection.sources();
+        let (calls, (overload, load)) =
+            (self.0.protection.gate.counts(), self.0.protection.overload());
         let cps_limit = match overload {
             OverloadState::Open => None,
             OverloadState::Limited { per_second } => Some(per_second),
         };
         ProtectionView {
-            node: self.me.0,
+            node: self.0.me.0,
             overload: OverloadView {
                 limited: cps_limit.is_some(),
                 cps_limit,
@@ -36,63 +49,69 @@ impl NodeApi {
             emergency_calls: calls.emergencies,
             sources,
             max_sources,
-            bans: self.protection.bans.load().active(self.clock.now()).count(),
-            leases: self.protection.allowances.status().iter().map(Into::into).collect(),
+            bans: self.0.protection.bans.load().active(self.0.clock.now()).count(),
+            leases: self.0.protection.allowances.status().iter().map(Into::into).collect(),
         }
     }
 
     /// Charges an API request from `source` against the cluster's rate limits. `again` marks a
     /// retry after [`Allowed::Wait`].
-    pub fn allow(&self, source: IpAddr, again: bool) -> Allowed {
+    pub fn allow(self, source: IpAddr, again: bool) -> Allowed {
         let request = LimitRequest {
             operation: Operation::Api,
-            pop: &self.pop,
+            pop: &self.0.pop,
             tenant: "",
             trunk: "",
             source,
             caller: "",
             called: "",
         };
-        self.protection.allowances.take(&request, again)
+        self.0.protection.allowances.take(&request, again)
     }
 
     /// Returns the heavy hitters of one dimension, across all reachable nodes or, with `here`, on
     /// this node only.
-    pub fn top(&self, dimension: TopDimension, limit: usize, here: bool) -> TopList {
-        let now_ns = self.clock.elapsed_ns();
+    pub fn top(self, dimension: TopDimension, limit: usize, here: bool) -> TopList {
+        let now_ns = self.0.clock.elapsed_ns();
         if here {
-            return self.protection.tops.local(dimension, now_ns, limit);
+            return self.0.protection.tops.local(dimension, now_ns, limit);
         }
-        self.protection.tops.merged(dimension, now_ns, limit, &self.gossiped.borrow())
+        self.0.protection.tops.merged(dimension, now_ns, limit, &self.0.gossiped.borrow())
     }
 
     /// Returns all active bans, ordered by prefix.
-    pub fn bans(&self) -> Vec<Ban> {
-        self.protection.bans.load().active(self.clock.now()).map(|ban| self.in_utc(*ban)).collect()
+    pub fn bans(self) -> Vec<Ban> {
+        self.0
+            .protection
+            .bans
+            .load()
+            .active(self.0.clock.now())
+            .map(|ban| self.in_utc(*ban))
+            .collect()
     }
 
     /// Bans a CIDR prefix. Other nodes learn of the ban within about a second.
     pub async fn ban(
-        &self,
+        self,
         block: Cidr,
         for_ms: u64,
         scope: BanScope,
     ) -> Result<Ban, ClusterApiError> {
-        let until = self.clock.now().plus_ms(for_ms);
+        let until = self.0.clock.now().plus_ms(for_ms);
         let (reply, outcome) = oneshot::channel();
-        self.protection.submit(BanEvent::Add { block, until, scope, reply });
+        self.0.protection.submit(BanEvent::Add { block, until, scope, reply });
         Ok(self.in_utc(outcome.await.map_err(|_| ClusterApiError::Overloaded)??))
     }
 
     /// Removes a ban from all nodes.
-    pub async fn lift_ban(&self, block: Cidr) -> Result<(), ClusterApiError> {
+    pub async fn lift_ban(self, block: Cidr) -> Result<(), ClusterApiError> {
         let (reply, outcome) = oneshot::channel();
-        self.protection.submit(BanEvent::Remove { block, reply });
+        self.0.protection.submit(BanEvent::Remove { block, reply });
         Ok(outcome.await.map_err(|_| ClusterApiError::Overloaded)??)
     }
 
-    fn in_utc(&self, ban: Ban) -> Ban {
-        let offset = self.clock.read().offset;
+    fn in_utc(self, ban: Ban) -> Ban {
+        let offset = self.0.clock.read().offset;
         Ban { at: offset.to_utc(ban.at), until: offset.to_utc(ban.until), ..ban }
     }
 }

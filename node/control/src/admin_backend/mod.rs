@@ -56,6 +56,7 @@ mod trace_api;
 mod validation;
 
 pub use api::NodeApi;
+pub use api_protection::ProtectionApi;
 pub use balance_api::BalanceApi;
 pub use deck_api::{ActiveDeck, DeckUpload, DeckVersionApi, ImportedRates};
 pub use join_tokens::{KeyGrant, KeyRequest, is_join_token};
