@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use holdline_leg::dialog::name_addr;
 use holdline_leg::header_policy::{is_named, is_withheld};
 use holdline_model::{Admit, Millis, Name, StirResult, Target};
-use holdline_routing::{Author, CallOrigin, Routing, RuleStage, Rules, relayed_parameters};
+use holdline_routing::{
+    Author, CallOrigin, Routing, RuleStage, Rules, for_to_header, relayed_parameters,
+};
 use holdline_sip::message::{Address, Builder, Header, Identity, ListItems, Message, Uri};
 
 use crate::environment::Environment;
@@ -34,11 +36,12 @@ pub(crate) fn of(admit: &Admit, invite: &Message, ours: IpAddr) -> String {
 }
 
 /// Returns the To for a call to `dialled`, with the parameters of the caller's To, and with its
-/// display name if it names the number that the caller dialed. Returns `None` if there is nothing to
-/// add to the plain URI.
+/// display name if it names the number that the caller dialed. Returns `None` if that is just
+/// the plain URI.
 pub(crate) fn callee(dialled: &str, invite: &Message, author: Author) -> Option<String> {
     let (to, ours) = (invite.to(), Uri::parse(dialled).ok()?);
-    let mut uri = dialled.to_owned();
+    let plain = for_to_header(dialled, author);
+    let mut uri = plain.clone();
     let theirs = Uri::parse(to.uri).ok().filter(|it| it.is_sip() == ours.is_sip());
     let parameters = relayed_parameters(theirs.map_or("", |it| it.params), author);
     for parameter in parameters.split(';').skip(1).filter(|_| ours.headers.is_none()) {
@@ -49,7 +52,8 @@ pub(crate) fn callee(dialled: &str, invite: &Message, author: Author) -> Option<
     let is_dialed = invite.request_uri().map(Routing::number) == Some(Routing::number(to.uri));
     let raw = if is_dialed && !is_number_named(to.raw) { to.raw } else { &[][..] };
     let text = name_addr(&Identity { raw, uri: &uri, ..to }) + &header_parameters(to.raw, author);
-    (text.len() > dialled.len() + "<>".len() && text.len() <= MAX_TO_BYTES).then_some(text)
+    let text = if text.len() <= MAX_TO_BYTES { text } else { format!("<{plain}>") };
+    (text != format!("<{dialled}>")).then_some(text)
 }
 
 /// A longer To is reduced to its URI, because each target stores a copy.

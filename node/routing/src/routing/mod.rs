@@ -62,7 +62,7 @@ pub use trunk::{Trunk, TrunkProxy};
 
 pub use dialled::with_number;
 pub use holdline_model::plain;
-pub use parameters::{Author, relayed_parameters, with_user_phone};
+pub use parameters::{Author, for_to_header, relayed_parameters, with_user_phone};
 
 /// All trunks, trunk groups and routes of one configuration version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -88,6 +88,24 @@ pub fn relayed_parameters(text: &str, author: Author) -> String {
     kept.flat_map(|parameter| [";", parameter]).collect()
 }
 
+/// Returns a dialed URI for the To header, by which some carriers route: without the parameters that
+/// only a network may set, unless a network wrote it.
+#[must_use]
+pub fn for_to_header(dialled: &str, author: Author) -> String {
+    let is_kept = |parameter: &&str| {
+        let name = plain(parameter.split('=').next().unwrap_or_default());
+        // A local number is invalid without its context (RFC 3966 section 5.1.5).
+        author == Author::Network
+            || name.eq_ignore_ascii_case("phone-context")
+            || !OF_A_NETWORK.iter().any(|it| it.eq_ignore_ascii_case(&name))
+    };
+    let filtered = |part: &str| {
+        let mut pieces = part.split(';');
+        pieces.next().into_iter().chain(pieces.filter(is_kept)).collect::<Vec<_>>().join(";")
+    };
+    dialled.split('@').map(filtered).collect::<Vec<_>>().join("@")
+}
+
 /// Returns the parameters of a dialed URI for the user part and for the end of a trunk's Request-URI.
 /// Those of a `tel:` URI belong to the number (RFC 3261 section 19.1.6).
 pub(super) fn for_trunk(dialled: &str, author: Author) -> [String; 2] {
@@ -133,6 +151,17 @@ mod tests {
             ("urn:service:sos;x", Author::Network, ["", ""]),
         ] {
             assert_eq!(for_trunk(uri, author), expected, "{uri} {author:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_network_can_put_a_routing_number_into_the_to_header() {
+        for (uri, expected) in [
+            ("sip:+49;R%4e=+882;isub=3@h;cic=1;user=phone", "sip:+49;isub=3@h;user=phone"),
+            ("tel:30;npdi;phone-context=+49", "tel:30;phone-context=+49"),
+        ] {
+            assert_eq!(for_to_header(uri, Author::Subscriber), expected);
+            assert_eq!(for_to_header(uri, Author::Network), uri);
         }
     }
 
