@@ -11,7 +11,6 @@ use holdline_api::TrunkRegistrationView;
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
-use holdline_model::privacy::CdrErasure;
 use holdline_model::{
     CallId, CallRecord, Cdr, CdrId, CdrRange, ClockReading, ClusterId, Command, Listener, Millis,
     Name, NodeId, SetTrunk, SlotRecord, Transport, TrunkDirection,
@@ -200,7 +199,7 @@ impl NodeApi {
                 scanned += page.calls.len();
                 for call in page.calls {
                     after = Some(call.call);
-                    if query.matches(&call) && !is_erased(state, &call)? {
+                    if query.matches(&call) && !state.is_erased(&call)? {
                         items.push(call);
                     }
                     if items.len() >= query.limit {
@@ -221,7 +220,7 @@ impl NodeApi {
         call: CallId,
     ) -> Result<Option<(CallRecord, Option<SlotRecord>)>, ClusterApiError> {
         let record = self.read(move |state| match state.call(call)? {
-            Some(record) if is_erased(state, &record)? => Ok::<_, StateError>(None),
+            Some(record) if state.is_erased(&record)? => Ok::<_, StateError>(None),
             record => Ok(record),
         });
         Ok(record
@@ -572,10 +571,3 @@ const LINEARIZE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of checks for whether a write has been applied.
 const APPLY_POLLS: u32 = 100;
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Returns whether a number has been erased from the CDR of an ended call. Its tombstone must
-/// still absorb retransmissions, but is no longer shown.
-fn is_erased(state: &StateReader, call: &CallRecord) -> Result<bool, StateError> {
-    let Some(end) = &call.end else { return Ok(false) };
-    Ok(state.keyed::<CdrErasure>(&CdrErasure::key(end.cdr))?.is_some())
-}

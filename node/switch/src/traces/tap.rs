@@ -238,9 +238,10 @@ impl TraceTap {
         let mut owners = history.iter().rev().skip_while(|span| span.epoch > epoch);
         let Some(ours) = owners.next() else { return };
         let handover = Handover { from: owners.next().unwrap_or(ours).node, reason: ours.reason };
-        self.observe(now, || {
-            Observation::Gained(slot, handover, calls.iter().map(Into::into).collect())
-        });
+        let state = self.traces.state.clone();
+        // A new trace would bring back a number that has been erased.
+        let calls = calls.iter().filter(|call| matches!(state.is_erased(call), Ok(false)));
+        self.observe(now, || Observation::Gained(slot, handover, calls.map(Into::into).collect()));
     }
 
     fn unsent(&mut self, now: Millis, branch: Option<&str>, reason: &str) {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use holdline_codec::decode_prefix;
 use holdline_limit::LimitTable;
 use holdline_model::number::NumberTable;
+use holdline_model::privacy::CdrErasure;
 use holdline_model::{
     Aor, CallId, CallRecord, CdrCutoff, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
     DisabledTrunks, Format, IdentifierKey, Keyed, KeyedRecords, LocationRecord, Millis, NodeId,
@@ -225,6 +226,13 @@ impl StateReader {
     /// Returns the record of type `R` with the given key. Like the scans, it may block on disk I/O.
     pub fn keyed<R: Keyed>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
         KeyedWrites::default().get(&self.shared, key)
+    }
+
+    /// Returns whether a number has been erased from the CDR of an ended call. Its tombstone must
+    /// still absorb retransmissions, but must no longer be shown or traced.
+    pub fn is_erased(&self, call: &CallRecord) -> Result<bool, StateError> {
+        let Some(end) = &call.end else { return Ok(false) };
+        Ok(self.keyed::<CdrErasure>(&CdrErasure::key(end.cdr))?.is_some())
     }
 
     /// Returns the first `limit` records of type `R` with keys at or after `from`.
