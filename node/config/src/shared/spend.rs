@@ -20,7 +20,7 @@ impl SharedConfig {
 }
 
 /// Reads the keys into limits that have no currency yet.
-pub(super) fn read(table: &Table<'_>) -> SpendLimits {
+pub(super) fn read(table: &Table<'_>, tenant: &str) -> SpendLimits {
     keys! { table:
         /// Whether calls are possible only while the balance is positive. It is the same as
         /// `credit_limit = 0`. Pay in with `holdline tenant top-up`.
@@ -40,12 +40,12 @@ pub(super) fn read(table: &Table<'_>) -> SpendLimits {
         table.error("low_balance", invalid(problem, "set `prepaid = true` or `credit_limit`"));
     }
     if let Some(limit) = credit_limit.filter(|limit| prepaid && *limit > Money::ZERO) {
-        let warning = format!("a prepaid tenant also has a `credit_limit` of {limit}");
+        let warning = format!("tenant `{tenant}` is prepaid but has a `credit_limit` of {limit}");
         table.warn(format!("{warning}, and may spend that much without paying: remove one key"));
     }
     if credit.or(daily_limit).is_some() && !table.has("sell_deck") {
-        let warning = "a tenant has a spend limit but no `sell_deck`, so its calls cost nothing";
-        table.warn(format!("{warning} and the limit never applies"));
+        let warning = format!("tenant `{tenant}` has a spend limit but no `sell_deck`");
+        table.warn(format!("{warning}, so its calls cost nothing and the limit never applies"));
     }
     SpendLimits { currency: None, credit, daily: daily_limit, low_balance }
 }

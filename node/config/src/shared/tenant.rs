@@ -44,7 +44,7 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfi
     }
     table.unique("name", name.as_ref());
     let capacity = super::fraud::read_of_tenant(table);
-    let spend = super::spend::read(table);
+    let spend = super::spend::read(table, name.as_deref().unwrap_or_default());
     let rating = super::rating::read(table, deck_names);
     Some(TenantConfig { name: name?, capacity, description, rating, spend, inbound })
 }
