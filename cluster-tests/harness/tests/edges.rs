@@ -54,6 +54,8 @@ async fn spoofed_datagrams_do_not_get_the_victim_banned() {
     let (victim, outsider) = (site.address(130, 0), site.address(131, 0));
     let domain = node.ip().to_string();
     add_user(&cluster, &format!("8001@{domain}"));
+    // Guesses at the victim's own account would meet the limit per account, which is not about addresses.
+    add_user(&cluster, &format!("8002@{domain}"));
     let own = UdpSocket::bind(outsider).unwrap();
     own.set_read_timeout(Some(LIMIT)).unwrap();
     own.send_to(register("8001", &domain, 1, None).as_bytes(), node).unwrap();
@@ -64,7 +66,7 @@ async fn spoofed_datagrams_do_not_get_the_victim_banned() {
     // On a single host, binding the victim's address is enough to spoof it.
     let forged = UdpSocket::bind(victim).unwrap();
     for number in 2..100 {
-        let guess = register("8001", &domain, number, Some(nonce));
+        let guess = register("8002", &domain, number, Some(nonce));
         forged.send_to(guess.as_bytes(), node).unwrap();
     }
     for number in 100..4_000 {
@@ -80,7 +82,7 @@ async fn spoofed_datagrams_do_not_get_the_victim_banned() {
     let started = Instant::now();
     let expected = format!("{}/32", outsider.ip());
     for number in 4_000.. {
-        let guess = register("8001", &domain, number, Some(nonce));
+        let guess = register("8002", &domain, number, Some(nonce));
         forged.send_to(guess.as_bytes(), node).unwrap();
         let bans = cluster.admin(1).fetch(api::list_bans()).await.unwrap().items;
         assert!(bans.iter().all(|ban| ban.cidr == expected.as_str()), "{bans:?}");

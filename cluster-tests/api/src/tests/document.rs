@@ -113,6 +113,8 @@ async fn every_example_of_a_read_gets_the_documented_response() {
     put(&cluster, "/v1/nodes/2/test-calls/monday", "{}").await;
     let top_up = operations().into_iter().find(|it| it.2["operationId"] == "topUp").unwrap();
     assert_eq!(send(cluster.options(), example(&top_up, call, None)).await.status, 201);
+    let import = operations().into_iter().find(|it| it.2["operationId"] == "putDeck").unwrap();
+    assert_eq!(send(cluster.options(), example(&import, call, None)).await.status, 200);
     // No call of a test lasts the hour after which it would get an interim record.
     let interim = InterimRecord(records::cdr(0));
     cluster.tamper(|tables| tables.put_keyed(&InterimRecord::key(interim.0.id), &interim).unwrap());
