@@ -53,11 +53,13 @@ impl Pager {
         };
         let table: AlarmTable = state.keyed(&[])?.unwrap_or_default();
         let (_, taken) = *self.received.lock();
-        // These alarms may outlast healing: it does not reset clocks, and only a call shows that a
-        // user agent is reachable again.
+        // These alarms may outlast healing: it does not reset clocks, rejected calls count for two
+        // minutes, and only a call shows that a user agent is reachable again.
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
-        let keys = keys
-            .filter(|it| it.kind != "clock_skew" && !["callee", "backup"].contains(&&*it.subject));
+        let keys = keys.filter(|it| {
+            !["clock_skew", "calls_rejected"].contains(&&*it.kind)
+                && !["callee", "backup"].contains(&&*it.subject)
+        });
         let lasting: Vec<_> = keys.collect();
         let is_right = matches!(lasting[..], [one] if config.text.contains(&format!("{:?}\naddress", one.subject)));
         Ok((!is_right || taken != table.last_event).then(|| {
