@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use holdline_model::international;
+
 /// A prefix of up to 15 digits. Each digit is stored as a nibble with the value digit + 1, starting
 /// at the most significant one, so numeric order equals lexicographic order. The default value is
 /// the empty prefix, which matches every number.
@@ -45,12 +47,6 @@ impl fmt::Display for DialPrefix {
         let mut nibbles = (0..self.len()).map(|position| self.0 >> (60 - 4 * position) & 0xf);
         nibbles.try_for_each(|nibble| write!(f, "{}", nibble.saturating_sub(1)))
     }
-}
-
-/// Strips `+` or an international call prefix. This is unambiguous because no country code starts
-/// with 0.
-pub(crate) fn international(number: &str) -> &str {
-    ["+", "00", "011"].iter().find_map(|exit| number.strip_prefix(exit)).unwrap_or(number)
 }
 
 const MAX_DIGITS: u32 = 15;

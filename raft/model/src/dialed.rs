@@ -8,6 +8,13 @@ pub fn normalized(number: &str) -> String {
     plain(number).chars().filter(|c| !matches!(c, '-' | '.' | '(' | ')')).collect()
 }
 
+/// Strips `+` or an international call prefix. This is unambiguous because no country code starts
+/// with 0.
+#[must_use]
+pub fn international(number: &str) -> &str {
+    ["+", "00", "011"].iter().find_map(|exit| number.strip_prefix(exit)).unwrap_or(number)
+}
+
 /// Returns the length of the country code (ITU-T E.164) with which these digits start.
 #[must_use]
 pub const fn country_code_digits(number: &[u8]) -> usize {

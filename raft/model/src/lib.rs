@@ -51,7 +51,7 @@ pub use certified::CertifiedNode;
 pub use cidr::{Cidr, InvalidCidr, is_private};
 pub use command::*;
 pub use criteria::{CallCriteria, InvalidStatusPattern, SearchedCall, StatusPattern};
-pub use dialed::{country_code_digits, normalized, plain};
+pub use dialed::{country_code_digits, international, normalized, plain};
 pub use flow::{Flow, Transport, TrunkKey};
 pub use format::Format;
 pub use identifier::{CallIdentifier, CallIdentifiers, IdentifierKind};

@@ -1,8 +1,9 @@
 //! Parsing of prefixes, prefix lists and ranges: `+49`, `44 7`, `1-268`, `15, 160, 170-179`.
 
+use holdline_model::international;
+
 use super::{RowProblem, lists};
 use crate::DialPrefix;
-use crate::prefix::international;
 
 /// Returns whether the cell is a single prefix of digits, with an optional `+`.
 pub(super) fn is_code(cell: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Detection of conventions that apply to a whole file, such as date order, decimal separator and
 //! currency.
 
-use holdline_model::Millis;
+use holdline_model::{Millis, international};
 
 use super::header::SheetHeader;
 use super::sheet::SheetReader;
@@ -178,7 +178,7 @@ impl SheetSurvey {
             let (prefix, price) = (header.cell(row, Column::Prefix), header.cell(row, rate));
             // Require a price, so that a footer such as "164000 records" is not counted as a
             // prefix.
-            let is_one = crate::prefix::international(prefix).starts_with('1');
+            let is_one = international(prefix).starts_with('1');
             survey.ones += usize::from(is_one && !price.is_empty());
             survey.hyphens_join |= codes::is_hyphenated(prefix);
             let mark = cells::decimal_mark(price);

@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use holdline_model::international;
+
 use super::sheet::{SheetReader, SheetRow};
 use super::vocabulary::{CellWords, HeadingKind, IRRELEVANT};
 use super::{ImportError, cells, codes, dates, shortened};
-use crate::prefix::international;
 use crate::{Column, DeckLayout};
 
 /// The header row of a file and the columns that it maps.

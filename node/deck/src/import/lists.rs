@@ -1,9 +1,10 @@
 //! The notations in which carriers list several prefixes in one cell: `4366, 4367`, `4366/4367`,
 //! `4366/7`, `4366 & 4367`, `43(66, 67)` and `436[6-7]`.
 
+use holdline_model::international;
+
 use super::RowProblem;
 use super::codes::{MAX_CODES, country_digits, is_digits};
-use crate::prefix::international;
 
 /// Splits a cell into its items, each a prefix or a range. `is_first` means that the items start
 /// with a country code. `spent` counts the prefixes that groups in brackets expand to.

@@ -433,6 +433,25 @@ fn a_rule_matches_by_the_sell_rate_or_else_the_cost_and_counts_transfers() {
 }
 
 #[test]
+fn a_prefix_matches_every_notation_that_a_deck_prices_as_that_prefix() {
+    let is_counted = |prefix: &str, called: &str, is_rated: bool| {
+        let prefixes = vec![prefix.into()];
+        let rule = FraudRule { prefixes, max_attempts: Some(0), suspends: true, ..rule() };
+        let dial = |admit: &mut Admit| {
+            admit.demand.called = called.to_owned();
+            admit.targets[0].cost = is_rated.then(|| rate(3));
+        };
+        World::with_rule(rule).call(dial).is_err()
+    };
+    for called in ["+8821234", "008821234", "0118821234", "8821234"] {
+        assert!(is_counted("+882", called, true), "{called}");
+        assert!(is_counted("882", called, true), "{called}");
+    }
+    assert!(!is_counted("+882", "08821234", true), "a national number");
+    assert!(!is_counted("+882", "8821", false), "an extension");
+}
+
+#[test]
 fn a_tenant_with_too_many_suspended_users_is_suspended_itself() {
     let rule = FraudRule { max_attempts: Some(0), is_per_user: true, suspends: true, ..rule() };
     let mut world = World::with_rule(rule);
