@@ -409,7 +409,10 @@ impl RejectReason {
             LimitReason::Disabled => Self::TrunkDisabled,
             LimitReason::Balance => Self::NoBalance,
             LimitReason::DailyLimit => Self::DailyLimit,
-            _ => Self::Limited,
+            LimitReason::Tokens
+            | LimitReason::Ceiling
+            | LimitReason::Calls
+            | LimitReason::Queue => Self::Limited,
         }
     }
 

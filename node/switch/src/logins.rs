@@ -19,6 +19,9 @@ use tokio::sync::Notify;
 
 use crate::clock::Clock;
 
+/// The number of wrong passwords for each login.
+type Failures = Vec<(Box<str>, u32)>;
+
 /// The node's view of the wrong passwords in the cluster.
 #[derive(Debug)]
 pub(crate) struct LoginCounter {
@@ -66,7 +69,7 @@ impl LoginCounter {
         }
     }
 
-    fn batch(&self) -> (Vec<(Box<str>, u32)>, Vec<(Name, SocketAddr)>) {
+    fn batch(&self) -> (Failures, Vec<(Name, SocketAddr)>) {
         let pending = self.pending.lock();
         let failures = pending.failures.iter().map(|(key, count)| (key.clone(), *count));
         let peers = pending.peers.iter().map(|(trunk, peer)| (trunk.clone(), *peer));

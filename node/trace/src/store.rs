@@ -15,6 +15,7 @@ use crate::{CallSummary, TraceBatch, TraceEntry, TraceEvent, TraceId, TraceKeys,
 
 /// A query to one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "one short-lived value per query")]
 pub enum TraceRequest {
     /// Returns the summaries that match a search.
     SearchTraces(TraceSearch),

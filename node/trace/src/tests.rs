@@ -411,7 +411,7 @@ fn a_tenant_sees_only_the_arrows_of_the_callee_leg() {
     };
     let ladder = canceled("SIP/2.0 180 X", 0);
     let reduced = ladder.clone().for_tenant(is_callers_trunk);
-    assert!(texts(&reduced, RowKind::Message).iter().any(|it| *it == "180 Ringing"));
+    assert!(texts(&reduced, RowKind::Message).contains(&"180 Ringing"));
     assert_eq!(
         [shows(&ladder), shows(&ladder.for_tenant(is_callers_trunk))],
         [[true; 4], [false; 4]]

@@ -174,7 +174,7 @@ mod tests {
         };
         let all = CallCriteria {
             number: "+44*".parse().ok(),
-            trunk: Some(carrier.clone()),
+            trunk: Some("carrier".into()),
             address: "192.0.2.0/24".parse().ok(),
             ..CallCriteria::default()
         };

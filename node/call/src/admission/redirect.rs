@@ -113,10 +113,8 @@ impl Router<'_> {
         let routing = Arc::clone(&self.env.routing);
         // Interpret contacts in the number format of the redirecting trunk, or the caller's if it
         // has no rules.
-        let dialled_by = routing
-            .trunk(&from.trunk)
-            .map(|it| &it.policy.inbound)
-            .filter(|it| !it.callee.is_empty());
+        let inbound = routing.trunk(&from.trunk).map(|it| &it.policy.inbound);
+        let dialled_by = inbound.filter(|it| !it.callee.is_empty());
         for contact in contacts(message) {
             let mut numbers = match self.is_same_number(&contact, record, from) {
                 true => self.screen(now, &caller, &invite, to, Some(Rules::NONE)),

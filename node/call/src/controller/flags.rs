@@ -20,7 +20,35 @@ pub(super) fn report(cx: &mut Scope<'_>, change: &CallChange) {
         CallChange::Fail(fail) | CallChange::DialFailed(fail) => {
             fail.is_answered_late.then_some((own, "answered_after_cancel"))
         }
-        _ => None,
+        CallChange::Attempt(_)
+        | CallChange::Redial(_)
+        | CallChange::Woken(_)
+        | CallChange::Early(_)
+        | CallChange::Cancel(_)
+        | CallChange::Answer(_)
+        | CallChange::Accepted(_)
+        | CallChange::AckSeen(_)
+        | CallChange::Reinviting(_)
+        | CallChange::Reinvited(_)
+        | CallChange::ReinviteAcked { .. }
+        | CallChange::Updated(_)
+        | CallChange::Retargeted { .. }
+        | CallChange::CseqAdvanced(_)
+        | CallChange::Pracked(_)
+        | CallChange::BranchFailed(_)
+        | CallChange::Released
+        | CallChange::LocalRequest(_)
+        | CallChange::Offer(_)
+        | CallChange::OfferAnswered(_)
+        | CallChange::Relocated(_)
+        | CallChange::Merged(_)
+        | CallChange::Verified(_)
+        | CallChange::Reserve
+        | CallChange::Interim
+        | CallChange::Notify(_)
+        | CallChange::Notified(_)
+        | CallChange::Left(_)
+        | CallChange::Link(_) => None,
     };
     if let Some((trunk, flag)) = flagged {
         cx.out.event(Event::Flagged { call: cx.record.call, trunk: trunk.clone(), flag });

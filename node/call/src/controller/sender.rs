@@ -25,13 +25,15 @@ pub(crate) fn accepts(
     (record, leg): (&CallRecord, LegId),
     request: &ReceivedRequest,
 ) -> bool {
-    let is_accepted = is_peer(env, record, leg, request.flow);
-    match request.message.method() {
-        _ if is_accepted => {}
-        Method::Ack => out.dropped(DropReason::UnexpectedSource),
-        _ => out.reject(request, (ErrorResponse::Forbidden, RejectReason::UnexpectedSource)),
+    if is_peer(env, record, leg, request.flow) {
+        return true;
     }
-    is_accepted
+    if matches!(request.message.method(), Method::Ack) {
+        out.dropped(DropReason::UnexpectedSource);
+    } else {
+        out.reject(request, (ErrorResponse::Forbidden, RejectReason::UnexpectedSource));
+    }
+    false
 }
 
 fn is_peer(env: &Environment, record: &CallRecord, leg: LegId, came: Flow) -> bool {

@@ -222,6 +222,7 @@ const fn rejected(status: u16) -> (Blame, &'static str) {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one table of causes")]
 fn not_admitted(cause: &str) -> (Blame, &'static str) {
     match cause {
         "limited" => (
