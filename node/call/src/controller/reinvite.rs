@@ -258,6 +258,7 @@ pub(super) fn on_response(
         bridge.mark_acked(cx);
     }
     let source = relay::source(cx, to, sent_cseq)
+        .filter(|(_, served)| served.key == Served::Reinvite)
         .and_then(|(it, served)| Some((reinviting(it.from, served)?, served)));
     let change = match source {
         None if status < 200 => return,

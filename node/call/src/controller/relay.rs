@@ -128,7 +128,13 @@ impl Relay {
             return Some((ErrorResponse::BadRequest("CSeq too high"), RejectReason::BadRequest));
         }
         cx.leg(from).leg.peer.seen_cseq = seen.max(cseq);
-        let is_old = cseq < seen && !self.may_predate_takeover(cx, from, cseq);
+        // Two requests with one number would be relayed with one number, and their responses could
+        // not be told apart. A BYE is not relayed by its number, and must always end the call.
+        let method = request.method();
+        let mut served = cx.state(from).into_iter().flat_map(|leg| leg.all_served());
+        let is_reused = *method != Method::Bye
+            && served.any(|it| it.cseq() == cseq && it.request.message.method() != method);
+        let is_old = is_reused || (cseq < seen && !self.may_predate_takeover(cx, from, cseq));
         is_old.then_some((ErrorResponse::InternalError, RejectReason::OldCSeq))
     }
 

@@ -149,26 +149,47 @@ fn execute(world: &mut World, received: &mut Received, script_step: ScriptStep) 
     received.listen(world);
 }
 
+fn check(script: Vec<ScriptStep>) {
+    let mut world = World::with(|options| {
+        options.answer_timeout = std::time::Duration::from_secs(60);
+        options.max_call_duration = Some(std::time::Duration::from_secs(90));
+    });
+    let mut received = Received::default();
+    for step in script {
+        execute(&mut world, &mut received, step);
+    }
+    execute(&mut world, &mut received, ScriptStep::Suspend(false));
+    execute(&mut world, &mut received, ScriptStep::Commit);
+    world.pass(600_000);
+    assert_eq!(world.engine.live_calls(), 0);
+    assert_eq!(world.engine.tombstones(), 0);
+    assert_eq!(world.engine.next_timer(), None);
+    assert!(world.state.calls.values().all(|call| call.phase == Phase::Finished));
+    assert_eq!(world.state.cdrs.len(), world.state.calls.len());
+}
+
+#[test]
+fn a_request_that_reuses_the_cseq_of_a_pending_reinvite_is_not_taken_for_it() {
+    use ScriptStep::{Answer, Callee, Caller, Invite, Pass};
+    check(vec![
+        Invite(0),
+        Pass(7500),
+        Answer(0, 200, false),
+        Caller(0, 2),
+        Caller(0, 4),
+        Answer(48, 200, false),
+        Callee(0, 1),
+        Pass(31500),
+        Invite(1),
+        Answer(61, 200, false),
+    ]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn every_call_ends_once_and_is_removed(script in prop::collection::vec(script_step(), 1..60)) {
-        let mut world = World::with(|options| {
-            options.answer_timeout = std::time::Duration::from_secs(60);
-            options.max_call_duration = Some(std::time::Duration::from_secs(90));
-        });
-        let mut received = Received::default();
-        for step in script {
-            execute(&mut world, &mut received, step);
-        }
-        execute(&mut world, &mut received, ScriptStep::Suspend(false));
-        execute(&mut world, &mut received, ScriptStep::Commit);
-        world.pass(600_000);
-        prop_assert_eq!(world.engine.live_calls(), 0);
-        prop_assert_eq!(world.engine.tombstones(), 0);
-        prop_assert_eq!(world.engine.next_timer(), None);
-        prop_assert!(world.state.calls.values().all(|call| call.phase == Phase::Finished));
-        prop_assert_eq!(world.state.cdrs.len(), world.state.calls.len());
+        check(script);
     }
 }
