@@ -42,13 +42,14 @@ impl Budget {
         };
         // Apply dates the end back to an outage unless the call is known to have survived it, and
         // the time in between would be free.
-        if now.since(until) > limits::OUTAGE_MS && cx.record.phase == Phase::Confirmed {
+        let is_up = Side::BOTH.into_iter().any(|side| liveness.is_up(side));
+        if (!is_up || now.since(until) > limits::OUTAGE_MS) && cx.record.phase == Phase::Confirmed {
             let Some(verify_by) = self.verify_by else {
                 self.verify_by = Some(now.plus_ms(VERIFY_MS));
                 liveness.verify(cx, now, now);
                 return true;
             };
-            if now < verify_by && !Side::BOTH.into_iter().any(|side| liveness.is_up(side)) {
+            if now < verify_by && !is_up {
                 return false;
             }
         }
