@@ -39,6 +39,9 @@ pub struct RaftStatus {
     /// The index of the last entry purged from the log.
     pub purged: Option<u64>,
     pub voters: BTreeSet<NodeId>,
+    /// Those of `voters` that are in only one half of a joint membership. The other half needs a
+    /// quorum without them, so they do not yet, or no longer, add to the failure tolerance.
+    pub changing: BTreeSet<NodeId>,
     /// All members, learners included.
     pub members: BTreeMap<NodeId, Member>,
     /// On the leader: how many entries each other member lags by.
@@ -68,6 +71,8 @@ impl RaftStatus {
     ) -> Self {
         let membership = metrics.membership_config.membership();
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+        let is_changing =
+            |node: &NodeId| membership.get_joint_config().iter().any(|half| !half.contains(node));
         let leads = metrics.state == ServerState::Leader;
         Self {
             node: metrics.id,
@@ -84,6 +89,7 @@ impl RaftStatus {
             quorum_age: quorum_acked.map(|acked| now.saturating_duration_since(acked)),
             failures_tolerated: leads
                 .then(|| tolerated(voters.len(), reachable(metrics, &voters, now, silent_after))),
+            changing: voters.iter().copied().filter(is_changing).collect(),
             voters,
         }
     }

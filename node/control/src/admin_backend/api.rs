@@ -11,6 +11,7 @@ use holdline_api::TrunkRegistrationView;
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
+use holdline_model::media::MediaState;
 use holdline_model::{
     CallId, CallRecord, Cdr, CdrId, CdrRange, ClockReading, ClusterId, Command, Listener, Millis,
     Name, NodeId, SetTrunk, SlotRecord, Transport, TrunkDirection,
@@ -88,6 +89,7 @@ pub struct NodeApi {
     pub(crate) view: watch::Receiver<ClusterView>,
     pub(crate) protection: Arc<Protection>,
     pub(crate) push: Arc<holdline_switch::push::PushSender>,
+    pub(crate) media: Arc<holdline_switch::media::MediaHealth>,
     pub(crate) gossiped: watch::Receiver<Arc<NodeTexts>>,
     pub(crate) changes: MemberChanges,
     /// Held while a change to the number table must not conflict with another one on this node.
@@ -134,7 +136,7 @@ impl NodeApi {
             first_index: self.raft.first_index(),
             takes_part: self.raft.participates(),
             votes: status.voters.contains(&self.me),
-            safe: self.raft.lease().is_safe(),
+            safe: self.raft.lease().is_safe() && !status.changing.contains(&self.me),
             lease_held: self.raft.lease().is_valid(now),
             is_ready: false,
             impairment: self.raft.impairments().get(&self.me).copied(),
@@ -212,6 +214,12 @@ impl NodeApi {
             }
         })
         .await
+    }
+
+    /// Returns what the media relay has learned about an active call.
+    pub async fn media_of(&self, call: CallId) -> Result<MediaState, ClusterApiError> {
+        let learned = self.read(move |state| state.keyed::<MediaState>(&MediaState::key(call)));
+        Ok(learned.await?.unwrap_or_default())
     }
 
     /// Returns a call and its slot, or `None` if it never existed or its tombstone has expired.
@@ -543,7 +551,7 @@ impl NodeApi {
     /// lag; other nodes use gossip.
     fn safe(&self, status: &holdline_raft::RaftStatus) -> impl Fn(NodeId) -> bool + use<> {
         let leads = status.role == holdline_raft::Role::Leader;
-        let (voters, lag, me) = (status.voters.clone(), status.lag.clone(), self.me);
+        let (voters, lag, me) = (&status.voters - &status.changing, status.lag.clone(), self.me);
         let own = self.raft.lease().is_safe();
         let live = self.view.borrow().live.clone();
         let presence = self.presence();

@@ -203,6 +203,7 @@ mod tests {
             });
         }
         let status = RaftStatus {
+            changing: Default::default(),
             node: NodeId(1),
             role: Role::Leader,
             term: 1,
