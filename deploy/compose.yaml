@@ -5,6 +5,8 @@
 #   docker compose exec node1 holdline status
 #
 # A container's address cannot move, so the calls of a node that fails are moved to another address by re-INVITE.
+# SIP and relayed media (UDP 16384-32767) are reachable at the containers' addresses only. For outside peers, use
+# `network_mode: host` with one node per host: publishing a range of this size starts a proxy for each port.
 
 x-container: &container
   read_only: true

@@ -29,6 +29,8 @@ sip:
   #   virtualIP     At one virtual IP per pod. Another pod takes the address over, and peers on UDP notice nothing.
   #   loadBalancer  At one address for all pods. Calls move by re-INVITE once the load balancer has dropped the pod.
   #   pod           At each pod's address, which peers must be able to reach. Calls move by re-INVITE.
+  # Relayed media uses UDP ports 16384-32767 of the same address. A load balancer cannot forward them, so in that mode set
+  # media = "direct" on every trunk and domain.
   mode: host
   # The transports are udp, tcp, tls, ws and wss.
   listeners:

@@ -16,6 +16,7 @@ ENV PATH=/usr/bin
 # The node writes only here, so the root file system can be read-only.
 VOLUME /var/lib/holdline
 # SIP, SIP over TLS, the cluster port, and the admin port.
+# Relayed media also needs UDP 16384-32767. That range is too large to publish, so use the host's network.
 EXPOSE 5060/udp 5060/tcp 5061/tcp 7060/tcp 7060/udp 8060/tcp
 HEALTHCHECK --interval=5s --start-period=60s CMD ["/usr/bin/holdline", "healthcheck"]
 ENTRYPOINT ["/usr/bin/holdline"]

@@ -41,6 +41,7 @@ resource "aws_security_group" "node" {
   dynamic "ingress" {
     for_each = { for name, rule in {
       SIP       = { protocol = "udp", port = 5060, sources = concat(var.sip_cidrs, local.node_cidrs) }
+      Media     = { protocol = "udp", port = 16384, last_port = 32767, sources = concat(var.sip_cidrs, var.media_cidrs) }
       WireGuard = { protocol = "udp", port = local.wireguard_port, sources = local.node_cidrs }
       SSH       = { protocol = "tcp", port = 22, sources = var.ssh_cidrs }
     } : name => rule if length(rule.sources) > 0 }
@@ -48,7 +49,7 @@ resource "aws_security_group" "node" {
       description = ingress.key
       protocol    = ingress.value.protocol
       from_port   = ingress.value.port
-      to_port     = ingress.value.port
+      to_port     = try(ingress.value.last_port, ingress.value.port)
       cidr_blocks = ingress.value.sources
     }
   }

@@ -64,6 +64,12 @@ variable "sip_cidrs" {
   type        = list(string)
 }
 
+variable "media_cidrs" {
+  description = "The IPv4 CIDR prefixes that may send relayed media, besides those in sip_cidrs."
+  type        = list(string)
+  default     = []
+}
+
 variable "ssh_cidrs" {
   description = "The IPv4 CIDR prefixes from which administrators may connect with SSH."
   type        = list(string)

@@ -78,7 +78,7 @@ done
 # The router filters before it translates the source, so a node's rule must name its private address.
 for pop in "${pops[@]}"; do
     rules=$(attribute aws_security_group "$pop" '.ingress[] |
-        "ip saddr { \(.cidr_blocks | join(", ")) } \(.protocol) dport \(.from_port) ct status dnat accept"')
+        "ip saddr { \(.cidr_blocks | join(", ")) } \(.protocol) dport \([.from_port, .to_port] | unique | map(tostring) | join("-")) ct status dnat accept"')
     for peer in "${pops[@]}"; do
         rules=${rules//${public[$peer]}\//$(attribute aws_network_interface "$peer" .private_ip)/}
     done

@@ -1,5 +1,7 @@
 //! The `:value` types of history entries, written by the runner and read by the checkers.
 
+use std::net::SocketAddr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::history::History;
@@ -249,6 +251,71 @@ pub struct SinkContent {
     /// The sink's filter.
     pub answered_only: bool,
     pub ids: Vec<String>,
+}
+
+/// `:media-leg`: the audio address that one party of an answered call was sent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MediaLeg {
+    /// The called number.
+    pub number: String,
+    /// An IP address and the port for RTP. RTCP uses the next port.
+    pub address: String,
+    /// When the caller received the 200, in nanoseconds since the start of the run.
+    pub from: u64,
+    /// The last time at which the call was certainly active.
+    pub until: u64,
+}
+
+/// `:media-sockets`: the state of all relays while the cluster is converged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MediaSockets {
+    /// Whether all calls have ended.
+    pub is_final: bool,
+    /// The RTP addresses of the calls that were active throughout the sample.
+    pub active: Vec<String>,
+    pub relays: Vec<RelaySockets>,
+}
+
+/// The state of one node's relay.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelaySockets {
+    pub node: u64,
+    /// The IP address that the node holds in a converged cluster.
+    pub holds: String,
+    /// The local addresses of the relay's UDP sockets.
+    pub bound: Vec<String>,
+    /// The value of `holdline_media_sessions`, or `None` if the node does not export it.
+    pub sessions: Option<u64>,
+}
+
+impl MediaSockets {
+    /// Describes each socket that is missing, at the wrong node, or left over.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for RelaySockets { node, holds, bound, sessions } in &self.relays {
+            let is_held = |address: &str| {
+                address.parse::<SocketAddr>().is_ok_and(|it| it.ip().to_string() == *holds)
+            };
+            for address in self.active.iter().filter(|it| is_held(it) && !bound.contains(it)) {
+                problems.push(format!("node {node} has not bound {address} of an active call"));
+            }
+            for address in bound.iter().filter(|it| self.is_final || !is_held(it)) {
+                let why =
+                    if self.is_final { "all calls have ended" } else { "it is not the holder" };
+                problems.push(format!("node {node} has bound {address}, but {why}"));
+            }
+            if self.is_final && *sessions != Some(0) {
+                problems.push(format!("node {node} reports {sessions:?} sessions at the end"));
+            }
+        }
+        let is_relayed = |address: &str| {
+            self.relays.iter().any(|relay| address.starts_with(&format!("{}:", relay.holds)))
+        };
+        let direct = self.active.iter().filter(|address| !is_relayed(address));
+        problems.extend(direct.map(|address| format!("{address} is not an address of a relay")));
+        problems
+    }
 }
 
 /// `:prepaid`: a tenant was made prepaid.

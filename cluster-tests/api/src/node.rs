@@ -54,8 +54,8 @@ impl TestNode {
         let cluster_clock = ClusterClock::new(clock.clone(), &config.node.data_dir);
         let metrics = PrometheusBuilder::new().build_recorder().handle();
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        let context =
-            NodeContext { config, clock, tasks, stop, metrics, phase: Default::default() };
+        let (phase, relay) = (Default::default(), None);
+        let context = NodeContext { config, clock, tasks, stop, metrics, phase, relay };
         let (started, handles) = sync_channel(1);
         let node = Node::on(TestMachine { engine: engine.clone(), started });
         drop(runtime.spawn(async move { node.run(context).await.unwrap() }));

@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// Systems to compare in `load` and `ramp` [default: all that are installed]
     #[arg(long, value_delimiter = ',')]
     pub(crate) systems: Vec<SystemKind>,
-    /// Interleaved repetitions [default: load and billing 5; transports, traces and store 3; join 1]
+    /// Interleaved repetitions [default: load and billing 5; transports, traces, media and store 3; join 1]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100))]
     pub(crate) runs: Option<u32>,
     /// Length of each run in seconds [default: 6 to 15, depending on the scenario]
@@ -65,7 +65,7 @@ pub(crate) struct Args {
     /// Times that `takeover` kills a follower, and then the leader [default: 5]
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) kills: Option<u32>,
-    /// Active calls at each kill in `takeover` [default: 100]
+    /// Active calls at each kill in `takeover` [default: 100], and in `media` [default: 200]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1000))]
     pub(crate) calls: Option<u32>,
     /// Concurrent writers in `store` [default: 1,16,64,256]
@@ -108,6 +108,8 @@ pub(crate) enum Scenario {
     Takeover,
     /// Time for an empty node to join a cluster with many CDRs and active calls
     Join,
+    /// CPU time per relayed RTP packet, for Holdline and rtpengine
+    Media,
     /// Throughput and latency of Raft and storage alone, without SIP
     Store,
 }

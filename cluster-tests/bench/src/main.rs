@@ -11,6 +11,7 @@ mod probe;
 mod procfs;
 mod report;
 mod rig;
+mod rtpengine;
 mod scenario;
 mod stats;
 mod system;

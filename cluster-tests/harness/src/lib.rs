@@ -19,6 +19,7 @@ macro_rules! debug_as_display {
     )+};
 }
 
+pub mod audio;
 pub mod cluster;
 pub mod limited;
 pub mod peers;

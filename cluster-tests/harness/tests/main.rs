@@ -37,6 +37,7 @@ mod kills_over_connections;
 mod leases;
 mod limits;
 mod manual;
+mod media;
 mod membership;
 mod names;
 mod node_requirements;

@@ -143,6 +143,7 @@ impl Host {
             stop: stop.clone(),
             metrics: self.metrics.clone(),
             phase: Default::default(),
+            relay: None,
         };
         let node = runtime.spawn(async move {
             let ran = Node::on(machine).run(context).await;

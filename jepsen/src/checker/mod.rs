@@ -20,6 +20,7 @@ mod ledgers;
 mod linear;
 mod liveness;
 mod log_index;
+mod media;
 mod no_481;
 mod one_owner;
 mod protocol;
@@ -116,7 +117,7 @@ pub struct Checker {
 }
 
 /// All checkers, in report order.
-pub const ALL: [Checker; 24] = [
+pub const ALL: [Checker; 25] = [
     effect::CHECKER,
     ledgers::CHECKER,
     no_481::CHECKER,
@@ -141,6 +142,7 @@ pub const ALL: [Checker; 24] = [
     configuration::CHECKER,
     alarms::CHECKER,
     sinks::CHECKER,
+    media::CHECKER,
 ];
 
 impl Checker {

@@ -39,6 +39,7 @@ fn write(out: &mut String, network: &Network) -> std::fmt::Result {
     writeln!(out, "  {:22} calls, and a prepaid tenant that runs out of money", "balance")?;
     writeln!(out, "  {:22} calls, and alarms delivered to a webhook", "alarms")?;
     writeln!(out, "  {:22} calls, and CDRs pushed to PostgreSQL, S3 and a webhook", "sinks")?;
+    writeln!(out, "  {:22} calls whose media is relayed", "media")?;
     let phases: Vec<&str> = workload::Kind::PHASES.iter().map(|kind| kind.phase).collect();
     writeln!(out, "\nCall phases that every fault hits: {}", phases.join(", "))?;
     writeln!(out, "(and admin writes, with --workload admin)\n")?;

@@ -80,6 +80,7 @@ impl EntryRecord {
             call_id: self.call_id.clone(),
             events: self.events.iter().filter_map(event).collect(),
             unrecorded: 0,
+            remote_audio: None,
             anomalies: self.anomalies.iter().filter_map(|text| anomaly(text)).collect(),
             over: self.over,
         }

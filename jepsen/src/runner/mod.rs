@@ -30,8 +30,8 @@ use crate::fact::{Aborted, Converged};
 use crate::history::{History, Recorder};
 use crate::workload::{
     ADMINISTRATORS, Calls, HealthProbe, Kind, ProbeWorkload, Registers, Replicated, Stores,
-    administer, consume, final_balances, final_states, limit, make_prepaid, pay, resources,
-    run_alarms, spend, storm, watch_balance,
+    administer, consume, final_balances, final_states, limit, make_prepaid, pay, record_media_legs,
+    resources, run_alarms, sample_media, spend, storm, watch_balance,
 };
 use crate::world::{DRAINED, Needs, Network, Stuck, World};
 
@@ -73,6 +73,7 @@ pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyho
     let recorder = Recorder::default();
     recorder.fact("run", "run", &plan.fact(network.word()));
     let mut needs: Vec<Needs> = plan.faults.iter().flat_map(|f| f.needs).copied().collect();
+    needs.extend((plan.workload == Workload::Media).then_some(Needs::Relay));
     needs.dedup();
     progress(&format!("starting {} nodes ({})", crate::world::NODES, network.word()));
     let world =
@@ -166,6 +167,10 @@ impl Run<'_> {
         final_states(&self.world, SAME_LIMIT).await.context("cannot read the final state")?;
         if self.plan.workload == Workload::Balance {
             final_balances(&self.world).await.context("cannot read the final balance")?;
+        }
+        if self.plan.workload == Workload::Media {
+            sample_media(&self.world, true).await.context("cannot read the media sockets")?;
+            record_media_legs(&self.world);
         }
         self.calls.record_ledgers();
         Ok(())

@@ -15,7 +15,7 @@ use super::target_calls::{Half, TargetCalls};
 use crate::fact::{Effect, Heal, Inject, Outage};
 use crate::fault::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::runner::Workload;
-use crate::workload::{Kind, Registers, Stores};
+use crate::workload::{Kind, Registers, Stores, sample_media};
 use crate::world::World;
 
 /// Maximum delay between the first half of the racing requests and the fault.
@@ -89,6 +89,9 @@ impl Run<'_> {
             self.registers.clear(super::CLEAR_LIMIT).await.map_err(anyhow::Error::msg)?;
         }
         self.converged(Some(id)).await;
+        if self.plan.workload == Workload::Media && self.world.converge(Duration::ZERO).await.ok {
+            sample_media(&self.world, false).await.context("cannot read the media sockets")?;
+        }
         target_calls.finish().await?;
         Ok(())
     }

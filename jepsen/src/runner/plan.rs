@@ -34,6 +34,8 @@ pub enum Workload {
     Alarms,
     /// Calls, and sinks that push the CDRs to PostgreSQL, S3 and a webhook.
     Sinks,
+    /// Calls whose media is relayed.
+    Media,
 }
 
 /// The parameters of a run.
@@ -137,6 +139,7 @@ impl Plan {
             Workload::Limits => (names(&["calls", "cdr-consumer", "limits"]), names(&CHECKERS)),
             Workload::Balance => (names(&["calls", "cdr-consumer", "balance"]), names(&CHECKERS)),
             Workload::Sinks => (names(&["calls", "cdr-consumer", "sinks"]), names(&CHECKERS)),
+            Workload::Media => (names(&["calls", "cdr-consumer", "media"]), names(&CHECKERS)),
             Workload::Alarms => (names(&["calls", "cdr-consumer", "alarms"]), names(&CHECKERS)),
             Workload::Configuration => {
                 (names(&["calls", "cdr-consumer", "configuration"]), names(&CHECKERS))
@@ -147,6 +150,9 @@ impl Plan {
         }
         if self.workload == Workload::Sinks {
             checkers.push("sinks".into());
+        }
+        if self.workload == Workload::Media {
+            checkers.push("media".into());
         }
         if self.workload == Workload::Alarms {
             checkers.push("alarms".into());
@@ -193,6 +199,7 @@ impl Plan {
             Workload::Balance => "balance",
             Workload::Alarms => "alarms",
             Workload::Sinks => "sinks",
+            Workload::Media => "media",
             Workload::Configuration => "configuration",
         };
         let faults = self.request.faults.join(",");

@@ -26,6 +26,8 @@ pub enum Needs {
     SlowBackfill,
     /// Separate networks for cluster traffic and SIP.
     SeparateNetworks,
+    /// The media of every call is relayed.
+    Relay,
 }
 
 /// The path of libfaketime on Debian.
@@ -95,7 +97,7 @@ impl Needs {
             Self::FakeTime => {
                 Err("libfaketime is not installed: apt-get install libfaketime".into())
             }
-            Self::ShortCalls | Self::SlowBackfill | Self::SeparateNetworks => Ok(()),
+            Self::ShortCalls | Self::SlowBackfill | Self::SeparateNetworks | Self::Relay => Ok(()),
             Self::Queue => executable("iptables", "iptables"),
             Self::ClockOffsets => {
                 as_root()?;

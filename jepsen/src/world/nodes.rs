@@ -406,6 +406,7 @@ fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
     ClusterOptions {
         raft: raft.iter().map(|(key, value)| ((*key).to_owned(), *value)).collect(),
         caller_over,
+        relays_media: needs.contains(&Needs::Relay),
         max_call_duration_ms: short.then_some(SHORT_CALLS_MS),
         ..ClusterOptions::shipped()
     }

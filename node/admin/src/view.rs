@@ -166,9 +166,8 @@ impl View {
     pub(crate) fn call_details(
         &self,
         record: &CallRecord,
-        slot: Option<&SlotRecord>,
+        mut shown: CallDetailView,
     ) -> CallDetailView {
-        let mut shown = CallDetailView::new(record, slot);
         // After a transfer, and in an originated call, the caller is a party that the switch dialed.
         if self.is_for_tenant() && record.end_leg(Side::Caller) != Some(LegId::Inbound) {
             shown.caller = LegView::default();

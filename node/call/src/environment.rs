@@ -12,6 +12,15 @@ use holdline_routing::{
 
 use crate::{CallCapacity, CallOptions, EmergencyRate};
 
+/// What an engine must know of the node's media relay.
+#[derive(Clone, Debug)]
+pub struct MediaRelay {
+    /// The same on all nodes.
+    pub keys: Arc<holdline_sdp::MediaKeys>,
+    /// The UDP ports that the engine may assign at each address.
+    pub ports: std::ops::RangeInclusive<u16>,
+}
+
 /// The configuration and lookups that all calls of an engine share.
 #[derive(Debug)]
 pub(crate) struct Environment {
@@ -25,6 +34,8 @@ pub(crate) struct Environment {
     pub(crate) stir: Option<Arc<dyn StirKeys>>,
     /// `None` lets any number of emergency calls bypass limits.
     pub(crate) emergency_rate: Option<Arc<dyn EmergencyRate>>,
+    /// `None` means that no call is relayed.
+    pub(crate) media: Option<MediaRelay>,
     pub(crate) trunks: Arc<holdline_routing::TrunksView>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) addresses: Arc<Addresses>,
@@ -46,6 +57,7 @@ impl Environment {
             certificates: Arc::new(NoCertificates),
             stir: None,
             emergency_rate: None,
+            media: None,
             trunks: Arc::default(),
             listeners: Arc::default(),
             addresses: Arc::default(),

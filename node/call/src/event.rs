@@ -106,6 +106,8 @@ pub enum Event {
     Transfer { call: CallId, kind: TransferKind, outcome: TransferOutcome },
     /// The move of a leg to another local address has succeeded or was given up.
     Relocated { call: CallId, trunk: Name, outcome: Relocation },
+    /// A call needed ports of the relay, and its slot had too few.
+    MediaPortsExhausted,
     /// A call was rebuilt after a takeover.
     Recovered {
         call: CallId,
@@ -342,6 +344,10 @@ pub enum RejectReason {
     Unprofitable,
     /// The trunk's STIR/SHAKEN policy rejects the call: 428, 436, 437 or 438.
     NotVerified,
+    /// The relay has no free ports: 503, or 488 within a call.
+    NoMediaPorts,
+    /// The call must be relayed, and its SDP is malformed or violates the media settings: 488.
+    BadMedia,
 }
 
 /// Why an input was dropped.
@@ -385,6 +391,8 @@ pub enum DropReason {
     Redirection,
     /// The request waits for the read barrier or for an earlier ACK. The peer retransmits.
     Waiting,
+    /// A DTMF digit cannot be sent by INFO, because the leg is busy or the digits come too fast.
+    Digit,
 }
 
 /// The kind of message that a peer never confirmed.
@@ -470,6 +478,8 @@ impl RejectReason {
             Self::Unpriced => "unpriced",
             Self::Unprofitable => "unprofitable",
             Self::NotVerified => "not_verified",
+            Self::NoMediaPorts => "no_media_ports",
+            Self::BadMedia => "bad_media",
         }
     }
 }
@@ -498,6 +508,7 @@ impl DropReason {
             Self::Unreadable => "unreadable",
             Self::Redirection => "redirection",
             Self::Waiting => "waiting",
+            Self::Digit => "digit",
         }
     }
 }

@@ -60,6 +60,10 @@ pub enum Input {
     Lost { slot: SlotId },
     /// An administrator ends a call.
     HangUp { call: CallId },
+    /// The relay has received no packet of a call for its media timeout.
+    MediaTimedOut { call: CallId },
+    /// The relay has received a digit that must be sent by INFO.
+    Digit { call: CallId, digit: holdline_model::media::Digit },
     /// A copy of an unanswered call's INVITE arrived at another address. This is repeated until the
     /// call has rejected the copy or has been canceled.
     InviteCopied {

@@ -31,6 +31,7 @@ mod event;
 mod input;
 mod link;
 mod loopback;
+mod media;
 mod options;
 mod output;
 mod pacer;
@@ -42,6 +43,7 @@ pub use admission::{Originate, Party};
 pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};
 pub use capacity::{CallCapacity, CapacityOptions};
 pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};
+pub use environment::MediaRelay;
 pub use event::{
     Authentication, DropReason, Event, Registration, RejectReason, RejectedCall, TransferOutcome,
     Unconfirmed,

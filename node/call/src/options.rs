@@ -37,6 +37,8 @@ pub struct CallOptions {
     pub answer_timeout: Duration,
     /// The maximum duration of an answered call, or `None` for no limit.
     pub max_call_duration: Option<Duration>,
+    /// How long a relayed call may be without packets, or `None` for no limit.
+    pub media_timeout: Option<Duration>,
     /// The time between the interim records of a call, or `None` for none.
     pub interim_interval: Option<Duration>,
     /// How long to wait for a target's first response before failing over. The last target is given
@@ -83,6 +85,7 @@ impl Default for CallOptions {
             timers: TimerConfig::default(),
             answer_timeout: Duration::from_secs(180),
             max_call_duration: Some(Duration::from_secs(4 * 3600)),
+            media_timeout: Some(Duration::from_secs(60)),
             interim_interval: Some(Duration::from_secs(3600)),
             target_timeout: Duration::from_secs(4),
             progress_timeout: Duration::from_secs(10),

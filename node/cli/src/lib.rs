@@ -11,6 +11,7 @@ mod credentials;
 mod dev;
 mod error;
 mod human;
+mod media_relay;
 mod monitor;
 mod node;
 pub mod output;
@@ -35,6 +36,9 @@ use output::Console;
 /// Parses and runs the process's command line, and returns the exit code.
 #[must_use]
 pub fn main(runner: &dyn NodeRunner) -> ExitCode {
+    if let Some(code) = media_relay::run_if_requested() {
+        return code;
+    }
     let line = command::tree().try_get_matches();
     let (args, line) = match line.and_then(|line| Ok((Args::from_arg_matches(&line)?, line))) {
         Ok(both) => both,

@@ -4,11 +4,12 @@ mod service;
 
 use std::num::NonZeroU64;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::{Config, ConfigError, Environment};
 use holdline_server::open_files::{self, TooFewFiles};
-use holdline_server::{Clock, NodeContext, NodePhase, NodeRunner};
+use holdline_server::{Clock, NodeContext, NodePhase, NodeRunner, Relay};
 use holdline_telemetry::{self as telemetry, panic_hook};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -97,6 +98,7 @@ fn run_configured(
         })
         .build()?;
     let id = config.node.id;
+    let relay: Option<Arc<dyn Relay>> = Some(Arc::new(crate::media_relay::command()?));
     runtime.block_on(async {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let ended = CancellationToken::new();
@@ -108,7 +110,8 @@ fn run_configured(
         tasks.spawn(telemetry::upkeep(metrics.clone(), stop.clone()));
         let clock = Clock::start();
         let (all, end) = (tasks.clone(), stop.clone());
-        let ran = runner.run(NodeContext { config, clock, tasks, stop, metrics, phase }).await;
+        let context = NodeContext { config, clock, tasks, stop, metrics, phase, relay };
+        let ran = runner.run(context).await;
         end.cancel();
         ended.cancel();
         all.close();

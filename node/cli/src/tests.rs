@@ -155,6 +155,7 @@ started    20*
 answered   20*
 caller     carrier-a at NET.32:*, local NET.11:PORT, Call-ID 49691@office
 callee     a at NET.31:PORT, local NET.11:PORT, Call-ID hl{call}-*
+media      direct
 config     version 1
 route      any
 owner      node 1 since 20*

@@ -37,6 +37,7 @@ pub use load::{is_node_file, read_cluster_file, validate_cluster_text};
 pub use node_file::admin::{AdminConfig, AdminEndpoint, AdminToken};
 pub use node_file::cluster::{ClusterConfig, ConfiguredMember, DEFAULT_POP, NameHash, name_hash};
 pub use node_file::dns::DnsConfig;
+pub use node_file::media::MediaConfig;
 pub use node_file::oidc::{OidcConfig, OidcGrant, SecureUrl};
 pub use node_file::sip::{SipConfig, sip_address};
 pub use node_file::storage::{StorageConfig, Watermarks};

@@ -4,6 +4,7 @@ pub(crate) mod admin;
 pub(crate) mod cluster;
 pub(crate) mod dns;
 pub(crate) mod log;
+pub(crate) mod media;
 pub(crate) mod oidc;
 mod raft;
 pub(crate) mod sip;
@@ -28,6 +29,7 @@ pub struct Config {
     pub node: NodeConfig,
     pub cluster: ClusterConfig,
     pub sip: sip::SipConfig,
+    pub media: media::MediaConfig,
     pub dns: dns::DnsConfig,
     pub admin: admin::AdminConfig,
     pub log: holdline_telemetry::LogConfig,
@@ -88,6 +90,8 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         /// The SIP addresses and call capacity of this node. SIP timers are part of the cluster
         /// configuration.
         sip: ty::table(|table| sip::read(table, node.as_ref())), or_empty();
+        /// The media relay of this node. Which calls are relayed is part of the cluster configuration.
+        media: ty::table(media::read), or_empty();
         /// The DNS resolver and its cache.
         dns: ty::table(dns::read), or_empty();
         /// The management API and the web console.
@@ -102,11 +106,14 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         let problem = format!("{} is already used by cluster.rpc", admin.listen);
         root.error("admin.listen", invalid(problem, "choose another port"));
     }
+    let (sip, media) = (sip?, media?);
+    media::check(root, &media, &sip, &cluster);
     let warnings = Vec::new();
     Some(Config {
         node: node?,
         cluster,
-        sip: sip?,
+        sip,
+        media,
         dns: dns?,
         admin,
         log: log?,

@@ -9,6 +9,7 @@ mod calls;
 pub(crate) mod deck;
 mod fraud;
 pub(crate) mod limits;
+mod media;
 pub(crate) mod protection;
 pub(crate) mod push;
 pub(crate) mod rating;
@@ -28,6 +29,7 @@ mod trunk_health;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::{CallOptions, RegistrarOptions, USERS};
@@ -221,6 +223,8 @@ impl SharedConfig {
             Routing::with_groups(trunks.collect(), self.groups.clone(), self.routes.clone())?;
         let user_rules = self.tenants.iter().map(|it| (it.name.clone(), it.inbound.clone()));
         let routing = routing.with_emergency_numbers(self.quotas.limits.emergency.clone());
+        let media = self.domains.iter().map(|it| (it.name.clone(), Arc::clone(&it.media)));
+        let routing = routing.with_domain_media(media.collect());
         Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(user_rules))
     }
 

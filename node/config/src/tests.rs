@@ -2,6 +2,7 @@
 
 mod cluster_config;
 mod environment;
+mod media;
 mod node_file;
 mod rating;
 mod reference;

@@ -145,6 +145,7 @@ fn backend(
         names_looked_up: Arc::clone(&switch.names_looked_up),
         protection: Arc::clone(&switch.protection),
         push: Arc::clone(&switch.push),
+        media: Arc::clone(&switch.media),
         gossiped: gossip.broadcast().remote(),
         changes: MemberChanges::default(),
         number_changes: tokio::sync::Mutex::default(),

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use holdline_model::{AckBody, Dialog, Flow, Sdp, SessionTimer, Target};
 use holdline_routing::{OurVia, is_sips};
+use holdline_sdp::{Role, peer_sdp, rewrite};
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
 use crate::header_policy::{self, MessageKind, TimerRewrite, copy_headers, with_allow};
@@ -113,7 +114,7 @@ impl LegView<'_> {
         let is_removed = |name: &str| header_policy::is_removed(target, name);
         let builder =
             header_policy::copy_headers_except(builder, content, kind, self.timer(), is_removed);
-        Some(builder.body(content.body()))
+        Some(builder.body(&self.body_of(content, Role::Offer, false)))
     }
 
     /// Composes the CANCEL of an INVITE that was sent on `flow` (RFC 3261 section 9.1).
@@ -156,13 +157,14 @@ impl LegView<'_> {
         let ack = match body {
             Some(AckBody::Relayed(ack)) => Message::parse(ack.clone()).ok(),
             Some(AckBody::Sdp(sdp)) => {
-                return builder.header(HeaderName::ContentType, SDP).body(sdp);
+                return builder.header(HeaderName::ContentType, SDP).body(&self.answer(sdp));
             }
             None => None,
         };
         let Some(ack) = ack else { return builder.finish() };
+        let role = Role::Answer { offer: &peer_sdp(self.call, self.id) };
         copy_headers(builder, &ack, MessageKind::Within, TimerRewrite::Strip)
-            .body(&self.body_of(&ack))
+            .body(&self.body_of(&ack, role, true))
     }
 
     /// Composes an in-dialog request that is sent on `flow`.
@@ -190,11 +192,17 @@ impl LegView<'_> {
             Content::Offer(sdp) => builder
                 .header(HeaderName::Allow, header_policy::ALLOW)
                 .header(HeaderName::ContentType, SDP)
-                .body(sdp),
+                .body(&self.rewritten(Cow::Borrowed(sdp), Role::Offer)),
             Content::Relayed(message) => {
                 let timer = if relayed.is_some() { self.timer() } else { TimerRewrite::Strip };
+                // A PRACK answers the offer of a reliable provisional response (RFC 3262 section 5).
+                let is_answer = *method == Method::Prack
+                    && Sdp::in_message(&self.call.invite).is_empty()
+                    && self.record.is_none_or(|leg| leg.sdp.local.is_empty());
+                let offer = is_answer.then(|| peer_sdp(self.call, self.id));
+                let role = offer.as_deref().map_or(Role::Offer, |offer| Role::Answer { offer });
                 copy_headers(builder, message, MessageKind::Within, timer)
-                    .body(&self.body_of(message))
+                    .body(&self.body_of(message, role, true))
             }
         }
     }
@@ -227,7 +235,8 @@ impl LegView<'_> {
             ..300 if rseq.is_none() => MessageKind::Within,
             _ => MessageKind::Initial,
         };
-        copy_headers(builder, content, kind, timer).body(content.body())
+        let body = self.body_of(content, role_in_response(invite), false);
+        copy_headers(builder, content, kind, timer).body(&body)
     }
 
     /// Composes the response to an in-dialog request from a response that arrived elsewhere.
@@ -243,18 +252,36 @@ impl LegView<'_> {
         let reason = if status == status_of(content) { reason_of(content) } else { "" };
         let builder = Builder::response_to(&request.message, status, reason);
         let builder = self.with_contact(builder.with_source(request.flow.peer), dialog, content);
-        copy_headers(builder, content, MessageKind::Within, timer).body(&self.body_of(content))
+        let body = self.body_of(content, role_in_response(&request.message), true);
+        copy_headers(builder, content, MessageKind::Within, timer).body(&body)
     }
 
-    /// Returns the body to relay, with our own origin if this leg maintains one.
-    fn body_of<'m>(&self, message: &'m Message) -> Cow<'m, [u8]> {
+    /// Returns another party's SDP as the answer to the peer's latest offer.
+    #[must_use]
+    pub fn answer<'m>(&self, sdp: &'m [u8]) -> Cow<'m, [u8]> {
+        self.rewritten(sdp.into(), Role::Answer { offer: &peer_sdp(self.call, self.id) })
+    }
+
+    /// Returns SDP that describes the relay if the call uses it, and otherwise `sdp` itself.
+    fn rewritten<'m>(&self, sdp: Cow<'m, [u8]>, role: Role<'_>) -> Cow<'m, [u8]> {
+        let ours = self.media_keys.and_then(|keys| rewrite(self.call, keys, self.id, &sdp, role));
+        ours.map_or(sdp, Cow::Owned)
+    }
+
+    /// Returns the body to relay. Within a dialog, its SDP gets our own origin if this leg maintains
+    /// one.
+    fn body_of<'m>(&self, message: &'m Message, role: Role<'_>, in_dialog: bool) -> Cow<'m, [u8]> {
         let body = message.body();
-        let state =
-            self.record.map(|leg| &leg.sdp).filter(|it| it.owns_origin && message.has_sdp());
-        let Some((state, sdp)) = state.zip(Sdp::in_body(body)) else { return body.into() };
-        let start = sdp.as_ptr().addr() - body.as_ptr().addr();
-        let (before, rest) = body.split_at(start);
-        [before, &state.continued(sdp), rest.split_at(sdp.len()).1].concat().into()
+        let origin = self.record.map(|leg| &leg.sdp).filter(|it| it.owns_origin && in_dialog);
+        if (origin.is_none() && self.call.media.is_none()) || !message.has_sdp() {
+            return body.into();
+        }
+        // SDP that we cannot locate must not pass a relay unchanged.
+        let Some(sdp) = Sdp::in_body(body) else { return self.rewritten(body.into(), role) };
+        let (before, rest) = body.split_at(sdp.as_ptr().addr() - body.as_ptr().addr());
+        let continued = origin.map(|it| it.continued(sdp));
+        let ours = self.rewritten(continued.as_deref().unwrap_or(sdp).into(), role);
+        [before, &ours, rest.split_at(sdp.len()).1].concat().into()
     }
 
     const fn timer(&self) -> TimerRewrite {
@@ -325,6 +352,12 @@ impl LegView<'_> {
             .header(HeaderName::CallId, &dialog.call_id)
             .header_display(HeaderName::CSeq, format_args!("{cseq} {method}"))
     }
+}
+
+/// Returns the role of the SDP in a response to `request` (RFC 6337 section 2.2).
+fn role_in_response(request: &Message) -> Role<'_> {
+    let offer = Sdp::in_body(request.body()).filter(|_| request.has_sdp());
+    offer.map_or(Role::Offer, |offer| Role::Answer { offer })
 }
 
 /// Returns our Contact with the feature tags of the Contact that it replaces.

@@ -5,6 +5,7 @@ use holdline_model::{
     Relocation, Target,
 };
 use holdline_routing::{Addresses, Listeners, OurContact, Routing, is_sips};
+use holdline_sdp::MediaKeys;
 use holdline_sip::message::{HeaderName, Message, Method};
 
 use crate::dialog::{request_flow, tag_of, with_tag};
@@ -20,6 +21,9 @@ pub struct LegView<'a> {
     pub record: Option<&'a LegRecord>,
     pub(crate) identifiers: CallIdentifiers,
     pub(crate) admission: &'a Admission,
+    /// What the SDP of a relayed call is rewritten from. The leg uses it for nothing else.
+    pub(crate) call: &'a CallRecord,
+    pub(crate) media_keys: Option<&'a MediaKeys>,
     /// The node's current addresses. Without them, none counts as lost.
     local: Option<(&'a Addresses, &'a Listeners, &'a Routing)>,
 }
@@ -84,8 +88,16 @@ impl<'a> LegView<'a> {
             record: call.leg(id),
             identifiers,
             admission,
+            call,
+            media_keys: None,
             local: None,
         }
+    }
+
+    /// Makes the leg's SDP describe the relay, if the call uses it.
+    #[must_use]
+    pub const fn with(self, media_keys: Option<&'a MediaKeys>) -> Self {
+        Self { media_keys, ..self }
     }
 
     /// Makes the leg's messages name a working address in place of a dead one.

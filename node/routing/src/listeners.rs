@@ -114,11 +114,13 @@ impl Listeners {
 
     /// Returns true if `ip` is the bound or advertised address of any listener.
     pub fn is_at(&self, ip: IpAddr) -> bool {
-        let ours =
-            self.groups.iter().flatten().flat_map(|listener| {
-                [Some(listener.addr), listener.advertised].into_iter().flatten()
-            });
-        ours.map(|address| address.ip()).any(|ours| ours.to_canonical() == ip.to_canonical())
+        self.ips().any(|ours| ours == ip.to_canonical())
+    }
+
+    /// Returns the bound and advertised addresses of all listeners, with repetitions.
+    pub fn ips(&self) -> impl Iterator<Item = IpAddr> {
+        let ours = self.groups.iter().flatten().flat_map(|it| [Some(it.addr), it.advertised]);
+        ours.flatten().map(|address| address.ip().to_canonical())
     }
 
     /// Returns the listeners in the group of `local` that peers know by another address or a name.

@@ -1,6 +1,7 @@
 //! Secrets derived from the cluster key. All but the gossip key survive a key rotation.
 
 use holdline_config::ClusterKey;
+use holdline_model::media::{MediaSecret, Secret};
 use holdline_rpc::ClusterSecret;
 use holdline_sip::digest::NonceKey;
 use holdline_trust::derive_secret;
@@ -14,6 +15,11 @@ pub(crate) fn cluster_secret(key: &ClusterKey) -> ClusterSecret {
 /// Returns the gossip key as 64 hexadecimal digits.
 pub(crate) fn gossip_key(key: &ClusterKey) -> String {
     hex::encode(derive_secret(key.link(), "holdline gossip key v1"))
+}
+
+/// Returns the secret behind the media relay's keys and certificate.
+pub(crate) fn media_secret(key: &ClusterKey) -> MediaSecret {
+    Secret(derive_secret(key.bytes(), "holdline media secret v1"))
 }
 
 /// Returns the key that signs digest nonces.

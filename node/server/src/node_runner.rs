@@ -9,6 +9,7 @@ use holdline_config::Config;
 use holdline_control::NodeApi;
 use holdline_control::health::readiness::checks;
 use holdline_switch::clock::Clock;
+use holdline_switch::media::Relay;
 use holdline_transport::{Tls, TlsFiles};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::watch;
@@ -30,6 +31,8 @@ pub struct NodeContext {
     pub metrics: PrometheusHandle,
     /// Receives the progress of the startup.
     pub phase: watch::Sender<NodePhase>,
+    /// The media relay. Without one, no call is relayed.
+    pub relay: Option<Arc<dyn Relay>>,
 }
 
 /// How far a node has started.

@@ -7,6 +7,7 @@ use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
 use holdline_control::{ControlParts, NodeApi, alarms};
 use holdline_raft::{RaftHandle, RaftNode};
+use holdline_switch::media::Relay;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_switch::{Sources, Switch, SwitchParts};
 use holdline_trust::Revocations;
@@ -19,7 +20,7 @@ use crate::machine::Machine;
 use crate::node_runner::NodeHandle;
 use crate::options::{self, GROUP};
 use crate::sip::{self, SipTransports};
-use crate::{NodeError, admin, gossip, keys};
+use crate::{NodeError, admin, gossip, keys, media};
 
 /// The handles that are needed to supervise and stop a node.
 #[derive(Debug)]
@@ -38,6 +39,7 @@ pub(crate) async fn start<M: Machine>(
     join_state: JoinState,
     timing: RaftTiming,
     metrics: &PrometheusHandle,
+    relay: Option<Arc<dyn Relay>>,
 ) -> Result<RunningNode, NodeError> {
     let NodeRuntime { config, tasks, halt, .. } = runtime;
     // Detect address conflicts before the data directory is touched.
@@ -69,6 +71,7 @@ pub(crate) async fn start<M: Machine>(
         announcement,
         nonce_key: keys::nonce_key(&config.cluster.key),
         disk: machine.space(&data_dir),
+        media: media::parts(config, relay)?,
     };
     let switch = Switch::start(runtime, &parts)?;
 

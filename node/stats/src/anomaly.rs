@@ -37,7 +37,7 @@ pub struct Anomaly {
     pub metric: AnomalyMetric,
     /// Start of the first degraded step of the time series.
     pub since: Millis,
-    /// The failure status code whose share grew most. `None` for a PDD anomaly.
+    /// The failure status code whose share grew most. `None` for a PDD or MOS anomaly.
     pub status: Option<u16>,
     /// The baseline: statistics before `since`.
     pub before: CallStats,
@@ -55,6 +55,8 @@ pub enum AnomalyMetric {
     /// Post-dial delay, measured as the share of calls that ring within the given number of
     /// milliseconds.
     Pdd(u64),
+    /// Audio quality, measured as the share of relayed calls with a MOS of at least 4.0.
+    Mos,
 }
 
 impl<S: RollupStore> StatsReader<'_, S> {
@@ -120,7 +122,7 @@ fn detect(now: Millis, row: &StatsRow, known: &[Anomaly]) -> Option<Anomaly> {
     if known.as_ref().is_some_and(|it| now.since(it.since) > SETTLED_MS) {
         return known;
     }
-    let metrics = [AnomalyMetric::Asr, AnomalyMetric::Ner].into_iter();
+    let metrics = [AnomalyMetric::Asr, AnomalyMetric::Ner, AnomalyMetric::Mos].into_iter();
     let found = metrics.chain(slow_ms(row).map(AnomalyMetric::Pdd)).find_map(|metric| {
         let shares: Vec<_> = row.series.iter().map(|(_, it)| metric.good(&it.tally)).collect();
         let (before, after) = row.series.split_at(change_point(&shares, metric)?);
@@ -219,7 +221,7 @@ impl Anomaly {
         };
         let failures = after.tally.statuses().map(|(status, _)| status).filter(|it| *it >= 300);
         let status = failures.max_by(|a, b| growth(*a).total_cmp(&growth(*b)));
-        let status = status.filter(|_| !matches!(metric, AnomalyMetric::Pdd(_)));
+        let status = status.filter(|_| matches!(metric, AnomalyMetric::Asr | AnomalyMetric::Ner));
         Self { subject: row.subject.clone(), metric, since, status, before, after }
     }
 
@@ -254,6 +256,9 @@ impl fmt::Display for Anomaly {
         if let AnomalyMetric::Pdd(_) = self.metric {
             let [before, after] = both.map(|it| it.pdd_ms(50).unwrap_or(0) as f64 / 1_000.0);
             write!(f, "median PDD rose from {before:.1} s to {after:.1} s")?;
+        } else if self.metric == AnomalyMetric::Mos {
+            let [before, after] = both.map(|it| it.mos().unwrap_or_default());
+            write!(f, "mean MOS fell from {before:.1} to {after:.1}")?;
         } else {
             let [before, after] = both.map(|it| self.metric.of(it).share() * 100.0);
             write!(f, "{} fell from {before:.0}% to {after:.0}%", self.metric.as_str())?;
@@ -272,6 +277,7 @@ impl AnomalyMetric {
             Self::Asr => "ASR",
             Self::Ner => "NER",
             Self::Pdd(_) => "PDD",
+            Self::Mos => "MOS",
         }
     }
 
@@ -280,13 +286,16 @@ impl AnomalyMetric {
             Self::Asr => tally.asr(),
             Self::Ner => tally.ner(),
             Self::Pdd(ms) => tally.rang_within(ms),
+            Self::Mos => tally.good_audio(),
         }
     }
 
     /// Returns the share of good attempts. Pending attempts count as good: failures arrive sooner
     /// than answers, so omitting them would bias the latest step.
     fn good(self, tally: &Tally) -> Ratio {
-        self.of(tally).plus(Ratio { part: tally.pending, whole: tally.pending })
+        // Most pending attempts never get a MOS, because they fail or are not relayed.
+        let pending = if self == Self::Mos { 0 } else { tally.pending };
+        self.of(tally).plus(Ratio { part: pending, whole: pending })
     }
 
     /// Returns whether a drop is large enough to report. With many calls, even a tiny change is
@@ -296,6 +305,7 @@ impl AnomalyMetric {
             Self::Asr => (before / 3.0).max(0.05),
             Self::Ner => 0.15,
             Self::Pdd(_) => 0.5,
+            Self::Mos => 0.25,
         };
         before - after >= least
     }

@@ -2,6 +2,7 @@
 //! were tried.
 
 use holdline_limit::ActiveCall;
+use holdline_model::media::MediaQuality;
 use holdline_model::rejected::RejectedGroup;
 use holdline_model::{Cdr, HangupBy, Millis, Name, StirResult, TrunkAttempt};
 
@@ -27,6 +28,9 @@ pub struct Seizure {
     pub is_completed: bool,
     /// The result of STIR/SHAKEN verification, set when a verified call has ended.
     pub stir: Option<StirResult>,
+    /// The audio received from the trunk, or from the caller in its view. Set when a relayed call has
+    /// ended.
+    pub quality: Option<MediaQuality>,
     /// True if the switch or an operator, not a peer, ended the call.
     is_ended_locally: bool,
     /// True if the last trunk that was tried signaled ringing.
@@ -60,6 +64,7 @@ impl Seizure {
         let to = destination(cdr.callee(), decision.and_then(|it| it.route.as_deref()));
         let attempts = &*cdr.attempts;
         let is_answered = cdr.answered_at.is_some();
+        let media = cdr.details.media.as_deref().filter(|_| is_answered);
         let call = Self {
             subject: subject(to, &cdr.trunk_in, &cdr.tenant, cdr.pop.clone()),
             started_at: cdr.started_at,
@@ -70,12 +75,16 @@ impl Seizure {
             is_completed: is_answered
                 && matches!(cdr.hangup_by, HangupBy::Caller | HangupBy::Callee),
             stir: decision.and_then(|it| Some(it.verification.as_ref()?.result)),
+            quality: media.map(|it| it.caller),
             is_ended_locally: matches!(cdr.hangup_by, HangupBy::Switch | HangupBy::Admin),
             has_rung: attempts
                 .iter()
                 .any(|it| it.rang_ms.is_some() && Some(&it.trunk) == cdr.trunk_out.as_ref()),
         };
         let mut all = call.at_trunks(attempts, cdr.trunk_out.as_ref());
+        for seizure in &mut all {
+            seizure.quality = seizure.duration_ms.and(media).map(|it| it.callee);
+        }
         // A call whose redirection we follow goes on as another record, and its caller sees one call.
         if !(call.is_ended_locally && matches!(call.status, Some(300..=399))) {
             all.push(call);

@@ -20,6 +20,11 @@ pub struct Tally {
     pub completed: u64,
     /// Total duration of the answered calls that have ended.
     pub duration_ms: u64,
+    /// The relayed calls that had audio, by MOS in tenths.
+    mos: SparseCounts,
+    /// The RTP packets that those calls received, and that they lost.
+    packets: u64,
+    lost: u64,
     /// Seizures that have no final status code yet. No other counter includes them.
     #[serde(skip)]
     pub pending: u64,
@@ -64,6 +69,13 @@ impl Tally {
         if let Some(result) = seizure.stir {
             self.stir.add(result as u64, 1);
         }
+        if let Some(quality) = seizure.quality
+            && let Some(mos) = quality.mos()
+        {
+            self.mos.add((mos * 10.0).round() as u64, 1);
+            self.packets = self.packets.saturating_add(quality.packets);
+            self.lost = self.lost.saturating_add(quality.lost);
+        }
         self.reached += u64::from(seizure.outcome() == Some(SeizureOutcome::Reached));
         self.ended += u64::from(seizure.duration_ms.is_some());
         self.completed += u64::from(seizure.is_completed);
@@ -81,6 +93,9 @@ impl Tally {
         self.statuses.merge(&other.statuses);
         self.pdd.merge(&other.pdd);
         self.stir.merge(&other.stir);
+        self.mos.merge(&other.mos);
+        self.packets = self.packets.saturating_add(other.packets);
+        self.lost = self.lost.saturating_add(other.lost);
         self.reached += other.reached;
         self.ended += other.ended;
         self.completed += other.completed;
@@ -144,6 +159,26 @@ impl Tally {
     #[must_use]
     pub const fn acd_ms(&self) -> Option<u64> {
         self.duration_ms.checked_div(self.ended)
+    }
+
+    /// Returns the mean MOS of the relayed calls, rounded to two decimals.
+    #[must_use]
+    pub fn mos(&self) -> Option<f64> {
+        let tenths: u64 = self.mos.iter().map(|(tenths, count)| tenths * count).sum();
+        let calls = self.good_audio().whole;
+        (calls > 0).then(|| (tenths as f64 * 10.0 / calls as f64).round() / 100.0)
+    }
+
+    /// Returns the lost share of the RTP packets of the relayed calls.
+    #[must_use]
+    pub const fn loss(&self) -> Ratio {
+        Ratio { part: self.lost, whole: self.packets.saturating_add(self.lost) }
+    }
+
+    /// Returns the share of relayed calls with a MOS of at least 4.0. Below that, some users are
+    /// dissatisfied (ITU-T G.107 annex B).
+    pub(crate) fn good_audio(&self) -> Ratio {
+        Ratio { part: self.mos.sum(|tenths| tenths >= 40), whole: self.mos.sum(|_| true) }
     }
 
     /// Returns a percentile (1 to 100) of the post-dial delay, by nearest rank. The error is at

@@ -22,6 +22,8 @@ pub(crate) fn enter_input(node: NodeId, input: &Input) -> Option<EnteredSpan> {
         Input::Decided { call, .. }
         | Input::Queried { call, .. }
         | Input::HangUp { call }
+        | Input::MediaTimedOut { call }
+        | Input::Digit { call, .. }
         | Input::InviteCopied { call, .. } => (call.slot, Some(*call)),
         Input::Gained { slot, .. } | Input::Lost { slot } => (*slot, None),
         // The other inputs, such as a tick, may affect any call. Their outputs get their own spans.

@@ -8,13 +8,14 @@
 //! node may change them now.
 //!
 //! Invariant: an address that another node could take is requested only with a valid lease, or
-//! during the election that follows it ([`Lease::may_hold_addresses`]).
+//! during the election that follows it ([`Lease::may_hold_addresses`]). One that carries media
+//! may stay on the host for longer, without its SIP sockets ([`VirtualIps::linger`]).
 //!
 //! Invariant: a shard receives the recorded outages and the lost addresses before the calls that
 //! they affect.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -51,6 +52,8 @@ pub(crate) struct SlotReconciler {
     pub(crate) table: SharedTable,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
     pub(crate) virtual_ips: VirtualIps,
+    /// The addresses that carry media sessions.
+    pub(crate) media_addresses: watch::Receiver<BTreeSet<IpAddr>>,
     /// How long a virtual IP stays on this host after a planned move.
     pub(crate) overlap: Duration,
     pub(crate) ports: Ports,
@@ -119,8 +122,8 @@ pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
     let mut announced: Option<Instant> = None;
     let mut checked_at = reconciler.clock.monotonic();
     let mut applied = reconciler.raft.subscribe();
-    let copies = report_copies(reconciler.raft.subscribe(), reconciler.shards.clone());
-    reconciler.tasks.spawn(stop.clone().run_until_cancelled_owned(copies));
+    let notify = notify_calls(reconciler.raft.subscribe(), reconciler.shards.clone());
+    reconciler.tasks.spawn(stop.clone().run_until_cancelled_owned(notify));
     let watched = report_watched(reconciler.raft.subscribe(), reconciler.shards.clone());
     reconciler.tasks.spawn(stop.clone().run_until_cancelled_owned(watched));
     reconciler.reconcile(&mut holdings, &mut sent).await;
@@ -398,8 +401,14 @@ impl SlotReconciler {
         let may = is_live && self.lease.may_hold_addresses(now);
         let wanted =
             if may { self.table.load().addresses_of(self.me) } else { self.fixed_addresses() };
+        if !may {
+            let mut with_media = &self.table.load().addresses_of(self.me) - &wanted;
+            with_media.retain(|addr| self.media_addresses.borrow().contains(&addr.ip()));
+            self.virtual_ips.linger(&with_media);
+        }
         if may {
             self.virtual_ips.hand_over(wanted.clone(), self.overlap);
+            self.virtual_ips.linger(&BTreeSet::new());
         } else if !wanted.is_empty() || !self.is_lease_recent() {
             self.virtual_ips.hold(wanted.clone());
         } else {
@@ -450,7 +459,7 @@ impl SlotReconciler {
 }
 
 /// Returns whether an action may change the slots, their addresses, the outages or the revocations.
-const fn concerns_slots(action: Action) -> bool {
+pub(crate) const fn concerns_slots(action: Action) -> bool {
     match action {
         Action::SlotMoved { .. }
         | Action::NodeChanged(_)
@@ -461,18 +470,26 @@ const fn concerns_slots(action: Action) -> bool {
         Action::CallsChanged(_)
         | Action::ConfigChanged(_)
         | Action::RatesPinned
+        | Action::MediaChanged(_)
+        | Action::MediaTimedOut(_)
+        | Action::Digit { .. }
         | Action::InviteCopied { .. } => false,
     }
 }
 
-/// Notifies calls of copies of their INVITEs. Only the shard that owns a call reacts. A missed
-/// notification is harmless, because the copy's admission is retried, which repeats the action.
-async fn report_copies(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShard>>) {
+/// Notifies calls of copies of their INVITEs, of media timeouts and of digits. Only the shard that
+/// owns a call reacts. Copies and timeouts are repeated if they are missed, but a digit is lost.
+async fn notify_calls(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShard>>) {
     loop {
-        if let AppliedEffect::Action(Action::InviteCopied { call, copy }) = applied.next().await
-            && let Some(shard) = shards.get(shard_of(call.slot, shards.len()))
-        {
-            let _full = shard.try_send(ToShard::InviteCopied { call, copy });
+        let AppliedEffect::Action(action) = applied.next().await else { continue };
+        let (call, message) = match action {
+            Action::InviteCopied { call, copy } => (call, ToShard::InviteCopied { call, copy }),
+            Action::MediaTimedOut(call) => (call, ToShard::Engine(Input::MediaTimedOut { call })),
+            Action::Digit { call, digit } => (call, ToShard::Engine(Input::Digit { call, digit })),
+            _ => continue,
+        };
+        if let Some(shard) = shards.get(shard_of(call.slot, shards.len())) {
+            let _full = shard.try_send(message);
         }
     }
 }

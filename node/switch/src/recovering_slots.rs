@@ -28,7 +28,11 @@ impl RecoveringSlots {
     pub(crate) fn pass(&mut self, input: Input) -> Option<Input> {
         let slot = match &input {
             Input::Sip { slot, .. } if self.loading.contains(slot) => *slot,
-            Input::HangUp { call } if self.loading.contains(&call.slot) => call.slot,
+            Input::HangUp { call } | Input::Digit { call, .. }
+                if self.loading.contains(&call.slot) =>
+            {
+                call.slot
+            }
             Input::Lost { slot } => {
                 for _ in self.arrived(*slot) {
                     dropped("slot_lost");

@@ -62,6 +62,7 @@ pub(crate) fn event(event: &Event) {
         Event::Registered { outcome } => {
             holdline_metrics::registrations_total(outcome.as_str()).increment(1);
         }
+        Event::MediaPortsExhausted => holdline_metrics::media_ports_exhausted_total().increment(1),
         Event::Subscribed => holdline_metrics::subscriptions_started_total().increment(1),
         Event::SubscriptionEnded { why } => {
             holdline_metrics::subscriptions_ended_total(why.as_str()).increment(1);

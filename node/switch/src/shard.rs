@@ -101,6 +101,7 @@ pub(crate) struct ShardParts {
     pub(crate) lookups: PendingLookups,
     pub(crate) push: Arc<crate::push::PushSender>,
     pub(crate) rejected: Arc<crate::stats::rejected::RejectedCalls>,
+    pub(crate) media: Arc<crate::media::MediaHealth>,
     /// Observes the engine's inputs and outputs for tracing.
     pub(crate) tap: TraceTap,
 }
@@ -563,6 +564,9 @@ impl Shard {
                 if self.rejections.may_log(now, from, reason) {
                     report::rejected(None, from, "REGISTER or INVITE", reason);
                 }
+            }
+            Event::MediaPortsExhausted => {
+                self.parts.media.ports_exhausted(self.parts.clock.monotonic());
             }
             Event::Relocated { call, trunk, outcome }
                 if outcome.has_failed()

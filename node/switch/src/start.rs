@@ -29,6 +29,7 @@ use crate::flows::FlowLookup;
 use crate::keepalives::KeepaliveSender;
 use crate::logins::LoginCounter;
 use crate::lookups::PendingLookups;
+use crate::media::{self, MediaHealth, MediaParts};
 use crate::names::{self, KnownNames};
 use crate::network::Network;
 use crate::ownership::{self, OwnershipProgress, SlotReconciler};
@@ -65,6 +66,8 @@ pub struct SwitchParts {
     pub nonce_key: NonceKey,
     /// The data disk, or `None` if it cannot fill up.
     pub disk: Option<Space>,
+    /// The media relay. Without one, no call is relayed.
+    pub media: Option<MediaParts>,
 }
 
 /// A running switch. Clones are handles to the same one.
@@ -84,6 +87,7 @@ pub struct Switch {
     pub trunks: watch::Receiver<Arc<TrunksView>>,
     pub pulses: Pulses,
     pub push: Arc<PushSender>,
+    pub media: Arc<MediaHealth>,
     rejected: Arc<RejectedCalls>,
     to_registrations: mpsc::Sender<ToRegistrations>,
     raft: RaftHandle,
@@ -133,6 +137,7 @@ impl Switch {
             names_looked_up: Arc::default(),
             pulses: Pulses::default(),
             push,
+            media: Arc::default(),
             to_registrations,
             fill,
             progress,
@@ -227,6 +232,9 @@ impl Switch {
                 .with_certificates(Arc::new(Network(parts.ports.clone())))
                 .with_names(Arc::new(KnownNames(parts.locator.clone())));
             engine.set_stir(active.stir.clone());
+            if let Some(media) = &parts.media {
+                engine.set_media(media.settings.clone());
+            }
             let shard = ShardParts {
                 engine,
                 inputs,
@@ -244,6 +252,7 @@ impl Switch {
                 to_trunks: self.to_trunks.clone(),
                 push: Arc::clone(&self.push),
                 rejected: Arc::clone(&self.rejected),
+                media: Arc::clone(&self.media),
                 tap: TraceTap::new(&self.traces),
                 lookups: PendingLookups::new(
                     parts.locator.clone(),
@@ -317,6 +326,11 @@ impl Switch {
             &runtime.tasks,
             runtime.halt.clone(),
         );
+        let (in_use, media_addresses) = watch::channel(BTreeSet::new());
+        if let Some(relay) = &parts.media {
+            let node = (&parts.raft, &parts.announcement);
+            media::start(runtime, node, relay, Arc::clone(&self.media), in_use);
+        }
         let reconciler = SlotReconciler {
             me: runtime.config.node.id,
             announcement: parts.announcement.clone(),
@@ -326,6 +340,7 @@ impl Switch {
             table: self.egress.table.clone(),
             shards: self.shards.clone(),
             virtual_ips,
+            media_addresses,
             overlap: runtime.config.sip.virtual_ip.overlap(),
             ports: parts.ports.clone(),
             config: self.config.clone(),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use holdline_model::{CallRecord, CancelCause, Cause, Controller, HangupBy, Name, Side};
+use holdline_model::{CallRecord, CancelCause, Cause, Controller, EndReason, HangupBy, Name, Side};
 use serde::{Deserialize, Serialize};
 
 /// How a call ended.
@@ -69,6 +69,9 @@ impl CallEnding {
             (Answered, HangupBy::Switch, 200) => "test_completed",
             (Answered, _, 200) => "max_duration",
             (Answered, ..) if end.ack_timed_out => "ack_timeout",
+            (Answered, ..) if end.cause.text.as_str() == EndReason::MediaTimeout.text() => {
+                "media_timeout"
+            }
             (Answered, ..) => "session_lost",
             (_, HangupBy::Caller, _) => "canceled",
             (Routing, _, 428 | 436..=438) if end.cause.text.starts_with("STIR/SHAKEN") => {

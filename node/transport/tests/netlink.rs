@@ -381,3 +381,46 @@ fn a_multi_homed_host_finds_the_interface_of_each_address_and_peer() {
     let inside = lan.addresses(OLD);
     assert!(inside.contains("10.77.0.60") && !inside.contains("203.0.113.60"), "{inside}");
 }
+
+#[test]
+fn a_lingering_address_is_renewed_until_another_host_has_it() {
+    let Some(lan) = Lan::or_skip("linger") else { return };
+    let cases = [("10.77.0.110:5060", true), ("[fd77::110]:5060", true)];
+    let unannounced = [("10.77.0.111:5060", false), ("[fd77::111]:5060", false)];
+    let (stop, mut hosts) = (CancellationToken::new(), Vec::new());
+    let all = cases.into_iter().chain(unannounced).map(|(it, is)| (it.parse().unwrap(), is));
+    let all: Vec<(SocketAddr, bool)> = all.collect();
+    let (wanted, stopped) = (all.iter().map(|it| it.0).collect::<BTreeSet<_>>(), stop.clone());
+    let (lingering, is_lingering) = std::sync::mpsc::sync_channel(1);
+    hosts.push(lan.on(OLD, async move || {
+        let tasks = TaskTracker::new();
+        let (sockets, _batches) =
+            Sockets::new(SocketOptions::default(), tasks.clone(), stopped.clone());
+        let lifetime = Duration::from_secs(2);
+        let mover =
+            Arc::new(Netlink::new(NetlinkOptions { lifetime, ..NetlinkOptions::new("eth0") }));
+        let options = VirtualIpOptions::default();
+        let ips = VirtualIps::start(options, mover, sockets.clone(), &tasks, stopped.clone());
+        ips.hold(wanted.clone());
+        ips.held().wait_for(|held| *held == wanted).await.unwrap();
+        ips.linger(&wanted);
+        ips.suspend();
+        assert_eq!(sockets.bound(), []);
+        tokio::time::sleep(lifetime * 2).await;
+        lingering.send(()).unwrap();
+        stopped.cancelled().await;
+    }));
+    is_lingering.recv().unwrap();
+    for (addr, announce) in all {
+        let is_kept = || lan.addresses(OLD).contains(&format!("{}/", addr.ip()));
+        assert!(is_kept(), "{addr} outlasts its lifetime");
+        let (stopped, begin) = (stop.clone(), Instant::now());
+        hosts.push(lan.on(NEW, async move || serve(addr, NEW, announce, stopped).await));
+        while is_kept() {
+            assert!(begin.elapsed() < Duration::from_secs(5), "{addr} is not released");
+        }
+        eprintln!("{addr} (announced: {announce}) was released after {:?}", begin.elapsed());
+    }
+    stop.cancel();
+    hosts.into_iter().for_each(|host| host.join().unwrap());
+}

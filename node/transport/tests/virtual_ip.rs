@@ -8,7 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use holdline_transport::virtual_ip::{AddressMover, Bind, MoveError, VirtualIpOptions, VirtualIps};
+use futures::stream::BoxStream;
+use holdline_transport::virtual_ip::{
+    AddressMover, Bind, Claim, MoveError, VirtualIpOptions, VirtualIps,
+};
 use holdline_transport::{SocketOptions, Sockets};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -23,6 +26,7 @@ struct Scripted {
     failures: Mutex<VecDeque<&'static str>>,
     /// If set, `acquire` waits for a notification.
     gate: Option<Notify>,
+    claims: Mutex<Option<futures::channel::mpsc::Receiver<Claim>>>,
 }
 
 impl Scripted {
@@ -56,6 +60,10 @@ impl AddressMover for Scripted {
 
     fn announce(&self, addr: IpAddr) -> Result<(), MoveError> {
         self.record("announce", addr)
+    }
+
+    fn listen(&self) -> Option<BoxStream<'static, Claim>> {
+        Some(Box::pin(self.claims.lock().take()?))
     }
 
     fn announce_again_after(&self) -> &[Duration] {
@@ -301,5 +309,35 @@ async fn an_address_that_is_handed_over_stays_for_the_overlap_unless_the_lease_e
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
         assert!(!rig.sockets.is_bound(addr) && releases() == round + 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lingering_address_stays_unannounced_until_it_is_claimed_or_omitted() {
+    for (listens, is_claimed) in [(true, true), (true, false), (false, false)] {
+        let (mut claim, claims) = futures::channel::mpsc::channel(4);
+        let claims = Mutex::new(listens.then_some(claims));
+        let mover = Arc::new(Scripted { claims, ..Scripted::default() });
+        let mut rig = rig(mover.clone(), VirtualIpOptions::default());
+        let wanted = addresses(&["127.0.2.42"]);
+        let ip = wanted.first().unwrap().ip();
+        rig.virtual_ips.hold(wanted.clone());
+        rig.holds(&wanted).await;
+        rig.virtual_ips.linger(&wanted);
+        rig.virtual_ips.hold(none());
+        assert_eq!(rig.sockets.bound(), []);
+        if listens {
+            claim.try_send(Claim::Probes(ip)).unwrap();
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            assert_eq!(mover.actions(), ["acquire", "announce"]);
+            match is_claimed {
+                true => claim.try_send(Claim::Holds(ip)).unwrap(),
+                false => rig.virtual_ips.linger(&none()),
+            }
+        }
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        rig.virtual_ips.linger(&wanted);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(mover.actions(), ["acquire", "announce", "release"]);
     }
 }

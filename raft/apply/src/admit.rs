@@ -9,7 +9,7 @@ use holdline_model::{
     Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Side, Step, Target, limits,
 };
 
-use crate::{Action, ApplyOutcome, LogPosition, merged, standalone};
+use crate::{Action, ApplyOutcome, LogPosition, media, merged, standalone};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -29,11 +29,14 @@ pub(crate) fn apply<S: LimitState>(
             proposed: command.step,
         }));
     }
-    if let Some(what) = out_of_bounds(admit) {
+    if let Some(what) =
+        out_of_bounds(admit).or_else(|| media::out_of_bounds(command.media.as_ref()?))
+    {
         return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
     }
     let mut record =
         CallRecord::admitted(command.call, command.step, command.epoch, command.at, admit);
+    record.media.clone_from(&command.media);
     if let Some(rejection) = merged::check(state, &record, admit, actions)? {
         return Ok(Err(rejection));
     }

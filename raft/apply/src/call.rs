@@ -11,7 +11,7 @@ use holdline_model::{
 
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
 use crate::cdr::{self, CallEnding};
-use crate::{Action, ApplyOutcome, LogPosition, admit, end, interim, standalone};
+use crate::{Action, ApplyOutcome, LogPosition, admit, end, interim, media, standalone};
 
 /// The maximum size of the record of an active call. It leaves room for the change that ends it.
 const MAX_ACTIVE_BYTES: usize = MAX_RECORD_BYTES - 2 * MAX_COMMAND_BYTES;
@@ -67,10 +67,12 @@ pub(crate) fn apply<S: LimitState>(
         return Ok(Ok(Reply::Limited(rejection)));
     }
     if matches!(command.change, CallChange::Interim) {
-        interim::put(state, position, (&record, &slot), CallEnding::of(command))?;
+        let ending = CallEnding::of(command, media::learned(state, &record)?);
+        interim::put(state, position, (&record, &slot), ending)?;
     }
     if !charged.is_empty() {
-        cdr::put_charged(state, position, (&record, &slot), &charged, &CallEnding::of(command))?;
+        let ending = CallEnding::of(command, media::learned(state, &record)?);
+        cdr::put_charged(state, position, (&record, &slot), &charged, &ending)?;
     }
     let renews = matches!(command.change, CallChange::Reserve);
     state.limits(|table| {
@@ -189,7 +191,10 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         CallChange::Retargeted { leg, .. } => is_established && record.dialog(*leg).is_some(),
         CallChange::Offer(it) => is_active && record.dialog(it.request.to).is_some(),
         CallChange::OfferAnswered(it) => record.leg(it.leg).and_then(LegRecord::offer).is_some(),
-        CallChange::Updated(_) | CallChange::Pracked(_) | CallChange::Reserve => is_active,
+        CallChange::Updated(_)
+        | CallChange::Pracked(_)
+        | CallChange::Reserve
+        | CallChange::Media => is_active,
     }
 }
 
@@ -200,6 +205,9 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
     let index = |is_valid: bool| (!is_valid).then_some("index of the target");
     if command.attempts.as_ref().is_some_and(|it| it.len() > limits::MAX_TARGETS) {
         return Some("number of attempts");
+    }
+    if let Some(what) = command.media.as_deref().and_then(media::out_of_bounds) {
+        return Some(what);
     }
     match &command.change {
         CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),
@@ -257,6 +265,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         | CallChange::Left(_)
         | CallChange::Relocated(_)
         | CallChange::Reserve
+        | CallChange::Media
         | CallChange::Interim
         | CallChange::Verified(_) => None,
     }

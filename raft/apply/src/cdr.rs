@@ -2,6 +2,7 @@
 
 use holdline_limit::LimitState;
 use holdline_model::balance::Reservation;
+use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, ChargedParty,
     Disposition, EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Rating, RouteDecision, Side,
@@ -20,12 +21,14 @@ pub(crate) struct CallEnding {
     is_ack_missing: bool,
     /// The leg that answered after dialing had been canceled.
     late: Option<LegId>,
+    /// What the media relay has learned about the call.
+    pub(crate) learned: Option<MediaState>,
 }
 
 impl CallEnding {
     /// Returns how a command ends the call, or a party that leaves it.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other changes end only a transferor's leg")]
-    pub(crate) fn of(command: &CallCommand) -> Self {
+    pub(crate) fn of(command: &CallCommand, learned: Option<MediaState>) -> Self {
         let (by, cause, disposition, q850) = match &command.change {
             CallChange::End(it) => (it.by, it.cause.clone(), Disposition::Answered, it.q850),
             CallChange::Fail(it) | CallChange::DialFailed(it) => {
@@ -49,7 +52,15 @@ impl CallEnding {
             }
             _ => None,
         };
-        Self { at: command.at, cause, by, disposition, q850, is_ack_missing, late }
+        Self { at: command.at, cause, by, disposition, q850, is_ack_missing, late, learned }
+    }
+
+    /// Returns the quality of the audio from two legs, if the call is relayed.
+    fn media(&self, record: &CallRecord, legs: [Option<LegId>; 2]) -> Option<Box<CdrMedia>> {
+        record.media.as_ref()?;
+        let quality = |leg: Option<LegId>| self.learned.as_ref()?.quality_of(leg?);
+        let [caller, callee] = legs.map(|leg| quality(leg).unwrap_or_default());
+        Some(Box::new(CdrMedia { caller, callee }))
     }
 }
 
@@ -65,6 +76,11 @@ pub(crate) fn compose(
     // Of several branches, the one that answered too late is the one that a carrier bills.
     let late = ending.late.filter(|_| record.answer.is_none() && record.charged().is_empty());
     let callee = late.or(record.billed_callee());
+    // The caller may have transferred the call since. A call that the switch originated has no
+    // inbound leg.
+    let has_inbound =
+        ending.learned.as_ref().and_then(|it| it.quality_of(LegId::Inbound)).is_some();
+    let caller = if has_inbound { Some(LegId::Inbound) } else { record.end_leg(Side::Caller) };
     let answered_at = record.answer.as_ref().map(|answer| answer.at);
     let utc_offset = admission.utc_offset;
     let started_at = utc_offset.to_utc(admission.at);
@@ -101,6 +117,7 @@ pub(crate) fn compose(
             caller_address: Some(admission.flow.peer),
             diverted_by: admission.presentation.diverted_by.as_deref().map(str::to_owned),
             q850: ending.q850,
+            media: ending.media(record, [caller, callee]),
             ..CdrDetails::of_callee(record, callee)
         },
         rating: Rating {
@@ -156,7 +173,11 @@ pub(crate) fn of_parties<'a>(
     parties.zip(offsets).map(move |(party, offset)| {
         let position = LogPosition { position: position.position + offset, ..position };
         let late = ending.late.filter(|leg| party.answer.is_none() && party.has(*leg));
-        of_party(compose(position, record, slot, ending), record, slot, (party, late))
+        let mut cdr =
+            of_party(compose(position, record, slot, ending), record, slot, (party, late));
+        let other = record.opposite(party.leg()).or(record.end_leg(Side::Caller));
+        cdr.details.media = ending.media(record, [other, Some(party.leg())]);
+        cdr
     })
 }
 

@@ -2,13 +2,14 @@
 //! records which legs need a CANCEL or a BYE, so that a successor can send them.
 
 use holdline_limit::LimitState;
+use holdline_model::media::MediaState;
 use holdline_model::{
     CallChange, CallCommand, CallRecord, End, EndReason, HangupBy, Reply, SlotRecord, limits,
     mutant,
 };
 
 use crate::cdr::{self, CallEnding};
-use crate::{Action, ApplyOutcome, LogPosition, outage, standalone};
+use crate::{Action, ApplyOutcome, LogPosition, media, outage, standalone};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -19,7 +20,10 @@ pub(crate) fn apply<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let at = command.at;
-    let mut ending = CallEnding::of(command);
+    let mut ending = CallEnding::of(command, media::learned(state, &record)?);
+    if ending.learned.is_some() {
+        state.delete_keyed::<MediaState>(&MediaState::key(record.call))?;
+    }
     if ending.cause.text.as_str() == EndReason::AdminHangup.text()
         && state.limits(|table| table.is_ending(record.call))?
     {
@@ -54,8 +58,9 @@ pub(crate) fn apply<S: LimitState>(
     Ok(Ok(Reply::Ended(id)))
 }
 
-/// Dates the end back to an outage, unless a BYE shows that the call outlasted it. A restored call
-/// keeps its cause, by which billing systems recognize it.
+/// Dates the end back to an outage or a media timeout, unless a BYE shows that the call outlasted it,
+/// and at most to the last packet. A restored call keeps its cause, by which billing systems
+/// recognize it.
 fn estimate<S: LimitState>(
     state: &S,
     record: &CallRecord,
@@ -65,8 +70,13 @@ fn estimate<S: LimitState>(
     let is_unseen = matches!(end.by, HangupBy::Timer | HangupBy::Switch)
         && !end.ack_timed_out
         && end.cause.text.as_str() != EndReason::Restored.text();
-    if is_unseen && let Some(at) = outage::last_activity(state, record, ending.at)? {
-        ending.at = at;
+    let outage = if is_unseen { outage::last_activity(state, record, ending.at)? } else { None };
+    let last_packet = ending.learned.as_ref().and_then(|it| it.last_packet).unwrap_or_default();
+    if end.cause.text.as_str() == EndReason::MediaTimeout.text() {
+        let silent = media::silent_since(record, ending.at);
+        ending.at = outage.map_or(silent, |at| at.min(silent)).max(last_packet).min(ending.at);
+    } else if let Some(at) = outage {
+        ending.at = at.max(last_packet).min(ending.at);
         ending.cause = EndReason::EndEstimated.cause_with(end.cause.status, &end.cause.text);
     }
     Ok(())

@@ -35,6 +35,7 @@ mod idempotency;
 mod interim;
 mod limits;
 mod location;
+mod media;
 mod members;
 mod merged;
 mod number;
@@ -107,6 +108,7 @@ pub fn apply<S: LimitState>(
         Command::CountRejected(command) => rejected::count(state, command)?,
         Command::Alarm(command) => alarm::apply(state, position, command)?,
         Command::Numbers(command) => number::apply(state, position, command)?,
+        Command::Media(command) => media::apply(state, command, actions)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))

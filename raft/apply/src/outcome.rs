@@ -1,5 +1,6 @@
 //! The inputs and results that all command handlers share.
 
+use holdline_model::media::Digit;
 use holdline_model::{CallId, Epoch, NodeId, Rejection, Reply, SlotId, State, TransferReason};
 
 /// The position of a command in the Raft log.
@@ -52,6 +53,17 @@ pub enum Action {
     ConfigChanged(u64),
     /// The rates of a deck are about to become active.
     RatesPinned,
+    /// A relayed call has changed or ended, or has new latched addresses or keys.
+    MediaChanged(CallId),
+    /// The relay has received no packet of this call for its timeout. The call's owner must end it.
+    MediaTimedOut(CallId),
+    /// The relay has received a digit that the call's owner must send by INFO.
+    Digit {
+        /// The call in which the digit arrived.
+        call: CallId,
+        /// The digit, and the leg that is to receive it.
+        digit: Digit,
+    },
 }
 
 /// The reply to a command, or the reason why it had no effect.

@@ -50,7 +50,8 @@ pub(crate) fn apply<S: LimitState>(
     Ok(Ok(Reply::Done))
 }
 
-/// Writes a call, and reports the change for each of its users that is watched.
+/// Writes a call, and reports the change to the media relay and for each of its users that is
+/// watched.
 pub(crate) fn put_call<S: LimitState>(
     state: &mut S,
     record: CallRecord,
@@ -59,6 +60,9 @@ pub(crate) fn put_call<S: LimitState>(
     if record.has_users() {
         let watched = state.limits(|table| table.users_mut().follow(&record))?;
         actions.extend(watched.into_iter().map(Action::CallsChanged));
+    }
+    if record.media.is_some() {
+        actions.push(Action::MediaChanged(record.call));
     }
     state.put_call(record)
 }

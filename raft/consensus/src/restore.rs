@@ -236,7 +236,8 @@ impl Restore<'_> {
             }
         };
         let (epoch, step, at) = (slot.epoch, record.step.next(), self.at.now);
-        let command = Command::Call(CallCommand { call, epoch, step, at, change, attempts: None });
+        let (attempts, media) = (None, None);
+        let command = Command::Call(CallCommand { call, epoch, step, at, change, attempts, media });
         match apply(batch, position, &command, &mut Vec::new()).map_err(storage)? {
             Reply::Ended(_) => Ok(()),
             reply @ (Reply::Done

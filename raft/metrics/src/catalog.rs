@@ -78,7 +78,7 @@ declare_metrics! {
         stats_talk_seconds_total(dimension, name): Counter;
         /// Post-dial delay (PDD), for the dimensions `trunk` and `pop`. Cluster-wide.
         stats_pdd_seconds(dimension, name): Histogram(SETUP_BUCKETS);
-        /// Trunks and destinations whose ASR, NER or PDD is much worse than its baseline.
+        /// Trunks and destinations whose ASR, NER, PDD or MOS is much worse than its baseline.
         stats_anomalies(): Gauge;
         /// 1 while the statistics on this node are incomplete because it is still reading CDRs,
         /// otherwise 0.
@@ -350,6 +350,26 @@ declare_metrics! {
         /// Expiry of a certificate, as a Unix timestamp. `port` is `sip`, `cluster` or `admin`.
         /// `trunk` is set for a certificate that is presented to only one trunk.
         tls_certificate_expiry_timestamp_seconds(port, trunk): Gauge;
+    }
+
+    "Media relay" {
+        /// Calls whose media this node relays.
+        media_sessions(): Gauge;
+        /// Packets that the relay has forwarded.
+        media_packets_total(): Counter;
+        /// Bytes in those packets.
+        media_bytes_total(): Counter;
+        /// Packets that the relay has dropped, by reason.
+        media_packets_dropped_total(reason): Counter;
+        /// Media sockets that the relay cannot bind yet.
+        media_sockets_unbound(): Gauge;
+        /// Times that a call found no free media ports in its slot.
+        media_ports_exhausted_total(): Counter;
+        /// Restarts of the relay after it exited, hung or could not be started.
+        media_relay_restarts_total(): Counter;
+        /// Reports of the relay, such as latched addresses and quality. `outcome` is `committed`,
+        /// `failed` (no quorum; addresses and keys are retried) or `queue_full`.
+        media_reports_total(outcome): Counter;
     }
 
     "Virtual IPs" {

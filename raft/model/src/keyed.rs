@@ -62,6 +62,8 @@ pub enum Keyspace {
     RejectedCalls = 95,
     /// [`crate::rejected::RejectedIndex`], under the empty key.
     RejectedIndex = 96,
+    /// [`crate::media::MediaState`], by the ID of the call.
+    Media = 100,
     /// [`crate::StandaloneRecord`], by ID.
     Standalone = 60,
     /// [`crate::TrunkRegistration`], by [`crate::RegistrationId::key`].

@@ -30,6 +30,7 @@ mod ids;
 mod keyed;
 pub mod limit;
 pub mod limits;
+pub mod media;
 mod money;
 pub mod mutant;
 mod name;

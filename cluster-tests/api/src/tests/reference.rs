@@ -56,6 +56,7 @@ fn cdr_reference_is_current() {
     let mut page = format!("\n## Fields\n\n{}", fields("CdrView", &columns));
     write!(page, "\n### Items of `attempts`\n\n{}", fields("AttemptView", &[])).unwrap();
     page += "\nThe times of an attempt are relative to the call's `started_at`.\n";
+    write!(page, "\n### Each side of `media`\n\n{}", fields("MediaQualityView", &[])).unwrap();
     write!(page, "\n### Items of `owners`\n\n{}", fields("OwnerView", &[])).unwrap();
     page += "\n## End reasons\n\nIf a call fails with the callee's own response, `cause` is that \
              response's reason phrase, such as `Busy Here`. Otherwise it is one of the following. \

@@ -9,6 +9,7 @@ mod billing;
 mod export;
 mod join;
 mod load;
+mod media;
 mod overload;
 mod pops;
 pub(crate) mod store;
@@ -36,6 +37,7 @@ impl Scenario {
             Self::Overload => overload::run(args, recorder).await,
             Self::Takeover => takeover::run(args, recorder).await,
             Self::Join => join::run(args, recorder).await,
+            Self::Media => media::run(args, recorder).await,
             Self::Store => store::run(args, recorder).await,
         }
     }

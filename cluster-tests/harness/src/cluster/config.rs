@@ -101,6 +101,8 @@ pub struct ClusterOptions {
     pub threads: Option<u64>,
     /// Adds UDP and TCP listeners on `[::1]` to every node, at [`V6_PORT`] + its ID.
     pub v6: bool,
+    /// Relays the media of the built-in trunks, and lets their calls be silent for any time.
+    pub relays_media: bool,
 }
 
 /// Settings of a node that joins a running cluster.
@@ -207,6 +209,7 @@ impl Default for ClusterOptions {
             processors: None,
             threads: None,
             v6: false,
+            relays_media: false,
         }
     }
 }
@@ -309,6 +312,7 @@ impl ClusterOptions {
             ("no_answer_timeout_ms", self.no_answer_timeout_ms),
             ("max_call_duration_ms", self.max_call_duration_ms),
             ("target_timeout_ms", self.target_timeout_ms),
+            ("media_timeout_s", self.relays_media.then_some(0)),
         ] {
             if let Some(value) = value {
                 writeln!(text, "sip.{key} = {value}")?;
@@ -370,6 +374,9 @@ impl ClusterOptions {
             writeln!(text, "address = \"{address}\"\nsources = [\"{ip}\"]")?;
             // Each trunk has its own tenant, and calls pass between them.
             writeln!(text, "transit = [\"*\"]")?;
+            if self.relays_media {
+                writeln!(text, "media = \"relay\"")?;
+            }
             if name == "caller"
                 && let Some(domain) = &self.caller_certificate
             {

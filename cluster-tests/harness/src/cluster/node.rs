@@ -142,6 +142,18 @@ impl NodeProcess {
         self.child.is_some()
     }
 
+    /// Returns the process ID of the node's media relay, if it is running.
+    #[must_use]
+    pub fn relay_pid(&self) -> Option<u32> {
+        let parent = format!("\nPPid:\t{}\n", self.pid()?);
+        let has = |pid: &u32, file: &str, text: &str| {
+            std::fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|it| it.contains(text))
+        };
+        let entries = std::fs::read_dir("/proc").ok()?.flatten();
+        let mut pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.find(|pid| has(pid, "status", &parent) && has(pid, "cmdline", "media-relay"))
+    }
+
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
@@ -162,6 +174,24 @@ impl NodeProcess {
         child.kill().map_err(|cause| NodeProcessError::Signal { id, cause })?;
         child.wait().map_err(|cause| NodeProcessError::Signal { id, cause })?;
         Ok(at)
+    }
+
+    /// Sends SIGKILL to the node's media relay, which is its child process.
+    pub fn kill_relay(&self) -> Result<(), NodeProcessError> {
+        let id = self.id;
+        let pid = self.pid().ok_or(NodeProcessError::WrongState { id, running: false })?;
+        let failed = |cause| NodeProcessError::Signal { id, cause };
+        let tasks = fs::read_dir(format!("/proc/{pid}/task")).map_err(failed)?.flatten();
+        let lists = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());
+        let children = lists.collect::<Vec<_>>().join(" ");
+        let is_relay = |child: &&str| {
+            fs::read_to_string(format!("/proc/{child}/cmdline"))
+                .is_ok_and(|line| line.contains("media-relay"))
+        };
+        let relay = children.split_whitespace().find(is_relay);
+        let relay = relay.and_then(|child| Pid::from_raw(child.parse().ok()?));
+        let relay = relay.ok_or_else(|| failed(io::Error::other("no media relay is running")))?;
+        kill_process(relay, Signal::KILL).map_err(|errno| failed(errno.into()))
     }
 
     /// Sends SIGSTOP, which leaves the sockets open. Waits until all threads have stopped: the

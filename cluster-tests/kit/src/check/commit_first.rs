@@ -282,6 +282,7 @@ fn record(call: &mut Committed, change: &CallChange) {
         | CallChange::Retargeted { .. }
         | CallChange::CseqAdvanced(_)
         | CallChange::Reserve
+        | CallChange::Media
         | CallChange::Interim
         | CallChange::Verified(_) => {}
     }

@@ -16,7 +16,7 @@ use super::message::{UaMessage, UaMethod};
 use super::plan::{CalleeScript, CallerPlan, InDialog, PlannedRequest, Trigger, When};
 use super::resend::Time;
 use super::server::Server;
-use super::syntax::{origin, streams};
+use super::syntax::{audio_address, origin, streams};
 
 /// How long the dialog must have been idle before a BYE, so that the BYE cannot overtake an ACK.
 const QUIET: Duration = Duration::from_millis(500);
@@ -91,6 +91,11 @@ impl Media {
             self.local = Bytes::copy_from_slice(local);
         }
         self.remote.extend((!remote.is_empty()).then(|| remote.clone()));
+    }
+
+    /// Returns where this peer sends its audio.
+    pub(super) fn remote_audio(&self) -> Option<SocketAddr> {
+        audio_address(self.remote.last()?)
     }
 
     /// Returns whether this peer sends its audio to where `other` receives it.

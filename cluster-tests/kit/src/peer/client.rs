@@ -295,6 +295,7 @@ impl<T: Time> Call<T> {
         let (method, planned) = (client.method, client.planned);
         if status < 300 && matches!(method, UaMethod::Invite | UaMethod::Update) {
             self.media.agree(&client.request.body, &response.body);
+            cx.entry.remote_audio = self.media.remote_audio();
         }
         if status == 481 {
             cx.anomaly(Anomaly::DoesNotExist(method));

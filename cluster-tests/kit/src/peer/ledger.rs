@@ -100,6 +100,8 @@ pub struct Entry<T> {
     /// Whether the call has ended for this party: a BYE transaction completed or a failure response
     /// was acknowledged.
     pub over: bool,
+    /// The audio address in the SDP that this party last received in a successful exchange.
+    pub remote_audio: Option<SocketAddr>,
 }
 
 impl<T: Time> Entry<T> {
@@ -112,6 +114,7 @@ impl<T: Time> Entry<T> {
             unrecorded: 0,
             anomalies: Vec::new(),
             over: false,
+            remote_audio: None,
         }
     }
 

@@ -139,6 +139,7 @@ impl<T: Time> Call<T> {
             && (is_invite || server.request.cseq().1 == UaMethod::Update)
         {
             self.media.agree(sdp.as_deref().unwrap_or_default().as_bytes(), &server.request.body);
+            cx.entry.remote_audio = self.media.remote_audio();
         }
         server.response = Some((status, draft.end(sdp.as_deref())));
         server.resend = is_retransmitted.then(|| UaResend::other(cx.now));
@@ -303,6 +304,7 @@ impl<T: Time> Call<T> {
             return;
         }
         self.media.agree(&[], &ack.body);
+        cx.entry.remote_audio = self.media.remote_audio();
         // The ACK carries SDP exactly if the offer was in the 2xx, unless the call is over anyway.
         match (status < 300 && !server.request.has_sdp(), ack.has_sdp()) {
             (true, false) if !has_ended => cx.anomaly(Anomaly::NoSdp(kind)),

@@ -80,6 +80,14 @@ pub(super) fn split_list(value: &str) -> Vec<&str> {
     parts
 }
 
+/// Returns the address of the first audio stream of a session description.
+#[must_use]
+pub fn audio_address(sdp: &[u8]) -> Option<SocketAddr> {
+    let text = std::str::from_utf8(sdp).ok()?;
+    let word = |key, n| text.lines().find(|line| line.starts_with(key))?.split(' ').nth(n);
+    Some(SocketAddr::new(word("c=", 2)?.parse().ok()?, word("m=audio ", 1)?.parse().ok()?))
+}
+
 /// Returns the lines of a session description other than its origin.
 pub(crate) fn streams(sdp: &[u8]) -> Vec<&[u8]> {
     sdp.split(|byte| *byte == b'\n').filter(|line| !line.starts_with(b"o=")).collect()

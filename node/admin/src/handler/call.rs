@@ -29,7 +29,15 @@ pub(crate) async fn show(
     if let Some((record, slot)) = options.api.call(call).await?
         && caller.can_see(&record.admission.tenant)
     {
-        return Ok(Json(view.call_details(&record, slot.as_ref())));
+        let learned = options.api.media_of(call).await?;
+        let mut details = CallDetailView::new(&record, slot.as_ref(), &learned);
+        if record.media.is_some()
+            && record.end.is_some()
+            && let Some(cdr) = options.api.cdr_of(call).await?
+        {
+            details = details.with_quality(cdr.details.media.as_deref());
+        }
+        return Ok(Json(view.call_details(&record, details)));
     }
     let cdr = options.api.cdr_of(call).await?.filter(|cdr| caller.can_see(&cdr.tenant));
     let cdr = cdr.ok_or(ClusterApiError::UnknownCall(call))?;

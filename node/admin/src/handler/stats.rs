@@ -32,7 +32,7 @@ pub(crate) async fn show(
     }
 }
 
-/// List anomalies: trunks and destinations whose ASR, NER or PDD has degraded
+/// List anomalies: trunks and destinations whose ASR, NER, PDD or MOS has degraded
 #[utoipa::path(
     get, path = api::compare_stats::PATH, operation_id = "compareStats", tag = "calls", params(CompareParams),
     responses((status = 200, description = "The anomalies", body = StatsComparisonView), BadRequest),

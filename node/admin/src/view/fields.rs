@@ -18,9 +18,11 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     (
         "CallDetailView",
         "step epoch owners relocation stir caller early_status cancel_reason answer_deadline
-         end_deadline end",
+         end_deadline end media",
     ),
-    ("LegView", "call_id peer local relocation dialog"),
+    ("LegView", "call_id peer local relocation dialog media"),
+    ("LegMediaView", "relay latched quality"),
+    ("MediaQualityView", "packets loss_percent jitter_ms round_trip_ms mos"),
     ("DialogView", "local remote local_cseq remote_cseq remote_target route_set"),
     ("CallEndView", "at hangup_by status cause cdr expires_at"),
     ("OwnerView", "node epoch since reason"),
@@ -34,8 +36,9 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
          takeovers relocation kind diverted_by q850_cause emergency stir_result stir_signed
          record_type caller callee received_caller received_callee pop pdd_ms ack_missing
          answered_after_cancel rating billed_seconds price overrun currency sell_deck sell_deck_version
-         sell_prefix sell_rate sell_connect_fee sell_minimum_s sell_increment_s user",
+         sell_prefix sell_rate sell_connect_fee sell_minimum_s sell_increment_s user media",
     ),
+    ("CdrMediaView", "caller callee"),
     ("LostCdrsView", "from to detected_at accepted"),
     ("SummaryView", "from to incomplete totals rows"),
     (
@@ -70,7 +73,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
         "CallStatsView",
         "attempts pending answered rejected asr_percent ner_percent seer_percent isa_percent sdc
          acd_ms duration_ms minutes pdd_p50_ms pdd_p95_ms pdd_p99_ms cps_peak calls_peak statuses
-         stir_results",
+         stir_results mos loss_percent",
     ),
     ("StatusCountView", "status count"),
     ("StirCountView", "result count"),
@@ -89,7 +92,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     (
         "TrunkDetailView.config",
         "name tenant address transport proxy sources auth tech_prefix called_number probe register
-         cps channels",
+         cps channels media srtp srtp_keying dtmf codecs",
     ),
     // The tenant itself
     (

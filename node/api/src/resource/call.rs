@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 
+use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::{
     CallRecord, Cause, Cdr, CdrId, Dialog, Epoch, HangupBy, Millis, Phase, Side, SlotRecord, limits,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::OwnerView;
+use super::{LegMediaView, OwnerView};
 use crate::endpoint::declare;
 use crate::enums::{self, cancel_reason, phase};
 use crate::page::PageView;
@@ -71,6 +72,8 @@ pub struct CallDetailView {
     pub route: Option<String>,
     /// The STIR/SHAKEN results; `null` if the call was neither verified nor signed.
     pub stir: Option<super::StirView>,
+    /// `direct`, or `relayed` if the media passes through Holdline.
+    pub media: String,
     /// The caller's leg.
     pub caller: LegView,
     /// The callee's leg.
@@ -106,6 +109,8 @@ pub struct LegView {
     pub relocation: Option<String>,
     /// The dialog; `null` until the call is answered.
     pub dialog: Option<DialogView>,
+    /// The relay's side of the leg; `null` if its media is not relayed.
+    pub media: Option<LegMediaView>,
 }
 
 /// Holdline's state for a dialog (RFC 3261, section 12).
@@ -181,9 +186,19 @@ impl CallView {
 }
 
 impl CallDetailView {
+    /// Adds the final quality of a call that has ended.
+    #[must_use]
+    pub fn with_quality(mut self, media: Option<&CdrMedia>) -> Self {
+        if let Some(media) = media {
+            self.caller.media.get_or_insert_default().quality = Some(media.caller.into());
+            self.callee.media.get_or_insert_default().quality = Some(media.callee.into());
+        }
+        self
+    }
+
     /// Returns the details of a call. `slot` supplies its owners.
     #[must_use]
-    pub fn new(record: &CallRecord, slot: Option<&SlotRecord>) -> Self {
+    pub fn new(record: &CallRecord, slot: Option<&SlotRecord>, learned: &MediaState) -> Self {
         let answer = record.answer.as_deref();
         let utc = |at| record.admission.utc_offset.to_utc(at);
         let decision = record.terms().map(|terms| &terms.decision);
@@ -196,8 +211,9 @@ impl CallDetailView {
             config_version: decision.map(|it| it.version),
             route: decision.and_then(|it| it.route.as_deref()).map(str::to_owned),
             stir: decision.and_then(|it| super::StirView::new(record.call, it)),
-            caller: LegView::new(record, Side::Caller),
-            callee: LegView::new(record, Side::Callee),
+            media: media_path(record.media.is_some()),
+            caller: LegView::new(record, Side::Caller, learned),
+            callee: LegView::new(record, Side::Callee, learned),
             targets: targets(record),
             early_status: record.legs.iter().rev().find_map(|leg| Some(leg.early.as_ref()?.status)),
             cancel_reason: record.cancel.map(|cause| cancel_reason(cause).to_owned()),
@@ -219,6 +235,7 @@ impl From<&Cdr> for CallDetailView {
             local: None,
             relocation: None,
             dialog: None,
+            media: None,
         };
         Self {
             call: CallView {
@@ -242,6 +259,7 @@ impl From<&Cdr> for CallDetailView {
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
             relocation: cdr.relocation.as_str().to_owned(),
             stir: cdr.decision.as_ref().and_then(|it| super::StirView::new(cdr.call, it)),
+            media: media_path(cdr.details.media.is_some()),
             caller: leg(&cdr.caller_call_id),
             callee: leg(&cdr.callee_call_id),
             targets: Vec::new(),
@@ -251,7 +269,12 @@ impl From<&Cdr> for CallDetailView {
             end_deadline: None,
             end: Some(CallEndView::new(cdr.ended_at, cdr.hangup_by, &cdr.cause, cdr.id)),
         }
+        .with_quality(cdr.details.media.as_deref())
     }
+}
+
+fn media_path(is_relayed: bool) -> String {
+    if is_relayed { "relayed" } else { "direct" }.to_owned()
 }
 
 impl CallEndView {
@@ -268,7 +291,7 @@ impl CallEndView {
 }
 
 impl LegView {
-    fn new(record: &CallRecord, side: Side) -> Self {
+    fn new(record: &CallRecord, side: Side, learned: &MediaState) -> Self {
         let leg = record.end_leg(side);
         let dialog = leg.and_then(|leg| record.dialog(leg));
         let first = leg.map(|leg| record.target(leg).map_or(record.admission.flow, |it| it.flow));
@@ -280,6 +303,7 @@ impl LegView {
             local: Some(flow.unwrap_or(record.admission.flow).local),
             relocation: Some(relocation.as_str().to_owned()),
             dialog: dialog.map(DialogView::from),
+            media: leg.and_then(|leg| LegMediaView::new(record, leg, learned)),
         }
     }
 }

@@ -184,6 +184,9 @@ pub struct CdrView {
     /// The rate at which `cost` was converted from the currency of the carrier's deck, if it was.
     #[schema(format = "decimal")]
     pub cost_exchange_rate: Option<String>,
+    /// The audio from the `caller` and from the `callee`, each with `packets`, `loss_percent`,
+    /// `jitter_ms`, `round_trip_ms` and `mos`; `null` if the media was not relayed.
+    pub media: Option<super::CdrMediaView>,
     /// Each INVITE that was sent for it, in order.
     pub attempts: Vec<AttemptView>,
 }
@@ -361,6 +364,7 @@ impl From<&Cdr> for CdrView {
             cost_minimum_s: cost.map(|it| it.terms.minimum_s),
             cost_increment_s: cost.map(|it| it.terms.increment_s),
             cost_exchange_rate: text(cost.and_then(|it| it.exchange_rate)),
+            media: cdr.details.media.as_deref().map(Into::into),
             attempts: cdr.attempts.iter().map(Into::into).collect(),
         }
     }

@@ -124,6 +124,11 @@ pub struct CallStatsView {
     pub pdd_p95_ms: Option<u64>,
     /// The 99th percentile of post-dial delay.
     pub pdd_p99_ms: Option<u64>,
+    /// The mean MOS of the relayed calls that have ended: of the audio from the outbound trunk if the
+    /// subject has one, and otherwise from the caller.
+    pub mos: Option<f64>,
+    /// The lost share of the RTP packets of that audio, 0 to 100.
+    pub loss_percent: Option<f64>,
     /// The peak CPS; `null` if `by` and the filters together use more than one dimension.
     pub cps_peak: Option<u32>,
     /// The peak of concurrent calls, sampled every second; `null` when `cps_peak` is.
@@ -172,11 +177,11 @@ pub struct StatsComparisonView {
 pub struct AnomalyView {
     /// The affected trunk or destination.
     pub subject: StatsSubjectView,
-    /// `ASR`, `NER` or `PDD`.
+    /// `ASR`, `NER`, `PDD` or `MOS`.
     pub metric: String,
     /// When the anomaly started.
     pub since: Timestamp,
-    /// The failure status that increased most; `null` for PDD.
+    /// The failure status that increased most; `null` for PDD and MOS.
     pub status: Option<u16>,
     /// A summary, such as `+33 via carrier-b: ASR fell from 61% to 12% since 14:02 UTC, with more 503 responses`.
     pub summary: String,
@@ -274,6 +279,8 @@ impl From<&CallStats> for CallStatsView {
             pdd_p50_ms: tally.pdd_ms(50),
             pdd_p95_ms: tally.pdd_ms(95),
             pdd_p99_ms: tally.pdd_ms(99),
+            mos: tally.mos(),
+            loss_percent: tally.loss().percent(),
             cps_peak: peak.map(|it| it.cps),
             calls_peak: peak.map(|it| it.calls),
             statuses,

@@ -44,6 +44,7 @@ pub(super) fn report(cx: &mut Scope<'_>, change: &CallChange) {
         | CallChange::Merged(_)
         | CallChange::Verified(_)
         | CallChange::Reserve
+        | CallChange::Media
         | CallChange::Interim
         | CallChange::Notify(_)
         | CallChange::Notified(_)

@@ -16,6 +16,7 @@ use super::dialer::{self, Dialer};
 use super::hangup::{self, Hangup};
 use super::join::{self, Join};
 use super::liveness::{self, Liveness};
+use super::media;
 use super::reinvite::{self, Reinvites};
 use super::relay::{self, Relay};
 use super::relocation::{self, Relocator};
@@ -260,7 +261,9 @@ impl Handlers {
 
     /// Relays a request to the other end, queues it behind a commit, or rejects it.
     fn forward(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
-        if *request.message.method() == Method::Invite {
+        if media::needed(cx, leg, &request.message).is_some() {
+            cx.push(CallEvent::Request(leg, request));
+        } else if *request.message.method() == Method::Invite {
             self.reinvites.on_request(cx, (&mut self.relay, &mut self.bridge), leg, request);
         } else if self.bridge.early_to_commit(cx.record, leg, &request.message).is_some() {
             cx.push(CallEvent::Request(leg, request));
@@ -462,6 +465,12 @@ impl Handlers {
             }
             CallEvent::Notified(leg, cseq, status) => transfer::on_notified(cx, leg, cseq, status),
             CallEvent::Link(request) => self.transfers.on_link(cx, &self.bridge, request),
+            CallEvent::MediaTimedOut if cx.record.answer.is_none() => {}
+            CallEvent::MediaTimedOut => {
+                let cause = EndReason::MediaTimeout.cause(408);
+                hangup::end(cx, &mut self.liveness, (HangupBy::Timer, cause), Some(event));
+            }
+            CallEvent::Digit(digit) => media::on_digit(cx, digit),
         }
     }
 
@@ -500,6 +509,12 @@ impl Handlers {
 
     fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         let (message, record) = (&request.message, cx.record);
+        if let Some(needed) = media::needed(cx, leg, message) {
+            if let Err(rejection) = media::propose(cx, (leg, &request), &needed) {
+                self.relay.reject(cx, leg, &request, rejection);
+            }
+            return;
+        }
         let is_of_invite = leg == LegId::Inbound && message.cseq().number == record.admission.cseq;
         let change = match (message.method(), is_of_invite) {
             (Method::Bye | Method::Cancel, _) => return hangup::on_request(cx, leg, request),
@@ -589,6 +604,15 @@ impl Handlers {
             }
             (CallChange::Early(_), Some(CallEvent::Request(leg, request))) => {
                 self.forward(cx, leg, request)
+            }
+            (CallChange::Media, Some(CallEvent::Request(leg, request))) => {
+                match *request.message.method() == Method::Info {
+                    true => cx.reply_ok(&request),
+                    false => self.forward(cx, leg, request),
+                }
+            }
+            (CallChange::LocalRequest(request), Some(CallEvent::Digit(digit))) => {
+                media::send_digit(cx, request, digit)
             }
             (CallChange::Early(early), Some(CallEvent::Response(.., message))) => {
                 bridge::relay_to_caller(cx, early.attempt, &message);
@@ -880,6 +904,7 @@ impl Handlers {
             || self.budget.act(cx, &mut self.liveness)
             || self.transfers.act(cx, &mut self.liveness)
             || self.relocator.act(cx, &self.bridge)
+            || media::act(cx)
             || self.dialer.act_on_deadline(cx)
             || self.commit_lazily(cx)
             || self.join.act(cx)

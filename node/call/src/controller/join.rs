@@ -189,13 +189,13 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     // SDP that the peers exchange with each other is relayed, so it cannot differ.
     let may_differ = caller.offers() > 0 || callee.offers() > 0;
     let is_settled = caller.offer().is_none() && callee.offer().is_none();
-    [(caller, callee), (callee, caller)].into_iter().filter(|_| may_differ && is_settled).find(
-        |(to, of)| {
-            to.offers() < limits::MAX_OFFERS
-                && !of.sdp.remote.is_empty()
-                && to.sdp.is_outdated_by(&of.sdp.remote)
-        },
-    )
+    let media = record.media.as_deref().filter(|_| !record.is_dialing());
+    [(caller, callee), (callee, caller)].into_iter().filter(|_| is_settled).find(|(to, of)| {
+        let lacks_relay = media.is_some_and(|media| media.outdated.contains(&to.id));
+        to.offers() < limits::MAX_OFFERS
+            && !of.sdp.remote.is_empty()
+            && (lacks_relay || (may_differ && to.sdp.is_outdated_by(&of.sdp.remote)))
+    })
 }
 
 /// Sends the committed re-INVITE of a leg, if it has one.

@@ -13,6 +13,7 @@
 //! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
 //! | `transfer` | whether a REFER is relayed or carried out, and what its sender is notified |
 //! | `relocation` | how legs leave a lost local address |
+//! | `media` | when the relay needs further ports or a new address, and how digits are converted |
 //! | `liveness` | when a peer is probed, and when it counts as gone |
 //! | `budget` | when more money is reserved, and when the call ends for lack of it |
 //! | `hangup` | how the call ends |
@@ -31,6 +32,7 @@ mod hangup;
 mod join;
 mod liveness;
 mod matching;
+mod media;
 mod reinvite;
 mod relay;
 mod relocation;
@@ -128,19 +130,29 @@ pub(crate) struct Call {
 impl Call {
     /// Creates a call and proposes its admission. `invite` is the parsed `admit.invite`.
     /// `is_successor` means that the call continues a redirected one, whose caller already has a
-    /// provisional response.
+    /// provisional response. Returns `None` if the call is rejected because it cannot be relayed.
     pub(crate) fn admit(
         ctx: &mut Ctx<'_>,
         (call, epoch): (CallId, Epoch),
         (admit, invite): (Admit, Message),
         is_successor: bool,
-    ) -> Self {
+    ) -> Option<Self> {
         let record = CallRecord::admitted(call, Step(0), epoch, ctx.now, &admit);
         let mut this = Self::new(record, epoch, Vec::with_capacity(2));
         let (mut cx, handlers) = this.split(ctx);
-        cx.propose(CallChange::Admit(Box::new(admit)), None);
+        let record = cx.record;
+        let media = cx.planner(record).map_or(Ok(None), |mut planner| planner.admit());
+        let rejection = media.as_ref().err().copied();
+        if let Ok(media) = media {
+            cx.propose_with(CallChange::Admit(Box::new(admit)), media, None);
+        }
         handlers.start(&mut cx, invite, is_successor);
-        this
+        let Some(rejection) = rejection else { return Some(this) };
+        if rejection.1 == RejectReason::NoMediaPorts {
+            ctx.out.event(Event::MediaPortsExhausted);
+        }
+        let cause = Cause { status: rejection.0.status(), text: rejection.1.as_str().into() };
+        (this.not_admitted(ctx, rejection, cause) == CallFate::Keep).then_some(this)
     }
 
     /// Rebuilds a call after a takeover. Messages that were committed but possibly not sent are
@@ -217,8 +229,16 @@ impl Call {
         if let Some(capacity) = &mut self.capacity {
             capacity.follow(&self.record, self.legs.iter().map(Leg::stored_bytes).sum());
         }
+        self.hold_ports(ctx.out);
         let is_over = is_tick && self.forget_at().is_some_and(|at| at <= ctx.now);
         if is_over { CallFate::Forget } else { CallFate::Keep }
+    }
+
+    /// Holds the relay's ports that the record or the proposal in flight names, and frees all others.
+    pub(crate) fn hold_ports(&self, out: &mut Outbox) {
+        let proposed = self.agenda.proposal.as_ref().and_then(|it| it.command.media.as_deref());
+        let committed = self.record.media.as_deref().filter(|_| !self.is_finished());
+        out.ports.set(self.record.call, committed.into_iter().chain(proposed));
     }
 
     /// Returns when the call needs its next [`CallInput::Tick`].

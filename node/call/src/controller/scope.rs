@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_guard::{Meter, MeterRate};
@@ -13,14 +14,17 @@ use holdline_leg::{
     ActiveLeg, Leg, LegEnv, LegEvent, LegOutput, LegView, RequestKind, Served, TrunkHosts, dialog,
 };
 use holdline_model::hash::{fnv1a, fnv1a_extend};
+use holdline_model::media::{CallMedia, Digit};
 use holdline_model::{
-    Aor, CallChange, CallCommand, CallId, CallRecord, Cause, Controller, Dial, Dialog, Epoch, Flow,
-    LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side, Target, TrunkAttempt, WaitQueue,
+    Aor, CallChange, CallCommand, CallId, CallRecord, Cause, CdrId, Controller, Dial, Dialog,
+    Epoch, Flow, LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side, Target, TrunkAttempt,
+    WaitQueue,
 };
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
 use crate::environment::Environment;
+use crate::media::{self, Planner, PortPool};
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
 
 /// The rate at which each end may change a call: 2 per second with a burst of 30.
@@ -80,6 +84,10 @@ pub(crate) enum CallEvent {
     Notified(LegId, u32, u16),
     /// Another call asks to replace one end of this one.
     Link(Box<ReceivedRequest>),
+    /// See [`crate::Input::MediaTimedOut`].
+    MediaTimedOut,
+    /// See [`crate::Input::Digit`].
+    Digit(Digit),
 }
 
 impl CallEvent {
@@ -102,6 +110,7 @@ impl CallEvent {
             }
             (Self::OfferLost(one, ..), Self::OfferLost(other, ..))
             | (Self::Seen(one, _), Self::Seen(other, _)) => one == other,
+            (Self::Digit(_), _) => false,
             _ => discriminant(self) == discriminant(other),
         }
     }
@@ -127,6 +136,7 @@ pub(crate) struct Outbox {
     pub(crate) waiting: WaitQueue<CallId, CallEvent>,
     /// Events that wait for the result of a query.
     pub(crate) queries: WaitQueue<CallId, (Query, CallEvent)>,
+    pub(crate) ports: PortPool,
 }
 
 impl Default for Outbox {
@@ -140,6 +150,7 @@ impl Default for Outbox {
             // The limit applies per call, and only to events that are retransmitted.
             waiting: WaitQueue::new("proposal", usize::MAX),
             queries: WaitQueue::new("dns", MAX_QUERIES),
+            ports: PortPool::default(),
         }
     }
 }
@@ -230,6 +241,7 @@ impl Outbox {
         self.events.clear();
         self.waiting.take(&call);
         self.queries.take(&call);
+        self.ports.set(call, None);
     }
 }
 
@@ -325,7 +337,8 @@ impl<'a> Scope<'a> {
     }
 
     pub(super) fn view(&self, id: LegId) -> LegView<'a> {
-        LegView::of(self.record, id).at(&self.env.addresses, &self.env.listeners, &self.env.routing)
+        let Environment { addresses, listeners, routing, .. } = self.env;
+        LegView::of(self.record, id).at(addresses, listeners, routing).with(media::keys(self.env))
     }
 
     pub(super) fn is_finished(&self) -> bool {
@@ -468,8 +481,61 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// Proposes a change. `trigger` is returned with the commit.
+    /// Returns the planner of the call's media, if this node has a relay.
+    pub(super) fn planner<'b>(&'b mut self, record: &'b CallRecord) -> Option<Planner<'b>> {
+        let (env, directory, pool) = (self.env, &*self.users.directory, &mut self.out.ports);
+        Some(Planner { env, relay: env.media.as_ref()?, directory, pool, record })
+    }
+
+    /// See [`Planner::assign`].
+    pub(super) fn assign_ports(
+        &mut self,
+        record: &CallRecord,
+        media: &mut CallMedia,
+        streams: u8,
+    ) -> bool {
+        let is_complete =
+            self.planner(record).is_some_and(|mut it| it.assign(media, streams, false));
+        if !is_complete {
+            self.out.event(Event::MediaPortsExhausted);
+        }
+        is_complete
+    }
+
+    /// Returns the relay's addresses and ports after a change, if they change too.
+    fn media_after(&mut self, change: &CallChange) -> Option<CallMedia> {
+        use CallChange as C;
+        let adds_party =
+            matches!(change, C::Dial(_) | C::Attempt(_) | C::Redial(_) | C::Woken(_) | C::Link(_));
+        let is_relayed = self.record.media.is_some() && !matches!(change, C::End(_) | C::Fail(_));
+        self.env.media.as_ref().filter(|_| adds_party || is_relayed)?;
+        let mut next = self.record.clone();
+        next.change(change, self.now, CdrId::default());
+        let planner = self.planner(&next)?;
+        let mut media = next.media.as_deref().cloned().or_else(|| planner.start())?;
+        if matches!(change, C::Relocated(_) | C::Redial(_) | C::Dial(_) | C::Media) {
+            planner.leave_lost_anchor(&mut media);
+        }
+        if let C::OfferAnswered(answer) = change {
+            media.outdated.retain(|leg| *leg != answer.leg || answer.status >= 300);
+        }
+        self.assign_ports(&next, &mut media, 0);
+        Some(media).filter(|media| next.media.as_deref() != Some(media))
+    }
+
+    /// Proposes a change, with the ports that it needs. `trigger` is returned with the commit.
     pub(super) fn propose(&mut self, change: CallChange, trigger: Option<CallEvent>) {
+        let media = self.media_after(&change);
+        self.propose_with(change, media, trigger);
+    }
+
+    /// Like [`Self::propose`], for media that is already planned.
+    pub(super) fn propose_with(
+        &mut self,
+        change: CallChange,
+        media: Option<CallMedia>,
+        trigger: Option<CallEvent>,
+    ) {
         debug_assert!(self.agenda.proposal.is_none(), "a call has one proposal in flight");
         let (record, observed) = (self.record, self.agenda.attempts.as_slice());
         let is_new = record.is_dialing() && *record.attempts != *observed;
@@ -480,6 +546,7 @@ impl<'a> Scope<'a> {
             at: self.now,
             change,
             attempts: is_new.then(|| observed.into()),
+            media: media.map(Arc::new),
         };
         self.out.outputs.push_back(Output::Propose(command.clone()));
         self.agenda.proposal =

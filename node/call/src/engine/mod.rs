@@ -211,6 +211,11 @@ impl CallEngine {
         self.env.stir = Some(keys);
     }
 
+    /// Lets calls use the media relay.
+    pub fn set_media(&mut self, relay: crate::MediaRelay) {
+        self.env.media = Some(relay);
+    }
+
     /// Sets the trunks that get no new calls because they are disabled or unusable.
     pub fn set_excluded_trunks(&mut self, trunks: std::collections::BTreeSet<Name>) {
         self.selector.set_excluded(trunks);
@@ -271,6 +276,8 @@ impl CallEngine {
             | Input::Unreachable { .. }
             | Input::PushFailed { .. }
             | Input::HangUp { .. }
+            | Input::MediaTimedOut { .. }
+            | Input::Digit { .. }
             | Input::InviteCopied { .. }
                 if self.suspension.is_some() =>
             {
@@ -305,6 +312,12 @@ impl CallEngine {
                 if !self.feed(now, call, CallInput::Event(CallEvent::HangUp)) {
                     self.dropped(DropReason::UnknownCall);
                 }
+            }
+            Input::MediaTimedOut { call } => {
+                self.feed(now, call, CallInput::Event(CallEvent::MediaTimedOut));
+            }
+            Input::Digit { call, digit } => {
+                self.feed(now, call, CallInput::Event(CallEvent::Digit(digit)));
             }
             Input::InviteCopied { call, copy, is_served } => {
                 self.feed(now, call, CallInput::InviteCopied { copy, is_served });
@@ -789,7 +802,7 @@ impl CallEngine {
             return self.dropped(DropReason::NotOwner);
         };
         let call = Call::admit(&mut self.split(now).1, (id, epoch), admission, is_successor);
-        self.insert(call);
+        call.into_iter().for_each(|call| self.insert(call));
     }
 
     /// Generates an unused call ID in a slot that this engine owns. The epoch is mixed in so that
@@ -849,6 +862,7 @@ impl CallEngine {
         let admission = &call.record().admission;
         let originator = self.originator(&admission.trunk, &call.record().caller_uri());
         call.capacity = Some(self.env.capacity.take(originator, call.record()));
+        call.hold_ports(&mut self.out);
         self.calls.insert(call);
     }
 

@@ -5,10 +5,12 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_call::MediaRelay;
 use holdline_call::{CallEngine, CallOptions, Input, NoUsers, Originate, RegistrarOptions};
 use holdline_kit::consensus::Consensus;
 use holdline_kit::driver::{NONCE_KEY, trunk};
 use holdline_kit::peer::UaRole;
+use holdline_model::media::{MediaMode, MediaPolicy};
 use holdline_model::{CallId, IdentifierKey, Millis, NodeId, SessionTimer, Side};
 use holdline_routing::{
     DialogKeepalive, Reachability, RedirectPolicy, ReferPolicy, Route, Routing, Trunk,
@@ -81,6 +83,7 @@ impl ModelNode {
         let byte = u8::try_from(id.0).expect("node IDs fit in a byte");
         let mut engine = CallEngine::new(options(script), Arc::clone(routing), [byte; 32]);
         engine.set_stir(Arc::new(super::stir::Keys::of(id)));
+        engine.set_media(MediaRelay { keys: Arc::default(), ports: 20_000..=20_099 });
         if script.reconfigured {
             engine.set_routing(super::versions::routing(routing, id.0));
         }
@@ -183,6 +186,7 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
         interval: Duration::from_millis(ALIVE_MS),
         failures: NonZeroU16::new(2).expect("constant"),
     };
+    let mode = if script.relays { MediaMode::Relay } else { MediaMode::Direct };
     let trunk = |role: UaRole, index: usize| {
         let is_callee = role == UaRole::Callee;
         let name = format!("{}-{index}", if is_callee { "out" } else { "in" });
@@ -195,6 +199,7 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
             },
             refer: if script.transfers { ReferPolicy::Handle } else { ReferPolicy::Auto },
             alive: (script.originates == Originates::Alive && is_callee).then_some(alive),
+            media: Arc::new(MediaPolicy { mode, ..MediaPolicy::default() }),
             ..TrunkPolicy::default()
         };
         let policy = if script.signs && is_callee { super::stir::signing(policy) } else { policy };

@@ -48,6 +48,8 @@ pub(crate) struct Script {
     pub(crate) reconfigured: bool,
     /// Whether calls to the callees are signed (STIR/SHAKEN).
     pub(crate) signs: bool,
+    /// Whether the trunks have `media = "relay"`.
+    pub(crate) relays: bool,
     /// If set, each node is in its own PoP, and no other node can take its address.
     pub(crate) moves: Option<Moves>,
     /// The peers, by index, that ignore messages from any address but the first node's.
@@ -95,7 +97,17 @@ pub(crate) const NUMBER: &str = "+4930123";
 
 /// Returns the script with this name.
 pub(crate) fn script(name: &str) -> &'static Script {
-    SCRIPTS.iter().chain(&*RELOCATIONS).find(|script| script.name == name).expect("no such script")
+    let lists = [&SCRIPTS, &RELOCATIONS, &RELAYED, &RELAYED_RELOCATIONS];
+    lists
+        .into_iter()
+        .flat_map(|list| list.iter())
+        .find(|it| it.name == name)
+        .expect("no such script")
+}
+
+/// Returns an earlier script with its media relayed.
+fn relayed(name: &str) -> Script {
+    Script { relays: true, ..script(name).clone() }
 }
 
 /// Returns whether the callee is [`DEAD`]. No datagram reaches it.
@@ -120,6 +132,7 @@ fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
         limit: Limit::Free,
         reconfigured: false,
         signs: false,
+        relays: false,
         moves: None,
         ignoring: Vec::new(),
     }
@@ -591,4 +604,31 @@ scripts! {
         &[(0, Ignores::Everything), (1, Ignores::Everything)],
         call(hangs_up(20_000), &[RINGS_LONG]),
     ),
+}
+
+scripts! {
+    RELAYED in [every_relayed_point];
+    relayed_late_offer: relayed("late_offer"),
+    relayed_early_media: relayed("early_media"),
+    relayed_reliable_early_media: relayed("reliable_early_media"),
+    relayed_failover_twice: relayed("failover_twice"),
+    relayed_fork_early_media: relayed("fork_early_media"),
+    relayed_reinvite_by_callee: relayed("reinvite_by_callee"),
+    relayed_reinvite_late_offer: relayed("reinvite_late_offer"),
+    relayed_update_both_ways: relayed("update_both_ways"),
+    relayed_originate_then_hold: relayed("originate_then_hold"),
+    relayed_replace_then_hold: relayed("replace_then_hold"),
+    relayed_transfer_by_callee: relayed("transfer_by_callee"),
+    relayed_transfer_busy: relayed("transfer_busy"),
+    relayed_forwarded: relayed("forwarded"),
+}
+
+scripts! {
+    RELAYED_RELOCATIONS in [relayed_address_lost];
+    relayed_move_caller_hangs_up: relayed("move_caller_hangs_up"),
+    relayed_move_late_offer: relayed("move_late_offer"),
+    relayed_move_reinvite: relayed("move_reinvite"),
+    relayed_move_replace: relayed("move_replace"),
+    relayed_move_changes_sdp: relayed("move_changes_sdp"),
+    relayed_move_rejected_491: relayed("move_rejected_491"),
 }

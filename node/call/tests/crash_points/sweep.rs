@@ -8,6 +8,9 @@ use super::script::{Script, script};
 use super::verdict::{Run, against, run};
 use super::world::START;
 
+// Each list of scripts names its own test modules after its sweeps.
+pub(crate) use self::{address_lost as relayed_address_lost, every_point as every_relayed_point};
+
 /// Maximum number of failing points to print. One bug usually fails many.
 const MAX_PRINTED: usize = 3;
 

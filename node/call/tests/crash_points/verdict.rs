@@ -1,6 +1,9 @@
 //! Checks the outcome of a run, both on its own and against the fault-free baseline.
 
+use std::net::SocketAddr;
+
 use holdline_kit::money::cents;
+use holdline_kit::peer::Media;
 use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole};
 use holdline_model::{Disposition, HangupBy, Money, limits};
 
@@ -165,6 +168,21 @@ fn allowed_duration_error_ms(run: &Run) -> u64 {
     takeovers_ms + 1_000 + 2 * run.point.commit_ms + loss_ms
 }
 
+fn rtp_address(sdp: &[u8]) -> Option<SocketAddr> {
+    let mut lines = std::str::from_utf8(sdp).ok()?.lines();
+    let ip = lines.clone().find_map(|line| line.strip_prefix("c=IN IP4 "))?;
+    let port = lines.find_map(|line| line.strip_prefix("m=audio ")?.split(' ').next())?;
+    format!("{ip}:{port}").parse().ok()
+}
+
+/// Returns where the relay forwards the audio that a peer sends to the address in its last SDP.
+fn relayed_to(world: &World, peer: &Media) -> Option<SocketAddr> {
+    let (local, endpoints) =
+        (rtp_address(peer.remote.last()?)?, &world.session.as_ref()?.endpoints);
+    let from = endpoints.iter().find(|it| it.local == local)?;
+    endpoints.iter().find(|it| Some(it.leg) == from.forward_to)?.remote
+}
+
 fn outcome(world: &World) -> Outcome {
     let cdrs = |is_charged| {
         let cdrs =
@@ -173,8 +191,12 @@ fn outcome(world: &World) -> Outcome {
     };
     let media = |index: usize| world.parties[index].media();
     let pairs = (0..world.parties.len()).flat_map(|one| (0..one).map(move |other| [other, one]));
+    let reaches = |from: &Media, to: &Media| match world.script().relays {
+        true => relayed_to(world, from).is_some_and(|it| Some(it) == rtp_address(&to.local)),
+        false => from.reaches(to),
+    };
     let is_connected = |[one, other]: &[usize; 2]| {
-        media(*one).zip(media(*other)).is_some_and(|(a, b)| a.reaches(b) && b.reaches(a))
+        media(*one).zip(media(*other)).is_some_and(|(a, b)| reaches(a, b) && reaches(b, a))
     };
     Outcome {
         ends: pairs.filter(is_connected).collect(),

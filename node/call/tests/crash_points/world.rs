@@ -73,6 +73,8 @@ pub(crate) struct World {
     due: BTreeMap<(u64, u64), Due>,
     nodes: Vec<ModelNode>,
     pub(crate) consensus: Consensus,
+    /// What the relay did just before the call ended.
+    pub(crate) session: Option<holdline_model::media::Session>,
     /// The node that holds the call's address, or `None` between a crash and the takeover.
     holder: Option<NodeId>,
     /// The addresses that calls must leave, and when each of them stopped working.
@@ -128,6 +130,7 @@ impl World {
             commit_first: CommitFirst::strict(),
             relay: Relay::default(),
             takeovers: 0,
+            session: None,
             taken_over_at: Duration::ZERO,
             retransmissions: 0,
         }

@@ -26,6 +26,7 @@ mod large;
 mod lazy_commit;
 mod limits;
 mod local_transfer;
+mod media;
 mod merged;
 mod messages;
 mod multihomed;

@@ -124,6 +124,10 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
         ("caller", leg(&call.trunk_in, &detail.caller)),
         ("callee", leg(call.trunk_out.as_deref().unwrap_or("-"), &detail.callee)),
     ];
+    fields.push(("media", detail.media.clone()));
+    for (name, leg) in [("caller RTP", &detail.caller), ("callee RTP", &detail.callee)] {
+        fields.extend(leg.media.as_ref().map(|it| (name, it.summary())));
+    }
     fields.extend(detail.config_version.map(|version| ("config", format!("version {version}"))));
     fields.extend(
         detail

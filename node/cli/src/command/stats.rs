@@ -120,6 +120,8 @@ impl StatsArgs {
         header.extend(
             ["SEER", "ISA", "SDC", "PDD P99", "CPS", "CPS PEAK"].iter().filter(|_| self.wide),
         );
+        let has_mos = stats.rows.iter().chain([&stats.total]).any(|it| it.stats.mos.is_some());
+        header.extend(["MOS", "LOSS"].iter().filter(|_| has_mos));
         let right: Vec<_> = (1..header.len()).collect();
         header.push("FAILURES");
         let has_stir = !stats.total.stats.stir_results.is_empty();
@@ -131,10 +133,10 @@ impl StatsArgs {
         for (index, row) in stats.rows.iter().chain([&stats.total]).enumerate() {
             let is_renamed = renames_total && index == stats.rows.len();
             let name = if is_renamed { "total".to_owned() } else { row.subject.name.clone() };
-            rows.push(self.row(name, &row.stats, Some(row), has_stir));
+            rows.push(self.row(name, &row.stats, Some(row), (has_mos, has_stir)));
             let points = row.series.iter().skip_while(|it| it.stats.attempts == 0);
             rows.extend(points.map(|it| {
-                self.row(format!("  {}", human::time(&it.at)), &it.stats, None, has_stir)
+                self.row(format!("  {}", human::time(&it.at)), &it.stats, None, (has_mos, has_stir))
             }));
         }
         output.table(&header, &right, rows)?;
@@ -156,7 +158,7 @@ impl StatsArgs {
         name: String,
         stats: &CallStatsView,
         current: Option<&StatsRowView>,
-        has_stir: bool,
+        (has_mos, has_stir): (bool, bool),
     ) -> Vec<String> {
         let mut row = vec![name];
         row.extend(human::stats_cells(stats));
@@ -171,6 +173,10 @@ impl StatsArgs {
                 human::dash(current.and_then(|it| it.current_cps)),
                 human::dash(stats.cps_peak),
             ]);
+        }
+        if has_mos {
+            row.push(human::dash(stats.mos.map(|it| format!("{it:.1}"))));
+            row.push(human::percent(stats.loss_percent));
         }
         row.push(human::failures(stats, if self.wide { usize::MAX } else { 3 }));
         let results = stats.stir_results.iter().map(|it| format!("{}×{}", it.count, it.result));

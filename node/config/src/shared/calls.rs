@@ -43,6 +43,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         /// The maximum duration of an answered call. It bounds the cost of a call that is
         /// never hung up. 0 means no limit.
         max_call_duration_ms: ty::millis(0..=30 * ty::DAY_MS), or(calls.max_call_duration.unwrap_or_default());
+        /// How long an answered call whose media is relayed may be without packets from both sides,
+        /// unless it is on hold. It is then ended, and billed up to the last packet. 0 means no limit.
+        media_timeout_s: ty::seconds(1..=86_400).or_zero(), or(calls.media_timeout.unwrap_or_default());
         /// The time between the interim records of an answered call. 0 disables them.
         interim_interval_ms: ty::millis(1_000..=ty::DAY_MS).or_zero(), or(calls.interim_interval.unwrap_or_default());
         /// The maximum size of a message from a peer that is not a trunk. Larger requests are
@@ -61,6 +64,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
     }
     let mut calls = session_timer.unwrap_or(calls);
     calls.max_call_duration = Some(max_call_duration_ms).filter(|limit| !limit.is_zero());
+    calls.media_timeout = Some(media_timeout_s).filter(|limit| !limit.is_zero());
     calls.interim_interval = Some(interim_interval_ms).filter(|every| !every.is_zero());
     table.ordered(
         ("target_timeout_ms", calls.target_timeout),

@@ -1,6 +1,9 @@
 //! `[[tenant]]` and `[[domain]]`.
 
+use std::sync::Arc;
+
 use holdline_model::limit::Capacity;
+use holdline_model::media::MediaPolicy;
 use holdline_model::{Aor, Name};
 use holdline_routing::{RuleStage, Rules};
 use holdline_sip::digest::Algorithms;
@@ -31,6 +34,8 @@ pub struct DomainConfig {
     pub tenant: Option<Name>,
     /// The digest algorithms, if the domain has its own.
     pub algorithms: Option<Algorithms>,
+    /// The media settings of its users.
+    pub media: Arc<MediaPolicy>,
 }
 
 pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfig> {
@@ -59,7 +64,8 @@ pub(super) fn read_domain(table: &Table<'_>) -> Option<DomainConfig> {
         algorithms: algorithm_list(), defaults_to("`registrar.algorithms`");
     }
     table.unique("name", name.as_ref());
-    Some(DomainConfig { name: name?, tenant, algorithms: algorithms.map(Algorithms) })
+    let media = super::media::read(table);
+    Some(DomainConfig { name: name?, tenant, algorithms: algorithms.map(Algorithms), media })
 }
 
 fn parse_domain(text: &str) -> Result<String, InvalidValue> {

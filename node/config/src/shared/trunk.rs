@@ -213,6 +213,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         outbound: rules::ty(RuleStage::Outbound), or_default();
     }
     table.unique("name", name.as_ref());
+    let media = super::media::read(table);
     let capacity = super::fraud::read_of_trunk(table);
     table.requires("tls_certificate", "tls_key");
     table.requires("tls_key", "tls_certificate");
@@ -284,6 +285,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             relocation_rate: relocations_per_second,
             trust,
             transit,
+            media,
             stir,
             is_voicemail: voicemail,
             inbound,

@@ -75,7 +75,7 @@ fn the_documented_defaults_are_the_actual_defaults() {
     let mut text =
         VALID.replace("[cluster]\n", &section("cluster")).replace("[sip]\n", &section("sip"));
     text.extend(
-        ["cluster.raft", "sip.connections", "dns", "log", "storage", "storage.rocksdb"]
+        ["cluster.raft", "sip.connections", "media", "dns", "log", "storage", "storage.rocksdb"]
             .map(section),
     );
     assert!(text.contains("\nheartbeat_ms = 50\n") && text.contains("\nvirtual_ip = \"bind\"\n"));
@@ -179,6 +179,15 @@ fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
     ] {
         assert_eq!(error(from, to), format!("node.toml:{expected}"));
     }
+}
+
+#[test]
+fn media_ports_are_checked_against_the_listeners_and_the_slots() {
+    let taken = error("[admin]", "[media]\nports = \"5000-6000\"\n[admin]");
+    assert!(taken.contains("media.ports: the range includes this node's UDP port"), "{taken}");
+    let few = load(&format!("{VALID}\n[media]\nports = \"10000-10099\"\n")).unwrap();
+    assert_eq!(few.media.ports, 10_000..=10_099);
+    assert!(few.warnings.iter().any(|it| it.contains("50 pairs of ports for 64 slots")));
 }
 
 #[test]

@@ -117,12 +117,14 @@ fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
         } } }
         @if detail.relocation != "none" { dt { "Relocation" } dd #relocation { (detail.relocation) } }
         @if let Some(stir) = &detail.stir { dt { "STIR/SHAKEN" } dd #stir { (stir.summary()) } }
+        dt { "Media" } dd #media { (detail.media) }
         dt { "Tenant" } dd { (call.tenant) }
         dt { "Trunks" } dd { (call.trunk_in) " → " (dash(call.trunk_out.as_ref())) }
         dt { "Route" } dd { (dash(detail.route.as_ref().filter(|it| !it.is_empty()))) }
         @for (side, uri, leg) in [("Caller", &call.from, &detail.caller), ("Callee", &call.to, &detail.callee)] {
             dt { (side) } dd { code { (uri) } }
             dt { "Call-ID" } dd { code { (leg.call_id) } }
+            @if let Some(media) = &leg.media { dt { "Audio" } dd { (media.summary()) } }
             @if let Some(local) = leg.local {
                 dt { "Local address" }
                 dd { code { (local.to_string()) } (api::relocation_note(leg.relocation.as_deref().unwrap_or_default())) }

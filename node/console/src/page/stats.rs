@@ -32,13 +32,15 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
         tokio::join!(user.read(total), user.read(rows), trends.graphs(user));
     let rows = render(&rows, |stats| {
         html! {
-            (table(&format!("{column}|>Active|>Minutes|>SEER|>ISA|{COLUMNS}"), "No calls in this period.", &html! {
+            (table(&format!("{column}|>Active|>Minutes|>SEER|>ISA|>MOS|>Loss|{COLUMNS}"), "No calls in this period.", &html! {
                 @for row in &stats.rows { tr {
                     th { (row.subject.name) }
                     td.num { (grouped(row.active_calls)) }
                     td.num { (format!("{:.1}", row.stats.minutes)) }
                     td.num { (percent(row.stats.seer_percent)) }
                     td.num { (percent(row.stats.isa_percent)) }
+                    td.num { (dash(row.stats.mos.map(|it| format!("{it:.1}")))) }
+                    td.num { (percent(row.stats.loss_percent)) }
                     (cells(Some(&row.stats)))
                 } }
             }))
@@ -96,6 +98,7 @@ pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {
             (tile("ASR", &percent(all.asr_percent), &format!("NER {}", percent(all.ner_percent))))
             (tile("ACD", &dash(all.acd_ms.map(duration)), &format!("{} minutes", grouped(all.duration_ms / 60_000))))
             (tile("PDD, median", &delay(all.pdd_p50_ms), &format!("p95 {}", delay(all.pdd_p95_ms))))
+            @if let Some(mos) = all.mos { (tile("MOS", &format!("{mos:.1}"), &format!("{} packet loss", percent(all.loss_percent)))) }
             @if !all.stir_results.is_empty() {
                 @let verified = all.stir_results.iter().map(|it| it.count).sum();
                 @let results: Vec<_> = all.stir_results.iter().map(|it| format!("{} {}", it.result, grouped(it.count))).collect();

@@ -105,6 +105,8 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
             .rejected_shares()
             .map(|all| over_thresholds(all, &active.shared.alarms)),
         addresses_missing_for: api.progress.borrow().addresses_missing_for(api.clock.monotonic()),
+        media_failure: api.media.failure(api.clock.monotonic()),
+        lacks_media_ports: api.media.is_exhausted(api.clock.monotonic()),
         push_failure: api.push.failure(),
         is_overloaded: api.protection.overload().0 != OverloadState::Open,
         is_config_behind: api.state.config().is_some_and(|newest| newest.version > active_version),

@@ -74,6 +74,15 @@ alarm_kinds! {
         "A node cannot bind one of its virtual IPs, or another host uses the same address."
         => "Find the address in the node's log. Grant the node `CAP_NET_ADMIN`, or remove the \
             address from the other host.";
+    MediaRelayFailing "media_relay_failing" Critical:
+        "A node's media relay has failed four times in a row, or has been unable to bind some \
+            ports for 5 s. The affected calls have no audio."
+        => "Find the `media.` events in the node's log, and check that no other process uses \
+            `media.ports`. Drain the node meanwhile.";
+    MediaPortsExhausted "media_ports_exhausted" Critical:
+        "In the last minute, a call was rejected or could not be moved because its slot had no free \
+            media ports."
+        => "Widen `media.ports` in the node files, or add SIP addresses.";
     TrunkDown "trunk_down" Critical:
         "A node has marked a trunk as down because OPTIONS pings fail, calls \
             failed, it sent 503 with Retry-After, or the host name does not resolve."
@@ -116,7 +125,7 @@ alarm_kinds! {
         => "Do not rebuild or remove another node until the CDRs are copied. `holdline status` \
             shows the remaining range.";
     Anomaly "anomaly" Warning:
-        "The ASR, NER or PDD of a trunk or destination is much worse than its baseline."
+        "The ASR, NER, PDD or MOS of a trunk or destination is much worse than its baseline."
         => "Run `holdline stats compare`. Route around the trunk, or contact the carrier.";
     BalanceLow "balance_low" Warning:
         "The balance of a tenant plus its credit limit is below its `low_balance`, or no longer \

@@ -50,6 +50,10 @@ pub struct NodeVitals {
     pub addresses_missing_for: Duration,
     /// True if the node is rejecting new calls because of overload.
     pub is_overloaded: bool,
+    /// Why relayed calls lack audio, if they do.
+    pub media_failure: Option<&'static str>,
+    /// True if a call has recently found no free media ports.
+    pub lacks_media_ports: bool,
     /// Why the push webhook keeps failing, if it does.
     pub push_failure: Option<String>,
     /// True if the active configuration is older than the latest one that the node has applied.
@@ -327,6 +331,14 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
         let next_step = "run `holdline protection` to see what is slow, and `holdline top tenants` to \
              see where the calls come from";
         find(AlarmKind::Overload, "is overloaded and limits the rate of new calls", next_step);
+    }
+    if let Some(problem) = vitals.media_failure {
+        let next_step = "find the `media.` events in the node's log, and drain the node meanwhile";
+        find(AlarmKind::MediaRelayFailing, problem, next_step);
+    }
+    if vitals.lacks_media_ports {
+        let next_step = "widen `media.ports` in the node files, or add SIP addresses";
+        find(AlarmKind::MediaPortsExhausted, "has found no free media ports for a call", next_step);
     }
     if let Some(cause) = &vitals.push_failure {
         let problem = format!("cannot post push notifications: {cause}");

@@ -16,6 +16,7 @@ mod error;
 mod explain;
 mod group;
 mod inbound;
+mod media;
 mod order;
 mod outbound;
 mod parameters;
@@ -29,9 +30,11 @@ mod trunk;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use dialled::Dialled;
 use emergency::is_sos;
+use holdline_model::media::MediaPolicy;
 use holdline_model::{CallRecord, Name, Target, Transport, TrunkTerms, limits};
 use holdline_sip::digest::Credentials;
 use rand::SeedableRng as _;
@@ -88,6 +91,10 @@ pub struct Routing {
     decks: BTreeMap<Name, RateDeck>,
     /// Sell decks by tenant name.
     sell_terms: BTreeMap<String, SellTerms>,
+    /// The media settings of local users, by domain.
+    domain_media: BTreeMap<String, Arc<MediaPolicy>>,
+    /// The media settings of a trunk or domain that is not configured.
+    default_media: Arc<MediaPolicy>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,7 +171,7 @@ impl Routing {
         let has_rules =
             of_trunks.chain(resolved.iter().map(|it| &it.route.rules)).any(|it| it != Rules::NONE);
         Ok(Self {
-            trunks,
+            trunks: trunks.into_iter().map(media::with_source_networks).collect(),
             groups: resolved_groups,
             routes: resolved,
             by_prefix,

@@ -3,8 +3,10 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_model::media::MediaPolicy;
 use holdline_model::{CertificatePolicy, DialogKeepalive, Ha1, Name, Trust};
 use holdline_sip::digest::{Algorithm, Algorithms, Credentials, ha1};
 
@@ -46,6 +48,9 @@ pub struct TrunkPolicy {
     pub trust: Trust,
     /// Other tenants whose users and trunks this trunk may call. `*` means all.
     pub transit: Vec<Name>,
+    /// The relay, SRTP, codec and DTMF settings. A routing table adds the trunk's sources to their
+    /// `networks`.
+    pub media: Arc<MediaPolicy>,
     /// STIR/SHAKEN signing and verification.
     pub stir: TrunkStir,
     /// Whether the trunk takes subscriptions for the mailboxes of the users that it may call.

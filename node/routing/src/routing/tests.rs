@@ -204,3 +204,29 @@ fn errors_name_the_trunk_or_the_route() {
         assert!(text.contains(want), "{text}");
     }
 }
+
+#[test]
+fn a_trunk_may_receive_media_at_its_sources_unless_they_cover_any_sender() {
+    let mut pbx = trunk("pbx", "10.0.0.1:5060", &["10.0.0.0/24", "10.1.0.0/16", "0.0.0.0/1"]);
+    Arc::make_mut(&mut pbx.policy.media).networks.push("10.1.0.0/16".parse().unwrap());
+    let open = trunk("open", "10.2.0.1:5060", &["0.0.0.0/0", "::/0"]);
+    let routing = Routing::new(vec![pbx, open], Vec::new()).unwrap();
+    let networks = |trunk| -> Vec<String> {
+        routing.media_policy(trunk, None).networks.iter().map(Cidr::to_string).collect()
+    };
+    assert_eq!(networks("pbx"), ["10.1.0.0/16", "10.0.0.0/24"]);
+    assert!(networks("open").is_empty());
+}
+
+#[test]
+fn users_get_the_media_policy_of_their_domain() {
+    let policy = Arc::new(MediaPolicy { codecs: vec!["PCMA".into()], ..MediaPolicy::default() });
+    let routing = Routing::default().with_domain_media([("a.test".into(), policy.clone())].into());
+    assert_eq!(routing.media_policy(Target::USERS, Some("a.test")), policy);
+    assert_eq!(routing.media_policy(Target::USERS, Some("A.test")), policy);
+    for (trunk, domain) in
+        [(Target::USERS, Some("b.test")), (Target::USERS, None), ("removed", Some("a.test"))]
+    {
+        assert_eq!(routing.media_policy(trunk, domain), Arc::default());
+    }
+}

@@ -82,3 +82,19 @@ fn an_increase_in_post_dial_delay_is_an_anomaly() {
         ["+33 via a: median PDD rose from 0.1 s to 3.2 s since 13:50 UTC"]
     );
 }
+
+#[test]
+fn packet_loss_from_a_trunk_is_an_anomaly() {
+    use holdline_model::media::{CdrMedia, MediaQuality};
+    let quality = |lost| MediaQuality { packets: 1_000 - lost, lost, ..MediaQuality::default() };
+    let calls = (0..120).map(|n| {
+        let mut cdr = call(n * 30_000, "+33", &[("a", 200)]);
+        let callee = quality(if n < 100 { 0 } else { 50 });
+        cdr.details.media = Some(Box::new(CdrMedia { caller: quality(0), callee }));
+        cdr
+    });
+    assert_eq!(
+        anomalies_at(60, &log(calls)),
+        ["+33 via a: mean MOS fell from 4.4 to 3.9 since 13:50 UTC"]
+    );
+}

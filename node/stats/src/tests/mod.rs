@@ -98,7 +98,7 @@ impl Node {
                 continue;
             }
             for mut seizure in Seizure::from_cdr(cdr) {
-                (seizure.ended_at, seizure.duration_ms) = (None, None);
+                (seizure.ended_at, seizure.duration_ms, seizure.quality) = (None, None, None);
                 seizure.status = cdr.answered_at.filter(|at| *at <= now).map(|_| 200);
                 self.live.push(seizure);
             }

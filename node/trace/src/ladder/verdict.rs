@@ -48,7 +48,7 @@ pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) 
     let failed = ending.status >= 300;
     let heading = match blame {
         NoFault if !failed => "Answered",
-        NoFault if ending.cause == "session_lost" => "Endpoint problem",
+        NoFault if matches!(&*ending.cause, "session_lost" | "media_timeout") => "Endpoint problem",
         NoFault => "No fault",
         Caller => "Caller problem",
         Callee => "Callee problem",
@@ -164,6 +164,11 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
             Caller,
             "the caller never sent the ACK for our 200; check NAT and firewalls between the \
              caller and our Contact address",
+        ),
+        "media_timeout" => (
+            NoFault,
+            "the relay received no media from either side, so the call was ended; check NAT and \
+             firewalls for the media ports",
         ),
         "session_lost" => (
             NoFault,

@@ -6,6 +6,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use super::Claim;
+
 pub(crate) type MacAddress = [u8; 6];
 
 /// Returns the complete Ethernet frames that announce that `addr` is at `mac`.
@@ -19,6 +21,41 @@ pub(crate) fn announcements(mac: MacAddress, addr: IpAddr) -> Vec<Vec<u8>> {
 /// Returns an ARP probe for `addr`, which does not update any ARP cache (RFC 5227 section 2.1.1).
 pub(crate) fn arp_probe(mac: MacAddress, addr: Ipv4Addr) -> Vec<u8> {
     arp_from(Ipv4Addr::UNSPECIFIED, ARP_REQUEST, mac, addr)
+}
+
+/// Returns a frame to which a host that has `addr` responds. For IPv6 it is the solicitation of
+/// duplicate address detection, whose response also updates all neighbors (RFC 4861 section 7.2.4).
+pub(crate) fn probe(mac: MacAddress, addr: IpAddr) -> Vec<u8> {
+    let addr = match addr {
+        IpAddr::V4(addr) => return arp_probe(mac, addr),
+        IpAddr::V6(addr) => addr,
+    };
+    let mut icmp = vec![ICMP6_NEIGHBOR_SOLICITATION, 0, 0, 0, 0, 0, 0, 0];
+    icmp.extend_from_slice(&addr.octets());
+    let group = Ipv6Addr::from_bits(SOLICITED_NODES.to_bits() | (addr.to_bits() & 0xff_ffff));
+    icmp6(mac, Ipv6Addr::UNSPECIFIED, group, icmp)
+}
+
+/// Returns what an ARP packet or a neighbor advertisement claims, and the sender's MAC address.
+pub(crate) fn parse_claim(frame: &[u8]) -> Option<(Claim, MacAddress)> {
+    fn field<const N: usize>(frame: &[u8], at: usize) -> Option<[u8; N]> {
+        frame.get(at..)?.first_chunk().copied()
+    }
+    let packet = frame.get(ETHERNET_HEADER..)?;
+    let claim = match u16::from_be_bytes(field(frame, 12)?) {
+        ETHERTYPE_ARP => match field::<4>(packet, 14)? {
+            [0, 0, 0, 0] => Claim::Probes(field::<4>(packet, 24)?.into()),
+            sender => Claim::Holds(sender.into()),
+        },
+        ETHERTYPE_IPV6
+            if field(packet, 6)? == [NEXT_HEADER_ICMP6, HOP_LIMIT]
+                && field(packet, 40)? == [ICMP6_NEIGHBOR_ADVERTISEMENT] =>
+        {
+            Claim::Holds(field::<16>(packet, 48)?.into())
+        }
+        _ => return None,
+    };
+    Some((claim, field(frame, 6)?))
 }
 
 /// Returns the sender's IP and MAC addresses, or `None` if `frame` is not an ARP reply.
@@ -58,15 +95,21 @@ fn neighbor_advertisement(mac: MacAddress, addr: Ipv6Addr) -> Vec<u8> {
     icmp.extend_from_slice(&addr.octets());
     icmp.extend_from_slice(&[2, 1]); // option: target link-layer address, 8 bytes
     icmp.extend_from_slice(&mac);
-    let sum = icmp6_checksum(addr, ALL_NODES, &icmp);
+    icmp6(mac, addr, ALL_NODES, icmp)
+}
+
+/// Returns the frame that carries an ICMPv6 message to a multicast group (RFC 2464 section 7).
+fn icmp6(mac: MacAddress, from: Ipv6Addr, group: Ipv6Addr, mut icmp: Vec<u8>) -> Vec<u8> {
+    let sum = icmp6_checksum(from, group, &icmp);
     icmp.splice(2..4, sum.to_be_bytes());
 
-    let mut frame = ethernet(ALL_NODES_MAC, mac, ETHERTYPE_IPV6);
+    let [.., a, b, c, d] = group.octets();
+    let mut frame = ethernet([0x33, 0x33, a, b, c, d], mac, ETHERTYPE_IPV6);
     frame.extend_from_slice(&[0x60, 0, 0, 0]);
-    frame.extend_from_slice(&ICMP6_LENGTH.to_be_bytes());
+    frame.extend_from_slice(&u16::try_from(icmp.len()).unwrap_or(0).to_be_bytes());
     frame.extend_from_slice(&[NEXT_HEADER_ICMP6, HOP_LIMIT]);
-    frame.extend_from_slice(&addr.octets());
-    frame.extend_from_slice(&ALL_NODES.octets());
+    frame.extend_from_slice(&from.octets());
+    frame.extend_from_slice(&group.octets());
     frame.extend_from_slice(&icmp);
     frame
 }
@@ -84,7 +127,7 @@ fn icmp6_checksum(from: Ipv6Addr, to: Ipv6Addr, icmp: &[u8]) -> u16 {
     let mut bytes = Vec::with_capacity(40 + icmp.len());
     bytes.extend_from_slice(&from.octets());
     bytes.extend_from_slice(&to.octets());
-    bytes.extend_from_slice(&u32::from(ICMP6_LENGTH).to_be_bytes());
+    bytes.extend_from_slice(&u32::try_from(icmp.len()).unwrap_or(0).to_be_bytes());
     bytes.extend_from_slice(&[0, 0, 0, NEXT_HEADER_ICMP6]);
     bytes.extend_from_slice(icmp);
     let mut sum = bytes.chunks(2).fold(0u32, |sum, pair| {
@@ -101,17 +144,17 @@ fn icmp6_checksum(from: Ipv6Addr, to: Ipv6Addr, icmp: &[u8]) -> u16 {
 const ETHERNET_HEADER: usize = 14;
 const ETHERNET_MIN_PAYLOAD: usize = 46;
 const ETHERTYPE_IPV4: u16 = 0x0800;
-const ETHERTYPE_ARP: u16 = 0x0806;
-const ETHERTYPE_IPV6: u16 = 0x86dd;
+pub(crate) const ETHERTYPE_ARP: u16 = 0x0806;
+pub(crate) const ETHERTYPE_IPV6: u16 = 0x86dd;
 const BROADCAST: MacAddress = [0xff; 6];
 const ARP_REQUEST: u16 = 1;
 const ARP_REPLY: u16 = 2;
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
-const ALL_NODES_MAC: MacAddress = [0x33, 0x33, 0, 0, 0, 1];
-const ICMP6_NEIGHBOR_ADVERTISEMENT: u8 = 136;
-const ICMP6_LENGTH: u16 = 32;
+const SOLICITED_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00, 0);
+const ICMP6_NEIGHBOR_SOLICITATION: u8 = 135;
+pub(crate) const ICMP6_NEIGHBOR_ADVERTISEMENT: u8 = 136;
 const NA_OVERRIDE: u8 = 0x20;
-const NEXT_HEADER_ICMP6: u8 = 58;
+pub(crate) const NEXT_HEADER_ICMP6: u8 = 58;
 /// Receivers discard neighbor discovery packets with any other hop limit (RFC 4861 section 7.1.2).
 const HOP_LIMIT: u8 = 255;
 
@@ -141,6 +184,19 @@ mod tests {
         assert_eq!(parse_arp_reply(&probe), None);
         assert_eq!(parse_arp_reply(&arp(ARP_REPLY, MAC, addr)), Some((addr, MAC)));
         assert_eq!(parse_arp_reply(&arp(ARP_REPLY, MAC, addr)[..30]), None);
+    }
+
+    #[test]
+    fn announcements_are_claims_and_probes_are_not() {
+        let (v4, v6) = (IpAddr::from([192, 0, 2, 7]), "2001:db8::7".parse().unwrap());
+        for addr in [v4, v6] {
+            for frame in announcements(MAC, addr) {
+                assert_eq!(parse_claim(&frame), Some((Claim::Holds(addr), MAC)));
+                assert_eq!(parse_claim(&frame[..30]), None);
+            }
+        }
+        assert_eq!(parse_claim(&probe(MAC, v4)), Some((Claim::Probes(v4), MAC)));
+        assert_eq!(parse_claim(&probe(MAC, v6)), None);
     }
 
     #[test]

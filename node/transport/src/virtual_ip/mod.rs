@@ -22,6 +22,7 @@
 
 mod announce;
 mod bind;
+mod claims;
 mod command;
 mod conflict;
 mod error;
@@ -37,6 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -88,6 +90,26 @@ pub trait AddressMover: Debug + Send + Sync + 'static {
     fn announce_again_after(&self) -> &[Duration] {
         &[]
     }
+
+    /// Starts listening for what other hosts on the link send about addresses. Returns `None` if
+    /// that is impossible, in which case no address [lingers](VirtualIps::linger).
+    fn listen(&self) -> Option<BoxStream<'static, Claim>> {
+        None
+    }
+
+    /// Asks any other host that has `addr` to claim it, without changing a neighbor's cache.
+    fn solicit(&self, _addr: IpAddr) -> Result<(), MoveError> {
+        Ok(())
+    }
+}
+
+/// What another host on the link has sent about an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// It has the address.
+    Holds(IpAddr),
+    /// It checks whether others have the address, as a previous holder does.
+    Probes(IpAddr),
 }
 
 /// The virtual IPs that this node should hold. Clones share the same state.
@@ -98,6 +120,8 @@ pub struct VirtualIps {
     ports: Ports,
     held: watch::Receiver<BTreeSet<SocketAddr>>,
     conflicts: watch::Receiver<BTreeSet<IpAddr>>,
+    /// Whether the claims of other hosts are detected.
+    can_linger: bool,
 }
 
 /// The desired set of addresses. The lock also serializes binding with changes to the set, so that
@@ -105,9 +129,18 @@ pub struct VirtualIps {
 #[derive(Debug, Default)]
 struct DesiredAddresses {
     addresses: Mutex<BTreeSet<SocketAddr>>,
-    /// The addresses that are being handed over, and when each is released. Locked after `addresses`.
-    leaving: Mutex<BTreeMap<SocketAddr, Instant>>,
+    /// The addresses that are being handed over. Locked after `addresses`.
+    leaving: Mutex<BTreeMap<SocketAddr, Leaving>>,
     changed: Notify,
+}
+
+/// When an address that is no longer desired is released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Leaving {
+    /// At the end of the overlap of a planned move.
+    At(Instant),
+    /// When another host claims it.
+    WhenClaimed,
 }
 
 impl VirtualIps {
@@ -135,8 +168,10 @@ impl VirtualIps {
             (publish, publish_conflicts),
             stop,
         );
-        tasks.spawn(reconciler.run());
-        Self { desired, mover, ports, held, conflicts }
+        let claims = mover.listen();
+        let can_linger = claims.is_some();
+        tasks.spawn(reconciler.run(claims.unwrap_or_else(|| Box::pin(futures::stream::empty()))));
+        Self { desired, mover, ports, held, conflicts, can_linger }
     }
 
     /// Replaces the desired set of addresses. Addresses removed from the set are unbound before
@@ -164,15 +199,32 @@ impl VirtualIps {
                 self.ports.unbind(*gone);
             } else {
                 self.ports.close_connections(*gone);
-                leaving.insert(*gone, Instant::now() + overlap);
+                leaving.insert(*gone, Leaving::At(Instant::now() + overlap));
             }
         }
         *wanted = addresses;
         self.desired.changed.notify_one();
     }
 
+    /// Lets those of `addresses` that are desired now stay on this host when the next call removes
+    /// them from the set. Their SIP sockets are unbound as usual, and they are renewed but not
+    /// announced. Each is released when another host claims it, or when a later call to this method
+    /// omits it. Does nothing unless the mover detects claims.
+    pub fn linger(&self, addresses: &BTreeSet<SocketAddr>) {
+        let wanted = self.desired.addresses.lock();
+        let mut leaving = self.desired.leaving.lock();
+        let before = leaving.len();
+        leaving.retain(|addr, until| *until != Leaving::WhenClaimed || addresses.contains(addr));
+        if leaving.len() < before {
+            self.desired.changed.notify_one();
+        }
+        let kept = addresses.intersection(&wanted).filter(|_| self.can_linger);
+        leaving.extend(kept.map(|addr| (*addr, Leaving::WhenClaimed)));
+    }
+
     fn end_handovers(&self) {
-        for addr in std::mem::take(&mut *self.desired.leaving.lock()).into_keys() {
+        let mut leaving = self.desired.leaving.lock();
+        for (addr, _) in leaving.extract_if(.., |_, until| *until != Leaving::WhenClaimed) {
             self.ports.unbind(addr);
             self.desired.changed.notify_one();
         }

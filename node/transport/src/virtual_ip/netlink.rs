@@ -11,6 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::stream::BoxStream;
 use nix::errno::Errno;
 use nix::sys::socket::LinkAddr;
 use rtnetlink::packet_route::address::{
@@ -18,8 +19,8 @@ use rtnetlink::packet_route::address::{
 };
 use rtnetlink::{AddressMessageBuilder, Handle, new_connection};
 
-use super::announce::{announce, interface};
-use super::{AddressMover, MoveError, conflict};
+use super::announce::{announce, interface, solicit};
+use super::{AddressMover, Claim, MoveError, claims, conflict};
 use crate::host_routes::other_interface;
 use crate::mutant;
 
@@ -201,5 +202,23 @@ impl AddressMover for Netlink {
 
     fn announce_again_after(&self) -> &[Duration] {
         &self.options.announce_again_after
+    }
+
+    fn listen(&self) -> Option<BoxStream<'static, Claim>> {
+        let failed = |error: &io::Error| {
+            tracing::warn!(
+                event = "virtual_ip.listen_failed", %error,
+                "cannot listen for announcements; check that the process has CAP_NET_RAW"
+            );
+        };
+        claims::listen().inspect_err(failed).ok()
+    }
+
+    fn solicit(&self, addr: IpAddr) -> Result<(), MoveError> {
+        solicit(&self.link(addr)?, addr).map_err(|source| MoveError::Announce {
+            addr,
+            interface: self.interface_for(addr),
+            source,
+        })
     }
 }

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures::stream::{BoxStream, FuturesUnordered};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
-use super::{AddressMover, DesiredAddresses, MoveError, VirtualIpOptions};
+use super::{AddressMover, Claim, DesiredAddresses, Leaving, MoveError, VirtualIpOptions};
 use crate::Ports;
 
 /// Owns the state of all virtual IPs of this node.
@@ -46,6 +46,8 @@ struct HostAddress {
     renew_at: Option<Instant>,
     /// Another host also has the address.
     has_conflict: bool,
+    /// The address is kept only until another host claims it.
+    is_lingering: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -89,7 +91,8 @@ impl Reconciler {
     }
 
     /// Runs until `stop` is cancelled, then releases all addresses.
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(mut self, claims: BoxStream<'static, Claim>) {
+        let mut claims = claims.fuse();
         let desired = Arc::clone(&self.desired);
         let stop = self.stop.clone();
         loop {
@@ -100,6 +103,7 @@ impl Reconciler {
                 () = stop.cancelled() => break,
                 () = desired.changed.notified() => self.reset_backoff(),
                 Some(moved) = self.moves.next(), if !self.moves.is_empty() => self.moved(moved),
+                Some(claim) = claims.next() => self.claimed(claim),
                 () = sleep_until(wake) => {}
             }
         }
@@ -118,7 +122,10 @@ impl Reconciler {
         let addrs: Vec<IpAddr> = self.addresses.keys().copied().collect();
         for addr in addrs {
             let is_wanted = wanted.iter().any(|socket| socket.ip() == addr);
-            if is_wanted || !leaving.contains(&addr) {
+            let leaving = leaving.get(&addr).filter(|_| !is_wanted);
+            if leaving == Some(&Leaving::WhenClaimed) {
+                self.step_lingering(addr, now);
+            } else if leaving.is_none() {
                 self.step_address(addr, is_wanted, now);
             } else if let Some(address) = self.addresses.get_mut(&addr) {
                 // Only its successor announces the address from now on.
@@ -133,8 +140,68 @@ impl Reconciler {
         self.publish_held(&wanted);
     }
 
+    /// Renews an address for as long as no other host has it. It is never acquired again or defended.
+    fn step_lingering(&mut self, addr: IpAddr, now: Instant) {
+        let Some(address) = self.addresses.get_mut(&addr) else { return };
+        address.announcements.clear();
+        let is_new = !std::mem::replace(&mut address.is_lingering, true);
+        if address.state != AddressState::Acquired || (address.has_conflict && !is_new) {
+            self.end_lingering(addr);
+            return;
+        }
+        if is_new {
+            // After a pause the address may have expired and moved. A renewal would add it again, so
+            // a successor gets time to respond first.
+            address.renew_at = address.renew_at.map(|at| at.max(now + CLAIM_WAIT));
+            address.has_conflict = false;
+        }
+        let is_due = !address.moving && address.renew_at.is_some_and(|at| at <= now);
+        if (is_new || is_due)
+            && let Err(error) = self.mover.solicit(addr)
+        {
+            debug!(%addr, %error, "cannot probe for another holder of the virtual IP");
+        }
+        if is_due {
+            self.start(addr, AddressAction::Renew);
+        }
+    }
+
+    /// Returns whether the address was lingering.
+    fn end_lingering(&self, addr: IpAddr) -> bool {
+        let mut leaving = self.desired.leaving.lock();
+        let ended = leaving.extract_if(.., |it, at| it.ip() == addr && *at == Leaving::WhenClaimed);
+        let has_ended = ended.count() > 0;
+        if has_ended {
+            self.desired.changed.notify_one();
+        }
+        has_ended
+    }
+
+    fn claimed(&mut self, claim: Claim) {
+        match claim {
+            Claim::Holds(addr) => {
+                if self.end_lingering(addr) {
+                    info!(event = "virtual_ip.claimed", %addr, "another host has taken the virtual IP");
+                }
+            }
+            // A previous holder that missed our announcements may have responded to neighbors since.
+            // It releases the address on our kernel's response, and then their caches are corrected.
+            // The delay also lets a node that was paused notice that its lease has expired.
+            Claim::Probes(addr) => {
+                let at = Instant::now() + CLAIM_WAIT;
+                if let Some(address) = self.addresses.get_mut(&addr)
+                    && address.state == AddressState::Acquired
+                    && address.announcements.last().is_none_or(|next| *next > at)
+                {
+                    address.announcements.push(at);
+                }
+            }
+        }
+    }
+
     fn step_address(&mut self, addr: IpAddr, is_wanted: bool, now: Instant) {
         let Some(address) = self.addresses.get_mut(&addr) else { return };
+        address.is_lingering = false;
         if !is_wanted {
             address.announcements.clear();
         }
@@ -317,7 +384,11 @@ impl Reconciler {
             idle.clone().filter_map(|address| (address.next_try > now).then_some(address.next_try));
         let announcement = idle.filter_map(|address| address.announcements.last().copied());
         let renewal = idle_renewals(self.addresses.values());
-        let handover = self.desired.leaving.lock().values().min().copied();
+        let leaving = self.desired.leaving.lock();
+        let handover = leaving.values().filter_map(|until| match until {
+            Leaving::At(at) => Some(*at),
+            Leaving::WhenClaimed => None,
+        });
         retry.chain(announcement).chain(renewal).chain(handover).min()
     }
 
@@ -353,13 +424,14 @@ impl Reconciler {
     }
 
     /// Ends the handovers that are due, and returns the wanted and the leaving addresses.
-    fn desired_at(&self, now: Instant) -> (BTreeSet<SocketAddr>, BTreeSet<IpAddr>) {
+    fn desired_at(&self, now: Instant) -> (BTreeSet<SocketAddr>, BTreeMap<IpAddr, Leaving>) {
         let wanted = self.desired.addresses.lock();
         let mut leaving = self.desired.leaving.lock();
-        for (addr, _) in leaving.extract_if(.., |_, until| *until <= now) {
+        for (addr, _) in leaving.extract_if(.., |_, it| matches!(it, Leaving::At(at) if *at <= now))
+        {
             self.ports.unbind(addr);
         }
-        (wanted.clone(), leaving.keys().map(SocketAddr::ip).collect())
+        (wanted.clone(), leaving.iter().map(|(addr, until)| (addr.ip(), *until)).collect())
     }
 
     fn publish_held(&self, wanted: &BTreeSet<SocketAddr>) {
@@ -396,6 +468,7 @@ impl HostAddress {
             announcements: Vec::new(),
             renew_at: None,
             has_conflict: false,
+            is_lingering: false,
         }
     }
 
@@ -424,6 +497,9 @@ fn idle_renewals<'a>(all: impl Iterator<Item = &'a HostAddress>) -> impl Iterato
     let acquired = all.filter(|address| !address.moving && address.state == AddressState::Acquired);
     acquired.filter_map(|address| address.renew_at)
 }
+
+/// How long another host may take to respond to a probe, or to act on our response.
+const CLAIM_WAIT: Duration = Duration::from_millis(200);
 
 async fn sleep_until(at: Option<Instant>) {
     match at {

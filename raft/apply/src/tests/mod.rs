@@ -9,6 +9,7 @@ mod customers;
 mod deck;
 mod fencing;
 mod joining;
+mod media;
 mod members;
 mod number;
 mod outages;
@@ -76,6 +77,7 @@ fn call_command(call: CallId, epoch: u64, step: u32, at: u64, change: CallChange
         at: Millis(at),
         change,
         attempts: None,
+        media: None,
     })
 }
 

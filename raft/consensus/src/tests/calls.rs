@@ -61,5 +61,6 @@ fn change(number: u64, step: u32, change: CallChange) -> Command {
         at: Millis(1_000 + number),
         change,
         attempts: None,
+        media: None,
     })
 }

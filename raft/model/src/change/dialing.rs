@@ -60,6 +60,7 @@ impl CallRecord {
             merged: Vec::new(),
             transfers: None,
             funds: None,
+            media: None,
         };
         record.legs.extend(inbound.map(LegRecord::new));
         record.start_round(0);

@@ -14,11 +14,17 @@ use crate::{
 };
 
 impl CallRecord {
-    /// Applies the fields that every command carries: the step, the epoch and the attempts.
+    /// Applies the fields that every command carries: the step, the epoch, the attempts and the media.
     pub fn advance(&mut self, command: &CallCommand) {
         (self.step, self.epoch) = (command.step, command.epoch);
         if let Some(attempts) = &command.attempts {
             self.attempts.clone_from(attempts);
+        }
+        if let Some(media) = &command.media {
+            // A new address is worth offering even to a peer that has rejected earlier offers.
+            if self.media.replace(media.clone()).is_some_and(|before| before.moves != media.moves) {
+                self.reset_offers();
+            }
         }
     }
 
@@ -26,7 +32,7 @@ impl CallRecord {
     pub fn change(&mut self, change: &CallChange, at: Millis, cdr: CdrId) {
         match change {
             // The record was built from the admission, and the reply has the new reservations.
-            CallChange::Admit(_) | CallChange::Reserve => {}
+            CallChange::Admit(_) | CallChange::Reserve | CallChange::Media => {}
             CallChange::Dial(dial) => self.dialed(dial, at),
             CallChange::Link(link) => self.linked(link, at),
             CallChange::Notify(notice) => self.notifying(*notice),

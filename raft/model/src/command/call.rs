@@ -32,6 +32,8 @@ pub struct CallCommand {
     pub change: CallChange,
     /// All attempts so far, if they differ from those in the record. Always `None` in an admission.
     pub attempts: Option<TrunkAttempts>,
+    /// The relay's addresses and ports after the change, if they differ from those in the record.
+    pub media: Option<Arc<crate::media::CallMedia>>,
 }
 
 /// A change to a call. One change may affect several legs.
@@ -128,6 +130,10 @@ pub enum CallChange {
     Left(LegId),
     /// Accepts a dialog from another call. Committed before its SDP is offered.
     Link(Box<Link>),
+    /// Changes nothing but [`CallCommand::media`]. Committed before a request that needs further ports
+    /// is relayed, before a re-INVITE announces a new media address, and before the 200 to an INFO
+    /// whose digit the relay plays.
+    Media,
 }
 
 impl CallChange {
@@ -169,6 +175,7 @@ impl CallChange {
             Self::Notified { .. } => "Notified",
             Self::Left { .. } => "Left",
             Self::Link { .. } => "Link",
+            Self::Media => "Media",
         }
     }
 }

@@ -104,6 +104,8 @@ pub enum Command {
     Alarm(Box<AlarmCommand>),
     /// Records that a node without slots has failed, or that a failed node is back.
     SetFailed(SetFailed),
+    /// Stores what a node's media relay has learned.
+    Media(crate::media::MediaReports),
 }
 
 /// Forms the cluster and assigns the slots to the members round-robin. A second such command has no

@@ -68,6 +68,9 @@ pub struct CallRecord {
     pub transfers: Option<Box<Transfers>>,
     /// Set while a tenant with spend limits pays for the call.
     pub funds: Option<Box<crate::balance::Funds>>,
+    /// Set if the call's media is relayed. A tombstone keeps it to repeat its SDP, but its ports are
+    /// free.
+    pub media: Option<Arc<crate::media::CallMedia>>,
 }
 
 impl CallRecord {

@@ -88,6 +88,8 @@ pub struct CdrDetails {
     pub diverted_by: Option<String>,
     /// The Q.850 cause in the Reason header of the message that ended the call (RFC 3326).
     pub q850: Option<u8>,
+    /// Set if the media was relayed.
+    pub media: Option<Box<crate::media::CdrMedia>>,
 }
 
 impl CdrDetails {

@@ -54,6 +54,8 @@ end_reasons! {
     TestCompleted = "test call completed",
     /// Neither side refreshed the session before its RFC 4028 timer expired (status 408).
     SessionExpired = "session expired",
+    /// The relay received no RTP or RTCP from either side for `media_timeout` (status 408). `ended_at` is the time of the last packet.
+    MediaTimeout = "media timeout",
     /// The caller did not acknowledge the 2xx response within 32 s (status 408). The answered time is billed.
     AckTimeout = "ACK timeout",
     /// The 2xx response to a re-INVITE was not acknowledged (status 408).

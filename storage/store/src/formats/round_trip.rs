@@ -30,6 +30,7 @@ fn records_round_trip() {
     check(&samples::access::audit_log());
     check(&samples::alarm::table());
     check(&samples::alarm::event());
+    check(&samples::media::state());
     check(&user());
     check(&proposal::Horizon(7));
     check(&proposal::RememberedReply(Reply::At(7)));

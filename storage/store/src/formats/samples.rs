@@ -7,6 +7,7 @@ mod balance;
 mod changes;
 mod customer;
 mod deck;
+pub(crate) mod media;
 mod number;
 mod rejected;
 pub(crate) mod standalone;
@@ -188,6 +189,10 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
             sent_callee: Some("77b".to_owned()),
             diverted_by: Some("sip:d@h".to_owned()),
             q850: Some(17),
+            media: Some(Box::new(holdline_model::media::CdrMedia {
+                callee: media::QUALITY,
+                ..Default::default()
+            })),
             user: Some(aor()),
         },
         rating: holdline_model::Rating::new(Some(&terms().decision), Some(rate()), 3000),
@@ -360,6 +365,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             cdr: CdrId { index: 4711, position: 3 },
         })),
         merged: vec![77],
+        media: Some(media::call_media()),
     }
 }
 
@@ -614,6 +620,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
                     at,
                     change,
                     attempts: Some(attempts()),
+                    media: Some(media::call_media()),
                 }),
             )
         })
@@ -655,6 +662,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(rejected::commands());
     all.extend(standalone::commands());
     all.extend(number::commands());
+    all.extend(media::commands());
     all.extend(alarm::commands());
     all
 }

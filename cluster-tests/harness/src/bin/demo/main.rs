@@ -4,6 +4,7 @@
 //! The exit status is 0 if no call was lost, 1 if a call was lost or hung, and 2 if the demo did not
 //! finish.
 
+mod audio;
 mod play;
 mod screen;
 mod summary;

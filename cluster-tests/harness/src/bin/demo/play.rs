@@ -1,4 +1,4 @@
-//! Runs the seven phases, with one kill each, and verifies the results.
+//! Runs the seven phases, with one kill each, then the phase with audio, and verifies the results.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use holdline_cluster_tests::ua::Stray;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
+use super::audio;
 use super::screen::Screen;
 use super::summary::{Row, Summary};
 
@@ -44,7 +45,8 @@ This demo starts a three-node cluster on 127.0.0.11 to 127.0.0.13 and places SIP
 The caller and the callee are independent user agents that share no code with Holdline.
 In each of seven call phases, the node that owns the calls is killed with SIGKILL. Another node takes over
 its IP address and its calls, the calls run to completion, and the killed node is restarted.
-Finally, the demo compares the messages seen by both parties with the call detail records (CDRs).";
+The demo compares the messages seen by both parties with the call detail records (CDRs).
+Finally, it kills the node that relays the audio of a call, and measures how much each side missed.";
 
 /// Runs the demo. Returns true if no call was lost and all checks passed.
 pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool> {
@@ -53,8 +55,9 @@ pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool
         .line(&format!("Holdline demo: {calls} calls per phase, seed {seed}\n\n{INTRODUCTION}\n"));
     let site = Site::exactly(NETWORK, NODES)
         .context("another demo or `holdline dev` may be running on these addresses")?;
+    let more = audio::config(&site);
     let options =
-        ClusterOptions { name: "demo".into(), overload: true, ..ClusterOptions::shipped() };
+        ClusterOptions { name: "demo".into(), overload: true, more, ..ClusterOptions::shipped() };
     let mut stage = Stage::open_at(site, &options, u64::from(seed))?;
     screen.step("Starting three nodes");
     let start = Instant::now();
@@ -106,6 +109,8 @@ async fn phases(
     }
     summary.cdrs = billed.map_or(0, |cdrs| cdrs.len());
     summary.strays = stage.strays().iter().map(describe).collect();
+    // This comes after the CDRs are counted, because its call adds one.
+    screen.line(&audio::play(stage, screen).await.context("the phase with audio")?);
     screen.clear();
     for line in summary.lines(args.verbose) {
         screen.line(&line);

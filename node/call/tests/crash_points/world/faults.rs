@@ -119,7 +119,11 @@ impl World {
         if self.point.mutant == Mutant::NoFence {
             command.epoch = self.consensus.slots[&command.call.slot].epoch;
         }
+        let call = command.call;
         let reply = self.consensus.apply(&Command::Call(command));
+        let session =
+            |record| holdline_sdp::session(record, Default::default(), &Default::default());
+        self.session = self.consensus.calls.get(&call).and_then(session).or(self.session.take());
         if let (Mutant::DuplicateCdr, Reply::Ended(_)) = (self.point.mutant, &reply) {
             let again = self.consensus.cdrs.last().cloned();
             self.consensus.cdrs.extend(again);

@@ -146,6 +146,7 @@ impl Layout {
         lines.extend(self.sip.iter().map(|sip| {
             format!("  udp dport {} accept  # SIP peers and all nodes", sip.address.port())
         }));
+        lines.extend(self.sip.iter().map(|_| "  udp dport 16384-32767 accept  # media".to_owned()));
         lines.push(match has_unit {
             true => "\nNext:\n  systemctl enable --now holdline".to_owned(),
             false => format!("\nNext:\n  holdline node --config {config}"),

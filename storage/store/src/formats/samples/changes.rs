@@ -140,6 +140,7 @@ fn session_changes() -> Vec<(&'static str, CallChange)> {
         ("interim", CallChange::Interim),
         ("verified", CallChange::Verified(Millis(3000))),
         ("reserve", CallChange::Reserve),
+        ("media", CallChange::Media),
     ]
 }
 

@@ -1,0 +1,206 @@
+//! An RTP socket that sends the marked tone and records the marks that it receives (RFC 3550).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::clock::{AudioClock, AudioError, Clocked, PACKET_TIME, Tick, found};
+use super::tone::{G711, SAMPLES, Tone};
+
+/// The payload type of RTP events (RFC 4733).
+pub(super) const EVENTS: u8 = 101;
+/// The packets of a digit. The last of them is sent three times (RFC 4733 section 2.5.1.4).
+const DIGIT_PACKETS: u16 = 5;
+/// The sequence number wraps within the first second of a stream.
+const FIRST_SEQUENCE: u16 = 65_500;
+/// The identity of the next stream in this process.
+static NEXT_ID: AtomicU16 = AtomicU16::new(1);
+
+/// A running stream, which stops when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct AudioStream {
+    id: u32,
+    local: SocketAddr,
+    clock: AudioClock,
+    state: Arc<Mutex<Rtp>>,
+}
+
+#[derive(Debug)]
+struct Rtp {
+    id: u32,
+    socket: UdpSocket,
+    tone: Tone,
+    to: Option<SocketAddr>,
+    is_muted: bool,
+    next_tick: Tick,
+    sequence: u16,
+    /// The digit that replaces the tone, and the tick at which it began.
+    digit: Option<(u8, Tick)>,
+    /// The ticks that have arrived from each stream.
+    ticks: BTreeMap<u32, BTreeSet<Tick>>,
+    /// The number of datagrams that were neither the tone in our codec, nor events, nor RTCP.
+    unmarked: usize,
+    /// The timestamp and code of each event that has ended.
+    digits: Vec<([u8; 4], u8)>,
+    sources: BTreeSet<IpAddr>,
+}
+
+impl AudioStream {
+    /// Opens a stream that sends nothing yet. For port 0, it chooses an even one.
+    pub fn bind(clock: &AudioClock, at: SocketAddr, codec: G711) -> Result<Self, AudioError> {
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        let port = if at.port() == 0 { 10_000 + id % 4_000 * 2 } else { at.port() };
+        let local = SocketAddr::new(at.ip(), port);
+        let socket = UdpSocket::bind(local)?;
+        socket.set_nonblocking(true)?;
+        let state = clock.add(Rtp {
+            id: id.into(),
+            socket,
+            tone: Tone::new(codec),
+            to: None,
+            is_muted: false,
+            next_tick: clock.now(),
+            sequence: FIRST_SEQUENCE,
+            digit: None,
+            ticks: BTreeMap::new(),
+            unmarked: 0,
+            digits: Vec::new(),
+            sources: BTreeSet::new(),
+        });
+        Ok(Self { id: id.into(), local, clock: clock.clone(), state })
+    }
+
+    #[must_use]
+    pub const fn local(&self) -> SocketAddr {
+        self.local
+    }
+
+    pub(super) fn now(&self) -> Tick {
+        self.clock.now()
+    }
+
+    /// Sets the destination. With `None`, nothing is sent.
+    pub fn send_to(&self, to: Option<SocketAddr>) {
+        self.state.lock().to = to;
+    }
+
+    /// Stops or resumes sending packets.
+    pub fn mute(&self, is_muted: bool) {
+        self.state.lock().is_muted = is_muted;
+    }
+
+    /// Sends an RTP event of 100 ms instead of the tone.
+    pub fn send_digit(&self, event: u8) {
+        let mut state = self.state.lock();
+        state.digit = Some((event, state.next_tick));
+    }
+
+    /// Waits for at least `count` RTP events, and returns the codes of all.
+    pub async fn digits(&self, count: usize) -> Result<Vec<u8>, AudioError> {
+        let digits = || self.state.lock().digits.iter().map(|it| it.1).collect::<Vec<_>>();
+        found("RTP events", || Some(digits()).filter(|it| it.len() >= count)).await
+    }
+
+    /// Waits for a packet that `sender` sends at `tick` or later.
+    pub async fn receives(&self, sender: &Self, tick: Tick) -> Result<(), AudioError> {
+        let arrived = || self.state.lock().ticks.get(&sender.id)?.range(tick..).next().copied();
+        found(&format!("audio from {} at {}", sender.local, self.local), arrived).await.map(drop)
+    }
+
+    /// Returns the longest run of missing audio from `since` to the latest packet of `sender`. If
+    /// none has arrived in that time, all of it is missing.
+    #[must_use]
+    pub fn longest_gap(&self, sender: &Self, since: Tick) -> Duration {
+        let state = self.state.lock();
+        let ticks = state.ticks.get(&sender.id).into_iter().flat_map(|it| it.range(since..));
+        let mut expected = since;
+        let gaps = ticks.map(|tick| tick - std::mem::replace(&mut expected, tick + 1));
+        PACKET_TIME * gaps.max().unwrap_or_else(|| self.now().saturating_sub(since))
+    }
+
+    /// Returns the number of packets that have arrived from `sender`.
+    #[must_use]
+    pub fn packets(&self, sender: &Self) -> usize {
+        self.state.lock().ticks.get(&sender.id).map_or(0, BTreeSet::len)
+    }
+
+    /// Returns the number of packets that were garbled, or came from another stream than `sender`.
+    #[must_use]
+    pub fn foreign_packets(&self, sender: &Self) -> usize {
+        let state = self.state.lock();
+        let others = state.ticks.iter().filter(|(id, _)| **id != sender.id);
+        state.unmarked + others.map(|(_, ticks)| ticks.len()).sum::<usize>()
+    }
+
+    /// Returns the hosts from which datagrams have arrived.
+    #[must_use]
+    pub fn sources(&self) -> Vec<IpAddr> {
+        self.state.lock().sources.iter().copied().collect()
+    }
+}
+
+impl Clocked for Rtp {
+    fn tick(&mut self, now: Tick) {
+        let mut buffer = [0; 1500];
+        while let Ok((length, from)) = self.socket.recv_from(&mut buffer) {
+            self.sources.insert(from.ip());
+            self.unmarked += usize::from(self.receive(&buffer[..length]).is_none());
+        }
+        while self.next_tick <= now {
+            self.play(self.next_tick);
+            self.next_tick += 1;
+        }
+    }
+}
+
+impl Rtp {
+    fn receive(&mut self, packet: &[u8]) -> Option<()> {
+        let [_, kind, _, _, a, b, c, d] = *packet.first_chunk()?;
+        match (kind & 0x7f, packet.get(12..).unwrap_or_default()) {
+            // RTCP (RFC 5761 section 4).
+            (64..=95, _) => {}
+            (EVENTS, &[event, flags, _, _]) => {
+                let digit = ([a, b, c, d], event);
+                if flags & 0x80 != 0 && !self.digits.contains(&digit) {
+                    self.digits.push(digit);
+                }
+            }
+            (kind, payload) if kind == self.tone.codec.payload_type() => {
+                let mark = self.tone.mark(payload)?;
+                self.ticks.entry((mark >> 32) as u32).or_default().insert(mark as Tick);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn play(&mut self, tick: Tick) {
+        let Some((event, began)) = self.digit else {
+            let payload = self.tone.marked(u64::from(self.id) << 32 | u64::from(tick));
+            return self.send(self.tone.codec.payload_type(), tick, &payload);
+        };
+        let count = (tick - began + 1) as u16;
+        let is_last = count == DIGIT_PACKETS;
+        let [high, low] = (count * SAMPLES as u16).to_be_bytes();
+        let payload = [event, u8::from(is_last) << 7 | 10, high, low];
+        for _ in 0..if is_last { 3 } else { 1 } {
+            self.send(u8::from(count == 1) << 7 | EVENTS, began, &payload);
+        }
+        self.digit.take_if(|_| is_last);
+    }
+
+    /// `kind` is the marker bit and the payload type.
+    fn send(&mut self, kind: u8, tick: Tick, payload: &[u8]) {
+        let Some(to) = self.to.filter(|_| !self.is_muted) else { return };
+        self.sequence = self.sequence.wrapping_add(1);
+        let timestamp = tick.wrapping_mul(SAMPLES as u32).to_be_bytes();
+        let (sequence, ssrc) = (self.sequence.to_be_bytes(), self.id.to_be_bytes());
+        let packet = [&[0x80, kind][..], &sequence, &timestamp, &ssrc, payload].concat();
+        // The receiver counts a failed send as a gap.
+        let _lost = self.socket.send_to(&packet, to);
+    }
+}

@@ -1,0 +1,123 @@
+//! The media of relayed calls. Keys are never shown.
+
+use std::net::SocketAddr;
+
+use holdline_model::media::{CdrMedia, MediaQuality, MediaState};
+use holdline_model::{CallRecord, LegId};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The audio quality of a relayed call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CdrMediaView {
+    /// The audio that the relay received from the caller.
+    pub caller: MediaQualityView,
+    /// The audio that the relay received from the callee.
+    pub callee: MediaQualityView,
+}
+
+/// The audio that the relay received from one leg, as of its last report.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct MediaQualityView {
+    /// The number of RTP packets.
+    pub packets: u64,
+    /// The lost share of the packets, 0 to 100.
+    pub loss_percent: f64,
+    /// The mean interarrival jitter (RFC 3550).
+    pub jitter_ms: f64,
+    /// The mean round-trip time between the relay and the peer; `null` without RTCP.
+    pub round_trip_ms: Option<f64>,
+    /// The estimated mean opinion score, 1 to 4.4 (ITU-T G.107); `null` without packets.
+    pub mos: Option<f64>,
+}
+
+// The values are computed from integers or read from JSON, so none is NaN.
+impl Eq for MediaQualityView {}
+
+/// The relay's side of one leg.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LegMediaView {
+    /// The relay's RTP address for the first stream, as in our SDP; `null` if only the CDR remains.
+    #[schema(value_type = Option<String>)]
+    pub relay: Option<SocketAddr>,
+    /// The address from which that stream last came; `null` before the first packet and after the end.
+    #[schema(value_type = Option<String>)]
+    pub latched: Option<SocketAddr>,
+    /// The quality so far; `null` before the first report.
+    pub quality: Option<MediaQualityView>,
+}
+
+impl From<&CdrMedia> for CdrMediaView {
+    fn from(media: &CdrMedia) -> Self {
+        Self { caller: media.caller.into(), callee: media.callee.into() }
+    }
+}
+
+impl From<MediaQuality> for MediaQualityView {
+    fn from(quality: MediaQuality) -> Self {
+        let ms = |us: u32| hundredths(f64::from(us) / 1_000.0);
+        Self {
+            packets: quality.packets,
+            loss_percent: hundredths(quality.loss_percent()),
+            jitter_ms: ms(quality.jitter_us),
+            round_trip_ms: quality.round_trip_us.map(ms),
+            mos: quality.mos().map(hundredths),
+        }
+    }
+}
+
+fn hundredths(value: f64) -> f64 {
+    (value * 100.0).round() / 100.0
+}
+
+impl MediaQualityView {
+    /// Returns one line for display, such as `MOS 4.4, 500 packets, 0% lost, jitter 1.2 ms`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let Self { packets, loss_percent, jitter_ms, round_trip_ms, mos } = self;
+        let Some(mos) = mos else { return "no packets".to_owned() };
+        let rest = round_trip_ms.map(|ms| format!(", round trip {ms} ms")).unwrap_or_default();
+        format!(
+            "MOS {mos:.1}, {packets} packets, {loss_percent}% lost, jitter {jitter_ms} ms{rest}"
+        )
+    }
+}
+
+impl LegMediaView {
+    pub(super) fn new(record: &CallRecord, leg: LegId, learned: &MediaState) -> Option<Self> {
+        let media = record.media.as_ref()?.leg(leg)?;
+        let endpoint = learned.endpoints.iter().find(|it| it.leg == leg && it.stream == 0);
+        Some(Self {
+            relay: media.ports.first().map(|port| SocketAddr::new(media.advertised, *port)),
+            latched: endpoint.and_then(|it| it.latch?.rtp),
+            quality: learned.quality_of(leg).map(Into::into),
+        })
+    }
+
+    /// Returns one line for display.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let parts = [
+            self.relay.map(|it| format!("relay {it}")),
+            self.latched.map(|it| format!("latched to {it}")),
+            self.quality.as_ref().map(MediaQualityView::summary),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quality_is_shown_in_percent_and_milliseconds() {
+        let summary = |quality| MediaQualityView::from(quality).summary();
+        let round_trip_us = Some(40_000);
+        assert_eq!(
+            summary(MediaQuality { packets: 950, lost: 50, jitter_us: 1_234, round_trip_us }),
+            "MOS 3.9, 950 packets, 5% lost, jitter 1.23 ms, round trip 40 ms"
+        );
+        assert_eq!(summary(MediaQuality::default()), "no packets");
+    }
+}

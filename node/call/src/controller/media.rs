@@ -1,0 +1,152 @@
+//! What the media relay asks of a call: further ports, a new anchor, and DTMF by INFO.
+
+use holdline_leg::{Content, Request, RequestKind};
+use holdline_model::media::{CallMedia, Digit, MAX_DIGITS, PlayedDigit};
+use holdline_model::{CallChange, LegId, LocalRequest, Phase, Sdp};
+use holdline_sdp::{check_offer, inspect, receives_events};
+use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
+
+use super::relocation;
+use super::scope::{CallEvent, Rejection, Scope, TOO_MANY};
+use crate::media::{BAD_MEDIA, successor};
+use crate::{DropReason, RejectReason};
+
+/// The digits in the order of their event codes (RFC 4733 section 3.2).
+const DIGITS: &str = "0123456789*#ABCD";
+
+const DEFAULT_DURATION_MS: u16 = 160;
+const DTMF_RELAY: &str = "application/dtmf-relay";
+
+/// What must happen to an in-dialog request of a relayed call.
+#[derive(Debug)]
+pub(super) enum Needed {
+    Reject(Rejection),
+    /// Its offer needs ports for this many streams first.
+    Streams(u8),
+    /// It is not relayed. The relay plays its digit instead.
+    Play(Digit),
+}
+
+/// Returns `None` if a request can be relayed as it is.
+pub(super) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<Needed> {
+    let media = cx.record.media.as_deref().filter(|_| !cx.is_finished())?;
+    let to = cx.record.opposite(from)?;
+    if *request.method() == Method::Info {
+        let digit = digit_in(request, to).filter(|_| receives_events(cx.record, to));
+        return digit.filter(|_| media.outdated.is_empty()).map(Needed::Play);
+    }
+    if !matches!(request.method(), Method::Invite | Method::Update) || !request.has_sdp() {
+        return None;
+    }
+    let offer = Sdp::in_body(request.body()).unwrap_or_default();
+    match check_offer(offer, &media.leg(from)?.policy).and_then(|()| inspect(offer)) {
+        Ok(offer) if has_ports(media, [from, to], offer.streams) => None,
+        Ok(offer) => Some(Needed::Streams(offer.streams)),
+        Err(_) => Some(Needed::Reject(BAD_MEDIA)),
+    }
+}
+
+fn has_ports(media: &CallMedia, legs: [LegId; 2], streams: u8) -> bool {
+    legs.iter().all(|id| media.leg(*id).is_some_and(|it| it.ports.len() >= streams.into()))
+}
+
+/// Proposes what a request needs. The request returns with the commit.
+///
+/// # Errors
+/// Returns the response if that is not possible.
+pub(super) fn propose(
+    cx: &mut Scope<'_>,
+    (from, request): (LegId, &ReceivedRequest),
+    needed: &Needed,
+) -> Result<(), Rejection> {
+    let (record, cseq) = (cx.record, request.message.cseq().number);
+    let mut media = record.media.as_deref().cloned().ok_or(BAD_MEDIA)?;
+    match *needed {
+        Needed::Reject(rejection) => return Err(rejection),
+        Needed::Play(digit)
+            if media.digits.iter().any(|it| (it.cseq, it.digit) == (cseq, digit)) =>
+        {
+            cx.reply_ok(request);
+            return Ok(());
+        }
+        _ if !cx.may_change(from) => return Err(TOO_MANY),
+        Needed::Play(digit) => {
+            let number = media.digits.last().map_or(1, |last| last.number.saturating_add(1));
+            media.digits.drain(..media.digits.len().saturating_sub(MAX_DIGITS - 1));
+            media.digits.push(PlayedDigit { number, cseq, digit });
+        }
+        Needed::Streams(streams) => {
+            if !cx.assign_ports(record, &mut media, streams) {
+                return Err((BAD_MEDIA.0, RejectReason::NoMediaPorts));
+            }
+        }
+    }
+    cx.propose_with(
+        CallChange::Media,
+        Some(media),
+        Some(CallEvent::Request(from, request.clone())),
+    );
+    Ok(())
+}
+
+/// Proposes a new anchor if the call's is lost and no leg's move has taken the media along. Returns
+/// whether it did.
+pub(super) fn act(cx: &mut Scope<'_>) -> bool {
+    let record = cx.record;
+    let is_due = record.phase == Phase::Confirmed
+        && record.media.as_deref().is_some_and(|it| successor(cx.env, record, it).is_some())
+        && cx.env.media.is_some()
+        && record.ends.into_iter().flatten().all(|leg| !relocation::is_moving(cx, leg));
+    if is_due {
+        cx.propose(CallChange::Media, None);
+    }
+    is_due
+}
+
+/// Proposes the CSeq number of the INFO for a digit that has arrived as an RTP event.
+pub(super) fn on_digit(cx: &mut Scope<'_>, digit: Digit) {
+    let (record, to) = (cx.record, digit.to);
+    // A move acknowledges only our latest request, so none may follow a re-INVITE of ours.
+    let is_free = record.leg(to).is_some_and(|leg| !leg.is_leaving() && leg.offer().is_none());
+    let is_up = matches!(record.phase, Phase::Answered | Phase::Confirmed);
+    let from = record.opposite(to).filter(|_| is_up && is_free && !relocation::is_moving(cx, to));
+    if !from.is_some_and(|from| cx.may_change(from)) {
+        return cx.out.dropped(DropReason::Digit);
+    }
+    let request = cx.next_request(to);
+    cx.propose(CallChange::LocalRequest(request), Some(CallEvent::Digit(digit)));
+}
+
+/// Sends the INFO for a digit. A successor does not resend it, because a repeated digit does more
+/// harm than a missing one.
+pub(super) fn send_digit(cx: &mut Scope<'_>, request: &LocalRequest, digit: Digit) {
+    let signal = DIGITS.chars().nth(digit.event.into());
+    let mut leg = cx.leg(request.to);
+    leg.leg.cseq_committed();
+    let Some((dialog, signal)) = leg.view.dialog().zip(signal) else { return };
+    let body = format!("Signal={signal}\r\nDuration={}\r\n", digit.duration_ms);
+    let info =
+        Request::new(RequestKind::Own(request.cseq), Method::Info, Content::Body(body.as_bytes()));
+    let fields = vec![(HeaderName::ContentType, DTMF_RELAY.into())];
+    leg.send(dialog, Request { fields, ..info }, None);
+}
+
+/// Parses the digit of an INFO. Neither format has an RFC, and both are in common use.
+fn digit_in(info: &Message, to: LegId) -> Option<Digit> {
+    let (kind, body) = (info.content_type()?, std::str::from_utf8(info.body()).ok()?);
+    let field = |name: &str| {
+        let mut fields = body.lines().filter_map(|line| line.split_once('='));
+        fields.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
+    };
+    let signal = match kind.to_ascii_lowercase().as_str() {
+        DTMF_RELAY => field("Signal")?,
+        "application/dtmf" => body.trim(),
+        _ => return None,
+    };
+    // Some devices send the event code, such as 10 for `*`.
+    let named = || DIGITS.find(&signal.to_ascii_uppercase()).filter(|_| signal.len() == 1);
+    let event = signal.parse().ok().or_else(named).filter(|event| *event < DIGITS.len())?;
+    let duration_ms = field("Duration").and_then(|ms| ms.parse().ok());
+    let duration_ms = duration_ms.unwrap_or(DEFAULT_DURATION_MS).clamp(40, 5_000);
+    Some(Digit { to, event: u8::try_from(event).ok()?, duration_ms })
+}

@@ -1,0 +1,326 @@
+//! Decides whether a call is relayed, and assigns the relay's addresses and ports
+//! (docs/concepts/internals/media.md).
+//!
+//! Invariant: port pair `n` is assigned only to calls of slot `n % slots`, so the owner of a slot
+//! knows every use of its pairs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use holdline_leg::reply::ErrorResponse;
+use holdline_leg::{LegView, dialog};
+use holdline_model::media::{CallMedia, DtmfMode, LegMedia, MediaMode, MediaPolicy, SrtpMode};
+use holdline_model::{
+    CallId, CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Sdp, SlotId,
+    Target, Transport, is_private,
+};
+use holdline_registrar::Directory;
+use holdline_sdp::{MediaKeys, SdpError, check_offer, inspect, peer_sdp};
+use holdline_sip::message::{Message, Uri};
+
+use crate::environment::{Environment, MediaRelay};
+use crate::{RejectReason, link};
+
+/// New calls leave one in this many of a slot's pairs to the further legs and streams of existing
+/// calls, and to emergency calls.
+const RESERVE_ONE_IN: usize = 8;
+
+pub(crate) const BAD_MEDIA: (ErrorResponse, RejectReason) =
+    (ErrorResponse::Status(488), RejectReason::BadMedia);
+
+/// The RTP sockets that the calls of one engine use.
+#[derive(Debug, Default)]
+pub(crate) struct PortPool {
+    used: BTreeSet<SocketAddr>,
+    by_call: BTreeMap<CallId, Vec<SocketAddr>>,
+    /// The last port that each slot has assigned. Continuing from it keeps a freed port idle for as
+    /// long as possible, so that a peer's late packets do not reach another call.
+    last: BTreeMap<SlotId, u16>,
+}
+
+impl PortPool {
+    /// Replaces the sockets of a call.
+    pub(crate) fn set<'a>(&mut self, call: CallId, media: impl IntoIterator<Item = &'a CallMedia>) {
+        for socket in self.by_call.remove(&call).into_iter().flatten() {
+            self.used.remove(&socket);
+        }
+        let sockets: Vec<_> = media.into_iter().flat_map(CallMedia::sockets).collect();
+        if !sockets.is_empty() {
+            self.used.extend(&sockets);
+            self.by_call.insert(call, sockets);
+        }
+    }
+}
+
+/// Returns the RTP ports of a slot.
+fn ports_of(range: &RangeInclusive<u16>, slot: SlotId, slots: u16) -> Vec<u16> {
+    let (slots, first) = (u32::from(slots.max(1)), u32::from(*range.start()).div_ceil(2));
+    let skipped = (u32::from(slot.0) + slots - first % slots) % slots;
+    let pairs = (first + skipped..u32::from(*range.end()).div_ceil(2)).step_by(slots as usize);
+    pairs.filter_map(|pair| u16::try_from(pair * 2).ok()).collect()
+}
+
+/// Plans the media of a call. `record` includes the change that is about to be proposed.
+#[derive(Debug)]
+pub(crate) struct Planner<'a> {
+    pub(crate) env: &'a Environment,
+    pub(crate) relay: &'a MediaRelay,
+    pub(crate) directory: &'a dyn Directory,
+    pub(crate) pool: &'a mut PortPool,
+    pub(crate) record: &'a CallRecord,
+}
+
+impl Planner<'_> {
+    /// Returns the media of a new call, or `None` if it is not relayed.
+    ///
+    /// # Errors
+    /// The offer is unacceptable, or there are no free ports. An emergency call goes on without the
+    /// relay instead.
+    pub(crate) fn admit(&mut self) -> Result<Option<CallMedia>, (ErrorResponse, RejectReason)> {
+        let record = self.record;
+        let Some(mut media) = self.start() else { return Ok(None) };
+        let is_emergency = record.admission.demand.is_emergency;
+        let offer = peer_sdp(record, LegId::Inbound);
+        if !offer.is_empty() && check_offer(&offer, &self.policy(LegId::Inbound)).is_err() {
+            return if is_emergency { Ok(None) } else { Err(BAD_MEDIA) };
+        }
+        let full = ErrorResponse::Unavailable(self.env.options.retry_after);
+        match self.assign(&mut media, 0, !is_emergency) {
+            true => Ok(Some(media)),
+            false if is_emergency => Ok(None),
+            false => Err((full, RejectReason::NoMediaPorts)),
+        }
+    }
+
+    /// Returns media without ports if the parties that are being dialed need the relay.
+    pub(crate) fn start(&self) -> Option<CallMedia> {
+        let record = self.record;
+        let waiting = match record.controller {
+            Controller::Bridge => Some(LegId::Inbound),
+            Controller::Join(side) => record.end_leg(side.other()),
+            Controller::Originate(_) => None,
+        };
+        let joining = record.joining().map(|leg| leg.id);
+        let mut dialed = record.pending().map(LegId::Outbound).chain(joining);
+        dialed.any(|leg| self.is_needed(waiting.unwrap_or(leg), leg)).then(|| {
+            let outdated = connected(record);
+            CallMedia {
+                anchor: record.admission.flow.local,
+                // The peers of a direct call must see a new SDP version.
+                moves: u32::from(!outdated.is_empty()),
+                legs: Vec::new(),
+                began_direct: !outdated.is_empty(),
+                outdated,
+                timeout: self.env.options.media_timeout,
+                digits: Vec::new(),
+            }
+        })
+    }
+
+    /// Moves the media to this node if its anchor is lost. [`Self::assign`] then finds new ports.
+    pub(crate) fn leave_lost_anchor(&self, media: &mut CallMedia) {
+        if let Some(home) = successor(self.env, self.record, media) {
+            (media.anchor, media.moves) = (home, media.moves.saturating_add(1));
+            (media.legs, media.outdated) = (Vec::new(), connected(self.record));
+        }
+    }
+
+    /// Frees the ports of the legs that have left, and gives the others one pair for each stream, but
+    /// at least `streams`. Returns `false` if there were too few.
+    pub(crate) fn assign(&mut self, media: &mut CallMedia, streams: u8, is_new: bool) -> bool {
+        let record = self.record;
+        let is_open = |id| record.leg(id).is_some_and(|leg| leg.state != LegState::Closed);
+        let before: Vec<_> = media.sockets().collect();
+        media.legs.retain(|it| is_open(it.leg));
+        media.outdated.retain(|id| record.leg(*id).is_some_and(|leg| !leg.is_leaving()));
+        let active = || record.legs.iter().filter(|leg| !leg.is_leaving()).map(|leg| leg.id);
+        let described = active().map(|leg| peer_sdp(record, leg));
+        let described = described.chain([Sdp::in_message(&record.invite)]);
+        let counts = described.filter_map(|sdp| inspect(&sdp).ok()).map(|it| it.streams);
+        let streams = usize::from(counts.fold(streams.max(1), u8::max));
+        let mut taken: Vec<_> = media.sockets().collect();
+        let mut is_complete = true;
+        for id in active() {
+            if media.leg(id).is_none() {
+                media.legs.push(self.leg(media.anchor, id));
+            }
+            let Some(leg) = media.legs.iter_mut().find(|it| it.leg == id) else { continue };
+            while leg.ports.len() < streams {
+                // A failover can always use the ports of the target that has failed.
+                let freed = before.iter().find(|it| it.ip() == leg.address && !taken.contains(it));
+                let Some(socket) = self.free_socket(leg.address, &taken, is_new).or(freed.copied())
+                else {
+                    is_complete = false;
+                    break;
+                };
+                leg.ports.push(socket.port());
+                taken.push(socket);
+            }
+        }
+        is_complete
+    }
+
+    fn free_socket(
+        &mut self,
+        ip: IpAddr,
+        taken: &[SocketAddr],
+        is_new: bool,
+    ) -> Option<SocketAddr> {
+        let slot = self.record.call.slot;
+        let mut ports = ports_of(&self.relay.ports, slot, self.directory.slots());
+        let reserve = if is_new { ports.len() / RESERVE_ONE_IN } else { 0 };
+        let last = self.pool.last.entry(slot).or_default();
+        let passed = ports.partition_point(|port| port <= last);
+        ports.rotate_left(passed);
+        let sockets = ports.into_iter().map(|port| SocketAddr::new(ip, port));
+        let mut free = sockets.filter(|it| !self.pool.used.contains(it) && !taken.contains(it));
+        let socket = free.next().filter(|_| free.take(reserve).count() == reserve)?;
+        *last = socket.port();
+        Some(socket)
+    }
+
+    /// Chooses the address of a leg among those that fail over with the anchor.
+    fn leg(&self, anchor: SocketAddr, id: LegId) -> LegMedia {
+        let Environment { listeners, routing, .. } = self.env;
+        let (view, flow) = (LegView::of(self.record, id), flow_of(self.record, id));
+        let transports = [flow.transport].into_iter().chain(Transport::ALL);
+        let lists = [routing.local_addresses(view.trunk()), &[]];
+        let mut choices = lists.into_iter().flat_map(|it| transports.clone().map(move |t| (t, it)));
+        let found = choices.find_map(|(transport, allowed)| {
+            let local = listeners.address_for(anchor, transport, flow.peer, allowed)?;
+            Some(Flow { transport, local, ..flow })
+        });
+        let flow = found.unwrap_or(Flow { local: anchor, ..flow });
+        let host = routing.trunk(view.trunk()).and_then(|it| it.policy.local.advertise.as_ref());
+        let of_trunk = host.and_then(|host| Uri::parse(&format!("sip:{host}")).ok()?.host_ip());
+        let advertised = of_trunk.unwrap_or_else(|| listeners.contact(flow, None).flow.local.ip());
+        let mut policy = self.policy(id);
+        if view.target.is_some_and(link::is_link) {
+            // The other call may be relayed by any node.
+            let networks =
+                BTreeSet::from_iter(listeners.ips()).into_iter().map(Cidr::host).collect();
+            policy = Arc::new(MediaPolicy { networks, ..MediaPolicy::default() });
+        }
+        LegMedia { leg: id, address: flow.local.ip(), advertised, ports: Vec::new(), policy }
+    }
+
+    fn policy(&self, leg: LegId) -> Arc<MediaPolicy> {
+        let (trunk, user) = (LegView::of(self.record, leg).trunk(), self.record.user_of(leg));
+        let mut policy = self.env.routing.media_policy(trunk, user.as_ref().map(|it| it.domain()));
+        // A browser cannot do without SRTP.
+        if policy.srtp == SrtpMode::Off && is_browser(flow_of(self.record, leg)) {
+            Arc::make_mut(&mut policy).srtp = SrtpMode::Optional;
+        }
+        policy
+    }
+
+    /// Returns whether a party needs the relay to exchange media with one that is being dialed.
+    fn is_needed(&self, waiting: LegId, dialed: LegId) -> bool {
+        let record = self.record;
+        if let Some(target) = record.target(dialed).filter(|it| link::is_link(it)) {
+            return self.is_linked_to_relay(dialed, target);
+        }
+        let policies = [waiting, dialed].map(|leg| self.policy(leg));
+        let any = |is: fn(&MediaPolicy) -> bool| policies.iter().any(|it| is(it));
+        if any(|it| it.mode == MediaMode::Relay || it.srtp == SrtpMode::Required) {
+            return true;
+        }
+        if any(|it| it.mode == MediaMode::Direct) {
+            return false;
+        }
+        let sdp = peer_sdp(record, waiting);
+        let named = inspect(&sdp).ok().and_then(|it| it.address);
+        let flows = [waiting, dialed].map(|leg| flow_of(record, leg));
+        let hosts = [named.unwrap_or(flows[0].peer.ip()), flows[1].peer.ip()];
+        let [one, other] = hosts.map(|ip| ip.to_canonical());
+        let is_useful = any(|it| it.srtp == SrtpMode::Off || it.dtmf == DtmfMode::Info)
+            || any(|it| !it.codecs.is_empty())
+            || flows.into_iter().any(is_browser)
+            || one.is_ipv4() != other.is_ipv4()
+            || (is_private(one) != is_private(other) && !one.is_loopback() && !other.is_loopback())
+            || is_behind_nat(record, waiting, named)
+            || is_behind_nat(record, dialed, None);
+        // The peers may agree on a description that the relay does not understand.
+        is_useful
+            && (sdp.is_empty()
+                || !matches!(
+                    check_offer(&sdp, &policies[0]),
+                    Err(SdpError::Malformed | SdpError::NoCryptoSuite)
+                ))
+    }
+
+    /// Returns whether the call at the other end of a link is relayed. Its relay would not accept the
+    /// packets of our peer, whose address it does not know.
+    fn is_linked_to_relay(&self, leg: LegId, target: &Target) -> bool {
+        let tag = target.to.as_deref().and_then(dialog::tag_of);
+        match tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes())) {
+            Some(other) => {
+                self.directory.call(other.call).ok().flatten().is_some_and(|it| it.media.is_some())
+            }
+            None => {
+                let offer = inspect(&peer_sdp(self.record, leg)).ok();
+                offer.and_then(|it| it.address).is_some_and(|ip| self.env.listeners.is_at(ip))
+            }
+        }
+    }
+}
+
+/// Returns the anchor to which a call's media must move, if its own is lost. An offer of ours has to
+/// be completed first, because its retransmissions must not change.
+pub(crate) fn successor(
+    env: &Environment,
+    record: &CallRecord,
+    media: &CallMedia,
+) -> Option<SocketAddr> {
+    let is_lost = env.addresses.lost.contains(&media.anchor);
+    env.addresses.home.filter(|_| is_lost && record.legs.iter().all(|leg| leg.offer().is_none()))
+}
+
+/// Returns the keys with which SDP is rewritten, if this node has a relay.
+pub(crate) fn keys(env: &Environment) -> Option<&MediaKeys> {
+    env.media.as_ref().map(|relay| &*relay.keys)
+}
+
+const fn is_browser(flow: Flow) -> bool {
+    matches!(flow.transport, Transport::Ws | Transport::Wss)
+}
+
+fn connected(record: &CallRecord) -> Vec<LegId> {
+    record.legs.iter().filter(|leg| leg.state == LegState::Connected).map(|leg| leg.id).collect()
+}
+
+fn flow_of(record: &CallRecord, leg: LegId) -> Flow {
+    record.dialog(leg).map_or_else(|| LegView::of(record, leg).invite_flow(), |it| it.flow)
+}
+
+/// Returns whether a peer names a private address that its packets do not come from. `in_sdp` is the
+/// address in its SDP; without one, its Contact is used. Within a private network, only a user's
+/// device counts, because a trunk may have media servers of its own there.
+fn is_behind_nat(record: &CallRecord, leg: LegId, in_sdp: Option<IpAddr>) -> bool {
+    let (view, source) = (LegView::of(record, leg), flow_of(record, leg).peer.ip().to_canonical());
+    let host = |uri: &str| Uri::parse(uri).ok()?.host_ip();
+    let named = in_sdp.or_else(|| match view.target {
+        Some(target) => host(&target.uri).filter(|_| target.routes.is_empty()),
+        None => host(Message::parse(record.invite.clone()).ok()?.contact_uri()?),
+    });
+    named.is_some_and(|named| is_private(named) && named != source)
+        && (!is_private(source) || view.trunk().as_str() == Target::USERS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_whole_pair_belongs_to_one_slot_whatever_the_range() {
+        let ports = |range, slot| ports_of(&range, SlotId(slot), 3);
+        assert_eq!(
+            [0, 1, 2].map(|slot| ports(11..=22, slot)),
+            [vec![12, 18], vec![14, 20], vec![16]]
+        );
+        assert_eq!(ports(18..=25, 0), [18, 24]);
+        assert_eq!(ports(65_530..=65_535, 1), [65_534]);
+    }
+}

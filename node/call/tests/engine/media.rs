@@ -1,0 +1,171 @@
+//! Which calls are relayed, their ports, and DTMF by INFO. The crash-point sweep covers the flows.
+
+use std::sync::Arc;
+
+use holdline_call::{CallEngine, Event, Input, MediaRelay};
+use holdline_model::media::{Digit, MediaMode, MediaPolicy, SrtpMode};
+use holdline_model::{EndReason, LegId};
+use holdline_routing::Routing;
+use holdline_sip::message::Message;
+
+use super::driver::*;
+
+const CALLEE: LegId = LegId::Outbound(0);
+
+fn sdp(ip: &str) -> String {
+    format!(
+        "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\n\
+         m=audio 4000 RTP/AVP 0 101\r\na=rtpmap:101 telephone-event/8000\r\n"
+    )
+}
+
+fn relay() -> MediaPolicy {
+    MediaPolicy { mode: MediaMode::Relay, ..MediaPolicy::default() }
+}
+
+/// Gives the caller's trunk a policy, and the relay this many pairs of ports.
+fn configure(engine: &mut CallEngine, policy: &MediaPolicy, pairs: u16) {
+    let mut trunks = routing().trunks().to_vec();
+    trunks[0].policy.media = Arc::new(policy.clone());
+    let routing = Routing::new(trunks, routes()).unwrap();
+    engine.set_routing(routing.with_emergency_numbers(vec!["+1112".into()]).into());
+    engine.set_media(MediaRelay { keys: Arc::default(), ports: 20_000..=19_999 + 2 * pairs });
+}
+
+fn world(policy: &MediaPolicy, pairs: u16) -> World {
+    let mut world = World::new();
+    configure(&mut world.engine, policy, pairs);
+    world
+}
+
+/// Returns the last message that an INVITE causes.
+fn dial(world: &mut World, id: &str, number: &str, offer: &str) -> Sent {
+    world.receive(caller(), invite_to(id, number, offer));
+    world.sent().pop().unwrap()
+}
+
+/// Sets up a call, and returns the 200 to the caller.
+fn connect(world: &mut World) -> Message {
+    let invite = dial(world, "1", "+1555", &sdp("192.0.2.10"));
+    world.respond(&invite, 200, &sdp("198.51.100.1"));
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    ok
+}
+
+fn body(sent: &Sent) -> String {
+    String::from_utf8(sent.message().body().to_vec()).unwrap()
+}
+
+#[test]
+fn a_call_is_relayed_if_a_side_asks_for_it_or_is_behind_nat() {
+    let direct = MediaPolicy { mode: MediaMode::Direct, ..MediaPolicy::default() };
+    for (policy, address, is_relayed) in [
+        (MediaPolicy::default(), "192.0.2.10", false),
+        (MediaPolicy::default(), "192.0.2.77", false),
+        (MediaPolicy::default(), "192.168.1.7", true),
+        (direct, "192.168.1.7", false),
+        (relay(), "192.0.2.10", true),
+    ] {
+        let offer = body(&dial(&mut world(&policy, 8), "1", "+1555", &sdp(address)));
+        assert_eq!(!offer.contains(address), is_relayed, "{policy:?} {offer}");
+        assert_eq!(offer == sdp(address), !is_relayed);
+    }
+}
+
+#[test]
+fn an_unacceptable_offer_gets_488_only_where_the_relay_is_required() {
+    let required = MediaPolicy { srtp: SrtpMode::Required, ..MediaPolicy::default() };
+    let filtered = MediaPolicy { codecs: vec!["G722".into()], ..MediaPolicy::default() };
+    let (garbage, plain) = ("v=0\r\nm=audio many\r\n", sdp("192.0.2.10"));
+    for (policy, offer, expected) in [
+        (relay(), garbage, "488 INVITE > caller"),
+        (required, &plain, "488 INVITE > caller"),
+        (filtered.clone(), &plain, "488 INVITE > caller"),
+        (filtered, garbage, "INVITE > target0"),
+    ] {
+        let sent = dial(&mut world(&policy, 8), "1", "+1555", offer);
+        assert_eq!(sent.summary(), expected, "{policy:?} {offer}");
+    }
+}
+
+#[test]
+fn ports_are_held_across_a_takeover_and_freed_when_the_call_ends() {
+    let (mut world, offer) = (world(&relay(), 2), sdp("192.0.2.10"));
+    let ok = connect(&mut world);
+    world.replace_engine(|engine| configure(engine, &relay(), 2));
+    assert_eq!(dial(&mut world, "2", "+1555", &offer).summary(), "503 INVITE > caller");
+    assert!(world.events.contains(&Event::MediaPortsExhausted));
+    assert_eq!(body(&dial(&mut world, "3", "+1112", &offer)), offer, "an emergency call is direct");
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert!(body(&dial(&mut world, "4", "+1555", &offer)).contains("m=audio 2000"));
+}
+
+#[test]
+fn the_ports_of_an_undecided_admission_are_not_given_to_another_call() {
+    let mut world = world(&relay(), 3);
+    world.decide = Decide::Withhold;
+    world.receive(caller(), invite_to("1", "+1555", &sdp("192.0.2.10")));
+    let second = dial(&mut world, "2", "+1555", &sdp("192.0.2.10"));
+    assert_eq!(second.summary(), "503 INVITE > caller");
+}
+
+#[test]
+fn a_failover_needs_no_spare_ports() {
+    let mut world = world(&relay(), 2);
+    let first = dial(&mut world, "1", "+49", &sdp("192.0.2.10"));
+    world.respond(&first, 503, "");
+    assert!(body(&world.expect_sent("INVITE > target1")).contains("m=audio 2000"));
+}
+
+#[test]
+fn a_further_stream_is_offered_only_after_its_ports_are_committed() {
+    let video = format!("{}m=video 4002 RTP/AVP 96\r\n", sdp("192.0.2.10"));
+    let mut world = world(&relay(), 4);
+    let ok = connect(&mut world);
+    world.decide = Decide::Withhold;
+    world.receive(caller(), request_from_caller("INVITE", 2, &ok, &video));
+    world.expect([]);
+    world.commit_held();
+    assert!(body(&world.expect_sent("INVITE > target0")).contains("m=video 2000"));
+
+    let mut full = self::world(&relay(), 3);
+    let ok = connect(&mut full);
+    full.receive(caller(), request_from_caller("INVITE", 2, &ok, &video));
+    full.expect(["488 INVITE > caller"]);
+}
+
+#[test]
+fn a_digit_by_info_is_played_once_even_if_a_successor_gets_it_again() {
+    let mut world = world(&relay(), 2);
+    let ok = connect(&mut world);
+    let info = request_from_caller("INFO", 2, &ok, "Signal=#\r\nDuration=250\r\n");
+    let info = info.replace("application/sdp", "application/dtmf-relay");
+    world.receive(caller(), info.clone());
+    world.expect(["200 INFO > caller"]);
+    world.replace_engine(|engine| configure(engine, &relay(), 2));
+    world.receive(caller(), info);
+    world.expect_sent("200 INFO > caller");
+    let played = world.record().media.iter().flat_map(|it| &it.digits).map(|it| it.digit);
+    assert_eq!(played.collect::<Vec<_>>(), [Digit { to: CALLEE, event: 11, duration_ms: 250 }]);
+}
+
+#[test]
+fn a_digit_from_the_relay_is_sent_by_info() {
+    let mut world = world(&relay(), 2);
+    connect(&mut world);
+    let digit = Digit { to: CALLEE, event: 10, duration_ms: 120 };
+    world.input(Input::Digit { call: world.call(), digit });
+    let [info] = world.expect(["INFO > target0"]);
+    assert_eq!(body(&info), "Signal=*\r\nDuration=120\r\n");
+}
+
+#[test]
+fn a_media_timeout_hangs_up_both_sides() {
+    let mut world = world(&relay(), 2);
+    connect(&mut world);
+    world.pass(60_000);
+    world.input(Input::MediaTimedOut { call: world.call() });
+    world.expect(["BYE > target0", "BYE > caller"]);
+    assert_eq!(world.cdr().cause, EndReason::MediaTimeout.cause(408));
+}

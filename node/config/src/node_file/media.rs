@@ -1,0 +1,99 @@
+//! `[media]`: the ports of the media relay.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+
+use holdline_model::Transport;
+
+use super::cluster::ClusterConfig;
+use super::sip::SipConfig;
+use crate::error::{InvalidValue, invalid, is_not};
+use crate::reader::{Table, keys, ty};
+
+/// The `[media]` section.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MediaConfig {
+    pub ports: RangeInclusive<u16>,
+}
+
+/// A range whose `Debug` form is the one in the file, which the reference shows as the default.
+struct PortRange(RangeInclusive<u16>);
+
+impl fmt::Debug for PortRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.0.start(), self.0.end())
+    }
+}
+
+pub(super) fn read(table: &Table<'_>) -> Option<MediaConfig> {
+    keys! { table:
+        /// The UDP ports for relayed RTP and RTCP at each SIP address. An audio call takes four. The
+        /// ports are divided evenly among the slots. Use the same range on every node, and keep it
+        /// below the kernel's ephemeral ports (`net.ipv4.ip_local_port_range`).
+        ports: ty::text("string", parse_ports), or(PortRange(16_384..=32_767));
+    }
+    Some(MediaConfig { ports: ports.0 })
+}
+
+fn parse_ports(text: &str) -> Result<PortRange, InvalidValue> {
+    let ends = text.split_once('-').and_then(|(low, high)| low.parse().ok().zip(high.parse().ok()));
+    match ends.map(|(low, high): (u16, u16)| low..=high) {
+        Some(ports) if *ports.start() >= 1_024 && pairs(&ports) >= 2 => Ok(PortRange(ports)),
+        _ => Err(is_not(
+            text,
+            "a range of at least two even-odd pairs of ports from 1024",
+            "write it like \"16384-32767\"",
+        )),
+    }
+}
+
+/// Counts the even ports whose successor is also in the range.
+fn pairs(ports: &RangeInclusive<u16>) -> u32 {
+    u32::from(*ports.end()).div_ceil(2).saturating_sub(u32::from(*ports.start()).div_ceil(2))
+}
+
+/// Checks the range against the other sections.
+pub(super) fn check(
+    root: &Table<'_>,
+    media: &MediaConfig,
+    sip: &SipConfig,
+    cluster: &ClusterConfig,
+) {
+    let (pairs, slots) = (pairs(&media.ports), cluster.slots);
+    if pairs < 2 * u32::from(slots) {
+        root.warn(format!(
+            "media.ports has {pairs} pairs of ports for {slots} slots, but a relayed call needs two \
+             pairs of its own slot: widen the range"
+        ));
+    }
+    let shares_address = |own: &SocketAddr| {
+        sip.listeners.iter().any(|it| own.ip().is_unspecified() || it.addr.ip() == own.ip())
+    };
+    let udp = sip.listeners.iter().filter(|it| it.transport == Transport::Udp).map(|it| it.addr);
+    let mut own = udp.chain(Some(cluster.gossip).filter(shares_address));
+    if let Some(taken) = own.find(|it| media.ports.contains(&it.port())) {
+        let problem = format!("the range includes this node's UDP port at {taken}");
+        // A node that relays nothing may use such a port, so the default range is not an error.
+        if root.has("media.ports") {
+            root.error("media.ports", invalid(problem, "choose a range without that port"));
+        } else {
+            root.warn(format!("media.ports: {problem}: choose a range without that port"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_needs_two_whole_pairs_of_unprivileged_ports() {
+        for text in ["10000-10003", "10001-10005", "1024-65535"] {
+            assert_eq!(format!("{:?}", parse_ports(text).unwrap()), text);
+        }
+        for text in ["10001-10004", "20000-10000", "80-2000", "10000", "10000-65536", ""] {
+            assert!(parse_ports(text).is_err(), "{text}");
+        }
+    }
+}

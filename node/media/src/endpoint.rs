@@ -1,0 +1,277 @@
+//! One media description of one leg: validates what its peer sends, and sends to that peer.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::time::Instant;
+
+use holdline_model::CallId;
+use holdline_model::media::{Endpoint, MediaState, Observed, StreamKind};
+
+use crate::budget::Budget;
+use crate::context::{Context, Dropped};
+use crate::dtmf::{Detector, Player};
+use crate::latch::{Component, Latches, Trust};
+use crate::protection::Protection;
+use crate::rtp::{self, Header, Protocol};
+use crate::{rtcp, secure};
+
+/// The packets per second and the burst for audio and T.38. Audio normally has 50 per second.
+const AUDIO_RATE: u32 = 500;
+/// The same for video. It allows about 50 Mbit/s.
+const VIDEO_RATE: u32 = 5_000;
+/// The same for the packets from new sources that must be authenticated.
+const UNVERIFIED_RATE: u32 = 200;
+
+/// A valid packet from the peer, after decryption.
+#[derive(Debug)]
+pub(crate) enum Media {
+    Rtp { header: Header, payload: Range<usize>, is_event: bool },
+    Rtcp,
+    Opaque,
+}
+
+pub(crate) struct ActiveEndpoint {
+    pub(crate) config: Endpoint,
+    pub(crate) protection: Protection,
+    pub(crate) detector: Detector,
+    pub(crate) player: Player,
+    /// All sockets of the session. Sending to one of them would create a loop.
+    own_sockets: Vec<SocketAddr>,
+    latches: Latches,
+    /// The source of the latest DTLS record. It latches nothing, but the reply must pass its NAT.
+    dtls_source: Option<SocketAddr>,
+    packets: Budget,
+    unverified: Budget,
+}
+
+fn packet_budget(now: Instant, kind: StreamKind) -> Budget {
+    let rate = match kind {
+        StreamKind::Audio | StreamKind::Opaque => AUDIO_RATE,
+        StreamKind::OtherRtp => VIDEO_RATE,
+    };
+    Budget::new(now, rate, rate)
+}
+
+fn charge(budget: &mut Budget, now: Instant) -> Result<(), Dropped> {
+    budget.take(now).then_some(()).ok_or(Dropped::RateLimit)
+}
+
+/// Returns the address of one of an endpoint's sockets, if the endpoint needs that socket.
+pub(crate) fn socket(config: &Endpoint, component: Component) -> Option<SocketAddr> {
+    match component {
+        Component::Rtp => Some(config.local),
+        Component::Rtcp if config.rtcp_mux || config.kind == StreamKind::Opaque => None,
+        Component::Rtcp => Some((config.local.ip(), config.local.port().checked_add(1)?).into()),
+    }
+}
+
+impl ActiveEndpoint {
+    /// Returns an endpoint that passes nothing until it has been updated.
+    pub(crate) fn new(now: Instant, config: &Endpoint) -> Self {
+        Self {
+            config: config.clone(),
+            protection: Protection::new(),
+            detector: Detector::new(now),
+            player: Player::new(now),
+            own_sockets: Vec::new(),
+            latches: Latches::new(now, config.path),
+            dtls_source: None,
+            packets: packet_budget(now, config.kind),
+            unverified: Budget::new(now, UNVERIFIED_RATE, UNVERIFIED_RATE),
+        }
+    }
+
+    pub(crate) fn update(
+        &mut self,
+        cx: &Context,
+        call: CallId,
+        config: Endpoint,
+        learned: &MediaState,
+        own_sockets: &[SocketAddr],
+    ) {
+        let id = (config.leg, config.stream);
+        let learned = learned.endpoints.iter().find(|it| (it.leg, it.stream) == id);
+        self.latches.update(cx.now, &config, learned.and_then(|it| it.latch));
+        self.protection.update(cx, call, &config.security, learned.and_then(|it| it.keys.as_ref()));
+        if config.kind != self.config.kind {
+            self.packets = packet_budget(cx.now, config.kind);
+        }
+        if config.path != self.config.path {
+            self.dtls_source = None;
+        }
+        own_sockets.clone_into(&mut self.own_sockets);
+        self.config = config;
+    }
+
+    fn permit(&self, cx: &Context, address: SocketAddr) -> Result<SocketAddr, Dropped> {
+        let is_forbidden = cx.forbidden.contains(address) || self.own_sockets.contains(&address);
+        if is_forbidden { Err(Dropped::ForbiddenAddress) } else { Ok(address) }
+    }
+
+    /// Handles a datagram. Returns what it is if it is media, which is then decrypted in place.
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context,
+        source: (Component, SocketAddr),
+        packet: &mut Vec<u8>,
+    ) -> Result<Option<Media>, Dropped> {
+        self.permit(cx, source.1)?;
+        let is_opaque = self.config.kind == StreamKind::Opaque;
+        let protocol = match (Protocol::of(packet), source.0) {
+            (Protocol::Stun, _) if self.config.ice.is_some() => {
+                return self.receive_check(cx, source, packet).map(|()| None);
+            }
+            _ if is_opaque => Protocol::Other,
+            (Protocol::Dtls, Component::Rtp) => {
+                return self.receive_dtls(cx, source, packet).map(|()| None);
+            }
+            (protocol @ Protocol::Rtp, Component::Rtp) | (protocol @ Protocol::Rtcp, _) => protocol,
+            _ => return Err(Dropped::Malformed),
+        };
+        let ssrc = match protocol {
+            Protocol::Rtp => rtp::u32_at(packet, 8),
+            Protocol::Rtcp => rtp::u32_at(packet, 4),
+            _ => None,
+        };
+        let is_secure = !self.protection.is_plain();
+        let trust = self.latches.trust(cx.now, &self.config, source, ssrc, is_secure);
+        match trust {
+            Trust::Known => charge(&mut self.packets, cx.now)?,
+            Trust::Candidate if is_secure => charge(&mut self.unverified, cx.now)?,
+            Trust::Candidate => {}
+            Trust::Unknown => return Err(Dropped::UnknownSource),
+        }
+        self.protection.decrypt(protocol, packet)?;
+        let media = self.parse(protocol, packet)?;
+        if trust == Trust::Candidate {
+            charge(&mut self.packets, cx.now)?;
+        }
+        // Some peers send RTCP with another SSRC, which must not displace that of their RTP.
+        let ssrc = ssrc.filter(|_| protocol == Protocol::Rtp || source.0 == Component::Rtcp);
+        cx.needs_tick |= self.latches.accept(cx.now, &self.config, source, ssrc);
+        Ok(Some(media))
+    }
+
+    fn parse(&self, protocol: Protocol, packet: &mut Vec<u8>) -> Result<Media, Dropped> {
+        match protocol {
+            Protocol::Rtp => {
+                let (header, payload) = Header::parse(packet).ok_or(Dropped::Malformed)?;
+                let is_event = self.config.sends_events.contains(&header.payload_type);
+                if !is_event && rtp::clock_rate(&self.config.sends, header.payload_type).is_none() {
+                    return Err(Dropped::PayloadType);
+                }
+                Ok(Media::Rtp { header, payload, is_event })
+            }
+            Protocol::Rtcp if rtcp::is_valid(packet) => Ok(Media::Rtcp),
+            Protocol::Other if !packet.is_empty() => Ok(Media::Opaque),
+            _ => Err(Dropped::Malformed),
+        }
+    }
+
+    fn receive_check(
+        &mut self,
+        cx: &mut Context,
+        source: (Component, SocketAddr),
+        datagram: &[u8],
+    ) -> Result<(), Dropped> {
+        let (component, from) = source;
+        // A flood from elsewhere must not keep the peer's consent checks from being answered.
+        match self.latches.trust(cx.now, &self.config, source, None, true) {
+            Trust::Known => charge(&mut self.packets, cx.now)?,
+            Trust::Candidate | Trust::Unknown => charge(&mut self.unverified, cx.now)?,
+        }
+        let check =
+            self.config.ice.as_ref().and_then(|it| secure::answer_check(datagram, from, it));
+        let check = check.ok_or(Dropped::Unauthenticated)?;
+        let socket = socket(&self.config, component).ok_or(Dropped::NoDestination)?;
+        cx.transmit(socket, from, &check.response);
+        self.latches.check(cx.now, source, check.is_nominated);
+        cx.needs_tick = true;
+        Ok(())
+    }
+
+    fn receive_dtls(
+        &mut self,
+        cx: &mut Context,
+        source: (Component, SocketAddr),
+        datagram: &[u8],
+    ) -> Result<(), Dropped> {
+        if self.latches.trust(cx.now, &self.config, source, None, false) == Trust::Unknown {
+            return Err(Dropped::UnknownSource);
+        }
+        self.protection.keying.as_mut().ok_or(Dropped::Malformed)?.handle(cx, datagram)?;
+        self.dtls_source = Some(source.1);
+        cx.needs_tick = true;
+        Ok(())
+    }
+
+    /// Returns the local socket and the destination of a packet, if it can be sent at present.
+    pub(crate) fn route(&self, cx: &Context, protocol: Protocol) -> Result<Route, Dropped> {
+        if self.protection.is_blocked() {
+            return Err(Dropped::NoKeys);
+        }
+        let (component, socket) = match socket(&self.config, Component::Rtcp) {
+            Some(socket) if protocol == Protocol::Rtcp => (Component::Rtcp, socket),
+            _ => (Component::Rtp, self.config.local),
+        };
+        let to = self.latches.destination(cx.now, &self.config, component);
+        Ok(Route { protocol, socket, to: self.permit(cx, to.ok_or(Dropped::NoDestination)?)? })
+    }
+
+    /// Encrypts and sends a packet that has been numbered for this endpoint.
+    pub(crate) fn send(
+        &mut self,
+        cx: &mut Context,
+        route: Route,
+        packet: &mut Vec<u8>,
+    ) -> Result<(), Dropped> {
+        self.protection.encrypt(route.protocol, packet)?;
+        cx.transmit(route.socket, route.to, packet);
+        cx.counters.packets += 1;
+        cx.counters.bytes += packet.len() as u64;
+        Ok(())
+    }
+
+    /// Does what is due, and returns the time of the next timer.
+    pub(crate) fn tick(
+        &mut self,
+        cx: &mut Context,
+        observed: &mut Vec<Observed>,
+    ) -> Option<Instant> {
+        let Endpoint { leg, stream, receives_events, .. } = self.config;
+        if let Some(latch) = self.latches.poll_report(cx.now) {
+            observed.push(Observed::Latched { leg, stream, latch });
+        }
+        if let Some(mut packet) =
+            self.player.poll(cx, &mut self.protection.numbering, receives_events)
+        {
+            let sent = self.route(cx, Protocol::Rtp).and_then(|it| self.send(cx, it, &mut packet));
+            sent.unwrap_or_else(|reason| cx.counters.count_drop(reason));
+        }
+        let to = self.dtls_source.or_else(|| match self.config.ice {
+            Some(_) => self.latches.address(Component::Rtp),
+            None => self.latches.destination(cx.now, &self.config, Component::Rtp),
+        });
+        let to = to.and_then(|it| self.permit(cx, it).ok());
+        let keying = self.protection.keying.as_mut().and_then(|keying| {
+            let keys = keying.tick(cx, to.is_some());
+            observed.extend(keys.map(|keys| Observed::Keys { leg, stream, keys }));
+            while let Some(datagram) = keying.poll_transmit() {
+                match to {
+                    Some(to) => cx.transmit(self.config.local, to, &datagram),
+                    None => cx.counters.count_drop(Dropped::NoDestination),
+                }
+            }
+            keying.next_timer()
+        });
+        [self.latches.next_timer(), self.player.next_timer(), keying].into_iter().flatten().min()
+    }
+}
+
+/// A permitted way to send one packet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Route {
+    protocol: Protocol,
+    socket: SocketAddr,
+    to: SocketAddr,
+}

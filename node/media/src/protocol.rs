@@ -1,0 +1,67 @@
+//! The messages between a node and its relay process, which reads standard input and writes
+//! standard output. A frame is the length of its body as a big-endian `u32`, then the body.
+//!
+//! Both ends are the same binary, so the messages have no version.
+
+use std::net::SocketAddr;
+
+use holdline_codec::CodecError;
+use holdline_model::CallId;
+use holdline_model::media::{MediaReport, MediaSecret, Session};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The maximum size of a frame's body.
+pub const MAX_FRAME_BYTES: usize = holdline_codec::MAX_RECORD_BYTES;
+
+/// A message from the node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToRelay {
+    /// The first message.
+    Start { secret: MediaSecret },
+    /// Replaces the list of the cluster's own ports, which are never sent to or latched. An
+    /// unspecified address stands for loopback and for every address that the relay binds.
+    Reserved(Vec<SocketAddr>),
+    /// Starts or updates a session. Whatever has not changed keeps its state.
+    Put(Box<Session>),
+    /// Ends a session, and closes its sockets.
+    Remove(CallId),
+}
+
+/// A message from the relay.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FromRelay {
+    Report(MediaReport),
+    /// Sent once a second, so it is also the heartbeat.
+    Status(RelayStatus),
+}
+
+/// The relay's statistics. `packets`, `bytes` and `dropped` count since the previous status.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelayStatus {
+    pub sessions: u32,
+    /// The number of sockets whose bind has failed and is being retried.
+    pub unbound: u32,
+    /// The number of forwarded packets.
+    pub packets: u64,
+    /// The size of their UDP payloads.
+    pub bytes: u64,
+    /// The number of dropped packets by reason. Reasons with a count of zero are omitted.
+    pub dropped: Vec<(String, u64)>,
+}
+
+/// Returns the frame of a message. The result is empty, so that nothing is sent, if the body would
+/// exceed [`MAX_FRAME_BYTES`]. The limit on the size of a call's record rules that out.
+#[must_use]
+pub fn encode<T: Serialize>(message: &T) -> Vec<u8> {
+    let Ok(body) = holdline_codec::encode(message) else { return Vec::new() };
+    [&(body.len() as u32).to_be_bytes()[..], &body].concat()
+}
+
+/// Decodes the body of a frame.
+///
+/// # Errors
+/// If the bytes are not exactly one `T`.
+pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CodecError> {
+    holdline_codec::decode(body)
+}

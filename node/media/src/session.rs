@@ -1,0 +1,228 @@
+//! The media of one call: passes packets between its endpoints, and reports on them.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use holdline_model::media::{Digit, MediaQuality, MediaReport, Observed, Session, StreamKind};
+use holdline_model::{CallId, LegId};
+
+use crate::context::{Context, Dropped, Output};
+use crate::endpoint::{ActiveEndpoint, Media};
+use crate::latch::Component;
+use crate::quality::Meter;
+use crate::rtcp::{self, Rewriter};
+use crate::rtp::{self, Header, Protocol};
+
+const FIRST_QUALITY: Duration = Duration::from_secs(1);
+const QUALITY_INTERVAL_S: u64 = 5;
+const TIMEOUT_REPEAT: Duration = Duration::from_secs(2);
+/// The clock rate of events if the session names none (RFC 4733 section 2.4.1).
+const EVENT_RATE: u32 = 8_000;
+/// The number of legs with statistics, above which the legs that have ended lose theirs.
+const MAX_METERS: usize = 32;
+
+pub(crate) struct ActiveSession {
+    call: CallId,
+    moves: u32,
+    endpoints: Vec<ActiveEndpoint>,
+    meters: Vec<(LegId, Meter)>,
+    /// The number of the latest digit that has been played or skipped.
+    last_digit: Option<u32>,
+    last_packet: Option<Instant>,
+    /// The limit on silence, and when it began to apply.
+    timeout: Option<(Duration, Instant)>,
+    timeout_reported: Option<Instant>,
+    /// When the quality is next reported. `None` if no packet has arrived since the last report.
+    quality_due: Option<Instant>,
+}
+
+fn meter<'a>(meters: &'a mut [(LegId, Meter)], endpoint: &ActiveEndpoint) -> Option<&'a mut Meter> {
+    let config = &endpoint.config;
+    let entry = meters.iter_mut().find(|it| config.kind == StreamKind::Audio && it.0 == config.leg);
+    entry.map(|it| &mut it.1)
+}
+
+impl ActiveSession {
+    /// Returns a session without endpoints, which must then be updated.
+    pub(crate) fn new(session: &Session) -> Self {
+        let totals = session.learned.quality.iter();
+        Self {
+            call: session.call,
+            moves: session.moves,
+            endpoints: Vec::new(),
+            meters: totals.map(|(leg, totals)| (*leg, Meter::resume(*totals))).collect(),
+            last_digit: session.digits.iter().map(|it| it.number).max(),
+            last_packet: None,
+            timeout: None,
+            timeout_reported: None,
+            quality_due: None,
+        }
+    }
+
+    /// Replaces the configuration. The endpoints then have the order of `session.endpoints`.
+    pub(crate) fn update(&mut self, cx: &Context, session: Session, sockets: &[SocketAddr]) {
+        self.moves = session.moves;
+        let since = self.timeout.map_or(cx.now, |it| it.1);
+        self.timeout = session.timeout.map(|limit| (limit, since));
+        if self.meters.len() > MAX_METERS {
+            self.meters.retain(|(leg, _)| session.endpoints.iter().any(|it| it.leg == *leg));
+        }
+        let mut previous = std::mem::take(&mut self.endpoints);
+        for config in session.endpoints {
+            let id = (config.leg, config.stream);
+            let index = previous.iter().position(|it| (it.config.leg, it.config.stream) == id);
+            let mut endpoint = match index {
+                Some(index) => previous.swap_remove(index),
+                None => ActiveEndpoint::new(cx.now, &config),
+            };
+            if !self.meters.iter().any(|it| it.0 == config.leg) {
+                self.meters.push((config.leg, Meter::default()));
+            }
+            endpoint.update(cx, self.call, config, &session.learned, sockets);
+            self.endpoints.push(endpoint);
+        }
+        for played in session.digits {
+            if Some(played.number) > self.last_digit {
+                self.last_digit = Some(played.number);
+                self.play(played.digit);
+            }
+        }
+    }
+
+    fn play(&mut self, digit: Digit) {
+        let mut audio = self.endpoints.iter_mut().filter(|it| it.config.kind == StreamKind::Audio);
+        let to = audio.find(|it| it.config.leg == digit.to && it.config.receives_events.is_some());
+        if let Some(endpoint) = to {
+            endpoint.player.enqueue(digit);
+        }
+    }
+
+    /// Handles a datagram for the endpoint with an index. `spare` is a buffer to reuse.
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context,
+        index: usize,
+        source: (Component, SocketAddr),
+        [packet, spare]: &mut [Vec<u8>; 2],
+    ) -> Result<(), Dropped> {
+        let from = self.endpoints.get_mut(index).ok_or(Dropped::NoDestination)?;
+        let Some(media) = from.receive(cx, source, packet)? else { return Ok(()) };
+        self.measure(cx, index, &media, packet);
+
+        let config = &self.endpoints[index].config;
+        let to = self.endpoints.iter().position(|it| {
+            (Some(it.config.leg), it.config.stream) == (config.forward_to, config.stream)
+                && (it.config.kind == StreamKind::Opaque) == (config.kind == StreamKind::Opaque)
+        });
+        let pair = to.and_then(|to| self.endpoints.get_disjoint_mut([index, to]).ok());
+        let [from, to] = pair.ok_or(Dropped::NoDestination)?;
+        match media {
+            Media::Rtp { header, payload, is_event: false } => {
+                let adapted =
+                    rtp::adapt(header.payload_type, &mut packet[payload], &to.config.receives);
+                let Some(payload_type) = adapted else {
+                    to.protection.numbering.withhold(cx, header);
+                    return Err(Dropped::PayloadType);
+                };
+                forward_rtp(cx, to, Header { payload_type, ..header }, packet)
+            }
+            Media::Rtp { header, payload, is_event: true } => {
+                if let Some((payload_type, _)) = to.config.receives_events {
+                    return forward_rtp(cx, to, Header { payload_type, ..header }, packet);
+                }
+                to.protection.numbering.withhold(cx, header);
+                let rate = rtp::clock_rate(&from.config.sends, header.payload_type);
+                let rate = rate.unwrap_or(EVENT_RATE);
+                let digit = from.detector.detect(cx.now, header, &packet[payload], rate);
+                if let Some((event, duration_ms)) = digit {
+                    let digit = Digit { to: to.config.leg, event, duration_ms };
+                    self.report(cx, Observed::Digit(digit));
+                }
+                Ok(())
+            }
+            Media::Rtcp => {
+                let route = to.route(cx, Protocol::Rtcp)?;
+                let (sender, receiver) = (&from.protection.numbering, &mut to.protection.numbering);
+                Rewriter { cx, sender, receiver, out: spare }.rewrite(packet);
+                if spare.is_empty() {
+                    return Err(Dropped::PayloadType);
+                }
+                if let Some(meter) = meter(&mut self.meters, to) {
+                    rtcp::sender_reports(spare).for_each(|it| meter.sent_report(cx.now, it));
+                }
+                to.send(cx, route, spare)
+            }
+            Media::Opaque => to.send(cx, to.route(cx, Protocol::Other)?, packet),
+        }
+    }
+
+    fn measure(&mut self, cx: &mut Context, index: usize, media: &Media, packet: &[u8]) {
+        let now = cx.now;
+        let is_first = self.last_packet.replace(now).is_none();
+        if self.quality_due.is_none() {
+            let intervals = (now - cx.started).as_secs() / QUALITY_INTERVAL_S + 1;
+            let aligned = cx.started + Duration::from_secs(intervals * QUALITY_INTERVAL_S);
+            self.quality_due = Some(if is_first { now + FIRST_QUALITY } else { aligned });
+            cx.needs_tick = true;
+        }
+        let from = &self.endpoints[index];
+        let Some(meter) = meter(&mut self.meters, from) else { return };
+        match *media {
+            Media::Rtp { header, is_event, .. } => {
+                let rate = rtp::clock_rate(&from.config.sends, header.payload_type);
+                meter.count(now, header, rate.filter(|_| !is_event));
+            }
+            Media::Rtcp => {
+                rtcp::echoes(packet)
+                    .for_each(|(stamp, delay)| meter.received_echo(now, stamp, delay));
+            }
+            Media::Opaque => {}
+        }
+    }
+
+    fn report(&self, cx: &mut Context, observed: Observed) {
+        let report = MediaReport { call: self.call, moves: self.moves, observed };
+        cx.outbox.outputs.push(Output::Report(report));
+    }
+
+    fn timeout_due(&self) -> Option<Instant> {
+        let (limit, since) = self.timeout?;
+        let expiry = self.last_packet.map_or(since, |it| it.max(since)).checked_add(limit)?;
+        Some(self.timeout_reported.map_or(expiry, |it| expiry.max(it + TIMEOUT_REPEAT)))
+    }
+
+    /// Does what is due, and returns the time of the next timer.
+    pub(crate) fn tick(&mut self, cx: &mut Context) -> Option<Instant> {
+        let now = cx.now;
+        let mut observed = Vec::new();
+        let next = self.endpoints.iter_mut().filter_map(|it| it.tick(cx, &mut observed)).min();
+        let idle = self.last_packet.map(|it| (now - it).as_millis());
+        let idle_ms = idle.map(|it| it.try_into().unwrap_or(u32::MAX));
+        if self.quality_due.take_if(|due| *due <= now).is_some() {
+            let legs = self.meters.iter().map(|(leg, meter)| (*leg, meter.totals()));
+            let legs = legs.filter(|it| it.1 != MediaQuality::default()).collect();
+            observed.push(Observed::Quality { legs, idle_ms });
+        }
+        if self.timeout_due().is_some_and(|due| due <= now) {
+            self.timeout_reported = Some(now);
+            observed.push(Observed::TimedOut { idle_ms });
+        }
+        observed.into_iter().for_each(|it| self.report(cx, it));
+        [next, self.quality_due, self.timeout_due()].into_iter().flatten().min()
+    }
+}
+
+fn forward_rtp(
+    cx: &mut Context,
+    to: &mut ActiveEndpoint,
+    header: Header,
+    packet: &mut Vec<u8>,
+) -> Result<(), Dropped> {
+    let route = to.route(cx, Protocol::Rtp)?;
+    if to.player.is_playing() {
+        to.protection.numbering.withhold(cx, header);
+        return Ok(());
+    }
+    to.protection.numbering.forward(cx, header).ok_or(Dropped::Duplicate)?.write(packet);
+    to.send(cx, route, packet)
+}

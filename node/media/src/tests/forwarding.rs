@@ -1,0 +1,168 @@
+use super::*;
+
+fn event(sequence: u16, timestamp: u32, payload: [u8; 4]) -> Vec<u8> {
+    Header { payload_type: 101, timestamp, ..header(sequence) }.packet(&payload)
+}
+
+fn played(number: u32) -> PlayedDigit {
+    PlayedDigit {
+        number,
+        cseq: number,
+        digit: Digit { to: LEGS[B], event: number as u8, duration_ms: 60 },
+    }
+}
+
+#[test]
+fn plain_rtp_is_unchanged_except_for_its_extension() {
+    let mut rig = Rig::new(|_| {});
+    let expected = Sent { socket: local(B), to: peer(B, 4_000), packet: audio(65_535) };
+    assert_eq!(rig.send_from(A, peer(A, 4_000), &audio(65_535)), [expected]);
+    let mut extended = audio(0);
+    extended[0] |= 0x10;
+    extended.splice(12..12, [0xbe, 0xde, 0, 1, 1, 2, 3, 4]);
+    assert_eq!(rig.send(A, &extended), Some(audio(0)));
+    assert_eq!(rig.send(A, &audio(30_000)), Some(audio(30_000)));
+}
+
+#[test]
+fn sockets_follow_the_session_and_pass_to_their_next_user() {
+    let mut rig = Rig::new(|it| it.endpoints[B].rtcp_mux = false);
+    rig.put(|_| {});
+    assert_eq!(
+        rig.bound.iter().map(SocketAddr::port).collect::<Vec<_>>(),
+        [20_000, 20_002, 20_003]
+    );
+    rig.put(|it| it.endpoints[B].rtcp_mux = true);
+    rig.put(|it| it.call.nonce += 1);
+    rig.relay.remove(CALL);
+    assert!(rig.send(A, &audio(1)).is_some());
+    assert_eq!(rig.bound, [local(A), local(B)]);
+    rig.relay.remove(rig.session.call);
+    rig.drain();
+    assert_eq!((rig.bound.len(), rig.relay.sessions(), rig.relay.next_timer()), (0, 0, None));
+}
+
+#[test]
+fn g711_is_converted_and_other_types_are_dropped() {
+    let mut rig = Rig::new(|it| {
+        it.endpoints[A].sends.push((9, 8_000));
+        it.endpoints[B].receives = vec![(8, 8_000)];
+    });
+    let silence = Header { payload_type: 8, ..header(1) }.packet(&[0xd5; 160]);
+    assert_eq!(rig.send(A, &audio(1)), Some(silence));
+    assert_eq!(rig.send(A, &Header { payload_type: 9, ..header(2) }.packet(&[0])), None);
+}
+
+#[test]
+fn rtcp_loses_its_addresses_and_follows_each_sides_multiplexing() {
+    let mut rig = Rig::new(|it| it.endpoints[B].rtcp_mux = false);
+    let report = rtcp(201, 1, &[1, 2, 3, 4, 5, 6, 7]);
+    let described = rtcp(202, 1, &[1, 0x0104_0a00, 0x0001_0000]);
+    let compound = [report.clone(), described, rtcp(204, 0, &[1, 2])].concat();
+    let packet = [report, rtcp(202, 1, &[1, 0x0105_7265, 0x6c61_7900])].concat();
+    let expected = Sent { socket: (local(B).ip(), 20_003).into(), to: peer(B, 4_001), packet };
+    assert_eq!(rig.send_from(A, peer(A, 4_000), &compound), [expected]);
+}
+
+#[test]
+fn events_get_the_receivers_payload_type() {
+    let mut rig = Rig::new(|it| it.endpoints[B].receives_events = Some((96, 8_000)));
+    let forwarded = rig.send(A, &event(1, 0, [5, 10, 0, 160])).unwrap();
+    assert_eq!(header_of(&forwarded).payload_type, 96);
+}
+
+#[test]
+fn a_digit_for_info_is_reported_once_and_leaves_no_gap() {
+    let mut rig = Rig::new(|it| it.endpoints[B].receives_events = None);
+    rig.send(A, &audio(1));
+    for (sequence, flags) in [(2, 0), (3, 0x80), (4, 0x80), (4, 0x80)] {
+        assert_eq!(rig.send(A, &event(sequence, 320, [5, flags, 3, 32])), None);
+    }
+    assert_eq!(header_of(&rig.send(A, &audio(5)).unwrap()).sequence, 2);
+    rig.reports.retain(|it| matches!(it, Observed::Digit(_)));
+    assert_eq!(rig.reports, [Observed::Digit(Digit { to: LEGS[B], event: 5, duration_ms: 100 })]);
+}
+
+#[test]
+fn a_new_digit_replaces_the_audio() {
+    let mut rig = Rig::new(|it| it.digits.push(played(1)));
+    assert_eq!(rig.wait(100), []);
+    rig.send(A, &audio(10));
+    let mut sent = rig.put(|it| it.digits.push(played(2)));
+    assert_eq!(rig.send(A, &audio(11)), None);
+    sent.extend(rig.put(|_| {}).into_iter().chain(rig.wait(500)));
+    let steps =
+        [(11, 10, 160), (12, 10, 320), (13, 0x8a, 480), (14, 0x8a, 480), (15, 0x8a, 480u16)];
+    let mut expected = steps.map(|(sequence, flags, ticks)| {
+        event(sequence, 1_760, [2, flags, (ticks >> 8) as u8, ticks as u8])
+    });
+    expected[0][1] |= 0x80;
+    assert_eq!(sent.into_iter().map(|it| it.packet).collect::<Vec<_>>(), expected);
+    assert_eq!(header_of(&rig.send(A, &audio(12)).unwrap()).sequence, 16);
+}
+
+#[test]
+fn queued_digits_are_played_without_audio() {
+    let mut rig = Rig::new(|_| {});
+    let mut sent = rig.put(|it| it.digits = vec![played(1), played(2)]);
+    sent.extend(rig.wait(1_000));
+    let (first, last) = (header_of(&sent[0].packet), header_of(&sent[9].packet));
+    assert_eq!((sent.len(), last.ssrc, last.sequence - first.sequence), (10, first.ssrc, 9));
+    assert_eq!(last.timestamp.wrapping_sub(first.timestamp), 140 * 8);
+}
+
+#[test]
+fn opaque_datagrams_latch_and_pass() {
+    let mut rig =
+        Rig::new(|it| it.endpoints.iter_mut().for_each(|it| it.kind = StreamKind::Opaque));
+    assert_eq!(rig.send_from(A, attacker(), b"\0\0fax"), []);
+    assert_eq!(rig.send_from(A, peer(A, 9), b"\0\0fax")[0].packet, b"\0\0fax");
+    assert_eq!(rig.destination_of_a(), Some(peer(A, 9)));
+}
+
+#[test]
+fn the_rate_is_bounded_and_unknown_sources_do_not_use_it_up() {
+    let mut rig = Rig::new(|_| {});
+    (0..1_000).for_each(|it| assert_eq!(rig.send_from(A, attacker(), &audio(it)), []));
+    assert_eq!((0..1_000).filter_map(|it| rig.send(A, &audio(it))).count(), 500);
+    rig.wait(100);
+    assert_eq!((0..1_000).filter_map(|it| rig.send(A, &audio(it))).count(), 50);
+}
+
+#[test]
+fn quality_continues_from_the_committed_totals() {
+    let earlier = MediaQuality { packets: 100, lost: 5, jitter_us: 0, round_trip_us: None };
+    let mut rig = Rig::new(|it| it.learned.quality = vec![(LEGS[A], earlier)]);
+    for sequence in [1, 2, 5, 3, 6] {
+        rig.send(A, &audio(sequence));
+        rig.wait(20);
+    }
+    rig.send(B, &rtcp(200, 0, &[9, 0x1234, 0x5678_0000, 0, 0, 0]));
+    rig.wait(530);
+    rig.send(A, &rtcp(201, 1, &[0xaaaa, 9, 0, 0, 0, 0x1234_5678, 0x8000]));
+    rig.wait(20_000);
+    rig.reports.retain(|it| matches!(it, Observed::Quality { .. }));
+    let [Observed::Quality { legs, idle_ms: Some(370) }] = &rig.reports[..] else {
+        panic!("{:?}", rig.reports);
+    };
+    let MediaQuality { packets, lost, jitter_us, round_trip_us } = legs[0].1;
+    assert_eq!((packets, lost, round_trip_us), (105, 6, Some(30_000)));
+    assert!(jitter_us > 0);
+}
+
+#[test]
+fn silence_times_out_from_when_the_limit_applies() {
+    let mut rig = Rig::new(|_| {});
+    let timeouts = |rig: &Rig| rig.count(|it| matches!(it, Observed::TimedOut { .. }));
+    rig.wait(100_000);
+    rig.put(|it| it.timeout = Some(Duration::from_secs(10)));
+    rig.wait(9_000);
+    rig.send(B, &audio(1));
+    rig.wait(9_999);
+    rig.send_from(A, attacker(), &audio(1));
+    rig.put(|_| {});
+    assert_eq!(timeouts(&rig), 0);
+    rig.wait(2_001);
+    assert_eq!(timeouts(&rig), 2);
+    assert_eq!(rig.reports.last(), Some(&Observed::TimedOut { idle_ms: Some(12_000) }));
+}

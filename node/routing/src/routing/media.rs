@@ -1,0 +1,52 @@
+//! The media settings of trunks and domains.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdline_model::Target;
+use holdline_model::media::MediaPolicy;
+
+use super::{Routing, Trunk};
+
+/// The widest private network is `fc00::/7`. A wider source, such as `0.0.0.0/0`, stands for any
+/// sender, and must not give the trunk access to every internal address.
+const MIN_NETWORK_PREFIX: u8 = 7;
+
+impl Routing {
+    /// Sets the media settings of each domain's users. The domain names are in lower case.
+    #[must_use]
+    pub fn with_domain_media(self, domain_media: BTreeMap<String, Arc<MediaPolicy>>) -> Self {
+        Self { domain_media, ..self }
+    }
+
+    /// Returns the media settings of a trunk or, if `trunk` is [`Target::USERS`], of `domain`.
+    /// Returns the defaults for a trunk or domain that is not configured.
+    #[must_use]
+    pub fn media_policy(&self, trunk: &str, domain: Option<&str>) -> Arc<MediaPolicy> {
+        let policy = if trunk == Target::USERS {
+            domain.and_then(|domain| self.media_of_domain(domain))
+        } else {
+            self.trunks.iter().find(|it| it.name.as_str() == trunk).map(|it| &it.policy.media)
+        };
+        Arc::clone(policy.unwrap_or(&self.default_media))
+    }
+
+    fn media_of_domain(&self, domain: &str) -> Option<&Arc<MediaPolicy>> {
+        if domain.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            return self.domain_media.get(&domain.to_ascii_lowercase());
+        }
+        self.domain_media.get(domain)
+    }
+}
+
+/// Adds a trunk's sources to the networks that its SDP may name.
+pub(super) fn with_source_networks(mut trunk: Trunk) -> Trunk {
+    if trunk.sends_calls() {
+        for source in trunk.sources.iter().filter(|it| it.prefix() >= MIN_NETWORK_PREFIX) {
+            if !trunk.policy.media.networks.contains(source) {
+                Arc::make_mut(&mut trunk.policy.media).networks.push(*source);
+            }
+        }
+    }
+    trunk
+}

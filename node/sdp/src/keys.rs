@@ -1,0 +1,53 @@
+//! Our SDES keys and ICE credentials, which every node derives instead of storing them.
+
+use hmac::{Hmac, Mac as _};
+use holdline_model::media::{Fingerprint, IceCredentials, MediaSecret, Secret};
+use holdline_model::{CallRecord, LegId};
+use sha2::Sha256;
+
+/// The length of an SRTP master key and its salt (RFC 4568 section 6.2).
+pub(crate) const SDES_KEY_BYTES: usize = 30;
+
+/// What all nodes of a cluster need to describe their side of a call.
+#[derive(Clone, Debug, Default)]
+pub struct MediaKeys {
+    /// The secret from which the keys of each stream derive.
+    pub secret: MediaSecret,
+    /// The fingerprint of the cluster's DTLS certificate.
+    pub fingerprint: Fingerprint,
+}
+
+/// The keys of one stream of one leg.
+pub(crate) struct StreamKeys<'a> {
+    pub(crate) keys: &'a MediaKeys,
+    pub(crate) record: &'a CallRecord,
+    pub(crate) leg: LegId,
+    pub(crate) stream: usize,
+}
+
+impl StreamKeys<'_> {
+    /// Returns the master key and salt of the packets that we send.
+    pub(crate) fn sdes(&self) -> Vec<u8> {
+        self.derive("sdes").into_iter().take(SDES_KEY_BYTES).collect()
+    }
+
+    /// Returns our credentials. They change with each move, which restarts ICE (RFC 8839 section
+    /// 4.4.1.1.1).
+    pub(crate) fn ice(&self) -> IceCredentials {
+        let moves = self.record.media.as_ref().map_or(0, |it| it.moves);
+        let bytes = self.derive(&format!("ice {moves}"));
+        IceCredentials {
+            ufrag: hex::encode(&bytes[..4]),
+            password: Secret(hex::encode(&bytes[16..])),
+        }
+    }
+
+    fn derive(&self, purpose: &str) -> [u8; 32] {
+        let Self { keys, record, leg, stream } = self;
+        let mut mac =
+            Hmac::<Sha256>::new_from_slice(&keys.secret.0).expect("HMAC takes keys of any length");
+        let (call, at) = (record.call, record.admission.at.0);
+        mac.update(format!("sdp {call} {at} {leg} {stream} {purpose}").as_bytes());
+        mac.finalize().into_bytes().into()
+    }
+}

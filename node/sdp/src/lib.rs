@@ -1,0 +1,107 @@
+//! The SDP of relayed calls (RFC 3264, RFC 8866; docs/concepts/internals/media.md).
+//!
+//! A call's record holds SDP as the peers wrote it. This crate derives from it both what each peer
+//! is told ([`rewrite`]) and what the relay does ([`session`]). It is pure, so every node derives
+//! the same.
+//!
+//! **Invariant:** a peer is never sent an address or a key from the other party's SDP. The exception
+//! is the `o=` line of a call that began with direct media, which the peer has already seen.
+
+mod codecs;
+mod description;
+mod keys;
+mod party;
+mod privacy;
+mod rewrite;
+mod session;
+mod transport;
+
+use std::net::IpAddr;
+
+use holdline_model::media::{MAX_STREAMS, MediaPolicy, StreamKind};
+
+use crate::description::{Description, Stream};
+pub use crate::keys::MediaKeys;
+pub use crate::party::peer_sdp;
+pub use crate::rewrite::{Role, rewrite};
+pub use crate::session::{receives_events, session};
+
+/// Why a description is not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SdpError {
+    /// It cannot be parsed.
+    #[error("the SDP is malformed")]
+    Malformed,
+    /// The policy requires SRTP.
+    #[error("the SDP offers unencrypted media, but srtp is \"required\"")]
+    Unencrypted,
+    /// The policy forbids SRTP.
+    #[error("the SDP requires SRTP, but srtp is \"off\"")]
+    Encrypted,
+    /// It requires SRTP, and has no keys that we can use.
+    #[error("the SDP has no supported crypto suite or fingerprint")]
+    NoCryptoSuite,
+    /// The policy allows none of its audio codecs.
+    #[error("the SDP has no allowed audio codec")]
+    NoCodec,
+}
+
+/// What decides whether a call is relayed, and how many ports it needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// The number of media descriptions, at most [`MAX_STREAMS`].
+    pub streams: u8,
+    /// The address of the first active stream. `None` if it is unspecified or a host name.
+    pub address: Option<IpAddr>,
+    /// The protection of the first active RTP stream.
+    pub security: Offered,
+}
+
+/// The protection that a media description asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Offered {
+    /// None.
+    Plain,
+    /// SDES keys on a plain profile, which the answerer may ignore (RFC 8643).
+    BestEffort,
+    /// SRTP with keys in the SDP (RFC 4568).
+    Sdes,
+    /// SRTP with keys from a handshake (RFC 5763).
+    Dtls,
+}
+
+/// Summarizes a description.
+///
+/// # Errors
+/// [`SdpError::Malformed`] if it cannot be parsed.
+pub fn inspect(sdp: &[u8]) -> Result<Summary, SdpError> {
+    let streams = Description::parse(sdp)?.streams;
+    let first = streams.iter().find(|it| it.port != 0);
+    let rtp = streams.iter().find(|it| it.is_active() && it.is_rtp());
+    Ok(Summary {
+        streams: u8::try_from(streams.len()).unwrap_or(u8::MAX).min(MAX_STREAMS),
+        address: first.and_then(Stream::address).filter(|it| !it.is_unspecified()),
+        security: rtp.map_or(Offered::Plain, transport::offered),
+    })
+}
+
+/// Checks a peer's offer against its own policy. One acceptable stream is enough, because the answer
+/// rejects the others. It must be audio if the offer has any.
+///
+/// # Errors
+/// Why the offer is malformed, or else why its first such stream is not acceptable.
+pub fn check_offer(sdp: &[u8], policy: &MediaPolicy) -> Result<(), SdpError> {
+    let mut streams = Description::parse(sdp)?.streams;
+    streams.truncate(MAX_STREAMS.into());
+    streams.retain(Stream::is_active);
+    let is_audio = |stream: &Stream| stream.kind == Some(StreamKind::Audio);
+    if streams.iter().any(is_audio) {
+        streams.retain(is_audio);
+    }
+    let check = |stream: &Stream| {
+        transport::protection(stream, policy.srtp)?;
+        let has_codec = codecs::allowed(stream, policy).iter().any(codecs::Format::is_codec);
+        if has_codec || !is_audio(stream) { Ok(()) } else { Err(SdpError::NoCodec) }
+    };
+    streams.iter().map(check).reduce(|first, next| next.or(first)).unwrap_or(Ok(()))
+}

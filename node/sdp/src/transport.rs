@@ -1,0 +1,193 @@
+//! How one stream reaches one peer: its profile, keys, ICE and RTCP multiplexing.
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use holdline_model::media::{Fingerprint, Secret, SrtpKeying, SrtpMode, SrtpSuite};
+
+use crate::description::{Description, Stream};
+use crate::keys::SDES_KEY_BYTES;
+use crate::party::Party;
+use crate::privacy::is_token;
+use crate::{Offered, SdpError};
+
+const SUITES: [SrtpSuite; 2] = [SrtpSuite::AesCm128HmacSha1_80, SrtpSuite::AesCm128HmacSha1_32];
+
+/// The hash functions of fingerprints, in order of preference.
+const HASHES: [&str; 5] = ["sha-256", "sha-384", "sha-512", "sha-224", "sha-1"];
+
+/// What we accept of the protection in a peer's SDP.
+#[derive(Debug)]
+pub(crate) enum Protection {
+    Plain,
+    Sdes { tag: u32, suite: SrtpSuite, key: Secret<Vec<u8>> },
+    Dtls { is_client: bool, peer: Fingerprint },
+}
+
+/// The protection in our SDP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Keying {
+    Plain,
+    Sdes { tag: u32, suite: SrtpSuite },
+    Dtls { setup: &'static str },
+}
+
+impl Keying {
+    const SDES_OFFER: Self = Self::Sdes { tag: 1, suite: SrtpSuite::AesCm128HmacSha1_80 };
+    /// Also in later offers, where the answerer keeps its role (RFC 8842 section 5.5).
+    const DTLS_OFFER: Self = Self::Dtls { setup: "actpass" };
+}
+
+/// The transport in our SDP for one stream.
+#[derive(Clone, Debug)]
+pub(crate) struct Transport {
+    pub(crate) profile: String,
+    pub(crate) keying: Keying,
+    pub(crate) mid: Option<String>,
+    pub(crate) has_ice: bool,
+    pub(crate) rtcp_mux: bool,
+}
+
+impl Transport {
+    /// Returns a transport with no keys and no options.
+    pub(crate) fn plain(profile: &str) -> Self {
+        let (profile, keying) = (profile.to_owned(), Keying::Plain);
+        Self { profile, keying, mid: None, has_ice: false, rtcp_mux: false }
+    }
+
+    /// Returns the transport that answers a peer's stream.
+    pub(crate) fn answer(offer: &Stream, srtp: SrtpMode) -> Result<Self, SdpError> {
+        let keying = match protection(offer, srtp)? {
+            Protection::Plain => Keying::Plain,
+            Protection::Sdes { tag, suite, .. } => Keying::Sdes { tag, suite },
+            Protection::Dtls { is_client: true, .. } => Keying::Dtls { setup: "active" },
+            Protection::Dtls { is_client: false, .. } => Keying::Dtls { setup: "passive" },
+        };
+        let has = |name| offer.is_rtp() && offer.value(name).is_some();
+        // Neither of two lite agents sends checks (RFC 8445 section 6.1.1).
+        let has_ice = has("ice-ufrag") && !has("ice-lite");
+        let (profile, mid) = (offer.profile.clone(), mid(offer));
+        Ok(Self { profile, keying, mid, has_ice, rtcp_mux: has("rtcp-mux") })
+    }
+
+    /// Returns the transport that a party is offered for the other party's stream number `index`.
+    /// `known` is the party's own SDP, which has no streams before its first.
+    pub(crate) fn offer(
+        to: &Party<'_>,
+        known: &Description,
+        index: usize,
+        source: &Stream,
+    ) -> Self {
+        let same = known.streams.get(index);
+        // A new stream is protected like those that the party already has.
+        let mut models =
+            same.into_iter().chain(&known.streams).filter(|it| it.is_active() && it.is_rtp());
+        let established = models.find_map(|it| Self::answer(it, to.srtp()).ok());
+        let first = Self::first_offer(to, source);
+        let mut transport = match established {
+            _ if !source.is_rtp() => Self::plain(&source.profile),
+            // What the party has declined stays on offer, so that its answer does not change the
+            // bytes of a retransmission.
+            Some(it) if matches!(it.keying, Keying::Dtls { .. }) => {
+                let again = first.keying == Keying::DTLS_OFFER;
+                let (has_ice, rtcp_mux) = (it.has_ice || first.has_ice, it.rtcp_mux || again);
+                Self { keying: Keying::DTLS_OFFER, has_ice, rtcp_mux, ..it }
+            }
+            Some(it) => it,
+            None => first,
+        };
+        let mids: Vec<_> = known.streams.iter().filter_map(mid).collect();
+        let needs_mid = !mids.is_empty() || transport.keying == Keying::DTLS_OFFER;
+        // Each index has its own candidates, so that two new streams never get the same.
+        let unused = (0..=mids.len()).map(|round| format!("{}{index}", "m".repeat(round)));
+        let mut unused = unused.filter(|it| needs_mid && !mids.contains(it));
+        transport.mid = same.and_then(mid).or_else(|| unused.next());
+        transport
+    }
+
+    /// Returns the transport that the policy selects for an RTP stream.
+    fn first_offer(to: &Party<'_>, source: &Stream) -> Self {
+        let dtls = |profile, has_ice| Self {
+            keying: Keying::DTLS_OFFER,
+            has_ice,
+            rtcp_mux: true,
+            ..Self::plain(profile)
+        };
+        let sdes = || Self { keying: Keying::SDES_OFFER, ..Self::plain("RTP/SAVP") };
+        match (to.srtp(), to.media.policy.keying) {
+            _ if to.is_browser() => dtls("UDP/TLS/RTP/SAVPF", true),
+            (SrtpMode::Required, SrtpKeying::Dtls) => dtls("UDP/TLS/RTP/SAVP", false),
+            (SrtpMode::Required, SrtpKeying::Sdes) => sdes(),
+            (SrtpMode::Optional, _) if offered(source) == Offered::Sdes => sdes(),
+            (SrtpMode::Optional | SrtpMode::Off, _) => Self::plain("RTP/AVP"),
+        }
+    }
+
+    /// Returns whether the profile has RTCP feedback (RFC 4585).
+    pub(crate) fn has_feedback(&self) -> bool {
+        self.profile.ends_with("AVPF")
+    }
+}
+
+pub(crate) fn mid(stream: &Stream) -> Option<String> {
+    stream.value("mid").filter(|it| is_token(it)).map(str::to_owned)
+}
+
+/// Returns the protection that a stream asks for, whether or not we support its keys.
+pub(crate) fn offered(stream: &Stream) -> Offered {
+    let has = |name| stream.value(name).is_some();
+    if !stream.profile.contains("SAVP") {
+        return if stream.is_rtp() && has("crypto") { Offered::BestEffort } else { Offered::Plain };
+    }
+    // Older WebRTC stacks name the profile without its UDP/TLS prefix.
+    let is_dtls = stream.profile.starts_with("UDP/TLS") || (has("fingerprint") && !has("crypto"));
+    if is_dtls { Offered::Dtls } else { Offered::Sdes }
+}
+
+/// Returns the protection of a peer's stream, if its policy allows it.
+pub(crate) fn protection(stream: &Stream, srtp: SrtpMode) -> Result<Protection, SdpError> {
+    let sdes = || stream.values("crypto").find_map(crypto).ok_or(SdpError::NoCryptoSuite);
+    match (offered(stream), srtp) {
+        (Offered::Plain, SrtpMode::Required) => Err(SdpError::Unencrypted),
+        (Offered::Sdes | Offered::Dtls, SrtpMode::Off) => Err(SdpError::Encrypted),
+        (Offered::Plain, _) | (Offered::BestEffort, SrtpMode::Off) => Ok(Protection::Plain),
+        (Offered::BestEffort, SrtpMode::Optional) => sdes().or(Ok(Protection::Plain)),
+        (Offered::BestEffort | Offered::Sdes, _) => sdes(),
+        (Offered::Dtls, _) => {
+            let is_client =
+                stream.value("setup").is_some_and(|it| it.eq_ignore_ascii_case("passive"));
+            let peer = fingerprint(stream).ok_or(SdpError::NoCryptoSuite)?;
+            Ok(Protection::Dtls { is_client, peer })
+        }
+    }
+}
+
+pub(crate) const fn suite_name(suite: SrtpSuite) -> &'static str {
+    match suite {
+        SrtpSuite::AesCm128HmacSha1_80 => "AES_CM_128_HMAC_SHA1_80",
+        SrtpSuite::AesCm128HmacSha1_32 => "AES_CM_128_HMAC_SHA1_32",
+    }
+}
+
+/// Parses the value of `a=crypto` (RFC 4568 section 9.1), if the relay supports all of it.
+fn crypto(value: &str) -> Option<Protection> {
+    let mut fields = value.split(' ');
+    let (tag, name) = (fields.next()?.parse().ok()?, fields.next()?);
+    let suite = SUITES.into_iter().find(|it| suite_name(*it).eq_ignore_ascii_case(name))?;
+    let info = fields.next()?.strip_prefix("inline:")?;
+    // Only an MKI or a second key has a further colon. Session parameters other than the window
+    // size hint and optional ones change the packet format or the key derivation.
+    if info.contains(':') || !fields.all(|it| it.starts_with("WSH=") || it.starts_with('-')) {
+        return None;
+    }
+    let key = BASE64_STANDARD.decode(info.split('|').next()?).ok()?;
+    (key.len() == SDES_KEY_BYTES).then_some(Protection::Sdes { tag, suite, key: Secret(key) })
+}
+
+fn fingerprint(stream: &Stream) -> Option<Fingerprint> {
+    HASHES.into_iter().find_map(|hash| {
+        let mut values = stream.values("fingerprint").filter_map(|it| it.split_once(' '));
+        let (_, digest) = values.find(|(name, _)| name.eq_ignore_ascii_case(hash))?;
+        let digest = hex::decode(digest.replace(':', "")).ok()?;
+        (20..=64).contains(&digest.len()).then(|| Fingerprint { algorithm: hash.into(), digest })
+    })
+}

@@ -1,0 +1,47 @@
+//! Seeded fuzzing of every function that reads a peer's SDP, with mutations of real descriptions.
+//!
+//! `HOLDLINE_FUZZ`, `HOLDLINE_FUZZ_SECONDS` and `HOLDLINE_FUZZ_SEED` work as in the SIP parser's
+//! fuzzer.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+#[path = "../calls/call.rs"]
+mod call;
+#[path = "../../../sip/tests/fuzz/mutation.rs"]
+mod mutation;
+#[expect(dead_code, reason = "the grammar's helpers are not needed here")]
+#[path = "../../../sip/tests/fuzz/rng.rs"]
+mod rng;
+
+use call::{A, ASTERISK, B, BARESIP, CHROMIUM, FAX, call, rewrite, session};
+use holdline_model::Transport;
+use holdline_model::media::MediaPolicy;
+use holdline_sdp::{Role, check_offer, inspect, receives_events};
+use rng::{Case, FuzzRng, seeds};
+
+#[test]
+fn mutated_descriptions_cause_no_panic_and_reveal_no_address() {
+    let samples = [CHROMIUM, BARESIP, ASTERISK, FAX];
+    let corpus = samples.map(|it| it.replace('\n', "\r\n").into_bytes());
+    for seed in seeds(1_000) {
+        let mut rng = FuzzRng::new(seed);
+        let (valid, mut sdp) = (rng.pick(&samples), corpus[rng.below(corpus.len())].clone());
+        mutation::mutate(&mut rng, &mut sdp, &corpus);
+        let _case = Case { seed, bytes: &sdp };
+        let transport = if rng.once_in(2) { Transport::Wss } else { Transport::Udp };
+        let mut call = call(valid, transport, Default::default());
+        let answer = Role::Answer { offer: valid.as_bytes() };
+        for sent in [rewrite(&call, B, &sdp, Role::Offer), rewrite(&call, A, &sdp, answer)] {
+            for hidden in ["192.168.1.7", "198.51.100.9", "2001:db8::9", "inline:c2VjcmV0"] {
+                assert!(!sent.contains(hidden), "{hidden} in {sent}");
+            }
+            assert!(inspect(&sdp).is_err() || inspect(sent.as_bytes()).is_ok(), "{sent}");
+        }
+        _ = check_offer(&sdp, &MediaPolicy::default());
+        rewrite(&call, A, valid, Role::Answer { offer: &sdp });
+        call.legs[1].sdp.remote = sdp.clone().into();
+        rewrite(&call, B, FAX, Role::Offer);
+        session(&call);
+        _ = receives_events(&call, B);
+    }
+}

@@ -1,0 +1,166 @@
+//! Runs the built-in relay as a child process, with frames on its standard input and output.
+//!
+//! The child exits when its input closes, so it does not outlive a node that is killed.
+
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use holdline_media::protocol::{FromRelay, MAX_FRAME_BYTES, ToRelay, decode, encode};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info, warn};
+
+use super::{Relay, RelayLink};
+use crate::runtime::NodeRuntime;
+
+/// The command that runs the relay.
+#[derive(Clone, Debug)]
+pub struct ChildRelay {
+    pub program: PathBuf,
+    pub args: Vec<String>,
+}
+
+impl Relay for ChildRelay {
+    fn connect(&self, runtime: &NodeRuntime) -> io::Result<RelayLink> {
+        let mut command = std::process::Command::new(&self.program);
+        // A separate process group keeps Ctrl-C from stopping audio before the drain.
+        command.arg0("holdline").args(&self.args).process_group(0);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = Command::from(command).kill_on_drop(true).spawn()?;
+        info!(event = "media.relay_started", pid = child.id(), "media relay started");
+        if let Some(stderr) = child.stderr.take() {
+            runtime.spawn(log(stderr));
+        }
+        let ((commands, to_child), (from_child, events)) =
+            (mpsc::channel(QUEUE), mpsc::channel(QUEUE));
+        runtime.tasks.spawn(run(child, to_child, from_child, runtime.halt.clone()));
+        Ok(RelayLink { commands, events })
+    }
+}
+
+/// Runs the child until it fails or the node halts. `events` closes only once the child is reaped,
+/// so that its successor finds the ports free.
+async fn run(
+    mut child: Child,
+    commands: mpsc::Receiver<ToRelay>,
+    events: mpsc::Sender<FromRelay>,
+    halt: CancellationToken,
+) {
+    let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else { return };
+    let checks_left = AtomicU32::new(CHECKS_AT_START);
+    let failure = tokio::select! {
+        biased;
+        () = halt.cancelled() => None,
+        result = read(stdout, &events, &checks_left) => result.err(),
+        result = write(stdin, commands) => result.err(),
+        () = watchdog(&checks_left) => Some(io::Error::other("it has stopped sending heartbeats")),
+    };
+    if failure.is_none() && timeout(EXIT_TIMEOUT, child.wait()).await.is_ok() {
+        return;
+    }
+    // This fails only if the child has exited already.
+    let _exited = child.start_kill();
+    let status = timeout(EXIT_TIMEOUT, child.wait()).await.ok().and_then(Result::ok);
+    if let Some(error) = failure {
+        let status = status.map(|it| it.to_string());
+        error!(event = "media.relay_failed", %error, status, "the media relay failed; restarting it");
+    }
+}
+
+async fn write(mut stdin: ChildStdin, mut commands: mpsc::Receiver<ToRelay>) -> io::Result<()> {
+    let mut batch = Vec::new();
+    while commands.recv_many(&mut batch, QUEUE).await > 0 {
+        let frames: Vec<_> = batch.drain(..).map(|command| encode(&command)).collect();
+        stdin.write_all(&frames.concat()).await?;
+    }
+    Ok(())
+}
+
+async fn read(
+    stdout: ChildStdout,
+    events: &mpsc::Sender<FromRelay>,
+    checks_left: &AtomicU32,
+) -> io::Result<()> {
+    let (mut stdout, mut body) = (BufReader::new(stdout), Vec::new());
+    loop {
+        let length = stdout.read_u32().await? as usize;
+        if length > MAX_FRAME_BYTES {
+            return Err(io::Error::other("it sent an oversized frame"));
+        }
+        body.resize(length, 0);
+        stdout.read_exact(&mut body).await?;
+        let event = decode(&body).map_err(|error| io::Error::other(error.to_string()))?;
+        // A supervisor that is waiting for the disk must not make the relay appear to hang.
+        checks_left.store(u32::MAX, Ordering::Relaxed);
+        if events.send(event).await.is_err() {
+            return Ok(());
+        }
+        checks_left.store(CHECKS, Ordering::Relaxed);
+    }
+}
+
+/// Returns when the relay has been silent for too long. It counts checks rather than time, so a
+/// pause of this process counts only once.
+async fn watchdog(checks_left: &AtomicU32) {
+    while checks_left.fetch_sub(1, Ordering::Relaxed) > 0 {
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn log(stderr: ChildStderr) {
+    let (mut stderr, mut line) = (BufReader::new(stderr), Vec::new());
+    while let Ok(1..) = (&mut stderr).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await {
+        let text = String::from_utf8_lossy(&line).into_owned();
+        warn!(
+            event = "media.relay_output",
+            text = text.trim_end(),
+            "the media relay wrote a message"
+        );
+        line.clear();
+    }
+}
+
+/// The capacity of each channel. The sender waits when it is full.
+const QUEUE: usize = 256;
+
+/// A relay hangs after 3 s of silence, or after 10 s if it is still starting.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const CHECKS: u32 = 12;
+const CHECKS_AT_START: u32 = 40;
+
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Longer lines of standard error are split.
+const MAX_LINE_BYTES: u64 = 2_048;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a shell script as the relay, and returns once it is reaped.
+    async fn run_script(script: &str, halt: CancellationToken) {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let ((_commands, to_child), (from_child, mut events)) =
+            (mpsc::channel(1), mpsc::channel(1));
+        let ran = run(command.kill_on_drop(true).spawn().unwrap(), to_child, from_child, halt);
+        timeout(Duration::from_secs(8), ran).await.unwrap();
+        assert!(events.recv().await.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_run_ends_when_the_child_exits_or_writes_garbage_or_the_node_halts() {
+        let halt = CancellationToken::new();
+        run_script("exit 1", halt.clone()).await;
+        run_script("echo garbage; exec sleep 60", halt.clone()).await;
+        halt.cancel();
+        run_script("exec cat", halt).await;
+    }
+}

@@ -1,0 +1,94 @@
+//! The relay's metrics, and the conditions that raise its alarms.
+
+use std::time::{Duration, Instant};
+
+use holdline_media::protocol::RelayStatus;
+use parking_lot::Mutex;
+use tracing::warn;
+
+/// The health of the node's relay.
+#[derive(Debug, Default)]
+pub struct MediaHealth(Mutex<Conditions>);
+
+#[derive(Debug, Default)]
+struct Conditions {
+    is_crash_looping: bool,
+    /// Since when some socket has been unbound in every status.
+    unbound_since: Option<Instant>,
+    /// When a call last found no free ports.
+    exhausted_at: Option<Instant>,
+}
+
+impl MediaHealth {
+    /// Returns why calls lack audio, as a phrase that follows the node's name.
+    pub fn failure(&self, now: Instant) -> Option<&'static str> {
+        let conditions = self.0.lock();
+        if conditions.is_crash_looping {
+            return Some("has a media relay that keeps failing");
+        }
+        let is_unbound = conditions.unbound_since.is_some_and(|at| now >= at + UNBOUND_GRACE);
+        is_unbound.then_some("cannot bind the media ports of some calls")
+    }
+
+    /// Returns whether a call has recently found no free ports.
+    pub fn is_exhausted(&self, now: Instant) -> bool {
+        self.0.lock().exhausted_at.is_some_and(|at| now < at + EXHAUSTED_FOR)
+    }
+
+    pub(crate) fn ports_exhausted(&self, now: Instant) {
+        if !self.is_exhausted(now) {
+            warn!(
+                event = "media.ports_exhausted",
+                "a call found no free media ports; widen media.ports"
+            );
+        }
+        self.0.lock().exhausted_at = Some(now);
+    }
+
+    /// Records a status. `is_stable` says whether the relay has run for long enough to be trusted.
+    pub(super) fn status(&self, status: RelayStatus, is_stable: bool, now: Instant) {
+        holdline_metrics::media_sessions().set(status.sessions);
+        holdline_metrics::media_sockets_unbound().set(status.unbound);
+        holdline_metrics::media_packets_total().increment(status.packets);
+        holdline_metrics::media_bytes_total().increment(status.bytes);
+        for (reason, count) in status.dropped {
+            holdline_metrics::media_packets_dropped_total(reason).increment(count);
+        }
+        let mut conditions = self.0.lock();
+        conditions.is_crash_looping &= !is_stable;
+        conditions.unbound_since =
+            (status.unbound > 0).then(|| conditions.unbound_since.unwrap_or(now));
+    }
+
+    pub(super) fn stopped(&self, is_crash_looping: bool) {
+        holdline_metrics::media_relay_restarts_total().increment(1);
+        holdline_metrics::media_sessions().set(0.0_f64);
+        self.0.lock().is_crash_looping = is_crash_looping;
+    }
+}
+
+/// How long a previous holder may take to release a port.
+const UNBOUND_GRACE: Duration = Duration::from_secs(5);
+
+/// How long a lack of ports is reported after the last call that it affected.
+const EXHAUSTED_FOR: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_reported_while_sockets_stay_unbound_or_crashes_repeat() {
+        let (health, start) = (MediaHealth::default(), tokio::time::Instant::now().into_std());
+        let fails = |second, unbound, is_stable| {
+            let now = start + Duration::from_secs(second);
+            let status =
+                RelayStatus { sessions: 1, unbound, packets: 0, bytes: 0, dropped: vec![] };
+            health.status(status, is_stable, now);
+            health.failure(now).is_some()
+        };
+        assert_eq!([fails(0, 1, true), fails(5, 2, true), fails(6, 0, true)], [false, true, false]);
+        health.stopped(true);
+        assert_eq!([fails(7, 0, false), fails(17, 0, true)], [true, false]);
+    }
+}

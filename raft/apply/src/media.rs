@@ -1,0 +1,146 @@
+//! Stores what the media relay has learned (docs/concepts/internals/media.md).
+//!
+//! Invariant: a [`MediaState`] exists only for an active call whose media is relayed. Nothing is
+//! read or written for any other call.
+
+use holdline_model::media::{
+    CallMedia, DtlsKeys, LearnedEndpoint, MAX_DIGITS, MAX_REPORTS, MAX_STREAMS, MediaQuality,
+    MediaReport, MediaReports, MediaState, Observed,
+};
+use holdline_model::{CallRecord, LegId, Millis, Phase, Reply, State, limits};
+
+use crate::{Action, ApplyOutcome, outcome};
+
+/// The most legs that a call can have: the inbound one, and one per target.
+const MAX_LEGS: usize = limits::MAX_TARGETS + 1;
+
+/// The maximum size of [`DtlsKeys`], including the fingerprint.
+const MAX_KEYS_BYTES: usize = 512;
+
+/// The highest RTP event that is a DTMF digit (RFC 4733 section 3.2).
+const MAX_EVENT: u8 = 15;
+
+/// The time that is allowed for a timeout to be reported and for the call's owner to end the call.
+const TIMEOUT_DELAY_MS: u64 = 5_000;
+
+/// Applies `Media`. An invalid report is skipped, so that it does not affect other calls.
+pub(crate) fn apply<S: State>(
+    state: &mut S,
+    command: &MediaReports,
+    actions: &mut Vec<Action>,
+) -> Result<ApplyOutcome, S::Error> {
+    if command.reports.len() > MAX_REPORTS {
+        return Ok(Err(outcome::out_of_bounds("number of media reports")));
+    }
+    for report in &command.reports {
+        let record = state.call(report.call)?.filter(|it| it.phase != Phase::Finished);
+        let media = record.and_then(|it| it.media).filter(|it| it.moves == report.moves);
+        let Some(media) = media else { continue };
+        let key = MediaState::key(report.call);
+        let before = state.keyed::<MediaState>(&key)?.unwrap_or_default();
+        let mut learned = before.clone();
+        learn(&mut learned, &media, (report, command.at), actions);
+        if learned.endpoints != before.endpoints {
+            actions.push(Action::MediaChanged(report.call));
+        }
+        if learned != before {
+            // The quality of a leg that has left stays, because its CDR may not be written yet.
+            learned.endpoints.retain(|it| media.leg(it.leg).is_some());
+            state.put_keyed(&key, &learned)?;
+        }
+    }
+    Ok(Ok(Reply::Done))
+}
+
+fn learn(
+    learned: &mut MediaState,
+    media: &CallMedia,
+    (report, at): (&MediaReport, Millis),
+    actions: &mut Vec<Action>,
+) {
+    let last_packet = |idle_ms: Option<u32>| Some(Millis(at.0.saturating_sub(idle_ms?.into())));
+    match &report.observed {
+        Observed::Latched { leg, stream, latch } => {
+            if let Some(endpoint) = endpoint(learned, media, *leg, *stream) {
+                endpoint.latch = Some(*latch);
+            }
+        }
+        Observed::Keys { leg, stream, keys } => {
+            if size(keys) <= MAX_KEYS_BYTES
+                && let Some(endpoint) = endpoint(learned, media, *leg, *stream)
+            {
+                endpoint.keys = Some(keys.clone());
+            }
+        }
+        Observed::Quality { legs, idle_ms } => {
+            for (leg, quality) in legs.iter().filter(|(leg, _)| media.leg(*leg).is_some()) {
+                put_quality(&mut learned.quality, *leg, *quality);
+            }
+            learned.last_packet = learned.last_packet.max(last_packet(*idle_ms));
+        }
+        Observed::TimedOut { idle_ms } => {
+            learned.last_packet = learned.last_packet.max(last_packet(*idle_ms));
+            actions.push(Action::MediaTimedOut(report.call));
+        }
+        Observed::Digit(digit) => {
+            let action = Action::Digit { call: report.call, digit: *digit };
+            actions.extend((digit.event <= MAX_EVENT).then_some(action));
+        }
+    }
+}
+
+fn size(keys: &DtlsKeys) -> usize {
+    keys.encrypted.len() + keys.peer.algorithm.len() + keys.peer.digest.len()
+}
+
+/// Returns the entry of a stream, which is added if necessary. `None` if the stream has no port.
+fn endpoint<'a>(
+    learned: &'a mut MediaState,
+    media: &CallMedia,
+    leg: LegId,
+    stream: u8,
+) -> Option<&'a mut LearnedEndpoint> {
+    media.leg(leg)?.ports.get(usize::from(stream))?;
+    let is_it = |it: &LearnedEndpoint| (it.leg, it.stream) == (leg, stream);
+    if !learned.endpoints.iter().any(is_it) {
+        learned.endpoints.push(LearnedEndpoint { leg, stream, latch: None, keys: None });
+    }
+    learned.endpoints.iter_mut().find(|it| is_it(it))
+}
+
+/// Replaces the totals of a leg, unless they come from a relay that has counted fewer packets.
+fn put_quality(known: &mut Vec<(LegId, MediaQuality)>, leg: LegId, quality: MediaQuality) {
+    let is_full = known.len() >= MAX_LEGS;
+    match known.iter_mut().find(|(id, _)| *id == leg) {
+        Some((_, old)) if quality.packets >= old.packets => *old = quality,
+        None if !is_full => known.push((leg, quality)),
+        Some(_) | None => {}
+    }
+}
+
+/// Returns the part of a command's media that exceeds a limit.
+pub(crate) fn out_of_bounds(media: &CallMedia) -> Option<&'static str> {
+    if media.legs.len().max(media.outdated.len()) > MAX_LEGS {
+        Some("number of media legs")
+    } else if media.legs.iter().any(|leg| leg.ports.len() > usize::from(MAX_STREAMS)) {
+        Some("number of media streams")
+    } else {
+        (media.digits.len() > MAX_DIGITS).then_some("number of digits")
+    }
+}
+
+/// Returns what the relay has learned about a call, if anything.
+pub(crate) fn learned<S: State>(
+    state: &S,
+    record: &CallRecord,
+) -> Result<Option<MediaState>, S::Error> {
+    if record.media.is_none() { Ok(None) } else { state.keyed(&MediaState::key(record.call)) }
+}
+
+/// Returns the earliest time at which a call can have fallen silent if it times out at `at`. Its last
+/// packet may be older, because the timeout does not run on hold, and that time is billed.
+pub(crate) fn silent_since(record: &CallRecord, at: Millis) -> Millis {
+    let timeout = record.media.as_ref().and_then(|it| it.timeout).unwrap_or_default();
+    let since = Millis(at.since(Millis::from(timeout).plus_ms(TIMEOUT_DELAY_MS)));
+    record.answer.as_ref().map_or(at, |answer| since.max(answer.at))
+}

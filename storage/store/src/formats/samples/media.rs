@@ -1,0 +1,67 @@
+//! Samples of the media relay's records and command.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdline_model::media::*;
+use holdline_model::{Command, LegId, Millis};
+
+use super::{addr, call_id};
+
+const LEG: LegId = LegId::Outbound(1);
+const DIGIT: Digit = Digit { to: LEG, event: 11, duration_ms: 160 };
+
+pub(super) const QUALITY: MediaQuality =
+    MediaQuality { packets: 500, lost: 3, jitter_us: 1_200, round_trip_us: Some(40_000) };
+
+pub(super) fn call_media() -> Arc<CallMedia> {
+    let policy = Arc::new(MediaPolicy {
+        mode: MediaMode::Relay,
+        srtp: SrtpMode::Required,
+        keying: SrtpKeying::Dtls,
+        dtmf: DtmfMode::Info,
+        codecs: vec!["PCMA".to_owned()],
+        networks: vec!["10.1.0.0/16".parse().unwrap()],
+    });
+    let (address, advertised) = (addr(0).ip(), [198, 51, 100, 1].into());
+    Arc::new(CallMedia {
+        anchor: addr(5060),
+        moves: 2,
+        legs: vec![LegMedia { leg: LEG, address, advertised, ports: vec![20_000], policy }],
+        outdated: vec![LegId::Inbound],
+        began_direct: true,
+        timeout: Some(Duration::from_secs(60)),
+        digits: vec![PlayedDigit { number: 4, cseq: 9, digit: DIGIT }],
+    })
+}
+
+fn latch() -> Latch {
+    Latch { path: 77, rtp: Some(addr(4000)), rtcp: Some(addr(4001)) }
+}
+
+fn keys() -> DtlsKeys {
+    let peer = Fingerprint { algorithm: "sha-256".into(), digest: vec![5; 32] };
+    DtlsKeys { peer, encrypted: Bytes::from_static(b"keys") }
+}
+
+pub(crate) fn state() -> MediaState {
+    let (latch, keys) = (Some(latch()), Some(keys()));
+    MediaState {
+        endpoints: vec![LearnedEndpoint { leg: LEG, stream: 3, latch, keys }],
+        quality: vec![(LEG, QUALITY)],
+        last_packet: Some(Millis(900)),
+    }
+}
+
+pub(super) fn commands() -> [(&'static str, Command); 1] {
+    let observed = [
+        Observed::Latched { leg: LEG, stream: 3, latch: latch() },
+        Observed::Keys { leg: LEG, stream: 3, keys: keys() },
+        Observed::Quality { legs: vec![(LEG, QUALITY)], idle_ms: Some(20) },
+        Observed::TimedOut { idle_ms: Some(60_000) },
+        Observed::Digit(DIGIT),
+    ];
+    let reports = observed.map(|observed| MediaReport { call: call_id(7, 1), moves: 2, observed });
+    [("media_reports", Command::Media(MediaReports { at: Millis(1000), reports: reports.into() }))]
+}
