@@ -171,7 +171,7 @@ snd_path {self.directory}
     def sdp(self, is_own):
         """Returns the first SDP that it has sent or received, from its SIP trace."""
         with open(self.log, errors="replace") as file:
-            bodies = re.findall(r"(?ms)^UDP (\S+) -> (?:(?!^UDP ).)*?^(v=0\n(?:\w=[^\n]*\n)+)", re.sub(r"\x1b\[[\d;]*m", "", file.read()))
+            bodies = re.findall(r"(?ms)^(?:UDP|TCP) (\S+) -> (?:(?!^(?:UDP|TCP) ).)*?^(v=0\n(?:\w=[^\n]*\n)+)", re.sub(r"\x1b\[[\d;]*m", "", file.read()))
         return next((body for source, body in bodies if (source == f"{HOST}:{self.port}") == is_own), "")
 
     def report(self):

@@ -9,6 +9,7 @@
 
 mod codecs;
 mod description;
+mod error;
 mod keys;
 mod party;
 mod privacy;
@@ -21,30 +22,12 @@ use std::net::IpAddr;
 use holdline_model::media::{MAX_STREAMS, MediaPolicy, StreamKind};
 
 use crate::description::{Description, Stream};
+pub use crate::error::SdpError;
 pub use crate::keys::MediaKeys;
 pub use crate::party::peer_sdp;
 pub use crate::rewrite::{Role, rewrite};
 pub use crate::session::{receives_events, session};
-
-/// Why a description is not accepted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SdpError {
-    /// It cannot be parsed.
-    #[error("the SDP is malformed")]
-    Malformed,
-    /// The policy requires SRTP.
-    #[error("the SDP offers unencrypted media, but srtp is \"required\"")]
-    Unencrypted,
-    /// The policy forbids SRTP.
-    #[error("the SDP requires SRTP, but srtp is \"off\"")]
-    Encrypted,
-    /// It requires SRTP, and has no keys that we can use.
-    #[error("the SDP has no supported crypto suite or fingerprint")]
-    NoCryptoSuite,
-    /// The policy allows none of its audio codecs.
-    #[error("the SDP has no allowed audio codec")]
-    NoCodec,
-}
+pub use crate::transport::Offered;
 
 /// What decides whether a call is relayed, and how many ports it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,19 +38,6 @@ pub struct Summary {
     pub address: Option<IpAddr>,
     /// The protection of the first active RTP stream.
     pub security: Offered,
-}
-
-/// The protection that a media description asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Offered {
-    /// None.
-    Plain,
-    /// SDES keys on a plain profile, which the answerer may ignore (RFC 8643).
-    BestEffort,
-    /// SRTP with keys in the SDP (RFC 4568).
-    Sdes,
-    /// SRTP with keys from a handshake (RFC 5763).
-    Dtls,
 }
 
 /// Summarizes a description.

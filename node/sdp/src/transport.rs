@@ -4,11 +4,24 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use holdline_model::media::{Fingerprint, Secret, SrtpKeying, SrtpMode, SrtpSuite};
 
+use crate::SdpError;
 use crate::description::{Description, Stream};
 use crate::keys::SDES_KEY_BYTES;
 use crate::party::Party;
 use crate::privacy::is_token;
-use crate::{Offered, SdpError};
+
+/// The protection that a media description asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Offered {
+    /// None.
+    Plain,
+    /// SDES keys on a plain profile, which the answerer may ignore (RFC 8643).
+    BestEffort,
+    /// SRTP with keys in the SDP (RFC 4568).
+    Sdes,
+    /// SRTP with keys from a handshake (RFC 5763).
+    Dtls,
+}
 
 const SUITES: [SrtpSuite; 2] = [SrtpSuite::AesCm128HmacSha1_80, SrtpSuite::AesCm128HmacSha1_32];
 

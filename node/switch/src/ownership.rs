@@ -39,6 +39,7 @@ use crate::clock::Clock;
 use crate::owned_slots::{OwnedSlots, SlotChange};
 use crate::pulse::Pulse;
 use crate::shard::ToShard;
+use crate::table::concerns_slots;
 use crate::{SharedTable, shard_of};
 
 /// The reconciler task.
@@ -455,25 +456,6 @@ impl SlotReconciler {
             progress.slots = slots;
             progress.recovering = recovering;
         });
-    }
-}
-
-/// Returns whether an action may change the slots, their addresses, the outages or the revocations.
-pub(crate) const fn concerns_slots(action: Action) -> bool {
-    match action {
-        Action::SlotMoved { .. }
-        | Action::NodeChanged(_)
-        | Action::PreferredOwnersChanged
-        | Action::Formed
-        | Action::ReservationsRevoked
-        | Action::OutageRecorded => true,
-        Action::CallsChanged(_)
-        | Action::ConfigChanged(_)
-        | Action::RatesPinned
-        | Action::MediaChanged(_)
-        | Action::MediaTimedOut(_)
-        | Action::Digit { .. }
-        | Action::InviteCopied { .. } => false,
     }
 }
 

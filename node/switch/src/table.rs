@@ -5,6 +5,26 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::SlotId;
+use holdline_raft::Action;
+
+/// Returns whether an action may change the slots, their addresses, the outages or the revocations.
+pub(crate) const fn concerns_slots(action: Action) -> bool {
+    match action {
+        Action::SlotMoved { .. }
+        | Action::NodeChanged(_)
+        | Action::PreferredOwnersChanged
+        | Action::Formed
+        | Action::ReservationsRevoked
+        | Action::OutageRecorded => true,
+        Action::CallsChanged(_)
+        | Action::ConfigChanged(_)
+        | Action::RatesPinned
+        | Action::MediaChanged(_)
+        | Action::MediaTimedOut(_)
+        | Action::Digit { .. }
+        | Action::InviteCopied { .. } => false,
+    }
+}
 
 /// The current [`SlotTable`]. Clones share it.
 #[derive(Clone, Debug, Default)]

@@ -30,7 +30,6 @@ mod ids;
 mod keyed;
 pub mod limit;
 pub mod limits;
-pub mod media;
 mod money;
 pub mod mutant;
 mod name;

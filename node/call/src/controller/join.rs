@@ -125,8 +125,18 @@ fn is_busy(cx: &Scope<'_>, to: LegId) -> bool {
 pub(super) fn propose_offer(cx: &mut Scope<'_>, to: LegId, of: LegId, sdp: Bytes) {
     // The timer was negotiated between the current ends, so it does not apply to one that joins.
     let session_s = session_interval(cx).filter(|_| cx.record.opposite(to) == Some(of));
+    // The relay's offer lists more than its answer did for the same description.
+    let is_repeated = cx.record.leg(to).is_some_and(|leg| leg.sdp.local == sdp);
+    let sdp = if is_repeated && cx.record.media.is_some() { next_version(&sdp) } else { sdp };
     let offer = Offer { request: cx.next_request(to), sdp, of, session_s, authorization: None };
     cx.propose(CallChange::Offer(Box::new(offer)), None);
+}
+
+/// Returns the same description with the next session version.
+fn next_version(sdp: &[u8]) -> Bytes {
+    let origin = sdp.split(|byte| *byte == b'\n').find(|line| line.starts_with(b"o="));
+    let origin = origin.map(Bytes::copy_from_slice).unwrap_or_default();
+    Sdp { local: origin, ..Sdp::default() }.continued(sdp)
 }
 
 /// Returns when to retry a re-INVITE that crossed the peer's. The party that chose the Call-ID waits

@@ -187,6 +187,8 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
         failures: NonZeroU16::new(2).expect("constant"),
     };
     let mode = if script.relays { MediaMode::Relay } else { MediaMode::Direct };
+    // A peer behind a proxy has its media at another host.
+    let networks = vec!["10.0.0.0/8".parse().expect("constant")];
     let trunk = |role: UaRole, index: usize| {
         let is_callee = role == UaRole::Callee;
         let name = format!("{}-{index}", if is_callee { "out" } else { "in" });
@@ -199,7 +201,11 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
             },
             refer: if script.transfers { ReferPolicy::Handle } else { ReferPolicy::Auto },
             alive: (script.originates == Originates::Alive && is_callee).then_some(alive),
-            media: Arc::new(MediaPolicy { mode, ..MediaPolicy::default() }),
+            media: Arc::new(MediaPolicy {
+                mode,
+                networks: networks.clone(),
+                ..MediaPolicy::default()
+            }),
             ..TrunkPolicy::default()
         };
         let policy = if script.signs && is_callee { super::stir::signing(policy) } else { policy };
@@ -219,7 +225,9 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
     }));
     let inbound = (0..script.callers.len()).map(|index| trunk(UaRole::Caller, index));
     let routing = Routing::new(inbound.chain(outbound).collect(), routes);
+    let of_users = Arc::new(MediaPolicy { mode, networks, ..MediaPolicy::default() });
     let routing = routing.expect("the test's routing is valid");
+    let routing = routing.with_domain_media([(DOMAIN.to_owned(), of_users)].into());
     match script.limit {
         super::limit::Limit::Prepaid(_) => holdline_kit::money::priced(&routing, &["acme"]),
         _ => Arc::new(routing),

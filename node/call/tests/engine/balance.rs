@@ -122,13 +122,13 @@ fn a_new_or_lower_limit_applies_to_an_active_call_at_once() {
     }
 }
 
-/// Returns a world in which the money ran out 10 s into the call, during an outage from 4 s on.
-fn after_outage(ms: u64) -> (World, [Sent; 2]) {
+/// Returns a world in which the money ran out 10 s into the call, during an outage that ended at 40 s.
+fn after_outage() -> (World, [Sent; 2]) {
     let mut world = with_credit(10);
     world.up();
     serve(&mut world, 4);
     world.input(Input::Suspended(true));
-    world.pass(ms);
+    world.pass(36_000);
     world.input(Input::Suspended(false));
     world.pass(0);
     let probes = world.expect(["OPTIONS > caller", "OPTIONS > target0"]);
@@ -137,7 +137,7 @@ fn after_outage(ms: u64) -> (World, [Sent; 2]) {
 
 #[test]
 fn talk_time_during_an_outage_is_billed_and_flagged() {
-    let (mut world, [_, callee]) = after_outage(36_000);
+    let (mut world, [_, callee]) = after_outage();
     world.respond(&callee, 200, "");
     assert_eq!(sorted_summaries(&mut world), BYES);
     let rating = &world.cdr().rating;
@@ -147,7 +147,13 @@ fn talk_time_during_an_outage_is_billed_and_flagged() {
 
 #[test]
 fn a_call_whose_money_ran_out_just_before_the_outage_ended_is_verified_too() {
-    let (mut world, [_, callee]) = after_outage(7_000);
+    let mut world = with_credit(10);
+    world.up();
+    serve(&mut world, 4);
+    world.skip(7_000);
+    world.in_service();
+    world.pass(0);
+    let callee = world.expect_sent("OPTIONS > target0");
     world.respond(&callee, 200, "");
     assert_eq!(sorted_summaries(&mut world), BYES);
     assert!(world.cdr().duration_ms >= 10_000, "{:?}", world.cdr());
@@ -156,7 +162,7 @@ fn a_call_whose_money_ran_out_just_before_the_outage_ended_is_verified_too() {
 #[test]
 fn a_call_that_did_not_survive_the_outage_is_billed_to_its_start() {
     for status in [Some(481), None] {
-        let (mut world, [caller, _]) = after_outage(36_000);
+        let (mut world, [caller, _]) = after_outage();
         status.into_iter().for_each(|status| world.respond(&caller, status, ""));
         world.pass(4_000);
         let rating = &world.cdr().rating;

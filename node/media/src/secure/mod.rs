@@ -19,7 +19,7 @@ const KEY_BYTES: usize = 16;
 /// The length of an SRTP master salt, in bytes.
 const SALT_BYTES: usize = 14;
 
-/// Why a key, packet or handshake was refused.
+/// Why a key, packet or handshake was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecureError {
     #[error("cannot create the DTLS certificate: {0}")]

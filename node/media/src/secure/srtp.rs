@@ -1,7 +1,7 @@
 //! SRTP and SRTCP (RFC 3711).
 //!
 //! The library does the cryptography. This module decides each RTP packet's *index*, which is the
-//! rollover counter followed by the sequence number, because the library neither refuses to use one
+//! rollover counter followed by the sequence number, because the library neither rejects to use one
 //! twice nor can join a stream whose counter is not zero.
 
 #[cfg(test)]
@@ -21,7 +21,7 @@ use rtc_srtp::protection_profile::ProtectionProfile;
 
 use super::{KEY_BYTES, SecureError};
 
-/// The maximum number of SSRCs that we send with one key. Further ones are refused.
+/// The maximum number of SSRCs that we send with one key. Further ones are rejected.
 const MAX_OUTBOUND_SOURCES: usize = 1024;
 
 /// The maximum number of SSRCs that we receive. A further one evicts the least recently heard.
@@ -97,7 +97,7 @@ impl Srtp {
         Ok(())
     }
 
-    /// Authenticates and decrypts. The first packets of a stream that began long ago are refused
+    /// Authenticates and decrypts. The first packets of a stream that began long ago are rejected
     /// while its rollover counter is searched for.
     pub(crate) fn unprotect_rtp(&mut self, packet: &mut Vec<u8>) -> Result<(), SecureError> {
         let (ssrc, sequence) = rtp_source(packet)?;
@@ -113,7 +113,7 @@ impl Srtp {
     pub(crate) fn unprotect_rtcp(&mut self, packet: &mut Vec<u8>) -> Result<(), SecureError> {
         let Inbound { key, sources, .. } = &mut self.inbound;
         with_source(sources, key, rtcp_source(packet)?, |source| {
-            source.context.decrypt_rtcp(packet).map_err(refused)?[..].clone_into(packet);
+            source.context.decrypt_rtcp(packet).map_err(rejected)?[..].clone_into(packet);
             Ok(())
         })
     }
@@ -180,7 +180,7 @@ impl Source {
             return Err(SecureError::Replayed);
         }
         self.rtp.position.approach(&mut self.context, self.ssrc, index)?;
-        self.context.decrypt_rtp(packet).map_err(refused)?[..].clone_into(packet);
+        self.context.decrypt_rtp(packet).map_err(rejected)?[..].clone_into(packet);
         self.rtp.accept(index);
         Ok(())
     }
@@ -264,7 +264,7 @@ impl Position {
             };
             context
                 .encrypt_rtp_with_header(&[0; 12], &header(ssrc, next as u16))
-                .map_err(refused)?;
+                .map_err(rejected)?;
             self.0 = Some(next);
         }
     }
@@ -322,7 +322,7 @@ fn rtcp_source(packet: &[u8]) -> Result<u32, SecureError> {
     Ok(u32::from_be_bytes([a, b, c, d]))
 }
 
-fn refused(error: rtc_shared::error::Error) -> SecureError {
+fn rejected(error: rtc_shared::error::Error) -> SecureError {
     use rtc_shared::error::Error;
     match error {
         Error::RtpFailedToVerifyAuthTag | Error::RtcpFailedToVerifyAuthTag => {

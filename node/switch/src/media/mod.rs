@@ -40,8 +40,8 @@ pub use health::MediaHealth;
 
 use self::reports::Reports;
 use self::sessions::{Relayed, Sessions};
-use crate::ownership::concerns_slots;
 use crate::runtime::NodeRuntime;
+use crate::table::concerns_slots;
 
 /// A media relay that the node controls.
 pub trait Relay: Debug + Send + Sync {

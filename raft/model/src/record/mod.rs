@@ -15,6 +15,7 @@ mod end_reason;
 mod interim;
 mod leg;
 mod location;
+pub mod media;
 mod node;
 mod outage;
 mod rating;

@@ -75,7 +75,7 @@ fn forged_packets_do_not_stop_the_search() {
 }
 
 #[test]
-fn a_stream_is_found_again_after_a_long_gap_and_its_past_stays_refused() {
+fn a_stream_is_found_again_after_a_long_gap_and_its_past_stays_rejected() {
     let mut receiver = srtp();
     let old = stream(1 << 16).next().unwrap();
     receiver.unprotect_rtp(&mut old.clone()).unwrap();
@@ -84,7 +84,7 @@ fn a_stream_is_found_again_after_a_long_gap_and_its_past_stays_refused() {
 }
 
 #[test]
-fn replays_are_refused_until_the_key_changes() {
+fn replays_are_rejected_until_the_key_changes() {
     let (mut sender, mut receiver) = (srtp(), srtp());
     let packet = protect(&mut sender, 1, 9).unwrap();
     let plain = vec![0x80, 201, 0, 2, 0, 0, 0, 1, 1, 2, 3, 4];
