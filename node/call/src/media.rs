@@ -9,26 +9,39 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, dialog};
 use holdline_model::media::{CallMedia, DtmfMode, LegMedia, MediaMode, MediaPolicy, SrtpMode};
 use holdline_model::{
-    CallId, CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Sdp, SlotId,
-    Target, Transport, is_private,
+    CallId, CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Phase, Sdp,
+    SlotId, Target, Transport, is_private,
 };
 use holdline_registrar::Directory;
-use holdline_sdp::{MediaKeys, SdpError, check_offer, inspect, peer_sdp};
+use holdline_sdp::{MediaKeys, Offered, SdpError, Summary, check_offer, inspect, peer_sdp};
 use holdline_sip::message::{Message, Uri};
 
 use crate::environment::{Environment, MediaRelay};
 use crate::{RejectReason, link};
 
-/// New calls leave one in this many of a slot's pairs to the further legs and streams of existing
+/// New calls and streams leave one in this many of a slot's pairs to the further legs of existing
 /// calls, and to emergency calls.
 const RESERVE_ONE_IN: usize = 8;
 
-pub(crate) const BAD_MEDIA: (ErrorResponse, RejectReason) =
-    (ErrorResponse::Status(488), RejectReason::BadMedia);
+/// The codecs between which the relay converts.
+const G711: [&str; 2] = ["PCMA", "PCMU"];
+
+/// Returns the response to an offer that cannot be relayed.
+pub(crate) const fn bad_media(error: SdpError) -> (ErrorResponse, RejectReason) {
+    let reason = match error {
+        SdpError::Malformed => "Malformed SDP",
+        SdpError::Unencrypted => "SRTP Required",
+        SdpError::Encrypted => "SRTP Not Allowed",
+        SdpError::NoCryptoSuite => "No Supported Crypto Suite",
+        SdpError::NoCodec => "No Allowed Codec",
+    };
+    (ErrorResponse::NotAcceptable(reason), RejectReason::BadMedia)
+}
 
 /// The RTP sockets that the calls of one engine use.
 #[derive(Debug, Default)]
@@ -82,9 +95,8 @@ impl Planner<'_> {
         let record = self.record;
         let Some(mut media) = self.start() else { return Ok(None) };
         let is_emergency = record.admission.demand.is_emergency;
-        let offer = peer_sdp(record, LegId::Inbound);
-        if !offer.is_empty() && check_offer(&offer, &self.policy(LegId::Inbound)).is_err() {
-            return if is_emergency { Ok(None) } else { Err(BAD_MEDIA) };
+        if let Err(error) = self.check_initial_offer() {
+            return if is_emergency { Ok(None) } else { Err(bad_media(error)) };
         }
         let full = ErrorResponse::Unavailable(self.env.options.retry_after);
         match self.assign(&mut media, 0, !is_emergency) {
@@ -92,6 +104,23 @@ impl Planner<'_> {
             false if is_emergency => Ok(None),
             false => Err((full, RejectReason::NoMediaPorts)),
         }
+    }
+
+    /// Checks that the caller's offer suits its own settings, and the codecs of some target.
+    fn check_initial_offer(&self) -> Result<(), SdpError> {
+        let offer = offer_of(self.record, LegId::Inbound);
+        if offer.is_empty() {
+            return Ok(());
+        }
+        check_offer(&offer, &self.policy(LegId::Inbound))?;
+        let suits = |(index, _): (u16, &Target)| {
+            let mut codecs = self.policy(LegId::Outbound(index)).codecs.clone();
+            if codecs.iter().any(|codec| G711.contains(&codec.as_str())) {
+                codecs.extend(G711.map(str::to_owned));
+            }
+            check_offer(&offer, &MediaPolicy { codecs, ..MediaPolicy::default() }).is_ok()
+        };
+        (0..).zip(&self.record.targets).any(suits).then_some(()).ok_or(SdpError::NoCodec)
     }
 
     /// Returns media without ports if the parties that are being dialed need the relay.
@@ -230,8 +259,9 @@ impl Planner<'_> {
         if any(|it| it.mode == MediaMode::Direct) {
             return false;
         }
-        let sdp = peer_sdp(record, waiting);
-        let named = inspect(&sdp).ok().and_then(|it| it.address);
+        let sdp = offer_of(record, waiting);
+        let summary = inspect(&sdp).ok();
+        let named = summary.and_then(|it| it.address);
         let flows = [waiting, dialed].map(|leg| flow_of(record, leg));
         let hosts = [named.unwrap_or(flows[0].peer.ip()), flows[1].peer.ip()];
         let [one, other] = hosts.map(|ip| ip.to_canonical());
@@ -242,13 +272,13 @@ impl Planner<'_> {
             || (is_private(one) != is_private(other) && !one.is_loopback() && !other.is_loopback())
             || is_behind_nat(record, waiting, named)
             || is_behind_nat(record, dialed, None);
-        // The peers may agree on a description that the relay does not understand.
-        is_useful
-            && (sdp.is_empty()
-                || !matches!(
-                    check_offer(&sdp, &policies[0]),
-                    Err(SdpError::Malformed | SdpError::NoCryptoSuite)
-                ))
+        // The peers may agree on a session that the relay cannot carry, or would carry unencrypted.
+        let is_end_to_end = |it: Summary| it.security == Offered::Dtls && !is_browser(flows[0]);
+        let can_carry = || {
+            summary.is_some_and(|it| it.streams > 0 && !is_end_to_end(it))
+                && check_offer(&sdp, &policies[0]) != Err(SdpError::NoCryptoSuite)
+        };
+        is_useful && (sdp.is_empty() || can_carry())
     }
 
     /// Returns whether the call at the other end of a link is relayed. Its relay would not accept the
@@ -285,6 +315,16 @@ pub(crate) fn keys(env: &Environment) -> Option<&MediaKeys> {
 
 const fn is_browser(flow: Flow) -> bool {
     matches!(flow.transport, Transport::Ws | Transport::Wss)
+}
+
+/// Returns the SDP of a peer. For the caller, that may be a body that only claims to be SDP.
+fn offer_of(record: &CallRecord, leg: LegId) -> Bytes {
+    let sdp = peer_sdp(record, leg);
+    if !sdp.is_empty() || leg != LegId::Inbound || record.phase != Phase::Inviting {
+        return sdp;
+    }
+    let invite = Message::parse(record.invite.clone()).ok().filter(Message::has_sdp);
+    invite.map_or(sdp, |invite| Bytes::copy_from_slice(invite.body()))
 }
 
 fn connected(record: &CallRecord) -> Vec<LegId> {

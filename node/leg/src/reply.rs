@@ -42,6 +42,8 @@ pub enum ErrorResponse {
     Merged,
     /// 483.
     TooManyHops,
+    /// 488 with this reason phrase.
+    NotAcceptable(&'static str),
     /// 489 with Allow-Events.
     BadEvent,
     /// 491: the request crossed one from the other side.
@@ -81,6 +83,7 @@ impl ErrorResponse {
             Self::NoDialog => 481,
             Self::Merged => 482,
             Self::TooManyHops => 483,
+            Self::NotAcceptable(_) => 488,
             Self::BadEvent => 489,
             Self::Pending => 491,
             Self::InternalError | Self::Overlapping => 500,
@@ -94,7 +97,12 @@ impl ErrorResponse {
 
 /// Builds an error response. It gets the stateless To tag unless the request already has a tag.
 pub fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
-    let reason = if let ErrorResponse::BadRequest(reason) = why { reason } else { "" };
+    let reason =
+        if let ErrorResponse::BadRequest(reason) | ErrorResponse::NotAcceptable(reason) = why {
+            reason
+        } else {
+            ""
+        };
     let builder = Builder::response_to(request, why.status(), reason)
         .with_source(flow.peer)
         .to_tag(&CallIdentifier::stateless_tag());
@@ -137,6 +145,7 @@ pub fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
         | ErrorResponse::NotFound
         | ErrorResponse::Absent
         | ErrorResponse::TooLong
+        | ErrorResponse::NotAcceptable(_)
         | ErrorResponse::Pending
         | ErrorResponse::Status(_)
         | ErrorResponse::NoDialog

@@ -32,7 +32,7 @@ pub use crate::transport::Offered;
 /// What decides whether a call is relayed, and how many ports it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// The number of media descriptions, at most [`MAX_STREAMS`].
+    /// The number of media descriptions up to the last that can be relayed, at most [`MAX_STREAMS`].
     pub streams: u8,
     /// The address of the first active stream. `None` if it is unspecified or a host name.
     pub address: Option<IpAddr>,
@@ -48,8 +48,9 @@ pub fn inspect(sdp: &[u8]) -> Result<Summary, SdpError> {
     let streams = Description::parse(sdp)?.streams;
     let first = streams.iter().find(|it| it.port != 0);
     let rtp = streams.iter().find(|it| it.is_active() && it.is_rtp());
+    let used = streams.iter().rposition(Stream::is_active).map_or(0, |last| last + 1);
     Ok(Summary {
-        streams: u8::try_from(streams.len()).unwrap_or(u8::MAX).min(MAX_STREAMS),
+        streams: u8::try_from(used).unwrap_or(u8::MAX).min(MAX_STREAMS),
         address: first.and_then(Stream::address).filter(|it| !it.is_unspecified()),
         security: rtp.map_or(Offered::Plain, transport::offered),
     })

@@ -1,5 +1,6 @@
 //! What the media relay asks of a call: further ports, a new anchor, and DTMF by INFO.
 
+use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Content, Request, RequestKind};
 use holdline_model::media::{CallMedia, Digit, MAX_DIGITS, PlayedDigit};
 use holdline_model::{CallChange, LegId, LocalRequest, Phase, Sdp};
@@ -8,11 +9,14 @@ use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::relocation;
 use super::scope::{CallEvent, Rejection, Scope, TOO_MANY};
-use crate::media::{BAD_MEDIA, successor};
+use crate::media::{bad_media, successor};
 use crate::{DropReason, RejectReason};
 
 /// The digits in the order of their event codes (RFC 4733 section 3.2).
 const DIGITS: &str = "0123456789*#ABCD";
+
+const NO_PORTS: Rejection =
+    (ErrorResponse::NotAcceptable("No Media Ports"), RejectReason::NoMediaPorts);
 
 const DEFAULT_DURATION_MS: u16 = 160;
 const DTMF_RELAY: &str = "application/dtmf-relay";
@@ -42,7 +46,7 @@ pub(super) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<N
     match check_offer(offer, &media.leg(from)?.policy).and_then(|()| inspect(offer)) {
         Ok(offer) if has_ports(media, [from, to], offer.streams) => None,
         Ok(offer) => Some(Needed::Streams(offer.streams)),
-        Err(_) => Some(Needed::Reject(BAD_MEDIA)),
+        Err(error) => Some(Needed::Reject(bad_media(error))),
     }
 }
 
@@ -60,7 +64,7 @@ pub(super) fn propose(
     needed: &Needed,
 ) -> Result<(), Rejection> {
     let (record, cseq) = (cx.record, request.message.cseq().number);
-    let mut media = record.media.as_deref().cloned().ok_or(BAD_MEDIA)?;
+    let mut media = record.media.as_deref().cloned().ok_or(NO_PORTS)?;
     match *needed {
         Needed::Reject(rejection) => return Err(rejection),
         Needed::Play(digit)
@@ -77,7 +81,7 @@ pub(super) fn propose(
         }
         Needed::Streams(streams) => {
             if !cx.assign_ports(record, &mut media, streams) {
-                return Err((BAD_MEDIA.0, RejectReason::NoMediaPorts));
+                return Err(NO_PORTS);
             }
         }
     }

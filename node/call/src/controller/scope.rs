@@ -495,7 +495,7 @@ impl<'a> Scope<'a> {
         streams: u8,
     ) -> bool {
         let is_complete =
-            self.planner(record).is_some_and(|mut it| it.assign(media, streams, false));
+            self.planner(record).is_some_and(|mut it| it.assign(media, streams, streams > 0));
         if !is_complete {
             self.out.event(Event::MediaPortsExhausted);
         }

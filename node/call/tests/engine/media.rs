@@ -80,6 +80,7 @@ fn an_unacceptable_offer_gets_488_only_where_the_relay_is_required() {
     let (garbage, plain) = ("v=0\r\nm=audio many\r\n", sdp("192.0.2.10"));
     for (policy, offer, expected) in [
         (relay(), garbage, "488 INVITE > caller"),
+        (relay(), "hello", "488 INVITE > caller"),
         (required, &plain, "488 INVITE > caller"),
         (filtered.clone(), &plain, "488 INVITE > caller"),
         (filtered, garbage, "INVITE > target0"),
@@ -168,4 +169,44 @@ fn a_media_timeout_hangs_up_both_sides() {
     world.input(Input::MediaTimedOut { call: world.call() });
     world.expect(["BYE > target0", "BYE > caller"]);
     assert_eq!(world.cdr().cause, EndReason::MediaTimeout.cause(408));
+}
+
+#[test]
+fn no_body_carries_the_callers_address_past_the_relay() {
+    let (real, decoy) = (sdp("192.0.2.10"), sdp("192.0.2.99"));
+    let parts = format!(
+        "--x\r\nContent-Type: text/plain\r\n\r\n{decoy}\r\n\
+         --x\r\nContent-Type: application/sdp\r\n\r\n{real}\r\n--x--\r\n"
+    );
+    for (kind, content) in [
+        ("Type: multipart/mixed;boundary=x", &parts),
+        ("Language: en", &real),
+        ("Type: application/sdp", &format!("\r\n{real}")),
+    ] {
+        let mut world = world(&relay(), 2);
+        let invite = invite_to("1", "+1555", content).replace("Type: application/sdp", "Type: @");
+        let invite =
+            invite.replacen("Type: @", kind, 1).replace("Type: @", "Type: application/sdp");
+        world.receive(caller(), invite);
+        let offer = body(&world.expect_sent("INVITE > target0"));
+        assert!(!offer.contains("c=IN IP4 192.0.2.10"), "{offer}");
+    }
+}
+
+#[test]
+fn a_session_that_the_relay_cannot_carry_as_offered_stays_direct() {
+    let fingerprint =
+        format!("a=setup:actpass\r\na=fingerprint:sha-256 {}\r\n", ["AB"; 32].join(":"));
+    let dtls = sdp("192.168.1.7").replace("RTP/AVP", "UDP/TLS/RTP/SAVP") + &fingerprint;
+    let chat = sdp("192.168.1.7").replace("audio 4000 RTP/AVP 0 101", "message 4000 TCP/MSRP *");
+    for offer in [dtls, chat] {
+        let mut world = world(&MediaPolicy::default(), 2);
+        assert_eq!(body(&dial(&mut world, "1", "+1555", &offer)), offer);
+    }
+}
+
+#[test]
+fn rejected_streams_take_no_ports() {
+    let offer = sdp("192.0.2.10") + &"m=video 0 RTP/AVP 96\r\n".repeat(3);
+    assert_eq!(dial(&mut world(&relay(), 2), "1", "+1555", &offer).summary(), "INVITE > target0");
 }

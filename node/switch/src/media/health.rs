@@ -56,6 +56,13 @@ impl MediaHealth {
         }
         let mut conditions = self.0.lock();
         conditions.is_crash_looping &= !is_stable;
+        if status.unbound > 0 && conditions.unbound_since.is_none() {
+            warn!(
+                event = "media.ports_unbound",
+                sockets = status.unbound,
+                "cannot bind some media ports; retrying: look for another process in media.ports"
+            );
+        }
         conditions.unbound_since =
             (status.unbound > 0).then(|| conditions.unbound_since.unwrap_or(now));
     }

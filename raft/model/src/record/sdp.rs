@@ -30,8 +30,8 @@ impl Sdp {
     /// Returns the part of a message body that is SDP.
     #[must_use]
     pub fn in_body(body: &[u8]) -> Option<&[u8]> {
-        if body.starts_with(b"v=0") {
-            return Some(body);
+        if body.trim_ascii_start().starts_with(b"v=0") {
+            return Some(body.trim_ascii_start());
         }
         let part = body.get(find(body, b"\r\n\r\nv=0")? + 4..)?;
         part.get(..find(part, b"\r\n--").unwrap_or(part.len()))
