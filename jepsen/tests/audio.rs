@@ -158,6 +158,8 @@ async fn gap_table(lan: Option<&Lan>) {
         exceeded.extend((ms(limited) > limit).then_some(title));
     }
     assert!(exceeded.is_empty(), "the limit is exceeded for {exceeded:?}");
+    // The last round has left no quorum.
+    rig.recover(&calls).await;
     for (_, call) in &calls {
         assert_eq!(call.foreign_packets(), 0);
         call.hang_up().await.unwrap();

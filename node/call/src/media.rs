@@ -336,17 +336,21 @@ fn flow_of(record: &CallRecord, leg: LegId) -> Flow {
 }
 
 /// Returns whether a peer names a private address that its packets do not come from. `in_sdp` is the
-/// address in its SDP; without one, its Contact is used. Within a private network, only a user's
-/// device counts, because a trunk may have media servers of its own there.
+/// address in its SDP; without one, its Contact is used. A trunk within a private network may
+/// have media servers of its own there, so its Via must show the NAT too.
 fn is_behind_nat(record: &CallRecord, leg: LegId, in_sdp: Option<IpAddr>) -> bool {
     let (view, source) = (LegView::of(record, leg), flow_of(record, leg).peer.ip().to_canonical());
     let host = |uri: &str| Uri::parse(uri).ok()?.host_ip();
+    let invite = || Message::parse(record.invite.clone()).ok().filter(|_| leg == LegId::Inbound);
+    let sent_by = || host(&format!("sip:{}", invite()?.top_via().host));
     let named = in_sdp.or_else(|| match view.target {
         Some(target) => host(&target.uri).filter(|_| target.routes.is_empty()),
-        None => host(Message::parse(record.invite.clone()).ok()?.contact_uri()?),
+        None => host(invite()?.contact_uri()?),
     });
     named.is_some_and(|named| is_private(named) && named != source)
-        && (!is_private(source) || view.trunk().as_str() == Target::USERS)
+        && (!is_private(source)
+            || view.trunk().as_str() == Target::USERS
+            || sent_by().is_some_and(|host| host != source))
 }
 
 #[cfg(test)]

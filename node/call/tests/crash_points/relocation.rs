@@ -120,7 +120,13 @@ fn has_late_reinvite(world: &World) -> bool {
 pub(crate) fn has_settled(world: &World) -> bool {
     let settled_at = world.taken_over_at + PROMPTLY;
     let mut entries = world.parties.iter().flat_map(|party| party.ledger.entries());
+    // A peer whose re-INVITE went to the lost address rejects ours, and never learns the relay's new one.
+    let is_stuck = world.parties.iter().any(|party| {
+        let mut dialogs = party.ledger.entries().iter().map(|entry| Dialog { party, entry });
+        dialogs.any(|it| it.has_timed_out(UaMethod::Invite))
+    });
     world.script().moves == Some(Moves::Always)
+        && !(is_stuck && world.script().relays)
         && !world.consensus.cdrs.is_empty()
         && !lacks_sdp_answer(world)
         && (world.takeovers == 0 || entries.all(|it| it.sent(BYE).is_none_or(|at| at > settled_at)))
