@@ -79,6 +79,10 @@ pub(crate) fn run(point: &Point) -> Run {
         ["changed the SDP", "changed the body", "committing the provisional", "bytes: ACK"];
     violations
         .retain(|it| !point.script.relays || !compares_sdp.iter().any(|text| it.contains(text)));
+    if point.script.relays && point.script.moves.is_some() {
+        // A re-INVITE that is relayed again after a move names the new media address.
+        violations.retain(|it| !it.contains("different bytes: INVITE"));
+    }
     violations.extend(match point.script.moves {
         Some(_) => super::relocation::violations(&world),
         None => violations_at_one_address(&world, &outcome),
