@@ -56,12 +56,18 @@ pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T, serde_json::E
     serde_json::from_value(to_json(value))
 }
 
-/// Converts JSON to EDN. A number that is not an `i64` becomes a string.
+/// The key under which a float is stored, so that it is not read back as a string.
+const FLOAT: &str = "float";
+
+/// Converts JSON to EDN. A float becomes `{:float "1.5"}`, and an integer above `i64::MAX` a string.
 #[must_use]
 pub fn from_json(json: &Json) -> Value {
     match json {
         Json::Null => Value::Nil,
         Json::Bool(value) => Value::Bool(*value),
+        Json::Number(number) if number.is_f64() => {
+            Value::Map(vec![(Value::Keyword(FLOAT.to_owned()), Value::Text(number.to_string()))])
+        }
         Json::Number(number) => {
             number.as_i64().map_or_else(|| Value::Text(number.to_string()), Value::Int)
         }
@@ -95,7 +101,8 @@ pub fn to_json(value: &Value) -> Json {
                 };
                 map.insert(key, to_json(value));
             }
-            Json::Object(map)
+            let float = map.get(FLOAT).and_then(|text| text.as_str()?.parse().ok());
+            float.map_or(Json::Object(map), Json::Number)
         }
     }
 }
