@@ -179,17 +179,9 @@ impl NodeProcess {
     /// Sends SIGKILL to the node's media relay, which is its child process.
     pub fn kill_relay(&self) -> Result<(), NodeProcessError> {
         let id = self.id;
-        let pid = self.pid().ok_or(NodeProcessError::WrongState { id, running: false })?;
+        self.pid().ok_or(NodeProcessError::WrongState { id, running: false })?;
         let failed = |cause| NodeProcessError::Signal { id, cause };
-        let tasks = fs::read_dir(format!("/proc/{pid}/task")).map_err(failed)?.flatten();
-        let lists = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());
-        let children = lists.collect::<Vec<_>>().join(" ");
-        let is_relay = |child: &&str| {
-            fs::read_to_string(format!("/proc/{child}/cmdline"))
-                .is_ok_and(|line| line.contains("media-relay"))
-        };
-        let relay = children.split_whitespace().find(is_relay);
-        let relay = relay.and_then(|child| Pid::from_raw(child.parse().ok()?));
+        let relay = self.relay_pid().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
         let relay = relay.ok_or_else(|| failed(io::Error::other("no media relay is running")))?;
         kill_process(relay, Signal::KILL).map_err(|errno| failed(errno.into()))
     }
