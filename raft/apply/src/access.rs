@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use holdline_model::access::{
     AccessCommand, ApiToken, ApiTokenError, AuditChain, AuditEntry, AuditEvent, AuditLog,
-    AuditRetention, Sha256Hash, Usage,
+    AuditRetention, AuthToken, DefinedTenants, Sha256Hash, Usage,
 };
 use holdline_model::{ConfigVersion, Millis, NodeId, Rejection, Reply, State, limits};
 
@@ -35,6 +35,9 @@ pub(crate) fn apply<S: State>(
             Ok(privacy::discard_traces(state, nodes, *before)?)
         }
         AccessCommand::Attempt { key, record } => Ok(idempotency::apply(state, key, record)?),
+        AccessCommand::PutAuthToken { token, is_rotation } => {
+            put_auth_token(state, token, *is_rotation)?
+        }
         AccessCommand::RetainAudit(retention) if retention.is_within_bounds() => {
             let log: AuditLog = state.keyed(&[])?.unwrap_or_default();
             Ok(state.put_keyed(&[], &AuditLog { retention: *retention, ..log })?)
@@ -42,6 +45,34 @@ pub(crate) fn apply<S: State>(
         AccessCommand::RetainAudit(_) => Err(out_of_bounds("the retention of the audit log")),
     };
     Ok(done.map(|()| Reply::At(position.index)))
+}
+
+fn put_auth_token<S: State>(
+    state: &mut S,
+    token: &AuthToken,
+    is_rotation: bool,
+) -> Result<Result<(), Rejection>, S::Error> {
+    let key = token.tenant.as_bytes();
+    if key.len() > limits::MAX_NAME_BYTES || token.encrypted.len() > AuthToken::MAX_BYTES {
+        return Ok(Err(out_of_bounds("the size of an auth token")));
+    }
+    if is_rotation || state.keyed::<AuthToken>(key)?.is_none() {
+        state.put_keyed(key, token)?;
+    }
+    Ok(Ok(()))
+}
+
+/// Drops the auth tokens of the tenants that a configuration version adds or removes. An added
+/// tenant can have one if a request raced with the removal of its predecessor.
+pub(crate) fn follow_tenants<S: State>(
+    state: &mut S,
+    new: &DefinedTenants,
+) -> Result<(), S::Error> {
+    let old: DefinedTenants = state.keyed(&[])?.unwrap_or_default();
+    for tenant in old.0.symmetric_difference(&new.0) {
+        state.delete_keyed::<AuthToken>(tenant.as_bytes())?;
+    }
+    if old == *new { Ok(()) } else { state.put_keyed(&[], new) }
 }
 
 fn put_token<S: State>(

@@ -6,10 +6,11 @@
 use holdline_limit::LimitState;
 use holdline_model::limit::{Demand, LimitVerdict};
 use holdline_model::{
-    Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Side, Step, Target, limits,
+    Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Step, Target, limits,
 };
 
-use crate::{Action, ApplyOutcome, LogPosition, media, merged, standalone};
+use crate::events::Events;
+use crate::{Action, ApplyOutcome, LogPosition, idempotency, media, merged, standalone};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -34,6 +35,11 @@ pub(crate) fn apply<S: LimitState>(
     {
         return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
     }
+    if let Some(key) = &admit.key
+        && let Some(rejection) = idempotency::duplicate(state, key, command.at)?
+    {
+        return Ok(Err(rejection));
+    }
     let mut record =
         CallRecord::admitted(command.call, command.step, command.epoch, command.at, admit);
     record.media.clone_from(&command.media);
@@ -41,7 +47,7 @@ pub(crate) fn apply<S: LimitState>(
         return Ok(Err(rejection));
     }
     // A call that the switch originates only names a trunk. It does not come from there.
-    if admit.callee.is_none()
+    if !admit.is_placed()
         && let Some(rejection) =
             crate::customer::disabled_trunk(state, &admit.trunk, &admit.demand)?
     {
@@ -62,6 +68,10 @@ pub(crate) fn apply<S: LimitState>(
         LimitVerdict::Rejected(rejection) => Ok(Ok(Reply::Limited(rejection))),
         LimitVerdict::Admitted(_) => {
             let reply = admitted(&record);
+            if let Some(key) = &admit.key {
+                idempotency::placed(state, key, command.call, command.at)?;
+            }
+            Events::new(position, actions).admitted(state, &record)?;
             standalone::put_call(state, record, actions)?;
             Ok(Ok(reply))
         }
@@ -113,12 +123,13 @@ pub(crate) fn dial_out_of_bounds(known: usize, dial: &Dial) -> Option<&'static s
 }
 
 fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
-    let callee = || dial_out_of_bounds(0, admit.callee.as_ref()?);
-    if let Some(what) = targets_out_of_bounds(0, &admit.targets).or_else(callee) {
+    let program = || admit.program.as_ref()?.out_of_bounds();
+    if let Some(what) = targets_out_of_bounds(0, &admit.targets).or_else(program) {
         return Some(what);
     }
-    if admit.callee.as_ref().is_some_and(|callee| callee.side != Side::Callee) {
-        return Some("side of the callee");
+    // An API call dials its callee, and an inbound one only what its script asks for.
+    if admit.program.is_some() && admit.targets.is_empty() == admit.is_placed() {
+        return Some("targets of a programmed call");
     }
     if admit.advertised.len() > limits::MAX_ADVERTISED {
         return Some("number of listeners");

@@ -11,12 +11,14 @@ use holdline_model::alarm::{
 };
 use holdline_model::{Millis, Rejection, Reply, State};
 
-use crate::{ApplyOutcome, LogPosition};
+use crate::events::Events;
+use crate::{Action, ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: State>(
     state: &mut S,
     position: LogPosition,
     command: &AlarmCommand,
+    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let mut table: AlarmTable = state.keyed(&[])?.unwrap_or_default();
     if let Some(what) = out_of_bounds(&table, command) {
@@ -26,7 +28,9 @@ pub(crate) fn apply<S: State>(
         AlarmCommand::Review(late) if late.revision != table.revision => {
             return Ok(Ok(Reply::Count(0)));
         }
-        AlarmCommand::Review(decided) => review(state, &mut table, decided)?,
+        AlarmCommand::Review(decided) => {
+            review(state, &mut table, decided, &mut Events::new(position, actions))?;
+        }
         AlarmCommand::Acknowledge { id, note } => {
             let open = table.active.iter_mut().find(|it| it.id == *id && it.acknowledged.is_none());
             if let Some(alarm) = open {
@@ -58,6 +62,7 @@ fn review<S: State>(
     state: &mut S,
     table: &mut AlarmTable,
     review: &AlarmReview,
+    events: &mut Events<'_>,
 ) -> Result<(), S::Error> {
     let at = review.at;
     table.revision += 1;
@@ -76,20 +81,23 @@ fn review<S: State>(
         table.active.drain(..).partition(|alarm| review.end.contains(&alarm.finding.key));
     table.active = active;
     for alarm in ended {
-        let ended_at = Some(at.max(alarm.began_at));
-        append(state, table, at, AlarmStep::Ended, Alarm { ended_at, ..alarm })?;
+        let alarm = Alarm { ended_at: Some(at.max(alarm.began_at)), ..alarm };
+        events.alarm(state, &alarm)?;
+        append(state, table, at, AlarmStep::Ended, alarm)?;
     }
     for finding in &review.begin {
         if table.find(&finding.key).is_none() && table.has_room(&finding.key.kind) {
             table.last_alarm += 1;
-            table.active.push(Alarm {
+            let alarm = Alarm {
                 id: table.last_alarm,
                 finding: finding.clone(),
                 began_at: at,
                 ended_at: None,
                 acknowledged: None,
                 is_announced: false,
-            });
+            };
+            events.alarm(state, &alarm)?;
+            table.active.push(alarm);
         }
     }
     announce(state, table, at)

@@ -4,13 +4,15 @@
 use holdline_codec::{MAX_COMMAND_BYTES, MAX_RECORD_BYTES, encoded_len};
 use holdline_limit::LimitState;
 use holdline_model::limit::LimitRejection;
+use holdline_model::program::Verb;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, CdrId, Controller, LegId, LegRecord, LegState, NodeId,
-    Phase, Rejection, Reply, SlotRecord, limits, mutant,
+    CallChange, CallCommand, CallRecord, CdrId, Controller, LegId, LegRecord, NodeId, Phase,
+    Rejection, Reply, ScriptChange, ScriptStep, SlotRecord, limits, mutant,
 };
 
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
 use crate::cdr::{self, CallEnding};
+use crate::events::{Events, Progress};
 use crate::{Action, ApplyOutcome, LogPosition, admit, end, interim, media, standalone};
 
 /// The maximum size of the record of an active call. It leaves room for the change that ends it.
@@ -51,6 +53,7 @@ pub(crate) fn apply<S: LimitState>(
     if let Some(what) = out_of_bounds(&record, command) {
         return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
     }
+    let before = Progress::before(state, &record, command)?;
     record.advance(command);
     if matches!(command.change, CallChange::Fail(_) | CallChange::End(_)) {
         return end::apply(state, position, record, &slot, command, actions);
@@ -81,6 +84,7 @@ pub(crate) fn apply<S: LimitState>(
         table.accounts_mut().follow(&mut record, command.at, position.index, renews);
     })?;
     let reply = first_reply(&record);
+    Events::new(position, actions).changed(state, before, &record, command.at)?;
     standalone::put_call(state, record, actions)?;
     Ok(Ok(reply))
 }
@@ -144,7 +148,7 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
     let is_active = record.phase != Phase::Finished;
     let is_established = matches!(record.phase, Phase::Answered | Phase::Confirmed);
     let is_bridged = record.phase == Phase::Inviting && record.controller == Controller::Bridge;
-    let has_targets_ringing = record.pending().next().is_some();
+    let has_targets_ringing = record.pending().next().is_some() && !record.is_gathering();
     // A cancellation that is earlier in the log wins. A `Fail` then hangs up the target.
     let may_answer = has_targets_ringing && record.cancel.is_none();
     let may_replace = record.may_replace();
@@ -155,28 +159,33 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
             may_answer && forwarder.is_some() && (is_bridged || is_established)
         }
         CallChange::Link(_) => may_replace,
+        CallChange::Ordered(it) => {
+            let is_transfer = matches!(it.order, holdline_model::program::Order::Transfer { .. });
+            is_active && !is_transfer && record.check_order(&it.order).is_ok()
+        }
+        CallChange::DigitSent(_) => record.pending_digits().next().is_some(),
         CallChange::Notify(it) => record.is_notifying(it.request.to),
         CallChange::Notified(_) => {
             is_active && record.referral().is_some_and(|it| it.notice.is_some())
         }
         CallChange::Left(leg) => is_established && record.may_leave(*leg),
-        CallChange::Dial(dial) => match (record.phase, &record.controller) {
-            (Phase::Confirmed, _) => may_replace,
-            (Phase::Inviting, Controller::Originate(callee)) => {
-                let has_caller = record.legs.iter().any(|leg| leg.state == LegState::Connected);
-                has_caller && dial.side == callee.side
-            }
-            _ => false,
-        },
+        CallChange::Dial(dial) if dial.is_scripted() => {
+            record.is_routing() && record.scripted_side() == Some(dial.side)
+        }
+        CallChange::Dial(_) => may_replace,
+        CallChange::Script(change) => is_awaited(record, change),
         CallChange::Attempt(_) | CallChange::Early(_) | CallChange::BranchFailed(_) => {
             has_targets_ringing
         }
         CallChange::Woken(it) => may_answer && record.asleep(it.attempt).is_some(),
         CallChange::Cancel(_) => record.is_dialing(),
-        CallChange::Answer(_) | CallChange::Redial(_) => may_answer && is_bridged,
+        CallChange::Answer(_) => may_answer && is_bridged,
+        CallChange::Redial(_) => may_answer && is_bridged && record.may_redial(),
         CallChange::Accepted(_) => may_answer && !is_bridged,
         CallChange::Merged(_) | CallChange::Fail(_) => record.phase == Phase::Inviting,
-        CallChange::DialFailed(_) => is_established && record.is_dialing(),
+        CallChange::DialFailed(_) => {
+            (is_established && record.is_dialing()) || record.outlasts_dialing()
+        }
         CallChange::AckSeen(_) => record.phase == Phase::Answered,
         CallChange::End(_)
         | CallChange::Reinviting(_)
@@ -198,6 +207,17 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
     }
 }
 
+/// Returns whether the call's script waits for a change.
+fn is_awaited(record: &CallRecord, change: &ScriptChange) -> bool {
+    let Some(step) = record.script().map(|script| &script.step) else { return false };
+    match change {
+        ScriptChange::Fetched(_) => matches!(step, ScriptStep::Fetching { .. }),
+        ScriptChange::Resumed => matches!(step, ScriptStep::Paused(_)),
+        ScriptChange::Skipped(_) => record.is_routing(),
+        ScriptChange::Dropped { .. } => record.droppable_party().is_some(),
+    }
+}
+
 /// Returns the part of a command that exceeds a limit or refers to nothing.
 fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static str> {
     let size =
@@ -211,6 +231,15 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
     }
     match &command.change {
         CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),
+        CallChange::Script(it) => match &**it {
+            ScriptChange::Fetched(Ok(verbs)) => Verb::out_of_bounds(verbs),
+            ScriptChange::Fetched(Err(cause))
+            | ScriptChange::Skipped(cause)
+            | ScriptChange::Dropped { cause, .. } => {
+                (cause.text.len() > limits::MAX_CAUSE_BYTES).then_some("length of a cause")
+            }
+            ScriptChange::Resumed => None,
+        },
         CallChange::Link(it) => {
             size(&it.offer).or(index(record.spare_targets() > 0 && !it.target.parallel))
         }
@@ -266,6 +295,8 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         | CallChange::Relocated(_)
         | CallChange::Reserve
         | CallChange::Media
+        | CallChange::Ordered(_)
+        | CallChange::DigitSent(_)
         | CallChange::Interim
         | CallChange::Verified(_) => None,
     }

@@ -4,9 +4,9 @@ use holdline_limit::LimitState;
 use holdline_model::balance::Reservation;
 use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::{
-    Aor, CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, ChargedParty,
-    Disposition, EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Rating, RouteDecision, Side,
-    SlotRecord, Target, TransferKind, TrunkAttempt, limits,
+    Aor, CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, CdrProgram,
+    ChargedParty, Disposition, EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Rating,
+    RouteDecision, ScriptChange, Side, SlotRecord, Target, TransferKind, TrunkAttempt, limits,
 };
 
 use crate::LogPosition;
@@ -21,6 +21,8 @@ pub(crate) struct CallEnding {
     is_ack_missing: bool,
     /// The leg that answered after dialing had been canceled.
     late: Option<LegId>,
+    /// The leg whose failure this is, if it is one. Other parties may have rung together with it.
+    failed: Option<LegId>,
     /// What the media relay has learned about the call.
     pub(crate) learned: Option<MediaState>,
 }
@@ -29,6 +31,8 @@ impl CallEnding {
     /// Returns how a command ends the call, or a party that leaves it.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other changes end only a transferor's leg")]
     pub(crate) fn of(command: &CallCommand, learned: Option<MediaState>) -> Self {
+        let transferred =
+            || (HangupBy::Switch, EndReason::Transferred.cause(200), Disposition::Answered, None);
         let (by, cause, disposition, q850) = match &command.change {
             CallChange::End(it) => (it.by, it.cause.clone(), Disposition::Answered, it.q850),
             CallChange::Fail(it) | CallChange::DialFailed(it) => {
@@ -40,10 +44,19 @@ impl CallEnding {
                     .cause_with(302, charge.map_or("", |it| &it.demand.called));
                 (HangupBy::Switch, cause, Disposition::Failed, None)
             }
+            CallChange::BranchFailed(_) => {
+                (HangupBy::Timer, EndReason::NoResponse.cause(408), Disposition::NoAnswer, None)
+            }
+            CallChange::Script(it) => match &**it {
+                ScriptChange::Dropped { by, cause } => {
+                    (*by, cause.clone(), Disposition::Answered, None)
+                }
+                _ => transferred(),
+            },
             CallChange::Interim => {
                 (HangupBy::Switch, EndReason::StillActive.cause(200), Disposition::Answered, None)
             }
-            _ => (HangupBy::Switch, EndReason::Transferred.cause(200), Disposition::Answered, None),
+            _ => transferred(),
         };
         let is_ack_missing = matches!(&command.change, CallChange::End(it) if it.is_ack_missing);
         let late = match &command.change {
@@ -52,7 +65,14 @@ impl CallEnding {
             }
             _ => None,
         };
-        Self { at: command.at, cause, by, disposition, q850, is_ack_missing, late, learned }
+        let failed = match &command.change {
+            CallChange::Fail(it) | CallChange::DialFailed(it) if it.by == HangupBy::Callee => {
+                Some(LegId::Outbound(it.attempt))
+            }
+            _ => None,
+        };
+        let at = command.at;
+        Self { at, cause, by, disposition, q850, is_ack_missing, late, failed, learned }
     }
 
     /// Returns the quality of the audio from two legs, if the call is relayed.
@@ -118,6 +138,7 @@ pub(crate) fn compose(
             diverted_by: admission.presentation.diverted_by.as_deref().map(str::to_owned),
             q850: ending.q850,
             media: ending.media(record, [caller, callee]),
+            program: record.program.as_deref().map(|it| Box::new(it.into())),
             ..CdrDetails::of_callee(record, callee)
         },
         rating: Rating {
@@ -156,6 +177,7 @@ pub(crate) fn put_charged<S: LimitState>(
     let parties = active.iter().filter_map(|at| record.charged().get(*at));
     let ended = parties.filter(|party| !party.is_active);
     for (party, cdr) in ended.clone().zip(of_parties(position, (record, slot), ended, ending)) {
+        crate::events::add_price(state, &cdr)?;
         put(state, cdr, record.reservation(Some(party.tried.start)))?;
     }
     Ok(())
@@ -175,10 +197,32 @@ pub(crate) fn of_parties<'a>(
         let late = ending.late.filter(|leg| party.answer.is_none() && party.has(*leg));
         let mut cdr =
             of_party(compose(position, record, slot, ending), record, slot, (party, late));
-        let other = record.opposite(party.leg()).or(record.end_leg(Side::Caller));
+        if party.answer.is_none() && ending.failed.is_none_or(|leg| !party.has(leg)) {
+            own_failure(&mut cdr, record, party, ending);
+        }
+        let anchor = record.scripted_side().map_or(Side::Caller, Side::other);
+        let other = record.opposite(party.leg()).or(record.end_leg(anchor));
         cdr.details.media = ending.media(record, [other, Some(party.leg())]);
         cdr
     })
+}
+
+/// Gives a party that rang together with others its own outcome, instead of that of the `Dial`.
+fn own_failure(cdr: &mut Cdr, record: &CallRecord, party: &ChargedParty, ending: &CallEnding) {
+    let is_shared = record.targets.get(usize::from(party.tried.end)).is_some_and(|it| it.parallel)
+        || record.targets.get(usize::from(party.tried.start)).is_some_and(|it| it.parallel);
+    // A 487 only confirms our CANCEL.
+    let statuses = cdr.attempts.iter().filter_map(|it| it.status);
+    let status = statuses.filter(|it| *it >= 400 && *it != 487).max();
+    (cdr.hangup_by, cdr.disposition, cdr.cause) = match status {
+        _ if !is_shared => return,
+        Some(status) => {
+            let cause = EndReason::PartyFailed.cause_with(status, status);
+            (HangupBy::Callee, Disposition::of_failure(status), cause)
+        }
+        None if ending.failed.is_none() => return,
+        None => (HangupBy::Timer, Disposition::NoAnswer, EndReason::NoResponse.cause(408)),
+    };
 }
 
 /// Turns the CDR of a call into that of a charged party.
@@ -211,6 +255,9 @@ fn of_party(
     let (callee, decision) = ((Some(leg), late.is_some()), charge.decision.as_ref());
     let rating = rating(record, callee, decision, duration_ms, call.hangup_by);
     let late_ms = u32::try_from(party.started_at.since(record.admission.at)).unwrap_or(u32::MAX);
+    // A script or an API request may present a user, who has not placed the call.
+    let is_programmed = charge.kind == TransferKind::Dial || charge.order.is_some();
+    let is_by_user = charge.trunk.as_str() == Target::USERS && !is_programmed;
     let attempts = record.attempts.iter().filter(|it| party.tried.contains(&it.target));
     let attempts = attempts.map(|it| TrunkAttempt {
         sent_ms: it.sent_ms.saturating_sub(late_ms),
@@ -221,10 +268,13 @@ fn of_party(
     Cdr {
         details: CdrDetails {
             kind: Some(charge.kind),
-            user: Aor::in_uri(&charge.from).filter(|_| charge.trunk.as_str() == Target::USERS),
+            user: Aor::in_uri(&charge.from).filter(|_| is_by_user),
             caller_address: Some(charge.source),
             diverted_by: Some(charge.from.clone()),
             q850: call.details.q850,
+            program: (call.details.program)
+                .filter(|it| it.tenant == charge.tenant)
+                .map(|it| Box::new(CdrProgram { from: String::new(), to: String::new(), ..*it })),
             ..CdrDetails::of_callee(record, Some(leg))
         },
         tenant: charge.tenant,

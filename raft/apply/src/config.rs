@@ -43,6 +43,9 @@ pub(crate) fn set<S: LimitState>(
     if set.customers.fraud.len() > limits::MAX_FRAUD_RULES {
         return Ok(Err(out_of_bounds("number of fraud rules")));
     }
+    if set.webhooks.len() > holdline_model::delivery::MAX_WEBHOOKS {
+        return Ok(Err(out_of_bounds("number of webhooks")));
+    }
     if let Err(rejection) = set_limits_and_retention(state, position, set)? {
         return Ok(Err(rejection));
     }
@@ -50,6 +53,8 @@ pub(crate) fn set<S: LimitState>(
         actions.push(Action::ReservationsRevoked);
     }
     follow_trunks(state, set)?;
+    crate::deliveries::configure(state, &set.webhooks)?;
+    crate::access::follow_tenants(state, &set.tenants)?;
     state.put_config(new)?;
     crate::access::audit_config(state, new, set.at)?;
     if let Some(old) = proposed.checked_sub(limits::MAX_CONFIG_VERSIONS).filter(|old| *old > 0) {

@@ -9,6 +9,7 @@ use holdline_model::{
 };
 
 use crate::cdr::{self, CallEnding};
+use crate::events::{Events, Outcome};
 use crate::{Action, ApplyOutcome, LogPosition, media, outage, standalone};
 
 pub(crate) fn apply<S: LimitState>(
@@ -35,7 +36,7 @@ pub(crate) fn apply<S: LimitState>(
         ending.at = ran_out_at.unwrap_or(ending.at);
     }
     let cdr = cdr::compose(position, &record, slot, &ending);
-    let id = cdr.id;
+    let (id, outcome) = (cdr.id, Outcome::of(&cdr));
     let charged = cdr::active_parties(&record);
     let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);
     if !(mutant::is("cdr-on-the-owner-only") && elsewhere()) {
@@ -49,6 +50,7 @@ pub(crate) fn apply<S: LimitState>(
         table.untrack_call(record.call);
     })?;
     cdr::put_charged(state, position, (&record, slot), &charged, &ending)?;
+    Events::new(position, actions).ended(state, &record, outcome, at)?;
     record.funds = None;
     if mutant::is("no-tombstone") && record.answer.is_some() {
         state.delete_call(record.call)?;

@@ -1,12 +1,15 @@
-//! `AccessCommand::Attempt`: claims or releases an idempotency key, or stores its response.
+//! `AccessCommand::Attempt`: claims or releases an idempotency key, or stores its response. The
+//! key of a request that places a call is instead stored by that call's admission.
 //!
 //! Invariant: at most one attempt holds a key at a time. The proposer reads the record afterwards
 //! to learn whether it is the holder.
 //!
-//! Invariant: a key is dropped early only by newer keys of the same owner.
+//! Invariant: a key is dropped early only by newer keys of the same owner. A tenant's keys for
+//! calls, those that the API drew for its calls, and its other keys count as three owners.
 
-use holdline_model::State;
 use holdline_model::access::{AttemptState, IdempotencyExpiry, IdempotencyRecord, Sha256Hash};
+use holdline_model::program::RequestKey;
+use holdline_model::{CallId, Millis, Rejection, State};
 
 pub(crate) fn apply<S: State>(
     state: &mut S,
@@ -16,16 +19,42 @@ pub(crate) fn apply<S: State>(
     match state.keyed::<IdempotencyRecord>(key)? {
         Some(own) if own.attempt == record.attempt && own.state == AttemptState::InProgress => {}
         Some(there) if there.attempt == record.attempt || there.holds(record.at) => return Ok(()),
-        Some(_) | None => enqueue(state, *key, record)?,
+        Some(_) | None => enqueue(state, *key, record, IdempotencyRecord::MAX_COUNT)?,
     }
     state.put_keyed(key, record)
 }
 
-/// Adds a new attempt to its owner's expiry queue, and drops the oldest attempt if that is full.
+/// Returns the rejection of an admission whose key has already placed a call.
+pub(crate) fn duplicate<S: State>(
+    state: &S,
+    key: &RequestKey,
+    now: Millis,
+) -> Result<Option<Rejection>, S::Error> {
+    let placed = key.placed(state.keyed(&key.key)?, now);
+    Ok(placed.map(|(call, is_same_request)| Rejection::Duplicate { call, is_same_request }))
+}
+
+/// Stores the key of an admitted call.
+pub(crate) fn placed<S: State>(
+    state: &mut S,
+    key: &RequestKey,
+    call: CallId,
+    at: Millis,
+) -> Result<(), S::Error> {
+    let (attempt, fingerprint) = (call.nonce, key.fingerprint);
+    let record = IdempotencyRecord { attempt, fingerprint, at, state: AttemptState::Placed(call) };
+    let max_count = if key.is_drawn { RequestKey::MAX_DRAWN } else { RequestKey::MAX_SENT };
+    enqueue(state, key.key, &record, max_count)?;
+    state.put_keyed(&key.key, &record)
+}
+
+/// Adds a new attempt to its owner's expiry queue, and drops the oldest attempts if they have
+/// expired or the queue is full.
 fn enqueue<S: State>(
     state: &mut S,
     key: Sha256Hash,
     record: &IdempotencyRecord,
+    max_count: u64,
 ) -> Result<(), S::Error> {
     let (owner, random) = key.split_at(IdempotencyRecord::OWNER_BYTES);
     // A queue that is no longer used never fills up, so each attempt also checks one at random.
@@ -38,15 +67,17 @@ fn enqueue<S: State>(
     let place = |number: u64| [owner, &(!number).to_be_bytes()].concat();
     let newest = state.scan_keyed::<IdempotencyExpiry>(owner, 1)?.pop();
     let newest = newest.filter(|(place, _)| place.starts_with(owner));
-    let number = newest.map_or(0, |(_, entry)| entry.number + 1);
-    let entry = IdempotencyExpiry { number, key, attempt: record.attempt, at: record.at };
-    state.put_keyed(&place(number), &entry)?;
-    if let Some(last) = number.checked_sub(IdempotencyRecord::MAX_COUNT).map(place)
-        && let Some(oldest) = state.keyed::<IdempotencyExpiry>(&last)?
-    {
-        forget(state, &last, &oldest)?;
+    let (number, mut oldest) = newest.map_or((0, 0), |(_, it)| (it.number + 1, it.oldest));
+    for candidate in (oldest..number).take(SWEPT) {
+        match state.keyed::<IdempotencyExpiry>(&place(candidate))? {
+            Some(entry) if !is_expired(&entry) && number - candidate < max_count => break,
+            Some(entry) => forget(state, &place(candidate), &entry)?,
+            None => {}
+        }
+        oldest = candidate + 1;
     }
-    Ok(())
+    let entry = IdempotencyExpiry { number, oldest, key, attempt: record.attempt, at: record.at };
+    state.put_keyed(&place(number), &entry)
 }
 
 fn forget<S: State>(
@@ -66,7 +97,6 @@ const SWEPT: usize = 8;
 #[cfg(test)]
 mod tests {
     use AttemptState::{InProgress, Released};
-    use holdline_model::Millis;
     use holdline_model::access::AccessRole;
 
     use super::*;
@@ -127,5 +157,30 @@ mod tests {
             put(map, key, 1, IdempotencyRecord::KEEP_MS, InProgress);
         }
         assert_eq!(map.keyed.len(), 2 * 500);
+    }
+
+    #[test]
+    fn a_busy_owner_loses_its_expired_keys() {
+        let map = &mut MapState::default();
+        for hour in 0..100 {
+            put(map, hour, 1, hour * 3_600_000, InProgress);
+        }
+        assert_eq!(map.keyed.len(), 2 * 24);
+    }
+
+    #[test]
+    fn drawn_keys_displace_neither_sent_keys_nor_admin_keys() {
+        let (map, tenant) = (&mut MapState::default(), &"acme".into());
+        let call = |nonce| CallId { slot: holdline_model::SlotId(1), nonce };
+        let drawn = |it: u64| RequestKey::new(tenant, None, u128::from(it).to_be_bytes(), b"");
+        let sent = RequestKey::new(tenant, Some(b"k"), [0; 16], b"");
+        put(map, 0, 1, 0, InProgress);
+        placed(map, &sent, call(0), Millis(0)).unwrap();
+        for it in 0..=RequestKey::MAX_DRAWN {
+            placed(map, &drawn(it), call(it), Millis(0)).unwrap();
+        }
+        let is_kept = |key| duplicate(map, &key, Millis(0)).unwrap().is_some();
+        assert_eq!([sent, drawn(0), drawn(1)].map(is_kept), [true, false, true]);
+        assert_eq!(put(map, 0, 2, 0, InProgress).0, 1);
     }
 }

@@ -30,7 +30,9 @@ mod config;
 mod cursors;
 mod customer;
 mod deck;
+mod deliveries;
 mod end;
+mod events;
 mod idempotency;
 mod interim;
 mod limits;
@@ -47,6 +49,7 @@ mod registrar;
 mod rejected;
 mod slots;
 mod standalone;
+mod streams;
 mod trunk_registration;
 
 #[cfg(any(test, feature = "testing"))]
@@ -80,10 +83,14 @@ pub fn apply<S: LimitState>(
         Command::SetFailed(command) => members::set_failed(state, *command, actions)?,
         Command::InService(at) => outage::in_service(state, *at, actions)?,
         Command::PutUser(command) => registrar::put_user(state, position, command)?,
-        Command::RemoveUser(command) => registrar::remove_user(state, position, command)?,
-        Command::Register(command) => registrar::register(state, position, command)?,
-        Command::RemoveBindings(command) => registrar::remove_bindings(state, command)?,
-        Command::SweepBindings(command) => registrar::sweep_bindings(state, *command)?,
+        Command::RemoveUser(command) => registrar::remove_user(state, position, command, actions)?,
+        Command::Register(command) => registrar::register(state, position, command, actions)?,
+        Command::RemoveBindings(command) => {
+            registrar::remove_bindings(state, position, command, actions)?
+        }
+        Command::SweepBindings(command) => {
+            registrar::sweep_bindings(state, position, *command, actions)?
+        }
         Command::Standalone(command) => standalone::apply(state, command, actions)?,
         Command::ResetLimits(command) => limits::reset(state, position, command)?,
         Command::LeaseTokens(command) => limits::lease(state, command)?,
@@ -106,9 +113,11 @@ pub fn apply<S: LimitState>(
         Command::ConfirmConfig(command) => config::confirm(state, position, *command)?,
         Command::Access(command) => access::apply(state, position, command)?,
         Command::CountRejected(command) => rejected::count(state, command)?,
-        Command::Alarm(command) => alarm::apply(state, position, command)?,
+        Command::Alarm(command) => alarm::apply(state, position, command, actions)?,
         Command::Numbers(command) => number::apply(state, position, command)?,
         Command::Media(command) => media::apply(state, command, actions)?,
+        Command::Delivery(command) => deliveries::apply(state, command, actions)?,
+        Command::Stream(command) => events::apply(state, position, command, actions)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))

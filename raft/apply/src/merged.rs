@@ -45,6 +45,9 @@ fn permits_retry(first: &CallRecord) -> Option<bool> {
     match (first.cancel, &first.end) {
         _ if first.answer.is_some() => Some(false),
         (Some(CancelCause::Caller | CancelCause::Admin), _) => Some(false),
+        // Only a party is being given up, and the script may dial another.
+        _ if first.outlasts_dialing() => None,
+        (Some(CancelCause::Redirected), _) => Some(false),
         (Some(CancelCause::NoAnswer | CancelCause::Replaced | CancelCause::AddressLost), _) => {
             Some(true)
         }

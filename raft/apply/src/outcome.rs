@@ -53,10 +53,15 @@ pub enum Action {
     ConfigChanged(u64),
     /// The rates of a deck are about to become active.
     RatesPinned,
+    /// The queue with this [`holdline_model::delivery::QueueId::digest`] has new pending records.
+    /// More may follow within a short time without another action.
+    DeliveryQueued(u64),
     /// A relayed call has changed or ended, or has new latched addresses or keys.
     MediaChanged(CallId),
     /// The relay has received no packet of this call for its timeout. The call's owner must end it.
     MediaTimedOut(CallId),
+    /// The ring with this [`holdline_model::stream::EventRing::digest`] has a new event.
+    EventRecorded(u8),
     /// The relay has received a digit that the call's owner must send by INFO.
     Digit {
         /// The call in which the digit arrived.

@@ -1,12 +1,14 @@
 //! Commands that change users and their bindings.
 
+use holdline_model::event::RemovalReason::{Admin, Expired, Unregistered};
 use holdline_model::{
     Binding, BindingChange, FormerContact, LocationRecord, PutUser, Register, Rejection,
     RemoveBindings, RemoveUser, Reply, State, SweepBindings, UserCount, UserRecord, limits,
 };
 
+use crate::events::Events;
 use crate::outcome::{fenced, out_of_bounds};
-use crate::{ApplyOutcome, LogPosition, location};
+use crate::{Action, ApplyOutcome, LogPosition, location};
 
 /// Adds or replaces a user. Existing bindings are kept.
 pub(crate) fn put_user<S: State>(
@@ -56,10 +58,10 @@ pub(crate) fn remove_user<S: State>(
     state: &mut S,
     position: LogPosition,
     command: &RemoveUser,
+    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let Some(user) = state.user(&command.aor)? else { return Ok(Err(Rejection::UnknownUser)) };
     count_user(state, &user.tenant, -1)?;
-    state.delete_user(&command.aor)?;
     let mut totals = state.registrar_totals()?;
     totals.users = totals.users.saturating_sub(1);
     state.put_registrar_totals(totals)?;
@@ -70,8 +72,15 @@ pub(crate) fn remove_user<S: State>(
             requests: Vec::new(),
             former: Vec::new(),
         };
+        Events::new(position, actions).bindings(
+            state,
+            (Some(&before), &none),
+            Admin,
+            command.at,
+        )?;
         location::replace(state, Some(&before), none)?;
     }
+    state.delete_user(&command.aor)?;
     Ok(Ok(Reply::At(position.index)))
 }
 
@@ -87,6 +96,7 @@ pub(crate) fn register<S: State>(
     state: &mut S,
     position: LogPosition,
     command: &Register,
+    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     if let Some(rejection) = fenced(state, command.slot, command.epoch)? {
         return Ok(Err(rejection));
@@ -113,6 +123,8 @@ pub(crate) fn register<S: State>(
             return Ok(Err(Rejection::RegistrarFull { what, limit }));
         }
     }
+    let change = (before.as_ref(), &after);
+    Events::new(position, actions).bindings(state, change, Unregistered, command.at)?;
     location::replace(state, before.as_ref(), after)?;
     Ok(Ok(Reply::At(position.index)))
 }
@@ -228,13 +240,21 @@ fn exceeded_bound(command: &Register) -> Option<&'static str> {
 /// removed too.
 pub(crate) fn remove_bindings<S: State>(
     state: &mut S,
+    position: LogPosition,
     command: &RemoveBindings,
+    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let Some(before) = state.location(&command.aor)? else { return Ok(Ok(Reply::Count(0))) };
     let mut after = before.clone();
     after.bindings.retain(|binding| command.key.as_ref().is_some_and(|key| *key != binding.key));
     let gone = before.bindings.len() - after.bindings.len();
     if gone > 0 {
+        Events::new(position, actions).bindings(
+            state,
+            (Some(&before), &after),
+            Admin,
+            command.at,
+        )?;
         location::replace(state, Some(&before), after)?;
     }
     Ok(Ok(Reply::Count(u32::try_from(gone).unwrap_or(u32::MAX))))
@@ -244,9 +264,11 @@ pub(crate) fn remove_bindings<S: State>(
 /// themselves.
 pub(crate) fn sweep_bindings<S: State>(
     state: &mut S,
+    position: LogPosition,
     sweep: SweepBindings,
+    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
-    let mut swept = 0_u32;
+    let (mut swept, mut events) = (0_u32, Events::new(position, actions));
     for (at, aor) in state.ended_bindings(sweep.up_to, limits::SWEEP_LIMIT)? {
         let Some(before) = state.location(&aor)? else {
             state.delete_binding_end(at, &aor)?;
@@ -256,6 +278,7 @@ pub(crate) fn sweep_bindings<S: State>(
         after.bindings.retain(|binding| binding.until > sweep.up_to);
         let gone = before.bindings.len() - after.bindings.len();
         swept = swept.saturating_add(u32::try_from(gone).unwrap_or(u32::MAX));
+        events.bindings(state, (Some(&before), &after), Expired, sweep.up_to)?;
         location::replace(state, Some(&before), after)?;
     }
     Ok(Ok(Reply::Count(swept)))

@@ -7,10 +7,11 @@
 //! every later effect in log order, or learns that it has missed some.
 
 use std::future::pending;
+use std::sync::Arc;
 
 use holdline_apply::Action;
-use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
+use tokio::sync::{broadcast, watch};
 
 /// A notification about applied entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,9 +24,44 @@ pub enum AppliedEffect {
     Missed,
 }
 
+/// The sending side of all subscriptions.
+#[derive(Clone, Debug)]
+pub(crate) struct Publisher {
+    effects: broadcast::Sender<AppliedEffect>,
+    /// [`Action::EventRecorded`], by its digest. Several occur per call, so they must not wake the
+    /// subscribers of other effects.
+    events: Arc<[watch::Sender<()>; 256]>,
+}
+
+impl Default for Publisher {
+    fn default() -> Self {
+        let events = Arc::new(std::array::from_fn(|_| watch::Sender::default()));
+        Self { effects: broadcast::Sender::new(MAX_LAG), events }
+    }
+}
+
+impl Publisher {
+    /// Notifies the subscribers. There are none during the replay at startup.
+    pub(crate) fn publish(&self, effect: AppliedEffect) {
+        if let AppliedEffect::Action(Action::EventRecorded(digest)) = effect {
+            let _no_subscribers = self.events[usize::from(digest)].send(());
+        } else {
+            let _no_subscribers = self.effects.send(effect);
+        }
+    }
+
+    pub(crate) fn subscribe(&self) -> Subscription {
+        Subscription(self.effects.subscribe())
+    }
+
+    pub(crate) fn subscribe_to_events(&self, digest: u8) -> watch::Receiver<()> {
+        self.events[usize::from(digest)].subscribe()
+    }
+}
+
 /// One consumer's view of the applied entries. See [`crate::RaftHandle::subscribe`].
 #[derive(Debug)]
-pub struct Subscription(pub(crate) broadcast::Receiver<AppliedEffect>);
+pub struct Subscription(broadcast::Receiver<AppliedEffect>);
 
 impl Subscription {
     /// Waits for the next effect. Cancel-safe.
@@ -48,7 +84,7 @@ impl Subscription {
 }
 
 /// The number of effects by which a subscriber may fall behind before it misses some.
-pub(crate) const MAX_LAG: usize = 1_024;
+const MAX_LAG: usize = 1_024;
 
 #[cfg(test)]
 mod tests {

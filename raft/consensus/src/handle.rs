@@ -8,9 +8,9 @@ use holdline_model::{ClusterId, Command, Millis, NodeId, Reply, Sweep};
 use holdline_rpc::ClusterIdCell;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::watch;
 
-use crate::applied::{AppliedEffect, Subscription};
+use crate::applied::{Publisher, Subscription};
 use crate::cdr_copies::{CdrCopies, CdrSurvey};
 use crate::founding::{Founded, Founding, FoundingProblem};
 use crate::leadership::{Leadership, Participation, RaftObserver, quorum_age};
@@ -41,7 +41,7 @@ pub(crate) struct RaftShared {
     pub(crate) failure_detector: FailureDetector,
     pub(crate) proposals: Proposals,
     pub(crate) reader: StateReader,
-    pub(crate) applied: broadcast::Sender<AppliedEffect>,
+    pub(crate) applied: Publisher,
     /// Held during a membership change.
     pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) wall: WallClock,
@@ -279,7 +279,14 @@ impl RaftHandle {
     /// of the state, so that no change falls in between.
     #[must_use]
     pub fn subscribe(&self) -> Subscription {
-        Subscription(self.shared.applied.subscribe())
+        self.shared.applied.subscribe()
+    }
+
+    /// Returns a channel that changes when a ring with this
+    /// [`holdline_model::stream::EventRing::digest`] has a new event. A snapshot does not change it.
+    #[must_use]
+    pub fn events_recorded(&self, digest: u8) -> watch::Receiver<()> {
+        self.shared.applied.subscribe_to_events(digest)
     }
 
     /// Returns whether the disk has `bytes` free beyond the reserve for the log. Deferrable writes

@@ -7,12 +7,12 @@ use holdline_model::GroupId;
 use holdline_rpc::ActiveFormat;
 use holdline_storage::{LogStore, NumberFile, SnapshotStore, StateReader, StateStore};
 use openraft::errors::Fatal;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
-use crate::applied::{self, AppliedEffect};
+use crate::applied::Publisher;
 use crate::cdr_copies::CdrSurvey;
 use crate::cdr_gaps::{self, GapFiller};
 use crate::founding::Founding;
@@ -120,7 +120,7 @@ impl RaftNode {
             .map_err(StartError::Lease)?;
         let peers = Peers::new(&options, active_format(&reader), max_lease);
         let snapshots = Snapshots::new(storage.snapshots, options.group, tasks.clone());
-        let applied = broadcast::Sender::new(applied::MAX_LAG);
+        let applied = Publisher::default();
         let append_bytes = options.tuning.append_bytes.get();
         let pending = PendingSyncs::default();
         let (log, kept) = (storage.log, Arc::clone(&state));
@@ -160,7 +160,7 @@ impl RaftParts {
         self,
         options: &RaftOptions,
         is_admitted: bool,
-        applied: broadcast::Sender<AppliedEffect>,
+        applied: Publisher,
     ) -> (RaftHandle, Routes) {
         let Self { raft, peers, snapshots, reader, pending, log, founding, tasks, cancel } = self;
         let tuning = &options.tuning;

@@ -24,6 +24,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use holdline_apply::{LogPosition, apply};
+use holdline_model::access::AuthToken;
 use holdline_model::{
     CallChange, CallCommand, CallRecord, CdrRange, CdrRetention, ClockReading, ClusterId,
     ClusterRecord, Command, ConfigVersion, End, EndReason, Fail, GroupId, HangupBy, LostCdrs,
@@ -52,6 +53,8 @@ pub struct Restore<'a> {
     pub members: BTreeMap<NodeId, Member>,
     /// The configuration versions that replace the backup's, encrypted with the new cluster's key.
     pub configs: Vec<ConfigVersion>,
+    /// The auth tokens that replace the backup's in the same way.
+    pub auth_tokens: Vec<AuthToken>,
     /// When the backup was taken.
     pub at: ClockReading,
     /// The current time, which determines the generation.
@@ -112,6 +115,12 @@ impl Restore<'_> {
         let cluster = batch.cluster().map_err(storage)?.ok_or(RestoreError::NotFormed)?;
         self.take_members(&mut batch, ClusterRecord { formed_at, ..cluster })?;
         self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
+        for (key, _) in batch.scan_keyed::<AuthToken>(&[], usize::MAX).map_err(storage)? {
+            match self.auth_tokens.iter().find(|it| it.tenant.as_bytes() == key) {
+                Some(token) => batch.put_keyed(&key, token).map_err(storage)?,
+                None => batch.delete_keyed::<AuthToken>(&key).map_err(storage)?,
+            }
+        }
         let mut retention = batch.cdr_retention().map_err(storage)?;
         let gaps = CdrRange::subtract(self.lost_cdrs, retention.lost_ranges());
         let at = self.at.utc();

@@ -44,6 +44,8 @@ pub struct ActiveCall {
     pub started_at: Millis,
     /// The targets tried so far.
     pub attempts: TrunkAttempts,
+    /// Whether the call has a status callback.
+    pub has_callback: bool,
     pub(crate) payer: Payer,
     pub(crate) answered_at: Option<Millis>,
 }
@@ -69,6 +71,7 @@ impl ActiveCall {
             route: record.terms().and_then(|terms| terms.decision.route.clone()),
             started_at: admission.at,
             attempts: record.attempts.clone(),
+            has_callback: record.program.as_ref().is_some_and(|it| it.callback.is_some()),
             payer: Payer::of_record(record),
             answered_at: record.answer.as_ref().map(|answer| answer.at),
         }
@@ -84,6 +87,7 @@ impl ActiveCall {
             other_trunks: Box::default(),
             charged: Box::default(),
             is_callee_charged: false,
+            has_callback: false,
             source: charge.source.ip(),
             caller: truncate(&charge.demand.caller).into(),
             called: truncate(&charge.demand.called).into(),

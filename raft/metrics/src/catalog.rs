@@ -153,7 +153,7 @@ declare_metrics! {
         sip_requests_redelivered_total(): Counter;
         /// Messages that are queued. `reason` names what they wait for: `shard` (space in a shard's
         /// queue), `takeover` (the calls of a slot), `dns` (a lookup), `proposal` (the call's
-        /// pending commit), `apply`, `device` and `registered` (this node to apply the log),
+        /// pending commit), `order` (the commit of an API request that changes a call), `apply`, `device` and `registered` (this node to apply the log),
         /// `tokens` and `limit` (a rate limit), `lease` (this node's lease), `address` (a listener
         /// to reopen), `certificate` (a STIR/SHAKEN certificate) or `response` (to a request from a connection).
         sip_queued_messages(reason): Gauge;
@@ -179,6 +179,18 @@ declare_metrics! {
         /// OPTIONS requests that keep the NAT mappings of registered phones open. `message` is
         /// `request` (sent) or `response` (received).
         registrar_keepalives_total(message): Counter;
+        /// Requests to applications. `outcome` is `ok`, `timeout`, `connection_failed`,
+        /// `no_allowed_address`, `error_status` or `invalid_document`. For a request that was not
+        /// sent, it is `breaker_open`, `overloaded` (too many are in progress) or `unsigned`.
+        application_requests_total(outcome): Counter;
+        /// Time from a request to an application to its response or failure.
+        application_request_duration_seconds(): Histogram(SETUP_BUCKETS);
+        /// API requests that this node passed to a call's owner. `operation` is `create`, `order` or
+        /// `hang_up`. `outcome` is `accepted`, `rejected` or `undecided`.
+        call_api_requests_total(operation, outcome): Counter;
+        /// Times that such a request was repeated because the owner was unreachable, had no lease or
+        /// had a full queue.
+        call_api_retries_total(): Counter;
         /// Push notifications. `reason` is `call` or `refresh`. `outcome` is `sent`, `failed` (by
         /// the webhook) or `dropped` (too many are in progress).
         push_notifications_total(reason, outcome): Counter;
@@ -337,18 +349,18 @@ declare_metrics! {
         stream_send_dropped_total(reason): Counter;
         /// Keepalive pings that this node responded to on connections.
         stream_keepalives_total(): Counter;
-        /// Inbound connections that were rejected or evicted. `port` is `sip`, `cluster` or
-        /// `admin`. `reason` is `total` or `source` (a connection quota was reached), `accept` (the
-        /// system call failed), `timeout` (the peer did not authenticate in time) or `evicted` (too
-        /// many unauthenticated connections).
+        /// Inbound connections that were rejected or evicted. `port` is `sip`, `cluster`, `admin`
+        /// or `customer_api`. `reason` is `total` or `source` (a connection quota was reached),
+        /// `accept` (the system call failed), `timeout` (the peer did not authenticate in time) or
+        /// `evicted` (too many unauthenticated connections).
         connections_rejected_total(port, reason): Counter;
         /// Failed TLS handshakes on outbound SIP connections, for example because the peer's
         /// certificate is invalid.
         tls_handshake_failures_total(): Counter;
         /// Reloads of a certificate after its files changed. `outcome` is `ok` or `failed`.
         tls_reloads_total(outcome): Counter;
-        /// Expiry of a certificate, as a Unix timestamp. `port` is `sip`, `cluster` or `admin`.
-        /// `trunk` is set for a certificate that is presented to only one trunk.
+        /// Expiry of a certificate, as a Unix timestamp. `port` is `sip`, `cluster`, `admin` or
+        /// `customer_api`. `trunk` is set for a certificate that is presented to only one trunk.
         tls_certificate_expiry_timestamp_seconds(port, trunk): Gauge;
     }
 
@@ -420,6 +432,19 @@ declare_metrics! {
         sink_failures_total(sink): Counter;
         /// How long the oldest CDR that a consumer has not committed has been waiting. Cluster-wide.
         cdr_consumer_lag_seconds(consumer): Gauge;
+    }
+
+    "Webhooks and status callbacks" {
+        /// Events that wait for delivery. `kind` is `webhook`, or `callbacks` with the tenant as `name`. Cluster-wide.
+        webhook_pending_events(kind, name): Gauge;
+        /// How long the oldest of these events has been waiting. Cluster-wide.
+        webhook_lag_seconds(kind, name): Gauge;
+        /// Events that are no longer retried, and can be replayed. Cluster-wide.
+        webhook_dead_letters(kind, name): Gauge;
+        /// Dead letters that were removed because they were too old or too many. Cluster-wide.
+        webhook_events_lost_total(kind, name): Counter;
+        /// Attempts of this node, as leader, to deliver an event: `delivered` or `failed`.
+        webhook_requests_total(kind, name, outcome): Counter;
     }
 
     "Slots and leases" {
@@ -611,8 +636,9 @@ declare_metrics! {
         /// API requests that failed with a 5xx status.
         admin_errors_total(status): Counter;
         /// API requests that were rejected before they were processed. `reason` is `token`, `role`,
-        /// `http` (TLS is required), `cross_origin`, `content_type`, `handshake`, `body_timeout`, or
-        /// the pool whose quota was reached: `connections`, `requests`, `exports` or `backups`.
+        /// `http` (TLS is required), `cross_origin`, `content_type`, `handshake`, `body_timeout`,
+        /// `tenant_rate` (the tenant's request rate), or the pool whose quota was reached:
+        /// `connections`, `requests`, `exports` or `backups`.
         admin_requests_rejected_total(reason): Counter;
         /// Units in use of each pool that the clients of the admin port share.
         admin_pool_used(pool): Gauge;
@@ -622,6 +648,11 @@ declare_metrics! {
         /// request is still running), `reused` (for a different request) or `not_stored` (the
         /// response was not stored).
         admin_idempotency_total(outcome): Counter;
+        /// Events that this node has sent to streams. `admin_pool_used{pool="streams"}` counts the
+        /// streams.
+        events_streamed_total(): Counter;
+        /// Times that a stream was told of missing events, because its position had left the ring.
+        event_stream_gaps_total(): Counter;
         /// Bytes of backups streamed.
         backup_bytes_total(): Counter;
         /// Audit events on this node that are not committed yet.

@@ -7,6 +7,9 @@ use std::hash::Hasher as _;
 
 use fnv::FnvHasher;
 
+/// A SHA-256 hash, for the values that must resist collisions.
+pub type Sha256Hash = [u8; 32];
+
 /// Returns the 64-bit FNV-1a hash of `bytes`.
 #[must_use]
 pub fn fnv1a(bytes: &[u8]) -> u64 {

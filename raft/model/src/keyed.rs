@@ -13,6 +13,9 @@ use serde::de::DeserializeOwned;
 pub trait Keyed: Serialize + DeserializeOwned {
     /// The keyspace of this type. No two types may share one.
     const KEYSPACE: Keyspace;
+    /// Whether storage may buffer the writes, like those of calls. Set it for a type that is written
+    /// for many calls: any other write flushes the buffer.
+    const IS_BUFFERED: bool = false;
 }
 
 /// The key range of one record type. The numbers are part of the storage format.
@@ -26,6 +29,10 @@ pub enum Keyspace {
     AuditEntries = 2,
     /// [`crate::access::AuditChain`], by name.
     AuditChains = 85,
+    /// [`crate::access::AuthToken`], by tenant.
+    AuthTokens = 90,
+    /// [`crate::access::DefinedTenants`], under the empty key.
+    DefinedTenants = 91,
     /// [`crate::privacy::CdrErasure`], by the ID of the CDR.
     CdrErasures = 86,
     /// [`crate::privacy::TraceCutoff`], by node.
@@ -75,6 +82,22 @@ pub enum Keyspace {
     /// [`crate::proposal::RememberedReply`], by the index that the proposer had seen and the
     /// command's ID.
     Replies = 17,
+    /// [`crate::delivery::WebhookTable`], under the empty key.
+    Webhooks = 110,
+    /// [`crate::delivery::Queue`], by [`crate::delivery::QueueId::key`].
+    DeliveryQueues = 111,
+    /// [`crate::delivery::Delivery`], by queue, list and number.
+    Deliveries = 112,
+    /// [`crate::event::Event`], by [`crate::stream::EventRing::event_key`].
+    Events = 50,
+    /// [`crate::stream::EventRing`], by scope.
+    EventRings = 51,
+    /// [`crate::stream::TakeoverCursor`], by slot.
+    TakeoverCursors = 52,
+    /// [`crate::stream::StreamInterests`], under the empty key.
+    StreamInterests = 53,
+    /// [`crate::stream::PartyPrices`], by the ID of the call.
+    PartyPrices = 54,
 }
 
 /// The result of a scan: records with their keys.

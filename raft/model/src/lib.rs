@@ -19,8 +19,10 @@ mod cidr;
 pub mod command;
 mod criteria;
 pub mod deck;
+pub mod delivery;
 mod dialed;
 pub mod duration;
+pub mod event;
 mod flow;
 mod format;
 pub mod hash;
@@ -42,6 +44,7 @@ pub mod rejected;
 mod resolution;
 mod standalone;
 mod state;
+pub mod stream;
 mod time;
 mod wait;
 

@@ -36,6 +36,9 @@ pub const SLOT_HISTORY: usize = 32;
 /// The maximum number of targets of one call.
 pub const MAX_TARGETS: usize = 16;
 
+/// The maximum length of the text of a cause that a script stores, in bytes.
+pub const MAX_CAUSE_BYTES: usize = 512;
+
 /// The maximum number of consecutive redirects.
 pub const MAX_REDIRECTS: u8 = 5;
 

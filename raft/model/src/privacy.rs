@@ -81,7 +81,10 @@ impl PersonalNumber {
             };
             fields |= u16::from(is_erased) << field as u16;
         }
-        (fields != 0).then_some(CdrErasure { id: cdr.id, fields })
+        let mut metadata = cdr.details.program.iter().flat_map(|it| &it.metadata);
+        let is_found = fields != 0
+            || metadata.any(|(key, value)| self.is_in_field(key) || self.is_in_field(value));
+        is_found.then_some(CdrErasure { id: cdr.id, fields })
     }
 
     fn in_field(&self, field: &str) -> Match {
@@ -157,10 +160,12 @@ enum CdrField {
     User,
     CallerCallId,
     Cause,
+    ProgramFrom,
+    ProgramTo,
 }
 
 impl CdrField {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 13] = [
         Self::From,
         Self::ReceivedFrom,
         Self::SentCaller,
@@ -172,15 +177,19 @@ impl CdrField {
         Self::User,
         Self::CallerCallId,
         Self::Cause,
+        Self::ProgramFrom,
+        Self::ProgramTo,
     ];
 
     /// Returns the field with the routed number of the party that this field describes.
     const fn party(self) -> Option<Self> {
         match self {
-            Self::From | Self::ReceivedFrom | Self::SentCaller | Self::VerifiedCaller => {
-                Some(Self::From)
-            }
-            Self::To | Self::ReceivedTo | Self::SentCallee => Some(Self::To),
+            Self::From
+            | Self::ReceivedFrom
+            | Self::SentCaller
+            | Self::VerifiedCaller
+            | Self::ProgramFrom => Some(Self::From),
+            Self::To | Self::ReceivedTo | Self::SentCallee | Self::ProgramTo => Some(Self::To),
             Self::DivertedBy | Self::User | Self::CallerCallId | Self::Cause => None,
         }
     }
@@ -199,6 +208,8 @@ impl CdrField {
             Self::User => Some(details.user.as_ref()?.as_str()),
             Self::CallerCallId => Some(&cdr.caller_call_id),
             Self::Cause => Some(cdr.cause.text.as_str()),
+            Self::ProgramFrom => Some(&details.program.as_ref()?.from),
+            Self::ProgramTo => Some(&details.program.as_ref()?.to),
         }
     }
 
@@ -223,6 +234,8 @@ impl CdrField {
             Self::SentCallee => (details.sent_callee.as_mut(), ERASED),
             Self::DivertedBy => (details.diverted_by.as_mut(), ERASED_URI),
             Self::CallerCallId => (Some(&mut cdr.caller_call_id), ERASED),
+            Self::ProgramFrom => (details.program.as_mut().map(|it| &mut it.from), ERASED),
+            Self::ProgramTo => (details.program.as_mut().map(|it| &mut it.to), ERASED),
             Self::User => {
                 details.user = None;
                 return;
@@ -257,8 +270,10 @@ impl CdrErasure {
         InterimRecord::key(id)
     }
 
-    /// Erases the fields. Times, durations, trunks, rates and amounts stay as they are.
+    /// Erases the fields, and always the client's metadata, which may identify the person in any
+    /// form. Times, durations, trunks, rates and amounts stay as they are.
     pub fn apply(self, cdr: &mut Cdr) {
+        cdr.details.program.iter_mut().for_each(|it| it.metadata.clear());
         let fields = CdrField::ALL.into_iter().filter(|it| self.fields & (1 << *it as u16) != 0);
         fields.for_each(|field| field.erase(cdr));
     }

@@ -41,6 +41,11 @@ pub trait State {
 
     /// Returns the record of this type under a key.
     fn keyed<R: Keyed>(&self, key: &[u8]) -> Result<Option<R>, Self::Error>;
+    /// Returns the record of this type under the empty key, or its default. Storage keeps it
+    /// decoded in memory, so every call can afford to read it.
+    fn cached<R: Keyed + Default + Send + Sync + 'static>(&self) -> Result<Arc<R>, Self::Error> {
+        Ok(Arc::new(self.keyed(&[])?.unwrap_or_default()))
+    }
     /// Returns up to `limit` records of this type, in key order, starting at the key `from`.
     fn scan_keyed<R: Keyed>(
         &self,

@@ -1,8 +1,8 @@
 use holdline_model::access::{
     AccessCommand, AccessRole, ApiToken, ApiTokenError, AuditChain, AuditEntry, AuditEvent,
-    AuditKind, AuditRetention,
+    AuditKind, AuditRetention, AuthToken, DefinedTenants,
 };
-use holdline_model::{Rejection, State as _};
+use holdline_model::{Rejection, SetConfig, State as _};
 
 use super::*;
 
@@ -165,4 +165,29 @@ fn a_configuration_that_the_cluster_creates_is_audited() {
         cluster.run(&Command::SetConfig(Box::new(super::config::command(version))));
     }
     assert_eq!(cluster.chain("*/none/change").len(), 1);
+}
+
+#[test]
+fn the_first_auth_token_is_kept_until_it_is_rotated_or_its_tenant_comes_or_goes() {
+    let mut cluster = Cluster::new();
+    let mut version = 0;
+    let mut define = |cluster: &mut Cluster, tenants: &[&str]| {
+        version += 1;
+        let tenants = DefinedTenants(tenants.iter().map(|it| (*it).into()).collect());
+        let set = SetConfig { tenants, ..config::command(config::version(version)) };
+        cluster.run(&Command::SetConfig(Box::new(set))).entry().unwrap().unwrap();
+        cluster.state.keyed::<AuthToken>(b"acme").unwrap().map(|it| it.encrypted[0])
+    };
+    let put = |cluster: &mut Cluster, byte, is_rotation| {
+        let token = AuthToken { tenant: "acme".into(), encrypted: vec![byte] };
+        cluster.access(AccessCommand::PutAuthToken { token, is_rotation }).unwrap();
+        cluster.state.keyed::<AuthToken>(b"acme").unwrap().unwrap().encrypted[0]
+    };
+    define(&mut cluster, &["acme"]);
+    let kept = [(1, false), (2, false), (3, true)].map(|it| put(&mut cluster, it.0, it.1));
+    assert_eq!(kept, [1, 1, 3]);
+    assert_eq!(define(&mut cluster, &["acme", "other"]), Some(3));
+    assert_eq!(define(&mut cluster, &["other"]), None);
+    put(&mut cluster, 4, false);
+    assert_eq!(define(&mut cluster, &["acme"]), None, "a token that raced with the removal");
 }

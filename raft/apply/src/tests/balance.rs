@@ -16,7 +16,7 @@ use super::calls::{answer, end, fail};
 use super::*;
 
 const DAY_MS: u64 = 86_400_000;
-const PER_SECOND: RateTerms = RateTerms {
+pub(super) const PER_SECOND: RateTerms = RateTerms {
     per_minute: Price::from_millionths(600_000),
     connect_fee: Price(0),
     minimum_s: 1,
@@ -24,7 +24,7 @@ const PER_SECOND: RateTerms = RateTerms {
 };
 const PER_MINUTE: RateTerms = RateTerms { minimum_s: 60, increment_s: 60, ..PER_SECOND };
 
-fn cents(cents: i128) -> Money {
+pub(super) fn cents(cents: i128) -> Money {
     Money(cents * Money::ONE.0 / 100)
 }
 
@@ -39,7 +39,7 @@ fn prepaid(balance: i128) -> Cluster {
     cluster
 }
 
-fn admission(call: u64, terms: RateTerms) -> Box<Admit> {
+pub(super) fn admission(call: u64, terms: RateTerms) -> Box<Admit> {
     let CallChange::Admit(mut admit) = admit() else { unreachable!() };
     let (deck, version, prefix) = ("retail".into(), RatesId([1; 16]), "1".into());
     let rate = Rate { deck, version, prefix, terms, exchange_rate: None, currency: None };

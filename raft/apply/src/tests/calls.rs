@@ -38,7 +38,7 @@ pub(super) fn answer() -> CallChange {
     }))
 }
 
-fn attempt(index: u16) -> CallChange {
+pub(super) fn attempt(index: u16) -> CallChange {
     CallChange::Attempt(Box::new(Attempt {
         index,
         targets: Vec::new(),

@@ -20,6 +20,7 @@ fn set(cluster: &mut Cluster, config: ConfigVersion) -> Reply {
 
 pub(super) fn command(config: ConfigVersion) -> SetConfig {
     SetConfig {
+        tenants: holdline_model::access::DefinedTenants::default(),
         customers: holdline_model::limit::CustomerLimits::default(),
         config,
         limits: LimitConfig::default(),
@@ -27,6 +28,7 @@ pub(super) fn command(config: ConfigVersion) -> SetConfig {
         spend_limits: std::collections::BTreeMap::new(),
         cdr_keep_ms: limits::DEFAULT_CDR_KEEP_MS,
         sinks: Vec::new(),
+        webhooks: Vec::new(),
         if_unconfirmed: false,
         at: Millis(1_000),
     }

@@ -200,6 +200,7 @@ fn transfer() -> CallChange {
         demand: Demand { called: COSTLY.to_owned(), ..Demand::default() },
         decision: Some(decision(60)),
         max_duration: None,
+        order: None,
     };
     let refer = Some(Refer { cseq: 2, is_subscribed: false });
     dial.transfer = Some(Transfer { leg: CALLEE, refer, charge: Some(charge) }.into());

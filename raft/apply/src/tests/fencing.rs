@@ -8,7 +8,7 @@ use holdline_model::{
 use super::calls::{answer, end};
 use super::{CALL, Cluster, admit, call_command};
 
-fn take_over(cluster: &mut Cluster, expected: u64, to: u64) -> Reply {
+pub(super) fn take_over(cluster: &mut Cluster, expected: u64, to: u64) -> Reply {
     cluster.run(&Command::TransferSlots(TransferSlots {
         moves: vec![SlotMove { slot: CALL.slot, expected: Epoch(expected), to: NodeId(to) }],
         reason: TransferReason::Failure,

@@ -1,11 +1,13 @@
 //! Parties that the switch dials by itself, and its own re-INVITEs.
 
 use bytes::Bytes;
-use holdline_model::limit::{ConcurrentConfig, Dimension, LimitConfig, Match};
+use holdline_model::limit::{ConcurrentConfig, Demand, Dimension, LimitConfig, Match};
+use holdline_model::program::{Destination, DialVerb, Instructions, Origin, Program, Verb};
 use holdline_model::{
-    Accepted, AckBody, CallChange, CallRecord, Cancel, CancelCause, Cause, Controller, Dial,
-    Disposition, Fail, HangupBy, LegId, LegState, LocalRequest, Millis, NewTarget, Offer,
-    OfferAnswered, Phase, Rejection, Reply, Sdp, Side, Target, limits,
+    Accepted, AckBody, CallChange, CallRecord, Cancel, CancelCause, Cause, Charge, Controller,
+    Dial, Disposition, Fail, HangupBy, LegId, LegState, LocalRequest, Millis, NewTarget, Offer,
+    OfferAnswered, Phase, Rejection, Reply, Script, ScriptChange, Sdp, Side, Target, Transfer,
+    TransferKind, limits,
 };
 
 use super::calls::{CALLEE, CALLER, answer, dialog, end, fail};
@@ -72,13 +74,48 @@ pub(super) fn replacement() -> Vec<CallChange> {
     changes
 }
 
+/// Returns a program that rings two parties at once, and then two in turn.
+pub(super) fn program(origin: Origin) -> Box<Program> {
+    let party = Destination::Number("+49".to_owned());
+    let dial = DialVerb { parties: vec![party.clone(); 2], ..DialVerb::to(party) };
+    let verbs =
+        vec![Verb::Dial(dial.clone()), Verb::Dial(DialVerb { is_sequential: true, ..dial })];
+    let (dialect, from, to, metadata, callback) = Default::default();
+    let (tenant, script) = ("acme".into(), Script::new(Instructions::Verbs(verbs)));
+    Box::new(Program { tenant, origin, dialect, from, to, metadata, callback, script })
+}
+
+/// Returns the change with which a script dials a party.
+pub(super) fn scripted(side: Side, targets: Vec<Target>) -> CallChange {
+    let charge = Charge {
+        kind: TransferKind::Dial,
+        order: None,
+        tenant: "acme".into(),
+        trunk: Target::USERS.into(),
+        source: flow("127.0.0.32:5060").peer,
+        call_id: String::new(),
+        from: "sip:desk@h".to_owned(),
+        to: "sip:+49@h".to_owned(),
+        demand: Demand::default(),
+        decision: None,
+        max_duration: None,
+    };
+    let transfer = Some(Box::new(Transfer { leg: CALLEE, refer: None, charge: Some(charge) }));
+    CallChange::Dial(Box::new(Dial { transfer, ..*party(side, targets) }))
+}
+
+pub(super) fn skipped() -> CallChange {
+    CallChange::Script(Box::new(ScriptChange::Skipped(failure(0, false).cause)))
+}
+
 /// Returns the changes of a call that the switch originates.
 pub(super) fn origination() -> Vec<CallChange> {
     let CallChange::Admit(mut admit) = admit() else { panic!("not an admission") };
-    admit.callee = Some(party(Side::Callee, vec![target("out-3")]));
+    admit.program = Some(program(Origin::Api));
     let first = LegId::Outbound(0);
-    let mut changes = vec![CallChange::Admit(admit), accepted(0)];
-    changes.extend([dial("out-3"), accepted(1), offer(first, NEW), offer_answered(first, 200)]);
+    let dial = scripted(Side::Caller, vec![Target { party: 2, ..target("out-3") }]);
+    let mut changes = vec![CallChange::Admit(admit), accepted(0), skipped()];
+    changes.extend([dial, accepted(1), offer(first, NEW), offer_answered(first, 200)]);
     changes
 }
 
@@ -145,26 +182,16 @@ fn an_end_is_replaced_only_when_the_other_end_has_accepted_the_new_sdp() {
 }
 
 #[test]
-fn an_originated_call_is_billed_from_the_connection_of_both_parties() {
-    assert_eq!(Cluster::after(&origination()[..2]).busy_trunks(), ["out-1"]);
-    assert_eq!(Cluster::after(&origination()[..5]).record().phase, Phase::Inviting);
+fn each_party_of_an_originated_call_is_billed_from_its_own_answer() {
+    let answered = Cluster::after(&origination()[..2]);
+    assert_eq!(answered.busy_trunks(), ["out-1"]);
+    assert_eq!(answered.record().phase, Phase::Confirmed);
     let mut cluster = Cluster::after(&origination());
-    assert_eq!(cluster.record().phase, Phase::Confirmed);
     assert_eq!(cluster.busy_trunks(), ["out-1", "out-3"]);
     assert!(matches!(cluster.next(end(HangupBy::Admin)), Reply::Ended(_)));
-    let cdr = &cluster.state.cdrs[0];
-    assert_eq!((cdr.answered_at, cdr.duration_ms), (Some(Millis(6_000)), 1_000));
-    assert_eq!(cdr.trunk_out, Some("out-3".into()));
+    let billed = cluster.state.cdrs.iter().map(|it| (it.trunk_out.as_deref(), it.duration_ms));
+    assert_eq!(billed.collect::<Vec<_>>(), [(Some("out-1"), 6_000), (Some("out-3"), 3_000)]);
     assert!(cluster.busy_trunks().is_empty());
-}
-
-#[test]
-fn a_failed_origination_releases_every_party_that_has_answered() {
-    for (steps, attempt, answered) in [(2, 0, 1), (2, 1, 1), (3, 1, 1), (5, 1, 2)] {
-        let mut cluster = Cluster::after(&origination()[..steps]);
-        assert!(matches!(cluster.next(CallChange::Fail(failure(attempt, false))), Reply::Ended(_)));
-        assert_eq!(cluster.legs(), vec![LegState::Releasing; answered], "{steps}");
-    }
 }
 
 #[test]
@@ -256,7 +283,11 @@ fn changes_out_of_order_are_rejected() {
         (&replacement[..5], offer_answered(CALLER, 200)),
         (&origination[..1], answer()),
         (&origination[..1], dial("out-3")),
-        (&origination[..3], CallChange::DialFailed(failure(1, false))),
+        (&origination[..1], skipped()),
+        (&origination[..2], dial("out-3")),
+        (&origination[..2], scripted(Side::Callee, vec![target("out-3")])),
+        (&origination[..3], CallChange::DialFailed(failure(0, false))),
+        (&origination[..4], skipped()),
     ] {
         let reply = Cluster::after(before).next(change.clone());
         assert!(matches!(reply, Reply::Rejected(_)), "{} after {}", change.name(), before.len());

@@ -2,11 +2,14 @@
 
 mod access;
 mod balance;
+mod call_keys;
 mod calls;
 mod cdrs;
 mod config;
 mod customers;
 mod deck;
+mod deliveries;
+mod events;
 mod fencing;
 mod joining;
 mod media;

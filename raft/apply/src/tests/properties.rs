@@ -4,17 +4,19 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use holdline_model::program::Origin;
 use holdline_model::{
     Attempt, BranchFailed, CallChange, CallId, Cancel, CancelCause, Command, Early, Epoch,
-    Exchange, HangupBy, LegId, LocalRequest, Millis, NodeId, Phase, Pracked, Reply, Side, SlotId,
-    SlotMove, Target, TransferReason, TransferSlots, Updated, limits,
+    Exchange, HangupBy, LegId, LocalRequest, Millis, NodeId, Phase, Pracked, Reply, ScriptChange,
+    Side, SlotId, SlotMove, Target, TransferReason, TransferSlots, Updated, limits,
 };
 use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::calls::{answer, end};
 use super::joining::{
-    accepted, failure, offer, offer_answered, origination, party, replacement, retargeted,
+    accepted, failure, offer, offer_answered, origination, party, program, replacement, retargeted,
+    scripted, skipped,
 };
 use super::session::reinvited;
 use super::{Cluster, admit, call_command, node_up, target};
@@ -47,10 +49,11 @@ fn targets() -> impl Strategy<Value = Vec<Target>> {
 }
 
 fn admission() -> impl Strategy<Value = CallChange> {
-    let callee = prop::option::of((select(&Side::BOTH[..]), targets()));
-    (targets(), callee).prop_map(|(targets, callee)| {
+    let origin = prop::option::of(select(&[Origin::Inbound, Origin::Api][..]));
+    (targets(), origin).prop_map(|(mut targets, origin)| {
+        targets.retain(|_| origin != Some(Origin::Inbound));
         let CallChange::Admit(mut admit) = admit() else { panic!("not an admission") };
-        (admit.targets, admit.callee) = (targets, callee.map(|(side, to)| party(side, to)));
+        (admit.targets, admit.program) = (targets, origin.map(program));
         CallChange::Admit(admit)
     })
 }
@@ -84,6 +87,17 @@ fn dialing() -> impl Strategy<Value = CallChange> {
         (leg(), leg()).prop_map(|(to, of)| offer(to, of)),
         (leg(), select(&[200, 200, 488, 491][..])).prop_map(|(to, it)| offer_answered(to, it)),
         Just(CallChange::Released),
+    ]
+}
+
+fn scripting() -> impl Strategy<Value = CallChange> {
+    let dropped = |by| ScriptChange::Dropped { by, cause: failure(0, false).cause };
+    prop_oneof![
+        4 => (select(&Side::BOTH[..]), targets()).prop_map(|(side, to)| scripted(side, to)),
+        1 => Just(skipped()),
+        1 => Just(CallChange::Cancel(Cancel { cause: CancelCause::NoAnswer })),
+        1 => select(&[HangupBy::Callee, HangupBy::Timer][..])
+            .prop_map(move |by| CallChange::Script(Box::new(dropped(by)))),
     ]
 }
 
@@ -122,12 +136,12 @@ fn ending() -> impl Strategy<Value = CallChange> {
 }
 
 fn change() -> impl Strategy<Value = CallChange> {
-    prop_oneof![1 => admission(), 10 => dialing(), 2 => in_dialog(), 2 => ending()]
+    prop_oneof![1 => admission(), 10 => dialing(), 3 => scripting(), 2 => in_dialog(), 2 => ending()]
 }
 
 /// Generates the first steps of a call, so that every state of a join is a likely starting point.
 fn start() -> impl Strategy<Value = Vec<CallChange>> {
-    let valid = (select(vec![replacement(), origination()]), 1usize..8);
+    let valid = (select(vec![replacement(), origination()]), 1usize..9);
     prop_oneof![
         valid.prop_map(|(changes, steps)| changes.into_iter().take(steps).collect()),
         admission().prop_map(|admission| vec![admission]),
@@ -189,7 +203,8 @@ proptest! {
             step(&mut cluster, call, CallChange::Fail(failure(0, false)));
             step(&mut cluster, call, end(HangupBy::Admin));
         }
-        prop_assert_eq!(cluster.state.cdrs.len(), cluster.state.calls.len());
+        let billed = cluster.state.calls.values().map(|it| 1 + it.charged().len());
+        prop_assert_eq!(cluster.state.cdrs.len(), billed.sum::<usize>());
         prop_assert!(cluster.state.limits.view().concurrent[0].fullest.is_empty());
     }
 
@@ -209,7 +224,7 @@ proptest! {
         }
         prop_assert_eq!(&one.state, &other.state);
         let mut billed = BTreeMap::new();
-        for cdr in &one.state.cdrs {
+        for cdr in one.state.cdrs.iter().filter(|cdr| cdr.details.kind.is_none()) {
             *billed.entry(cdr.call).or_insert(0) += 1;
         }
         prop_assert!(billed.values().all(|count| *count == 1));

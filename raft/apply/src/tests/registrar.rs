@@ -8,7 +8,7 @@ use holdline_model::{
 
 use super::*;
 
-fn aor(user: &str) -> Aor {
+pub(super) fn aor(user: &str) -> Aor {
     Aor::new(user, "example.com").expect("an address")
 }
 
@@ -44,7 +44,7 @@ fn binding(contact: &str, call_id: &str, cseq: u32, until: u64) -> Binding {
     }
 }
 
-fn register(request: u128, cseq: u32, changes: Vec<BindingChange>) -> Register {
+pub(super) fn register(request: u128, cseq: u32, changes: Vec<BindingChange>) -> Register {
     Register {
         aor: aor("alice"),
         slot: SlotId(0),
@@ -58,11 +58,11 @@ fn register(request: u128, cseq: u32, changes: Vec<BindingChange>) -> Register {
     }
 }
 
-fn put(contact: &str, cseq: u32, until: u64) -> BindingChange {
+pub(super) fn put(contact: &str, cseq: u32, until: u64) -> BindingChange {
     BindingChange::Put(Box::new(binding(contact, "reg", cseq, until)))
 }
 
-fn with_users() -> Cluster {
+pub(super) fn with_users() -> Cluster {
     let mut cluster = Cluster::new();
     for name in ["alice", "bob"] {
         let command = PutUser { record: user(name), replace: false };
@@ -250,7 +250,7 @@ fn expired_bindings_are_swept_and_do_not_count_towards_the_limit() {
 fn removing_a_user_removes_their_bindings() {
     let mut cluster = with_users();
     run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 9_000)]));
-    let remove = Command::RemoveUser(RemoveUser { aor: aor("alice") });
+    let remove = Command::RemoveUser(RemoveUser { aor: aor("alice"), at: Millis(2_000) });
     assert!(matches!(cluster.run(&remove), Reply::At(_)));
     assert_eq!(cluster.run(&remove), Reply::Rejected(Rejection::UnknownUser));
     assert!(cluster.state.locations.is_empty());
@@ -263,7 +263,7 @@ fn an_administrator_removes_one_binding_or_all() {
     run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 9_000), put("sip:b", 1, 9_000)]));
     let remove = |key: Option<&str>| {
         let key = key.map(str::to_owned);
-        Command::RemoveBindings(RemoveBindings { aor: aor("alice"), key })
+        Command::RemoveBindings(RemoveBindings { aor: aor("alice"), key, at: Millis(2_000) })
     };
     assert_eq!(cluster.run(&remove(Some("sip:x"))), Reply::Count(0));
     assert_eq!(cluster.run(&remove(Some("sip:a"))), Reply::Count(1));

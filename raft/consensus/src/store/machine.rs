@@ -18,9 +18,8 @@ use holdline_storage::{StateBatch, StateStore};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
-use tokio::sync::broadcast;
 
-use crate::applied::AppliedEffect;
+use crate::applied::{AppliedEffect, Publisher};
 use crate::clock;
 use crate::store::decode;
 use crate::store::mark::{from_bytes, to_bytes};
@@ -35,7 +34,7 @@ use crate::types::{
 pub(crate) struct StateMachine {
     state: Arc<StateStore>,
     snapshots: Snapshots,
-    applied: broadcast::Sender<AppliedEffect>,
+    applied: Publisher,
     entries: Counter,
     commands: Counter,
     seconds: Histogram,
@@ -59,7 +58,7 @@ impl StateMachine {
     pub(crate) fn new(
         state: Arc<StateStore>,
         snapshots: Snapshots,
-        applied: broadcast::Sender<AppliedEffect>,
+        applied: Publisher,
     ) -> Self {
         let entries = holdline_metrics::applied_entries_total();
         let commands = holdline_metrics::applied_commands_total();
@@ -81,13 +80,8 @@ impl StateMachine {
         for (responder, replies) in work.replies {
             responder.send(replies);
         }
-        work.actions.into_iter().for_each(|action| self.publish(AppliedEffect::Action(action)));
+        work.actions.into_iter().for_each(|action| self.applied.publish(AppliedEffect::Action(action)));
         Ok(())
-    }
-
-    fn publish(&self, effect: AppliedEffect) {
-        // There is no subscriber during the replay at startup.
-        let _subscribers = self.applied.send(effect);
     }
 }
 
@@ -171,7 +165,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> io::Result<()> {
         self.snapshots.install(&self.state, snapshot).await?;
         let index = meta.last_log_id.map_or(0, |id| id.index);
-        self.publish(AppliedEffect::Replaced { index });
+        self.applied.publish(AppliedEffect::Replaced { index });
         Ok(())
     }
 

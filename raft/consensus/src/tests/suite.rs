@@ -10,7 +10,6 @@ use holdline_storage::{
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
-use tokio::sync::broadcast;
 use tokio_util::task::TaskTracker;
 
 use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine};
@@ -35,7 +34,7 @@ where
         log.note_state_flushed(u64::MAX);
         let tasks = TaskTracker::new();
         let snapshots = Snapshots::new(snapshots, group, tasks.clone());
-        let machine = StateMachine::new(Arc::clone(&state), snapshots, broadcast::Sender::new(1));
+        let machine = StateMachine::new(Arc::clone(&state), snapshots, Default::default());
         Ok((
             directory,
             LogStorage::new(log, state, 4 << 20, tasks, PendingSyncs::default()),

@@ -3,7 +3,7 @@
 //! tenants have one.
 
 use holdline_model::Name;
-use holdline_model::limit::{Capacity, Tokens};
+use holdline_model::limit::{ApiRate, Capacity, Tokens};
 
 use super::LimitPlan;
 use crate::BucketShape;
@@ -15,8 +15,8 @@ pub(crate) const TRUNK_CHANNELS: &str = "trunk.channels";
 pub(crate) const LOGIN: &str = "account.auth_failures";
 
 /// The names of these limits, which no configured limit may have.
-pub(crate) const BUILT_IN: [&str; 5] =
-    [TENANT_CPS, TENANT_CHANNELS, TRUNK_CPS, TRUNK_CHANNELS, LOGIN];
+pub(crate) const BUILT_IN: [&str; 6] =
+    [TENANT_CPS, TENANT_CHANNELS, TRUNK_CPS, TRUNK_CHANNELS, LOGIN, ApiRate::LIMIT];
 
 impl LimitPlan {
     /// Returns the limits of a tenant.
@@ -35,6 +35,7 @@ impl LimitPlan {
     pub(crate) fn shape_of(&self, limit: &str, key: &str) -> Option<BucketShape> {
         match limit {
             LOGIN => self.login_shape(),
+            ApiRate::LIMIT => Some(self.api_shape(key)),
             TENANT_CPS | TRUNK_CPS => self.cps_shape(limit, key),
             _ => self.per_key.iter().find(|it| it.name.as_str() == limit).map(|it| it.shape),
         }
@@ -47,6 +48,18 @@ impl LimitPlan {
         Some(BucketShape { rate: size / 1_000, size })
     }
 
+    /// Returns the rate of a tenant's API requests.
+    #[must_use]
+    pub fn api_rate(&self, tenant: &str) -> ApiRate {
+        self.customers.api_rates.get(tenant).copied().unwrap_or(self.customers.api_rate)
+    }
+
+    pub(crate) fn api_shape(&self, tenant: &str) -> BucketShape {
+        let ApiRate { per_second, burst } = self.api_rate(tenant);
+        let [per_second, size] = [per_second, burst].map(|it| u64::from(it) * Tokens::ONE.0);
+        BucketShape { rate: per_second / 1_000, size }
+    }
+
     pub(crate) fn login_shape(&self) -> Option<BucketShape> {
         let limit = self.customers.logins;
         let [per_hour, size] =
@@ -56,7 +69,7 @@ impl LimitPlan {
 
     /// Returns whether a per-key limit of this name exists.
     pub(crate) fn has_per_key(&self, name: &Name) -> bool {
-        [TENANT_CPS, TRUNK_CPS, LOGIN].contains(&name.as_str())
+        [TENANT_CPS, TRUNK_CPS, LOGIN, ApiRate::LIMIT].contains(&name.as_str())
             || self.per_key.iter().any(|it| it.name == *name)
     }
 }

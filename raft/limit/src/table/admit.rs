@@ -171,7 +171,10 @@ impl LimitTable {
         record: &CallRecord,
         is_new_party: bool,
     ) -> Result<(), LimitRejection> {
-        let party = record.charged_party(LegId::Outbound(record.attempt));
+        // A new party may have been added to the round of another.
+        let newest = record.charged().last().filter(|_| is_new_party);
+        let index = newest.map_or(record.attempt, |party| party.tried.start);
+        let party = record.charged_party(LegId::Outbound(index));
         let tenant = party.map_or(&record.admission.tenant, |it| &it.charge.tenant);
         let is_exempt = party.is_none() && record.admission.demand.bypasses_limits();
         if is_exempt || self.is_unrestricted(tenant) {
@@ -180,7 +183,7 @@ impl LimitTable {
         let new =
             party.filter(|_| is_new_party).map(|it| (&it.charge, Payer::of_party(record, it)));
         new.iter().try_for_each(|(_, payer)| self.check_suspension(payer))?;
-        self.attempt(record).map_or(Ok(()), Err)?;
+        self.attempt_at(record, index).map_or(Ok(()), Err)?;
         if let Some((charge, _)) = &new {
             let (payer, utc) =
                 (AdmissionRequest::of_charge(charge), record.admission.utc_offset.to_utc(at));
@@ -192,7 +195,7 @@ impl LimitTable {
         if let Some((charge, _)) = &new {
             tokens = self.check_rate_limits(&AdmissionRequest::of_charge(charge).request())?;
         }
-        if let Some(target) = record.targets.get(usize::from(record.attempt)) {
+        if let Some(target) = record.targets.get(usize::from(index)) {
             let trunk = self.calls.trunks.resolve(&target.trunk);
             if !self.calls.is_on_trunk((record.call, party.map(|it| it.tried.start)), trunk) {
                 self.check_cps(TRUNK_CPS, trunk, &mut tokens)?;

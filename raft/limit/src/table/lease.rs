@@ -2,13 +2,22 @@
 
 use std::sync::Arc;
 
-use holdline_model::limit::{LeaseTokens, LimitConfigError, TokenGrant, Tokens};
+use holdline_model::limit::{ApiRate, LeaseTokens, LimitConfigError, TokenGrant, Tokens};
 use holdline_model::{Name, Rejection};
 
 use super::LimitTable;
 use crate::change::LimitRecord;
 use crate::lease::{EXPIRY_FACTOR, LeaseKey, TokenLease};
 use crate::tree::TokenSources;
+
+/// The bucket that tokens are leased from.
+#[derive(Clone, Copy)]
+enum Source<'a> {
+    /// That of a class, by its index in the plan.
+    Class(usize),
+    /// That of a tenant's API requests.
+    Tenant(&'a str),
+}
 
 impl LimitTable {
     /// Settles the tokens that a node reports as spent or returned, then grants as much of its
@@ -18,10 +27,10 @@ impl LimitTable {
     /// # Errors
     /// [`Rejection::Limits`] if the class does not exist.
     pub fn lease(&mut self, command: &LeaseTokens) -> Result<TokenGrant, Rejection> {
-        let Some(at) = self.plan.class_named(&command.class) else {
+        let source = self.source(&command.class).ok_or_else(|| {
             let error = LimitConfigError::UnknownClass { class: command.class.clone() };
-            return Err(Rejection::Limits(Box::new(error)));
-        };
+            Rejection::Limits(Box::new(error))
+        })?;
         self.advance(command.node, command.at);
         self.expire_leases();
         let key = LeaseKey { node: command.node, class: command.class.clone() };
@@ -34,12 +43,15 @@ impl LimitTable {
             }
         };
         if command.request <= lease.request {
-            return Ok(self.grant(lease.granted, lease.granted, at));
+            return Ok(self.grant(lease.granted, lease.granted, source));
         }
         let plan = Arc::clone(&self.plan);
-        lease.spend(&plan, &mut self.levels, command.spent.0);
+        self.spend(&key, &mut lease, command.spent.0);
         lease.return_tokens(&plan, &mut self.levels, command.returned.0);
-        let granted = self.lend(at, command.want, &mut lease);
+        let granted = match source {
+            Source::Class(at) => self.lend(at, command.want, &mut lease),
+            Source::Tenant(tenant) => self.lend_requests(tenant, &key, command.want, &mut lease),
+        };
         let now_ms = self.clock.now_ms();
         lease.request = command.request;
         lease.granted = granted;
@@ -47,7 +59,44 @@ impl LimitTable {
         self.leases.insert(key.clone(), lease);
         self.dirty.extend([LimitRecord::Levels, LimitRecord::Lease(key)]);
         self.assert_leases();
-        Ok(self.grant(granted, command.want, at))
+        Ok(self.grant(granted, command.want, source))
+    }
+
+    fn source<'a>(&self, class: &'a str) -> Option<Source<'a>> {
+        let configured = self.plan.class_named(class).map(Source::Class);
+        configured.or_else(|| ApiRate::tenant_of(class).map(Source::Tenant))
+    }
+
+    /// Marks leased tokens as spent. Only now do they leave a tenant's bucket, which refills them.
+    fn spend(&mut self, key: &LeaseKey, lease: &mut TokenLease, amount: u64) {
+        let spent = amount.min(lease.held().0);
+        lease.spend(&self.plan, &mut self.levels, amount);
+        if let (Some(Source::Tenant(tenant)), 1..) = (self.source(&key.class), spent) {
+            let (limit, shape) = (ApiRate::LIMIT.into(), self.plan.api_shape(tenant));
+            let (key, mut bucket) = self.buckets.peek((&limit, shape), tenant, self.now_ms());
+            bucket.take(spent);
+            self.dirty.insert(LimitRecord::Bucket(key.clone()));
+            self.buckets.put(shape, key, bucket);
+        }
+    }
+
+    /// Grants whole tokens from the part of a tenant's bucket that no lease holds.
+    fn lend_requests(
+        &self,
+        tenant: &str,
+        key: &LeaseKey,
+        want: Tokens,
+        lease: &mut TokenLease,
+    ) -> Tokens {
+        let (limit, shape) = (ApiRate::LIMIT.into(), self.plan.api_shape(tenant));
+        let (_, bucket) = self.buckets.peek((&limit, shape), tenant, self.now_ms());
+        let others = self.leases.iter().filter(|(it, _)| it.class == key.class && *it != key);
+        let own = lease.held().0;
+        let held = others.fold(own, |sum, (_, it)| sum.saturating_add(it.held().0));
+        let free = bucket.level(shape).saturating_sub(held);
+        let granted = want.0.min(free - free % Tokens::ONE.0);
+        lease.buckets = vec![(key.class.clone(), own.saturating_add(granted))];
+        Tokens(granted)
     }
 
     /// Grants as much of `want` as is available, halving the amount each time it does not fit.
@@ -70,8 +119,11 @@ impl LimitTable {
         Tokens(granted)
     }
 
-    fn grant(&self, granted: Tokens, want: Tokens, class: usize) -> TokenGrant {
-        let rate = self.plan.classes.get(class).map_or(0, |class| class.assured);
+    fn grant(&self, granted: Tokens, want: Tokens, source: Source<'_>) -> TokenGrant {
+        let rate = match source {
+            Source::Class(at) => self.plan.classes.get(at).map_or(0, |class| class.assured),
+            Source::Tenant(tenant) => self.plan.api_shape(tenant).rate,
+        };
         let missing = want.0.saturating_sub(granted.0);
         TokenGrant {
             granted,
@@ -111,8 +163,7 @@ impl LimitTable {
     /// Removes a lease and counts its tokens as spent.
     pub(super) fn drop_lease(&mut self, key: &LeaseKey) {
         if let Some(mut lease) = self.leases.remove(key) {
-            let plan = Arc::clone(&self.plan);
-            lease.spend(&plan, &mut self.levels, u64::MAX);
+            self.spend(key, &mut lease, u64::MAX);
             self.dirty.extend([LimitRecord::Levels, LimitRecord::Lease(key.clone())]);
         }
     }

@@ -250,8 +250,12 @@ impl LimitTable {
     /// limit.
     #[must_use]
     pub fn attempt(&self, record: &CallRecord) -> Option<LimitRejection> {
-        let trunk_out = record.targets.get(usize::from(record.attempt)).map(|it| it.trunk.as_str());
-        if let Some(party) = record.charged_party(LegId::Outbound(record.attempt)) {
+        self.attempt_at(record, record.attempt)
+    }
+
+    fn attempt_at(&self, record: &CallRecord, index: u16) -> Option<LimitRejection> {
+        let trunk_out = record.targets.get(usize::from(index)).map(|it| it.trunk.as_str());
+        if let Some(party) = record.charged_party(LegId::Outbound(index)) {
             let request = AdmissionRequest::of_charge(&party.charge).request();
             let call = (record.call, Some(party.tried.start));
             return self.calls.rejects(&self.plan, call, &request, trunk_out);

@@ -1,15 +1,20 @@
 //! Token leases.
 
 use holdline_model::limit::{
-    ClassConfig, LeaseTokens, LimitAction, LimitConfig, LimitRequest, Match, Operation, TokenGrant,
-    Tokens,
+    ApiRate, ClassConfig, CustomerLimits, LeaseTokens, LimitAction, LimitConfig, LimitRequest,
+    Match, Operation, TokenGrant, Tokens,
 };
-use holdline_model::{Incarnation, Millis, NodeId};
+use holdline_model::{Incarnation, Millis, Name, NodeId};
 
 use super::{World, class, config, tenant};
 
-fn lease(
+fn lease(world: &mut World, node: u64, request: u64, amounts: (u64, u64, u64)) -> TokenGrant {
+    lease_from(world, "all".into(), node, request, amounts)
+}
+
+fn lease_from(
     world: &mut World,
+    class: Name,
     node: u64,
     request: u64,
     (spent, returned, want): (u64, u64, u64),
@@ -17,7 +22,7 @@ fn lease(
     let command = LeaseTokens {
         node: NodeId(node),
         incarnation: Incarnation(1),
-        class: "all".into(),
+        class,
         request,
         spent: Tokens::whole(spent),
         returned: Tokens::whole(returned),
@@ -170,4 +175,25 @@ fn other_operations_than_calls_are_limited_only_if_listed_or_given_a_cost() {
     limits.cost = [(Operation::Options, Tokens::ONE)].into();
     assert_eq!(classes(&limits, Operation::Options), ["all"]);
     assert_eq!(classes(&limits, Operation::Api), Vec::<String>::new());
+}
+
+#[test]
+fn the_api_requests_of_a_tenant_and_their_leases_never_exceed_its_burst() {
+    let mut world = World::new(&LimitConfig::default());
+    let api_rates = [("acme".into(), ApiRate { per_second: 2, burst: 10 })].into();
+    let customers = CustomerLimits { api_rates, ..CustomerLimits::default() };
+    world.table.set_customers(&customers, Millis(world.now));
+    let granted = |world: &mut World, tenant, (node, request), amounts| {
+        lease_from(world, ApiRate::class(tenant), node, request, amounts).granted.floor()
+    };
+    assert_eq!(granted(&mut world, "acme", (1, 1), (0, 0, 4)), 4);
+    assert_eq!(granted(&mut world, "acme", (1, 1), (0, 0, 4)), 4, "a duplicate request");
+    world.pass(2_000);
+    assert_eq!(granted(&mut world, "acme", (2, 1), (0, 0, 99)), 6, "a lease does not refill");
+    assert_eq!(granted(&mut world, "acme", (1, 2), (3, 1, 99)), 1, "only the returned token");
+    world.pass(1_000);
+    assert_eq!(granted(&mut world, "acme", (1, 3), (0, 0, 99)), 2, "spent tokens refill");
+    world.table.node_up(NodeId(2));
+    assert_eq!(granted(&mut world, "acme", (1, 4), (0, 0, 99)), 0, "its lease counts as spent");
+    assert_eq!(granted(&mut world, "other", (1, 1), (0, 0, 999)), 100, "the default burst");
 }

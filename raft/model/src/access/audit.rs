@@ -193,6 +193,8 @@ impl AuditEvent {
     #[must_use]
     pub fn chain(&self) -> String {
         let outcome = match (self.kind, self.status) {
+            // Orders for calls come at the rate of calls, and must not evict other changes.
+            (AuditKind::Change, _) if self.is_call_order() => "call",
             (AuditKind::Change, None) => "intent",
             // After any other error, a change may have taken effect.
             (AuditKind::Change, Some(400..=499 | 503)) | (AuditKind::Read, Some(400..)) => {
@@ -202,6 +204,11 @@ impl AuditEvent {
         };
         let tenant = if self.tenant.is_empty() { "*" } else { &self.tenant };
         format!("{tenant}/{}/{outcome}", self.role.map_or("none", AccessRole::as_str))
+    }
+
+    fn is_call_order(&self) -> bool {
+        let path = self.action.split(' ').nth(1).unwrap_or_default();
+        ["/v1/calls/", "/2010-04-01/"].iter().any(|prefix| path.starts_with(prefix))
     }
 
     /// Returns the client to which the event is charged while it is spooled. All unauthenticated

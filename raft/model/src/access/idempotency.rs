@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::{AccessRole, Sha256Hash};
-use crate::{Keyed, Keyspace, Millis};
+use crate::program::RequestKey;
+use crate::{CallId, Keyed, Keyspace, Millis, Name};
 
 /// The attempt that holds an idempotency key. It is stored under [`IdempotencyRecord::key`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +37,8 @@ pub enum AttemptState {
         /// The body of the response, or `None` if it contained a secret or was too long.
         body: Option<String>,
     },
+    /// The request has placed this call, in the same log entry. See [`RequestKey`].
+    Placed(CallId),
 }
 
 impl IdempotencyRecord {
@@ -54,7 +57,10 @@ impl IdempotencyRecord {
     #[must_use]
     pub fn key(token: &str, role: AccessRole, tenant: Option<&str>, sent: &[u8]) -> Sha256Hash {
         let owner = tenant.map_or_else(|| format!("token {token}"), |it| format!("tenant {it}"));
-        let sender = format!("{owner} {token} {}\n", role.as_str());
+        Self::owned_key(&owner, &format!("{owner} {token} {}\n", role.as_str()), sent)
+    }
+
+    fn owned_key(owner: &str, sender: &str, sent: &[u8]) -> Sha256Hash {
         let mut key: Sha256Hash =
             Sha256::new_with_prefix(sender).chain_update(sent).finalize().into();
         key[..Self::OWNER_BYTES].copy_from_slice(&Sha256::digest(owner)[..Self::OWNER_BYTES]);
@@ -70,6 +76,35 @@ impl IdempotencyRecord {
 
 impl Keyed for IdempotencyRecord {
     const KEYSPACE: Keyspace = Keyspace::IdempotencyKeys;
+    const IS_BUFFERED: bool = true;
+}
+
+impl RequestKey {
+    /// The maximum number of keys that one tenant has sent with calls. Its oldest are dropped first.
+    pub const MAX_SENT: u64 = 200_000;
+    /// The same for keys that the API has drawn. It covers the API's own retries at 1,000 CPS.
+    pub const MAX_DRAWN: u64 = 20_000;
+
+    /// Returns the key of a request with these bytes. `sent` is its `Idempotency-Key`, which all
+    /// tokens of a tenant share. Without one, the key is made of `random`.
+    #[must_use]
+    pub fn new(tenant: &Name, sent: Option<&[u8]>, random: [u8; 16], request: &[u8]) -> Self {
+        let owner = format!("{} {tenant}\n", if sent.is_some() { "calls" } else { "drawn" });
+        Self {
+            key: IdempotencyRecord::owned_key(&owner, &owner, sent.unwrap_or(&random)),
+            fingerprint: Sha256::digest(request).into(),
+            is_drawn: sent.is_none(),
+        }
+    }
+
+    /// Returns the call that the key has placed, and whether that was for the same request. `stored`
+    /// is the record under [`RequestKey::key`].
+    #[must_use]
+    pub fn placed(&self, stored: Option<IdempotencyRecord>, now: Millis) -> Option<(CallId, bool)> {
+        let stored = stored.filter(|it| it.holds(now))?;
+        let AttemptState::Placed(call) = stored.state else { return None };
+        Some((call, stored.fingerprint == self.fingerprint))
+    }
 }
 
 /// An entry of the queue that expires the attempts of one owner, oldest first.
@@ -77,6 +112,8 @@ impl Keyed for IdempotencyRecord {
 pub struct IdempotencyExpiry {
     /// The sequence number of the attempt.
     pub number: u64,
+    /// When this entry was added, the queue had none with a number below this one.
+    pub oldest: u64,
     /// The storage key of the attempt's [`IdempotencyRecord`].
     pub key: Sha256Hash,
     /// The attempt's [`IdempotencyRecord::attempt`].
@@ -87,4 +124,5 @@ pub struct IdempotencyExpiry {
 
 impl Keyed for IdempotencyExpiry {
     const KEYSPACE: Keyspace = Keyspace::IdempotencyExpiry;
+    const IS_BUFFERED: bool = true;
 }

@@ -1,11 +1,13 @@
 //! Access control for the admin API: tokens, roles, quotas, idempotency keys and the audit log.
 
 mod audit;
+mod auth_token;
 mod idempotency;
 mod quota;
 mod token;
 
 pub use audit::{AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog, AuditRetention};
+pub use auth_token::{AuthToken, DefinedTenants};
 pub use idempotency::{AttemptState, IdempotencyExpiry, IdempotencyRecord};
 pub use quota::{Holder, QuotaLimit, Usage};
 pub use token::{AccessRole, ApiToken};
@@ -15,8 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::privacy::CdrErasure;
 use crate::{Millis, Name, NodeId};
 
-/// A SHA-256 hash.
-pub type Sha256Hash = [u8; 32];
+pub use crate::hash::Sha256Hash;
 
 /// A change to the API tokens, the audit log or the idempotency keys, or an erasure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +60,8 @@ pub enum AccessCommand {
         /// The attempt and its state.
         record: IdempotencyRecord,
     },
+    /// Stores a tenant's auth token. An existing token is kept, unless this is a rotation.
+    PutAuthToken { token: AuthToken, is_rotation: bool },
 }
 
 /// The reason why a change to an API token was rejected.

@@ -5,8 +5,9 @@ use bytes::Bytes;
 use crate::command::{Accepted, Admit, Attempt, BranchFailed, Early, Fail, Woken};
 use crate::limit::LimitPermit;
 use crate::record::{
-    AckBody, Admission, CallRecord, Controller, CseqShift, Dial, EarlyState, HangupBy, LegId,
-    LegRecord, LegState, Phase, ReliableProvisional, Sdp, Side, Target, TrunkAttempts,
+    AckBody, Admission, AnswerState, CallRecord, Controller, CseqShift, Dial, EarlyState, HangupBy,
+    LegId, LegRecord, LegState, Phase, ReliableProvisional, Script, Sdp, Side, Target,
+    TrunkAttempts,
 };
 use crate::{CallId, Epoch, Millis, Step};
 
@@ -15,7 +16,7 @@ impl CallRecord {
     /// copy.
     #[must_use]
     pub fn admitted(call: CallId, step: Step, epoch: Epoch, at: Millis, admit: &Admit) -> Self {
-        let inbound = admit.callee.is_none().then_some(LegId::Inbound);
+        let inbound = (!admit.is_placed()).then_some(LegId::Inbound);
         let mut record = Self {
             call,
             step,
@@ -46,7 +47,7 @@ impl CallRecord {
             },
             // Most calls never have more than two legs.
             legs: Vec::with_capacity(2),
-            controller: admit.callee.clone().map_or(Controller::Bridge, Controller::Originate),
+            controller: inbound.map_or(Controller::Join(Side::Callee), |_| Controller::Bridge),
             ends: [inbound, None],
             invite: admit.invite.clone(),
             targets: admit.targets.clone(),
@@ -61,9 +62,18 @@ impl CallRecord {
             transfers: None,
             funds: None,
             media: None,
+            program: admit.program.clone(),
+            orders: None,
         };
         record.legs.extend(inbound.map(LegRecord::new));
         record.start_round(0);
+        let is_alone = record.is_anchor_alone();
+        if let Some(program) = &mut record.program {
+            program.script.answer_by = admit.answer_by;
+            if is_alone {
+                program.script.run(at);
+            }
+        }
         record
     }
 
@@ -83,31 +93,52 @@ impl CallRecord {
     /// Moves to another target. Until the call is answered, that target is the end being dialed.
     pub(crate) fn set_attempt(&mut self, attempt: u16) {
         self.attempt = attempt;
-        let side = match self.controller {
-            Controller::Originate(_) => Side::Caller,
-            Controller::Bridge | Controller::Join(_) => Side::Callee,
-        };
         if self.answer.is_none() {
-            *side.of_mut(&mut self.ends) = Some(LegId::Outbound(attempt));
+            *Side::Callee.of_mut(&mut self.ends) = Some(LegId::Outbound(attempt));
         }
     }
 
     /// Starts dialing another party. The untried targets of the previous one are discarded.
     pub(crate) fn dialed(&mut self, change: &Dial, at: Millis) {
-        let first = self.round().end;
+        let (first, is_added) = (self.round().end, self.is_gathering());
         self.targets.truncate(usize::from(first));
         self.targets.extend(change.targets.iter().cloned());
+        let tried = self.round_from(first);
+        if change.is_scripted() && self.script().is_some_and(Script::is_simultaneous) {
+            // A round that several parties share cannot be followed by the next round of one.
+            self.targets.truncate(usize::from(tried.end));
+        }
         self.answer_by = change.answer_by;
         if let Some(forwarder) = change.forwarder() {
             self.legs.retain(|leg| leg.id != forwarder);
             self.cancel_pending();
             self.best = None;
-        } else {
+        } else if self.phase != Phase::Inviting {
             (self.invite, self.controller) = (change.invite.clone(), Controller::Join(change.side));
         }
-        self.start_round(first);
+        match self.targets.get_mut(usize::from(first)).filter(|_| is_added) {
+            Some(target) => {
+                target.parallel = true;
+                self.legs.extend(tried.clone().map(LegId::Outbound).map(LegRecord::new));
+            }
+            None => self.start_round(first),
+        }
         if let Some(transfer) = &change.transfer {
-            self.transfer_started(transfer, at);
+            self.transfer_started(transfer, tried, at);
+        }
+    }
+
+    /// Gives up the party that is being dialed. An unanswered call keeps the caller's INVITE for the
+    /// next party of its script.
+    pub(crate) fn dial_failed(&mut self, fail: &Fail, at: Millis) {
+        self.stop_dialing(fail, at);
+        self.transfer_finished(fail.cause.status);
+        (self.controller, self.cancel, self.best) = (Controller::Bridge, None, None);
+        match self.script().map(|it| it.answer_by).filter(|_| self.phase == Phase::Inviting) {
+            Some(answer_by) => {
+                (self.answer_by, *Side::Callee.of_mut(&mut self.ends)) = (answer_by, None);
+            }
+            None => self.invite = Bytes::new(),
         }
     }
 
@@ -196,13 +227,25 @@ impl CallRecord {
         self.best = None;
     }
 
-    /// Records the 2xx of a party that the switch dialed by itself.
-    pub(crate) fn accepted(&mut self, change: &Accepted) {
-        let is_first = matches!(self.controller, Controller::Originate(_));
+    /// Records the 2xx of a party that the switch dialed by itself. That of its callee answers an API
+    /// call.
+    pub(crate) fn accepted(&mut self, change: &Accepted, at: Millis) {
+        let is_first = self.phase == Phase::Inviting;
         let state = if is_first { LegState::Connected } else { LegState::Joining };
         self.target_answered(change, state);
         self.invite = Bytes::new();
         self.reset_offers();
+        if is_first {
+            (self.phase, self.controller) = (Phase::Confirmed, Controller::Bridge);
+            self.answer = Some(Box::new(AnswerState {
+                at,
+                verified_at: at,
+                interim_at: at,
+                response: Bytes::new(),
+                end_by: self.terms().and_then(|terms| Some(at + terms.max_duration?)),
+                session_by: None,
+            }));
+        }
     }
 
     pub(crate) fn reset_offers(&mut self) {

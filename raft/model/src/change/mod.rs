@@ -2,6 +2,8 @@
 //! change, and the call's owner uses it to keep its own copy identical.
 
 mod dialing;
+mod orders;
+mod script;
 mod session;
 mod transfer;
 
@@ -9,7 +11,7 @@ use bytes::Bytes;
 
 use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Relocation, Sdp};
 use crate::{
-    CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail, HangupBy,
+    CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail,
     Millis, OfferAnswered, Phase, limits,
 };
 
@@ -44,10 +46,11 @@ impl CallRecord {
             CallChange::Relocated(it) => self.update_leg(it.leg, |leg| leg.relocated(it)),
             CallChange::Early(early) => self.record_provisional(early),
             CallChange::BranchFailed(change) => self.branch_failed(change),
-            // The first cause wins.
-            CallChange::Cancel(cancel) => _ = self.cancel.get_or_insert(cancel.cause),
+            CallChange::Cancel(it) if self.may_cancel(it.cause) => self.cancel = Some(it.cause),
+            CallChange::Cancel(_) => {}
+            CallChange::Script(change) => self.scripted(change, at),
             CallChange::Answer(answer) => self.answered(answer, at),
-            CallChange::Accepted(accepted) => self.accepted(accepted),
+            CallChange::Accepted(accepted) => self.accepted(accepted, at),
             CallChange::AckSeen(ack) => self.acked(ack),
             CallChange::Reinviting(change) => self.reinviting(change),
             CallChange::Reinvited(change) => self.reinvited(change, at),
@@ -60,8 +63,10 @@ impl CallRecord {
                 self.update_leg(it.to, |leg| leg.local_request_sent(it))
             }
             CallChange::Offer(it) => self.update_leg(it.request.to, |leg| leg.offering(it)),
-            CallChange::OfferAnswered(change) => self.offer_answered(change, at),
+            CallChange::OfferAnswered(change) => self.offer_answered(change),
             CallChange::Released => self.released(),
+            CallChange::Ordered(order) => self.ordered(order),
+            CallChange::DigitSent(info) => self.digit_sent(info.as_ref(), at),
             CallChange::Merged(copy) => {
                 self.merged.insert(0, *copy);
                 self.merged.truncate(limits::MAX_MERGED);
@@ -72,16 +77,12 @@ impl CallRecord {
                     answer.verified_at = answer.verified_at.max(*until);
                 }
             }
-            CallChange::DialFailed(fail) => {
-                self.stop_dialing(fail, at);
-                self.transfer_finished(fail.cause.status);
-                (self.controller, self.invite) = (Controller::Bridge, Bytes::new());
-                (self.cancel, self.best) = (None, None);
-            }
+            CallChange::DialFailed(fail) => self.dial_failed(fail, at),
             CallChange::Fail(fail) => self.failed(fail, at, cdr),
             CallChange::End(end) => self.ended(end, at, cdr),
         }
         self.follow_charges(at);
+        self.follow_script(change, at);
     }
 
     /// Connects the caller to the target that answered.
@@ -123,9 +124,10 @@ impl CallRecord {
     }
 
     /// Records the final response to our own re-INVITE, which completes a join if the offer was the
-    /// joining leg's. A call that the switch originated counts as answered from then on.
-    fn offer_answered(&mut self, change: &OfferAnswered, at: Millis) {
+    /// joining leg's.
+    fn offer_answered(&mut self, change: &OfferAnswered) {
         let accepted = self.leg_mut(change.leg).and_then(|leg| leg.offer_answered(change));
+        accepted.iter().for_each(|offer| self.hold_state_accepted(offer));
         let other = self.opposite(change.leg).map(|leg| self.relocation_of(leg));
         if let Some(answer) = &mut self.answer
             && accepted.as_ref().is_some_and(|offer| offer.session_s.is_some())
@@ -142,27 +144,16 @@ impl CallRecord {
         }
         self.joined(side, &change.sdp);
         self.transfer_finished(200);
-        let longest = self.terms().and_then(|terms| terms.max_duration);
-        let (end_by, response) = (longest.map(|longest| at + longest), Bytes::new());
-        let first =
-            AnswerState { at, verified_at: at, interim_at: at, response, end_by, session_by: None };
+        self.leave_script_if_transferred(side);
         // A session timer was negotiated between the previous ends.
-        self.answer.get_or_insert_with(|| Box::new(first)).session_by = None;
-        self.phase = Phase::Confirmed;
+        self.answer.iter_mut().for_each(|answer| answer.session_by = None);
     }
 
     /// Ends an unanswered call.
     pub fn failed(&mut self, change: &Fail, at: Millis, cdr: CdrId) {
         self.stop_dialing(change, at);
         self.set_attempt(change.attempt);
-        // Only the caller's leg can be in these states now.
-        for leg in &mut self.legs {
-            match leg.state {
-                LegState::Connected if change.by != HangupBy::Caller => leg.release(),
-                LegState::Connected | LegState::Inviting => leg.state = LegState::Closed,
-                _ => {}
-            }
-        }
+        self.update_leg(LegId::Inbound, |leg| leg.state = LegState::Closed);
         let Fail { by, cause, response, .. } = change.clone();
         self.finish(EndState { at, by, cause, response, ack_timed_out: false, cdr });
     }

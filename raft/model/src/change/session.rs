@@ -177,8 +177,9 @@ impl CallRecord {
     /// Records SDP that was relayed from one leg to another.
     pub(crate) fn relay_sdp(&mut self, from: LegId, to: LegId, sdp: &Bytes) {
         self.update_leg(from, |leg| leg.sdp.received(sdp));
+        let sent = self.sdp_to_send(sdp);
         self.update_leg(to, |leg| {
-            leg.sdp.sent(sdp);
+            leg.sdp.sent(&sent);
             if let Some(session) = leg.session.as_mut().filter(|_| !sdp.is_empty()) {
                 session.offers = 0;
             }

@@ -1,17 +1,19 @@
 //! The effects of transfers and forwarding on a call's record.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::Millis;
 use crate::record::{
     CallRecord, ChargedParty, Dial, LegId, LegState, Link, Notice, Phase, Referral, Sdp, Side,
-    Transfer,
+    Transfer, TransferKind,
 };
 
 impl CallRecord {
-    /// Records for whom the current round is dialed.
-    pub(crate) fn transfer_started(&mut self, transfer: &Transfer, at: Millis) {
-        let (leg, tried, epoch) = (transfer.leg, self.round(), self.epoch);
+    /// Records for whom the targets in `tried` are dialed.
+    pub(crate) fn transfer_started(&mut self, transfer: &Transfer, tried: Range<u16>, at: Millis) {
+        let (leg, epoch) = (transfer.leg, self.epoch);
         if let Some((refer, dialog)) =
             transfer.refer.zip(self.leg_mut(leg).and_then(|leg| leg.dialog.as_mut()))
         {
@@ -21,11 +23,9 @@ impl CallRecord {
         if let Some(refer) = transfer.refer {
             let (outcome, notice, is_open) = (None, None, refer.is_subscribed);
             state.referral = Some(Referral { leg, refer, outcome, notice, notified: 0, is_open });
-        } else if self.phase == Phase::Inviting {
+        } else if self.phase == Phase::Inviting && transfer.is(TransferKind::Forward) {
             state.first_callee.get_or_insert(leg);
         }
-        // A party that is still being dialed has forwarded the call in turn.
-        state.charged.iter_mut().for_each(|party| party.is_active &= party.answer.is_some());
         state.charged.extend(transfer.charge.clone().map(|charge| ChargedParty {
             charge,
             tried,
@@ -46,15 +46,20 @@ impl CallRecord {
     /// Updates the charged parties after a change.
     pub(crate) fn follow_charges(&mut self, at: Millis) {
         let Some(mut state) = self.transfers.take() else { return };
+        // Only the newest party fails over. Any other that is unanswered shares its round.
+        if let Some(party) =
+            state.charged.last_mut().filter(|it| it.is_active && it.answer.is_none())
+        {
+            party.tried.end = party.tried.end.max(self.round().end);
+        }
+        let current = LegId::Outbound(self.attempt);
         for party in state.charged.iter_mut().filter(|party| party.is_active) {
-            if party.answer.is_none() {
-                party.tried.end = party.tried.end.max(self.round().end);
-                party.answer =
-                    self.is_up(LegId::Outbound(self.attempt)).then_some((self.attempt, at));
+            if party.answer.is_none() && party.has(current) {
+                party.answer = self.is_up(current).then_some((self.attempt, at));
             }
             party.is_active = match party.answer {
                 Some(_) => self.is_up(party.leg()),
-                None => self.is_dialing(),
+                None => self.pending().any(|target| party.tried.contains(&target)),
             };
             let end_by = party.answer.zip(party.charge.max_duration).map(|((_, at), it)| at + it);
             let is_connected = party.is_active && self.side_of(party.leg()).is_some();

@@ -62,8 +62,8 @@ pub enum CallChange {
     /// Records the caller's ACK: as received if it carries SDP, otherwise empty. With SDP it is
     /// committed before the ACK to the callee is sent.
     AckSeen(Bytes),
-    /// Gives up a party that was to join an established call, which continues unchanged. Committed
-    /// before that party's final response is acknowledged.
+    /// Gives up a party that was to join an established call, or that a script has dialed. The call
+    /// continues. Committed before that party's final response is acknowledged.
     DialFailed(Box<Fail>),
     /// Ends an unanswered call and writes its CDR. Committed before the failure is relayed.
     Fail(Box<Fail>),
@@ -134,6 +134,13 @@ pub enum CallChange {
     /// is relayed, before a re-INVITE announces a new media address, and before the 200 to an INFO
     /// whose digit the relay plays.
     Media,
+    /// Moves the call's script on. Committed before its next verb has any effect.
+    Script(Box<ScriptChange>),
+    /// Accepts an order of the API, other than a transfer. Committed before it is acknowledged.
+    Ordered(Box<Ordered>),
+    /// Removes the first digit that an order has queued. Committed before its INFO is sent, if it
+    /// needs one. Otherwise it is a pause, or is in [`CallCommand::media`].
+    DigitSent(Option<LocalRequest>),
 }
 
 impl CallChange {
@@ -176,8 +183,29 @@ impl CallChange {
             Self::Left { .. } => "Left",
             Self::Link { .. } => "Link",
             Self::Media => "Media",
+            Self::Script { .. } => "Script",
+            Self::Ordered { .. } => "Ordered",
+            Self::DigitSent { .. } => "DigitSent",
         }
     }
+}
+
+/// What has ended the wait of a script, other than the outcome of dialing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ScriptChange {
+    /// The application has responded, or has failed.
+    Fetched(Result<Vec<crate::program::Verb>, Cause>),
+    /// A `Pause` is over.
+    Resumed,
+    /// A party cannot be routed, or a limit has rejected it.
+    Skipped(Cause),
+    /// The party opposite the anchor leaves the call. Unless it has sent a BYE, it needs one.
+    Dropped {
+        /// The end that has sent a BYE, or why the switch sends one.
+        by: HangupBy,
+        /// The cause for the party's CDR.
+        cause: Cause,
+    },
 }
 
 /// The admission of a new call.
@@ -207,9 +235,6 @@ pub struct Admit {
     pub caller_id: String,
     /// What the INVITE says about the caller besides From.
     pub presentation: Presentation,
-    /// Set if the switch originates the call (RFC 3725). `targets` then belong to the caller, and
-    /// this party is dialed once the caller has answered.
-    pub callee: Option<Box<Dial>>,
     /// The targets in order of preference, at most [`crate::limits::MAX_TARGETS`]. The first is
     /// tried immediately.
     pub targets: Vec<Target>,
@@ -230,9 +255,19 @@ pub struct Admit {
     /// What the configuration decided for the call. `None` if it was routed by a configuration
     /// that has neither a version nor rules.
     pub terms: Option<Arc<CallTerms>>,
+    /// Set if an application or an API request decides what the call does.
+    pub program: Option<Box<crate::program::Program>>,
+    /// The key of the API request that places the call. It is committed with the call.
+    pub key: Option<Box<crate::program::RequestKey>>,
 }
 
 impl Admit {
+    /// Returns whether an API request places the call, which then has no inbound leg.
+    #[must_use]
+    pub fn is_placed(&self) -> bool {
+        self.program.as_ref().is_some_and(|it| it.origin == crate::program::Origin::Api)
+    }
+
     /// Returns the rate at which the tenant pays for the call.
     #[must_use]
     pub fn sell_rate(&self) -> Option<&crate::Rate> {
@@ -262,7 +297,6 @@ impl Admit {
             invite: Bytes::new(),
             caller_id: String::new(),
             presentation: Presentation::default(),
-            callee: None,
             targets: Vec::new(),
             answer_by: Millis(u64::MAX),
             utc_offset: UtcOffset::default(),
@@ -272,6 +306,8 @@ impl Admit {
             signing_key: CallKey::BLANK,
             redirect: None,
             terms: None,
+            program: None,
+            key: None,
         }
     }
 }
@@ -325,6 +361,14 @@ pub struct Early {
     /// The response as received, if `response` is empty. It lets a successor at another address end
     /// the dialog, in case the target has answered in the meantime.
     pub ringing: Bytes,
+}
+
+/// An order of the API.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ordered {
+    /// Chosen by the node that received the request, and equal in its retries.
+    pub id: u64,
+    pub order: crate::program::Order,
 }
 
 /// The cancellation of an unanswered call.

@@ -12,7 +12,7 @@ mod session;
 
 pub use call::{
     Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early,
-    End, Fail, Woken,
+    End, Fail, Ordered, ScriptChange, Woken,
 };
 pub use reply::{Rejection, Reply};
 pub use session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
@@ -106,6 +106,10 @@ pub enum Command {
     SetFailed(SetFailed),
     /// Stores what a node's media relay has learned.
     Media(crate::media::MediaReports),
+    /// Starts or stops recording events, or reports calls that were taken over.
+    Stream(Box<crate::stream::StreamCommand>),
+    /// Changes the queue of a webhook, or of a tenant's status callbacks.
+    Delivery(Box<crate::delivery::DeliveryCommand>),
 }
 
 /// Forms the cluster and assigns the slots to the members round-robin. A second such command has no
@@ -300,6 +304,8 @@ pub struct PutUser {
 pub struct RemoveUser {
     /// The user's address of record.
     pub aor: Aor,
+    /// The proposer's time.
+    pub at: Millis,
 }
 
 /// A REGISTER that changes bindings. Only the owner of the AOR's slot proposes it. The changes are
@@ -359,6 +365,8 @@ pub struct RemoveBindings {
     pub aor: Aor,
     /// The [`Binding::key`] of the binding to remove, or `None` for all.
     pub key: Option<String>,
+    /// The proposer's time.
+    pub at: Millis,
 }
 
 /// Removes expired bindings from at most [`crate::limits::SWEEP_LIMIT`] addresses of record.
@@ -413,6 +421,8 @@ pub struct SetConfig {
     pub limits: LimitConfig,
     /// The limits of its tenants, trunks and logins, and its fraud rules.
     pub customers: crate::limit::CustomerLimits,
+    /// The tenants that the new version defines.
+    pub tenants: crate::access::DefinedTenants,
     /// The spend limits of the new version, by tenant.
     pub spend_limits: std::collections::BTreeMap<Name, crate::balance::SpendLimits>,
     /// The trunks of the new version, in document order, for recognizing renamed ones.
@@ -421,6 +431,8 @@ pub struct SetConfig {
     pub cdr_keep_ms: u64,
     /// The sinks of the new version, each with the place where a new one starts.
     pub sinks: Vec<(Name, crate::CursorStart)>,
+    /// The webhooks of the new version.
+    pub webhooks: Vec<crate::delivery::WebhookFilter>,
     /// Whether to apply the command only if the current version is still unconfirmed.
     pub if_unconfirmed: bool,
     /// The proposer's cluster clock. The grace period of a shorter retention starts then.

@@ -281,4 +281,12 @@ pub enum Rejection {
     /// The rates of a deck are not fully staged, or have been dropped.
     #[error("the rates {0} are not stored: import the deck again")]
     UnknownRates(RatesId),
+    /// The admission has the idempotency key of an earlier call.
+    #[error("the idempotency key belongs to call {call}")]
+    Duplicate {
+        /// The call that the key has placed.
+        call: CallId,
+        /// Whether the key came with the same request.
+        is_same_request: bool,
+    },
 }

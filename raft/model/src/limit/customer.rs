@@ -48,6 +48,42 @@ pub struct CustomerLimits {
     pub fraud: Vec<FraudRule>,
     /// The limit on wrong passwords.
     pub logins: LoginLimit,
+    /// The rate of API requests of each tenant that is not in `api_rates`.
+    pub api_rate: ApiRate,
+    /// The tenants that have a rate of API requests of their own.
+    pub api_rates: BTreeMap<Box<str>, ApiRate>,
+}
+
+/// The rate at which one tenant may send requests to the call API, across the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApiRate {
+    /// The sustained number of requests per second.
+    pub per_second: u32,
+    /// The number of requests that may arrive at once.
+    pub burst: u32,
+}
+
+impl ApiRate {
+    /// The name of the limit.
+    pub const LIMIT: &str = "tenant.api_requests";
+
+    /// Returns the [`super::LeaseTokens::class`] under which a tenant's tokens are leased.
+    #[must_use]
+    pub fn class(tenant: &str) -> Name {
+        format!("{}:{tenant}", Self::LIMIT).into()
+    }
+
+    /// The inverse of [`Self::class`].
+    #[must_use]
+    pub fn tenant_of(class: &str) -> Option<&str> {
+        class.strip_prefix(Self::LIMIT)?.strip_prefix(':')
+    }
+}
+
+impl Default for ApiRate {
+    fn default() -> Self {
+        Self { per_second: 50, burst: 100 }
+    }
 }
 
 /// The `cps` and `channels` of a tenant or a trunk.

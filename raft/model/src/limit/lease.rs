@@ -16,7 +16,7 @@ pub struct LeaseTokens {
     pub node: NodeId,
     /// The node's current run. A request from any other run is rejected.
     pub incarnation: Incarnation,
-    /// The class to lease from.
+    /// The class to lease from, or the [`super::ApiRate::class`] of a tenant.
     pub class: Name,
     /// The sequence number per run and class, starting at 1. A duplicate gets the original reply.
     pub request: u64,

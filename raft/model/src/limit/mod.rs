@@ -17,7 +17,7 @@ pub use config::{
     Borrow, ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, Match, PerKeyConfig,
 };
 pub use customer::{
-    Capacity, Customer, CustomerCommand, CustomerLimits, FraudRule, LoginLimit, LoginReport,
+    ApiRate, Capacity, Customer, CustomerCommand, CustomerLimits, FraudRule, LoginLimit, LoginReport,
     SuspendedBy, Suspension, TrunkPeers,
 };
 pub use error::LimitConfigError;

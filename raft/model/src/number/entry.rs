@@ -31,6 +31,8 @@ pub enum NumberTarget<'a> {
     Pbx(Cow<'a, str>),
     /// The trunk with this name.
     Trunk(Cow<'a, str>),
+    /// The application with this name.
+    Application(Cow<'a, str>),
     /// Another number, which need not be in the table.
     Number(PhoneNumber),
 }
@@ -56,7 +58,9 @@ pub enum InvalidNumber {
     #[error("a range needs two numbers of one length, the lower first: +4930555100..+4930555149")]
     Range,
     /// The target has an unknown kind or a malformed name.
-    #[error("expected user:NAME@DOMAIN, pbx:NAME@DOMAIN, trunk:NAME or number:+NUMBER")]
+    #[error(
+        "expected user:NAME@DOMAIN, pbx:NAME@DOMAIN, trunk:NAME, application:NAME or number:+NUMBER"
+    )]
     Target,
 }
 
@@ -151,7 +155,7 @@ impl<'a> NumberTarget<'a> {
         match Self::of(text)? {
             Self::User(name) => canonical(name).map(Self::User),
             Self::Pbx(name) => canonical(name).map(Self::Pbx),
-            other @ (Self::Trunk(_) | Self::Number(_)) => Ok(other),
+            other @ (Self::Trunk(_) | Self::Application(_) | Self::Number(_)) => Ok(other),
         }
     }
 
@@ -161,6 +165,7 @@ impl<'a> NumberTarget<'a> {
             Some(("user", name)) => Ok(Self::User(name.into())),
             Some(("pbx", name)) => Ok(Self::Pbx(name.into())),
             Some(("trunk", name)) => Ok(Self::Trunk(name.into())),
+            Some(("application", name)) => Ok(Self::Application(name.into())),
             Some(("number", number)) => number.parse().map(Self::Number),
             Some(_) | None => Err(InvalidNumber::Target),
         }
@@ -171,7 +176,7 @@ impl<'a> NumberTarget<'a> {
     pub fn user(&self) -> Option<&str> {
         match self {
             Self::User(name) | Self::Pbx(name) => Some(name),
-            Self::Trunk(_) | Self::Number(_) => None,
+            Self::Trunk(_) | Self::Application(_) | Self::Number(_) => None,
         }
     }
 }
@@ -182,6 +187,7 @@ impl fmt::Display for NumberTarget<'_> {
             Self::User(name) => write!(f, "user:{name}"),
             Self::Pbx(name) => write!(f, "pbx:{name}"),
             Self::Trunk(name) => write!(f, "trunk:{name}"),
+            Self::Application(name) => write!(f, "application:{name}"),
             Self::Number(number) => write!(f, "number:{number}"),
         }
     }

@@ -16,8 +16,8 @@ use crate::record::{
     BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Relocation, Side, Transfers,
 };
 use crate::{
-    CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Dial, Epoch, Flow, Listener, Millis, Name,
-    Step, TrunkAttempts, UtcOffset,
+    CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Epoch, Flow, Listener, Millis, Name, Step,
+    TrunkAttempts, UtcOffset,
 };
 
 /// Everything that a successor needs to continue a call.
@@ -71,6 +71,10 @@ pub struct CallRecord {
     /// Set if the call's media is relayed. A tombstone keeps it to repeat its SDP, but its ports are
     /// free.
     pub media: Option<Arc<crate::media::CallMedia>>,
+    /// Set if an application or an API request decides what the call does.
+    pub program: Option<Box<crate::program::Program>>,
+    /// Set once the API has given the call an order.
+    pub orders: Option<Box<crate::Orders>>,
 }
 
 impl CallRecord {
@@ -149,7 +153,9 @@ impl CallRecord {
     #[must_use]
     pub fn user_of(&self, id: LegId) -> Option<crate::Aor> {
         match id {
-            LegId::Inbound if self.admission.trunk.as_str() == Target::USERS => {
+            LegId::Inbound
+                if self.admission.trunk.as_str() == Target::USERS && !self.is_placed() =>
+            {
                 crate::Aor::in_uri(&self.caller_uri())
             }
             LegId::Inbound | LegId::Outbound(_) => self.target(id)?.user.clone(),
@@ -190,7 +196,7 @@ impl CallRecord {
         debug_assert!(self.is_dialing() || self.pending().next().is_none(), "{self:?}");
         debug_assert_eq!(self.end.is_some(), self.phase == Phase::Finished);
         let connected = match self.phase {
-            Phase::Inviting => 0..=1,
+            Phase::Inviting => 0..=0,
             Phase::Confirmed if self.vacant_end().is_some() => 1..=1,
             Phase::Answered | Phase::Confirmed => 2..=2,
             Phase::Finished => 0..=0,
@@ -227,9 +233,8 @@ pub enum Controller {
     /// Relays between the two ends. Until the call is answered, it dials the callee on behalf of
     /// the inbound leg.
     Bridge,
-    /// Dials the caller, and then this party (RFC 3725).
-    Originate(Box<Dial>),
-    /// Dials a party for this end, and connects it to the other end with a re-INVITE.
+    /// Dials a party for this end, and connects it to the other end with a re-INVITE (RFC 3725). The
+    /// callee of an API call is connected at its 2xx, because it has no other end yet.
     Join(Side),
 }
 
@@ -391,7 +396,7 @@ impl Target {
     /// The trunk name that stands for all registered users.
     pub const USERS: &str = crate::flow::USERS;
 
-    /// The party number of a call's first callee. An originated call's caller has the one before.
+    /// The party number of a call's first callee.
     pub const CALLEE: u8 = 1;
 
     /// Returns a target that is tried on its own, with no Route values and no header changes.
@@ -447,6 +452,16 @@ pub enum CancelCause {
     Replaced,
     /// The call's local address is lost, and the call cannot continue from another.
     AddressLost,
+    /// The call was redirected to another script, which dials its own parties.
+    Redirected,
+}
+
+impl CancelCause {
+    /// Returns whether a programmed call loses only the party that it is dialing.
+    #[must_use]
+    pub const fn concerns_party(self) -> bool {
+        matches!(self, Self::NoAnswer | Self::Redirected)
+    }
 }
 
 /// The state of an answered call.

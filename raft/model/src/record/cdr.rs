@@ -1,11 +1,13 @@
 //! The call detail record (CDR). The log entry that ends a call also writes its CDR, which changes
 //! afterwards only if a number is erased from it ([`crate::privacy`]).
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::record::program::{Origin, Program};
 use crate::record::{
     CallRecord, LegId, OwnerSpan, Relocation, RouteDecision, TransferKind, TrunkAttempts,
 };
@@ -90,6 +92,37 @@ pub struct CdrDetails {
     pub q850: Option<u8>,
     /// Set if the media was relayed.
     pub media: Option<Box<crate::media::CdrMedia>>,
+    /// Set in the CDR of a programmed call, and in those of the parties that its tenant pays for.
+    pub program: Option<Box<CdrProgram>>,
+}
+
+/// What remains of a call's [`Program`] after its end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CdrProgram {
+    /// The tenant whose application ran the call. The call may belong to a carrier's tenant.
+    pub tenant: Name,
+    pub origin: Origin,
+    /// The name of the configured application, if there was one.
+    pub application: Option<Name>,
+    /// The calling party as applications saw it. It is empty in the CDR of a charged party.
+    pub from: String,
+    /// The called party in the same form.
+    pub to: String,
+    /// The client's own data.
+    pub metadata: BTreeMap<String, String>,
+}
+
+impl From<&Program> for CdrProgram {
+    fn from(program: &Program) -> Self {
+        Self {
+            tenant: program.tenant.clone(),
+            origin: program.origin,
+            application: program.script.application().cloned(),
+            from: program.from.clone(),
+            to: program.to.clone(),
+            metadata: program.metadata.clone(),
+        }
+    }
 }
 
 impl CdrDetails {
@@ -185,7 +218,8 @@ fn with_normalized_number(uri: &str) -> Option<String> {
 }
 
 /// Returns the user part of a URI, normalized if it is a phone number.
-fn plain_number(uri: &str) -> String {
+#[must_use]
+pub fn plain_number(uri: &str) -> String {
     user_of(with_normalized_number(uri).as_deref().unwrap_or(uri)).to_owned()
 }
 
@@ -260,6 +294,16 @@ pub enum Disposition {
 }
 
 impl Disposition {
+    /// Returns the disposition that a failure response stands for.
+    #[must_use]
+    pub const fn of_failure(status: u16) -> Self {
+        match status {
+            486 | 600 | 603 => Self::Busy,
+            480 | 408 => Self::NoAnswer,
+            _ => Self::Failed,
+        }
+    }
+
     /// Returns the name that billing systems expect.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::Millis;
 use crate::record::{
     CallRecord, Controller, EarlyState, LegId, LegRecord, LegState, Phase, Side, Target, Transfer,
+    TransferKind,
 };
 
 /// A party that the switch dials by itself, and connects to the opposite end of the call.
@@ -25,7 +26,7 @@ pub struct Dial {
     pub targets: Vec<Target>,
     /// The time at which the party is given up if it is not yet connected.
     pub answer_by: Millis,
-    /// Set if a party of the call has asked for this one.
+    /// Set if a party of the call, its script or an API request has asked for this one.
     pub transfer: Option<Box<Transfer>>,
 }
 
@@ -34,7 +35,14 @@ impl Dial {
     /// of the one being dialed and receives the same INVITE, so `side` and `invite` are unused.
     #[must_use]
     pub fn forwarder(&self) -> Option<LegId> {
-        self.transfer.as_ref().filter(|it| it.refer.is_none()).map(|it| it.leg)
+        self.transfer.as_ref().filter(|it| it.is(TransferKind::Forward)).map(|it| it.leg)
+    }
+
+    /// Returns whether the call's script dials this party. Until an inbound call is answered, the
+    /// party receives the caller's INVITE, so `invite` is unused.
+    #[must_use]
+    pub fn is_scripted(&self) -> bool {
+        self.transfer.as_ref().is_some_and(|it| it.is(TransferKind::Dial))
     }
 }
 
@@ -69,7 +77,7 @@ impl CallRecord {
     /// Returns the [`Target::party`] for the next party that is dialed.
     #[must_use]
     pub fn next_party(&self) -> u8 {
-        self.targets.iter().map(|it| it.party.saturating_add(1)).max().unwrap_or_default()
+        self.targets.iter().map(|it| it.party.saturating_add(1)).max().unwrap_or(Target::CALLEE)
     }
 
     /// Returns how many targets a further party may have. It replaces the untried ones.
@@ -94,6 +102,21 @@ impl CallRecord {
     #[must_use]
     pub fn is_pending(&self, attempt: u16) -> bool {
         self.pending().any(|other| other == attempt)
+    }
+
+    /// Returns whether a target of another party than this target's may still answer.
+    #[must_use]
+    pub fn has_rival_party(&self, attempt: u16) -> bool {
+        let party = |index: u16| self.targets.get(usize::from(index)).map(|it| it.party);
+        self.pending().any(|other| party(other) != party(attempt))
+    }
+
+    /// Returns whether the pending targets can be dialed again as one party. Those of several parties
+    /// cannot, because each party has its own price.
+    #[must_use]
+    pub fn may_redial(&self) -> bool {
+        let mut earlier = self.charged().iter().rev().skip(1);
+        !self.is_gathering() && !earlier.any(|it| it.is_active && it.answer.is_none())
     }
 
     /// Returns the device of a target that has yet to be woken.

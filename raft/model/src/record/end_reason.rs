@@ -56,6 +56,8 @@ end_reasons! {
     SessionExpired = "session expired",
     /// The relay received no RTP or RTCP from either side for `media_timeout` (status 408). `ended_at` is the time of the last packet.
     MediaTimeout = "media timeout",
+    /// The relay could not carry the session to which the parties had agreed, so Holdline hung up at once (status 488).
+    UnusableMedia = "unusable media: <cause>",
     /// The caller did not acknowledge the 2xx response within 32 s (status 408). The answered time is billed.
     AckTimeout = "ACK timeout",
     /// The 2xx response to a re-INVITE was not acknowledged (status 408).
@@ -122,6 +124,22 @@ end_reasons! {
     TrunkFull = "concurrent call limit reached on the last target",
     /// A party that Holdline dialed answered, but the other party did not accept its SDP (with the status of that rejection).
     OfferRejected = "the parties did not agree on a session",
+    /// The call's script reached `Hangup` or its last verb (status 200, or 480 if the call was not yet answered).
+    ScriptEnded = "ended by the application",
+    /// The call's script reached `Reject` (status 486 or 603).
+    ScriptRejected = "rejected by the application",
+    /// The application and its fallback did not respond with a valid document in time (status 502).
+    ApplicationFailed = "application failed: <cause>",
+    /// The script of an answered call ended after a `Dial` that connected no party (status 200).
+    NotConnected = "no party was connected: <cause>",
+    /// A party of a `Dial` could not be routed, or a rule or a limit rejected it (with the status of that rejection).
+    NotDialed = "not dialed: <party and cause>",
+    /// One of the parties that a `Dial` rang at once sent this failure response.
+    PartyFailed = "rejected with <status>",
+    /// The party reached the `timeLimit` of its `Dial` (status 200).
+    TimeLimit = "time limit of the Dial reached",
+    /// An API request redirected the call to another script, which displaced this party (status 200, or 487 if it had not answered).
+    Displaced = "the call was redirected to another application",
     /// The call has not ended. Only interim records have this cause (status 200).
     StillActive = "still active",
     /// The call was active in a backup, and was closed when that backup was restored (status 503).
@@ -134,6 +152,25 @@ impl EndReason {
     pub fn cause(self, status: u16) -> Cause {
         debug_assert!(!self.text().contains('<'), "{self:?} needs a detail");
         Cause { status, text: self.text().into() }
+    }
+
+    /// Reduces the text of a cause to our own fixed words, or returns `None` if it is a peer's. A
+    /// peer's reason phrase, and the names of rules and limits, may identify a carrier.
+    #[must_use]
+    pub fn fixed_text(cause: &str) -> Option<String> {
+        Self::ALL.iter().find_map(|it| match it.text().split_once('<') {
+            Some((start, _)) => cause.starts_with(start).then(|| format!("{start}(hidden)")),
+            None => (it.text() == cause).then(|| cause.to_owned()),
+        })
+    }
+
+    /// Returns whether a cause was made of this reason.
+    #[must_use]
+    pub fn is_in(self, cause: &Cause) -> bool {
+        match self.text().split_once('<') {
+            Some((prefix, _)) => cause.text.starts_with(prefix),
+            None => cause.text.as_str() == self.text(),
+        }
     }
 
     /// Returns the cause with `detail` in place of the text's placeholder.

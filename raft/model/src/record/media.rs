@@ -97,7 +97,7 @@ pub struct CallMedia {
     pub began_direct: bool,
     /// How long the call may be without packets. `None` means that there is no limit.
     pub timeout: Option<Duration>,
-    /// The latest digits that arrived by INFO and are played as RTP events, oldest first.
+    /// The latest digits that arrived by INFO or by the API and are played as RTP events, oldest first.
     pub digits: Vec<PlayedDigit>,
 }
 
@@ -137,6 +137,13 @@ pub struct Digit {
     /// The event code: 0 to 9, then `*`, `#` and A to D (RFC 4733 section 3.2).
     pub event: u8,
     pub duration_ms: u16,
+}
+
+impl Digit {
+    /// The digits in the order of their event codes.
+    pub const SYMBOLS: &str = "0123456789*#ABCD";
+    /// The duration of a digit whose sender has given none.
+    pub const DEFAULT_DURATION_MS: u16 = 160;
 }
 
 /// A digit that the relay plays. One that is already present when a session starts is skipped.

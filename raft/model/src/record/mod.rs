@@ -17,9 +17,12 @@ mod leg;
 mod location;
 pub mod media;
 mod node;
+mod orders;
 mod outage;
+pub mod program;
 mod rating;
 mod roster;
+mod script;
 mod sdp;
 mod session;
 mod slot;
@@ -36,7 +39,10 @@ pub use call::{
     SessionTimer, Target,
 };
 pub(crate) use cdr::user_of;
-pub use cdr::{Cause, Cdr, CdrDetails, Disposition, HangupBy, InvalidPattern, NumberPattern};
+pub use cdr::{
+    Cause, Cdr, CdrDetails, CdrProgram, Disposition, HangupBy, InvalidPattern, NumberPattern,
+};
+pub use cdr::plain_number;
 pub use cdr_cursor::{
     CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
 };
@@ -53,9 +59,12 @@ pub use location::{
     Binding, FormerContact, LocationRecord, PushAddress, RegistrarTotals, SleepingDevice,
 };
 pub use node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
+pub(crate) use orders::MAX_ORDER_IDS;
+pub use orders::{Orders, PendingDigit};
 pub use outage::{Outage, ServiceHistory};
 pub use rating::{Pricing, Rate, RateTerms, Rating};
 pub use roster::{MemberState, Roster, RosterEntry};
+pub use script::{PartyFailure, Script, ScriptEnd, ScriptStep};
 pub use sdp::Sdp;
 pub use session::{
     Exchange, LocalRequest, NewTarget, Offer, Reinvite, ReliableProvisional, SessionState,

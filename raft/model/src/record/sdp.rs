@@ -73,10 +73,15 @@ impl Sdp {
         if !Self::differ(&self.local, next) {
             return self.local.clone();
         }
-        let Some(origin) = next_origin(&self.local) else { return Bytes::copy_from_slice(next) };
-        // Replacing every `o=` line of malformed SDP would multiply its size.
-        let mut origin = Some(origin.as_bytes());
-        join(lines(next).map(|line| origin.take_if(|_| line.starts_with(b"o=")).unwrap_or(line)))
+        let origin = next_origin(&self.local);
+        origin.map_or_else(|| Bytes::copy_from_slice(next), |origin| with_origin(next, &origin))
+    }
+
+    /// Returns the same description with the next session version.
+    #[must_use]
+    pub fn next_version(sdp: &[u8]) -> Bytes {
+        let origin = next_origin(sdp);
+        origin.map_or_else(|| Bytes::copy_from_slice(sdp), |origin| with_origin(sdp, &origin))
     }
 
     /// Returns an answer that rejects every stream of an offer (section 6).
@@ -88,6 +93,40 @@ impl Sdp {
             media.starts_with("m=").then_some(format!("{media} 0 {}", rest.split_once(' ')?.1))
         });
         join(head.map(str::to_owned).into_iter().chain(streams))
+    }
+
+    /// Returns a description in which no stream is sent or received (section 8.4).
+    #[must_use]
+    pub fn inactive(sdp: &[u8]) -> Bytes {
+        let mut rest =
+            lines(sdp).filter(|line| !is_hold_line(line) && *line != b"a=sendrecv").peekable();
+        let (mut all, mut is_stream) = (Vec::new(), false);
+        while let Some(line) = rest.next() {
+            is_stream |= line.starts_with(b"m=");
+            all.push(line);
+            if is_stream && rest.peek().is_none_or(|next| next.starts_with(b"m=")) {
+                all.push(b"a=inactive");
+            }
+        }
+        join(all.into_iter())
+    }
+
+    /// Returns a description in which every stream is sent and received.
+    #[must_use]
+    pub fn resumed(sdp: &[u8]) -> Bytes {
+        join(lines(sdp).filter(|line| !is_hold_line(line)))
+    }
+
+    /// Returns whether the author of a description receives none of its streams.
+    pub(crate) fn is_hold(sdp: &[u8]) -> bool {
+        // The old form of a hold has no address, but neither may a peer that uses ICE.
+        let is_held = |it: &Stream<'_>| {
+            matches!(it.direction, Some(b"a=sendonly" | b"a=inactive"))
+                || (it.bindings.is_empty() && it.transport.starts_with(&[b"c=IN IP4 0.0.0.0"]))
+        };
+        let mut active = streams(sdp);
+        active.retain(|it| it.transport.get(2).is_some_and(|port| *port != b"0"));
+        !active.is_empty() && active.iter().all(is_held)
     }
 
     /// Records SDP that was sent to the peer, before any change to its origin.
@@ -139,6 +178,10 @@ fn streams(sdp: &[u8]) -> Vec<Stream<'_>> {
     all
 }
 
+fn is_hold_line(line: &[u8]) -> bool {
+    matches!(line, b"a=sendonly" | b"a=recvonly" | b"a=inactive")
+}
+
 /// Returns the `o=` line with the next session version.
 fn next_origin(sdp: &[u8]) -> Option<String> {
     let origin = std::str::from_utf8(lines(sdp).find(|line| line.starts_with(b"o="))?).ok()?;
@@ -146,6 +189,12 @@ fn next_origin(sdp: &[u8]) -> Option<String> {
     let (user, session) = (fields.next()?, fields.next()?);
     let version = fields.next()?.parse::<u128>().ok()?.checked_add(1)?;
     Some(format!("{user} {session} {version} {}", fields.next()?))
+}
+
+fn with_origin(sdp: &[u8], origin: &str) -> Bytes {
+    // Replacing every `o=` line of malformed SDP would multiply its size.
+    let mut origin = Some(origin.as_bytes());
+    join(lines(sdp).map(|line| origin.take_if(|_| line.starts_with(b"o=")).unwrap_or(line)))
 }
 
 fn lines(sdp: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -174,6 +223,7 @@ mod tests {
         let state = Sdp { local: sdp("bob 7 41", 4000), ..Sdp::default() };
         assert_eq!(state.continued(&sdp("carol 1 1", 4000)), sdp("bob 7 41", 4000));
         assert_eq!(state.continued(&sdp("carol 1 1", 5000)), sdp("bob 7 42", 5000));
+        assert_eq!(Sdp::next_version(&state.local), sdp("bob 7 42", 4000));
     }
 
     #[test]
@@ -211,6 +261,20 @@ mod tests {
             assert_eq!(Sdp::in_message(&[b"ACK x\r\n\r\n", &*body].concat()), plain);
         }
         assert!(Sdp::in_message(b"INFO x\r\n\r\nSignal=1").is_empty());
+    }
+
+    #[test]
+    fn a_hold_covers_every_stream_and_can_be_undone() {
+        let before =
+            b"v=0\r\na=sendrecv\r\nm=audio 2 RTP/AVP 8\r\na=recvonly\r\nm=video 4 RTP/AVP 9\r\n";
+        let held = Sdp::inactive(before);
+        let expected = "v=0|m=audio 2 RTP/AVP 8|a=inactive|m=video 4 RTP/AVP 9|a=inactive|";
+        assert_eq!(held, expected.replace('|', "\r\n"));
+        assert_eq!(Sdp::inactive(&held), held);
+        let resumed = Sdp::resumed(&held);
+        assert_eq!([before.as_slice(), &held, &resumed].map(Sdp::is_hold), [false, true, false]);
+        assert!(Sdp::is_hold(b"v=0\r\nc=IN IP4 0.0.0.0\r\nm=audio 2 RTP/AVP 8\r\n"));
+        assert!(Sdp::inactive(b"").is_empty() && !Sdp::is_hold(b""));
     }
 
     #[test]

@@ -21,12 +21,18 @@ use crate::{Epoch, Millis, Name};
 /// The request of a party for which a [`crate::Dial`] is made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transfer {
-    /// The leg on which the REFER or the 3xx arrived.
+    /// The leg on which the REFER or the 3xx arrived. Without either, it is the end that stays.
     pub leg: LegId,
-    /// The REFER, or `None` if the party forwards the call with a 3xx.
+    /// The REFER, or `None` for a 3xx, a script or an API request.
     pub refer: Option<Refer>,
     /// `None` if the new party is another call, which is billed already.
     pub charge: Option<Charge>,
+}
+
+impl Transfer {
+    pub(crate) fn is(&self, kind: TransferKind) -> bool {
+        self.charge.as_ref().is_some_and(|charge| charge.kind == kind)
+    }
 }
 
 /// What must be remembered of a REFER (RFC 3515).
@@ -41,10 +47,12 @@ pub struct Refer {
 /// How a call came to a new party.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TransferKind {
-    /// By REFER.
+    /// By REFER, or by an API request.
     Transfer,
     /// By a 3xx.
     Forward,
+    /// By a `Dial` of its script.
+    Dial,
 }
 
 impl TransferKind {
@@ -54,6 +62,7 @@ impl TransferKind {
         match self {
             Self::Transfer => "transfer",
             Self::Forward => "forward",
+            Self::Dial => "dial",
         }
     }
 }
@@ -81,6 +90,8 @@ pub struct Charge {
     pub decision: Option<RouteDecision>,
     /// The maximum duration from the answer, or `None` for no limit.
     pub max_duration: Option<Duration>,
+    /// The ID of the API's order, if that has asked for the party.
+    pub order: Option<u64>,
 }
 
 /// A party that was dialed at another party's expense.
@@ -183,10 +194,12 @@ impl CallRecord {
         self.charged().iter().find(|party| party.has(leg))
     }
 
-    /// Returns the callee for which the caller is billed.
+    /// Returns the callee for which the caller is billed. A call that was handed to an application
+    /// has none, because each of its parties has its own CDR.
     #[must_use]
     pub fn billed_callee(&self) -> Option<LegId> {
-        self.transfers.as_ref().and_then(|it| it.first_callee).or(self.end_leg(Side::Callee))
+        let first = self.transfers.as_ref().and_then(|it| it.first_callee);
+        first.or(self.end_leg(Side::Callee)).filter(|leg| self.charged_party(*leg).is_none())
     }
 
     /// Returns the latest REFER that the switch has accepted.
@@ -228,12 +241,13 @@ impl CallRecord {
         }
     }
 
-    /// Returns the end whose peer has hung up while it was being replaced.
+    /// Returns the end that has no peer: that has hung up while it was being replaced, or the script
+    /// has yet to connect one.
     #[must_use]
     pub fn vacant_end(&self) -> Option<Side> {
         let is_vacant = |side: &Side| {
             let leg = self.end_leg(*side).and_then(|id| self.leg(id));
-            leg.is_some_and(|leg| leg.state == LegState::Closed)
+            leg.is_none_or(LegRecord::is_leaving)
         };
         Side::BOTH.into_iter().find(is_vacant).filter(|_| self.phase == Phase::Confirmed)
     }

@@ -26,11 +26,17 @@ fn records_round_trip() {
     check(&Cdr { decision: Some(terms().decision), ..cdr(4711, 3) });
     check(&call(call_id(7, 0xfeed), Phase::Finished));
     check(&samples::access::token());
+    check(&samples::access::call_key());
+    check(&samples::access::auth_token());
+    check(&samples::access::tenants());
     check(&samples::access::audit_entry());
     check(&samples::access::audit_log());
     check(&samples::alarm::table());
     check(&samples::alarm::event());
+    check(&samples::delivery::records());
     check(&samples::media::state());
+    check(&samples::stream::events());
+    check(&samples::stream::records());
     check(&user());
     check(&proposal::Horizon(7));
     check(&proposal::RememberedReply(Reply::At(7)));

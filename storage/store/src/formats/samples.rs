@@ -7,9 +7,12 @@ mod balance;
 mod changes;
 mod customer;
 mod deck;
+pub(crate) mod delivery;
 pub(crate) mod media;
 mod number;
 mod rejected;
+mod script;
+pub(crate) mod stream;
 pub(crate) mod standalone;
 mod transfer;
 
@@ -138,6 +141,7 @@ pub(crate) fn config_version() -> ConfigVersion {
 
 fn set_config() -> holdline_model::SetConfig {
     holdline_model::SetConfig {
+        tenants: access::tenants(),
         customers: customer::limits(),
         config: config_version(),
         limits: holdline_model::limit::LimitConfig::default(),
@@ -145,6 +149,7 @@ fn set_config() -> holdline_model::SetConfig {
         spend_limits: balance::limits(),
         cdr_keep_ms: 2,
         sinks: vec![("s1".into(), CursorStart::Now)],
+        webhooks: delivery::filters(),
         if_unconfirmed: true,
         at: Millis(1_000),
     }
@@ -194,6 +199,14 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
                 ..Default::default()
             })),
             user: Some(aor()),
+            program: Some(Box::new(holdline_model::CdrProgram {
+                tenant: "acme".into(),
+                origin: holdline_model::program::Origin::Api,
+                application: Some("ivr".into()),
+                from: "a".to_owned(),
+                to: "b".to_owned(),
+                metadata: [("order".to_owned(), "17".to_owned())].into(),
+            })),
         },
         rating: holdline_model::Rating::new(Some(&terms().decision), Some(rate()), 3000),
         started_at: Millis(1000),
@@ -342,7 +355,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             leg(LegId::Inbound, LegState::Closed, AckBody::Relayed),
             leg(LegId::Outbound(1), LegState::Releasing, AckBody::Sdp),
         ],
-        controller: Controller::Originate(Box::new(dial())),
+        controller: Controller::Join(Side::Caller),
         ends: [Some(LegId::Inbound), Some(LegId::Outbound(1))],
         best: Some(Box::new(best())),
         cancel: Some(CancelCause::NoAnswer),
@@ -365,6 +378,14 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             cdr: CdrId { index: 4711, position: 3 },
         })),
         merged: vec![77],
+        program: Some(script::program()),
+        orders: Some(Box::new(Orders {
+            ids: vec![7],
+            is_held: true,
+            outdated: vec![LegId::Inbound],
+            digits: PendingDigit::new(LegId::Inbound, '#').into_iter().collect(),
+            next_digit_at: Millis(3300),
+        })),
         media: Some(media::call_media()),
     }
 }
@@ -452,10 +473,10 @@ fn registrar_commands() -> Vec<(&'static str, Command)> {
         changes: vec![BindingChange::Put(Box::new(binding())), remove, BindingChange::RemoveAll],
         bounds: RegisterBounds { per_aor: 4, replace_oldest: true, total: 5 },
     };
-    let remove = RemoveBindings { aor: aor(), key: Some("k".to_owned()) };
+    let remove = RemoveBindings { aor: aor(), key: Some("k".to_owned()), at: Millis(5) };
     vec![
         ("put_user", Command::PutUser(Box::new(put))),
-        ("remove_user", Command::RemoveUser(RemoveUser { aor: aor() })),
+        ("remove_user", Command::RemoveUser(RemoveUser { aor: aor(), at: Millis(5) })),
         ("register", Command::Register(Box::new(register))),
         ("remove_bindings", Command::RemoveBindings(remove)),
         ("sweep_bindings", Command::SweepBindings(SweepBindings { up_to: Millis(1000) })),
@@ -664,6 +685,8 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(number::commands());
     all.extend(media::commands());
     all.extend(alarm::commands());
+    all.extend(delivery::commands());
+    all.extend(stream::commands());
     all
 }
 
@@ -688,6 +711,7 @@ pub(crate) fn replies() -> Vec<Reply> {
         Rejection::WrongPhase { call, phase: Phase::Answered },
         Rejection::OutOfBounds { what: "x".to_owned() },
         Rejection::UnknownNode { node: NodeId(3) },
+        Rejection::Duplicate { call, is_same_request: true },
         Rejection::AlreadyFormed,
         Rejection::NotFormed,
         Rejection::UnknownUser,

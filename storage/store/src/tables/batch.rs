@@ -93,6 +93,7 @@ impl StateBatch {
         }
         holdline_metrics::cdrs_written_total().increment(self.writes.cdrs.len() as u64);
         self.move_floor();
+        self.writes.keyed = std::mem::take(&mut self.keyed.buffered);
         let mut urgent = self.urgent()?;
         let erasures = self.keyed.written::<CdrErasure>(self.shared.group)?;
         // The lock keeps a gap from being filled between these changes and their write.
@@ -128,6 +129,13 @@ impl StateBatch {
         }
         *self.shared.applied() = Some(applied.to_vec());
         Ok(())
+    }
+
+    fn set_keyed<R: Keyed>(&mut self, key: &[u8], record: Option<&R>) -> Result<(), StateError> {
+        if key.is_empty() && self.shared.cache().singletons.contains_key(&R::KEYSPACE) {
+            self.shared.cache_mut().singletons.remove(&R::KEYSPACE);
+        }
+        self.keyed.set(self.shared.group, key, record)
     }
 
     /// Updates the record cache with the committed writes.
@@ -262,6 +270,19 @@ impl State for StateBatch {
         self.keyed.get(&self.shared, key)
     }
 
+    fn cached<R: Keyed + Default + Send + Sync + 'static>(&self) -> Result<Arc<R>, StateError> {
+        let known = self.shared.cache().singletons.get(&R::KEYSPACE).cloned();
+        if let Some(known) = known.and_then(|it| it.downcast().ok()) {
+            return Ok(known);
+        }
+        let record: Arc<R> = Arc::new(self.keyed(&[])?.unwrap_or_default());
+        // This batch may never be committed.
+        if !self.keyed.has::<R>(self.shared.group, &[]) {
+            self.shared.cache_mut().singletons.insert(R::KEYSPACE, Arc::<R>::clone(&record));
+        }
+        Ok(record)
+    }
+
     fn scan_keyed<R: Keyed>(
         &self,
         from: &[u8],
@@ -271,11 +292,11 @@ impl State for StateBatch {
     }
 
     fn put_keyed<R: Keyed>(&mut self, key: &[u8], record: &R) -> Result<(), StateError> {
-        self.keyed.set(self.shared.group, key, Some(record))
+        self.set_keyed(key, Some(record))
     }
 
     fn delete_keyed<R: Keyed>(&mut self, key: &[u8]) -> Result<(), StateError> {
-        self.keyed.set::<R>(self.shared.group, key, None)
+        self.set_keyed::<R>(key, None)
     }
 
     fn node(&self, node: NodeId) -> Result<Option<NodeRecord>, StateError> {

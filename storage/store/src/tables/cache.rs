@@ -5,6 +5,7 @@
 //!
 //! Invariant: the cache equals the stored tables as of the last written batch.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub(super) struct RecordCache {
     pub(super) numbers: NumberCache,
     /// Configurations by version number.
     pub(super) configs: BTreeMap<u64, Arc<ConfigVersion>>,
+    /// The records that apply has read with [`holdline_model::State::cached`] since their last write.
+    pub(super) singletons: BTreeMap<holdline_model::Keyspace, Arc<dyn Any + Send + Sync>>,
 }
 
 impl RecordCache {

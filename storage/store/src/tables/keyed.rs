@@ -1,10 +1,9 @@
 //! [`Keyed`] records, stored in table `meta` under the group, `0x09`, the keyspace number and their
 //! own key.
 //!
-//! They are not buffered, and only the number table is cached.
+//! Only the types with [`Keyed::IS_BUFFERED`] pass through the write buffer.
 
-use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 use holdline_model::{GroupId, Keyed, KeyedRecords};
@@ -13,13 +12,25 @@ use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
 use crate::tables::batch::encode;
 use crate::tables::cache::decode;
 use crate::tables::shared::StateShared;
+use crate::tables::unwritten::{KeyedChanges, write_keyed};
 use crate::tables::{StateError, meta};
 
 /// A batch's writes (`Some`) and deletions (`None`), by full key.
 #[derive(Debug, Default)]
-pub(super) struct KeyedWrites(BTreeMap<Vec<u8>, Option<Bytes>>);
+pub(super) struct KeyedWrites {
+    urgent: KeyedChanges,
+    pub(super) buffered: KeyedChanges,
+}
 
 impl KeyedWrites {
+    const fn of<R: Keyed>(&self) -> &KeyedChanges {
+        if R::IS_BUFFERED { &self.buffered } else { &self.urgent }
+    }
+
+    pub(super) fn has<R: Keyed>(&self, group: GroupId, key: &[u8]) -> bool {
+        self.of::<R>().contains_key(&whole::<R>(group, key))
+    }
+
     pub(super) fn set<R: Keyed>(
         &mut self,
         group: GroupId,
@@ -27,7 +38,8 @@ impl KeyedWrites {
         record: Option<&R>,
     ) -> Result<(), StateError> {
         let value = record.map(|record| encode(Table::Meta, record)).transpose()?;
-        self.0.insert(whole::<R>(group, key), value.map(Bytes::from));
+        let changes = if R::IS_BUFFERED { &mut self.buffered } else { &mut self.urgent };
+        changes.insert(whole::<R>(group, key), value.map(Bytes::from));
         Ok(())
     }
 
@@ -37,8 +49,9 @@ impl KeyedWrites {
         key: &[u8],
     ) -> Result<Option<R>, StateError> {
         let key = whole::<R>(shared.group, key);
-        let value = match self.0.get(&key) {
-            Some(written) => written.clone(),
+        let buffered = || R::IS_BUFFERED.then(|| shared.unwritten().keyed().get(&key).cloned())?;
+        let value = match self.of::<R>().get(&key).cloned().or_else(buffered) {
+            Some(written) => written,
             None => shared.raw_engine().get(Table::Meta, &key)?.map(Bytes::from),
         };
         value.map(|value| decode(Table::Meta, &key, &value)).transpose()
@@ -59,16 +72,22 @@ impl KeyedWrites {
             ScanOrder::Forward => (bound, meta::keyspace(group, R::KEYSPACE as u8 + 1).to_vec()),
             ScanOrder::Backward => (start, bound),
         };
+        let mut written = KeyedChanges::new();
+        let bounds = (Bound::Included(&from), Bound::Excluded(&to));
+        let copy = |(key, value): (&Vec<u8>, &Option<Bytes>)| (key.clone(), value.clone());
+        if R::IS_BUFFERED {
+            written.extend(shared.unwritten().keyed().range::<Vec<u8>, _>(bounds).map(copy));
+        }
+        written.extend(self.of::<R>().range::<Vec<u8>, _>(bounds).map(copy));
         let mut found = Vec::new();
         let range = KeyRange { from: &from, to: &to };
         shared.raw_engine().scan(Table::Meta, range, order, &mut |key, value| {
-            if !self.0.contains_key(key) {
+            if !written.contains_key(key) {
                 found.push((key.to_vec(), Bytes::copy_from_slice(value)));
             }
             if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        let written = self.0.range(from..to);
-        found.extend(written.filter_map(|(key, value)| Some((key.clone(), value.clone()?))));
+        found.extend(written.into_iter().filter_map(|(key, value)| Some((key, value?))));
         found.sort();
         if order == ScanOrder::Backward {
             found.reverse();
@@ -86,8 +105,8 @@ impl KeyedWrites {
         group: GroupId,
     ) -> Result<KeyedRecords<Option<R>>, StateError> {
         let start = meta::keyspace(group, R::KEYSPACE as u8);
-        let own =
-            self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(&*start)?, value)));
+        let all = self.of::<R>().iter();
+        let own = all.filter_map(|(key, value)| Some((key.strip_prefix(&*start)?, value)));
         let decoded = own.map(|(key, value)| {
             let record = value.as_ref().map(|value| decode(Table::Meta, key, value));
             Ok((key.to_vec(), record.transpose()?))
@@ -95,13 +114,9 @@ impl KeyedWrites {
         decoded.collect()
     }
 
+    /// Adds the writes that are not buffered to a batch.
     pub(super) fn encode(&self, batch: &mut EngineBatch) {
-        for (key, value) in &self.0 {
-            match value {
-                Some(value) => batch.put(Table::Meta, key.clone(), value.clone()),
-                None => batch.delete(Table::Meta, key.clone()),
-            }
-        }
+        write_keyed(batch, &self.urgent);
     }
 }
 

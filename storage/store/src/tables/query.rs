@@ -40,6 +40,9 @@ pub struct CdrQuery {
     pub ended_before: Option<Millis>,
     /// Only calls of this tenant.
     pub tenant: Option<Name>,
+    /// Selects each call's own CDR, and not those of its parties. `tenant` then also matches the
+    /// tenant whose application ran the call.
+    pub is_per_call: bool,
     /// Only calls from these numbers.
     pub caller: Option<NumberPattern>,
     /// Only calls to these numbers.
@@ -71,6 +74,7 @@ impl Default for CdrQuery {
             ended_from: None,
             ended_before: None,
             tenant: None,
+            is_per_call: false,
             caller: None,
             callee: None,
             call_id: None,
@@ -85,9 +89,13 @@ impl CdrQuery {
     /// Returns true if a CDR matches the filters. Ignores the cursor and the limits.
     #[must_use]
     pub fn matches(&self, cdr: &Cdr) -> bool {
+        let program = cdr.details.program.as_ref().filter(|_| self.is_per_call);
+        let is_of =
+            |name: &Name| cdr.tenant == *name || program.is_some_and(|it| it.tenant == *name);
         self.ended_from.is_none_or(|from| cdr.ended_at >= from)
             && self.ended_before.is_none_or(|before| cdr.ended_at < before)
-            && self.tenant.as_ref().is_none_or(|tenant| cdr.tenant == *tenant)
+            && self.tenant.as_ref().is_none_or(is_of)
+            && !(self.is_per_call && cdr.details.kind.is_some())
             && self.caller.as_ref().is_none_or(|caller| {
                 caller.matches(cdr.caller()) && !(self.criteria.is_for_tenant && cdr.hides_caller())
             })

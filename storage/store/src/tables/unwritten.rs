@@ -1,5 +1,5 @@
-//! The write buffer: committed calls, CDRs, expiry entries and limits that have not reached the
-//! engine yet.
+//! The write buffer: committed calls, CDRs, expiry entries, limits and events that have not reached
+//! the engine yet.
 //!
 //! A call's record changes several times per second during setup. Each engine write would cost an
 //! encoding, a copy of a few KiB and memtable space, although only the last version matters.
@@ -35,6 +35,20 @@ pub(super) struct BatchWrites {
     /// Expiry entries that were added (true) or deleted (false).
     pub(super) expiry: BTreeMap<(Millis, CallId), bool>,
     pub(super) limits: BTreeMap<LimitRecord, Option<TableChange>>,
+    /// The records of types with [`holdline_model::Keyed::IS_BUFFERED`].
+    pub(super) keyed: KeyedChanges,
+}
+
+/// Writes (`Some`) and deletions (`None`) of keyed records, by full key.
+pub(super) type KeyedChanges = BTreeMap<Vec<u8>, Option<Bytes>>;
+
+pub(super) fn write_keyed(batch: &mut EngineBatch, changes: &KeyedChanges) {
+    for (key, value) in changes {
+        match value {
+            Some(value) => batch.put(Table::Meta, key.clone(), value.clone()),
+            None => batch.delete(Table::Meta, key.clone()),
+        }
+    }
 }
 
 /// The write buffer. See the module documentation.
@@ -52,7 +66,11 @@ pub(super) struct UnwrittenState {
 
 impl BatchWrites {
     fn len(&self) -> usize {
-        self.calls.len() + self.cdrs.len() + self.expiry.len() + self.limits.len()
+        self.calls.len()
+            + self.cdrs.len()
+            + self.expiry.len()
+            + self.limits.len()
+            + self.keyed.len()
     }
 
     /// Merges newer writes into these.
@@ -61,6 +79,7 @@ impl BatchWrites {
         self.cdrs.extend(newer.cdrs);
         self.expiry.extend(newer.expiry);
         self.limits.extend(newer.limits);
+        self.keyed.extend(newer.keyed);
     }
 
     fn encode(&self, group: GroupId, batch: &mut EngineBatch) -> Result<(), StateError> {
@@ -82,6 +101,7 @@ impl BatchWrites {
                 batch.delete(Table::Expiry, key);
             }
         }
+        write_keyed(batch, &self.keyed);
         limits::write(batch, group, &self.limits)
     }
 }
@@ -115,7 +135,10 @@ impl UnwrittenState {
 
     /// Returns true if the buffer must be written out.
     pub(super) fn is_full(&self) -> bool {
-        self.is_unbuffered || self.commits >= COMMITS || self.writes.len() >= RECORDS
+        // Keyed records are small and already encoded, so they must not shorten the stay of calls.
+        let keyed = self.writes.keyed.len();
+        let records = self.writes.len() - keyed + keyed / 8;
+        self.is_unbuffered || self.commits >= COMMITS || records >= RECORDS
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -144,6 +167,10 @@ impl UnwrittenState {
 
     fn emptied(&self) -> Self {
         Self { failed: self.failed, is_unbuffered: self.is_unbuffered, ..Self::default() }
+    }
+
+    pub(super) const fn keyed(&self) -> &KeyedChanges {
+        &self.writes.keyed
     }
 
     /// Returns a buffered call, or `Some(None)` if its deletion is buffered.

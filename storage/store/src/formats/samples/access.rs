@@ -16,6 +16,13 @@ pub(crate) fn token() -> ApiToken {
     }
 }
 
+pub(crate) fn call_key() -> (IdempotencyRecord, IdempotencyExpiry) {
+    let (attempt, at) = (1, Millis(2));
+    let state = AttemptState::Placed(super::call_id(7, attempt));
+    let record = IdempotencyRecord { attempt, fingerprint: [7; 32], at, state };
+    (record, IdempotencyExpiry { number: 4, oldest: 3, key: [8; 32], attempt, at })
+}
+
 pub(crate) fn audit_entry() -> AuditEntry {
     let event = AuditEvent {
         kind: AuditKind::Read,
@@ -48,7 +55,15 @@ pub(crate) fn audit_log() -> AuditLog {
     }
 }
 
-pub(super) fn commands() -> [(&'static str, Command); 8] {
+pub(crate) fn auth_token() -> AuthToken {
+    AuthToken { tenant: "b".into(), encrypted: vec![1, 2, 3] }
+}
+
+pub(crate) fn tenants() -> DefinedTenants {
+    DefinedTenants(["b".into()].into())
+}
+
+pub(super) fn commands() -> [(&'static str, Command); 9] {
     let (headers, body) = (vec![("a".into(), "b".into())], Some("c".into()));
     let state = AttemptState::Completed { status: 200, headers, body };
     let record = IdempotencyRecord { attempt: 1, fingerprint: [7; 32], at: Millis(2), state };
@@ -69,6 +84,7 @@ pub(super) fn commands() -> [(&'static str, Command); 8] {
         ),
         ("retain_audit", AccessCommand::RetainAudit(audit_log().retention)),
         ("idempotency_key", AccessCommand::Attempt { key: [8; 32], record }),
+        ("put_auth_token", AccessCommand::PutAuthToken { token: auth_token(), is_rotation: true }),
     ]
     .map(|(name, command)| (name, Command::Access(Box::new(command))))
 }

@@ -20,7 +20,8 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
         invite,
         caller_id: "<sip:c@h>".to_owned(),
         presentation: transfer::presentation(),
-        callee: Some(Box::new(dial())),
+        program: Some(script::program()),
+        key: Some(Box::new(program::RequestKey::new(&"acme".into(), Some(b"k"), [0; 16], b"r"))),
         targets,
         answer_by,
         demand: demand(),
@@ -56,6 +57,7 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
     .chain(session_changes())
     .chain(dialing_changes())
     .chain(transfer::changes())
+    .chain(script::changes())
     .collect()
 }
 
@@ -141,7 +143,17 @@ fn session_changes() -> Vec<(&'static str, CallChange)> {
         ("verified", CallChange::Verified(Millis(3000))),
         ("reserve", CallChange::Reserve),
         ("media", CallChange::Media),
+        ("ordered", CallChange::Ordered(Box::new(ordered()))),
+        ("digit_sent", CallChange::DigitSent(Some(LOCAL_REQUEST))),
     ]
+}
+
+fn ordered() -> holdline_model::Ordered {
+    let (side, digits) = (holdline_model::Side::Callee, "1w#".to_owned());
+    holdline_model::Ordered {
+        id: 7,
+        order: holdline_model::program::Order::Digits { side, digits },
+    }
 }
 
 fn woken() -> holdline_model::Woken {

@@ -1,8 +1,8 @@
 //! Samples of the limits of customers, and of suspensions.
 
 use holdline_model::limit::{
-    Capacity, Customer, CustomerCommand, CustomerLimits, FraudRule, LoginLimit, LoginReport,
-    SuspendedBy, Suspension,
+    ApiRate, Capacity, Customer, CustomerCommand, CustomerLimits, FraudRule, LoginLimit,
+    LoginReport, SuspendedBy, Suspension,
 };
 use holdline_model::{Command, Millis, Money, NodeId};
 
@@ -19,6 +19,8 @@ pub(crate) fn limits() -> CustomerLimits {
         trunks: [("wide".into(), capacity)].into(),
         fraud: vec![rule],
         logins: LoginLimit::default(),
+        api_rate: ApiRate::default(),
+        api_rates: [("big".into(), ApiRate { per_second: 500, burst: 600 })].into(),
     }
 }
 

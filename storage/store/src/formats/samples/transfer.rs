@@ -27,6 +27,7 @@ fn charge() -> Charge {
         demand: demand(),
         decision: Some(terms().decision),
         max_duration: terms().max_duration,
+        order: Some(7),
     }
 }
 

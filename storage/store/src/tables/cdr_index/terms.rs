@@ -7,6 +7,7 @@
 
 use std::hash::Hasher as _;
 
+use holdline_model::program::Origin;
 use holdline_model::{CallIdentifier, Cdr, CdrId, GroupId, NumberPattern};
 
 /// The prefix lengths that have their own term, in bytes.
@@ -68,6 +69,13 @@ impl TermHasher {
     /// Calls `add` with each term of a CDR and the value of its entry.
     pub(super) fn of(&self, cdr: &Cdr, mut add: impl FnMut(IndexTerm, &[u8])) {
         add(self.term(TermKind::Tenant as u8, cdr.tenant.as_bytes()), &[]);
+        // An inbound call may belong to a carrier's tenant, and be run by another's application.
+        if let Some(program) = &cdr.details.program
+            && program.origin == Origin::Inbound
+            && program.tenant != cdr.tenant
+        {
+            add(self.tenant(&program.tenant), &[]);
+        }
         add(self.call_id(&cdr.caller_call_id), &[]);
         add(self.call_id(&cdr.callee_call_id), &[]);
         for (number, whole, prefix) in [
@@ -195,7 +203,7 @@ fn after() -> impl Iterator<Item = usize> {
 }
 
 /// Change this whenever the computation of terms changes.
-const FORMAT: &[u8] = b"cdr index 2";
+const FORMAT: &[u8] = b"cdr index 3";
 
 #[cfg(test)]
 mod tests {

@@ -57,3 +57,44 @@ fn subscriptions_are_read_by_slot_and_counted_after_a_restart() {
     assert_eq!(reader.standalone_of_slot(holdline_model::SlotId(7)).unwrap(), records[1..3]);
     assert_eq!(reader.limits(|table| table.users().subscriptions()).unwrap(), 4);
 }
+
+#[test]
+fn a_buffered_record_is_read_and_scanned_before_it_reaches_the_engine() {
+    use holdline_model::stream::EventRing;
+
+    let engine = MemoryEngine::default();
+    let (store, _dir) = open(&engine);
+    let (reader, ring) = (store.reader(), |next| EventRing { next, ..EventRing::default() });
+    let mut batch = store.batch();
+    [1, 2].into_iter().for_each(|key| batch.put_keyed(&[key], &ring(1)).unwrap());
+    batch.put_keyed(&[], &AuditLog::default()).unwrap();
+    batch.commit(b"flushed").unwrap();
+
+    let mut batch = store.batch();
+    batch.delete_keyed::<EventRing>(&[1]).unwrap();
+    batch.put_keyed(&[3], &ring(3)).unwrap();
+    batch.commit(b"buffered").unwrap();
+    assert_eq!(engine.get(Table::Meta, &[1, 2, 9, 51, 3]).unwrap(), None);
+    assert_eq!([1, 3].map(|key| reader.keyed(&[key]).unwrap()), [None, Some(ring(3))]);
+    assert_eq!(reader.scan_keyed(&[], 9).unwrap(), [(vec![2], ring(1)), (vec![3], ring(3))]);
+}
+
+#[test]
+fn a_cached_record_follows_its_writes_and_forgets_a_dropped_batch() {
+    use holdline_model::UtcOffset;
+    use holdline_model::stream::StreamInterests;
+
+    let (store, _dir) = open(&MemoryEngine::default());
+    let offset = |batch: &StateBatch| batch.cached::<StreamInterests>().unwrap().utc_offset.0;
+    let changed = StreamInterests { utc_offset: UtcOffset(1), ..StreamInterests::default() };
+    for commits in [false, true] {
+        let mut batch = store.batch();
+        assert_eq!(offset(&batch), 0);
+        batch.put_keyed(&[], &changed).unwrap();
+        assert_eq!(offset(&batch), 1);
+        if commits {
+            batch.commit(b"one").unwrap();
+        }
+    }
+    assert_eq!(offset(&store.batch()), 1);
+}

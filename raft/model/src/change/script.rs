@@ -1,0 +1,112 @@
+//! The effects of a call's changes on its script.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::command::{CallChange, ScriptChange};
+use crate::record::program::{CallStatus, Dialect, Instructions, Origin, Program};
+use crate::record::{
+    CallRecord, Disposition, HangupBy, LegState, PartyFailure, Phase, Script, ScriptEnd,
+    ScriptStep, user_of,
+};
+use crate::{Millis, Name};
+
+impl CallRecord {
+    /// Replaces the script, or gives an ordinary call one. It starts once the call's owner has
+    /// canceled or hung up the party opposite the anchor.
+    pub fn redirect(&mut self, tenant: &Name, dialect: Dialect, instructions: Instructions) {
+        let (script, admission) = (Script::new(instructions), &self.admission);
+        if let Some(program) = &mut self.program {
+            let Script { fetches, answer_by, .. } = program.script;
+            program.script = Script { fetches, answer_by, ..script };
+            (program.tenant, program.dialect) = (tenant.clone(), dialect);
+            return;
+        }
+        let is_withheld = admission.presentation.is_withheld;
+        self.program = Some(Box::new(Program {
+            tenant: tenant.clone(),
+            origin: Origin::Inbound,
+            dialect,
+            from: if is_withheld { "anonymous" } else { user_of(&admission.from) }.to_owned(),
+            to: user_of(&admission.to).to_owned(),
+            metadata: BTreeMap::new(),
+            callback: None,
+            script: Script { answer_by: self.answer_by, ..script },
+        }));
+    }
+
+    /// Applies a change that the script has asked for.
+    pub(crate) fn scripted(&mut self, change: &ScriptChange, at: Millis) {
+        let (is_ringing, party) = (self.pending().next().is_some(), self.droppable_party());
+        let Some(Program { script, .. }) = self.program.as_deref_mut() else { return };
+        match (change, &script.step) {
+            (ScriptChange::Fetched(result), _) => script.fetched(result, at),
+            (ScriptChange::Resumed, _) => script.run_next(at),
+            (ScriptChange::Skipped(cause), &ScriptStep::Routing(party)) => {
+                let (by, disposition) = (HangupBy::Switch, Disposition::Failed);
+                script.failure =
+                    Some(PartyFailure { party, by, cause: cause.clone(), disposition });
+                script.route(party.saturating_add(1), is_ringing, at);
+            }
+            (ScriptChange::Skipped(_), _) => {}
+            (ScriptChange::Dropped { by, .. }, _) => {
+                let Some(leg) = party.and_then(|id| self.leg_mut(id)) else { return };
+                match by {
+                    HangupBy::Caller | HangupBy::Callee => leg.state = LegState::Closed,
+                    HangupBy::Timer | HangupBy::Switch | HangupBy::Admin => leg.release(),
+                }
+                // The session timer was negotiated with that party.
+                self.answer.iter_mut().for_each(|answer| answer.session_by = None);
+            }
+        }
+    }
+
+    /// Moves the script on if a change has ended what it was waiting for.
+    pub(crate) fn follow_script(&mut self, change: &CallChange, at: Millis) {
+        if self.program.is_none() {
+            return;
+        }
+        let (is_alone, attempt) = (self.is_anchor_alone(), self.attempt);
+        let is_joined = self.answer.is_some() && !self.is_dialing() && self.vacant_end().is_none();
+        let newest = self.charged().last().map_or(0, |party| party.tried.start);
+        let Some(Program { script, .. }) = self.program.as_deref_mut() else { return };
+        match (&script.step, change) {
+            (step, _) if self.phase == Phase::Finished => {
+                if !matches!(step, ScriptStep::Ending(_)) {
+                    script.step = ScriptStep::Ending(ScriptEnd::Finished);
+                }
+                (script.verbs, script.dialed) = (Vec::new(), Vec::new());
+            }
+            (ScriptStep::Pending, _) if is_alone => script.run(at),
+            (&ScriptStep::Routing(party), CallChange::Dial(_)) => {
+                script.dialed.push((newest, party));
+                let next = party.saturating_add(1);
+                match script.is_simultaneous() {
+                    true => script.route(next, true, at),
+                    false => script.step = ScriptStep::Dialing(next),
+                }
+            }
+            (
+                &(ScriptStep::Routing(next) | ScriptStep::Dialing(next)),
+                CallChange::DialFailed(fail),
+            ) => {
+                script.failure = Some(PartyFailure {
+                    party: script.party_of(fail.attempt),
+                    by: fail.by,
+                    cause: Script::bounded(&fail.cause),
+                    disposition: fail.disposition,
+                });
+                script.route(next, false, at);
+            }
+            (ScriptStep::Dialing(_), _) if is_joined => {
+                let step = ScriptStep::Connected { party: script.party_of(attempt), since: at };
+                (script.step, script.failure) = (step, None);
+            }
+            (&ScriptStep::Connected { party, since }, _) if is_alone => {
+                let duration = Duration::from_millis(at.since(since));
+                script.finish_dial((CallStatus::Completed, 200), party, duration, at);
+            }
+            _ => {}
+        }
+    }
+}

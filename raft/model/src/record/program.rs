@@ -1,0 +1,442 @@
+//! Programmable calls: what an application or an API request tells a call to do (ADR 19).
+//!
+//! A programmed call serves one party, its *anchor*: the caller of an inbound call, or the party
+//! that an API request has called. Its script dials further parties for the opposite end.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::hash::Sha256Hash;
+use crate::record::{CallRecord, Cdr, Disposition, Phase, Side};
+use crate::{Aor, Name};
+
+/// The maximum number of verbs in one document.
+pub const MAX_VERBS: usize = 32;
+/// The maximum number of parties in one `Dial`.
+pub const MAX_PARTIES: usize = 10;
+/// The maximum number of requests that one call makes to applications.
+pub const MAX_FETCHES: u16 = 20;
+/// The maximum size of a document, in bytes.
+pub const MAX_DOCUMENT_BYTES: usize = 32 << 10;
+/// The maximum length of a URL, in bytes.
+pub const MAX_URL_BYTES: usize = 2_048;
+/// The maximum total size of a call's metadata, and of its added headers, in bytes.
+pub const MAX_METADATA_BYTES: usize = 1_024;
+/// The maximum number of digits that wait to be sent.
+pub const MAX_PENDING_DIGITS: usize = 64;
+/// The default time in which an application must respond.
+pub const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest time that can be allowed for that.
+pub const MAX_FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The state of a call as the API and applications see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum CallStatus {
+    Queued,
+    Ringing,
+    InProgress,
+    Completed,
+    Busy,
+    Failed,
+    NoAnswer,
+    Canceled,
+}
+
+impl CallStatus {
+    /// All statuses.
+    pub const ALL: [Self; 8] = [
+        Self::Queued,
+        Self::Ringing,
+        Self::InProgress,
+        Self::Completed,
+        Self::Busy,
+        Self::Failed,
+        Self::NoAnswer,
+        Self::Canceled,
+    ];
+
+    /// Returns the name used in the API.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Queued => "queued",
+            Self::Ringing => "ringing",
+            Self::InProgress => "in-progress",
+            Self::Completed => "completed",
+            Self::Busy => "busy",
+            Self::Failed => "failed",
+            Self::NoAnswer => "no-answer",
+            Self::Canceled => "canceled",
+        }
+    }
+
+    /// Returns the status of an active call. That of an ended call is in its CDR.
+    #[must_use]
+    pub fn of_active(record: &CallRecord) -> Option<Self> {
+        let has_rung = || record.legs.iter().any(|leg| leg.early.is_some());
+        match record.phase {
+            Phase::Inviting if has_rung() => Some(Self::Ringing),
+            Phase::Inviting => Some(Self::Queued),
+            Phase::Answered | Phase::Confirmed => Some(Self::InProgress),
+            Phase::Finished => None,
+        }
+    }
+
+    /// Returns the final status of a call.
+    #[must_use]
+    pub fn of_cdr(cdr: &Cdr) -> Self {
+        cdr.disposition.into()
+    }
+}
+
+impl From<Disposition> for CallStatus {
+    fn from(disposition: Disposition) -> Self {
+        match disposition {
+            Disposition::Answered => Self::Completed,
+            Disposition::NoAnswer => Self::NoAnswer,
+            Disposition::Busy => Self::Busy,
+            Disposition::Failed => Self::Failed,
+            Disposition::Canceled => Self::Canceled,
+        }
+    }
+}
+
+/// Something that happens to a call and is reported as an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum CallEventKind {
+    Initiated,
+    Ringing,
+    Answered,
+    Held,
+    Resumed,
+    Transferred,
+    TakenOver,
+    Completed,
+}
+
+impl CallEventKind {
+    /// All kinds.
+    pub const ALL: [Self; 8] = [
+        Self::Initiated,
+        Self::Ringing,
+        Self::Answered,
+        Self::Held,
+        Self::Resumed,
+        Self::Transferred,
+        Self::TakenOver,
+        Self::Completed,
+    ];
+
+    /// Returns the name used in the API. The event's type is this name after `call.`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Initiated => "initiated",
+            Self::Ringing => "ringing",
+            Self::Answered => "answered",
+            Self::Held => "held",
+            Self::Resumed => "resumed",
+            Self::Transferred => "transferred",
+            Self::TakenOver => "taken_over",
+            Self::Completed => "completed",
+        }
+    }
+}
+
+/// The form of the requests that Holdline sends for a call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Dialect {
+    /// JSON, signed as Standard Webhooks.
+    #[default]
+    Json,
+    /// Twilio's form fields, signed with `X-Twilio-Signature`.
+    Twilio,
+}
+
+/// The method of a request to an endpoint.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HttpMethod {
+    #[default]
+    Post,
+    /// The fields are sent in the query.
+    Get,
+}
+
+/// An absolute HTTP or HTTPS URL of at most [`MAX_URL_BYTES`], and how it is requested.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endpoint {
+    pub url: String,
+    pub method: HttpMethod,
+}
+
+/// An endpoint that responds with verbs, and what happens if it fails.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Application {
+    /// Its name in the configuration, or `None` if an API request has given the URL.
+    pub name: Option<Name>,
+    pub endpoint: Endpoint,
+    /// Requested if the endpoint fails.
+    pub fallback: Option<Endpoint>,
+    /// Dialed if both fail.
+    pub fallback_to: Option<Destination>,
+    /// The deadline of each request, at most [`MAX_FETCH_TIMEOUT`].
+    pub timeout: Duration,
+}
+
+/// Where the events of one call are sent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StatusCallback {
+    pub endpoint: Endpoint,
+    pub events: Vec<CallEventKind>,
+}
+
+/// A party that can be dialed. The text forms are `+4930555100`, `sip:USER@HOST` and
+/// `user:NAME@DOMAIN`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Destination {
+    /// Digits with an optional `+`, which are routed like a dialed number.
+    Number(String),
+    /// A `sip:` or `sips:` URI.
+    Sip(String),
+    /// A registered user.
+    User(Aor),
+}
+
+/// The text is not a [`Destination`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a number such as +4930555100, sip:USER@HOST or user:NAME@DOMAIN")]
+pub struct InvalidDestination;
+
+impl FromStr for Destination {
+    type Err = InvalidDestination;
+
+    fn from_str(text: &str) -> Result<Self, InvalidDestination> {
+        // A bracket, quote or control character could add a header to the INVITE.
+        let is_plain = text.len() <= crate::limits::MAX_AOR_BYTES
+            && text.bytes().all(|it| it.is_ascii_graphic() && !b"<>\"\\?".contains(&it));
+        let parsed = match text.split_once(':') {
+            Some(("sip" | "sips", rest)) => (rest.split_once('@'))
+                .filter(|(user, host)| !user.is_empty() && !host.is_empty())
+                .map(|_| Self::Sip(text.to_owned())),
+            Some(("user", name)) => {
+                name.split_once('@').and_then(|(user, host)| Aor::new(user, host).ok()).map(Self::User)
+            }
+            Some(_) => None,
+            None => {
+                let digits = text.strip_prefix('+').unwrap_or(text);
+                let is_number =
+                    (1..=32).contains(&digits.len()) && digits.bytes().all(|it| it.is_ascii_digit());
+                is_number.then(|| Self::Number(text.to_owned()))
+            }
+        };
+        parsed.filter(|_| is_plain).ok_or(InvalidDestination)
+    }
+}
+
+impl fmt::Display for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(text) | Self::Sip(text) => f.write_str(text),
+            Self::User(aor) => write!(f, "user:{}", aor.as_str()),
+        }
+    }
+}
+
+/// One instruction of an application.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verb {
+    /// Connects the anchor to another party, and continues when that has failed or hung up.
+    Dial(DialVerb),
+    /// Ends an unanswered call with 486 if `is_busy`, otherwise with 603. Hangs up an answered one.
+    Reject { is_busy: bool },
+    Hangup,
+    /// Replaces the remaining verbs by those that this endpoint returns.
+    Redirect(Endpoint),
+    Pause(Duration),
+}
+
+/// The parameters of [`Verb::Dial`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DialVerb {
+    /// From 1 to [`MAX_PARTIES`] parties. The first that answers is connected.
+    pub parties: Vec<Destination>,
+    /// Whether the parties are tried in turn instead of at once.
+    pub is_sequential: bool,
+    /// The caller ID, which the tenant must own. By default, that of the call.
+    pub caller_id: Option<String>,
+    /// How long each party may ring.
+    pub timeout: Duration,
+    /// The time after the answer at which the dialed party is hung up.
+    pub time_limit: Option<Duration>,
+    /// Receives the outcome, and returns the verbs that replace the remaining ones.
+    pub action: Option<Endpoint>,
+}
+
+impl DialVerb {
+    /// The default of `timeout`.
+    pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+    /// Returns the verb that dials one party with the default settings.
+    #[must_use]
+    pub fn to(party: Destination) -> Self {
+        Self {
+            parties: vec![party],
+            is_sequential: false,
+            caller_id: None,
+            timeout: Self::TIMEOUT,
+            time_limit: None,
+            action: None,
+        }
+    }
+}
+
+/// What a call is to do next.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Instructions {
+    Verbs(Vec<Verb>),
+    Application(Application),
+}
+
+/// How a call came to be programmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Origin {
+    /// An INVITE was handed to an application, or an ordinary call was redirected to one.
+    Inbound,
+    /// An API request placed the call. Its `to` is the callee, and it has no inbound leg.
+    Api,
+}
+
+/// The outcome of a [`Verb::Dial`], for its `action`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DialOutcome {
+    /// A final status.
+    pub status: CallStatus,
+    /// The SIP status code of the failure, or 200.
+    pub sip_status: u16,
+    /// The party that answered, or else the last one that was tried.
+    pub party: Option<Destination>,
+    /// The time from that party's answer to its end.
+    pub duration: Duration,
+}
+
+/// The replicated state of a programmed call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Program {
+    /// The tenant whose application runs the call. It pays for the parties that are dialed.
+    pub tenant: Name,
+    pub origin: Origin,
+    pub dialect: Dialect,
+    /// The calling party as applications and events see it: a number, a URI or `anonymous`.
+    pub from: String,
+    /// The called party in the same form.
+    pub to: String,
+    /// The client's own data, returned in every request and event.
+    pub metadata: BTreeMap<String, String>,
+    pub callback: Option<StatusCallback>,
+    pub script: super::Script,
+}
+
+impl Program {
+    /// Returns the end of the call that the script serves.
+    #[must_use]
+    pub const fn anchor(&self) -> Side {
+        match self.origin {
+            Origin::Inbound => Side::Caller,
+            Origin::Api => Side::Callee,
+        }
+    }
+}
+
+/// The `Idempotency-Key` of a request that places a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestKey {
+    /// The storage key of its [`crate::access::IdempotencyRecord`].
+    pub key: Sha256Hash,
+    /// The hash of the request.
+    pub fingerprint: Sha256Hash,
+    /// Whether the API has drawn the key because the client sent none.
+    pub is_drawn: bool,
+}
+
+/// A request to place a call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewCall {
+    pub tenant: Name,
+    /// The caller ID: a number or a user that the tenant owns.
+    pub from: Destination,
+    pub to: Destination,
+    /// Run once `to` has answered.
+    pub instructions: Instructions,
+    pub dialect: Dialect,
+    pub callback: Option<StatusCallback>,
+    /// How long `to` may ring.
+    pub timeout: Duration,
+    /// Shortens the configured maximum duration.
+    pub max_duration: Option<Duration>,
+    /// Headers for the INVITE to `to`. Each name starts with `X-`.
+    pub headers: Vec<(String, String)>,
+    pub metadata: BTreeMap<String, String>,
+    /// The API draws a random key if the client has sent none, so that its own retries are safe.
+    pub key: RequestKey,
+}
+
+/// What an API request asks of an active call, however that call began.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Order {
+    /// Puts both parties on hold.
+    Hold,
+    Resume,
+    /// Replaces one end, once the new party has answered. The tenant pays for that party.
+    Transfer { tenant: Name, side: Side, to: Destination },
+    /// Hangs up the party opposite the anchor, and replaces the call's script.
+    Redirect { tenant: Name, dialect: Dialect, instructions: Instructions },
+    /// Sends `0` to `9`, `*`, `#` and `A` to `D` to one end. `w` waits for half a second.
+    Digits { side: Side, digits: String },
+}
+
+/// Why a call was not placed, or an order was not accepted. Nothing has changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum CallError {
+    /// The tenant may not present this caller ID.
+    #[error("{0}")]
+    CallerId(String),
+    /// The party cannot be routed, or a rule rejects it.
+    #[error("{}", .0.text)]
+    Unroutable(super::Cause),
+    /// A limit, a balance or a suspension rejects the call.
+    #[error("{}", .cause.text)]
+    Limited { cause: super::Cause, retry_after_ms: Option<u64> },
+    #[error("the idempotency key was already used for a different request")]
+    KeyReused,
+    #[error("the call does not exist, or has ended")]
+    NotFound,
+    /// The state of the call does not allow the order.
+    #[error("{0}")]
+    Conflict(String),
+    /// The call's owner cannot act now. The same request may be repeated.
+    #[error("the node that owns the call is not available")]
+    Unavailable,
+}
+
+/// A request to an application. Every owner of the call builds the same one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fetch {
+    pub call: crate::CallId,
+    /// Numbers the requests of the call, from 1.
+    pub number: u16,
+    /// For a `Redirect` or an `action`, its endpoint with the call's fallback and timeout.
+    pub application: Application,
+    pub tenant: Name,
+    pub origin: Origin,
+    pub dialect: Dialect,
+    pub from: String,
+    pub to: String,
+    pub status: CallStatus,
+    pub metadata: BTreeMap<String, String>,
+    /// Set for the `action` of a `Dial`.
+    pub dialed: Option<DialOutcome>,
+}

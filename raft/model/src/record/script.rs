@@ -1,0 +1,467 @@
+//! The verbs of a programmed call, and its position in them.
+//!
+//! A script always rests at a step that waits for something: an application, a party or a time.
+//! The change that ends the wait also moves it to the next such step, so a successor finds in the
+//! record what it has to do.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::program::{
+    Application, CallStatus, Destination, DialOutcome, DialVerb, Endpoint, FETCH_TIMEOUT, Fetch,
+    Instructions, MAX_FETCHES, MAX_METADATA_BYTES, MAX_PARTIES, MAX_URL_BYTES, MAX_VERBS, Origin,
+    Program, Verb,
+};
+use crate::record::{
+    CallRecord, CancelCause, Cause, Controller, Disposition, EndReason, HangupBy, LegId, Phase,
+    Side,
+};
+use crate::{Millis, Name, limits};
+
+/// The status of a call whose application has failed.
+const BAD_GATEWAY: u16 = 502;
+
+/// The verbs of a programmed call, and its position in them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Script {
+    /// The application that the call was handed to. Its fallbacks and timeout apply to every request.
+    pub application: Option<Application>,
+    /// The latest document. A tombstone has none.
+    pub verbs: Vec<Verb>,
+    /// The index of the current verb.
+    pub position: u8,
+    /// What the script waits for.
+    pub step: ScriptStep,
+    /// The number of the latest request to an application.
+    pub fetches: u16,
+    /// The time at which an inbound call is given up if no party has answered.
+    pub answer_by: Millis,
+    /// The parties of the current `Dial` that were dialed: the index of each one's first target, and
+    /// its position in the verb.
+    pub dialed: Vec<(u16, u8)>,
+    /// Why the latest party was not connected.
+    pub failure: Option<PartyFailure>,
+}
+
+/// What a script waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ScriptStep {
+    /// It starts once the anchor is alone: an API call is answered, or the party that a redirect
+    /// displaces has left.
+    Pending,
+    /// The response to request [`Script::fetches`].
+    Fetching {
+        /// Where the request goes.
+        endpoint: Endpoint,
+        /// Set for the `action` of a `Dial`.
+        dialed: Option<DialOutcome>,
+    },
+    /// The party at this position of a `Dial` is to be routed, and then dialed or skipped.
+    Routing(u8),
+    /// Parties are ringing. If they fail, the `Dial` continues at this position.
+    Dialing(u8),
+    /// A party is in the call.
+    Connected {
+        /// Its position in the `Dial`.
+        party: u8,
+        /// The time at which it was connected.
+        since: Millis,
+    },
+    /// A `Pause` ends at this time.
+    Paused(Millis),
+    /// The call is to be ended.
+    Ending(ScriptEnd),
+}
+
+/// Why a script ends its call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ScriptEnd {
+    /// By `Hangup`, or because no verb is left.
+    Finished,
+    /// By `Reject`, with this status.
+    Rejected(u16),
+    /// The application has failed.
+    Failed(Cause),
+}
+
+/// Why a party of a `Dial` was not connected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartyFailure {
+    /// Its position in the `Dial`.
+    pub party: u8,
+    /// Who gave up.
+    pub by: HangupBy,
+    /// The party's response, or the reason why it was not dialed.
+    pub cause: Cause,
+    /// The disposition that the failure stands for.
+    pub disposition: Disposition,
+}
+
+impl Script {
+    /// Returns a script that has not started.
+    #[must_use]
+    pub fn new(instructions: Instructions) -> Self {
+        let (application, verbs) = match instructions {
+            Instructions::Verbs(verbs) => (None, verbs),
+            Instructions::Application(it) => {
+                let first = Verb::Redirect(it.endpoint.clone());
+                (Some(it), vec![first])
+            }
+        };
+        Self {
+            application,
+            verbs,
+            position: 0,
+            step: ScriptStep::Pending,
+            fetches: 0,
+            answer_by: Millis(u64::MAX),
+            dialed: Vec::new(),
+            failure: None,
+        }
+    }
+
+    /// Returns the name of the configured application that runs the call, if there is one.
+    #[must_use]
+    pub fn application(&self) -> Option<&Name> {
+        self.application.as_ref()?.name.as_ref()
+    }
+
+    /// Describes the current step for an operator, such as `Dial (verb 2 of 3)`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let verb = |name| {
+            format!("{name} (verb {} of {})", u16::from(self.position) + 1, self.verbs.len())
+        };
+        match self.step {
+            ScriptStep::Pending => "not started".to_owned(),
+            ScriptStep::Fetching { .. } => {
+                format!("waiting for the application (request {})", self.fetches)
+            }
+            ScriptStep::Routing(_) | ScriptStep::Dialing(_) => verb("Dial"),
+            ScriptStep::Connected { .. } => verb("Dial, connected"),
+            ScriptStep::Paused(_) => verb("Pause"),
+            ScriptStep::Ending(_) => "finished".to_owned(),
+        }
+    }
+
+    /// Returns the approximate size of the verbs, in bytes.
+    #[must_use]
+    pub fn stored_bytes(&self) -> usize {
+        let of_party = |party: &Destination| match party {
+            Destination::Number(text) | Destination::Sip(text) => text.len(),
+            Destination::User(aor) => aor.as_str().len(),
+        };
+        let of_verb = |verb: &Verb| match verb {
+            Verb::Dial(dial) => {
+                let action = dial.action.as_ref().map_or(0, |it| it.url.len());
+                action + dial.parties.iter().map(of_party).sum::<usize>()
+            }
+            Verb::Redirect(endpoint) => endpoint.url.len(),
+            Verb::Reject { .. } | Verb::Hangup | Verb::Pause(_) => 0,
+        };
+        size_of_val(self.verbs.as_slice()) + self.verbs.iter().map(of_verb).sum::<usize>()
+    }
+
+    /// Returns the current verb if it is a `Dial`.
+    #[must_use]
+    pub fn dial(&self) -> Option<&DialVerb> {
+        if let Verb::Dial(dial) = self.verbs.get(usize::from(self.position))? {
+            Some(dial)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the party that is to be routed now, and its verb.
+    #[must_use]
+    pub fn next_party(&self) -> Option<(&Destination, &DialVerb)> {
+        let (ScriptStep::Routing(party), dial) = (&self.step, self.dial()?) else { return None };
+        Some((dial.parties.get(usize::from(*party))?, dial))
+    }
+
+    /// Returns whether the current verb rings several parties at once.
+    #[must_use]
+    pub fn is_simultaneous(&self) -> bool {
+        self.dial().is_some_and(|it| it.parties.len() > 1 && !it.is_sequential)
+    }
+
+    /// Returns whether a party is connected, and the script continues when it has left.
+    #[must_use]
+    pub fn outlasts_party(&self) -> bool {
+        let has_more = usize::from(self.position) + 1 < self.verbs.len();
+        matches!(self.step, ScriptStep::Connected { .. })
+            && (has_more || self.dial().is_some_and(|it| it.action.is_some()))
+    }
+
+    /// Returns when the connected party reaches the `time_limit` of its `Dial`.
+    #[must_use]
+    pub fn time_limit_at(&self) -> Option<Millis> {
+        let ScriptStep::Connected { since, .. } = self.step else { return None };
+        Some(since + self.dial()?.time_limit?)
+    }
+
+    /// Starts the verb at the current position.
+    pub(crate) fn run(&mut self, at: Millis) {
+        self.dialed = Vec::new();
+        self.step = match self.verbs.get(usize::from(self.position)) {
+            Some(Verb::Dial(_)) => ScriptStep::Routing(0),
+            Some(Verb::Reject { is_busy }) => {
+                ScriptStep::Ending(ScriptEnd::Rejected(if *is_busy { 486 } else { 603 }))
+            }
+            Some(Verb::Redirect(endpoint)) => return self.request(endpoint.clone(), None),
+            Some(Verb::Pause(length)) => ScriptStep::Paused(at + *length),
+            Some(Verb::Hangup) | None => ScriptStep::Ending(ScriptEnd::Finished),
+        };
+    }
+
+    /// Starts the verb after the current one.
+    pub(crate) fn run_next(&mut self, at: Millis) {
+        self.position = self.position.saturating_add(1);
+        self.run(at);
+    }
+
+    /// Continues with the response to the latest request, or with the fallback if it has failed.
+    pub(crate) fn fetched(&mut self, result: &Result<Vec<Verb>, Cause>, at: Millis) {
+        let fallback = self.application.as_ref().and_then(|it| it.fallback_to.clone());
+        self.verbs = match (result, fallback) {
+            (Ok(verbs), _) => verbs.clone(),
+            (Err(_), Some(party)) => vec![Verb::Dial(DialVerb::to(party))],
+            (Err(cause), None) => {
+                self.step = ScriptStep::Ending(ScriptEnd::Failed(cause.clone()));
+                return;
+            }
+        };
+        self.position = 0;
+        self.run(at);
+    }
+
+    /// Returns the position in the current `Dial` of the party that has a target.
+    pub(crate) fn party_of(&self, target: u16) -> u8 {
+        self.dialed.iter().rfind(|(first, _)| *first <= target).map_or(0, |(_, party)| *party)
+    }
+
+    /// Continues the current `Dial` at a position. It ends if it has no party there, unless
+    /// `is_ringing`.
+    pub(crate) fn route(&mut self, party: u8, is_ringing: bool, at: Millis) {
+        if self.dial().is_some_and(|it| usize::from(party) < it.parties.len()) {
+            self.step = ScriptStep::Routing(party);
+        } else if is_ringing {
+            self.step = ScriptStep::Dialing(party);
+        } else {
+            let failure = self.failure.as_ref();
+            let (status, sip_status, party) = failure.map_or((CallStatus::Failed, 480, 0), |it| {
+                (it.disposition.into(), it.cause.status, it.party)
+            });
+            self.finish_dial((status, sip_status), party, Duration::ZERO, at);
+        }
+    }
+
+    /// Ends the current `Dial`: requests its `action`, or else starts the next verb.
+    pub(crate) fn finish_dial(
+        &mut self,
+        (status, sip_status): (CallStatus, u16),
+        party: u8,
+        duration: Duration,
+        at: Millis,
+    ) {
+        let party = self.dial().and_then(|it| it.parties.get(usize::from(party)).cloned());
+        match self.dial().and_then(|it| it.action.clone()) {
+            Some(action) => {
+                self.request(action, Some(DialOutcome { status, sip_status, party, duration }));
+            }
+            None => self.run_next(at),
+        }
+    }
+
+    /// Numbers the next request. Its response replaces all verbs.
+    fn request(&mut self, endpoint: Endpoint, dialed: Option<DialOutcome>) {
+        (self.verbs, self.position) = (Vec::new(), 0);
+        if self.fetches >= MAX_FETCHES {
+            let cause = Self::failure_of(&format!("more than {MAX_FETCHES} requests for one call"));
+            self.step = ScriptStep::Ending(ScriptEnd::Failed(cause));
+        } else {
+            self.fetches += 1;
+            self.step = ScriptStep::Fetching { endpoint, dialed };
+        }
+    }
+
+    /// Returns the cause of a call whose application has failed for this reason.
+    #[must_use]
+    pub fn failure_of(reason: &str) -> Cause {
+        let cause = EndReason::ApplicationFailed.cause_with(BAD_GATEWAY, reason);
+        Self::bounded(&cause)
+    }
+
+    /// Shortens the text of a cause to [`limits::MAX_CAUSE_BYTES`].
+    #[must_use]
+    pub fn bounded(cause: &Cause) -> Cause {
+        let fits = |(at, it): &(usize, char)| at + it.len_utf8() <= limits::MAX_CAUSE_BYTES;
+        let text: String = cause.text.char_indices().take_while(fits).map(|(_, it)| it).collect();
+        Cause { status: cause.status, text: text.into() }
+    }
+}
+
+impl Verb {
+    /// Returns the part of a document that exceeds a limit.
+    #[must_use]
+    pub fn out_of_bounds(verbs: &[Self]) -> Option<&'static str> {
+        let of_verb = |verb: &Self| match verb {
+            Self::Dial(dial) if !(1..=MAX_PARTIES).contains(&dial.parties.len()) => {
+                Some("number of parties")
+            }
+            Self::Dial(dial) => (dial.parties.iter())
+                .find_map(|party| too_long(&party.to_string()))
+                .or_else(|| too_long(dial.caller_id.as_ref()?))
+                .or_else(|| url_too_long(dial.action.as_ref()?)),
+            Self::Redirect(endpoint) => url_too_long(endpoint),
+            Self::Reject { .. } | Self::Hangup | Self::Pause(_) => None,
+        };
+        let count = (verbs.len() > MAX_VERBS).then_some("number of verbs");
+        count.or_else(|| verbs.iter().find_map(of_verb))
+    }
+}
+
+impl Application {
+    fn out_of_bounds(&self) -> Option<&'static str> {
+        url_too_long(&self.endpoint)
+            .or_else(|| url_too_long(self.fallback.as_ref()?))
+            .or_else(|| too_long(&self.fallback_to.as_ref()?.to_string()))
+    }
+}
+
+impl Instructions {
+    /// Returns the part that exceeds a limit.
+    #[must_use]
+    pub fn out_of_bounds(&self) -> Option<&'static str> {
+        match self {
+            Self::Verbs(verbs) => Verb::out_of_bounds(verbs),
+            Self::Application(application) => application.out_of_bounds(),
+        }
+    }
+}
+
+impl Program {
+    /// Returns the part that exceeds a limit.
+    #[must_use]
+    pub fn out_of_bounds(&self) -> Option<&'static str> {
+        let metadata: usize = self.metadata.iter().map(|(key, it)| key.len() + it.len()).sum();
+        (metadata > MAX_METADATA_BYTES)
+            .then_some("size of the metadata")
+            .or_else(|| url_too_long(&self.callback.as_ref()?.endpoint))
+            .or_else(|| self.script.application.as_ref()?.out_of_bounds())
+            .or_else(|| Verb::out_of_bounds(&self.script.verbs))
+    }
+}
+
+fn too_long(party: &str) -> Option<&'static str> {
+    (party.len() > limits::MAX_AOR_BYTES + "user:".len()).then_some("length of a party")
+}
+
+fn url_too_long(endpoint: &Endpoint) -> Option<&'static str> {
+    (endpoint.url.len() > MAX_URL_BYTES).then_some("length of a URL")
+}
+
+impl CallRecord {
+    /// Returns the script of a programmed call.
+    #[must_use]
+    pub fn script(&self) -> Option<&Script> {
+        self.program.as_ref().map(|program| &program.script)
+    }
+
+    /// Returns whether an API request has placed the call, which then has no inbound leg.
+    #[must_use]
+    pub fn is_placed(&self) -> bool {
+        self.program.as_ref().is_some_and(|it| it.origin == Origin::Api)
+    }
+
+    /// Returns whether the call was admitted only to be rejected with a CDR.
+    #[must_use]
+    pub fn is_unroutable(&self) -> bool {
+        self.targets.is_empty() && self.program.is_none()
+    }
+
+    /// Returns the end for which the script dials.
+    #[must_use]
+    pub fn scripted_side(&self) -> Option<Side> {
+        self.program.as_ref().map(|program| program.anchor().other())
+    }
+
+    /// Returns whether the anchor is in the call, and no party is connected to it or being dialed.
+    #[must_use]
+    pub fn is_anchor_alone(&self) -> bool {
+        let is_alone = match self.phase {
+            Phase::Inviting => !self.is_placed() && self.pending().next().is_none(),
+            Phase::Confirmed => !self.is_dialing() && self.vacant_end() == self.scripted_side(),
+            Phase::Answered | Phase::Finished => false,
+        };
+        is_alone && self.program.is_some() && self.cancel.is_none()
+    }
+
+    /// Returns whether further parties are to be added to the current round. Its INVITEs wait for
+    /// that, because the INVITE to one of several targets differs from that to a single one.
+    #[must_use]
+    pub fn is_gathering(&self) -> bool {
+        self.script().is_some_and(|it| it.next_party().is_some()) && self.pending().next().is_some()
+    }
+
+    /// Returns whether the script is about to dial or skip a party.
+    #[must_use]
+    pub fn is_routing(&self) -> bool {
+        self.script().is_some_and(|it| it.next_party().is_some())
+            && (self.is_anchor_alone() || (self.is_gathering() && self.cancel.is_none()))
+    }
+
+    /// Returns the leg that the script can hang up now, while the anchor stays.
+    #[must_use]
+    pub fn droppable_party(&self) -> Option<LegId> {
+        self.end_leg(self.scripted_side()?).filter(|_| self.may_replace())
+    }
+
+    /// Returns whether an unanswered call continues if the targets that are being tried fail.
+    #[must_use]
+    pub fn outlasts_dialing(&self) -> bool {
+        self.program.is_some()
+            && (self.phase, &self.controller) == (Phase::Inviting, &Controller::Bridge)
+            && self.pending().next().is_some()
+            && self.cancel.is_none_or(CancelCause::concerns_party)
+    }
+
+    /// Returns whether a cancellation takes effect. The first cause wins, unless it gives up only a
+    /// party of the script and this one gives up the call.
+    #[must_use]
+    pub fn may_cancel(&self, cause: CancelCause) -> bool {
+        self.cancel.is_none() || (self.outlasts_dialing() && !cause.concerns_party())
+    }
+
+    /// Returns the request whose response the script waits for.
+    #[must_use]
+    pub fn fetch(&self) -> Option<Fetch> {
+        let program = self.program.as_deref()?;
+        let ScriptStep::Fetching { endpoint, dialed } = &program.script.step else { return None };
+        let known = program.script.application.as_ref();
+        Some(Fetch {
+            call: self.call,
+            number: program.script.fetches,
+            application: Application {
+                name: known.and_then(|it| it.name.clone()),
+                endpoint: endpoint.clone(),
+                fallback: known.and_then(|it| it.fallback.clone()),
+                fallback_to: known.and_then(|it| it.fallback_to.clone()),
+                timeout: known.map_or(FETCH_TIMEOUT, |it| it.timeout),
+            },
+            tenant: program.tenant.clone(),
+            origin: program.origin,
+            dialect: program.dialect,
+            from: program.from.clone(),
+            to: program.to.clone(),
+            status: if self.answer.is_some() {
+                CallStatus::InProgress
+            } else {
+                CallStatus::Ringing
+            },
+            metadata: program.metadata.clone(),
+            dialed: dialed.clone(),
+        })
+    }
+}
