@@ -39,9 +39,11 @@ impl Consensus {
             limits: LimitConfig::default(),
             spend_limits: [(tenant.into(), limits)].into(),
             trunks: Vec::new(),
+            tenants: holdline_model::access::DefinedTenants::default(),
             customers: holdline_model::limit::CustomerLimits::default(),
             cdr_keep_ms: 0,
             sinks: Vec::new(),
+            webhooks: Vec::new(),
             if_unconfirmed: false,
             at,
         })));

@@ -34,6 +34,11 @@ pub const CALLEE: SocketAddr =
 pub const BACKUP: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 3, 0, 2)), 5060);
 
+/// The prefix of the numbers that API calls dial.
+pub(crate) const API_PREFIX: &str = "4";
+/// The caller ID of API calls, which the callee's tenant owns.
+pub(crate) const API_CALLER_ID: &str = "5550100";
+
 /// Returns a node's SIP address, which is a virtual IP.
 #[must_use]
 pub fn sip_address(node: usize) -> SocketAddr {
@@ -119,7 +124,11 @@ fn write_cluster_config(text: &mut String, layout: Layout) -> std::fmt::Result {
         let ip = at.ip();
         writeln!(text, "[[trunk]]\nname = \"{name}\"\ntenant = \"{name}\"")?;
         writeln!(text, "address = \"{at}\"\nsources = [\"{ip}\"]\ntransit = [\"*\"]")?;
+        if at == CALLEE {
+            writeln!(text, "inbound.caller_ids = [\"{API_CALLER_ID}\"]")?;
+        }
     }
+    writeln!(text, "[[route]]\nprefix = \"{API_PREFIX}\"\ntrunks = [\"callee\"]")?;
     writeln!(text, "[[route]]\nprefix = \"1\"\ntrunks = [\"callee\"]")?;
     writeln!(text, "[[route]]\nprefix = \"2\"\ntrunks = [\"callee\", \"backup\"]")
 }

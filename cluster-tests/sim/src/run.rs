@@ -12,6 +12,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use crate::administrator::Administrator;
 use crate::config::{self, Cluster};
 use crate::faults::{self, Mutant, Planned};
+use crate::invariants::api_calls::ApiClient;
 use crate::invariants::{self, convergence, ledgers};
 use crate::net::Counts;
 use crate::os::{self, Reading};
@@ -127,6 +128,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         incidents: Vec::new(),
         fresh: Vec::new(),
         administrator: Administrator::default(),
+        api_client: ApiClient::default(),
     };
     run.run_phases(plan)?;
     run.outcome(plan)
@@ -147,6 +149,7 @@ struct Run {
     incidents: Vec<Incident>,
     fresh: Vec<String>,
     administrator: Administrator,
+    api_client: ApiClient,
 }
 
 impl Run {
@@ -155,6 +158,7 @@ impl Run {
         for (callee, orders) in self.world.callees.iter_mut().zip(scripts) {
             orders.into_iter().for_each(|order| callee.order(0, order));
         }
+        ApiClient::scripts().into_iter().for_each(|order| self.world.callees[0].order(0, order));
         for node in 0..self.world.hosts.len() {
             self.world.boot(node)?;
         }
@@ -263,6 +267,7 @@ impl Run {
             if self.world.layout.sites == 1 {
                 crate::decks::apply(&self.world.hosts, now);
                 self.administrator.work(now, &self.world.hosts);
+                self.api_client.work(now, &self.world.hosts);
                 invariants::balance::pay(&self.world.hosts, now);
             } else if now.is_multiple_of(PROBE_MS) {
                 self.world.probe();
@@ -311,7 +316,7 @@ impl Run {
     }
 
     fn outcome(self, plan: &Plan) -> anyhow::Result<Outcome> {
-        let Self { world, workload, planned, incidents, fresh, administrator, .. } = self;
+        let Self { world, workload, planned, incidents, fresh, administrator, api_client, .. } = self;
         let mut violations = world.checker.violations();
         let state = world.checker.state();
         let records = ledgers::records(&state)?;
@@ -331,8 +336,9 @@ impl Run {
                     violations.extend(ledgers::ended(entry, is_excused));
                 }
             }
+            let is_calm = !plan.faults && plan.scenario.is_none() && plan.sites.is_none();
+            violations.extend(api_client.violations(&world.callees[0].ledger, &records, is_calm));
             for started in world.hosts.iter().filter_map(crate::host::Host::started) {
-                let is_calm = !plan.faults && plan.scenario.is_none() && plan.sites.is_none();
                 violations.extend(administrator.violations(&started.raft.state(), is_calm)?);
             }
             violations.extend(convergence::fresh(&fresh, &world.caller.ledger));

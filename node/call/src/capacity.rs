@@ -45,12 +45,14 @@ pub struct CallCapacity {
     pub(crate) relocations: TrunkPacer,
 }
 
-/// The user or trunk that placed a call.
+/// The user, trunk or tenant that placed a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Originator {
     /// Identified by address of record.
     User(Arc<str>),
     Trunk(Name),
+    /// The API requests of a tenant. They get a fair share, like a trunk.
+    Api(Name),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -89,7 +91,7 @@ impl CallCapacity {
         let is_fair = match originator {
             Originator::User(_) => true,
             // Reserve the last quarter for others if this trunk holds half of the used memory.
-            Originator::Trunk(_) => {
+            Originator::Trunk(_) | Originator::Api(_) => {
                 let originators = self.originators.lock();
                 let used = originators.get(originator).map_or(0, |used| used.bytes);
                 all < self.options.bytes.get() / 4 * 3 || used < all / 2 || originators.len() == 1
@@ -171,7 +173,9 @@ fn bytes_of(record: &CallRecord) -> usize {
     let otherwise = record.admission.redirect.as_ref().map_or(0, |left| left.len());
     let fields: usize = record.targets.iter().map(|it| it.edited_bytes()).sum();
     let charged = size_of_val(record.charged());
+    let script = record.script().map_or(0, holdline_model::Script::stored_bytes);
     CALL_BYTES
+        + script
         + charged
         + fields
         + sdp

@@ -98,10 +98,15 @@ pub enum Event {
         /// `None` if the commit reply did not include the CDR id.
         cdr: Option<CdrId>,
     },
-    /// A call that the switch was to originate was not admitted. It has no CDR.
-    NotOriginated { call: CallId, cause: Cause },
+    /// A call that the switch was to place was not admitted. It has no CDR.
+    NotPlaced { call: CallId, error: holdline_model::program::CallError },
+    /// A call's application has failed, or a party of its script was not dialed. The cause may
+    /// contain phone numbers.
+    ScriptFailed { call: CallId, cause: Cause },
     /// An end of a call could not be replaced. The call continues unchanged.
     NotReplaced { call: CallId, cause: Cause },
+    /// The outcome of [`crate::CallEngine::order`]. It is `Ok` once the order is committed.
+    Ordered { call: CallId, id: u64, result: Result<(), holdline_model::program::CallError> },
     /// The switch was asked to transfer or forward a call, or has finished doing so.
     Transfer { call: CallId, kind: TransferKind, outcome: TransferOutcome },
     /// The move of a leg to another local address has succeeded or was given up.

@@ -42,6 +42,14 @@ pub enum Input {
     },
     /// An [`crate::Output::Query`] has finished.
     Queried { call: CallId, query: crate::Query },
+    /// The result of an [`crate::Output::Fetch`]: the verbs, or why the application and its fallback
+    /// have failed. A result that the call no longer waits for is ignored.
+    Fetched {
+        call: CallId,
+        /// The number of the request.
+        number: u16,
+        result: Result<Vec<holdline_model::program::Verb>, String>,
+    },
     /// An [`crate::Output::Push`] could not be delivered.
     PushFailed { call: CallId, attempt: u16 },
     /// This engine has become the owner of a slot.

@@ -39,7 +39,7 @@ mod replaces;
 mod session_timer;
 mod stir;
 
-pub use admission::{Originate, Party};
+pub use admission::Originate;
 pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};
 pub use capacity::{CallCapacity, CapacityOptions};
 pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};

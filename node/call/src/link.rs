@@ -82,7 +82,5 @@ pub(crate) fn response(request: &ReceivedRequest, answer: Option<&[u8]>) -> (u16
 /// Returns a peer's last SDP as an offer to another party. The transferor has usually put the peer on
 /// hold, which must not carry over.
 pub(crate) fn resumed(sdp: &[u8]) -> String {
-    let sdp = String::from_utf8_lossy(sdp);
-    let is_hold = |line: &&str| matches!(*line, "a=sendonly" | "a=recvonly" | "a=inactive");
-    sdp.lines().filter(|line| !is_hold(line)).flat_map(|line| [line, "\r\n"]).collect()
+    String::from_utf8_lossy(&Sdp::resumed(sdp)).into_owned()
 }

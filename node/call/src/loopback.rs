@@ -14,15 +14,11 @@ pub(crate) fn target(local: SocketAddr) -> Target {
     Target::new(Target::USERS.into(), Flow::udp(local, local), format!("{URI_PREFIX}{local}"))
 }
 
-/// Returns SDP for G.711 on the discard port.
+/// Returns SDP for G.711 and DTMF (RFC 4733) on the discard port.
 pub(crate) fn sdp(ip: IpAddr) -> String {
     let host = format!("IN IP{} {ip}", if ip.is_ipv4() { 4 } else { 6 });
-    format!("v=0\r\no=- 1 1 {host}\r\ns=-\r\nc={host}\r\nt=0 0\r\nm=audio 9 RTP/AVP 8 0\r\n")
-}
-
-/// Returns whether a target is the test destination in the role of an originated call's caller.
-pub(crate) fn is_caller(target: &Target) -> bool {
-    target.party < Target::CALLEE && target.flow.peer == target.flow.local
+    let audio = "m=audio 9 RTP/AVP 8 0 101\r\na=rtpmap:101 telephone-event/8000\r\n";
+    format!("v=0\r\no=- 1 1 {host}\r\ns=-\r\nc={host}\r\nt=0 0\r\n{audio}")
 }
 
 /// Returns whether a message is a request from this cluster to a node's test destination.

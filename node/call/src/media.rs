@@ -120,7 +120,8 @@ impl Planner<'_> {
             }
             check_offer(&offer, &MediaPolicy { codecs, ..MediaPolicy::default() }).is_ok()
         };
-        (0..).zip(&self.record.targets).any(suits).then_some(()).ok_or(SdpError::NoCodec)
+        let targets = &self.record.targets;
+        (targets.is_empty() || (0..).zip(targets).any(suits)).then_some(()).ok_or(SdpError::NoCodec)
     }
 
     /// Returns media without ports if the parties that are being dialed need the relay.
@@ -129,11 +130,14 @@ impl Planner<'_> {
         let waiting = match record.controller {
             Controller::Bridge => Some(LegId::Inbound),
             Controller::Join(side) => record.end_leg(side.other()),
-            Controller::Originate(_) => None,
         };
         let joining = record.joining().map(|leg| leg.id);
         let mut dialed = record.pending().map(LegId::Outbound).chain(joining);
-        dialed.any(|leg| self.is_needed(waiting.unwrap_or(leg), leg)).then(|| {
+        // The offer of a caller that always needs the relay is checked before its script runs.
+        let is_scripted = record.targets.is_empty() && record.program.is_some();
+        let is_needed = (is_scripted && is_always_relayed(&self.policy(LegId::Inbound)))
+            || dialed.any(|leg| self.is_needed(waiting.unwrap_or(leg), leg));
+        is_needed.then(|| {
             let outdated = connected(record);
             CallMedia {
                 anchor: record.admission.flow.local,
@@ -253,7 +257,7 @@ impl Planner<'_> {
         }
         let policies = [waiting, dialed].map(|leg| self.policy(leg));
         let any = |is: fn(&MediaPolicy) -> bool| policies.iter().any(|it| is(it));
-        if any(|it| it.mode == MediaMode::Relay || it.srtp == SrtpMode::Required) {
+        if any(is_always_relayed) {
             return true;
         }
         if any(|it| it.mode == MediaMode::Direct) {
@@ -311,6 +315,10 @@ pub(crate) fn successor(
 /// Returns the keys with which SDP is rewritten, if this node has a relay.
 pub(crate) fn keys(env: &Environment) -> Option<&MediaKeys> {
     env.media.as_ref().map(|relay| &*relay.keys)
+}
+
+fn is_always_relayed(policy: &MediaPolicy) -> bool {
+    policy.mode == MediaMode::Relay || policy.srtp == SrtpMode::Required
 }
 
 const fn is_browser(flow: Flow) -> bool {

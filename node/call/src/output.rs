@@ -34,6 +34,8 @@ pub enum Output {
     /// Something that a call needs from outside. When it is available, or has failed, send
     /// [`crate::Input::Queried`]. The call may wait for that, for at most three seconds.
     Query { call: CallId, query: Query },
+    /// A request to an application. Its result returns as [`crate::Input::Fetched`].
+    Fetch(Box<holdline_model::program::Fetch>),
     /// A push notification to send. If that fails, send [`crate::Input::PushFailed`].
     Push(Box<CallPush>),
     /// An occurrence to count or log.

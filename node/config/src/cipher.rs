@@ -1,5 +1,6 @@
 //! Encrypts the secrets of the cluster configuration for the Raft log, the store and backups. Each
-//! secret is encrypted separately, so the document remains valid TOML.
+//! secret is encrypted separately, so the document remains valid TOML. The tenants' auth tokens are
+//! encrypted in the same way.
 //!
 //! The key is derived from the root of the cluster key, which survives rotation. The nonce is a MAC
 //! of the secret and its key path (a synthetic IV, as in RFC 5297). As a result, an unchanged secret
@@ -10,6 +11,8 @@ use std::convert::Infallible;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use holdline_model::Name;
+use holdline_model::access::AuthToken;
 use holdline_storage::encryption::{Cipher, EncryptionKey, NONCE};
 
 use crate::cluster_key::ClusterKey;
@@ -45,11 +48,7 @@ impl SecretCipher {
     #[must_use]
     pub fn encrypt(&self, text: &str) -> String {
         let Ok(encrypted) = secret::rewrite::<Infallible>(text, |path, secret| {
-            let mac = self.nonce_key.derive(format!("{path}\0{secret}").as_bytes());
-            let nonce: [u8; NONCE] = mac.first_chunk().copied().unwrap_or_default();
-            let mut bytes = [&nonce, secret.as_bytes()].concat();
-            Cipher::new(&self.key).encrypt(&nonce, path.as_bytes(), &mut bytes, NONCE);
-            Ok(format!("\"{PREFIX}{}\"", BASE64.encode(bytes)))
+            Ok(format!("\"{PREFIX}{}\"", BASE64.encode(self.encrypt_value(path, secret))))
         });
         encrypted
     }
@@ -61,10 +60,7 @@ impl SecretCipher {
     pub fn decrypt(&self, text: &str) -> Result<String, UndecryptableSecret> {
         let decrypt = |path: &str, value: &str| {
             let bytes = BASE64.decode(value.trim_matches('"').strip_prefix(PREFIX)?).ok()?;
-            let (nonce, ciphertext) = bytes.split_first_chunk()?;
-            let mut secret = ciphertext.to_vec();
-            Cipher::new(&self.key).decrypt(nonce, path.as_bytes(), &mut secret).ok()?;
-            String::from_utf8(secret).ok()
+            self.decrypt_value(path, &bytes)
         };
         secret::rewrite(text, |path, value| {
             decrypt(path, value).ok_or_else(|| UndecryptableSecret(path.to_owned()))
@@ -80,4 +76,40 @@ impl SecretCipher {
         });
         replaced
     }
+
+    /// Returns the stored form of a tenant's auth token.
+    #[must_use]
+    pub fn encrypt_auth_token(&self, tenant: &Name, token: &str) -> AuthToken {
+        let encrypted = self.encrypt_value(&auth_token_path(tenant), token);
+        AuthToken { tenant: tenant.clone(), encrypted }
+    }
+
+    /// The inverse of [`SecretCipher::encrypt_auth_token`].
+    ///
+    /// # Errors
+    /// The token was encrypted with another key or for another tenant.
+    pub fn decrypt_auth_token(&self, token: &AuthToken) -> Result<String, UndecryptableSecret> {
+        let path = auth_token_path(&token.tenant);
+        self.decrypt_value(&path, &token.encrypted).ok_or(UndecryptableSecret(path))
+    }
+
+    fn encrypt_value(&self, path: &str, secret: &str) -> Vec<u8> {
+        let mac = self.nonce_key.derive(format!("{path}\0{secret}").as_bytes());
+        let nonce: [u8; NONCE] = mac.first_chunk().copied().unwrap_or_default();
+        let mut bytes = [&nonce, secret.as_bytes()].concat();
+        Cipher::new(&self.key).encrypt(&nonce, path.as_bytes(), &mut bytes, NONCE);
+        bytes
+    }
+
+    fn decrypt_value(&self, path: &str, bytes: &[u8]) -> Option<String> {
+        let (nonce, ciphertext) = bytes.split_first_chunk()?;
+        let mut secret = ciphertext.to_vec();
+        Cipher::new(&self.key).decrypt(nonce, path.as_bytes(), &mut secret).ok()?;
+        String::from_utf8(secret).ok()
+    }
+}
+
+/// Binds the ciphertext to its tenant. This text is part of the storage format.
+fn auth_token_path(tenant: &Name) -> String {
+    format!("the auth token of tenant \"{tenant}\"")
 }

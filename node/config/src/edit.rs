@@ -30,11 +30,13 @@ pub enum ConfigSection {
     Trunk,
     TrunkGroup,
     Route,
+    Application,
     Barring,
     FraudRule,
     Tenant,
     Domain,
     Deck,
+    Webhook,
     ConcurrentLimit,
 }
 
@@ -81,11 +83,13 @@ impl ConfigSection {
             Self::Trunk => "trunk",
             Self::TrunkGroup => "trunk_group",
             Self::Route => "route",
+            Self::Application => "application",
             Self::Barring => "barring",
             Self::FraudRule => "fraud_rule",
             Self::Tenant => "tenant",
             Self::Domain => "domain",
             Self::Deck => "deck",
+            Self::Webhook => "webhook",
             Self::ConcurrentLimit => "limits.concurrent",
         }
     }
@@ -95,12 +99,14 @@ impl ConfigSection {
         match self {
             Self::Trunk => &["trunks", "members", "from_trunks", "match.trunk", "match.trunk_out"],
             Self::TrunkGroup => &["group"],
+            Self::Application => &["application"],
             Self::Tenant => &["tenant", "tenants", "transit", "match.tenant"],
             Self::Route
             | Self::FraudRule
             | Self::Barring
             | Self::Domain
             | Self::Deck
+            | Self::Webhook
             | Self::ConcurrentLimit => &[],
         }
     }

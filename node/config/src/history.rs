@@ -176,9 +176,11 @@ impl ConfigHistory {
             limits,
             trunks: trunks.collect(),
             customers: shared.customers.clone(),
+            tenants: holdline_model::access::DefinedTenants(shared.defined_names().tenants),
             spend_limits: shared.spend_limits(),
             cdr_keep_ms,
             sinks: shared.sinks.iter().map(|sink| (sink.name.clone(), sink.start)).collect(),
+            webhooks: shared.webhooks.iter().map(|it| it.filter.clone()).collect(),
             if_unconfirmed: false,
             at,
         };

@@ -48,6 +48,7 @@ pub use references::{DefinedNames, NameKind, Reference};
 pub use secret::{UNCHANGED, hide_secrets, is_secret, read_secret};
 pub use shared::SharedConfig;
 pub use shared::alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat, Webhook};
+pub use shared::application::CallApiConfig;
 pub use shared::deck::DeckConfig;
 pub use shared::limits::{Quotas, format_retention};
 pub use shared::protection::ProtectionConfig;
@@ -58,6 +59,7 @@ pub use shared::sink::{
 };
 pub use shared::tenant::{DomainConfig, TenantConfig};
 pub use shared::trunk::{TrunkConfig, TrunkTls};
+pub use shared::webhook::WebhookConfig;
 
 /// The example node file that `holdline config example` prints.
 pub const EXAMPLE: &str = include_str!("../../../deploy/node.toml");

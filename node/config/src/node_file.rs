@@ -11,6 +11,7 @@ pub(crate) mod sip;
 pub(crate) mod storage;
 pub(crate) mod virtual_ip;
 
+use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
@@ -32,6 +33,7 @@ pub struct Config {
     pub media: media::MediaConfig,
     pub dns: dns::DnsConfig,
     pub admin: admin::AdminConfig,
+    pub customer_api: Option<admin::CustomerApiConfig>,
     pub log: holdline_telemetry::LogConfig,
     pub storage: storage::StorageConfig,
     /// Settings that are valid but probably mistakes. The node logs them at startup.
@@ -96,6 +98,8 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         dns: ty::table(dns::read), or_empty();
         /// The management API and the web console.
         admin: ty::table(admin::read), or_empty();
+        /// A second listener that serves only the call API, and only to the credentials of a tenant.
+        customer_api: ty::table(admin::read_customer_api);
         /// Logging. Logs are written to standard error.
         log: ty::table(log::read), or_empty();
         /// Disk usage, integrity checks and encryption of the data directory.
@@ -105,6 +109,17 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
     if admin.listen == cluster.rpc {
         let problem = format!("{} is already used by cluster.rpc", admin.listen);
         root.error("admin.listen", invalid(problem, "choose another port"));
+    }
+    for (key, used) in [("admin.listen", admin.listen), ("cluster.rpc", cluster.rpc)] {
+        let overlaps = |it: &admin::CustomerApiConfig| {
+            let ips = [it.listen.ip(), used.ip()];
+            it.listen.port() == used.port()
+                && (it.listen == used || ips.iter().any(IpAddr::is_unspecified))
+        };
+        if customer_api.as_ref().is_some_and(overlaps) {
+            let problem = format!("port {} is already used by {key}", used.port());
+            root.error("customer_api.listen", invalid(problem, "choose another port"));
+        }
     }
     let (sip, media) = (sip?, media?);
     media::check(root, &media, &sip, &cluster);
@@ -116,6 +131,7 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         media,
         dns: dns?,
         admin,
+        customer_api,
         log: log?,
         storage: storage?,
         warnings,

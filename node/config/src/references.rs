@@ -83,7 +83,8 @@ impl SharedConfig {
     pub fn defined_names(&self) -> DefinedNames {
         let tenants = (self.tenants.iter().map(|tenant| &tenant.name))
             .chain(self.trunks.iter().map(|trunk| &trunk.tenant))
-            .chain(self.domains.iter().flat_map(|domain| &domain.tenant));
+            .chain(self.domains.iter().flat_map(|domain| &domain.tenant))
+            .chain(self.applications.values().map(|application| &application.tenant));
         DefinedNames {
             tenants: tenants.cloned().chain(["default".into()]).collect(),
             pops: BTreeSet::new(),
@@ -154,6 +155,13 @@ impl SharedConfig {
             let owner = format!("sink \"{}\"", sink.name);
             check(&owner, NameKind::Tenant, &sink.filter.tenants);
             check(&owner, NameKind::Trunk, &sink.filter.trunks);
+        }
+        for filter in self.webhooks.iter().map(|it| &it.filter) {
+            check(
+                &format!("webhook \"{}\"", filter.name),
+                NameKind::Tenant,
+                filter.tenant.as_slice(),
+            );
         }
         check("[trace]", NameKind::Trunk, &self.trace.trunks);
         check("[trace]", NameKind::Tenant, &self.trace.tenants);

@@ -4,6 +4,7 @@
 //! it. Reading it never touches the file system or the environment.
 
 pub(crate) mod alarms;
+pub(crate) mod application;
 mod barring;
 mod calls;
 pub(crate) mod deck;
@@ -26,18 +27,20 @@ mod trunk_account;
 mod trunk_auth;
 mod trunk_group;
 mod trunk_health;
+pub(crate) mod webhook;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::{CallOptions, RegistrarOptions, USERS};
-use holdline_model::Cidr;
 use holdline_model::limit::CustomerLimits;
 use holdline_model::limits::MAX_FRAUD_RULES;
+use holdline_model::{Cidr, Name};
 use holdline_routing::{
-    Barring, Route, Routing, RoutingError, Trunk, TrunkAddress, TrunkGroup, TrunkOptions,
+    ApplicationRoute, Barring, Route, Routing, RoutingError, Trunk, TrunkAddress, TrunkGroup,
+    TrunkOptions,
 };
 use holdline_stir::StirOptions;
 use holdline_trace::TraceOptions;
@@ -69,6 +72,8 @@ pub struct SharedConfig {
     pub trunks: Vec<TrunkConfig>,
     pub groups: Vec<TrunkGroup>,
     pub routes: Vec<Route>,
+    pub applications: BTreeMap<Name, ApplicationRoute>,
+    pub call_api: application::CallApiConfig,
     pub barrings: Vec<Barring>,
     /// `[probe]` and `[circuit_breaker]`.
     pub trunk_health: TrunkOptions,
@@ -89,25 +94,31 @@ pub struct SharedConfig {
     pub customers: CustomerLimits,
     pub decks: Vec<DeckConfig>,
     pub sinks: Vec<sink::SinkConfig>,
+    pub webhooks: Vec<webhook::WebhookConfig>,
 }
 
 pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let (trunk_names, group_names) = (root.names("trunk"), root.names("trunk_group"));
-    let deck_names = root.names("deck");
+    let (deck_names, applications) = (root.names("deck"), root.names("application"));
     let origins = [&trunk_names[..], &[USERS][..]].concat();
     keys! { root:
         /// A customer or carrier that owns trunks and users. A tenant needs this table only for a
         /// description, limits or rules; naming it in a trunk or domain is enough to create it.
         tenant: ty::tables(|table| tenant::read(table, &deck_names)), or_default();
         /// A SIP peer, such as a carrier or a PBX.
-        trunk: ty::tables(trunk::read).length(0..=MAX_TRUNKS), or_default();
+        trunk: ty::tables(|table| trunk::read(table, &applications)).length(0..=MAX_TRUNKS), or_default();
         /// A set of trunks that serve the same destinations, with load balancing or least-cost
         /// routing (LCR) and failover.
         trunk_group: ty::tables(|table| trunk_group::read(table, &trunk_names, &trunk)), or_default();
-        /// Sends calls for a number prefix to trunks, a trunk group or a user. Among the routes whose
-        /// conditions match, the longest prefix wins, then the lowest `priority`, then the route
-        /// with more conditions. The order in the document does not matter.
-        route: ty::tables(|table| route::read(table, &trunk_names, &group_names, &origins)), or_default();
+        /// Sends calls for a number prefix to trunks, a trunk group, a user or an application. Among
+        /// the routes whose conditions match, the longest prefix wins, then the lowest `priority`,
+        /// then the route with more conditions. The order in the document does not matter.
+        route: ty::tables(|table| route::read(table, &trunk_names, &group_names, &applications, &origins)), or_default();
+        /// An HTTP endpoint that decides what a call does. A number, a trunk or a route hands calls
+        /// to it.
+        application: ty::tables(application::read), or_default();
+        /// Settings for programmable calls: API requests, applications and status callbacks.
+        call_api: ty::table(application::read_call_api), or_default();
         /// Rejects calls to or from certain numbers. Set at least one of `prefixes`, `callees` and
         /// `callers`. The first matching barring applies. Emergency calls are never barred.
         barring: ty::tables(|table| barring::read(table, &origins)).length(0..=MAX_BARRINGS), or_default();
@@ -147,6 +158,8 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         /// A destination to which the cluster pushes CDRs. CDRs are not purged until every sink has
         /// them.
         sink: ty::tables(sink::read).length(0..=holdline_model::limits::MAX_SINKS), or_default();
+        /// An HTTP endpoint to which the cluster posts events. See `docs/how-to/receive-events.md`.
+        webhook: ty::tables(webhook::read).length(0..=holdline_model::delivery::MAX_WEBHOOKS), or_default();
         /// Alarm timing and notifications.
         alarms: ty::table(alarms::read), or_default();
         /// SIP message traces. By default every call is traced. A call must match all filters that
@@ -163,10 +176,12 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     // Many phones share an edge proxy's address, so it must not be limited as a single source.
     protection.allow.extend(&registrar.edge_proxies);
     let config = SharedConfig {
-        customers: fraud::limits((&tenant, &trunk), fraud_rule, protection.logins),
+        customers: fraud::limits((&tenant, &trunk), fraud_rule, protection.logins, &call_api),
         trunks: trunk,
         groups: trunk_group,
         routes: route,
+        applications: application.into_iter().collect(),
+        call_api,
         barrings: barring,
         trunk_health: TrunkOptions { probe, breaker, timers: calls.timers },
         tenants: tenant,
@@ -188,6 +203,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         quotas: Quotas { limits: limits?, cdr_keep_ms: retention? },
         decks: deck,
         sinks: sink,
+        webhooks: webhook,
     };
     if root.is_valid() {
         let routing = root.check("route", config.routing().map_err(see_reference))?;
@@ -225,6 +241,7 @@ impl SharedConfig {
         let routing = routing.with_emergency_numbers(self.quotas.limits.emergency.clone());
         let media = self.domains.iter().map(|it| (it.name.clone(), Arc::clone(&it.media)));
         let routing = routing.with_domain_media(media.collect());
+        let routing = routing.with_applications(self.applications.clone());
         Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(user_rules))
     }
 
@@ -245,7 +262,8 @@ impl SharedConfig {
 
     /// Warns of trunks whose calls can go nowhere, and of trunks and groups that no route uses.
     fn warn_of_dead_ends(&self, root: &Table<'_>, routing: &Routing) {
-        if self.routes.is_empty() && self.domains.is_empty() && !self.trunks.is_empty() {
+        let has_callees = !self.domains.is_empty() || !self.applications.is_empty();
+        if self.routes.is_empty() && !has_callees && !self.trunks.is_empty() {
             root.warn("there is no [[route]]: every call will be rejected with 404".to_owned());
         }
         for user in self.routes.iter().filter_map(|route| route.user.as_ref()) {
@@ -258,9 +276,9 @@ impl SharedConfig {
         });
         let members = self.groups.iter().flat_map(|group| &group.members).map(|it| &it.trunk);
         let used: BTreeSet<_> = routed.chain(members).collect();
-        for TrunkConfig { name, sources, .. } in &self.trunks {
+        for TrunkConfig { name, sources, policy, .. } in &self.trunks {
             let sends_calls = sources.as_ref().is_none_or(|sources| !sources.is_empty());
-            if sends_calls && routing.is_confined(name) {
+            if sends_calls && policy.application.is_none() && routing.is_confined(name) {
                 root.warn(format!(
                     "calls from trunk \"{name}\" cannot reach any other trunk, because all belong to other tenants: list the allowed tenants in its `transit`"
                 ));
@@ -278,6 +296,7 @@ impl SharedConfig {
         let in_trunks =
             self.trunks.iter().flat_map(|it| it.policy.transit.iter().chain([&it.tenant]));
         let named = in_trunks.chain(self.domains.iter().flat_map(|domain| &domain.tenant));
+        let named = named.chain(self.applications.values().map(|it| &it.tenant));
         let named: BTreeSet<&str> =
             named.map(|name| name.as_str()).filter(|it| *it != "*").collect();
         let defined: BTreeSet<&str> = self.tenants.iter().map(|it| it.name.as_str()).collect();

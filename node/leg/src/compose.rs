@@ -269,20 +269,22 @@ impl LegView<'_> {
     }
 
     /// Returns the body to relay. Within a dialog, its SDP gets our own origin if this leg maintains
-    /// one.
+    /// one, and is inactive while the switch holds the call.
     fn body_of<'m>(&self, message: &'m Message, role: Role<'_>, in_dialog: bool) -> Cow<'m, [u8]> {
         let body = message.body();
         let origin = self.record.map(|leg| &leg.sdp).filter(|it| it.owns_origin && in_dialog);
         // A peer that got its own address past the relay could talk without being billed.
         let is_guarded = self.call.media.is_some() && *message.method() != Method::Message;
         let other = |part: &'m [u8]| if is_guarded { without_addresses(part) } else { part.into() };
-        if (origin.is_none() && self.call.media.is_none()) || !message.has_sdp() {
+        let is_held = in_dialog && self.call.is_held_by_order();
+        if (origin.is_none() && self.call.media.is_none() && !is_held) || !message.has_sdp() {
             return other(body);
         }
         // SDP that we cannot locate must not pass a relay unchanged.
         let Some(sdp) = Sdp::in_body(body) else { return self.rewritten(body.into(), role) };
         let (before, rest) = body.split_at(sdp.as_ptr().addr() - body.as_ptr().addr());
-        let continued = origin.map(|it| it.continued(sdp));
+        let held = is_held.then(|| Sdp::inactive(sdp));
+        let continued = origin.map(|it| it.continued(held.as_deref().unwrap_or(sdp))).or(held);
         let ours = self.rewritten(continued.as_deref().unwrap_or(sdp).into(), role);
         [other(before), ours, other(rest.split_at(sdp.len()).1)].concat().into()
     }

@@ -135,6 +135,11 @@ impl<T> Leg<T> {
         self.clients.iter().map(|client| (client.kind, &client.method))
     }
 
+    /// Returns whether a request of ours with this method has no final response yet.
+    pub fn awaits_response(&self, method: &Method) -> bool {
+        self.clients.iter().any(|client| client.method == *method && client.is_pending())
+    }
+
     /// Returns whether our INVITE has a provisional response (`true`) or none at all (`false`).
     /// Returns `None` if it has a final response or no transaction.
     pub fn is_proceeding(&self, kind: RequestKind) -> Option<bool> {

@@ -103,6 +103,13 @@ fn listed(stream: &Stream) -> Vec<Format> {
     formats
 }
 
+/// Returns the name of the first codec of a stream that the other stream also lists.
+pub(crate) fn first_common(stream: &Stream, other: &Stream) -> Option<String> {
+    let others = listed(other);
+    let is_common = |it: &Format| it.is_codec() && others.iter().any(|other| it.is_same(other));
+    listed(stream).into_iter().find(is_common).map(|it| it.name)
+}
+
 /// Returns the formats of a peer's stream that its own policy allows.
 pub(crate) fn allowed(stream: &Stream, policy: &MediaPolicy) -> Vec<Format> {
     let mut formats = listed(stream);

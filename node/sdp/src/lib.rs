@@ -56,6 +56,22 @@ pub fn inspect(sdp: &[u8]) -> Result<Summary, SdpError> {
     })
 }
 
+/// Returns the name of the audio codec that a leg has agreed on, and its SRTP keying: `off`, `sdes`
+/// or `dtls`.
+#[must_use]
+pub fn agreed_audio(sdp: &holdline_model::Sdp) -> Option<(String, &'static str)> {
+    let [ours, theirs] = [&sdp.local, &sdp.remote].map(|it| Description::stored(it).streams);
+    let mut pairs = ours.iter().zip(&theirs);
+    let (ours, theirs) =
+        pairs.find(|(_, it)| it.is_active() && it.kind == Some(StreamKind::Audio))?;
+    let keying = match [ours, theirs].map(transport::offered) {
+        [Offered::Plain, _] | [_, Offered::Plain] => "off",
+        [Offered::Dtls, _] | [_, Offered::Dtls] => "dtls",
+        [Offered::BestEffort | Offered::Sdes, Offered::BestEffort | Offered::Sdes] => "sdes",
+    };
+    Some((codecs::first_common(theirs, ours)?, keying))
+}
+
 /// Checks a peer's offer against its own policy. One acceptable stream is enough, because the answer
 /// rejects the others. It must be audio if the offer has any.
 ///

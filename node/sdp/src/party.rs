@@ -141,7 +141,7 @@ impl<'a> Party<'a> {
         let (record, id) = (self.record, self.id());
         let usual = record.opposite(id).or_else(|| match record.controller {
             Controller::Join(side) => record.end_leg(side.other()),
-            Controller::Bridge | Controller::Originate(_) => Some(LegId::Inbound),
+            Controller::Bridge => Some(LegId::Inbound),
         });
         // Only the end that waits for a party is sent SDP by others than its opposite.
         let joining = record.joining().map(|it| it.id);

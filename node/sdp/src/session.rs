@@ -65,6 +65,8 @@ fn expects_packets(record: &CallRecord, media: &CallMedia, peers: &[Peer<'_>]) -
     };
     record.answer.is_some()
         && !record.is_dialing()
+        && record.vacant_end().is_none()
+        && !record.is_held_by_order()
         && media.outdated.is_empty()
         && record.ends.iter().all(is_talking)
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdline_model::hash::fnv1a;
-use holdline_model::{CallChange, CallCommand, Exchange, LegId, Reply, Step, Target};
+use holdline_model::{CallChange, CallCommand, Exchange, LegId, Reply, ScriptChange, Step, Target};
 
 use crate::peer::{UaMessage, UaMethod};
 
@@ -74,6 +74,13 @@ struct Committed {
     has_left: bool,
     /// The first target that was dialed from another address or by forwarding, or 0.
     redialed: u16,
+    /// Whether a script has dialed a party, and whether the latest has yet to answer or fail.
+    is_scripted: bool,
+    is_ringing: bool,
+    /// The number of targets that a script had dialed when the caller was answered.
+    bridged: u16,
+    /// Whether the script has hung up a party.
+    has_dropped: bool,
     /// The legs that have been given another address. They may be sent an ACK unprompted.
     relocated: BTreeSet<LegId>,
     /// The canceled targets whose early dialog got a BYE, because their responses go to a lost
@@ -95,6 +102,17 @@ impl Committed {
         self.targets.truncate(tried);
         self.targets.extend_from_slice(targets);
         self.attempt = u16::try_from(tried).unwrap_or(u16::MAX);
+    }
+
+    /// Starts a party of a script, which shares the round of one that is still ringing.
+    fn start_scripted(&mut self, targets: &[Target]) {
+        let round = self.attempt;
+        self.start_party(targets);
+        if std::mem::replace(&mut self.is_ringing, true) {
+            let first = std::mem::replace(&mut self.attempt, round);
+            self.targets.get_mut(usize::from(first)).into_iter().for_each(|it| it.parallel = true);
+        }
+        self.is_scripted = true;
     }
 
     /// Returns whether a response goes to the sender of a relayed request.
@@ -202,8 +220,11 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.targets.clone_from(&admit.targets);
         }
         CallChange::Dial(dial) => {
-            call.start_party(&dial.targets);
-            if dial.forwarder().is_none() {
+            match dial.is_scripted() {
+                true => call.start_scripted(&dial.targets),
+                false => call.start_party(&dial.targets),
+            }
+            if dial.forwarder().is_none() && call.answered {
                 call.late_offer = has_no_body(&dial.invite);
             } else if !call.answered {
                 call.redialed = call.attempt;
@@ -225,8 +246,16 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.offers.remove(&it.leg);
             call.relocated.insert(it.leg);
         }
-        CallChange::Accepted(it) => _ = call.accepted.insert(it.attempt, call.late_offer),
+        CallChange::Accepted(it) => {
+            call.accepted.insert(it.attempt, call.late_offer);
+            (call.answered, call.is_ringing) = (true, false);
+        }
+        CallChange::Script(it) => {
+            call.has_dropped |= matches!(**it, ScriptChange::Dropped { .. });
+            call.has_left |= call.has_dropped;
+        }
         CallChange::DialFailed(_) => {
+            call.is_ringing = false;
             call.abandoned = u16::try_from(call.targets.len()).unwrap_or(u16::MAX)
         }
         CallChange::Offer(offer) => {
@@ -236,7 +265,6 @@ fn record(call: &mut Committed, change: &CallChange) {
         CallChange::OfferAnswered(it) => {
             call.offers.remove(&it.leg);
             call.has_joined |= it.status < 300;
-            call.answered |= it.status < 300;
         }
         CallChange::Attempt(attempt) => {
             call.attempt = call.attempt.max(attempt.index);
@@ -248,12 +276,18 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.declined |= over.best.as_ref().is_some_and(|best| best.status >= 600);
         }
         CallChange::Merged(_) => call.merged = true,
-        CallChange::LocalRequest(request) => {
+        CallChange::LocalRequest(request) | CallChange::DigitSent(Some(request)) => {
             call.local_requests.insert((request.to, request.cseq));
         }
         CallChange::Early(early) => call.early.push(early.response.clone()),
         CallChange::Cancel(_) => call.canceled = true,
-        CallChange::Answer(_) => call.answered = true,
+        CallChange::Answer(_) => {
+            (call.answered, call.is_ringing) = (true, false);
+            if call.is_scripted {
+                let tried = (0..).take_while(|it| call.is_tried(*it)).count();
+                call.bridged = u16::try_from(tried).unwrap_or(u16::MAX);
+            }
+        }
         CallChange::AckSeen(_) => call.ack_seen = true,
         CallChange::Fail(fail) => {
             call.failed = true;
@@ -283,6 +317,8 @@ fn record(call: &mut Committed, change: &CallChange) {
         | CallChange::CseqAdvanced(_)
         | CallChange::Reserve
         | CallChange::Media
+        | CallChange::Ordered(_)
+        | CallChange::DigitSent(None)
         | CallChange::Interim
         | CallChange::Verified(_) => {}
     }
@@ -372,6 +408,7 @@ fn missing_for_request(call: &mut Committed, message: &UaMessage) -> Option<&'st
     // Once a parallel branch has answered, the others have lost.
     let party = |index: u16| call.targets.get(usize::from(index)).map(|it| it.party);
     let is_first_party = party(target).is_none_or(|it| it == Target::CALLEE)
+        || target < call.bridged
         || (call.redialed > 0 && party(target) == party(call.redialed));
     let has_winner =
         (call.answered && is_first_party) || call.accepted.keys().any(|it| *it >= call.attempt);
@@ -430,7 +467,7 @@ fn missing_in_dialog(
         ("ACK", ..) => {
             (call.has_rejected || is_renumbered, "the re-INVITE's final response or ACK")
         }
-        ("INVITE" | "OPTIONS" | "UPDATE" | "NOTIFY", 'q', _) => {
+        ("INVITE" | "OPTIONS" | "UPDATE" | "NOTIFY" | "INFO", 'q', _) => {
             (is_own, "the CSeq of the local request")
         }
         ("INVITE" | "CANCEL" | "UPDATE" | "INFO" | "REFER" | "NOTIFY", 'p', _) => {
@@ -444,7 +481,9 @@ fn missing_in_dialog(
                 && !call.accepted.is_empty()
                 && to != LegId::Outbound(call.attempt))
                 || (is_dialed && call.failed)
-                || matches!(to, LegId::Outbound(target) if target >= call.attempt && target < call.abandoned);
+                || (call.has_dropped && to != LegId::Inbound)
+                || matches!(to, LegId::Outbound(target)
+                    if (call.is_scripted || target >= call.attempt) && target < call.abandoned);
             (call.ended || call.late_answer || has_left, "the end of the call or of the leg")
         }
         _ => (false, "anything (unknown in-dialog request)"),

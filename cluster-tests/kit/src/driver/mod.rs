@@ -226,7 +226,7 @@ impl World {
                     assert!(!self.is_checked, "this engine has no registrar");
                     self.requests.push(output);
                 }
-                Output::Query { .. } | Output::Standalone { .. } | Output::Push(_) => {
+                Output::Query { .. } | Output::Standalone { .. } | Output::Push(_) | Output::Fetch(_) => {
                     self.requests.push(output)
                 }
                 Output::Propose(command) => {

@@ -88,9 +88,10 @@ pub fn audio_address(sdp: &[u8]) -> Option<SocketAddr> {
     Some(SocketAddr::new(word("c=", 2)?.parse().ok()?, word("m=audio ", 1)?.parse().ok()?))
 }
 
-/// Returns the lines of a session description other than its origin.
+/// Returns the lines of a session description other than its origin and the switch's hold.
 pub(crate) fn streams(sdp: &[u8]) -> Vec<&[u8]> {
-    sdp.split(|byte| *byte == b'\n').filter(|line| !line.starts_with(b"o=")).collect()
+    let is_kept = |line: &&[u8]| !line.starts_with(b"o=") && !line.starts_with(b"a=inactive");
+    sdp.split(|byte| *byte == b'\n').filter(is_kept).collect()
 }
 
 /// Returns what identifies the origin of a session description, and its version.

@@ -31,7 +31,13 @@ pub fn violations(
         }
     }
     for (call_id, cdrs) in records {
-        if cdrs.len() > 1 {
+        // `api_calls` checks those without a caller.
+        if cdrs
+            .iter()
+            .filter(|it| it.details.kind.is_none() && it.details.program.is_none())
+            .count()
+            > 1
+        {
             violations.push(format!("CDRs: {} records for call {call_id}", cdrs.len()));
         }
     }

@@ -12,12 +12,14 @@
 //! | `tolerance` | a green status claims no more failure tolerance than there is | four times a second |
 //! | `ledgers` | every call ends; one CDR per admitted call; nothing acknowledged is lost | at the end |
 //! | `balance` | top-ups minus CDRs equals the balance; no reservation leaks; overruns are flagged | at the end |
+//! | `api_calls` | an acknowledged API call is placed exactly once, and has one CDR | at the end |
 //! | `sites` | calls move, last and are billed as promised; healthy sites lose nothing | at the end |
 //! | `convergence` | after healing: one leader, all nodes caught up, new calls succeed | at the end |
 //!
 //! [`SKIPPED`] lists what is not checked.
 
 pub mod alarms;
+pub(crate) mod api_calls;
 pub(crate) mod balance;
 pub mod checker;
 pub mod committed;
@@ -31,4 +33,4 @@ pub mod tolerance;
 
 /// What the simulation does not check. It is printed after a batch of seeds.
 pub const SKIPPED: &str = "SKIPPED: enforcement of rate limits (see `jepsen run --workload limits`) and concurrent \
- call limits; wall clock steps of more than a second, unless --wild-clocks is given";
+ call limits; applications and webhooks; wall clock steps of more than a second, unless --wild-clocks is given";

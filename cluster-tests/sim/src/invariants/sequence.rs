@@ -39,7 +39,11 @@ impl Sequence {
     }
 
     fn version(&mut self, to: SocketAddr, message: &UaMessage) -> Option<String> {
-        if !message.has_sdp() {
+        // A successor repeats an ACK with SDP, even if a re-INVITE has followed it.
+        let (number, method) = message.cseq();
+        let tag = message.tag("from").unwrap_or_default().to_owned();
+        let highest = self.cseqs.get(&(to, message.call_id().to_owned(), tag));
+        if !message.has_sdp() || (method == UaMethod::Ack && highest > Some(&number)) {
             return None;
         }
         let body = std::str::from_utf8(&message.body).ok()?;

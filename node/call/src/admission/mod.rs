@@ -4,11 +4,13 @@
 //! them.
 
 mod account;
+mod application;
 mod emergency;
 mod numbers;
 mod on_behalf;
 mod originate;
 mod portability;
+mod programmed;
 mod rating;
 mod redirect;
 mod rewrite;
@@ -30,12 +32,12 @@ use holdline_model::{
 };
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{
-    Author, CallOrigin, InboundCall, Routing, Rules, ScreenedCall, Selector, Steps, TrunkChoice,
-    TrunkRequest, Trust, is_number, plain, secured,
+    Author, CallOrigin, InboundCall, RouteBy, Routing, Rules, ScreenedCall, Selector, Steps,
+    TrunkChoice, TrunkRequest, Trust, is_number, plain, secured,
 };
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
-use crate::controller::{Outbox, Rejected};
+use crate::controller::{Outbox, Rejected, rejection_of};
 use crate::environment::Environment;
 use crate::{DropReason, RejectReason, caller_id, diversion, session_timer};
 
@@ -43,8 +45,9 @@ pub(crate) use emergency::is_emergency;
 use numbers::Callee;
 pub(crate) use numbers::{calling_user, holder};
 pub(crate) use on_behalf::OnBehalf;
+pub use originate::Originate;
 pub(crate) use originate::synthetic_invite;
-pub use originate::{Originate, Party};
+pub(crate) use programmed::PartyOrder;
 pub(crate) use redirect::with_request_uri;
 pub(crate) use transfer::{NamedDialogs, named_dialogs};
 
@@ -203,9 +206,16 @@ impl<'r> Router<'r> {
         // The Request-URI of a call with a given target is not the number that it reaches.
         numbers.screened.is_emergency &= named.target.is_none() || named.number.is_some();
         self.enforce_verification(&caller.trunk, &mut numbers.screened);
-        if named.target.is_none() {
+        if let Some(trunk) = &named.trunk {
+            numbers.screened.route_by = Some(RouteBy::Trunk(trunk.clone()));
+        } else if named.target.is_none() {
             numbers.screened.uri = numbers.screened.uri.or_else(|| in_to.clone());
-            self.deliver(now, &caller, &mut numbers, received);
+            let (routing, screened) = (&self.env.routing, &mut numbers.screened);
+            if *request.message.method() != Method::Invite
+                || !routing.deliver_from(&caller.trunk, screened, self.steps)
+            {
+                self.deliver(now, &caller, &mut numbers, received);
+            }
             self.accept_portability(now, &caller, &mut numbers, received);
         }
         let dialled = numbers.screened.routed_uri(received);
@@ -213,7 +223,12 @@ impl<'r> Router<'r> {
             Vec::new()
         } else if let Some(target) = &named.target {
             self.env.reached_from(request.flow, vec![target.clone()])
-        } else if self.is_routed_emergency(now, (&caller, &numbers), dialled) {
+        } else if numbers.screened.application().is_some() {
+            application::check(self, request.message.method(), (&caller, &numbers), dialled)?;
+            Vec::new()
+        } else if named.trunk.is_some()
+            || self.is_routed_emergency(now, (&caller, &numbers), dialled)
+        {
             self.by_trunks(now, request, &caller, &mut numbers)?
         } else {
             let (env, registrar) = (self.env, self.registrar);
@@ -405,7 +420,6 @@ impl<'r> Router<'r> {
             invite: message.bytes().clone(),
             caller_id: String::new(),
             presentation,
-            callee: None,
             targets,
             answer_by: now + self.env.options.answer_timeout,
             utc_offset: self.env.utc_offset,
@@ -423,6 +437,8 @@ impl<'r> Router<'r> {
             signing_key: key.for_call(id),
             redirect: otherwise,
             terms: None,
+            program: None,
+            key: None,
         };
         let first = admit.targets.first().map_or(flow, |target| target.flow);
         admit.caller_id = caller_id::of(
@@ -434,11 +450,39 @@ impl<'r> Router<'r> {
         for target in admit.targets.iter_mut().filter(|target| target.to.is_none()) {
             target.to.clone_from(&to);
         }
+        admit.program = application::program(&self.env.routing, &admit, &screened).map(Box::new);
         self.apply_rules(now, id, &mut admit, &message, (&caller, &screened, reached.is_some()));
         account::adapt_call(self, &mut admit, &message);
         self.stir().complete(now, id, &mut admit, &message);
         self.avoid_large_datagrams(now, id, &mut admit, &message);
         Ok((admit, message))
+    }
+
+    /// Builds the admission of a party that the switch dials, or returns why it may not.
+    fn dialable(
+        &mut self,
+        now: Millis,
+        id: CallId,
+        request: ReceivedRequest,
+        destinations: Destinations,
+    ) -> Result<(Admit, Message), Cause> {
+        let (mut admit, invite) =
+            self.admission(now, id, request, destinations).map_err(|it| it.cause())?;
+        let denied = |text: &str| Err(Cause { status: 403, text: text.into() });
+        if admit.demand.is_emergency {
+            return denied("the switch does not dial emergency numbers by itself");
+        }
+        if admit.program.is_some() {
+            return denied("the number is handed to an application, which cannot be dialed");
+        }
+        if admit.targets.is_empty() {
+            return Err(rejection_of(&CallRecord::admitted(id, Step(0), Epoch(0), now, &admit)).0);
+        }
+        for target in &mut admit.targets {
+            target.from.get_or_insert_with(|| admit.caller_id.clone());
+            target.to.get_or_insert_with(|| format!("<{}>", admit.to));
+        }
+        Ok((admit, invite))
     }
 
     /// Returns the To for a call from the trunk `from`. See [`caller_id::callee`].

@@ -27,31 +27,34 @@ use crate::replaces::{self, DialogName};
 use crate::{USERS, caller_id, link};
 
 /// The headers to add to the INVITE to one target, and the names of those to remove.
-type HeaderEdits = (Vec<String>, Vec<String>);
+pub(super) type HeaderEdits = (Vec<String>, Vec<String>);
 
 /// The party that asks for another.
 #[derive(Debug)]
-struct Payer {
-    leg: LegId,
-    caller: Caller,
+pub(super) struct Payer {
+    /// The Call-ID in its CDR.
+    pub(super) call_id: String,
+    pub(super) caller: Caller,
     /// The URI under which it is billed.
-    account: String,
+    pub(super) account: String,
     /// The From URI of a call that it would place itself. For a user, this has the user's number if
     /// the call was to or from it.
-    calling: String,
+    pub(super) calling: String,
     /// Its flow, from a local address that still works.
-    flow: Flow,
+    pub(super) flow: Flow,
 }
 
 /// What a payer asks for.
 #[derive(Debug)]
-struct Order<'a> {
-    kind: TransferKind,
-    uri: &'a str,
-    named: NamedDialogs,
+pub(super) struct Order<'a> {
+    pub(super) kind: TransferKind,
+    pub(super) uri: &'a str,
+    pub(super) named: NamedDialogs,
     /// The INVITE that the party is to receive, and its From without a tag.
-    invite: &'a Message,
-    from: &'a str,
+    pub(super) invite: &'a Message,
+    pub(super) from: &'a str,
+    /// Whether it is the caller's own INVITE, so that the call's STIR/SHAKEN verification holds.
+    pub(super) is_signed_by_caller: bool,
 }
 
 /// Plans parties at another party's expense.
@@ -125,8 +128,14 @@ impl OnBehalf<'_, '_> {
         let headers: Vec<_> =
             headers.into_iter().flatten().map(|(name, it)| (name.to_owned(), it)).collect();
         let invite = synthetic_invite(payer.flow, (&payer.account, uri), &headers, None)?.message;
-        let order =
-            Order { kind: TransferKind::Transfer, uri, named, invite: &invite, from: &from };
+        let order = Order {
+            kind: TransferKind::Transfer,
+            uri,
+            named,
+            invite: &invite,
+            from: &from,
+            is_signed_by_caller: false,
+        };
         // A carrier accepts a foreign caller ID on the strength of the Diversion. At a phone, it would
         // select the transferor's mailbox.
         let diversion = |target: &Target| -> (Vec<String>, Vec<String>) {
@@ -236,7 +245,14 @@ impl OnBehalf<'_, '_> {
         let mut outcome = Err(denied("the redirect has no contact"));
         for contact in contacts(redirect) {
             let (uri, named) = (as_request_uri(&contact), NamedDialogs::default());
-            let order = Order { kind: TransferKind::Forward, uri, named, invite: &invite, from };
+            let order = Order {
+                kind: TransferKind::Forward,
+                uri,
+                named,
+                invite: &invite,
+                from,
+                is_signed_by_caller: true,
+            };
             let planned =
                 self.plan(now, record, &payer, order, &|_| (fields.clone(), removed.clone()));
             outcome = planned.and_then(|(dial, charge)| {
@@ -318,12 +334,16 @@ impl OnBehalf<'_, '_> {
         let has_number =
             user.is_some() && holder(self.0.env, self.0.registrar, &tenant, uri) == user;
         let calling = if has_number { uri.to_owned() } else { account.clone() };
-        Ok(Payer { leg, caller: Caller { tenant, trunk }, account, calling, flow })
+        let call_id = match record.target(leg) {
+            Some(target) => record.identifiers().call_id(target.party),
+            None => record.admission.call_id.clone(),
+        };
+        Ok(Payer { call_id, caller: Caller { tenant, trunk }, account, calling, flow })
     }
 
     /// Routes an order as the payer's own call. `edits` returns the header fields that a target has
     /// added and removed before any rule is applied.
-    fn plan(
+    pub(super) fn plan(
         &mut self,
         now: Millis,
         record: &CallRecord,
@@ -331,7 +351,7 @@ impl OnBehalf<'_, '_> {
         order: Order<'_>,
         edits: &dyn Fn(&Target) -> HeaderEdits,
     ) -> Result<(Dial, Charge), Cause> {
-        let Order { kind, uri, named, invite, from } = order;
+        let Order { kind, uri, named, invite, from, is_signed_by_caller } = order;
         let request = synthetic_invite(payer.flow, (&payer.calling, uri), &[], None)?;
         let call =
             IdentifiedCall { request, slot: record.call.slot, caller: payer.caller.clone(), named };
@@ -355,7 +375,7 @@ impl OnBehalf<'_, '_> {
         }
         let message = with_from(invite, from).ok_or(denied("the INVITE cannot be composed"))?;
         let request = ReceivedRequest { flow: payer.flow, message };
-        if kind == TransferKind::Forward {
+        if is_signed_by_caller {
             self.0.inherit_verification(record);
         }
         let admitted = self.as_payer(|it| it.dialable(now, record.call, request, destinations));
@@ -376,10 +396,7 @@ impl OnBehalf<'_, '_> {
         let charge = Charge {
             kind,
             source: payer.flow.peer,
-            call_id: match record.target(payer.leg) {
-                Some(target) => record.identifiers().call_id(target.party),
-                None => record.admission.call_id.clone(),
-            },
+            call_id: payer.call_id.clone(),
             from: payer.account.clone(),
             decision: terms.map(|terms| RouteDecision { received_to, ..terms.decision.clone() }),
             max_duration: terms.and_then(|terms| terms.max_duration),
@@ -387,6 +404,7 @@ impl OnBehalf<'_, '_> {
             trunk: admit.trunk,
             to: admit.to,
             demand: admit.demand,
+            order: None,
         };
         let (invite, targets, answer_by) = (admit.invite, admit.targets, admit.answer_by);
         Ok((Dial { side: Side::Callee, invite, targets, answer_by, transfer: None }, charge))
@@ -408,7 +426,7 @@ fn hop(record: &CallRecord, leg: LegId, reason: &'static str) -> Hop {
 }
 
 /// Returns the From that presents the peer of a leg, and whether it has requested privacy.
-fn shown(record: &CallRecord, leg: LegId) -> (String, bool) {
+pub(super) fn shown(record: &CallRecord, leg: LegId) -> (String, bool) {
     let admission = &record.admission;
     if leg != LegId::Inbound {
         let is_link = record.target(leg).is_some_and(link::is_link);

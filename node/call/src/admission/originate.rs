@@ -1,182 +1,200 @@
-//! Plans the parties that the switch dials by itself (RFC 3725).
+//! Admits the calls that have no inbound leg: those of the API, and test calls.
 //!
-//! Each is routed as if an INVITE for it had arrived, so number rules, barrings and header rules
-//! apply as they do to any call.
+//! Each is routed as if a user of its tenant had sent an INVITE for it, so number rules, barrings,
+//! header rules and prices apply as they do to any call.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::{
-    Admit, CallId, CallRecord, CallTerms, Cause, Dial, Epoch, Flow, Millis, Name, Side, SlotId,
-    Step, Target,
+use holdline_model::program::{
+    CallError, Destination, Dialect, Instructions, MAX_METADATA_BYTES, NewCall, Origin, Program,
 };
+use holdline_model::{Admit, CallId, CallTerms, Cause, Flow, Millis, Name, Script, SlotId, Target};
 use holdline_routing::{Routing, ScreenedCall};
-use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest};
+use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
+use super::programmed::{Parties, account, not_routed};
 use super::{CallNumbers, Caller, Destinations, IdentifiedCall, NamedDialogs, Router};
-use crate::controller::rejection_of;
 use crate::loopback;
 
-/// A call without an inbound INVITE. The switch dials `caller`, then `callee`, and connects them.
+/// A test call. It is hung up as soon as it is answered.
 #[derive(Clone, Debug)]
 pub struct Originate {
     /// The slot of the call, which the engine must own.
     pub slot: SlotId,
-    /// A SIP address of this node. Both legs use it, or others of its group.
+    /// A SIP address of this node.
     pub local: SocketAddr,
     /// The tenant whose routes and limits apply.
     pub tenant: Name,
-    /// The URI that both parties are shown as the caller's identity.
+    /// The user part of the caller ID, which the tenant need not own.
     pub from: String,
-    pub caller: Party,
-    pub callee: Party,
-    /// How long each party may ring.
+    /// The number to call, or `None` for the node's own test destination, which answers at once.
+    pub to: Option<String>,
+    /// How long the callee may ring.
     pub answer_timeout: Duration,
-    /// Shortens the configured maximum duration. Zero makes it a test call, which is hung up as soon
-    /// as the parties are connected.
-    pub max_duration: Option<Duration>,
     /// The routing to use instead of the active configuration.
     pub routing: Option<Arc<Routing>>,
 }
 
-/// A party that the switch dials.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Party {
-    /// A number or user, as in a Request-URI.
-    Uri(String),
-    /// The node's own test destination, which answers at once and has no audio.
-    Loopback,
+/// What the two kinds of calls have in common.
+#[derive(Debug)]
+struct Placement<'a> {
+    flow: Flow,
+    /// The URI of the caller ID.
+    from: String,
+    /// `None` for the test destination.
+    to: Option<&'a Destination>,
+    headers: &'a [(String, String)],
+    timeout: Duration,
+    max_duration: Option<Duration>,
+    program: Program,
 }
 
 impl Router<'_> {
-    /// Builds the admission of an originated call, and the INVITE for its caller. The callee is what
-    /// limits match and what the CDR shows as the called number.
+    /// Builds the admission of a call that an API request places, and its INVITE.
+    pub(crate) fn place(
+        &mut self,
+        now: Millis,
+        (id, local): (CallId, SocketAddr),
+        call: &NewCall,
+    ) -> Result<(Admit, Message), CallError> {
+        check_headers(&call.headers).map_err(CallError::Unroutable)?;
+        let flow = Flow::udp(local, local);
+        let from = Parties(self).caller_id(now, (&call.tenant, flow), &call.from, false)?;
+        let program = Program {
+            tenant: call.tenant.clone(),
+            origin: Origin::Api,
+            dialect: call.dialect,
+            from: call.from.to_string(),
+            to: call.to.to_string(),
+            metadata: call.metadata.clone(),
+            callback: call.callback.clone(),
+            script: Script::new(call.instructions.clone()),
+        };
+        let placement = Placement {
+            flow,
+            from,
+            to: Some(&call.to),
+            headers: &call.headers,
+            timeout: call.timeout,
+            max_duration: call.max_duration,
+            program,
+        };
+        let (mut admit, invite) = self.placed(now, id, placement)?;
+        admit.key = Some(Box::new(call.key));
+        if let Instructions::Verbs(verbs) = &call.instructions {
+            Parties(self).check(now, (id, &admit), verbs)?;
+        }
+        Ok((admit, invite))
+    }
+
+    /// Builds the admission of a test call, and its INVITE.
     pub(crate) fn originate(
         &mut self,
         now: Millis,
         id: CallId,
         order: &Originate,
-    ) -> Result<(Admit, Message), Cause> {
+    ) -> Result<(Admit, Message), CallError> {
         let flow = Flow::udp(order.local, order.local);
-        let caller = || Caller { tenant: order.tenant.clone(), trunk: Target::USERS.into() };
+        let program = Program {
+            tenant: order.tenant.clone(),
+            origin: Origin::Api,
+            dialect: Dialect::default(),
+            from: order.from.clone(),
+            to: order.to.clone().unwrap_or_else(|| loopback::target(order.local).uri),
+            metadata: BTreeMap::new(),
+            callback: None,
+            script: Script::new(Instructions::Verbs(Vec::new())),
+        };
+        let to = order.to.clone().map(Destination::Number);
+        let placement = Placement {
+            flow,
+            from: Parties(self).at_ours(flow, &order.from),
+            to: to.as_ref(),
+            headers: &[],
+            timeout: order.answer_timeout,
+            max_duration: Some(Duration::ZERO),
+            program,
+        };
+        self.placed(now, id, placement)
+    }
+
+    fn placed(
+        &mut self,
+        now: Millis,
+        id: CallId,
+        placement: Placement<'_>,
+    ) -> Result<(Admit, Message), CallError> {
+        let Placement { flow, from, to, headers, timeout, max_duration, program } = placement;
+        let (uri, trunk) = match to {
+            Some(to) => Parties(self).resolve((&program.tenant, flow), to)?,
+            None => (loopback::target(flow.local).uri, None),
+        };
         // The first offer is a placeholder without audio, since many peers reject one without
-        // streams. The callee makes its own offer, unless the caller has no other SDP to give.
-        let offer = loopback::sdp(order.local.ip());
-        let callee_offer = (order.caller == Party::Loopback).then_some(offer.as_str());
-        let (first, invite) =
-            self.party(now, (id, flow), (caller(), &order.from), &order.caller, Some(&offer))?;
-        let (mut admit, _) =
-            self.party(now, (id, flow), (caller(), &order.from), &order.callee, callee_offer)?;
-        admit.answer_by = now + order.answer_timeout;
-        let caller_timeout =
-            if order.caller == Party::Loopback { Duration::ZERO } else { order.answer_timeout };
-        admit.callee = Some(Box::new(Dial {
-            side: Side::Callee,
-            invite: std::mem::replace(&mut admit.invite, first.invite),
-            targets: std::mem::replace(&mut admit.targets, first.targets),
-            answer_by: admit.answer_by + caller_timeout,
-            transfer: None,
-        }));
-        admit.targets.iter_mut().for_each(|target| target.party = Target::CALLEE - 1);
-        let identifiers = CallRecord::admitted(id, Step(0), Epoch(0), now, &admit).identifiers();
-        admit.call_id = identifiers.call_id(Target::CALLEE - 1);
-        let configured = || CallTerms {
-            max_duration: self.env.options.max_call_duration,
-            ..CallTerms::default()
-        };
-        let terms = Arc::make_mut(admit.terms.get_or_insert_with(|| Arc::new(configured())));
-        terms.max_duration = terms.max_duration.into_iter().chain(order.max_duration).min();
-        Ok((admit, invite))
-    }
-
-    /// Plans the party that is to replace one end of a call. It is shown the identity of the end
-    /// that stays, and is routed like the call itself.
-    pub(crate) fn replacement(
-        &mut self,
-        now: Millis,
-        record: &CallRecord,
-        side: Side,
-        uri: &str,
-    ) -> Result<Dial, Cause> {
-        let admission = &record.admission;
-        let caller = Caller { tenant: admission.tenant.clone(), trunk: admission.trunk.clone() };
-        // The callee has been shown this identity, which is anonymous if the caller withheld its own.
-        let shown = record.end_leg(Side::Callee).and_then(|leg| record.target(leg)?.from.as_ref());
-        let shown = Address::parse(shown.unwrap_or(&admission.caller_id).as_bytes());
-        let from = match side {
-            Side::Caller => &admission.to,
-            Side::Callee => shown.map_or(admission.from.as_str(), |it| it.uri),
-        };
-        let party = Party::Uri(uri.to_owned());
-        // The call may have had to leave its first address.
-        let (addresses, first) = (&self.env.addresses, admission.flow);
-        let moved = addresses.moved(&self.env.listeners, first);
-        let flow = moved.filter(|_| addresses.lost.contains(&first.local)).unwrap_or(first);
-        let (admit, _) = self.party(now, (record.call, flow), (caller, from), &party, None)?;
-        let Admit { invite, targets, answer_by, .. } = admit;
-        Ok(Dial { side, invite, targets, answer_by, transfer: None })
-    }
-
-    /// Routes one party. Its targets carry their own From and To.
-    fn party(
-        &mut self,
-        now: Millis,
-        (id, flow): (CallId, Flow),
-        (caller, from): (Caller, &str),
-        party: &Party,
-        offer: Option<&str>,
-    ) -> Result<(Admit, Message), Cause> {
-        let to = match party {
-            Party::Uri(uri) => uri.clone(),
-            Party::Loopback => loopback::target(flow.local).uri,
-        };
-        let request = synthetic_invite(flow, (from, &to), &[], offer)?;
-        let call =
-            IdentifiedCall { request, slot: id.slot, caller, named: NamedDialogs::default() };
-        let destinations = match party {
-            Party::Uri(_) => self.route(now, &call).map_err(|it| it.cause())?,
+        // streams. The party that is dialed next makes the real one.
+        let offer = loopback::sdp(self.env.listeners.contact(flow, None).flow.local.ip());
+        let request =
+            synthetic_invite(flow, (&from, &uri), headers, Some(&offer)).map_err(not_routed)?;
+        let caller = Caller { tenant: program.tenant.clone(), trunk: Target::USERS.into() };
+        let named = NamedDialogs { trunk, ..NamedDialogs::default() };
+        let call = IdentifiedCall { request, slot: id.slot, caller, named };
+        let destinations = match to {
+            Some(_) => self.route(now, &call).map_err(|it| not_routed(it.cause()))?,
             // It is not a number, so no barring or number rule applies.
-            Party::Loopback => Destinations {
+            None => Destinations {
                 caller: call.caller,
                 reached: None,
                 targets: vec![loopback::target(flow.local)],
                 otherwise: None,
                 is_on_behalf: false,
                 numbers: CallNumbers {
-                    caller: Routing::number(from),
+                    caller: Routing::number(&from),
                     screened: ScreenedCall::default(),
                 },
             },
         };
-        self.dialable(now, id, call.request, destinations)
-    }
-
-    /// Builds the admission of a party that the switch dials, or returns why it may not.
-    pub(super) fn dialable(
-        &mut self,
-        now: Millis,
-        id: CallId,
-        request: ReceivedRequest,
-        destinations: Destinations,
-    ) -> Result<(Admit, Message), Cause> {
+        if !destinations.numbers.screened.is_paid_by(&program.tenant) {
+            // The call's CDR and limits would be the other tenant's, and its program this one's.
+            let text = "the number belongs to another tenant that forwards it to an outside number";
+            return Err(CallError::Unroutable(Cause { status: 403, text: text.into() }));
+        }
         let (mut admit, invite) =
-            self.admission(now, id, request, destinations).map_err(|it| it.cause())?;
-        if admit.demand.is_emergency {
-            return Err(Cause {
-                status: 403,
-                text: "the switch does not dial emergency numbers by itself".into(),
-            });
-        }
-        if admit.targets.is_empty() {
-            return Err(rejection_of(&CallRecord::admitted(id, Step(0), Epoch(0), now, &admit)).0);
-        }
-        for target in &mut admit.targets {
-            target.from.get_or_insert_with(|| admit.caller_id.clone());
-            target.to.get_or_insert_with(|| format!("<{}>", admit.to));
-        }
+            self.dialable(now, id, call.request, destinations).map_err(not_routed)?;
+        let configured = || CallTerms {
+            max_duration: self.env.options.max_call_duration,
+            ..CallTerms::default()
+        };
+        let terms = Arc::make_mut(admit.terms.get_or_insert_with(|| Arc::new(configured())));
+        terms.max_duration = terms.max_duration.into_iter().chain(max_duration).min();
+        // The user who receives the calls to the caller ID has not placed this one.
+        terms.calling_user = None;
+        admit.from = account(self.registrar, &admit.from);
+        admit.call_id = id.to_string();
+        admit.answer_by = now + timeout;
+        admit.program = Some(Box::new(program));
         Ok((admit, invite))
     }
+}
+
+/// Accepts only extension headers, so that a request cannot assert an identity or alter a dialog.
+fn check_headers(headers: &[(String, String)]) -> Result<(), Cause> {
+    let is_valid = |(name, value): &(String, String)| {
+        let rest = name.strip_prefix(['X', 'x']).and_then(|it| it.strip_prefix('-'));
+        let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        rest.is_some_and(|it| !it.is_empty() && it.bytes().all(is_token))
+            && !value.contains(char::is_control)
+    };
+    let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let text = if bytes > MAX_METADATA_BYTES {
+        format!("the headers have more than {MAX_METADATA_BYTES} bytes")
+    } else if headers.iter().all(is_valid) {
+        return Ok(());
+    } else {
+        "a header's name must start with X-, and its value must have no control characters".into()
+    };
+    Err(Cause { status: 400, text: text.as_str().into() })
 }
 
 /// Composes an INVITE as if it had arrived on `flow`.

@@ -25,15 +25,21 @@ pub(super) fn price(
             registrar.tenant_of(&format!("sip:{user}")).as_ref() == Some(&admit.tenant)
         }
         (None, Some(RouteBy::Trunk(name))) => {
-            target.cost.is_none() && routing.trunk(name).is_some_and(|it| it.tenant == admit.tenant)
+            // An application may name any number at a trunk.
+            let stays = origin.owns(number) || !routing.avoids_price(&admit.tenant, name);
+            let is_own = routing.trunk(name).is_some_and(|it| it.tenant == admit.tenant);
+            target.cost.is_none() && is_own && stays
         }
         (None, _) => target.trunk.as_str() == USERS,
     };
-    let is_internal = || !admit.targets.is_empty() && admit.targets.iter().all(is_own);
+    let is_internal = || match &admit.program {
+        Some(program) => program.tenant == admit.tenant,
+        None => !admit.targets.is_empty() && admit.targets.iter().all(is_own),
+    };
     let request = SaleRequest { number, origin, is_emergency, is_internal: &is_internal };
     let (pricing, rejection) = routing.sell(&request, router.steps);
     // A call without targets keeps the cause that it has.
-    let rejection = rejection.filter(|_| !admit.targets.is_empty());
+    let rejection = rejection.filter(|_| !admit.targets.is_empty() || admit.program.is_some());
     if rejection.is_some() {
         admit.targets.clear();
     }

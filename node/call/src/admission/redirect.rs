@@ -28,8 +28,8 @@ use holdline_leg::header_policy::{
     TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
 };
 use holdline_model::{
-    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Millis, Name, Pricing, Target,
-    Transport, limits,
+    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Millis, Name, Phase, Pricing,
+    Target, Transport, limits,
 };
 use holdline_registrar::{LocatedUri, USERS, thousandths};
 use holdline_routing::{
@@ -63,7 +63,9 @@ impl Router<'_> {
         }
         // Otherwise it is a retransmission, or the switch has dialed this party by itself.
         let party = record.charged_party(leg);
-        let is_followed = record.controller == Controller::Bridge || party.is_some();
+        let is_own_callee =
+            record.controller == Controller::Bridge || record.phase == Phase::Inviting;
+        let is_followed = is_own_callee || party.is_some();
         record.leg(leg)?.pending_target().filter(|_| is_followed)?;
         let from = record.target(leg)?;
         let terms = self.env.routing.terms_in(record, &from.trunk)?;
@@ -81,7 +83,10 @@ impl Router<'_> {
             .map(|it| &it.decision)
             .is_some_and(|decision| decision.pricing == Pricing::Free && !decision.is_emergency);
         let is_over = version != self.env.routing.version() || is_free;
-        Some(self.contacts_of(now, record, from, message, is_over))
+        let redirected = self.contacts_of(now, record, from, message, is_over);
+        // A successor call needs an inbound INVITE, and would not continue a script.
+        Some(redirected)
+            .filter(|it| !matches!(it, Redirected::Number { .. }) || record.program.is_none())
     }
 
     /// Resolves the contacts of a redirect: all contacts for the dialed number, or the first

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use holdline_leg::header_policy::{is_editable, is_named, is_removed, is_withheld};
-use holdline_model::{CallRecord, Target, limits};
+use holdline_model::{CallRecord, Name, Target, limits};
 use holdline_routing::{
     CallOrigin, HeaderAction, Route, Routing, RuleStage, Rules, Steps, with_number, with_user_phone,
 };
@@ -53,7 +53,7 @@ impl Rewriter<'_> {
     /// record.
     pub(crate) fn target(&self, target: Target, steps: &mut Steps) -> Option<Target> {
         let (record, invite) = (self.record, self.invite);
-        let stages = self.stages(&target);
+        let stages = self.stages(Some(&target.trunk));
         if stages.iter().all(|(_, rules)| *rules == Rules::NONE) {
             return Some(target);
         }
@@ -100,7 +100,9 @@ impl Rewriter<'_> {
 
     /// Returns the smallest maximum duration set by the inbound, route and first outbound rules.
     pub(crate) fn max_duration(&self) -> Option<Duration> {
-        let stages = self.stages(self.record.targets.first()?);
+        // A call that is handed to an application has no target.
+        let trunk = self.record.targets.first().map(|target| &target.trunk);
+        let stages = self.stages(trunk);
         stages.into_iter().filter_map(|(_, rules)| rules.max_duration).min()
     }
 
@@ -114,9 +116,9 @@ impl Rewriter<'_> {
         }
     }
 
-    fn stages(&self, target: &Target) -> [(RuleStage, &Rules); 3] {
+    fn stages(&self, trunk: Option<&Name>) -> [(RuleStage, &Rules); 3] {
         let admission = &self.record.admission;
-        let trunk = self.routing.trunk(&target.trunk);
+        let trunk = trunk.and_then(|name| self.routing.trunk(name));
         [
             (RuleStage::Inbound, self.routing.inbound_rules(&admission.trunk, self.origin.tenant)),
             (RuleStage::Route, self.route.map_or(Rules::NONE, |route| &route.rules)),

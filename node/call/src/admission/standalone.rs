@@ -149,7 +149,8 @@ impl Router<'_> {
             return Err(TRANSIT);
         }
         let number = message.request_uri().map(str::to_owned);
-        call.named = NamedDialogs { target: Some(first.clone()), number, fields: Vec::new() };
+        call.named =
+            NamedDialogs { target: Some(first.clone()), number, ..NamedDialogs::default() };
         let mut destinations = self.route(now, call)?;
         if !destinations.targets.is_empty() {
             destinations.targets = targets;

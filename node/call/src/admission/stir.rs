@@ -110,8 +110,13 @@ impl Router<'_> {
         let stays = match record.controller {
             Controller::Join(side) => record.end_leg(side.other()),
             Controller::Bridge if record.phase != Phase::Inviting => record.opposite(leg),
-            Controller::Bridge | Controller::Originate(_) => record.end_leg(Side::Caller),
+            Controller::Bridge => record.end_leg(Side::Caller),
         };
+        self.present_end(record, stays);
+    }
+
+    /// Notes that the peer of the leg `stays` is presented to a further destination.
+    pub(super) fn present_end(&mut self, record: &CallRecord, stays: Option<LegId>) {
         let trunk = stays.and_then(|leg| record.trunk_of(leg)).cloned();
         let tenant = match trunk.as_ref().and_then(|name| self.env.routing.trunk(name)) {
             Some(trunk) => Some(trunk.tenant.clone()),

@@ -61,6 +61,7 @@ impl Router<'_> {
         let origin = screened.routed(self.origin(now, caller, &calling));
         let (pricing, unsold) = super::rating::price(self, admit, &origin);
         let (currency, rejection) = (routing.currency_of(&admit.tenant), rejection.or(unsold));
+        admit.program.take_if(|_| rejection.is_some());
         let decision = decision(routing, route, admit, invite, (caller, screened));
         admit.terms = Some(Arc::new(CallTerms {
             decision: RouteDecision { pricing, currency, ..decision },

@@ -5,7 +5,7 @@
 //! be authorized (RFC 3891 section 3): it is the referenced party, was referred by that party, or
 //! belongs to the tenant of the call and of that party's trunk.
 
-use holdline_model::{CallId, CallRecord, LegId, Target};
+use holdline_model::{CallId, CallRecord, LegId, Name, Target};
 use holdline_registrar::{Registrar, USERS};
 use holdline_routing::Routing;
 use holdline_sip::message::{HeaderName, Message};
@@ -23,6 +23,8 @@ pub(crate) struct NamedDialogs {
     pub(crate) number: Option<String>,
     /// Headers that reference dialogs as the callee knows them.
     pub(crate) fields: Vec<String>,
+    /// The trunk that an application or an API request names by its address.
+    pub(crate) trunk: Option<Name>,
 }
 
 /// Resolves the dialog references of an INVITE. `find` looks up a call in any slot.
@@ -53,7 +55,7 @@ pub(crate) fn named_dialogs(
     };
     let name = DialogName::of_replaces(std::str::from_utf8(value).ok()?)?;
     let (target, number) = replaced(&name, &referenced(&name)?, fields)?;
-    Some(NamedDialogs { target: Some(target), number: Some(number), fields: Vec::new() })
+    Some(NamedDialogs { target: Some(target), number: Some(number), ..NamedDialogs::default() })
 }
 
 /// Returns whether a caller with this From URI may use a reference to a dialog of `record`.
@@ -86,11 +88,7 @@ pub(super) fn authorized(
 pub(super) fn uri_of(record: &CallRecord, leg: LegId) -> &str {
     match record.charged_party(leg) {
         Some(party) => &party.charge.to,
-        None if leg == LegId::Inbound
-            || record.target(leg).is_some_and(|it| it.party < Target::CALLEE) =>
-        {
-            &record.admission.from
-        }
+        None if leg == LegId::Inbound => &record.admission.from,
         None => &record.admission.to,
     }
 }

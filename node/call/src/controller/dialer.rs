@@ -112,10 +112,8 @@ impl Dialer {
     }
 
     /// Starts dialing a further party.
-    pub(super) fn on_dial(&mut self, cx: &mut Scope<'_>, party: &Dial) {
-        if party.forwarder().is_none() {
-            self.invite = Message::parse(party.invite.clone()).ok().map(Box::new);
-        }
+    pub(super) fn on_dial(&mut self, cx: &mut Scope<'_>) {
+        self.invite = Message::parse(cx.record.invite.clone()).ok().map(Box::new);
         cx.agenda.attempts = cx.record.attempts.to_vec();
         self.on_attempt(cx);
     }
@@ -123,6 +121,9 @@ impl Dialer {
     /// Moves on to the round that is now committed.
     pub(super) fn on_attempt(&mut self, cx: &mut Scope<'_>) {
         let record = cx.record;
+        if record.is_gathering() {
+            return;
+        }
         for target in record.pending().filter_map(|it| record.target(LegId::Outbound(it))) {
             cx.out.event(Event::Attempted { call: record.call, trunk: target.trunk.clone() });
         }
@@ -138,7 +139,9 @@ impl Dialer {
         if self.release_at.is_some() {
             return;
         }
-        self.start_round(cx, Some(resend_at));
+        if !record.is_gathering() {
+            self.start_round(cx, Some(resend_at));
+        }
         for leg in record.legs.iter().filter(|leg| leg.state == LegState::Canceling) {
             let LegId::Outbound(attempt) = leg.id else { continue };
             cx.leg(leg.id).resume_proceeding();
@@ -474,7 +477,9 @@ impl Dialer {
     fn reason_for(&self, record: &CallRecord, leg: LegId) -> CancelReason {
         let party = |id| record.target(id).map(|target| target.party);
         let mut answered = record.legs.iter().filter(|it| it.dialog.is_some());
-        let has_winner = record.cancel.is_none() && answered.any(|it| party(it.id) == party(leg));
+        // The parties that a script rings at once share a round.
+        let is_winner = |id| party(id) == party(leg) || share_round(record, id, leg);
+        let has_winner = record.cancel.is_none() && answered.any(|it| is_winner(it.id));
         // A trunk is given up before the next one is tried, and its CANCEL must not change afterward.
         let is_device = record.trunk_of(leg).is_some_and(|it| it.as_str() == Target::USERS);
         let is_rival = is_device || matches!(leg, LegId::Outbound(it) if record.is_branch(it));
@@ -519,7 +524,7 @@ impl Dialer {
         let is_over = self.over_at.is_some_and(|at| at <= now);
         let silent = self.branches.iter_mut().find(|it| it.deadline().is_some_and(|at| at <= now));
         match (record.cancel, record.best.as_deref(), silent) {
-            _ if record.targets.is_empty() => {
+            _ if record.is_unroutable() => {
                 let (cause, reason) = rejection_of(record);
                 let call = RejectedCall::of_record(record, reason, cause.status);
                 cx.out.event(Event::CallRejected(Box::new(RejectedCall { has_cdr: true, ..call })));
@@ -541,6 +546,12 @@ impl Dialer {
         }
         true
     }
+}
+
+/// Returns whether two legs were dialed in parallel.
+fn share_round(record: &CallRecord, one: LegId, other: LegId) -> bool {
+    let (LegId::Outbound(one), LegId::Outbound(other)) = (one, other) else { return false };
+    record.round_from(one.min(other)).contains(&one.max(other))
 }
 
 /// Returns when a trunk exceeds its limit on post-dial delay, if another target could take the call.
@@ -604,19 +615,24 @@ fn release_blindly(
     }
 }
 
-/// Proposes that dialing is canceled, unless it already is.
+/// Proposes that dialing is canceled, unless that would change nothing.
 pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<CallEvent>) {
-    if cx.record.cancel.is_none() {
+    if cx.record.may_cancel(cause) {
         cx.propose(CallChange::Cancel(Cancel { cause }), trigger);
     }
 }
 
-/// Proposes that dialing has failed. That ends a call that is not yet answered.
+/// Proposes that dialing has failed. That ends a call that is not yet answered, unless its script
+/// continues.
 pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent>) {
     let response = Message::parse(fail.response.clone()).ok();
     fail.q850 = response.and_then(|it| q850_of(&it)).or(cx.agenda.q850);
-    let change =
-        if cx.record.phase == Phase::Inviting { CallChange::Fail } else { CallChange::DialFailed };
+    let ends_call = cx.record.phase == Phase::Inviting && !cx.record.outlasts_dialing();
+    // The API client that placed the call has the role of its caller.
+    if fail.by == HangupBy::Admin && ends_call && cx.record.is_placed() {
+        fail.disposition = Disposition::Canceled;
+    }
+    let change = if ends_call { CallChange::Fail } else { CallChange::DialFailed };
     cx.propose(change(Box::new(fail)), trigger);
 }
 
@@ -704,7 +720,9 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     let has_responded = !failure.response.is_empty();
     let earlier = record.best.as_deref().filter(|best| rank(best) <= rank(&failure));
     if record.pending().any(|other| other != attempt) {
-        let best = (earlier.is_none() && record.cancel.is_none()).then_some(failure);
+        // A 6xx speaks for all devices of one party, but not for the other parties of a `Dial`.
+        let is_partial = status >= 600 && record.has_rival_party(attempt);
+        let best = (earlier.is_none() && record.cancel.is_none() && !is_partial).then_some(failure);
         return cx
             .propose(CallChange::BranchFailed(Box::new(BranchFailed { attempt, best })), trigger);
     }
@@ -738,7 +756,8 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     let outcome = match contacts.and_then(|left| Message::parse(left).ok()) {
         Some(left) => {
             let cause = EndReason::NextContact.cause_with(status_of(&left), best.status);
-            let (disposition, response) = (disposition(best.status), left.bytes().clone());
+            let (disposition, response) =
+                (Disposition::of_failure(best.status), left.bytes().clone());
             Fail { disposition, response, ..Fail::new(best.attempt, HangupBy::Switch, cause) }
         }
         None => failed_with(best),
@@ -872,6 +891,9 @@ pub(super) fn canceled(cause: CancelCause, attempt: u16) -> Fail {
         CancelCause::AddressLost => {
             (HangupBy::Switch, UNAVAILABLE, EndReason::AddressLost, Disposition::Failed)
         }
+        CancelCause::Redirected => {
+            (HangupBy::Switch, 487, EndReason::Displaced, Disposition::Canceled)
+        }
         CancelCause::Replaced => {
             (HangupBy::Switch, 487, EndReason::Replaced, Disposition::Canceled)
         }
@@ -893,16 +915,7 @@ fn failed_with(BranchFailure { attempt, status, response }: BranchFailure) -> Fa
         // The target timed out, so no response is stored.
         Err(_) => (HangupBy::Timer, EndReason::NoResponse.cause(status)),
     };
-    Fail { disposition: disposition(status), response, ..Fail::new(attempt, by, cause) }
-}
-
-/// Maps a target's failure status to the CDR disposition.
-const fn disposition(status: u16) -> Disposition {
-    match status {
-        486 | 600 | 603 => Disposition::Busy,
-        480 | 408 => Disposition::NoAnswer,
-        _ => Disposition::Failed,
-    }
+    Fail { disposition: Disposition::of_failure(status), response, ..Fail::new(attempt, by, cause) }
 }
 
 /// Ranks a failure, lowest first (RFC 3261 section 16.7, step 6): 6xx, then the lowest class.

@@ -45,6 +45,9 @@ pub(super) fn report(cx: &mut Scope<'_>, change: &CallChange) {
         | CallChange::Verified(_)
         | CallChange::Reserve
         | CallChange::Media
+        | CallChange::Script(_)
+        | CallChange::Ordered(_)
+        | CallChange::DigitSent(_)
         | CallChange::Interim
         | CallChange::Notify(_)
         | CallChange::Notified(_)

@@ -5,8 +5,8 @@ use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{LegEvent, RequestKind, Served};
 use holdline_model::{
     CallChange, CallRecord, CancelCause, Cause, CdrId, Dial, Disposition, EndReason, Flow,
-    HangupBy, LegId, LegState, Millis, OfferAnswered, Phase, Relocated, Relocation, Side, Step,
-    TransferKind, mutant,
+    HangupBy, LegId, LegState, Millis, OfferAnswered, Phase, Relocated, Relocation, ScriptChange,
+    Side, Step, TransferKind, mutant,
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
@@ -17,10 +17,12 @@ use super::hangup::{self, Hangup};
 use super::join::{self, Join};
 use super::liveness::{self, Liveness};
 use super::media;
+use super::orders::{self, Orders};
 use super::reinvite::{self, Reinvites};
 use super::relay::{self, Relay};
 use super::relocation::{self, Relocator};
 use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
+use super::script::{self, Interpreter};
 use super::transfer::{self, Transfers};
 use crate::{DropReason, Event, Query, RejectReason, TransferOutcome, Unconfirmed};
 
@@ -37,6 +39,8 @@ pub(super) struct Handlers {
     hangup: Hangup,
     budget: Budget,
     transfers: Transfers,
+    script: Interpreter,
+    orders: Orders,
 }
 
 /// The circumstances of a commit that the changed record no longer shows.
@@ -155,7 +159,10 @@ impl Handlers {
             // The peer retransmits its 2xx until it has the ACK, but the ACK is sent unprompted
             // where it was just released, carries SDP or must precede a BYE.
             let is_recent = match leg.state {
-                LegState::Connected => record.phase != Phase::Confirmed || leg.ack.is_some(),
+                LegState::Connected => {
+                    let is_first = record.is_placed() && record.end_leg(Side::Caller).is_none();
+                    record.phase != Phase::Confirmed || leg.ack.is_some() || is_first
+                }
                 LegState::Releasing => record.answer.is_none() || record.side_of(leg.id).is_none(),
                 LegState::Joining => true,
                 LegState::Inviting | LegState::Canceling | LegState::Closed => false,
@@ -459,13 +466,15 @@ impl Handlers {
                 }
                 Phase::Finished => cx.out.dropped(DropReason::UnknownCall),
             },
-            CallEvent::Replace(party) => join::replace(cx, *party),
             CallEvent::Referred(it) => {
                 transfer::on_routed(cx, (&mut self.relay, &mut self.bridge), it)
             }
+            CallEvent::Fetched(number, result) => script::on_fetched(cx, number, result),
+            CallEvent::Routed(step, party) => self.script.on_routed(cx, step, *party),
             CallEvent::Notified(leg, cseq, status) => transfer::on_notified(cx, leg, cseq, status),
             CallEvent::Link(request) => self.transfers.on_link(cx, &self.bridge, request),
-            CallEvent::MediaTimedOut if cx.record.answer.is_none() => {}
+            CallEvent::MediaTimedOut
+                if cx.record.answer.is_none() || cx.record.vacant_end().is_some() => {}
             CallEvent::MediaTimedOut => {
                 let cause = EndReason::MediaTimeout.cause(408);
                 hangup::end(cx, &mut self.liveness, (HangupBy::Timer, cause), Some(event));
@@ -483,8 +492,12 @@ impl Handlers {
     ) {
         let change = rejected.command.change;
         let is_transfer = matches!(&change, CallChange::Dial(party) if party.transfer.is_some());
+        let is_scripted = matches!(&change, CallChange::Dial(party) if party.is_scripted());
+        let order = orders::transfer_order(&change);
         match (dialer::skip_full_target(cx.record, change), rejected.trigger) {
             (Some(change), trigger) => cx.propose(change, trigger),
+            (None, _) if is_scripted => script::skip(cx, &cause),
+            (None, _) if order.is_some() => self.orders.on_limited(cx, order, (error, cause)),
             (None, Some(CallEvent::Request(leg, refer))) if is_transfer => {
                 transfer::report(cx, TransferKind::Transfer, TransferOutcome::Rejected(cause));
                 self.relay.reject(cx, leg, &refer, (error, RejectReason::Limited));
@@ -504,7 +517,22 @@ impl Handlers {
             self.leave_early_dialog(cx);
             transfer::report(cx, TransferKind::Forward, TransferOutcome::Started);
         }
-        self.dialer.on_dial(cx, party);
+        self.dialer.on_dial(cx);
+    }
+
+    /// Acts on a committed step of the script.
+    fn on_script(&mut self, cx: &mut Scope<'_>, change: &ScriptChange, commit: &Commit) {
+        script::report(cx, change);
+        match change {
+            // The parties before it may have been waiting to ring together with it.
+            ScriptChange::Skipped(_) => self.dialer.on_attempt(cx),
+            ScriptChange::Dropped { .. } => {
+                let side = cx.record.scripted_side();
+                side.and_then(|it| cx.record.end_leg(it)).into_iter().for_each(|it| vacate(cx, it));
+                self.release_legs(cx, commit);
+            }
+            ScriptChange::Fetched(_) | ScriptChange::Resumed => {}
+        }
     }
 
     fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
@@ -517,7 +545,11 @@ impl Handlers {
         }
         let is_of_invite = leg == LegId::Inbound && message.cseq().number == record.admission.cseq;
         let change = match (message.method(), is_of_invite) {
-            (Method::Bye | Method::Cancel, _) => return hangup::on_request(cx, leg, request),
+            (Method::Bye, _) => {
+                let bye = script::on_bye(cx, &self.bridge, leg, request);
+                return bye.into_iter().for_each(|bye| hangup::on_request(cx, leg, bye));
+            }
+            (Method::Cancel, _) => return hangup::on_request(cx, leg, request),
             (Method::Ack, true) => self.bridge.ack_to_commit(cx, message),
             (Method::Ack, false) => reinvite::ack_to_commit(cx, leg, message),
             _ => {
@@ -585,6 +617,7 @@ impl Handlers {
         commit: &Commit,
     ) {
         let record = cx.record;
+        self.orders.on_committed(cx, change);
         match (change, trigger) {
             (CallChange::Admit(_), _) => self.on_admitted(cx),
             (CallChange::Dial(party), trigger) => self.on_dial(cx, party, trigger),
@@ -611,9 +644,10 @@ impl Handlers {
                     false => self.forward(cx, leg, request),
                 }
             }
-            (CallChange::LocalRequest(request), Some(CallEvent::Digit(digit))) => {
-                media::send_digit(cx, request, digit)
-            }
+            (
+                CallChange::LocalRequest(request) | CallChange::DigitSent(Some(request)),
+                Some(CallEvent::Digit(digit)),
+            ) => media::send_digit(cx, request, digit),
             (CallChange::Early(early), Some(CallEvent::Response(.., message))) => {
                 bridge::relay_to_caller(cx, early.attempt, &message);
             }
@@ -713,10 +747,11 @@ impl Handlers {
             }
             (CallChange::Left(_), Some((leg, bye)), _) => {
                 cx.reply_ok(&bye);
-                // A re-INVITE of either end would hold up the one that connects the new party.
-                if cx.record.side_of(leg).is_some() && !reinvite::fail_pending(cx) {
-                    cx.leg(leg).leg.forget(Served::Reinvite);
-                }
+                vacate(cx, leg);
+            }
+            (CallChange::Script(change), bye, _) => {
+                bye.into_iter().for_each(|(_, bye)| cx.reply_ok(&bye));
+                self.on_script(cx, change, commit);
             }
             _ => {}
         }
@@ -749,7 +784,8 @@ impl Handlers {
             _ => self.join.on_failure(cx, leg, status),
         }
         let is_joined = |id: &LegId| !commit.acked.contains(&Some(*id)) && status < 300;
-        if let Some(new) = record.ends.into_iter().flatten().find(is_joined) {
+        let mut ends = record.ends.into_iter().flatten().filter(|_| record.vacant_end().is_none());
+        if let Some(new) = ends.find(is_joined) {
             self.liveness = Liveness::default();
             if record.leg(new).is_some_and(|leg| leg.ack.is_some()) {
                 dialer::ack(cx, new, None);
@@ -785,7 +821,7 @@ impl Handlers {
         if !admission.permit.marks.is_empty() {
             cx.out.event(Event::Marked { call });
         }
-        if cx.record.targets.is_empty() {
+        if cx.record.is_unroutable() {
             return;
         }
         if cx.now.since(admission.at) >= cx.env.options.timers.transaction_timeout_ms() {
@@ -829,8 +865,8 @@ impl Handlers {
         self.release_legs(cx, commit);
         if matches!(change, CallChange::Fail(_)) {
             bridge::send_failure(cx, None);
-            self.leave_early_dialog(cx);
         }
+        self.leave_early_dialog(cx);
         self.dialer.stop(cx);
         if cx.is_finished() {
             self.liveness.stop(cx);
@@ -886,6 +922,8 @@ impl Handlers {
             self.budget.next_deadline(record),
             self.transfers.next_deadline(),
             self.relocator.next_deadline(),
+            self.script.next_deadline(record).filter(|_| !self.dialer.is_delayed()),
+            self.orders.next_deadline(),
             record.next_interim(),
         ];
         answer.chain(own).flatten().min()
@@ -893,6 +931,9 @@ impl Handlers {
 
     /// Acts on the most urgent deadline that is due. Returns `false` if there is none.
     pub(super) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
+        if self.orders.accept(cx, &self.bridge) {
+            return true;
+        }
         if cx.record.step == Step(0) || cx.is_finished() || cx.agenda.hold_until.is_some() {
             return false;
         }
@@ -906,10 +947,18 @@ impl Handlers {
             || self.relocator.act(cx, &self.bridge)
             || media::act(cx)
             || self.dialer.act_on_deadline(cx)
+            || self.run_script(cx)
             || self.commit_lazily(cx)
             || self.join.act(cx)
+            || self.orders.send_digit(cx)
             || self.liveness.act_on_deadline(cx)
             || hangup::record_interim(cx)
+    }
+
+    /// Runs the script, unless a limit delays the call. A redirect ends that delay.
+    fn run_script(&mut self, cx: &mut Scope<'_>) -> bool {
+        let is_redirected = !cx.record.targets.is_empty();
+        (is_redirected || !self.dialer.is_delayed()) && self.script.act(cx, &mut self.liveness)
     }
 
     /// Schedules or proposes a change that a takeover may safely lose. It is skipped if the call has
@@ -935,6 +984,14 @@ impl Handlers {
             cx.propose(change, None);
         }
         is_due
+    }
+}
+
+/// Ends the re-INVITEs of a call that a party has left. They would hold up the one that connects the
+/// next party.
+fn vacate(cx: &mut Scope<'_>, leg: LegId) {
+    if cx.record.side_of(leg).is_some() && !reinvite::fail_pending(cx) {
+        cx.leg(leg).leg.forget(Served::Reinvite);
     }
 }
 

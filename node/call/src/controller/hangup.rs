@@ -63,7 +63,9 @@ impl Hangup {
 
     fn content(&self, cx: &Scope<'_>, to: LegId) -> Content<'_> {
         // A paying caller could craft a BYE that the carrier drops, and talk on after its CDR.
-        if cx.record.sell_rate().is_some() && cx.record.side_of(to) != Some(Side::Caller) {
+        let is_paid =
+            cx.record.sell_rate().is_some() && cx.record.side_of(to) != Some(Side::Caller);
+        if is_paid || (cx.record.program.is_some() && to != LegId::Inbound) {
             return Content::Empty;
         }
         let bye =
@@ -95,7 +97,7 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
                 Fail::new(record.attempt, HangupBy::Callee, EndReason::CalleeHangup.cause(487));
             dialer::fail(cx, fail, Some(CallEvent::Request(leg, request)));
         }
-        (_, Phase::Inviting) if is_caller && record.cancel.is_none() => {
+        (_, Phase::Inviting) if is_caller && record.may_cancel(CancelCause::Caller) => {
             cx.agenda.q850 = q850_of(&request.message);
             dialer::cancel(cx, CancelCause::Caller, Some(CallEvent::Request(leg, request)));
         }
@@ -130,11 +132,7 @@ pub(super) fn on_gone(cx: &mut Scope<'_>, liveness: &mut Liveness, leg: LegId, s
         Some(Side::Callee) => EndReason::CalleeGone.cause(status),
         None => return,
     };
-    if record.phase == Phase::Inviting {
-        dialer::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), None);
-    } else {
-        end(cx, liveness, (HangupBy::Switch, cause), Some(CallEvent::Gone(leg, status)));
-    }
+    end(cx, liveness, (HangupBy::Switch, cause), Some(CallEvent::Gone(leg, status)));
 }
 
 /// Ends an answered call that has reached its maximum duration, or whose session was not refreshed

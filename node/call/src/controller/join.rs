@@ -1,5 +1,6 @@
 //! Third party call control (RFC 3725): connects a party that the switch has dialed to the opposite
-//! end of the call. This is how a call without an inbound leg is set up, and how an end is replaced.
+//! end of the call. This is how a script connects a party to an answered call, and how an end is
+//! replaced.
 //!
 //! ```text
 //! stays               switch                joins           leaves
@@ -26,7 +27,7 @@ use holdline_leg::{Content, Request, RequestKind, Served};
 use holdline_model::hash::mix;
 use holdline_model::{
     CallChange, CallRecord, Cause, Controller, Dial, EndReason, Fail, HangupBy, LegId, LegRecord,
-    Millis, Offer, OfferAnswered, Phase, Sdp, Side, limits,
+    LegState, Millis, Offer, OfferAnswered, Phase, Sdp, Side, limits,
 };
 use holdline_sip::message::{Message, Method};
 
@@ -55,13 +56,6 @@ impl Join {
         if record.cancel.is_some() {
             return false;
         }
-        if let Controller::Originate(callee) = &record.controller {
-            let has_caller = record.pending().next().is_none();
-            if has_caller {
-                dial(cx, Dial::clone(callee), None);
-            }
-            return has_caller;
-        }
         let Some((to, of)) = next_offer(record).filter(|(to, _)| to.offer().is_none()) else {
             return self.share_interval(cx);
         };
@@ -74,7 +68,7 @@ impl Join {
             return false;
         }
         self.untimed.take_if(|leg| *leg == to.id);
-        propose_offer(cx, to.id, of.id, to.sdp.continued(&of.sdp.remote));
+        propose_offer(cx, to.id, of.id, offered_sdp(record, to, of));
         true
     }
 
@@ -127,16 +121,32 @@ pub(super) fn propose_offer(cx: &mut Scope<'_>, to: LegId, of: LegId, sdp: Bytes
     let session_s = session_interval(cx).filter(|_| cx.record.opposite(to) == Some(of));
     // The relay's offer lists more than its answer did for the same description.
     let is_repeated = cx.record.leg(to).is_some_and(|leg| leg.sdp.local == sdp);
-    let sdp = if is_repeated && cx.record.media.is_some() { next_version(&sdp) } else { sdp };
+    let sdp = if is_repeated && cx.record.media.is_some() { Sdp::next_version(&sdp) } else { sdp };
     let offer = Offer { request: cx.next_request(to), sdp, of, session_s, authorization: None };
     cx.propose(CallChange::Offer(Box::new(offer)), None);
 }
 
-/// Returns the same description with the next session version.
-fn next_version(sdp: &[u8]) -> Bytes {
-    let origin = sdp.split(|byte| *byte == b'\n').find(|line| line.starts_with(b"o="));
-    let origin = origin.map(Bytes::copy_from_slice).unwrap_or_default();
-    Sdp { local: origin, ..Sdp::default() }.continued(sdp)
+/// Returns the SDP of our re-INVITE, for the legs that [`next_offer`] has returned.
+fn offered_sdp(record: &CallRecord, to: &LegRecord, of: &LegRecord) -> Bytes {
+    if !record.lacks_hold_state(to) || of.state == LegState::Joining {
+        return to.sdp.continued(&record.sdp_to_send(&of.sdp.remote));
+    }
+    let sdp = if of.id == to.id { &to.sdp.local } else { &of.sdp.remote };
+    let wanted = if record.is_held_by_order() { Sdp::inactive } else { Sdp::resumed };
+    let sdp = to.sdp.continued(&wanted(sdp));
+    // If the order has crossed a relayed offer, the peer has other SDP under the recorded version.
+    if sdp == to.sdp.local { Sdp::next_version(&sdp) } else { sdp }
+}
+
+/// Returns a leg that needs our re-INVITE for a hold or resume, and the leg whose SDP it is offered.
+/// A party that is alone is held with the SDP that it has, and is resumed by the next that joins.
+fn next_hold_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
+    Side::BOTH.into_iter().find_map(|side| {
+        let to = record.connected_end(side).filter(|leg| record.lacks_hold_state(leg))?;
+        let is_active = || Sdp::differ(&to.sdp.local, &record.sdp_to_send(&to.sdp.local));
+        let of = record.connected_end(side.other()).or_else(|| is_active().then_some(to))?;
+        (!of.sdp.remote.is_empty()).then_some((to, of))
+    })
 }
 
 /// Returns when to retry a re-INVITE that crossed the peer's. The party that chose the Call-ID waits
@@ -152,17 +162,6 @@ pub(super) fn retry_time(cx: &Scope<'_>, leg: LegId) -> Millis {
 pub(super) fn session_interval(cx: &Scope<'_>) -> Option<u32> {
     let remaining_s = cx.record.answer.as_ref()?.session_by?.since(cx.now) / 1_000;
     u32::try_from(cx.env.options.session_expires.as_secs().max(remaining_s)).ok()
-}
-
-/// Starts replacing one end of an established call.
-pub(super) fn replace(cx: &mut Scope<'_>, party: Dial) {
-    let record = cx.record;
-    if record.may_replace() {
-        return dial(cx, party, None);
-    }
-    let cause =
-        Cause { status: 491, text: "the call is not established, or is already dialing".into() };
-    cx.out.event(Event::NotReplaced { call: record.call, cause });
 }
 
 /// Proposes dialing a party, under the next party number and within the limit of targets.
@@ -192,6 +191,9 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     if let (Controller::Join(side), Some(joining)) = (&record.controller, record.joining()) {
         return Some((end(side.other())?, joining));
     }
+    if let Some(due) = next_hold_offer(record).filter(|_| record.phase == Phase::Confirmed) {
+        return Some(due);
+    }
     if record.phase != Phase::Confirmed || record.vacant_end().is_some() {
         return None;
     }
@@ -204,7 +206,8 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
         let lacks_relay = media.is_some_and(|media| media.outdated.contains(&to.id));
         to.offers() < limits::MAX_OFFERS
             && !of.sdp.remote.is_empty()
-            && (lacks_relay || (may_differ && to.sdp.is_outdated_by(&of.sdp.remote)))
+            && (lacks_relay
+                || (may_differ && to.sdp.is_outdated_by(&record.sdp_to_send(&of.sdp.remote))))
     })
 }
 

@@ -202,8 +202,14 @@ impl Liveness {
         for side in Side::BOTH.into_iter().filter(|_| record.phase == Phase::Confirmed) {
             let is_due =
                 self.watch(side).and_then(|it| it.probe_at.take_if(|at| *at <= now)).is_some();
-            let Some(leg) = record.end_leg(side).and_then(|id| record.leg(id)).filter(|_| is_due)
-            else {
+            if !is_due {
+                continue;
+            }
+            let Some(leg) = record.connected_end(side) else {
+                // A vacant end shows nothing, so the other one alone verifies the call.
+                let probing =
+                    self.watch(side).filter(|it| it.verification == Verification::Probing);
+                probing.into_iter().for_each(|it| it.verification = Verification::Silent);
                 continue;
             };
             if self.verification(side) != Verification::Probing && schedule(cx, side).is_none() {

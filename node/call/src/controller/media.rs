@@ -12,13 +12,9 @@ use super::scope::{CallEvent, Rejection, Scope, TOO_MANY};
 use crate::media::{bad_media, successor};
 use crate::{DropReason, RejectReason};
 
-/// The digits in the order of their event codes (RFC 4733 section 3.2).
-const DIGITS: &str = "0123456789*#ABCD";
-
 const NO_PORTS: Rejection =
     (ErrorResponse::NotAcceptable("No Media Ports"), RejectReason::NoMediaPorts);
 
-const DEFAULT_DURATION_MS: u16 = 160;
 const DTMF_RELAY: &str = "application/dtmf-relay";
 
 /// What must happen to an in-dialog request of a relayed call.
@@ -74,11 +70,7 @@ pub(super) fn propose(
             return Ok(());
         }
         _ if !cx.may_change(from) => return Err(TOO_MANY),
-        Needed::Play(digit) => {
-            let number = media.digits.last().map_or(1, |last| last.number.saturating_add(1));
-            media.digits.drain(..media.digits.len().saturating_sub(MAX_DIGITS - 1));
-            media.digits.push(PlayedDigit { number, cseq, digit });
-        }
+        Needed::Play(digit) => play(&mut media, cseq, digit),
         Needed::Streams(streams) => {
             if !cx.assign_ports(record, &mut media, streams) {
                 return Err(NO_PORTS);
@@ -91,6 +83,13 @@ pub(super) fn propose(
         Some(CallEvent::Request(from, request.clone())),
     );
     Ok(())
+}
+
+/// Adds a digit to those that the relay plays.
+pub(super) fn play(media: &mut CallMedia, cseq: u32, digit: Digit) {
+    let number = media.digits.last().map_or(1, |last| last.number.saturating_add(1));
+    media.digits.drain(..media.digits.len().saturating_sub(MAX_DIGITS - 1));
+    media.digits.push(PlayedDigit { number, cseq, digit });
 }
 
 /// Proposes a new anchor if the call's is lost and no leg's move has taken the media along. Returns
@@ -124,7 +123,7 @@ pub(super) fn on_digit(cx: &mut Scope<'_>, digit: Digit) {
 /// Sends the INFO for a digit. A successor does not resend it, because a repeated digit does more
 /// harm than a missing one.
 pub(super) fn send_digit(cx: &mut Scope<'_>, request: &LocalRequest, digit: Digit) {
-    let signal = DIGITS.chars().nth(digit.event.into());
+    let signal = Digit::SYMBOLS.chars().nth(digit.event.into());
     let mut leg = cx.leg(request.to);
     leg.leg.cseq_committed();
     let Some((dialog, signal)) = leg.view.dialog().zip(signal) else { return };
@@ -148,9 +147,9 @@ fn digit_in(info: &Message, to: LegId) -> Option<Digit> {
         _ => return None,
     };
     // Some devices send the event code, such as 10 for `*`.
-    let named = || DIGITS.find(&signal.to_ascii_uppercase()).filter(|_| signal.len() == 1);
-    let event = signal.parse().ok().or_else(named).filter(|event| *event < DIGITS.len())?;
+    let named = || Digit::SYMBOLS.find(&signal.to_ascii_uppercase()).filter(|_| signal.len() == 1);
+    let event = signal.parse().ok().or_else(named).filter(|event| *event < Digit::SYMBOLS.len())?;
     let duration_ms = field("Duration").and_then(|ms| ms.parse().ok());
-    let duration_ms = duration_ms.unwrap_or(DEFAULT_DURATION_MS).clamp(40, 5_000);
+    let duration_ms = duration_ms.unwrap_or(Digit::DEFAULT_DURATION_MS).clamp(40, 5_000);
     Some(Digit { to, event: u8::try_from(event).ok()?, duration_ms })
 }

@@ -12,6 +12,8 @@
 //! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
 //! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
 //! | `transfer` | whether a REFER is relayed or carried out, and what its sender is notified |
+//! | `orders` | whether an order of the API is accepted, and when its digits are sent |
+//! | `script` | what a programmed call does next: ask its application, dial, wait or end |
 //! | `relocation` | how legs leave a lost local address |
 //! | `media` | when the relay needs further ports or a new address, and how digits are converted |
 //! | `liveness` | when a peer is probed, and when it counts as gone |
@@ -33,10 +35,12 @@ mod join;
 mod liveness;
 mod matching;
 mod media;
+mod orders;
 mod reinvite;
 mod relay;
 mod relocation;
 mod scope;
+mod script;
 pub(crate) mod sender;
 mod standalone;
 mod transfer;
@@ -46,6 +50,7 @@ mod waker;
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
 use holdline_model::limit::LimitRejection;
+use holdline_model::program::CallError;
 use holdline_model::{
     Admit, CallChange, CallId, CallRecord, Cause, CdrId, EndReason, Epoch, Fail, Flow, HangupBy,
     LegId, LegState, Millis, Phase, Rejection, Reply, Step, limits, mutant,
@@ -57,6 +62,8 @@ use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall, Undeci
 
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use handlers::{Commit, Handlers};
+pub(crate) use orders::too_many_orders;
+pub(crate) use scope::PendingOrder;
 use scope::{Agenda, CallLeg, Scope};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Rejection as Rejected};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput, event_package, token_and};
@@ -103,7 +110,7 @@ pub(crate) enum CallInput {
     },
     Event(CallEvent),
     Tick,
-    /// Act on whatever is due after a takeover, or after an address was lost.
+    /// Act on whatever is due after a takeover, after an address was lost, or after an order.
     Resume,
 }
 
@@ -354,6 +361,12 @@ impl Call {
             ctx.out.dropped(DropReason::Deposed);
             return CallFate::Forget;
         }
+        // The API reads the key's call from the state, and tells a repeat from another request.
+        if matches!(rejection, Rejection::Duplicate { .. }) {
+            let error = holdline_model::program::CallError::KeyReused;
+            ctx.out.event(Event::NotPlaced { call: self.record.call, error });
+            return CallFate::Forget;
+        }
         if matches!(rejection, Rejection::Merged { .. }) {
             let cause = Cause { status: 482, text: "merged request".into() };
             return self.not_admitted(ctx, (ErrorResponse::Merged, RejectReason::Merged), cause);
@@ -376,14 +389,15 @@ impl Call {
 
     /// Rejects the INVITE of a call that has no committed record and no CDR.
     fn not_admitted(&mut self, ctx: &mut Ctx<'_>, rejection: Rejected, cause: Cause) -> CallFate {
-        let Some(invite) = self.invite() else {
-            ctx.out.event(Event::NotOriginated { call: self.record.call, cause });
-            return CallFate::Forget;
-        };
         if rejection.1.fails_the_call() {
             let call = RejectedCall::of_record(&self.record, rejection.1, rejection.0.status());
             ctx.out.event(Event::CallRejected(Box::new(call)));
         }
+        let Some(invite) = self.invite() else {
+            let error = not_placed(rejection.0, cause);
+            ctx.out.event(Event::NotPlaced { call: self.record.call, error });
+            return CallFate::Forget;
+        };
         if !self.handlers.bridge.is_successor() {
             ctx.out.reject(invite, rejection);
             return CallFate::Forget;
@@ -395,6 +409,17 @@ impl Call {
         self.record.failed(&Fail::new(0, HangupBy::Switch, cause), ctx.now, CdrId::default());
         bridge::send_failure(&mut self.split(ctx).0, None);
         CallFate::Keep
+    }
+}
+
+/// Converts the response that an INVITE would have had to the error of an API request.
+fn not_placed(response: ErrorResponse, cause: Cause) -> CallError {
+    if let ErrorResponse::Limited { retry_after_ms, .. } = response {
+        CallError::Limited { cause, retry_after_ms: Some(retry_after_ms).filter(|it| *it > 0) }
+    } else if let ErrorResponse::Unavailable(after) = response {
+        CallError::Limited { cause, retry_after_ms: Some(Millis::from(after).0) }
+    } else {
+        CallError::Unroutable(cause)
     }
 }
 

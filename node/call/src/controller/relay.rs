@@ -269,9 +269,13 @@ fn requests(cx: &Scope<'_>) -> Vec<(LegId, Served, bool)> {
 /// request of ours whose number is being committed.
 pub(super) fn must_wait(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
     let is_reserving = match cx.agenda.proposal.as_ref().map(|it| &it.command.change) {
-        Some(CallChange::LocalRequest(request) | CallChange::Notify(Notice { request, .. })) => {
-            request.to != from
-        }
+        Some(
+            CallChange::LocalRequest(request)
+            | CallChange::DigitSent(Some(request))
+            | CallChange::Notify(Notice { request, .. }),
+        ) => request.to != from,
+        // A hold changes the SDP that is relayed.
+        Some(CallChange::Ordered(_)) => request.has_sdp(),
         // These also decide whether an INVITE is in progress, and who the other end is.
         Some(CallChange::Offer(_) | CallChange::OfferAnswered(_)) => true,
         Some(_) | None => false,

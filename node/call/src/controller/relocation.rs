@@ -164,9 +164,9 @@ impl Move {
     /// Proposes the re-INVITE that tells the peer our new address, or gives it up.
     fn announce(&mut self, cx: &mut Scope<'_>, bridge: &Bridge, leg: &LegRecord) -> bool {
         let (record, timers) = (cx.record, cx.env.options.timers);
-        let Some((dialog, of)) = leg.dialog.as_deref().zip(record.opposite(leg.id)) else {
-            return false;
-        };
+        let Some(dialog) = leg.dialog.as_deref() else { return false };
+        // The callee of an API call may have no other end yet.
+        let of = record.opposite(leg.id).unwrap_or(leg.id);
         let periods =
             if cx.view(leg.id).trunk().as_str() == Target::USERS { USER_PERIODS } else { 1 };
         let give_up_at = cx.now.plus_ms(periods * timers.transaction_timeout_ms());
@@ -352,19 +352,14 @@ fn redial(cx: &mut Scope<'_>) -> bool {
     }
     let is_dead = |leg: &LegRecord| cx.view(leg.id).is_cut();
     let is_cut = record.legs.iter().any(|leg| leg.pending_target().is_some() && is_dead(leg));
-    let is_caller_cut = record.phase == Phase::Inviting
-        && record
-            .end_leg(Side::Caller)
-            .is_some_and(|leg| leg == LegId::Inbound || record.dialog(leg).is_some())
-        && record
-            .legs
-            .iter()
-            .any(|leg| record.side_of(leg.id) == Some(Side::Caller) && is_dead(leg));
+    let is_caller_cut =
+        record.phase == Phase::Inviting && record.leg(LegId::Inbound).is_some_and(is_dead);
     let goes_on = is_bridging(record) && (!is_caller_cut || is_caller_reachable(cx));
     if !is_cut && (goes_on || !is_caller_cut) {
         return false;
     }
-    let targets = if goes_on && !record.is_given_up() { moved_targets(cx) } else { Vec::new() };
+    let may_redial = goes_on && !record.is_given_up() && record.may_redial();
+    let targets = if may_redial { moved_targets(cx) } else { Vec::new() };
     if targets.is_empty() {
         dialer::cancel(cx, CancelCause::AddressLost, None);
     } else {

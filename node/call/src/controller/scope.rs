@@ -15,10 +15,11 @@ use holdline_leg::{
 };
 use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::media::{CallMedia, Digit};
+use holdline_model::program::{CallError, Order, Verb};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallRecord, Cause, CdrId, Controller, Dial, Dialog,
-    Epoch, Flow, LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side, Target, TrunkAttempt,
-    WaitQueue,
+    Epoch, Flow, LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side, Step, Target,
+    TrunkAttempt, WaitQueue,
 };
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
@@ -33,6 +34,9 @@ const CHANGES: MeterRate = MeterRate::new(2, 30);
 /// The maximum number of calls of one engine that wait for a [`Query`]. Further calls continue
 /// without the result.
 const MAX_QUERIES: usize = 1_024;
+
+/// The maximum number of orders that wait for one call. Further ones are rejected.
+const MAX_ORDERS: usize = 8;
 
 /// A leg whose received requests note where they were relayed.
 pub(super) type CallLeg = Leg<Relayed>;
@@ -58,6 +62,17 @@ pub(crate) struct Referred {
     pub(crate) party: Result<Dial, Cause>,
 }
 
+/// An order of the API whose outcome has not been reported.
+#[derive(Clone, Debug)]
+pub(crate) struct PendingOrder {
+    pub(crate) id: u64,
+    pub(crate) order: Order,
+    /// For a transfer, the new party as the engine has routed it.
+    pub(crate) party: Option<Result<Dial, CallError>>,
+    /// Until this time the order may wait for a transaction of its call.
+    pub(crate) wait_until: Millis,
+}
+
 /// An input that may need a commit. A call has at most one proposal in flight, and events wait for
 /// it, so that proposals follow the order of events.
 #[derive(Clone, Debug)]
@@ -76,10 +91,12 @@ pub(crate) enum CallEvent {
     Seen(LegId, Flow),
     /// An administrator hangs up.
     HangUp,
-    /// One end is to be replaced by this party.
-    Replace(Box<Dial>),
     /// The engine has routed a REFER that the switch carries out.
     Referred(Box<Referred>),
+    /// See [`crate::Input::Fetched`].
+    Fetched(u16, Result<Vec<Verb>, String>),
+    /// The engine has routed the script's next party, when the call was at this step.
+    Routed(Step, Box<Result<Dial, CallError>>),
     /// Our NOTIFY with this CSeq number has this final status, or 408 after a timeout.
     Notified(LegId, u32, u16),
     /// Another call asks to replace one end of this one.
@@ -104,7 +121,8 @@ impl CallEvent {
                     == (other_leg, other_kind, other.status(), other.to().tag)
                     && (is_final || one == other)
             }
-            (Self::Silent(one), Self::Silent(other)) => one == other,
+            (Self::Silent(one), Self::Silent(other))
+            | (Self::Fetched(one, _), Self::Fetched(other, _)) => one == other,
             (Self::AckMissing(leg, key), Self::AckMissing(other_leg, other)) => {
                 (leg, key) == (other_leg, other)
             }
@@ -129,6 +147,8 @@ pub(crate) struct Outbox {
     pub(crate) without_tcp: Option<SocketAddr>,
     /// A REFER whose target the engine is to route for this call and leg.
     pub(crate) referred: Option<Box<(CallId, LegId, ReceivedRequest)>>,
+    /// A call whose script's next party the engine is to route.
+    pub(crate) scripted: Option<CallId>,
     /// The timeouts and events of the call that is being handled.
     pub(super) timeouts: VecDeque<(LegId, LegEvent)>,
     pub(super) events: VecDeque<CallEvent>,
@@ -136,6 +156,8 @@ pub(crate) struct Outbox {
     pub(crate) waiting: WaitQueue<CallId, CallEvent>,
     /// Events that wait for the result of a query.
     pub(crate) queries: WaitQueue<CallId, (Query, CallEvent)>,
+    /// Orders that wait for their call, or for their own commit.
+    pub(crate) orders: WaitQueue<CallId, PendingOrder>,
     pub(crate) ports: PortPool,
 }
 
@@ -145,11 +167,13 @@ impl Default for Outbox {
             outputs: VecDeque::new(),
             without_tcp: None,
             referred: None,
+            scripted: None,
             timeouts: VecDeque::new(),
             events: VecDeque::new(),
             // The limit applies per call, and only to events that are retransmitted.
             waiting: WaitQueue::new("proposal", usize::MAX),
             queries: WaitQueue::new("dns", MAX_QUERIES),
+            orders: WaitQueue::new("order", usize::MAX).max_per_key(MAX_ORDERS),
             ports: PortPool::default(),
         }
     }
@@ -242,6 +266,14 @@ impl Outbox {
         self.waiting.take(&call);
         self.queries.take(&call);
         self.ports.set(call, None);
+        self.abandon_orders(call);
+    }
+
+    /// Reports that this node cannot decide the orders of a call.
+    pub(crate) fn abandon_orders(&mut self, call: CallId) {
+        for PendingOrder { id, .. } in self.orders.take(&call) {
+            self.event(Event::Ordered { call, id, result: Err(CallError::Unavailable) });
+        }
     }
 }
 

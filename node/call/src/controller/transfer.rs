@@ -20,8 +20,8 @@
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Content, Request, RequestKind, Served};
 use holdline_model::{
-    CallChange, CallRecord, EndReason, HangupBy, LegId, LegState, Millis, Notice, Phase, Referral,
-    Side, Target, TransferKind,
+    CallChange, CallRecord, ChargedParty, EndReason, HangupBy, LegId, LegState, Millis, Notice,
+    Phase, Referral, Side, Target, TransferKind,
 };
 use holdline_routing::ReferPolicy;
 use holdline_sip::message::{HeaderName, Method, ReceivedRequest, reason_phrase};
@@ -127,7 +127,8 @@ impl Transfers {
                 return true;
             }
         }
-        let Some(side) = record.vacant_end().filter(|_| !record.is_dialing()) else { return false };
+        let is_lost = |side: &Side| !record.is_dialing() && record.scripted_side() != Some(*side);
+        let Some(side) = record.vacant_end().filter(is_lost) else { return false };
         let by = if side == Side::Caller { HangupBy::Caller } else { HangupBy::Callee };
         hangup::end(cx, liveness, (by, EndReason::TransferFailed.cause(200)), None);
         true
@@ -338,16 +339,21 @@ pub(super) fn report(cx: &mut Scope<'_>, kind: TransferKind, outcome: TransferOu
     cx.out.event(Event::Transfer { call: cx.record.call, kind, outcome });
 }
 
-/// Returns whether the target of a REFER is being dialed or joined.
+/// Returns whether the target of a REFER or of an order is being dialed or joined.
 pub(super) fn is_in_progress(record: &CallRecord) -> bool {
-    record.is_dialing() && record.referral().is_some_and(|it| it.outcome.is_none())
+    let is_referred = record.referral().is_some_and(|it| it.outcome.is_none());
+    record.is_dialing() && (is_referred || ordered_party(record).is_some())
+}
+
+/// Returns the party that was dialed last, if an order of the API has asked for it.
+fn ordered_party(record: &CallRecord) -> Option<&ChargedParty> {
+    record.charged_party(LegId::Outbound(record.attempt)).filter(|it| it.charge.order.is_some())
 }
 
 /// Reports how the transfer that was in progress has ended.
 pub(super) fn report_outcome(cx: &mut Scope<'_>) {
-    let outcome = match cx.record.referral().and_then(|it| it.outcome) {
-        Some(..300) => TransferOutcome::Completed,
-        Some(_) | None => TransferOutcome::Failed,
-    };
+    let is_referred = || matches!(cx.record.referral().and_then(|it| it.outcome), Some(..300));
+    let is_completed = ordered_party(cx.record).map_or_else(is_referred, |party| party.is_active);
+    let outcome = if is_completed { TransferOutcome::Completed } else { TransferOutcome::Failed };
     report(cx, TransferKind::Transfer, outcome);
 }

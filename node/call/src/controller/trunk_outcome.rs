@@ -12,7 +12,7 @@ use holdline_sip::message::{HeaderName, Message};
 
 use super::scope::Scope;
 use crate::caller_id::without_parameters;
-use crate::{Event, link, loopback};
+use crate::{Event, link};
 
 /// Tracks which reports have been made for one attempt.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,10 +33,9 @@ pub(super) fn attempt_sent(cx: &mut Scope<'_>, target: u16, since: Option<Millis
     if since.is_some() {
         cx.env.trunks.attempted(&trunk);
     }
-    // The caller of a test call always answers at once, which would distort the statistics.
-    let is_internal = |it: &Target| loopback::is_caller(it) || link::is_link(it);
-    let is_loopback = record.target(LegId::Outbound(target)).is_some_and(is_internal);
-    if !is_loopback && known.iter().all(|it| it.target != target) {
+    // A link always answers at once, which would distort the statistics.
+    let is_link = record.target(LegId::Outbound(target)).is_some_and(link::is_link);
+    if !is_link && known.iter().all(|it| it.target != target) {
         let released = record.admission.at.plus_ms(record.admission.permit.hold_ms);
         let last_over = known.iter().filter_map(|it| it.over_ms).max().filter(|_| since.is_none());
         let sent_ms = last_over.unwrap_or_else(|| age_ms(record, since.unwrap_or(released)));

@@ -15,7 +15,10 @@ mod call_table;
 mod identify;
 mod index;
 mod load_shedding;
+mod orders;
 mod out_of_dialog;
+mod parties;
+mod placing;
 mod rate_limited;
 mod read_barrier;
 mod recovery;
@@ -35,29 +38,30 @@ use holdline_guard::{Meter, MeterRate};
 use holdline_leg::reply::{self, ErrorResponse, label, status_of};
 use holdline_leg::{LegOutput as _, RequestKind};
 use holdline_model::hash::mix;
+use holdline_model::program::{Origin, RequestKey};
 use holdline_model::{
-    Admit, CallId, CallIdentifier, CallRecord, Cause, Epoch, Flow, IdentifierKind, LegId, Millis,
-    Name, Outage, Phase, Rejection, Reply, Side, SlotId, Step, UtcOffset, Verification, WaitQueue,
+    Admit, CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, LegId, Millis,
+    Name, Outage, Rejection, Reply, SlotId, Step, UtcOffset, Verification, WaitQueue,
     WaitReport,
 };
 use holdline_registrar::{Directory, Registrar, RegistrarOptions};
 use holdline_routing::{Certificates, Listeners, Names, Routing, Selector, Steps, StirKeys};
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::{
-    HeaderName, Message, Method, ParseError, ParseErrorKind, ReceivedRequest, Via,
+    Message, Method, ParseError, ParseErrorKind, ReceivedRequest, Via,
 };
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 
-use crate::admission::{IdentifiedCall, OnBehalf, Router, Unroutable};
+use crate::admission::{IdentifiedCall, Router, Unroutable};
+use crate::capacity::Originator;
 use crate::controller::{
-    Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, Referred, StandaloneInput, is_redirection,
+    Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, StandaloneInput, is_redirection,
     sender,
 };
 use crate::environment::Environment;
-use crate::replaces::{self, DialogName};
 use crate::{
-    Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input, Originate,
+    Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input,
     Output, Query, RejectReason, Undecided, Unlimited, link, loopback,
 };
 
@@ -90,6 +94,8 @@ pub struct CallEngine {
     read_barrier: ReadBarrier,
     unverified: AwaitingCertificates,
     rejected: RejectedInvites,
+    /// The keys of the API calls whose admission may be in flight. Each request removes the others.
+    placing: Vec<(RequestKey, CallId)>,
     outages: Arc<[Outage]>,
     lease_gaps: LeaseGaps,
     /// Set during [`CallEngine::shed`]: new calls are rejected with this Retry-After.
@@ -118,6 +124,8 @@ struct Suspension {
     since: Millis,
     /// Slots that were gained, or whose addresses may have changed, while suspended.
     to_run: Vec<SlotId>,
+    /// The results of requests to applications. No further ones are sent while suspended.
+    fetched: Vec<(CallId, CallEvent)>,
 }
 
 impl CallEngine {
@@ -142,6 +150,7 @@ impl CallEngine {
             read_barrier: ReadBarrier::default(),
             unverified: AwaitingCertificates::default(),
             rejected: RejectedInvites::default(),
+            placing: Vec::new(),
             outages: Arc::default(),
             lease_gaps: LeaseGaps::default(),
             shedding: None,
@@ -305,6 +314,13 @@ impl CallEngine {
                 self.certificate_fetched(now, &url);
             }
             Input::Queried { call, query } => _ = self.feed(now, call, CallInput::Queried(query)),
+            Input::Fetched { call, number, result } => {
+                let event = CallEvent::Fetched(number, result);
+                match &mut self.suspension {
+                    Some(suspension) => suspension.fetched.push((call, event)),
+                    None => _ = self.feed(now, call, CallInput::Event(event)),
+                }
+            }
             Input::PushFailed { call, attempt } => {
                 self.feed(now, call, CallInput::PushFailed(attempt));
             }
@@ -326,52 +342,10 @@ impl CallEngine {
         }
     }
 
-    /// Starts a call without an inbound INVITE (RFC 3725). Drain [`CallEngine::poll`] afterwards.
-    ///
-    /// The call exists once [`Event::Admitted`] is reported, and from then on survives this node. A
-    /// limit may still reject it, which is reported as [`Event::NotOriginated`].
-    ///
-    /// # Errors
-    /// Returns why a party cannot be routed, or a 503 if this engine cannot take the call now.
-    pub fn originate(&mut self, now: Millis, order: &Originate) -> Result<CallId, Cause> {
-        let has_capacity =
-            self.live_calls() < self.env.options.max_calls.get() && !self.env.capacity.is_full();
-        let id = self.new_call_id(order.slot).filter(|_| has_capacity && self.suspension.is_none());
-        let id =
-            id.ok_or(Cause { status: 503, text: "this node cannot take the call now".into() })?;
-        let active = order.routing.clone().map(|it| std::mem::replace(&mut self.env.routing, it));
-        let admission = self.router().originate(now, id, order);
-        if let Some(active) = active {
-            self.env.routing = active;
-        }
-        self.admit(now, id, admission?, false);
-        Ok(id)
-    }
-
-    /// Replaces one end of an established call by the party at `uri`. Drain [`CallEngine::poll`]
-    /// afterwards.
-    ///
-    /// The previous party is released once the new one has answered and the other end has accepted
-    /// its SDP. Otherwise the call continues unchanged, and [`Event::NotReplaced`] is reported.
-    ///
-    /// # Errors
-    /// Returns why the party cannot be routed, or a 481 if this engine has no such call.
-    pub fn replace(
-        &mut self,
-        now: Millis,
-        call: CallId,
-        side: Side,
-        uri: &str,
-    ) -> Result<(), Cause> {
-        let record = self
-            .record(call)
-            .filter(|it| it.phase == Phase::Confirmed && self.suspension.is_none());
-        let record = record
-            .cloned()
-            .ok_or(Cause { status: 481, text: "no such established call".into() })?;
-        let party = self.router().replacement(now, &record, side, uri)?;
-        self.feed(now, call, CallInput::Event(CallEvent::Replace(Box::new(party))));
-        Ok(())
+    /// Returns whether this engine has gained a slot, and not lost it since.
+    #[must_use]
+    pub fn owns(&self, slot: SlotId) -> bool {
+        self.slots.contains_key(&slot)
     }
 
     /// Returns the next output. Outputs must be executed in this order.
@@ -447,10 +421,11 @@ impl CallEngine {
     }
 
     /// Returns what has happened in each queue since the last call of this method.
-    pub fn wait_reports(&mut self) -> [WaitReport; 8] {
+    pub fn wait_reports(&mut self) -> [WaitReport; 9] {
         [
             self.out.waiting.report(),
             self.out.queries.report(),
+            self.out.orders.report(),
             self.calls.delayed.report(),
             self.read_barrier.waiting.report(),
             self.unverified.waiting.report(),
@@ -468,11 +443,13 @@ impl CallEngine {
 
     fn suspend(&mut self, now: Millis, suspended: bool) {
         if suspended {
-            let suspension = Suspension { since: now, to_run: Vec::new() };
+            let suspension = Suspension { since: now, to_run: Vec::new(), fetched: Vec::new() };
             self.suspension.get_or_insert(suspension);
+            let ordered: Vec<CallId> = self.out.orders.keys().copied().collect();
+            ordered.into_iter().for_each(|call| self.out.abandon_orders(call));
             return;
         }
-        let Some(Suspension { since, to_run }) = self.suspension.take() else { return };
+        let Some(Suspension { since, to_run, fetched }) = self.suspension.take() else { return };
         let mut missed = self.missed.take(&());
         // Handle lost ownership first, so that earlier commits send nothing for a slot that has a
         // new owner.
@@ -482,6 +459,9 @@ impl CallEngine {
         missed.sort_by_key(|(_, _, outcome)| !is_deposed(outcome));
         for (call, step, outcome) in missed {
             self.decided(now, call, step, outcome);
+        }
+        for (call, event) in fetched {
+            self.feed(now, call, CallInput::Event(event));
         }
         for slot in to_run {
             self.run_slot(now, slot);
@@ -819,9 +799,7 @@ impl CallEngine {
     fn feed(&mut self, now: Millis, id: CallId, input: CallInput) -> bool {
         let (calls, mut ctx) = self.split(now);
         let is_known = calls.feed(&mut ctx, id, input);
-        if let Some(referred) = self.out.referred.take() {
-            self.route_refer(now, *referred);
-        }
+        parties::PartyRouter(self).route_requested(now);
         while let Some(ended) = self.calls.superseded.pop() {
             // The ID derives from the first call's, so that no owner starts a second successor.
             let id = CallId { nonce: mix(ended.nonce.wrapping_add(1)), ..ended };
@@ -837,21 +815,6 @@ impl CallEngine {
         is_known
     }
 
-    /// Routes the target of a REFER that a call is to carry out, and returns the result to it.
-    fn route_refer(&mut self, now: Millis, (id, leg, request): (CallId, LegId, ReceivedRequest)) {
-        let Some(record) = self.record(id).cloned() else { return };
-        let named = request.message.header(HeaderName::ReferTo).and_then(replaces::replaces_in);
-        let other = named.and_then(|it| self.find_call(DialogName::of_replaces(&it)?.call()?));
-        let party = OnBehalf(&mut self.router()).referred(
-            now,
-            (&record, other.as_ref()),
-            leg,
-            &request.message,
-        );
-        let event = CallEvent::Referred(Box::new(Referred { leg, request, party }));
-        self.feed(now, id, CallInput::Event(event));
-    }
-
     /// Returns the record of a call in any slot.
     fn find_call(&self, call: CallId) -> Option<CallRecord> {
         self.record(call).cloned().or_else(|| self.registrar.directory.call(call).ok()?)
@@ -860,7 +823,10 @@ impl CallEngine {
     /// Adds a call to the call table.
     fn insert(&mut self, mut call: Call) {
         let admission = &call.record().admission;
-        let originator = self.originator(&admission.trunk, &call.record().caller_uri());
+        let originator = match call.record().program.as_deref() {
+            Some(it) if it.origin == Origin::Api => Originator::Api(it.tenant.clone()),
+            Some(_) | None => self.originator(&admission.trunk, &call.record().caller_uri()),
+        };
         call.capacity = Some(self.env.capacity.take(originator, call.record()));
         call.hold_ports(&mut self.out);
         self.calls.insert(call);

@@ -76,7 +76,7 @@ impl TestedCall {
         };
         let at = self.at.map_or(now, |at| engine.env.utc_offset.to_cluster(at));
         match self.route(&mut engine, at, flow) {
-            Ok(record) if record.targets.is_empty() => {
+            Ok(record) if record.targets.is_empty() && record.program.is_none() => {
                 (found.rejection, found.record) = (Some(rejection_of(&record).0), Some(record));
             }
             Ok(record) => {

@@ -13,7 +13,9 @@
 //! | `point` | when and how the owner fails |
 //! | `world`, `node`, `party`, `network`, `trace` | the simulation |
 //! | `world/faults` | fault injection |
+//! | `application` | the application of a programmed call |
 //! | `limit` | limits that apply to the call |
+//! | `orders` | the API's orders, and the check of their effect |
 //! | `versions` | a configuration that changes with each takeover |
 //! | `stir` | signed calls |
 //! | `verdict` | checks at the end of a run |
@@ -24,10 +26,12 @@
 
 #![allow(clippy::print_stdout, reason = "sweeps print run counts and replays print traces")]
 
+mod application;
 mod limit;
 mod mutants;
 mod network;
 mod node;
+mod orders;
 mod party;
 mod point;
 mod random;

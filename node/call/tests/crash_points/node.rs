@@ -6,18 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::MediaRelay;
-use holdline_call::{CallEngine, CallOptions, Input, NoUsers, Originate, RegistrarOptions};
+use holdline_call::{CallEngine, CallOptions, Input, NoUsers, RegistrarOptions};
 use holdline_kit::consensus::Consensus;
 use holdline_kit::driver::{NONCE_KEY, trunk};
 use holdline_kit::peer::UaRole;
 use holdline_model::media::{MediaMode, MediaPolicy};
-use holdline_model::{CallId, IdentifierKey, Millis, NodeId, SessionTimer, Side};
+use holdline_model::{CallId, IdentifierKey, Millis, NodeId, SessionTimer, SlotId};
 use holdline_routing::{
     DialogKeepalive, Reachability, RedirectPolicy, ReferPolicy, Route, Routing, Trunk,
     TrunkCredentials, TrunkHealth, TrunkPolicy, TrunkSecret, TrunkState, TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 
+use super::application;
 use super::party::source;
 use super::point::Fault;
 use super::script::{Originates, Script};
@@ -55,8 +56,9 @@ pub(crate) struct ModelNode {
 #[allow(clippy::large_enum_variant, reason = "it is consumed at once")]
 pub(crate) enum Stimulus {
     Input(Input),
-    Originate(Originate),
-    Replace(CallId, Side, String),
+    /// The script's API request.
+    Place,
+    Order(CallId, u64, holdline_model::program::Order),
 }
 
 impl From<Input> for Stimulus {
@@ -106,7 +108,7 @@ impl ModelNode {
     }
 
     /// Passes a stimulus to the engine. An order that it rejects is repeated by its injection.
-    pub(crate) fn handle(&mut self, now: Millis, stimulus: Stimulus) {
+    pub(crate) fn handle(&mut self, now: Millis, script: &Script, stimulus: Stimulus) {
         match stimulus {
             Stimulus::Input(input) => {
                 if let Input::Suspended(suspended) = &input {
@@ -115,9 +117,12 @@ impl ModelNode {
                 self.engine.handle(now, input);
             }
             // A client does not repeat an order while this node is still working on it.
-            Stimulus::Originate(_) if self.engine.live_calls() > 0 => {}
-            Stimulus::Originate(order) => _ = self.engine.originate(now, &order),
-            Stimulus::Replace(call, side, uri) => _ = self.engine.replace(now, call, side, &uri),
+            Stimulus::Place if self.engine.live_calls() > 0 => {}
+            Stimulus::Place => {
+                let (slot, local) = (SlotId(0), address(NodeId(1)));
+                _ = self.engine.place(now, slot, local, &application::new_call(script));
+            }
+            Stimulus::Order(call, id, order) => self.engine.order(now, call, id, order),
         }
     }
 
@@ -192,8 +197,9 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
     let trunk = |role: UaRole, index: usize| {
         let is_callee = role == UaRole::Callee;
         let name = format!("{}-{index}", if is_callee { "out" } else { "in" });
-        let policy = TrunkPolicy {
+        let mut policy = TrunkPolicy {
             credentials: Some(credentials()),
+            application: (script.is_programmed() && !is_callee).then(|| application::NAME.into()),
             redirect: if script.transfers {
                 RedirectPolicy::Forward
             } else {
@@ -208,6 +214,9 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
             }),
             ..TrunkPolicy::default()
         };
+        if script.callers.is_empty() {
+            policy.inbound.default_caller_id = Some(application::CALLER_ID.into());
+        }
         let policy = if script.signs && is_callee { super::stir::signing(policy) } else { policy };
         Trunk { policy, ..trunk(&name, source(role, index)) }
     };
@@ -226,7 +235,8 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
     let inbound = (0..script.callers.len()).map(|index| trunk(UaRole::Caller, index));
     let routing = Routing::new(inbound.chain(outbound).collect(), routes);
     let of_users = Arc::new(MediaPolicy { mode, networks, ..MediaPolicy::default() });
-    let routing = routing.expect("the test's routing is valid");
+    let routing =
+        routing.expect("the test's routing is valid").with_applications(application::routes());
     let routing = routing.with_domain_media([(DOMAIN.to_owned(), of_users)].into());
     match script.limit {
         super::limit::Limit::Prepaid(_) => holdline_kit::money::priced(&routing, &["acme"]),

@@ -4,15 +4,18 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use holdline_call::{Input, Originate, Party};
+use holdline_call::Input;
 use holdline_kit::consensus::Consensus;
 use holdline_kit::peer::{
     CalleeScript, CallerPlan, InDialog, Last, PlannedRequest, UaMethod, When,
 };
-use holdline_model::{NodeId, Side, SlotId};
+use holdline_model::program::{DialVerb, Verb};
+use holdline_model::{NodeId, Side};
 
+use super::application::{dial, in_turn, with_action};
 use super::limit::Limit;
-use super::node::{ANSWER_TIMEOUT_MS, DOMAIN, Stimulus, address};
+use super::node::{Stimulus, address};
+use super::orders;
 
 /// The external description of one call.
 #[derive(Clone, Debug)]
@@ -31,6 +34,11 @@ pub(crate) struct Script {
     /// Requests that the switch originates during the call.
     pub(crate) originates: Originates,
     pub(crate) injections: Vec<Injection>,
+    /// If not empty, the call is programmed, and these are the application's responses in order.
+    /// Without a caller, the first is part of the API request.
+    pub(crate) documents: Vec<Vec<Verb>>,
+    /// What the orders among the injections must have done.
+    pub(crate) effect: Option<orders::Effect>,
     /// The indexes of the two peers that must end up with each other's SDP, counting the callers
     /// first. By default any two may, if the call is answered.
     pub(crate) ends: Option<[usize; 2]>,
@@ -54,6 +62,12 @@ pub(crate) struct Script {
     pub(crate) moves: Option<Moves>,
     /// The peers, by index, that ignore messages from any address but the first node's.
     pub(crate) ignoring: Vec<(usize, Ignores)>,
+}
+
+impl Script {
+    pub(crate) const fn is_programmed(&self) -> bool {
+        !self.documents.is_empty()
+    }
 }
 
 /// Whether the peers follow the call to another address.
@@ -124,6 +138,8 @@ fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
         looks_up: false,
         originates: Originates::Nothing,
         injections: Vec::new(),
+        documents: Vec::new(),
+        effect: None,
         ends: None,
         invites_all: false,
         race: false,
@@ -166,46 +182,33 @@ fn admin(script: Script) -> Script {
     Script { injections: vec![Injection { after_ms: 15_000, input }], ..script }
 }
 
-/// Returns the URI that reaches one callee.
-fn uri(callee: usize) -> String {
-    format!("sip:+1{callee}@{DOMAIN}")
-}
-
-/// A call that the switch sets up between two callees (RFC 3725).
+/// An API call to the first callee, which is then connected to the second (RFC 3725).
 fn originated(callees: [CalleeScript; 2]) -> Script {
     let input = |state: &Consensus| {
-        let order = Originate {
-            slot: SlotId(0),
-            local: address(NodeId(1)),
-            tenant: "acme".into(),
-            from: format!("sip:operator@{DOMAIN}"),
-            caller: Party::Uri(uri(0)),
-            callee: Party::Uri(uri(1)),
-            answer_timeout: Duration::from_millis(ANSWER_TIMEOUT_MS),
-            max_duration: None,
-            routing: None,
-        };
-        (state.calls.is_empty() && state.cdrs.is_empty()).then_some(Stimulus::Originate(order))
+        (state.calls.is_empty() && state.cdrs.is_empty()).then_some(Stimulus::Place)
     };
     let injections = vec![Injection { after_ms: 0, input }];
-    Script { callers: Vec::new(), injections, invites_all: true, ..plain(&callees) }
+    dials(dial(&[1]), Script { callers: Vec::new(), injections, ..plain(&callees) })
 }
 
-/// Replaces one end of the call by the second callee after two seconds.
+fn programmed(documents: &[&[Verb]], script: Script) -> Script {
+    let documents = documents.iter().map(|verbs| verbs.to_vec()).collect();
+    Script { documents, invites_all: true, ..script }
+}
+
+/// A call whose application has a single verb.
+fn dials(verb: DialVerb, script: Script) -> Script {
+    programmed(&[&[Verb::Dial(verb)]], script)
+}
+
+/// Transfers one end of the call to the second callee after two seconds.
 fn replaced(side: Side, script: Script) -> Script {
-    fn order(state: &Consensus, side: Side) -> Option<Stimulus> {
-        let call = state.calls.values().next();
-        let is_dialed =
-            call.is_some_and(|it| it.targets.iter().any(|it| it.uri.starts_with("sip:+11@")));
-        // Until the call exists, there is nothing to do but to try again.
-        let order = call.map_or(Input::Tick.into(), |it| Stimulus::Replace(it.call, side, uri(1)));
-        (!is_dialed && state.cdrs.is_empty()).then_some(order)
-    }
-    let input: fn(&Consensus) -> _ = match side {
-        Side::Caller => |state| order(state, Side::Caller),
-        Side::Callee => |state| order(state, Side::Callee),
-    };
-    Script { injections: vec![Injection { after_ms: 2_000, input }], invites_all: true, ..script }
+    passed_on(Script { injections: vec![orders::transfer(side)], ..script })
+}
+
+/// A call that is given orders, whose effect on the peers is then checked.
+fn ordered(injections: &[Injection], effect: orders::Effect, script: Script) -> Script {
+    Script { injections: injections.to_vec(), effect: Some(effect), ..script }
 }
 
 /// A call that is transferred or forwarded to the second callee.
@@ -512,6 +515,33 @@ scripts! {
     originate_offer_rejected: originated([CalleeScript { in_dialog: Some(REJECTS), ..ANSWERS }, ANSWERS]),
     // The first party hangs up just as the second one answers.
     race_originate_bye_200: race(originated([answers_and_hangs_up(400), ANSWERS])),
+    script_bridges: connects([0, 1], dials(dial(&[0]), plain(&[EARLY_MEDIA]))),
+    script_pauses_and_rejects: programmed(
+        &[&[Verb::Pause(Duration::from_secs(1)), Verb::Reject { is_busy: true }]],
+        call(waits(), &[]),
+    ),
+    script_in_turn: connects([0, 2], dials(in_turn(&[0, 1]), plain(&[BUSY, ANSWERS]))),
+    script_at_once: connects([0, 2], dials(dial(&[0, 1]), plain(&[RINGS, ANSWERS]))),
+    script_at_once_all_fail: dials(dial(&[0, 1]), call(waits(), &[BUSY, responds(480, 15_000)])),
+    script_canceled: dials(dial(&[0]), call(cancels(15_000), &[RINGS])),
+    script_action_fails: dials(with_action(dial(&[0])), call(waits(), &[BUSY])),
+    // The caller stays when the first callee hangs up, and the action connects the second.
+    script_action_dials: connects([0, 2], programmed(
+        &[&[Verb::Dial(with_action(dial(&[0])))], &[Verb::Dial(dial(&[1]))]],
+        call(hangs_up(35_000), &[answers_and_hangs_up(3_000), ANSWERS]),
+    )),
+    script_time_limit: connects([0, 2], programmed(
+        &[&[
+            Verb::Dial(DialVerb { time_limit: Some(Duration::from_secs(3)), ..dial(&[0]) }),
+            Verb::Dial(dial(&[1])),
+        ]],
+        call(hangs_up(35_000), &[ANSWERS, ANSWERS]),
+    )),
+    // The caller cancels while the first party is being given up.
+    race_script_cancel_timeout: race(dials(
+        DialVerb { timeout: Duration::from_secs(1), ..in_turn(&[0, 1]) },
+        call(cancels(1_045), &[RINGS, RINGS]),
+    )),
     replace_callee: connects([0, 2], replaced(Side::Callee, call(hangs_up(25_000), &[ANSWERS, ANSWERS]))),
     replace_caller: connects(
         [1, 2],
@@ -564,6 +594,18 @@ scripts! {
     transferee_hangs_up: passed_on(call(hangs_up(20_000), &[answers_and_sends(&[REFER]), RINGS])),
     forwarded: connects([0, 2], passed_on(plain(&[FORWARDS, ANSWERS]))),
     forwarded_cancel: passed_on(call(cancels(9_000), &[FORWARDS, RINGS])),
+    hold_and_resume: connects([0, 1], ordered(
+        &[orders::HOLD, orders::RESUME],
+        orders::Effect::Resumed,
+        call(hangs_up(35_000), &[ANSWERS]),
+    )),
+    hold_outlasts_reinvite: connects([0, 1], ordered(
+        &[orders::HOLD],
+        orders::Effect::Held,
+        call(sends(&[PlannedRequest { after_ms: 22_000, ..HOLD }], 35_000), &[ANSWERS]),
+    )),
+    // A digit is lost if its owner crashes between the commit and the INFO.
+    race_digits: race(ordered(&[orders::DIGITS], orders::Effect::Dialed, call(hangs_up(25_000), &[ANSWERS]))),
     race_replace_bye: race(replaced(Side::Callee, call(hangs_up(1_995), &[ANSWERS, ANSWERS]))),
 }
 
@@ -587,6 +629,7 @@ scripts! {
     )),
     move_reinvite_late_offer: moving(call(sends(&[LATE_HOLD], 50_000), &[RINGS_LONG])),
     move_replace: connects([0, 2], moving(replaced(Side::Callee, call(hangs_up(20_000), &[RINGS_LONG; 2])))),
+    move_hold: moving(ordered(&[orders::HOLD], orders::Effect::Held, call(hangs_up(50_000), &[RINGS_LONG]))),
     move_transfer: race(moving(passed_on(call(
         hangs_up(50_000),
         &[CalleeScript { in_dialog: Some(InDialog { requests: &[REFER], ..ACCEPTS }), ..RINGS_LONG }, RINGS_LONG],
@@ -617,7 +660,10 @@ scripts! {
     relayed_reinvite_late_offer: relayed("reinvite_late_offer"),
     relayed_update_both_ways: relayed("update_both_ways"),
     relayed_originate_then_hold: relayed("originate_then_hold"),
+    relayed_script_at_once: relayed("script_at_once"),
+    relayed_script_action_dials: relayed("script_action_dials"),
     relayed_replace_then_hold: relayed("replace_then_hold"),
+    relayed_hold_and_resume: relayed("hold_and_resume"),
     relayed_transfer_by_callee: relayed("transfer_by_callee"),
     relayed_transfer_busy: relayed("transfer_busy"),
     relayed_forwarded: relayed("forwarded"),

@@ -88,6 +88,7 @@ pub(crate) fn run(point: &Point) -> Run {
         None => violations_at_one_address(&world, &outcome),
     });
     violations.extend(media_violations(&world, &outcome));
+    violations.extend(super::orders::violation(&world));
     if !world.consensus.expiry.is_empty() || !world.consensus.calls.is_empty() {
         violations.push("calls remain in the replicated tables".to_owned());
     }
@@ -115,7 +116,10 @@ fn violations_at_one_address(world: &World, outcome: &Outcome) -> Vec<String> {
     let script = world.script();
     let mut violations = contradictions(outcome, script.limit);
     violations.extend(cdr_violations(world, outcome));
-    violations.extend(transfer_violations(world));
+    violations.extend(match script.is_programmed() {
+        true => super::application::violations(world),
+        false => transfer_violations(world),
+    });
     violations.extend(money_violation(world));
     if script.reconfigured {
         violations.extend(super::versions::violations(world));
@@ -301,7 +305,8 @@ fn media_violations(world: &World, outcome: &Outcome) -> Option<String> {
     }
     let is_right = match script.ends {
         Some(ends) => is_answered && outcome.ends == [ends],
-        None => !is_answered || !outcome.ends.is_empty(),
+        // An API call is answered before a second party is dialed.
+        None => !is_answered || !outcome.ends.is_empty() || script.callers.is_empty(),
     };
     (!is_right).then(|| format!("the peers that have each other's SDP are {:?}", outcome.ends))
 }
@@ -355,14 +360,17 @@ fn cdr_violations(world: &World, outcome: &Outcome) -> Vec<String> {
             |ends: &[usize; 2]| ends.map(call_id).contains(&Some(&cdr.callee_call_id));
         let has_callee = match world.script().ends {
             // The caller is billed for the callee that it has dialed.
-            _ if world.script().transfers => cdr.callee_call_id.ends_with('c'),
+            _ if world.script().transfers || world.script().is_programmed() => {
+                cdr.callee_call_id.ends_with('c')
+            }
             Some(_) => outcome.ends.iter().all(is_connected),
             None => {
                 cdr.callee_call_id.ends_with('c')
                     || call_id(world.parties.len() - 1) == Some(&cdr.callee_call_id)
             }
         };
-        if call_id(0).is_some_and(|call_id| cdr.caller_call_id != call_id)
+        let caller = call_id(0).filter(|_| !world.script().callers.is_empty());
+        if caller.is_some_and(|call_id| cdr.caller_call_id != call_id)
             || !cdr.callee_call_id.starts_with(&format!("hl{}", cdr.call))
             || !has_callee
             || cdr.tenant.as_str() != "acme"

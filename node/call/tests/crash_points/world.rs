@@ -20,6 +20,7 @@ use holdline_model::{
 };
 use holdline_sip::message::Message;
 
+use super::application;
 use super::limit::Limit;
 use super::network::LossyNetwork;
 use super::node::{self, Counts, DOMAIN, ModelNode, Stimulus, address};
@@ -50,6 +51,7 @@ enum Due {
     ToPeer(SocketAddr, SocketAddr, Box<UaMessage>),
     Apply(NodeId, Box<CallCommand>, Option<Fault>),
     Decided(NodeId, CallId, Step, Result<Reply, Undecided>),
+    Fetched(NodeId, Box<Input>),
     Kill(NodeId),
     Takeover(NodeId),
     Gained(NodeId, Box<Input>),
@@ -265,6 +267,7 @@ impl World {
             Due::Decided(node, call, step, outcome) => {
                 self.feed(node, Input::Decided { call, step, outcome });
             }
+            Due::Fetched(node, result) => self.stimulate(node, *result),
             Due::Kill(node) => self.kill(node),
             Due::Takeover(dead) => self.take_over(dead),
             Due::Gained(node, gained) => {
@@ -337,9 +340,9 @@ impl World {
     /// Feeds an input to an engine and processes its outputs in order, stopping if the node
     /// crashes.
     fn feed(&mut self, id: NodeId, input: impl Into<Stimulus>) {
-        let now = Millis(self.now);
+        let (now, script) = (Millis(self.now), self.point.script);
         let Some(node) = self.node(id).filter(|node| node.alive) else { return };
-        node.handle(now, input.into());
+        node.handle(now, script, input.into());
         loop {
             let Some(node) = self.node(id).filter(|node| node.alive) else { return };
             let Some(output) = node.engine.poll() else { return };
@@ -347,6 +350,10 @@ impl World {
                 Output::Send { flow, bytes } => self.send(id, flow.local, flow.peer, bytes),
                 Output::Propose(command) => self.propose(id, command),
                 Output::Event(event) => self.notice(id, &event),
+                Output::Fetch(fetch) => {
+                    let result = Box::new(application::respond(script, &fetch));
+                    self.at(application::RESPONSE_MS, Due::Fetched(id, result));
+                }
                 Output::Register { .. }
                 | Output::Push(_)
                 | Output::Standalone { .. }

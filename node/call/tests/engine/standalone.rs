@@ -401,7 +401,10 @@ fn a_lamp_goes_out_when_either_user_leaves_the_tenant() {
         let mut world = World::new();
         watch(&mut world);
         match user {
-            "alice" => _ = world.state.apply(&Command::RemoveUser(RemoveUser { aor: aor(user) })),
+            "alice" => {
+                let remove = RemoveUser { aor: aor(user), at: holdline_model::Millis(0) };
+                world.state.apply(&Command::RemoveUser(remove));
+            }
             _ => world.state.put_user(aor(user), "other", "another password"),
         }
         let mut caller = world.agent(if user == "bob" { FOREIGN } else { CARRIER }, "x", "bob");

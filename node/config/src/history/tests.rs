@@ -303,3 +303,14 @@ fn a_command_line_value_gets_the_type_of_its_key() {
         );
     }
 }
+
+#[test]
+fn an_auth_token_survives_a_key_rotation_and_is_bound_to_its_tenant_and_cluster() {
+    let key = ClusterKey::first([1; 32]);
+    let mut stored = SecretCipher::new(&key).encrypt_auth_token(&"acme".into(), "secret");
+    let rotated = SecretCipher::new(&key.next([2; 32]));
+    assert_eq!(rotated.decrypt_auth_token(&stored).unwrap(), "secret");
+    assert!(SecretCipher::new(&ClusterKey::first([2; 32])).decrypt_auth_token(&stored).is_err());
+    stored.tenant = "other".into();
+    assert!(rotated.decrypt_auth_token(&stored).is_err());
+}

@@ -1,4 +1,5 @@
-//! `[admin]`: the listener and authentication of the management API.
+//! `[admin]`: the listener and authentication of the management API. `[customer_api]`: the listener
+//! for tenants.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -31,6 +32,14 @@ pub struct AdminConfig {
     /// The URLs at which browsers reach the nodes. If empty, the members' addresses are used.
     pub console_urls: Vec<SecureUrl>,
     pub oidc: Option<OidcConfig>,
+}
+
+/// The `[customer_api]` section.
+#[derive(Clone, Debug)]
+pub struct CustomerApiConfig {
+    pub listen: SocketAddr,
+    /// `None` makes the listener use the certificate of the admin listener.
+    pub tls: Option<TlsFiles>,
 }
 
 /// The bearer token of the management API. `Debug` does not print it.
@@ -126,6 +135,16 @@ pub(super) fn read(table: &Table<'_>) -> Option<AdminConfig> {
     }
     let console_urls = console_urls.unwrap_or_default();
     Some(AdminConfig { listen, token: token_file.or(token), tls, tls_names, console_urls, oidc })
+}
+
+pub(super) fn read_customer_api(table: &Table<'_>) -> Option<CustomerApiConfig> {
+    keys! { table:
+        /// The TCP address. Plain HTTP is accepted only from the node's own host.
+        listen: ty::listen_address(), required();
+        /// The listener's HTTPS certificate. Without it, that of `[admin]` is used.
+        tls: ty::table(read_tls);
+    }
+    Some(CustomerApiConfig { listen: listen?, tls })
 }
 
 fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {

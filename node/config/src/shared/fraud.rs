@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use holdline_model::limit::{Capacity, CustomerLimits, FraudRule, LoginLimit};
+use holdline_model::limit::{ApiRate, Capacity, CustomerLimits, FraudRule, LoginLimit};
 use holdline_model::limits::MAX_LIMIT_MATCHES;
 use holdline_model::{Millis, Name};
 
+use super::application::CallApiConfig;
 use super::tenant::TenantConfig;
 use super::trunk::TrunkConfig;
 use crate::error::{InvalidValue, invalid, is_not};
@@ -96,13 +97,24 @@ pub(super) fn limits(
     (tenants, trunks): (&[TenantConfig], &[TrunkConfig]),
     fraud: Vec<FraudRule>,
     logins: LoginLimit,
+    api: &CallApiConfig,
 ) -> CustomerLimits {
+    let api_rate = ApiRate { per_second: api.requests_per_second.get(), burst: api.burst.get() };
+    let api_rates = tenants.iter().filter_map(|it| {
+        let own = ApiRate {
+            per_second: it.api_requests_per_second.unwrap_or(api_rate.per_second),
+            burst: it.api_burst.unwrap_or(api_rate.burst),
+        };
+        (own != api_rate).then(|| (it.name.as_str().into(), own))
+    });
     let limited = |name: &str, it: Capacity| (it != Capacity::default()).then(|| (name.into(), it));
     CustomerLimits {
         tenants: tenants.iter().filter_map(|it| limited(&it.name, it.capacity)).collect(),
         trunks: trunks.iter().filter_map(|it| limited(&it.name, it.capacity)).collect(),
         fraud,
         logins,
+        api_rate,
+        api_rates: api_rates.collect(),
     }
 }
 

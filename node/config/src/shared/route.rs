@@ -1,4 +1,4 @@
-//! `[[route]]`: maps a number prefix to trunks, a trunk group or a user.
+//! `[[route]]`: maps a number prefix to trunks, a trunk group, a user or an application.
 
 use holdline_model::Aor;
 use holdline_model::limits::MAX_TARGETS;
@@ -18,6 +18,7 @@ pub(super) fn read(
     table: &Table<'_>,
     trunk_names: &[&str],
     group_names: &[&str],
+    applications: &[&str],
     origins: &[&str],
 ) -> Option<Route> {
     keys! { table:
@@ -26,13 +27,15 @@ pub(super) fn read(
         prefix: ty::text("string", parse_prefix), required();
         /// The route's name. Routes with the same prefix need different names.
         name: ty::name(), defaults_to("the prefix, or `any`");
-        /// The trunks to try, in order. Set one of this key, `group` and `user`.
+        /// The trunks to try, in order. Set one of this key, `group`, `user` and `application`.
         trunks: ty::list(ty::reference("trunk", trunk_names)).length(1..=MAX_TARGETS), or_default();
         /// The trunk group that receives the calls.
         group: ty::reference("trunk_group", group_names);
         /// The user who receives the calls, as `name@domain`. The user may also call with these
         /// numbers in From. For many numbers, use the number table (`holdline number`).
         user: ty::text("string", parse_user);
+        /// The application that receives the calls. Emergency calls skip the route.
+        application: ty::reference("application", applications);
         /// Whether `user` is a PBX, which receives the called number in the Request-URI. Otherwise
         /// the Request-URI is the registered contact.
         pbx: ty::boolean(), defaults_to("`true` for numbers that are longer than `prefix`");
@@ -57,10 +60,12 @@ pub(super) fn read(
         rules: rules::ty(RuleStage::Route), or_default();
     }
     table.requires("pbx", "user");
-    if table.has("user") {
-        let keys = ["trunks", "group", "strip", "rules", "portability_lookup"];
+    let callees =
+        [("user", "a user", "application"), ("application", "an application", "emergency")];
+    if let Some((_, callee, other)) = callees.into_iter().find(|(key, ..)| table.has(key)) {
+        let keys = ["trunks", "group", "strip", "rules", "portability_lookup", other];
         for key in keys.into_iter().filter(|key| table.has(key)) {
-            let problem = format!("a route to a user cannot have \"{key}\"");
+            let problem = format!("a route to {callee} cannot have \"{key}\"");
             table.error(key, invalid(problem, "remove one of the two keys"));
         }
     } else {
@@ -71,6 +76,7 @@ pub(super) fn read(
         trunks,
         group,
         user,
+        application,
         is_pbx: pbx,
         portability_lookup,
         strip,

@@ -22,6 +22,10 @@ pub struct TenantConfig {
     /// The rules for calls from the tenant's users. Its trunks have their own.
     pub inbound: Rules,
     pub capacity: Capacity,
+    /// Overrides `call_api.requests_per_second`.
+    pub api_requests_per_second: Option<u32>,
+    /// Overrides `call_api.burst`.
+    pub api_burst: Option<u32>,
     pub spend: holdline_model::balance::SpendLimits,
 }
 
@@ -46,12 +50,25 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfi
         description: ty::string(), or_default();
         /// Rules for calls from the tenant's registered users, applied before routing.
         inbound: rules::ty(RuleStage::Inbound), or_default();
+        /// The sustained rate of the tenant's requests to the call API, across the cluster.
+        api_requests_per_second: ty::int(1..=1_000_000), defaults_to("`call_api.requests_per_second`");
+        /// The number of such requests that the tenant may send at once.
+        api_burst: ty::int(1..=1_000_000), defaults_to("`call_api.burst`");
     }
     table.unique("name", name.as_ref());
     let capacity = super::fraud::read_of_tenant(table);
     let spend = super::spend::read(table, name.as_deref().unwrap_or_default());
     let rating = super::rating::read(table, deck_names);
-    Some(TenantConfig { name: name?, capacity, description, rating, spend, inbound })
+    Some(TenantConfig {
+        name: name?,
+        description,
+        rating,
+        inbound,
+        capacity,
+        api_requests_per_second,
+        api_burst,
+        spend,
+    })
 }
 
 pub(super) fn read_domain(table: &Table<'_>) -> Option<DomainConfig> {

@@ -104,7 +104,7 @@ const DIVERSION_POLICIES: [(&str, DiversionPolicy); 5] = [
 ];
 
 #[expect(clippy::too_many_lines, reason = "most of it is the list of keys")]
-pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
+pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConfig> {
     let redirects = [
         ("relay", RedirectPolicy::Relay),
         ("follow", RedirectPolicy::Follow),
@@ -141,6 +141,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         /// The other tenants whose users and trunks this trunk may call. `"*"` allows all. Other
         /// calls across tenants are rejected with 403.
         transit: ty::list(ty::text("name", parse_transit)), or_default();
+        /// The application that receives all calls from the trunk, except emergency calls.
+        application: ty::reference("application", applications);
         /// The trunk's place in the trust domain (RFC 3325). By default its asserted identities
         /// are accepted and it receives private identities. `false` disables both. `true` also
         /// sends it the identity of a calling user and lets it refer phones.
@@ -285,6 +287,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
             relocation_rate: relocations_per_second,
             trust,
             transit,
+            application,
             media,
             stir,
             is_voicemail: voicemail,

@@ -152,6 +152,11 @@ fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
             "15:10: admin.listen: 127.0.0.11:7060 is already used by cluster.rpc; choose another port",
         ),
         (
+            "[admin]",
+            "[customer_api]\nlisten = \"0.0.0.0:8060\"\n[admin]",
+            "15:10: customer_api.listen: port 8060 is already used by admin.listen; choose another port",
+        ),
+        (
             "127.0.0.11:5060",
             "0.0.0.0",
             "13:14: sip.addresses: 0.0.0.0:5060 is not an address that other hosts can reach; use a specific unicast address",

@@ -1,10 +1,11 @@
-//! Calls to our own numbers: those in the number table, and those that a route gives to a user.
+//! Calls to our own numbers: those in the number table, and those that a route gives to a user
+//! or an application.
 //!
 //! The table takes precedence over routes. Its numbers are public, so every trunk and user may call
 //! them, regardless of `transit`.
 //!
-//! Invariant: a number reaches only a user or trunk of the tenant that owns it, and that tenant pays
-//! for forwarding it to a number outside the table.
+//! Invariant: a number reaches only a user, trunk or application of the tenant that owns it, and that
+//! tenant pays for forwarding it to a number outside the table.
 
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget, PhoneNumber};
 use holdline_model::{Aor, Cause, EndReason, Name, Target};
@@ -53,6 +54,12 @@ impl ScreenedCall {
         self.forward.is_some() || matches!(self.route_by, Some(RouteBy::Trunk(_)))
     }
 
+    /// Returns the application to which the call is handed.
+    #[must_use]
+    pub const fn application(&self) -> Option<&Name> {
+        if let Some(RouteBy::Application(name)) = &self.route_by { Some(name) } else { None }
+    }
+
     /// Returns the user who receives the calls to the called number.
     #[must_use]
     pub const fn user(&self) -> Option<&UserDestination> {
@@ -85,8 +92,15 @@ impl Routing {
         if call.rejection.is_some() || call.route_by.is_some() {
             return;
         }
-        let route = self.route_of(&called, &call.routed(*origin)).map(|it| &it.route);
-        if let Some((route, aor)) = route.and_then(|it| Some((it, it.user.clone()?))) {
+        let origin = call.routed(*origin);
+        let route = self.routes_of(&called).map(|it| &it.route).find(|route| {
+            route.when.unmet(&origin).is_none()
+                && (route.application.is_none() || !call.is_emergency)
+        });
+        if let Some((route, name)) = route.and_then(|it| Some((it, it.application.clone()?))) {
+            steps.record(|| format!("{called} matches route \"{}\"", route.id()));
+            self.hand_over(name, call, steps);
+        } else if let Some((route, aor)) = route.and_then(|it| Some((it, it.user.clone()?))) {
             steps.record(|| format!("{called} matches route \"{}\" to user {aor}", route.id()));
             let is_pbx = route.is_pbx.unwrap_or(called != route.prefix);
             call.route_by = Some(RouteBy::User(UserDestination { aor, owner: None, is_pbx }));
@@ -121,6 +135,12 @@ impl Routing {
                 let trunk =
                     trunk.filter(|it| it.tenant.as_str() == tenant).ok_or_else(unassigned)?;
                 call.route_by = Some(RouteBy::Trunk(trunk.name.clone()));
+            }
+            NumberTarget::Application(name) => {
+                let name = Name::from(&**name);
+                let application = self.application(&name);
+                application.filter(|it| it.tenant.as_str() == tenant).ok_or_else(unassigned)?;
+                self.hand_over(name, call, steps);
             }
             NumberTarget::Number(next) => {
                 steps.record(|| format!("the call to {next} belongs to tenant {tenant}"));

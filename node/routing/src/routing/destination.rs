@@ -21,6 +21,7 @@ use crate::{CallOrigin, RouteBy, Rules, Steps};
 pub enum Destination {
     /// The named trunk, or local users.
     Party(Name),
+    Application(Name),
     /// The call is rejected with this status code.
     Rejected(u16),
 }
@@ -61,9 +62,14 @@ impl Routing {
         let (translated, shown) = (screened.uri.take(), screened.caller.take());
         let uri = translated.as_deref().unwrap_or(uri);
         let origin = CallOrigin { caller: shown.as_deref().unwrap_or(origin.caller), ..origin };
-        self.deliver(uri, &origin, &mut screened, &mut Steps::default());
+        if !self.deliver_from(&cdr.trunk_in, &mut screened, &mut Steps::default()) {
+            self.deliver(uri, &origin, &mut screened, &mut Steps::default());
+        }
         if self.is_network(&cdr.trunk_in) {
             self.accept_portability(uri, &origin, &mut screened, &mut Steps::default());
+        }
+        if let Some(name) = screened.application() {
+            return Destination::Application(name.clone());
         }
         match &screened.rejection {
             Some(cause) => return Destination::Rejected(cause.status),
@@ -142,6 +148,7 @@ impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Party(name) => name.fmt(f),
+            Self::Application(name) => write!(f, "application:{name}"),
             Self::Rejected(status) => write!(f, "rejected ({status})"),
         }
     }

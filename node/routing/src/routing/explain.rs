@@ -24,6 +24,9 @@ impl Selector {
             return self.explain_trunks(routing, names, found, request, steps);
         }
         for ResolvedRoute { route, .. } in routing.routes_of(&number) {
+            if request.is_emergency && route.application.is_some() {
+                continue;
+            }
             let Some(unmet) = route.when.unmet(&request.origin) else { break };
             steps.record(|| {
                 format!("route {} is skipped: it applies to other {unmet}", called(route))

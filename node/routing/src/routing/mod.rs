@@ -7,6 +7,7 @@
 //! Invariant: every trunk that a route or group refers to exists.
 
 pub(crate) mod account;
+mod application;
 mod cost;
 mod delivery;
 mod destination;
@@ -44,6 +45,7 @@ use crate::sender::Sender;
 use crate::{Barring, CallOrigin, Names, RouteBy, Rules, TrunkAddress};
 
 pub use account::{AccountHeader, TrunkAccount};
+pub use application::ApplicationRoute;
 pub use cost::RateDeck;
 pub use delivery::Forward;
 pub use destination::Destination;
@@ -80,6 +82,7 @@ pub struct Routing {
     by_prefix: BTreeMap<String, Vec<usize>>,
     /// The route of the calls that go directly to a trunk. It has no rules.
     direct: Route,
+    applications: BTreeMap<Name, ApplicationRoute>,
     barrings: Vec<Barring>,
     emergency_numbers: Vec<String>,
     /// Inbound rules for calls from local users, by tenant.
@@ -394,8 +397,11 @@ impl Routing {
         positions.filter_map(|position| self.routes.get(*position))
     }
 
+    /// Returns the first route that matches. Those to applications are left to [`Routing::deliver`],
+    /// so an emergency call skips them.
     fn route_of(&self, number: &str, origin: &CallOrigin<'_>) -> Option<&ResolvedRoute> {
-        self.routes_of(number).find(|it| it.route.when.unmet(origin).is_none())
+        let mut routes = self.routes_of(number).filter(|it| it.route.application.is_none());
+        routes.find(|it| it.route.when.unmet(origin).is_none())
     }
 
     fn dialled<'a>(&'a self, request_uri: &'a str, origin: &CallOrigin<'_>) -> Option<Dialled<'a>> {
@@ -416,11 +422,11 @@ impl Routing {
         let (route, index) = if let Some(RouteBy::Trunk(name)) = origin.route_by {
             let position = self.trunks.iter().position(|trunk| trunk.name == *name)?;
             (&self.direct, self.groups.len() - self.trunks.len() + position)
-        } else if let Some(RouteBy::User(_)) = origin.route_by {
+        } else if let Some(RouteBy::User(_) | RouteBy::Application(_)) = origin.route_by {
             return None;
         } else {
             let found = self.route_of(&origin.routing_number(dialled.number()), origin);
-            found.filter(|it| it.route.user.is_none()).map(|it| (&it.route, it.group))?
+            found.filter(|it| it.route.has_trunks()).map(|it| (&it.route, it.group))?
         };
         Some((FoundRoute { index, group: self.groups.get(index)?, route }, dialled))
     }
@@ -563,7 +569,7 @@ fn resolve_route(
             None => return Err(RoutingError::UnknownGroup { prefix, group }),
         },
         Some(group) => return Err(RoutingError::TrunksAndGroup { prefix, group }),
-        None if route.user.is_some() => {
+        None if !route.has_trunks() => {
             let (policy, when_down) = (Policy::InOrder, WhenDown::Try);
             groups.push(ResolvedGroup { policy, when_down, tiers: Vec::new() });
             groups.len().saturating_sub(1)

@@ -48,6 +48,8 @@ pub struct TrunkPolicy {
     pub trust: Trust,
     /// Other tenants whose users and trunks this trunk may call. `*` means all.
     pub transit: Vec<Name>,
+    /// The application that receives all calls from the trunk, except emergency calls.
+    pub application: Option<Name>,
     /// The relay, SRTP, codec and DTMF settings. A routing table adds the trunk's sources to their
     /// `networks`.
     pub media: Arc<MediaPolicy>,

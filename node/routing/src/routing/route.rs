@@ -4,7 +4,7 @@ use holdline_model::{Aor, Name};
 
 use crate::{Conditions, Rules};
 
-/// Sends numbers with a prefix to a list of trunks, a trunk group or a user.
+/// Sends numbers with a prefix to a list of trunks, a trunk group, a user or an application.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
     /// Prefix of the dialed number, including any `+`, without visual separators. An empty prefix
@@ -17,6 +17,8 @@ pub struct Route {
     pub group: Option<Name>,
     /// The user who receives the calls, in place of `trunks`.
     pub user: Option<Aor>,
+    /// The application that receives the calls, in place of `trunks`.
+    pub application: Option<Name>,
     /// Whether `user` receives the called number in the Request-URI. `None` stands for yes if the
     /// number is longer than `prefix`.
     pub is_pbx: Option<bool>,
@@ -44,6 +46,12 @@ impl Route {
     #[must_use]
     pub fn id(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.prefix)
+    }
+
+    /// Returns whether the route leads to trunks, and not to a user or an application.
+    #[must_use]
+    pub const fn has_trunks(&self) -> bool {
+        self.user.is_none() && self.application.is_none()
     }
 
     /// Returns the sort key among routes with the same prefix.

@@ -230,3 +230,17 @@ fn users_get_the_media_policy_of_their_domain() {
         assert_eq!(routing.media_policy(trunk, domain), Arc::default());
     }
 }
+
+#[test]
+fn a_route_to_an_application_takes_every_call_but_an_emergency_call() {
+    let ivr = Route { application: Some("ivr".into()), ..route("1", &[], 0) };
+    let trunks = vec![trunk("a", "10.0.0.1:5060", &[])];
+    let routing = Routing::new(trunks, vec![route("", &["a"], 0), ivr]).unwrap();
+    for (is_emergency, expected) in [(false, None), (true, Some(""))] {
+        let mut call = ScreenedCall { is_emergency, ..ScreenedCall::default() };
+        let origin = CallOrigin::default();
+        routing.deliver("sip:112@h", &origin, &mut call, &mut crate::Steps::default());
+        assert_eq!(call.application().is_some(), !is_emergency);
+        assert_eq!(routing.route("sip:112@h", &call.routed(origin)).map(Route::id), expected);
+    }
+}

@@ -33,6 +33,8 @@ pub enum RouteBy {
     /// The call goes to this trunk, whichever tenant it comes from.
     Trunk(Name),
     User(UserDestination),
+    /// The call is handed to the application with this name.
+    Application(Name),
     /// The number has been looked up (RFC 4694). If it is ported, this is its routing number.
     Ported(Option<String>),
 }
@@ -59,7 +61,9 @@ impl CallOrigin<'_> {
     pub(crate) fn routing_number(&self, called: String) -> String {
         match self.route_by {
             Some(RouteBy::Ported(Some(number))) => number.clone(),
-            Some(RouteBy::Ported(None) | RouteBy::Trunk(_) | RouteBy::User(_)) | None => called,
+            Some(RouteBy::Ported(None) | RouteBy::Trunk(_))
+            | Some(RouteBy::User(_) | RouteBy::Application(_))
+            | None => called,
         }
     }
 }

@@ -1,0 +1,90 @@
+//! Hands inbound calls to applications. Such a call is admitted without targets, and its script
+//! dials its parties.
+
+use std::collections::BTreeMap;
+
+use holdline_leg::reply::ErrorResponse;
+use holdline_model::program::{Instructions, Origin, Program};
+use holdline_model::{Admit, CallRecord, Millis, Script, Target};
+use holdline_routing::{Routing, ScreenedCall, is_number};
+use holdline_sip::message::{Address, Message, Method};
+
+use super::rewrite::Rewriter;
+use super::{CallNumbers, Caller, Router, TRANSIT, Unroutable};
+use crate::{RejectReason, USERS, caller_id};
+
+/// Checks that a request for `uri` may go to the application that routing has chosen.
+pub(super) fn check(
+    router: &Router<'_>,
+    method: &Method,
+    (caller, numbers): (&Caller, &CallNumbers),
+    uri: &str,
+) -> Result<(), Unroutable> {
+    if *method != Method::Invite {
+        return Err(Unroutable::Rejected((ErrorResponse::Forbidden, RejectReason::Method)));
+    }
+    let routing = &router.env.routing;
+    let application = numbers.screened.application().and_then(|it| routing.application(it));
+    let is_reached =
+        numbers.trunk(routing, &caller.trunk).zip(application).is_none_or(|(from, to)| {
+            // The numbers in the table are public.
+            from.reaches(&to.tenant)
+                || from.policy.application.is_some()
+                || router.env.numbers.owns(&to.tenant, &Routing::number(uri))
+        });
+    is_reached.then_some(()).ok_or(TRANSIT)
+}
+
+/// Returns the program of a call that is handed to an application.
+pub(super) fn program(
+    routing: &Routing,
+    admit: &Admit,
+    screened: &ScreenedCall,
+) -> Option<Program> {
+    let is_handed_over = admit.targets.is_empty() && screened.rejection.is_none();
+    let to = routing.application(screened.application().filter(|_| is_handed_over)?)?;
+    let shown = Address::parse(admit.caller_id.as_bytes()).map_or("", |it| it.uri);
+    let party = |uri: &str, number: &str| match is_number(uri) {
+        true => number.to_owned(),
+        false => caller_id::without_parameters(uri),
+    };
+    let is_anonymous = admit.presentation.is_withheld
+        || caller_id::is_anonymous(shown)
+        || admit.demand.caller.eq_ignore_ascii_case(ANONYMOUS);
+    let calling = &admit.demand.caller;
+    Some(Program {
+        tenant: to.tenant.clone(),
+        origin: Origin::Inbound,
+        dialect: to.dialect,
+        from: match is_anonymous {
+            true => ANONYMOUS.to_owned(),
+            // Screening may have replaced a name by a number.
+            false if is_number(&format!("tel:{calling}")) => calling.clone(),
+            false => party(shown, calling),
+        },
+        to: party(&admit.to, &admit.demand.called),
+        metadata: BTreeMap::new(),
+        callback: None,
+        script: Script::new(Instructions::Application(to.application.clone())),
+    })
+}
+
+/// Returns a target that has only the edits of the caller's inbound rules, or `None` if those are too
+/// large. The rules are written into targets, which such a call did not have.
+pub(super) fn after_inbound_rules(
+    router: &mut Router<'_>,
+    now: Millis,
+    record: &CallRecord,
+    invite: &Message,
+) -> Option<Target> {
+    let admission = &record.admission;
+    let tenant = admission.demand.foreign_tenant.as_ref().unwrap_or(&admission.tenant);
+    let caller = Caller { tenant: tenant.clone(), trunk: admission.trunk.clone() };
+    let origin = router.origin(now, &caller, &admission.demand.caller);
+    let routing = &router.env.routing;
+    let rewriter = Rewriter { routing, route: None, record, invite, origin, is_on_behalf: false };
+    let target = Target::new(USERS.into(), admission.flow, admission.to.clone());
+    rewriter.target(target, router.steps)
+}
+
+const ANONYMOUS: &str = "anonymous";

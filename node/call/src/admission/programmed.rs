@@ -1,0 +1,400 @@
+//! Plans the parties that an application or an API request names.
+//!
+//! Invariant: such a party is a user, a trunk of the tenant, or a number that the routes lead to. It
+//! is never an arbitrary address.
+//!
+//! Invariant: it is shown a caller ID that the tenant owns, or one of the call's own parties.
+
+use std::time::Duration;
+
+use holdline_leg::header_policy::is_named;
+use holdline_model::program::{CallError, Destination, Origin, Verb};
+use holdline_model::{
+    Admit, CallId, CallRecord, Cause, Dial, Epoch, Flow, LegId, Millis, Name, Phase, Side, Step,
+    Target, Transfer, TransferKind,
+};
+use holdline_registrar::Registrar;
+use holdline_routing::{Routing, RuleStage, Steps, is_number};
+use holdline_sip::message::{Builder, Message, Method, Uri};
+
+use super::on_behalf::{HeaderEdits, OnBehalf, Order, Payer, shown};
+use super::transfer::uri_of;
+use super::{Caller, NamedDialogs, Router, application, synthetic_invite};
+use crate::controller::Outbox;
+use crate::diversion::{DIVERSION, Hop};
+use crate::{USERS, caller_id};
+
+/// How many parties of a new call's verbs are planned in advance. Each may cost a signature.
+const MAX_CHECKED: usize = 16;
+
+/// The URI in an INVITE of which only the absence of other headers matters.
+const BLANK: &str = "sip:blank.invalid";
+
+/// A party that a `Dial` or a transfer by the API asks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PartyOrder<'a> {
+    /// The tenant that pays.
+    pub(crate) tenant: &'a Name,
+    pub(crate) kind: TransferKind,
+    /// The end that the party is to take.
+    pub(crate) side: Side,
+    pub(crate) to: &'a Destination,
+    /// By default, an API call presents its `from`, and any other call the party that stays.
+    pub(crate) caller_id: Option<&'a str>,
+    /// How long the party may ring.
+    pub(crate) timeout: Duration,
+}
+
+/// How a party's call appears to that party, and to the rules.
+#[derive(Debug)]
+struct Identity {
+    /// From, without a tag.
+    from: String,
+    /// The URI with which the tenant is taken to have called.
+    calling: String,
+    is_private: bool,
+    diversion: Option<Hop>,
+    /// Whether From presents the party that stays, and not the tenant.
+    is_relayed: bool,
+}
+
+impl Router<'_> {
+    /// Routes a party as the tenant's own call, and charges it to the tenant.
+    pub(crate) fn plan_party(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        order: PartyOrder<'_>,
+    ) -> Result<Dial, CallError> {
+        let planned = Parties(self).plan(now, record, order);
+        self.presented = None;
+        planned
+    }
+}
+
+/// Resolves the parties and caller IDs that a tenant names.
+#[derive(Debug)]
+pub(super) struct Parties<'r, 'a>(pub(super) &'r mut Router<'a>);
+
+impl Parties<'_, '_> {
+    fn plan(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        order: PartyOrder<'_>,
+    ) -> Result<Dial, CallError> {
+        let PartyOrder { tenant, kind, side, to, timeout, .. } = order;
+        // The call may have had to leave its first address.
+        let (addresses, first) = (&self.0.env.addresses, record.admission.flow);
+        let moved = addresses.moved(&self.0.env.listeners, first);
+        let near = moved.filter(|_| addresses.lost.contains(&first.local)).unwrap_or(first);
+        // The tenant's CDR shows this flow, so it must not have a carrier's address.
+        let flow = Flow::new(near.transport, near.local, near.local);
+        let (uri, trunk) = self.resolve((tenant, flow), to)?;
+        let stays = record.end_leg(side.other()).unwrap_or(LegId::Inbound);
+        let identity = match self.own_caller_id(now, (record, flow), order)? {
+            Some(calling) => {
+                let from = format!("<{calling}>");
+                Identity { from, calling, is_private: false, diversion: None, is_relayed: false }
+            }
+            None => self.relayed(now, record, tenant, (side, stays)),
+        };
+
+        let is_stored = record.phase == Phase::Inviting && record.leg(LegId::Inbound).is_some();
+        let (invite, (added, removed)) = if is_stored {
+            self.stored_invite(now, record, identity.is_relayed)?
+        } else {
+            let privacy = identity.is_private.then(|| ("Privacy".to_owned(), "id".to_owned()));
+            let request =
+                synthetic_invite(flow, (&identity.calling, &uri), privacy.as_slice(), None);
+            (request.map_err(not_routed)?.message, Default::default())
+        };
+        // A carrier accepts a foreign caller ID on the strength of the Diversion. At a phone, it would
+        // select a mailbox.
+        let edits = |target: &Target| {
+            let hop = identity.diversion.as_ref().filter(|_| target.trunk.as_str() != USERS);
+            let diversion = hop.map(|hop| format!("{DIVERSION}: {}", hop.value()));
+            (diversion.into_iter().chain(added.iter().cloned()).collect(), removed.clone())
+        };
+        let payer = Payer {
+            call_id: record.call.to_string(),
+            caller: Caller { tenant: tenant.clone(), trunk: USERS.into() },
+            account: account(self.0.registrar, &identity.calling),
+            calling: identity.calling.clone(),
+            flow,
+        };
+        let order = Order {
+            kind,
+            uri: &uri,
+            named: NamedDialogs { trunk, ..NamedDialogs::default() },
+            invite: &invite,
+            from: &identity.from,
+            is_signed_by_caller: is_stored && identity.is_relayed,
+        };
+        let (dial, charge) =
+            OnBehalf(self.0).plan(now, record, &payer, order, &edits).map_err(not_routed)?;
+        Ok(Dial {
+            side,
+            invite: if is_stored { bytes::Bytes::new() } else { dial.invite },
+            targets: dial.targets,
+            answer_by: now + timeout,
+            transfer: Some(Box::new(Transfer { leg: stays, refer: None, charge: Some(charge) })),
+        })
+    }
+
+    /// Returns the URI of the caller ID that the tenant presents, or `None` if the party that stays
+    /// is presented.
+    fn own_caller_id(
+        &self,
+        now: Millis,
+        (record, flow): (&CallRecord, Flow),
+        PartyOrder { tenant, caller_id, .. }: PartyOrder<'_>,
+    ) -> Result<Option<String>, CallError> {
+        let program = record.program.as_deref().filter(|it| it.tenant == *tenant);
+        let text = match (caller_id, program) {
+            (Some(text), Some(it)) if it.origin == Origin::Inbound && text == it.from => None,
+            (None, Some(it)) if it.origin == Origin::Api => Some(it.from.as_str()),
+            (text, _) => text,
+        };
+        let Some(text) = text else { return Ok(None) };
+        let party = text.parse().map_err(|_| not_owned(tenant, text))?;
+        let is_of_call = program.is_some_and(|it| text == it.from || text == it.to);
+        self.caller_id(now, (tenant, flow), &party, is_of_call).map(Some)
+    }
+
+    /// Presents the peer of the leg `stays` to the party that takes the end `side`.
+    fn relayed(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        tenant: &Name,
+        (side, stays): (Side, LegId),
+    ) -> Identity {
+        self.0.present_end(record, Some(stays));
+        let admission = &record.admission;
+        let (from, is_private) = match stays {
+            // The stored INVITE has the caller's own request for privacy.
+            LegId::Inbound
+                if !admission.presentation.is_withheld || record.phase == Phase::Inviting =>
+            {
+                let blank = synthetic_invite(admission.flow, (BLANK, BLANK), &[], None);
+                let screened = blank.ok().and_then(|it| {
+                    application::after_inbound_rules(self.0, now, record, &it.message)?.from
+                });
+                (screened.unwrap_or_else(|| admission.caller_id.clone()), false)
+            }
+            LegId::Inbound | LegId::Outbound(_) => shown(record, stays),
+        };
+        let replaced = if side == Side::Callee { &admission.to } else { &admission.from };
+        let is_own_call = admission.tenant == *tenant && admission.demand.foreign_tenant.is_none();
+        let (calling, is_diverted) = if self.owns(tenant, replaced) {
+            (replaced.as_str(), true)
+        } else if (is_own_call && stays == LegId::Inbound)
+            || self.owns(tenant, uri_of(record, stays))
+        {
+            (uri_of(record, stays), false)
+        } else {
+            (admission.to.as_str(), true)
+        };
+        let diversion = is_diverted.then(|| Hop {
+            uri: match is_number(calling) {
+                true => self.at_ours(admission.flow, &Routing::number(calling)),
+                false => calling.to_owned(),
+            },
+            reason: if record.phase == Phase::Inviting { "unconditional" } else { "deflection" },
+            counter: 1,
+            is_private: side == Side::Caller && admission.presentation.is_withheld,
+        });
+        Identity { from, calling: calling.to_owned(), is_private, diversion, is_relayed: true }
+    }
+
+    /// Returns the caller's INVITE as the party is to see it, and the header fields that each target
+    /// adds to the stored one and removes from it.
+    fn stored_invite(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        is_relayed: bool,
+    ) -> Result<(Message, HeaderEdits), CallError> {
+        let failed =
+            |status, text: &str| CallError::Unroutable(Cause { status, text: text.into() });
+        let unusable = || failed(500, "the caller's INVITE cannot be read");
+        let invite = Message::parse(record.invite.clone()).map_err(|_| unusable())?;
+        let Target { mut fields, mut removed_fields, .. } =
+            application::after_inbound_rules(self.0, now, record, &invite)
+                .ok_or_else(|| failed(513, "the inbound rules add too many headers"))?;
+        if is_relayed {
+            return Ok((invite, (fields, removed_fields)));
+        }
+        // These describe the caller, whom the party is not shown.
+        let names = caller_id::ASSERTING.into_iter().chain(["Privacy", "Identity"]);
+        let is_kept = |name: &str| !names.clone().any(|it| is_named(name, it));
+        fields.retain(|field| field.split_once(": ").is_some_and(|it| is_kept(it.0)));
+        removed_fields.extend(names.clone().map(str::to_owned));
+        let builder = Builder::request(&Method::Invite, invite.request_uri().unwrap_or_default());
+        let kept = invite.headers().filter(|it| is_kept(it.raw_name));
+        let builder = kept.fold(builder, |all, it| all.header_named(it.raw_name, it.value));
+        let invite = Message::parse(builder.body(invite.body())).map_err(|_| unusable())?;
+        Ok((invite, (fields, removed_fields)))
+    }
+
+    /// Plans the parties of a new call's verbs, and discards the plans. A party that is only
+    /// unavailable now passes.
+    pub(super) fn check(
+        &self,
+        now: Millis,
+        (id, admit): (CallId, &Admit),
+        verbs: &[Verb],
+    ) -> Result<(), CallError> {
+        let record = CallRecord::admitted(id, Step(0), Epoch(0), now, admit);
+        // The plans must not advance the load balancing, or count as signed calls.
+        let mut router = Router {
+            env: self.0.env,
+            registrar: self.0.registrar,
+            selector: &mut self.0.selector.clone(),
+            steps: &mut Steps::default(),
+            out: &mut Outbox::default(),
+            verification: None,
+            presented: None,
+            is_on_behalf: false,
+        };
+        let dials =
+            verbs.iter().filter_map(|it| if let Verb::Dial(it) = it { Some(it) } else { None });
+        let parties = dials.flat_map(|dial| dial.parties.iter().map(move |to| (dial, to)));
+        for (dial, to) in parties.take(MAX_CHECKED) {
+            let order = PartyOrder {
+                tenant: &admit.tenant,
+                kind: TransferKind::Dial,
+                side: Side::Caller,
+                to,
+                caller_id: dial.caller_id.as_deref(),
+                timeout: dial.timeout,
+            };
+            match router.plan_party(now, &record, order) {
+                Ok(_) | Err(CallError::Unroutable(Cause { status: 480 | 503, .. })) => {}
+                Err(CallError::Unroutable(Cause { status, text })) => {
+                    let text = format!("cannot dial {to}: {text}").as_str().into();
+                    return Err(CallError::Unroutable(Cause { status, text }));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the Request-URI by which a party is routed, and the trunk if it names one.
+    pub(super) fn resolve(
+        &self,
+        (tenant, flow): (&Name, Flow),
+        to: &Destination,
+    ) -> Result<(String, Option<Name>), CallError> {
+        let (routing, registrar) = (&self.0.env.routing, self.0.registrar);
+        let unknown = |text: &str| CallError::Unroutable(Cause { status: 404, text: text.into() });
+        let is_reached = |other: &Name| {
+            let mut own = routing.trunks().iter().filter(|it| it.tenant == *tenant);
+            other == tenant || own.any(|it| it.reaches(other))
+        };
+        let uri = match to {
+            Destination::Number(number) => self.at_ours(flow, number),
+            Destination::User(aor) => format!("sip:{aor}"),
+            Destination::Sip(uri) => uri.clone(),
+        };
+        // A user that may not be reached is treated as unknown, which hides whether it exists.
+        let user = registrar.tenant_of(&uri);
+        if user.as_ref().is_some_and(is_reached) {
+            return Ok((uri, None));
+        }
+        let no_user =
+            || unknown("the user does not exist, or its tenant is not listed in `transit`");
+        let parsed = match to {
+            Destination::Number(_) if user.is_none() => return Ok((uri, None)),
+            Destination::Number(_) | Destination::User(_) => return Err(no_user()),
+            Destination::Sip(_) => Uri::parse(&uri).map_err(|_| unknown("the URI is invalid"))?,
+        };
+        // Parameters such as `rn` and `maddr` could change where the call goes.
+        let name = parsed.user.unwrap_or_default().split(';').next().unwrap_or_default();
+        let routed = self.at_ours(flow, name).replacen("sip", parsed.scheme, 1);
+        match routing.trunk_at(tenant, &parsed) {
+            Some(trunk) => Ok((routed, Some(trunk.name.clone()))),
+            None if is_number(&uri)
+                && registrar.tenant_of(&routed).is_none_or(|it| is_reached(&it)) =>
+            {
+                Ok((routed, None))
+            }
+            None => {
+                Err(unknown("the SIP address is not a user, a trunk of the tenant or a number"))
+            }
+        }
+    }
+
+    /// Returns the URI of a caller ID after screening. The tenant must own it, unless it is a party of
+    /// the call.
+    pub(super) fn caller_id(
+        &self,
+        now: Millis,
+        (tenant, flow): (&Name, Flow),
+        from: &Destination,
+        is_of_call: bool,
+    ) -> Result<String, CallError> {
+        let uri = match from {
+            Destination::Number(number) => self.at_ours(flow, number),
+            Destination::User(aor) => format!("sip:{aor}"),
+            Destination::Sip(uri)
+                if self.0.registrar.tenant_of(uri).is_none() && is_number(uri) =>
+            {
+                self.at_ours(flow, &Routing::number(uri))
+            }
+            Destination::Sip(uri) => caller_id::without_parameters(uri),
+        };
+        if !is_of_call && !self.owns(tenant, &uri) {
+            return Err(not_owned(tenant, &from.to_string()));
+        }
+        let (routing, number) = (&self.0.env.routing, Routing::number(&uri));
+        let caller = Caller { tenant: tenant.clone(), trunk: USERS.into() };
+        let rules = routing.inbound_rules(USERS, tenant);
+        match rules.calling(RuleStage::Inbound, &number, &caller.origin(now, self.0.env, &number)) {
+            Some(shown) if shown == rules.translated_caller(&number) => Ok(uri),
+            Some(default) => Ok(self.at_ours(flow, &default)),
+            None => Err(CallError::CallerId(format!(
+                "tenant \"{tenant}\" may not present the caller ID {from}: add it to the tenant's `inbound.caller_ids`"
+            ))),
+        }
+    }
+
+    /// Returns whether a URI names one of the tenant's users, or has one of its numbers.
+    fn owns(&self, tenant: &Name, uri: &str) -> bool {
+        let Router { env, registrar, .. } = &*self.0;
+        let is_own = |uri: &str| registrar.tenant_of(uri).map(|it| it == *tenant);
+        let (routing, numbers) = (&env.routing, &*env.numbers);
+        is_own(uri).unwrap_or_else(|| {
+            let holder = || routing.user_with_number(tenant, uri, numbers);
+            is_number(uri) && routing.has_number(tenant, &Routing::number(uri), numbers)
+                || holder().is_some_and(|user| is_own(&format!("sip:{user}")) == Some(true))
+        })
+    }
+
+    /// Returns a URI with this user part at our address, as peers know it.
+    pub(super) fn at_ours(&self, flow: Flow, user: &str) -> String {
+        format!("sip:{user}@{}", self.0.env.listeners.contact(flow, None).flow.local)
+    }
+}
+
+/// Returns the URI under which a caller ID is billed. That of a number must not read as a user, to
+/// whom limits would then attribute the call.
+pub(super) fn account(registrar: &Registrar, uri: &str) -> String {
+    match is_number(uri) && registrar.tenant_of(uri).is_none() {
+        true => format!("tel:{}", Routing::number(uri)),
+        false => uri.to_owned(),
+    }
+}
+
+/// Converts the cause for which routing rejects a party. A 500 is this node's own failure.
+pub(super) fn not_routed(cause: Cause) -> CallError {
+    if cause.status == 500 { CallError::Unavailable } else { CallError::Unroutable(cause) }
+}
+
+fn not_owned(tenant: &Name, caller_id: &str) -> CallError {
+    CallError::CallerId(format!(
+        "tenant \"{tenant}\" does not own the caller ID {caller_id}: use one of its numbers or users, or assign it the number with `holdline number add`"
+    ))
+}

@@ -1,0 +1,250 @@
+//! Runs the script of a programmed call (ADR 19).
+//!
+//! The record says what the script waits for ([`ScriptStep`]). This handler does whatever ends that
+//! wait: it asks the application, has the engine route a party, hangs up a party, or ends the call.
+//! `dialer`, `bridge` and `join` connect the parties, as they do in any call.
+//!
+//! Invariant: a request is sent only after the commit that numbers it, and its response has no effect
+//! before it is committed. A successor therefore repeats the request, but never a verb.
+
+use std::time::Duration;
+
+use holdline_model::program::{CallError, Verb};
+use holdline_model::{
+    CallChange, CallRecord, CancelCause, Cause, Dial, Disposition, EndReason, Fail, HangupBy,
+    LegId, Millis, Phase, Script, ScriptChange, ScriptEnd, ScriptStep, Side, Step,
+};
+use holdline_sip::message::ReceivedRequest;
+
+use super::bridge::Bridge;
+use super::liveness::Liveness;
+use super::scope::{CallEvent, Scope};
+use super::{dialer, hangup, join};
+use crate::{DropReason, Event, Output};
+
+/// The time that a request gets beyond the deadlines of its endpoint and its fallback. After that,
+/// its result counts as lost.
+const FETCH_MARGIN: Duration = Duration::from_secs(2);
+
+const TEMPORARILY_UNAVAILABLE: u16 = 480;
+
+/// The unreplicated state of a script.
+#[derive(Debug, Default)]
+pub(super) struct Interpreter {
+    /// The number of the request that this owner has sent, and when it is given up.
+    fetching: Option<(u16, Millis)>,
+    /// The engine is routing the next party.
+    is_routing: bool,
+}
+
+impl Interpreter {
+    pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
+        let script = record.script().filter(|_| record.cancel.is_none())?;
+        match script.step {
+            ScriptStep::Fetching { .. } => {
+                self.fetching.filter(|(number, _)| *number == script.fetches).map(|(_, by)| by)
+            }
+            ScriptStep::Paused(until) => Some(until),
+            ScriptStep::Connected { .. } => record.droppable_party().and(script.time_limit_at()),
+            ScriptStep::Pending
+            | ScriptStep::Routing(_)
+            | ScriptStep::Dialing(_)
+            | ScriptStep::Ending(_) => None,
+        }
+    }
+
+    /// Proposes the next step of the script. Returns `false` if it has to wait.
+    pub(super) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+        let record = cx.record;
+        let Some(script) = record.script().filter(|_| record.cancel.is_none()) else {
+            return false;
+        };
+        let is_due = self.next_deadline(record).is_some_and(|at| at <= cx.now);
+        match &script.step {
+            ScriptStep::Pending => return displace(cx),
+            ScriptStep::Fetching { .. } if is_due => {
+                on_fetched(cx, script.fetches, Err("no response in time".to_owned()));
+            }
+            ScriptStep::Fetching { .. } => {
+                self.fetch(cx, script.fetches);
+                return false;
+            }
+            ScriptStep::Routing(_) => {
+                if record.is_routing() && !std::mem::replace(&mut self.is_routing, true) {
+                    cx.out.scripted = Some(record.call);
+                }
+                return false;
+            }
+            ScriptStep::Paused(_) if is_due => propose(cx, ScriptChange::Resumed, None),
+            ScriptStep::Connected { .. } if is_due => {
+                let (by, cause) = (HangupBy::Timer, EndReason::TimeLimit.cause(200));
+                match script.outlasts_party() {
+                    true => propose(cx, ScriptChange::Dropped { by, cause }, None),
+                    false => hangup::end(cx, liveness, (by, cause), None),
+                }
+            }
+            ScriptStep::Ending(end) => finish(cx, liveness, script, end),
+            ScriptStep::Dialing(_) | ScriptStep::Paused(_) | ScriptStep::Connected { .. } => {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Sends the request with this number, unless this owner has done so.
+    fn fetch(&mut self, cx: &mut Scope<'_>, number: u16) {
+        let is_sent = self.fetching.is_some_and(|(sent, _)| sent == number);
+        let Some(fetch) = (!is_sent).then(|| cx.record.fetch()).flatten() else { return };
+        let timeout = fetch.application.timeout;
+        self.fetching = Some((number, cx.now + timeout + timeout + FETCH_MARGIN));
+        cx.out.outputs.push_back(Output::Fetch(Box::new(fetch)));
+    }
+
+    /// Proposes dialing or skipping the party that the engine has routed when the call was at `step`.
+    /// If the call has changed since, the party is routed again.
+    pub(super) fn on_routed(
+        &mut self,
+        cx: &mut Scope<'_>,
+        step: Step,
+        party: Result<Dial, CallError>,
+    ) {
+        let record = cx.record;
+        self.is_routing = false;
+        let Some(script) = record.script().filter(|_| record.step == step) else { return };
+        let mut party = match party {
+            Ok(party) => party,
+            Err(CallError::Unroutable(cause) | CallError::Limited { cause, .. }) => {
+                return skip(cx, &cause);
+            }
+            Err(CallError::CallerId(text)) => {
+                return skip(cx, &Cause { status: 403, text: text.into() });
+            }
+            Err(error) => return skip(cx, &Cause { status: 503, text: error.to_string().into() }),
+        };
+        if record.phase == Phase::Inviting {
+            party.answer_by = party.answer_by.min(script.answer_by);
+        }
+        // A shared round cannot wait for a lookup, so the party is dialed as if that had failed.
+        party.targets.retain(|target| !(target.is_lookup && script.is_simultaneous()));
+        if party.targets.is_empty() {
+            skip(cx, &EndReason::LookupFailed.cause(503));
+        } else if record.spare_targets() == 0 {
+            skip(cx, &join::too_many_targets());
+        } else {
+            join::dial(cx, party, None);
+        }
+    }
+}
+
+fn propose(cx: &mut Scope<'_>, change: ScriptChange, trigger: Option<CallEvent>) {
+    cx.propose(CallChange::Script(Box::new(change)), trigger);
+}
+
+/// Proposes the result of a request, unless the script no longer waits for it.
+pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Vec<Verb>, String>) {
+    let is_awaited =
+        |it: &Script| matches!(it.step, ScriptStep::Fetching { .. }) && it.fetches == number;
+    if !cx.record.script().is_some_and(is_awaited) || cx.record.cancel.is_some() {
+        return;
+    }
+    let checked = result.and_then(|verbs| match Verb::out_of_bounds(&verbs) {
+        Some(what) => Err(format!("the {what} is out of bounds")),
+        None => Ok(verbs),
+    });
+    propose(cx, ScriptChange::Fetched(checked.map_err(|why| Script::failure_of(&why))), None);
+}
+
+/// Proposes that the party that was to be dialed next is skipped.
+pub(super) fn skip(cx: &mut Scope<'_>, why: &Cause) {
+    let Some((party, _)) = cx.record.script().and_then(Script::next_party) else { return };
+    let cause = EndReason::NotDialed.cause_with(why.status, format!("{party}: {}", why.text));
+    propose(cx, ScriptChange::Skipped(Script::bounded(&cause)), None);
+}
+
+/// Reports the failure in a committed change, if it has one.
+pub(super) fn report(cx: &mut Scope<'_>, change: &ScriptChange) {
+    if let ScriptChange::Fetched(Err(cause)) | ScriptChange::Skipped(cause) = change {
+        cx.out.event(Event::ScriptFailed { call: cx.record.call, cause: cause.clone() });
+    }
+}
+
+/// Handles the BYE of a party that the script outlasts. Returns any other BYE.
+pub(super) fn on_bye(
+    cx: &mut Scope<'_>,
+    bridge: &Bridge,
+    leg: LegId,
+    bye: ReceivedRequest,
+) -> Option<ReceivedRequest> {
+    let record = cx.record;
+    let continues = |it: &Script| it.outlasts_party() || it.step == ScriptStep::Pending;
+    let side = record.scripted_side().filter(|side| record.end_leg(*side) == Some(leg));
+    let Some(side) = side.filter(|_| record.script().is_some_and(continues)) else {
+        return Some(bye);
+    };
+    if record.droppable_party().is_some() {
+        let (by, reason) = match side {
+            Side::Caller => (HangupBy::Caller, EndReason::CallerHangup),
+            Side::Callee => (HangupBy::Callee, EndReason::CalleeHangup),
+        };
+        let change = ScriptChange::Dropped { by, cause: reason.cause(200) };
+        propose(cx, change, Some(CallEvent::Request(leg, bye)));
+    } else if let Some(ack) = bridge.lazy_change(record) {
+        cx.propose(ack, None);
+        cx.push(CallEvent::Request(leg, bye));
+    } else if record.phase == Phase::Answered && !bye.flow.transport.is_reliable() {
+        // The caller's ACK is about to arrive, and the BYE is retransmitted.
+        cx.out.dropped(DropReason::Waiting);
+    } else {
+        return Some(bye);
+    }
+    None
+}
+
+/// Removes the party that keeps a new script from starting. Returns `false` if that has to wait.
+fn displace(cx: &mut Scope<'_>) -> bool {
+    let record = cx.record;
+    if record.droppable_party().is_some() {
+        let cause = EndReason::Displaced.cause(200);
+        propose(cx, ScriptChange::Dropped { by: HangupBy::Switch, cause }, None);
+        return true;
+    }
+    // An API call that is being dialed has no anchor yet.
+    let is_dialing = record.is_dialing() && (record.answer.is_some() || !record.is_placed());
+    if is_dialing {
+        dialer::cancel(cx, CancelCause::Redirected, None);
+    }
+    is_dialing
+}
+
+/// Proposes the end of a call whose script has ended.
+fn finish(cx: &mut Scope<'_>, liveness: &mut Liveness, script: &Script, end: &ScriptEnd) {
+    let record = cx.record;
+    // The call's own CDR may be that of a caller who must not see what another tenant's script did.
+    let is_own = record.program.as_ref().is_some_and(|it| it.tenant == record.admission.tenant);
+    let shown =
+        |cause: Cause| if is_own { cause } else { EndReason::ScriptEnded.cause(cause.status) };
+    if record.phase != Phase::Inviting {
+        let cause = match (end, &script.failure) {
+            (ScriptEnd::Failed(cause), _) => cause.clone(),
+            (_, Some(failure)) => EndReason::NotConnected.cause_with(200, &failure.cause.text),
+            (_, None) => EndReason::ScriptEnded.cause(200),
+        };
+        return hangup::end(cx, liveness, (HangupBy::Switch, shown(cause)), None);
+    }
+    let (by, mut cause, disposition) = match (end, &script.failure) {
+        (ScriptEnd::Failed(cause), _) => (HangupBy::Switch, cause.clone(), Disposition::Failed),
+        (ScriptEnd::Rejected(status), _) => {
+            (HangupBy::Switch, EndReason::ScriptRejected.cause(*status), Disposition::Busy)
+        }
+        (ScriptEnd::Finished, Some(it)) => (it.by, it.cause.clone(), it.disposition),
+        (ScriptEnd::Finished, None) => {
+            let cause = EndReason::ScriptEnded.cause(TEMPORARILY_UNAVAILABLE);
+            (HangupBy::Switch, cause, Disposition::NoAnswer)
+        }
+    };
+    // The contacts of a party's redirect are not kept, so the caller could not follow it.
+    if cause.status < 400 {
+        cause.status = TEMPORARILY_UNAVAILABLE;
+    }
+    dialer::fail(cx, Fail { disposition, ..Fail::new(record.attempt, by, shown(cause)) }, None);
+}

@@ -1,0 +1,60 @@
+//! Passes the API's orders to their calls.
+
+use holdline_model::program::{CallError, Order};
+use holdline_model::{CallId, CallRecord, Dial, Millis, TransferKind};
+
+use super::CallEngine;
+use crate::Event;
+use crate::admission::{PartyOrder, Router};
+use crate::controller::{CallInput, PendingOrder, too_many_orders};
+
+/// The longest that an order waits for a transaction of its call, in milliseconds.
+const MAX_WAIT_MS: u64 = 2_000;
+
+impl CallEngine {
+    /// Gives an order to an active call. Drain [`CallEngine::poll`] afterwards.
+    ///
+    /// Exactly one [`Event::Ordered`] follows, which is `Ok` only once the order is committed. After
+    /// [`CallError::Unavailable`] it may still be, so repeat it with the same `id`: no owner of the
+    /// call then carries it out twice.
+    pub fn order(&mut self, now: Millis, call: CallId, id: u64, order: Order) {
+        let queued = owned_record(self, call).and_then(|record| {
+            let party = plan_transfer(&mut self.router(), now, &record, &order);
+            let pending = PendingOrder { id, order, party, wait_until: now.plus_ms(MAX_WAIT_MS) };
+            self.out.orders.push(call, pending).map_err(|_| too_many_orders())
+        });
+        match queued {
+            Ok(()) => _ = self.feed(now, call, CallInput::Resume),
+            Err(error) => self.event(Event::Ordered { call, id, result: Err(error) }),
+        }
+    }
+}
+
+/// Returns the record of a call for which the engine may propose.
+fn owned_record(engine: &CallEngine, call: CallId) -> Result<CallRecord, CallError> {
+    if engine.suspension.is_some() || !engine.slots.contains_key(&call.slot) {
+        return Err(CallError::Unavailable);
+    }
+    if !engine.calls.contains(call) {
+        return Err(CallError::NotFound);
+    }
+    // Another node may have applied the admission before this one has learned of its commit.
+    engine.record(call).cloned().ok_or(CallError::Unavailable)
+}
+
+/// Routes the new party, if the order is a transfer and the call has not ended.
+fn plan_transfer(
+    router: &mut Router<'_>,
+    now: Millis,
+    record: &CallRecord,
+    order: &Order,
+) -> Option<Result<Dial, CallError>> {
+    let (Order::Transfer { tenant, side, to }, None) = (order, &record.end) else { return None };
+    // The call checks all other states, which may change while the order waits.
+    if let (None, Err(why)) = (&record.answer, record.check_order(order)) {
+        return Some(Err(CallError::Conflict(why.to_owned())));
+    }
+    let (kind, timeout) = (TransferKind::Transfer, router.env.options.answer_timeout);
+    let party = PartyOrder { tenant, kind, side: *side, to, caller_id: None, timeout };
+    Some(router.plan_party(now, record, party))
+}

@@ -1,0 +1,126 @@
+//! Calls without an inbound INVITE: those of the API, and test calls.
+
+use std::net::SocketAddr;
+
+use holdline_model::hash::fnv1a;
+use holdline_model::program::{CallError, NewCall};
+use holdline_model::{CallId, Cause, Millis, Name, SlotId};
+use holdline_routing::Routing;
+
+use super::CallEngine;
+use crate::capacity::Originator;
+use crate::{Event, Originate, RejectReason, RejectedCall, USERS};
+
+impl CallEngine {
+    /// Places a call for an API request from `local`, a SIP address of this node. Drain
+    /// [`CallEngine::poll`] afterwards.
+    ///
+    /// The call exists once [`Event::Admitted`] is reported, and from then on survives this node. A
+    /// limit may still reject it, which is reported as [`Event::NotPlaced`]. Until then, a repeated
+    /// request gets the same ID.
+    ///
+    /// # Errors
+    /// Returns why the call may not be placed, or [`CallError::Unavailable`] if the engine is
+    /// suspended or does not own the slot.
+    pub fn place(
+        &mut self,
+        now: Millis,
+        slot: SlotId,
+        local: SocketAddr,
+        call: &NewCall,
+    ) -> Result<CallId, CallError> {
+        Placer(self).place(now, (slot, local), call)
+    }
+
+    /// Places a test call, like [`CallEngine::place`].
+    ///
+    /// # Errors
+    /// See [`CallEngine::place`].
+    pub fn originate(&mut self, now: Millis, order: &Originate) -> Result<CallId, CallError> {
+        Placer(self).originate(now, order)
+    }
+}
+
+/// Admits the calls that an engine places.
+struct Placer<'a>(&'a mut CallEngine);
+
+impl Placer<'_> {
+    fn place(
+        &mut self,
+        now: Millis,
+        (slot, local): (SlotId, SocketAddr),
+        call: &NewCall,
+    ) -> Result<CallId, CallError> {
+        let calls = &self.0.calls;
+        self.0.placing.retain(|(_, id)| calls.get(*id).is_some_and(|it| !it.is_admitted()));
+        if let Some((key, id)) = self.0.placing.iter().find(|(key, _)| key.key == call.key.key) {
+            return (key.fingerprint == call.key.fingerprint)
+                .then_some(*id)
+                .ok_or(CallError::KeyReused);
+        }
+        let placed = self.id_for(slot, &call.tenant).and_then(|id| {
+            let admission = self.0.router().place(now, (id, local), call)?;
+            self.0.admit(now, id, admission, false);
+            Ok(id)
+        });
+        match &placed {
+            Ok(id) => self.0.placing.push((call.key, *id)),
+            Err(error) => self.count_not_placed(call, error),
+        }
+        placed
+    }
+
+    fn originate(&mut self, now: Millis, order: &Originate) -> Result<CallId, CallError> {
+        let id = self.id_for(order.slot, &order.tenant)?;
+        let active = order.routing.clone().map(|it| std::mem::replace(&mut self.0.env.routing, it));
+        let admission = self.0.router().originate(now, id, order);
+        if let Some(active) = active {
+            self.0.env.routing = active;
+        }
+        self.0.admit(now, id, admission?, false);
+        Ok(id)
+    }
+
+    /// Returns the ID of a new call, if the engine has capacity for another one of this tenant.
+    fn id_for(&mut self, slot: SlotId, tenant: &Name) -> Result<CallId, CallError> {
+        let id = self.0.new_call_id(slot).filter(|_| self.0.suspension.is_none());
+        let id = id.ok_or(CallError::Unavailable)?;
+        let options = &self.0.env.options;
+        let has_capacity = self.0.live_calls() < options.max_calls.get()
+            && self.0.tombstones() < options.max_tombstones.get()
+            && self.0.env.capacity.has_capacity(&Originator::Api(tenant.clone()));
+        has_capacity.then_some(id).ok_or_else(|| CallError::Limited {
+            cause: Cause { status: 503, text: "the node has no capacity for another call".into() },
+            retry_after_ms: Some(Millis::from(options.retry_after).0),
+        })
+    }
+
+    /// Reports a rejected request for the statistics.
+    fn count_not_placed(&mut self, call: &NewCall, error: &CallError) {
+        let (reason, status) = match error {
+            CallError::CallerId(_) => (RejectReason::Barred, 403),
+            CallError::Limited { cause, .. } => (RejectReason::NoCapacity, cause.status),
+            CallError::Unroutable(Cause { status, .. }) => match status {
+                400 => (RejectReason::BadRequest, 400),
+                404 => (RejectReason::NoRoute, 404),
+                480 => (RejectReason::Absent, 480),
+                503 => (RejectReason::TrunksDown, 503),
+                _ => (RejectReason::Barred, *status),
+            },
+            CallError::KeyReused
+            | CallError::NotFound
+            | CallError::Conflict(_)
+            | CallError::Unavailable => return,
+        };
+        self.0.event(Event::CallRejected(Box::new(RejectedCall {
+            tenant: call.tenant.clone(),
+            trunk: USERS.into(),
+            called: Routing::number(&call.to.to_string()),
+            route: None,
+            reason: reason.as_str(),
+            status,
+            has_cdr: false,
+            attempt: fnv1a(&call.key.key),
+        })));
+    }
+}

@@ -1,0 +1,96 @@
+//! The application of a programmed call, and the check that each of its parties is billed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdline_call::Input;
+use holdline_kit::peer::UaRole;
+use holdline_model::Name;
+use holdline_model::program::{
+    Application, Destination, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT, Fetch, HttpMethod,
+    Instructions, NewCall, RequestKey, Verb,
+};
+use holdline_routing::ApplicationRoute;
+
+use super::node::ANSWER_TIMEOUT_MS;
+use super::script::Script;
+use super::world::World;
+
+/// The name of the application.
+pub(crate) const NAME: &str = "app";
+/// The number that an API call presents.
+pub(crate) const CALLER_ID: &str = "+4930555";
+/// The time that it takes to respond.
+pub(crate) const RESPONSE_MS: u64 = 30;
+
+fn endpoint() -> Endpoint {
+    Endpoint { url: "https://app.example/".to_owned(), method: HttpMethod::Post }
+}
+
+pub(crate) fn routes() -> BTreeMap<Name, ApplicationRoute> {
+    let application = Application {
+        name: Some(NAME.into()),
+        endpoint: endpoint(),
+        fallback: None,
+        fallback_to: None,
+        timeout: FETCH_TIMEOUT,
+    };
+    let route = ApplicationRoute { tenant: "acme".into(), dialect: Dialect::Json, application };
+    [(NAME.into(), route)].into()
+}
+
+fn callee(index: usize) -> Destination {
+    Destination::Number(format!("+1{index}"))
+}
+
+/// Returns the verb that rings these callees at once.
+pub(crate) fn dial(callees: &[usize]) -> DialVerb {
+    DialVerb { parties: callees.iter().copied().map(callee).collect(), ..DialVerb::to(callee(0)) }
+}
+
+pub(crate) fn in_turn(callees: &[usize]) -> DialVerb {
+    DialVerb { is_sequential: true, ..dial(callees) }
+}
+
+pub(crate) fn with_action(dial: DialVerb) -> DialVerb {
+    DialVerb { action: Some(endpoint()), ..dial }
+}
+
+/// Returns the request that calls the first callee, and then runs the first document.
+pub(crate) fn new_call(script: &Script) -> NewCall {
+    let tenant = Name::from("acme");
+    NewCall {
+        key: RequestKey::new(&tenant, Some(b"key"), [0; 16], b""),
+        tenant,
+        from: Destination::Number(CALLER_ID.to_owned()),
+        to: callee(0),
+        instructions: Instructions::Verbs(script.documents[0].clone()),
+        dialect: Dialect::Json,
+        callback: None,
+        timeout: Duration::from_millis(ANSWER_TIMEOUT_MS),
+        max_duration: None,
+        headers: Vec::new(),
+        metadata: BTreeMap::new(),
+    }
+}
+
+/// Returns the result of an `Output::Fetch`. The application fails once it is out of documents.
+pub(crate) fn respond(script: &Script, fetch: &Fetch) -> Input {
+    let index = usize::from(fetch.number) - usize::from(!script.callers.is_empty());
+    let verbs: Option<Vec<Verb>> = script.documents.get(index).cloned();
+    let result = verbs.ok_or_else(|| "status 500".to_owned());
+    Input::Fetched { call: fetch.call, number: fetch.number, result }
+}
+
+/// Checks that each callee that was invited has exactly one CDR.
+pub(crate) fn violations(world: &World) -> Vec<String> {
+    let is_placed = world.script().callers.is_empty();
+    let cdrs = || world.consensus.cdrs.iter().filter(|it| is_placed || it.details.kind.is_some());
+    let callees = world.parties.iter().filter(|it| it.role == UaRole::Callee);
+    let billed = callees.filter_map(|callee| {
+        let call_id = callee.invite()?.request.call_id();
+        let count = cdrs().filter(|cdr| cdr.callee_call_id == call_id).count();
+        (count != 1).then(|| format!("{} has {count} CDRs", callee.name))
+    });
+    billed.collect()
+}

@@ -1,0 +1,437 @@
+//! The admission of programmable calls: API calls, the parties that their verbs name, and inbound
+//! calls that are handed to applications.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_call::{Event, Input, Originate, TestedCall};
+use holdline_model::limit::{Dimension, LimitConfig};
+use holdline_model::program::{
+    Application, CallError, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT, HttpMethod, Instructions,
+    NewCall, Origin, RequestKey, Verb,
+};
+use holdline_model::{CallId, Disposition, Flow, LegId, Pricing, TransferKind};
+use holdline_routing::{
+    ApplicationRoute, Barring, HeaderAction, Route, Routing, Rules, SellTerms, Trunk, TrunksView,
+    UnpricedPolicy,
+};
+use holdline_sip::message::Message;
+
+use super::driver::{self, SLOT, values};
+use super::limits::concurrent_limit;
+use super::registrar_world::*;
+
+const OFFICE: &str = "198.51.100.9:5060";
+const OWN: &str = "+4930200";
+/// The number of acme's application.
+const IVR: &str = "+4930900";
+
+/// The carrier and the user `carol` belong to other tenants. `alice`, `bob`, the trunk `office` and
+/// the application `ivr` belong to `acme`.
+fn routing_with(change: impl FnOnce(&mut [Trunk], &mut Vec<Route>)) -> Routing {
+    let mut trunks =
+        [("carrier", CARRIER), ("office", OFFICE)].map(|it| driver::trunk(it.0, addr(it.1)));
+    trunks[0].tenant = "telco".into();
+    trunks[1].policy.inbound.caller_ids = Some(["+49307*"].into_iter().collect());
+    let mut routes = vec![Route { trunks: vec!["carrier".into()], ..Route::default() }];
+    change(&mut trunks, &mut routes);
+    let callees = Some(["+49900*"].into_iter().collect());
+    let premium = Barring { name: "premium".into(), callees, status: 403, ..Barring::default() };
+    let application = Application {
+        name: Some("ivr".into()),
+        endpoint: Endpoint { url: "https://app.example.com/".into(), method: HttpMethod::Post },
+        fallback: None,
+        fallback_to: None,
+        timeout: FETCH_TIMEOUT,
+    };
+    let ivr = ApplicationRoute { tenant: "acme".into(), dialect: Dialect::Twilio, application };
+    let routing = Routing::new(trunks.into(), routes).unwrap().with_barrings(vec![premium]);
+    routing
+        .with_emergency_numbers(vec!["112".into()])
+        .with_applications([("ivr".into(), ivr)].into())
+}
+
+fn world_of(routing: Routing) -> World {
+    let mut world = World::new();
+    world.engine.set_routing(Arc::new(routing));
+    world.state.put_user(aor("carol"), "beta", PASSWORD);
+    world.state.put_numbers(
+        "+4930200,acme,user:alice@example.com\n+4930800,beta,user:carol@example.com\n\
+         +4930900,acme,application:ivr\n+4930901,beta,application:ivr\n\
+         +4930902,acme,application:gone",
+    );
+    Device::new().sign_in(&mut world);
+    world
+}
+
+fn world() -> World {
+    world_of(routing_with(|_, _| {}))
+}
+
+/// Gives `tenant` a sell deck without rates, so that only free calls pass.
+fn without_prices(routing: Routing, tenant: &str) -> Routing {
+    let terms = SellTerms { deck: None, currency: None, unpriced: UnpricedPolicy::Reject };
+    routing.with_sell_terms([(tenant.to_owned(), terms)].into())
+}
+
+fn new_call(from: &str, to: &str) -> NewCall {
+    NewCall {
+        tenant: "acme".into(),
+        from: from.parse().unwrap(),
+        to: to.parse().unwrap(),
+        instructions: Instructions::Verbs(Vec::new()),
+        dialect: Dialect::Json,
+        callback: None,
+        timeout: Duration::from_secs(10),
+        max_duration: None,
+        headers: Vec::new(),
+        metadata: BTreeMap::new(),
+        key: key(b"request"),
+    }
+}
+
+fn key(request: &[u8]) -> RequestKey {
+    RequestKey::new(&"acme".into(), Some(b"key"), [0; 16], request)
+}
+
+fn dial(to: &str, caller_id: Option<&str>) -> Vec<Verb> {
+    let caller_id = caller_id.map(str::to_owned);
+    vec![Verb::Dial(DialVerb { caller_id, ..DialVerb::to(to.parse().unwrap()) })]
+}
+
+fn place(world: &mut driver::World, call: &NewCall) -> Result<CallId, CallError> {
+    let placed = world.engine.place(world.now, SLOT, addr(OURS), call);
+    world.pump();
+    placed
+}
+
+fn sent_invite(world: &mut driver::World) -> Option<Message> {
+    world.sent().iter().map(driver::Sent::message).find(Message::is_request)
+}
+
+/// Returns the Request-URI of the call's INVITE, or why there is none.
+fn outcome(world: &mut driver::World, call: &NewCall) -> String {
+    match place(world, call) {
+        Ok(_) => sent_invite(world).unwrap().request_uri().unwrap().to_owned(),
+        Err(CallError::Unroutable(cause)) => cause.status.to_string(),
+        Err(CallError::CallerId(_)) => "caller ID".to_owned(),
+        Err(other) => panic!("{other:?}"),
+    }
+}
+
+/// Delivers a request. Returns the status of its last response, if that is final.
+fn receive(world: &mut driver::World, peer: &str, text: &str) -> Option<u16> {
+    let message = Message::parse(text.to_owned().into()).unwrap();
+    world.input(Input::Sip { flow: Flow::udp(addr(OURS), addr(peer)), message, slot: SLOT });
+    world.sent().last().and_then(|it| it.message().status()).filter(|it| *it >= 200)
+}
+
+/// Returns an INVITE from +4411 with further header fields.
+fn invite(number: &str, fields: &str) -> String {
+    let text = from_carrier("INVITE", number, "a").replace("example.com", OURS);
+    text.replace("From: <sip:1@c>", &format!("{fields}From: <sip:+4411@c>"))
+}
+
+/// Lets the application respond, and returns the INVITE to the party that it dials.
+fn respond(world: &mut driver::World, verbs: Vec<Verb>) -> Option<Message> {
+    let call = world.call();
+    world.input(Input::Fetched { call, number: 1, result: Ok(verbs) });
+    sent_invite(world)
+}
+
+#[test]
+fn an_api_call_is_admitted_as_a_call_of_the_tenant_and_not_of_a_user() {
+    for from in [OWN, "user:alice@example.com"] {
+        let mut world = world();
+        let call = NewCall {
+            headers: vec![("X-Ticket".into(), "42".into())],
+            max_duration: Some(Duration::from_secs(60)),
+            ..new_call(from, "+33123")
+        };
+        place(&mut world, &call).unwrap();
+        let invite = sent_invite(&mut world).unwrap();
+        assert_eq!(values(&invite, "X-Ticket"), ["42"]);
+        assert!(String::from_utf8_lossy(invite.body()).contains("telephone-event"));
+        let record = world.record();
+        let program = record.program.as_ref().unwrap();
+        assert_eq!((program.origin, &*program.from, &*program.to), (Origin::Api, from, "+33123"));
+        assert_eq!(record.admission.tenant.as_str(), "acme");
+        assert_eq!(record.user_of(LegId::Inbound), None, "{from}");
+        assert_eq!(record.terms().unwrap().max_duration, Some(Duration::from_secs(60)));
+        assert_eq!(record.answer_by, world.now + call.timeout);
+    }
+}
+
+#[test]
+fn the_caller_id_must_belong_to_the_tenant() {
+    for (from, is_owned) in [
+        (OWN, true),
+        (IVR, true),
+        ("+49307123", true),
+        ("user:bob@example.com", true),
+        ("sip:bob@example.com", true),
+        ("+4930800", false),
+        ("+1555", false),
+        ("user:carol@example.com", false),
+        ("user:missing@example.com", false),
+        ("sip:anonymous@anonymous.invalid", false),
+    ] {
+        let found = outcome(&mut world(), &new_call(from, "+33123"));
+        assert_eq!(found != "caller ID", is_owned, "{from}: {found}");
+    }
+}
+
+#[test]
+fn the_tenants_screening_holds_for_a_number_that_it_owns() {
+    let screened = |default_caller_id: Option<&str>| {
+        let rules = Rules {
+            caller_ids: Some(["+4930111"].into_iter().collect()),
+            default_caller_id: default_caller_id.map(str::to_owned),
+            ..Rules::default()
+        };
+        world_of(routing_with(|_, _| {}).with_user_rules([("acme".into(), rules)]))
+    };
+    assert_eq!(outcome(&mut screened(None), &new_call(OWN, "+33123")), "caller ID");
+    let mut world = screened(Some("+4930111"));
+    place(&mut world, &new_call(OWN, "+33123")).unwrap();
+    assert!(sent_invite(&mut world).unwrap().from().uri.starts_with("sip:+4930111@"));
+}
+
+#[test]
+fn a_party_is_a_user_a_trunk_of_the_tenant_or_a_routed_number() {
+    for (to, expected) in [
+        ("+33123", "sip:+33123@198.51.100.1:5060"),
+        (OWN, "sip:alice@203.0.113.5:5062"),
+        ("user:alice@example.com", "sip:alice@203.0.113.5:5062"),
+        ("sip:alice@example.com", "sip:alice@203.0.113.5:5062"),
+        ("sip:desk@198.51.100.9", "sip:desk@198.51.100.9:5060"),
+        ("sip:+33123;rn=+49900@203.0.113.77;maddr=10.0.0.1", "sip:+33123@198.51.100.1:5060"),
+        ("sip:desk@198.51.100.9:5070", "404"),
+        ("sip:desk@198.51.100.1", "404"),
+        ("sip:desk@203.0.113.77", "404"),
+        ("user:+33123@elsewhere.example", "404"),
+        ("user:carol@example.com", "404"),
+        ("user:bob@example.com", "480"),
+        ("+49900123", "403"),
+        ("sip:+49900123@198.51.100.9", "403"),
+        ("112", "403"),
+        (IVR, "403"),
+    ] {
+        assert_eq!(outcome(&mut world(), &new_call(OWN, to)), expected, "{to}");
+    }
+    let mut world = world_of(routing_with(|it, _| it[1].policy.transit = vec!["beta".into()]));
+    assert_eq!(outcome(&mut world, &new_call(OWN, "user:carol@example.com")), "480");
+}
+
+#[test]
+fn naming_a_trunk_by_its_address_does_not_avoid_the_sell_deck() {
+    let world = || world_of(without_prices(routing_with(|_, _| {}), "acme"));
+    assert_eq!(outcome(&mut world(), &new_call(OWN, "sip:+33123@198.51.100.9")), "403");
+    assert!(outcome(&mut world(), &new_call(OWN, OWN)).starts_with("sip:alice"));
+}
+
+#[test]
+fn only_extension_headers_can_be_added_and_a_rejection_is_counted() {
+    let long = "a".repeat(2_000);
+    for (name, value) in
+        [("P-Asserted-Identity", "<tel:1>"), ("X-A", "1\r\nB: 2"), ("X-A: 1", "2"), ("X-A", &long)]
+    {
+        let mut world = world();
+        let call =
+            NewCall { headers: vec![(name.into(), value.into())], ..new_call(OWN, "+33123") };
+        assert_eq!(outcome(&mut world, &call), "400", "{name}");
+        assert!(matches!(world.events.last(), Some(Event::CallRejected(it)) if it.status == 400));
+    }
+}
+
+#[test]
+fn the_parties_of_inline_verbs_are_checked_before_anything_rings() {
+    for (to, caller_id, expected) in [
+        ("+49900123", None, "403"),
+        ("112", None, "403"),
+        ("+33456", Some("+1555"), "caller ID"),
+        ("+33456", Some("+33123"), "sip:+33123@198.51.100.1:5060"),
+        // The user may have registered by the time the call is answered.
+        ("user:bob@example.com", None, "sip:+33123@198.51.100.1:5060"),
+    ] {
+        let instructions = Instructions::Verbs(dial(to, caller_id));
+        let call = NewCall { instructions, ..new_call(OWN, "+33123") };
+        assert_eq!(outcome(&mut world(), &call), expected, "{to} {caller_id:?}");
+    }
+}
+
+#[test]
+fn a_request_that_is_repeated_before_its_commit_places_one_call() {
+    let world: &mut driver::World = &mut world();
+    world.decide = driver::Decide::Withhold;
+    let call = new_call(OWN, "+33123");
+    let id = place(world, &call).unwrap();
+    assert_eq!(place(world, &call), Ok(id));
+    assert_eq!(place(world, &NewCall { key: key(b"other"), ..call }), Err(CallError::KeyReused));
+    assert_eq!(world.held.len(), 1);
+    assert!(sent_invite(world).is_none());
+    world.commit_held();
+    assert!(sent_invite(world).is_some());
+}
+
+#[test]
+fn a_call_needs_a_lease_and_passes_the_limits() {
+    let world: &mut driver::World = &mut world();
+    let call = new_call(OWN, "+33123");
+    world.input(Input::Suspended(true));
+    assert_eq!(place(world, &call), Err(CallError::Unavailable));
+    world.input(Input::Suspended(false));
+    let concurrent = vec![concurrent_limit(Dimension::Tenant, 0)];
+    let limits = LimitConfig { concurrent, ..LimitConfig::default() };
+    world.state.limits.set(&limits, world.now).unwrap();
+    place(world, &call).unwrap();
+    let last = world.events.last();
+    assert!(matches!(last, Some(Event::NotPlaced { error: CallError::Limited { .. }, .. })));
+    assert!(world.events.iter().any(|it| matches!(it, Event::CallRejected(_))));
+    assert_eq!((world.engine.live_calls(), world.sent().len()), (0, 0));
+}
+
+#[test]
+fn a_test_call_to_the_loopback_destination_completes_without_a_peer() {
+    let world: &mut driver::World = &mut world();
+    let order = Originate {
+        slot: SLOT,
+        local: addr(OURS),
+        tenant: "selftest".into(),
+        from: "selftest".into(),
+        to: None,
+        answer_timeout: Duration::from_secs(10),
+        routing: None,
+    };
+    world.engine.originate(world.now, &order).unwrap();
+    world.pump();
+    let (mut methods, mut sent) = (Vec::new(), world.sent());
+    while !sent.is_empty() {
+        let (flow, message) = (sent[0].flow, sent.remove(0).message());
+        assert_eq!(flow.peer, addr(OURS));
+        methods.extend(message.is_request().then(|| message.method().to_string()));
+        world.input(Input::Sip { flow, message, slot: SLOT });
+        sent.extend(world.sent());
+    }
+    assert_eq!(methods, ["INVITE", "ACK", "BYE"]);
+    assert_eq!(world.cdr().disposition, Disposition::Answered);
+}
+
+#[test]
+fn a_number_hands_its_calls_to_an_application_of_its_tenant() {
+    for (fields, from) in [("", "+4411"), ("Privacy: id\r\n", "anonymous")] {
+        let mut world = world();
+        assert_eq!(receive(&mut world, CARRIER, &invite(IVR, fields)), None);
+        let program = world.record().program.as_ref().unwrap();
+        assert_eq!((&*program.tenant, &*program.from, &*program.to), ("acme", from, IVR));
+        assert_eq!((program.origin, program.dialect), (Origin::Inbound, Dialect::Twilio));
+        assert_eq!(world.record().admission.tenant.as_str(), "telco");
+    }
+    for number in ["+4930901", "+4930902"] {
+        assert_eq!(receive(&mut world(), CARRIER, &invite(number, "")), Some(404), "{number}");
+    }
+    let message = from_carrier("MESSAGE", IVR, "m").replace("example.com", OURS);
+    assert_eq!(receive(&mut world(), CARRIER, &message), Some(403));
+}
+
+#[test]
+fn a_trunk_or_a_route_hands_over_all_calls_but_barred_ones_and_emergency_calls() {
+    let by_trunk: fn(&mut [Trunk], &mut Vec<Route>) =
+        |trunks, _| trunks[0].policy.application = Some("ivr".into());
+    let by_route: fn(&mut [Trunk], &mut Vec<Route>) = |trunks, routes| {
+        trunks[0].policy.transit = vec!["acme".into()];
+        routes[0].priority = 2;
+        let (name, application) = (Some("ivr".into()), Some("ivr".into()));
+        routes.push(Route { name, application, ..Route::default() });
+    };
+    for change in [by_trunk, by_route] {
+        for (number, expected) in
+            [("+33123", (true, 0)), ("112", (false, 1)), ("+49900", (false, 0))]
+        {
+            let mut world = world_of(routing_with(change));
+            receive(&mut world, CARRIER, &invite(number, ""));
+            let record = world.record();
+            assert_eq!((record.program.is_some(), record.targets.len()), expected, "{number}");
+        }
+    }
+    let mut confined = world_of(routing_with(|trunks, routes| {
+        by_route(trunks, routes);
+        trunks[0].policy.transit.clear();
+    }));
+    assert_eq!(receive(&mut confined, CARRIER, &invite("+33123", "")), Some(403));
+}
+
+#[test]
+fn a_call_to_an_application_is_free_only_within_its_tenant() {
+    let mut world = world_of(without_prices(routing_with(|_, _| {}), "telco"));
+    assert_eq!(receive(&mut world, CARRIER, &invite(IVR, "")), Some(403));
+    assert!(world.record().program.is_none());
+
+    let routing = routing_with(|trunks, _| trunks[0].tenant = "acme".into());
+    let mut world = world_of(without_prices(routing, "acme"));
+    assert_eq!(receive(&mut world, CARRIER, &invite(IVR, "")), None);
+    assert_eq!(world.record().terms().unwrap().decision.pricing, Pricing::Free);
+}
+
+#[test]
+fn a_dialed_party_is_shown_the_screened_caller_and_charged_to_the_application() {
+    let mut world = world_of(routing_with(|trunks, _| {
+        trunks[0].policy.inbound = Rules {
+            caller_ids: Some(["+4422"].into_iter().collect()),
+            default_caller_id: Some("+4422".into()),
+            headers: vec![HeaderAction::Remove("X-Internal".into())],
+            ..Rules::default()
+        };
+    }));
+    receive(&mut world, CARRIER, &invite(IVR, "X-Internal: 1\r\nX-Kept: 2\r\n"));
+    let sent = respond(&mut world, dial("+33123", None)).unwrap();
+    assert!(sent.from().uri.starts_with("sip:+4422@"), "{sent:?}");
+    assert!(values(&sent, "Diversion")[0].contains(IVR), "{sent:?}");
+    assert_eq!([values(&sent, "X-Internal").len(), values(&sent, "X-Kept").len()], [0, 1]);
+    let charge = &world.record().charged()[0].charge;
+    assert_eq!((charge.kind, &*charge.tenant), (TransferKind::Dial, "acme"));
+    // The tenant's CDR has nothing of the carrier's dialog.
+    assert_eq!((&*charge.from, charge.source), ("tel:+4930900", addr(OURS)));
+    assert_eq!(charge.call_id, world.call().to_string());
+}
+
+#[test]
+fn a_withheld_caller_stays_hidden_from_a_dialed_user() {
+    let mut world = world();
+    receive(
+        &mut world,
+        CARRIER,
+        &invite(IVR, "Privacy: id\r\nP-Asserted-Identity: <tel:+4411>\r\n"),
+    );
+    let sent = respond(&mut world, dial("user:alice@example.com", None)).unwrap();
+    assert!(!String::from_utf8_lossy(sent.bytes()).contains("+4411"), "{sent:?}");
+}
+
+#[test]
+fn an_explicit_caller_id_replaces_every_trace_of_the_caller() {
+    let asserted = "P-Asserted-Identity: <tel:+4411>\r\n";
+    for (caller_id, is_allowed) in [(OWN, true), (IVR, true), ("+4930800", false)] {
+        let mut world = world();
+        receive(&mut world, CARRIER, &invite(IVR, asserted));
+        let sent = respond(&mut world, dial("+33123", Some(caller_id)));
+        assert_eq!(sent.is_some(), is_allowed, "{caller_id}");
+        if let Some(sent) = sent {
+            assert!(sent.from().uri.starts_with(&format!("sip:{caller_id}@")), "{sent:?}");
+            assert!(!String::from_utf8_lossy(sent.bytes()).contains("+4411"), "{sent:?}");
+        }
+    }
+}
+
+#[test]
+fn a_route_test_names_the_application() {
+    let mut world = world();
+    let (now, engine) = (world.now, world.take_over());
+    let (from, to) = ("sip:1@c".to_owned(), format!("tel:{IVR}"));
+    let call = TestedCall { from, to, trunk: Some("carrier".into()), ..TestedCall::default() };
+    let found =
+        call.explain(engine, now, Flow::udp(addr(OURS), addr(CARRIER)), &TrunksView::default());
+    assert_eq!(found.rejection, None);
+    let step = "the call is handed to application \"ivr\" of tenant acme".to_owned();
+    assert!(found.steps.contains(&step), "{:?}", found.steps);
+}
