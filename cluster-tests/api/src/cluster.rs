@@ -131,6 +131,11 @@ impl TestCluster {
         Setup { nodes, ..Setup::default() }.start()
     }
 
+    /// Returns the node with this ID.
+    pub fn node(&self, id: usize) -> &TestNode {
+        &self.nodes[id - 1]
+    }
+
     /// Starts two nodes and kills the second.
     pub fn without_quorum() -> Self {
         let mut cluster = Self::of(2);
@@ -170,6 +175,7 @@ impl TestCluster {
     pub fn options(&self) -> AdminOptions {
         AdminOptions {
             api: self.api.clone(),
+            audience: holdline_admin::Audience::Operators,
             metrics: PrometheusBuilder::new().build_recorder().handle(),
             token: TOKEN.try_into().unwrap(),
             metrics_are_open: false,

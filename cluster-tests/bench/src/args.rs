@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// Systems to compare in `load` and `ramp` [default: all that are installed]
     #[arg(long, value_delimiter = ',')]
     pub(crate) systems: Vec<SystemKind>,
-    /// Interleaved repetitions [default: load and billing 5; transports, traces, media and store 3; join 1]
+    /// Interleaved repetitions [default: load and billing 5; transports, traces, events, media and store 3; join 1]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100))]
     pub(crate) runs: Option<u32>,
     /// Length of each run in seconds [default: 6 to 15, depending on the scenario]
@@ -98,6 +98,8 @@ pub(crate) enum Scenario {
     Traces,
     /// The cost of rating and spend limits
     Billing,
+    /// The cost of an event stream and of a webhook, and the delay of events
+    Events,
     /// Memory, cost of new calls and takeover time with many active calls
     Active,
     /// Latency and highest rate with a long round-trip time between the nodes

@@ -1,7 +1,9 @@
 //! Authentication by bearer token (RFC 6750) or client certificate, followed by authorization
 //! ([`Right`]) and audit logging ([`audit`]). A request from the local host needs credentials too,
 //! and a request from a web page is rejected before anything else ([`browser`]).
+//! The Twilio-compatible paths take the credentials of an [`account`] instead.
 
+pub(crate) mod account;
 mod audit;
 pub(crate) mod browser;
 mod caller;
@@ -15,7 +17,7 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use holdline_api::kind::{HttpsRequired, Unauthorized, Unavailable};
+use holdline_api::kind::{Forbidden, HttpsRequired, Unauthorized, Unavailable};
 use holdline_api::{AuditRule, Problem, Right, time};
 use holdline_control::{ClusterApiError, NodeApi};
 use holdline_model::access::{Holder, Sha256Hash};
@@ -24,9 +26,10 @@ use subtle::ConstantTimeEq;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
+use super::audience::{self, Audience, PROBES};
 use super::connection::{ChannelSecurity, ConnectionOwner, RequestSource};
 use super::pool::Pools;
-use super::{AdminOptions, guard, request_span, token};
+use super::{AdminOptions, guard, metered, request_span, token};
 
 pub use caller::Caller;
 
@@ -36,6 +39,8 @@ enum Credential {
     Root,
     /// The digest of a token or certificate, to be looked up in the replicated state.
     Stored { digest: Sha256Hash, is_certificate: bool },
+    /// An Account SID with its auth token.
+    Account(account::Basic),
 }
 
 /// Middleware that authenticates, authorizes and audits a request, and charges it to the caller's
@@ -43,6 +48,7 @@ enum Credential {
 pub(super) async fn check(
     State(options): State<AdminOptions>,
     Extension(pools): Extension<Pools>,
+    Extension(accounts): Extension<account::Accounts>,
     mut request: Request,
     next: Next,
 ) -> Response {
@@ -62,14 +68,18 @@ pub(super) async fn check(
             Err(problem) => problem.into_response(),
         };
     }
-    let matched = request.extensions().get::<MatchedPath>();
-    let right = matched.map(|path| Right::of(request.method(), path.as_str()));
-    let is_change = right.is_some_and(|right| right.audit == AuditRule::Change);
+    let route = request.extensions().get::<MatchedPath>().cloned();
+    let route = route.as_ref().map(MatchedPath::as_str);
+    let right = route.map(|route| match audience::is_twilio(route) {
+        true => account::right(request.method(), route),
+        false => Right::of(request.method(), route),
+    });
+    let is_change = right.is_some_and(|it| matches!(it.audit, AuditRule::Change | AuditRule::Cdr));
     let caller = match credential(&options, &request) {
-        Ok(credential) => identify(api, credential, is_change).await,
+        Ok(credential) => identify((api, &accounts), credential, is_change).await,
         Err(problem) => Err(problem),
     };
-    let caller = match caller {
+    let caller = match caller.and_then(|caller| admit(options.audience, caller)) {
         Ok(caller) => caller,
         Err(problem) => {
             return audit::reject(api, audit::event(api, &request, None), problem).await;
@@ -79,7 +89,7 @@ pub(super) async fn check(
     let holder = caller.holder();
     let owner = request.extensions().get::<Arc<ConnectionOwner>>();
     if let Some(Err(problem)) =
-        owner.map(|owner| owner.charge(caller.digest, &holder, &pools.connections))
+        owner.map(|owner| owner.charge(caller.secret(), &holder, &pools.connections))
     {
         let mut response =
             audit::reject(api, audit::event(api, &request, Some(&caller)), problem).await;
@@ -87,13 +97,19 @@ pub(super) async fn check(
         return response;
     }
     // No route matched, so the fallback responds with 404.
-    let Some(right) = right else { return next.run(request).await };
+    let Some((route, right)) = route.zip(right) else { return next.run(request).await };
     if let Err(problem) = caller.require(right) {
         holdline_metrics::admin_requests_rejected_total("role").increment(1);
         return audit::reject(api, audit::event(api, &request, Some(&caller)), problem).await;
     }
     if let Err(problem) = browser::check_content_type(&request) {
         return problem.into_response();
+    }
+    if let Err((problem, retry_after)) =
+        metered::charge_tenant(&options, caller.tenant.as_ref(), route).await
+    {
+        let response = audit::reject(api, audit::event(api, &request, Some(&caller)), problem);
+        return ([(header::RETRY_AFTER, retry_after)], response.await).into_response();
     }
     let slot = match pools.requests.take(&holder) {
         Ok(slot) => slot,
@@ -116,6 +132,18 @@ pub(super) async fn check(
     response.unwrap_or_else(|_| Problem::from(ClusterApiError::Undecided).into_response())
 }
 
+/// Rejects a caller for all tenants on the customer listener.
+fn admit(audience: Audience, caller: Caller) -> Result<Caller, Problem> {
+    if audience == Audience::Operators || caller.tenant.is_some() {
+        return Ok(caller);
+    }
+    holdline_metrics::admin_requests_rejected_total("role").increment(1);
+    Err(Forbidden::problem(
+        format!("this listener accepts only the tokens of a tenant; {caller}"),
+        "use the admin listener, or a token that was created with --tenant",
+    ))
+}
+
 /// Extracts the request's credential. Tokens are compared by digest, so that timing reveals neither
 /// their content nor their length.
 fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, Problem> {
@@ -128,6 +156,9 @@ fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, P
                 "use https:// on the same port (docs/how-to/remote-api-access.md), and \
                  replace any token that was sent in plaintext",
             ));
+        }
+        (_, authorization) if audience::is_twilio(request.uri().path()) => {
+            return account::Basic::parse(authorization).map(Credential::Account);
         }
         (_, Some(authorization)) => authorization.to_str().unwrap_or_default(),
         (Some(ChannelSecurity::CertifiedNode { fingerprint, not_after }), None) => {
@@ -145,7 +176,9 @@ fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, P
         .1
         .trim();
     let digest: Sha256Hash = Sha256::digest(secret).into();
-    if digest.ct_eq(Sha256::digest(options.token.as_str()).as_slice()).into() {
+    // The customer listener does not even reveal whether a guess of the root token is correct.
+    let is_root = digest.ct_eq(Sha256::digest(options.token.as_str()).as_slice());
+    if options.audience == Audience::Operators && bool::from(is_root) {
         Ok(Credential::Root)
     } else if secret.starts_with(token::PREFIX) {
         Ok(Credential::Stored { digest, is_certificate: false })
@@ -159,12 +192,14 @@ fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, P
 /// A token may just have been created or revoked on another node, so this node catches up first.
 /// Without a quorum it falls back to its local state, except for requests that make changes.
 async fn identify(
-    api: &NodeApi,
+    (api, accounts): (&NodeApi, &account::Accounts),
     credential: Credential,
     is_change: bool,
 ) -> Result<Caller, Problem> {
-    let Credential::Stored { digest, is_certificate } = credential else {
-        return Ok(Caller::root());
+    let (digest, is_certificate) = match credential {
+        Credential::Root => return Ok(Caller::root()),
+        Credential::Account(basic) => return accounts.identify(api, &basic).await,
+        Credential::Stored { digest, is_certificate } => (digest, is_certificate),
     };
     let is_current = match is_change {
         true => api.linearize().await.is_ok(),
@@ -207,6 +242,3 @@ fn unauthorized(detail: &str) -> Problem {
 /// How long a read waits for this node to catch up. It exceeds two intercontinental round trips,
 /// and delays `holdline status` by this much when there is no quorum.
 pub(crate) const CATCH_UP: Duration = Duration::from_millis(750);
-
-/// The paths of the probes, which need no token.
-const PROBES: [&str; 2] = [holdline_api::livez::PATH, holdline_api::readyz::PATH];

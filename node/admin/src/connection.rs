@@ -12,10 +12,11 @@ use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use holdline_api::Problem;
 use holdline_control::NodeApi;
-use holdline_model::Millis;
 use holdline_model::access::{Holder, Sha256Hash};
+use holdline_model::{Millis, Name};
 use holdline_transport::ConnectionPermit;
 use parking_lot::Mutex;
+use sha2::{Digest as _, Sha256};
 
 use crate::pool::{Pool, PoolPermit};
 
@@ -23,8 +24,18 @@ use crate::pool::{Pool, PoolPermit};
 #[derive(Debug)]
 pub(crate) struct ConnectionOwner {
     permit: Arc<ConnectionPermit>,
-    /// The token's digest, which the root token does not have, and its unit of the pool.
-    token: Mutex<Option<(Option<Sha256Hash>, PoolPermit)>>,
+    /// The token, and its unit of the pool.
+    token: Mutex<Option<(PresentedSecret, PoolPermit)>>,
+}
+
+/// What a client has authenticated with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum PresentedSecret {
+    Root,
+    /// A stored token or certificate, by its digest.
+    Token(Sha256Hash),
+    /// The auth token of a tenant, by its digest.
+    AuthToken(Name, Sha256Hash),
 }
 
 impl ConnectionOwner {
@@ -35,13 +46,13 @@ impl ConnectionOwner {
     /// Charges the connection to a token, which protects it from eviction.
     pub(crate) fn charge(
         &self,
-        digest: Option<Sha256Hash>,
+        secret: PresentedSecret,
         holder: &Holder,
         pool: &Pool,
     ) -> Result<(), Problem> {
         let mut token = self.token.lock();
-        if token.as_ref().is_none_or(|(charged, _)| *charged != digest) {
-            *token = Some((digest, pool.take(holder)?));
+        if token.as_ref().is_none_or(|(charged, _)| *charged != secret) {
+            *token = Some((secret, pool.take(holder)?));
             self.permit.mark_trusted();
         }
         Ok(())
@@ -51,12 +62,20 @@ impl ConnectionOwner {
     pub(crate) async fn revoked(&self, api: &NodeApi, channel: ChannelSecurity) {
         loop {
             tokio::time::sleep(REVOCATION_POLL).await;
-            let digest = self.token.lock().as_ref().and_then(|(digest, _)| *digest);
-            let Some(digest) = digest else { continue };
-            let Ok(token) = api.token(digest).await else { continue };
-            let is_outdated = matches!(channel, ChannelSecurity::CertifiedNode { fingerprint, not_after }
-                if fingerprint == digest && not_after <= api.now());
-            if is_outdated || token.is_none_or(|token| token.has_expired(api.now())) {
+            let secret = self.token.lock().as_ref().map(|(secret, _)| secret.clone());
+            let is_revoked = match secret {
+                None | Some(PresentedSecret::Root) => false,
+                Some(PresentedSecret::Token(digest)) => api.token(digest).await.is_ok_and(|token| {
+                    let is_outdated = matches!(channel, ChannelSecurity::CertifiedNode { fingerprint, not_after }
+                        if fingerprint == digest && not_after <= api.now());
+                    is_outdated || token.is_none_or(|token| token.has_expired(api.now()))
+                }),
+                Some(PresentedSecret::AuthToken(tenant, digest)) => {
+                    let token = api.tenants().stored_auth_token(&tenant).await;
+                    token.is_ok_and(|it| it.map(|it| Sha256::digest(it).into()) != Some(digest))
+                }
+            };
+            if is_revoked {
                 return holdline_metrics::admin_connections_revoked_total().increment(1);
             }
         }

@@ -133,7 +133,7 @@ fn add_roles(path: &str, item: &mut PathItem) {
         let access = serde_json::json!({
             "roles": right.roles,
             "one_tenant": right.scope == TenantScope::OwnTenant,
-            "audited": right.audit != AuditRule::Never,
+            "audited": !matches!(right.audit, AuditRule::Never | AuditRule::Cdr),
         });
         operation.extensions.get_or_insert_default().insert("x-access".to_owned(), access);
     }

@@ -6,7 +6,7 @@
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::kind::{
@@ -29,21 +29,16 @@ pub(super) async fn check(
     // These can be repeated safely, and their requests and responses must not be stored.
     let is_exempt =
         ["/v1/route-tests", "/v1/privacy/"].iter().any(|it| request.uri().path().starts_with(it));
-    let changes = request.method() == Method::POST && !is_exempt;
-    let (true, Some(key), Some(caller)) =
-        (changes, request.headers().get(KEY), request.extensions().get::<Caller>())
-    else {
+    // A call's key is committed in the entry that admits the call.
+    let path = request.uri().path();
+    let is_call = path == holdline_api::create_call::PATH
+        || (crate::audience::is_twilio(path) && path.ends_with("/Calls.json"));
+    let changes = request.method() == Method::POST && !is_exempt && !is_call;
+    let key = if changes { key(request.headers())? } else { None };
+    let (Some(key), Some(caller)) = (key, request.extensions().get::<Caller>()) else {
         return Ok(next.run(request).await);
     };
-    if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
-        let detail = format!(
-            "the Idempotency-Key is {} bytes long; it must be 1 to {MAX_KEY_BYTES}",
-            key.len()
-        );
-        return Err(BadRequest::problem(detail, "use a UUID"));
-    }
-    let key =
-        IdempotencyRecord::key(&caller.name, caller.role, caller.tenant.as_deref(), key.as_bytes());
+    let key = IdempotencyRecord::key(&caller.name, caller.role, caller.tenant.as_deref(), key);
     let (head, body) = request.into_parts();
     let limit = options.limits.config_bytes;
     let body = to_bytes(body, limit).await.map_err(|_| guard::too_large(limit))?;
@@ -54,6 +49,20 @@ pub(super) async fn check(
         state: AttemptState::InProgress,
     };
     once(options, key, claim, Request::from_parts(head, body.into()), next).await
+}
+
+/// Returns the request's key, if it has one.
+pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, Problem> {
+    match headers.get(KEY).map(HeaderValue::as_bytes) {
+        Some(key) if !(1..=MAX_KEY_BYTES).contains(&key.len()) => {
+            let detail = format!(
+                "the Idempotency-Key is {} bytes long; it must be 1 to {MAX_KEY_BYTES}",
+                key.len()
+            );
+            Err(BadRequest::problem(detail, "use a UUID"))
+        }
+        key => Ok(key),
+    }
 }
 
 async fn once(

@@ -4,10 +4,12 @@
 //! an HTTP/1.1 server ([`AdminServer`]). The endpoints and their types are declared in `node/api`.
 //! It holds no cluster state; all of that comes from the [`NodeApi`] of `node/control`.
 //!
-//! Invariants: every error is `application/problem+json` (RFC 9457) with a cause and a next step.
+//! Invariants: every error is `application/problem+json` (RFC 9457) with a cause and a next step,
+//! except in the Twilio-compatible API (`twilio`).
 //! Only the probes, and optionally `/metrics`, are served without a token. Connections, requests
 //! and bodies are bounded by [`AdminLimits`], and no token or tenant can use up a [`Pool`].
 
+mod audience;
 mod auth;
 mod connection;
 mod consistency;
@@ -22,9 +24,11 @@ mod request_span;
 mod routes;
 mod server;
 pub mod token;
+mod twilio;
 mod version;
 mod view;
 
+pub use audience::Audience;
 pub use auth::Caller;
 pub use auth::browser::is_address_or_localhost;
 pub use auth::session::{Person, Sessions};
@@ -47,6 +51,8 @@ use metrics_exporter_prometheus::PrometheusHandle;
 pub struct AdminOptions {
     /// Access to the cluster.
     pub api: Arc<NodeApi>,
+    /// The clients that the listener is for.
+    pub audience: Audience,
     /// Renders `/metrics`.
     pub metrics: PrometheusHandle,
     /// The `root` token, which has all permissions.

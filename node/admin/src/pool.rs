@@ -106,6 +106,7 @@ pub(crate) struct Pools {
     pub(crate) requests: Pool,
     pub(crate) queries: Pool,
     pub(crate) exports: Pool,
+    pub(crate) streams: Pool,
     pub(crate) backups: Pool,
     /// Held while an export reads a page, so that all exports together use at most one core.
     pub(crate) export_turn: Arc<tokio::sync::Mutex<()>>,
@@ -119,6 +120,8 @@ impl Pools {
             requests: Pool::new("requests", limits.requests),
             queries: Pool::new("queries", limits.queries),
             exports: Pool::new("exports", limits.exports),
+            // Streams never end, so they may hold only half of those connections.
+            streams: Pool::new("streams", limits.connections / 4),
             backups: Pool::new("backups", 1),
             export_turn: Arc::default(),
         }

@@ -13,7 +13,8 @@ use super::guard;
 use super::params::shortened;
 use super::pool::Pools;
 use super::{
-    AdminOptions, auth, consistency, handler, idempotency, metered, request_span, version, view,
+    AdminOptions, audience, auth, consistency, handler, idempotency, metered, request_span, twilio,
+    version, view,
 };
 
 /// Returns the admin API as a service.
@@ -24,8 +25,9 @@ pub fn router(options: AdminOptions) -> Router {
     });
     let [local_endpoints, linearizable_endpoints] = ENDPOINTS.clone();
     let largest = DefaultBodyLimit::max(options.limits.config_bytes);
-    let linearizable_endpoints =
-        linearizable_endpoints.route_layer(from_fn_with_state(options.clone(), consistency::check));
+    let linearizable_endpoints = linearizable_endpoints
+        .merge(twilio::router())
+        .route_layer(from_fn_with_state(options.clone(), consistency::check));
     // Probes are merged outside the request limits, so that they never wait behind a slow request.
     local_endpoints
         .route_layer(from_fn(consistency::ignore))
@@ -42,6 +44,9 @@ pub fn router(options: AdminOptions) -> Router {
         .layer(Extension(handler::deck_import::FileImports::default()))
         .layer(from_fn_with_state(version::DEPRECATED, version::add_headers))
         .layer(from_fn_with_state(options.clone(), auth::check))
+        .layer(from_fn_with_state(options.audience, audience::restrict))
+        .layer(from_fn(twilio::convert_problems))
+        .layer(Extension(auth::account::Accounts::default()))
         .layer(Extension(Pools::new(options.limits)))
         .layer(from_fn(request_span::run))
         .with_state(options)

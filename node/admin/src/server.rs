@@ -42,8 +42,10 @@ pub struct AdminServer {
 #[derive(Debug, thiserror::Error)]
 pub enum AdminServerError {
     /// The address is in use, or does not belong to this host.
-    #[error("admin.listen: cannot listen on {address}: {source}; {}", next_step(.source))]
+    #[error("{section}.listen: cannot listen on {address}: {source}; {}", next_step(.source))]
     Listen {
+        /// The listener's section in the node file.
+        section: &'static str,
         /// The configured address.
         address: SocketAddr,
         /// The operating system's error.
@@ -77,12 +79,13 @@ impl AdminServer {
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Result<Self, AdminServerError> {
-        let failed = |source| AdminServerError::Listen { address: listen, source };
+        let section = options.audience.section();
+        let failed = |source| AdminServerError::Listen { section, address: listen, source };
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let router = around(router(options.clone()));
         tasks.spawn(accept(listener, router, options, tasks.clone(), stop));
-        tracing::info!(event = "admin.listening", %address, "admin API listening");
+        tracing::info!(event = "admin.listening", %address, section, "admin API listening");
         Ok(Self { address })
     }
 
@@ -102,7 +105,7 @@ async fn accept(
 ) {
     let limits = options.limits;
     let quota = QuotaOptions {
-        name: "admin",
+        name: options.audience.section(),
         total: limits.connections,
         per_source: limits.connections,
         unauthenticated_timeout: limits.head_timeout,

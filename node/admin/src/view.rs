@@ -24,9 +24,12 @@ use axum::http::{Method, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::kind::{Forbidden, StateUnreadable};
-use holdline_api::{CallDetailView, CallView, CdrView, LegView, MEDIA_TYPE, Problem};
+use holdline_api::{
+    CallDetailView, CallView, CdrView, EventView, LegView, MEDIA_TYPE, Problem, number_of,
+};
 use holdline_control::ClusterApiError;
 use holdline_model::access::AccessRole;
+use holdline_model::event::Event;
 use holdline_model::{
     CallCriteria, CallRecord, Cdr, EndReason, LegId, Name, RouteDecision, Side, SlotRecord, Target,
 };
@@ -40,7 +43,7 @@ use utoipa::ToSchema;
 
 use self::filter::Schema;
 use crate::params::{self, shortened};
-use crate::{AdminOptions, Caller};
+use crate::{AdminOptions, Caller, audience};
 
 /// What a request's token sees. The default sees everything.
 #[derive(Clone, Debug, Default)]
@@ -52,8 +55,33 @@ pub(crate) struct View {
 
 #[derive(Debug)]
 struct TenantFilter {
+    name: Name,
     own_trunks: BTreeSet<Name>,
     schemas: Schema,
+}
+
+/// The tenants that take part in a call.
+#[derive(Clone, Copy, Debug)]
+struct Tenancy<'a> {
+    tenant: &'a Name,
+    /// The tenant whose application runs the call.
+    program: Option<&'a Name>,
+    decision: Option<&'a RouteDecision>,
+}
+
+impl<'a> From<&'a CallRecord> for Tenancy<'a> {
+    fn from(record: &'a CallRecord) -> Self {
+        let program = record.program.as_ref().map(|it| &it.tenant);
+        let decision = record.terms().map(|it| &it.decision);
+        Self { tenant: &record.admission.tenant, program, decision }
+    }
+}
+
+impl<'a> From<&'a Cdr> for Tenancy<'a> {
+    fn from(cdr: &'a Cdr) -> Self {
+        let program = cdr.details.program.as_ref().map(|it| &it.tenant);
+        Self { tenant: &cdr.tenant, program, decision: cdr.decision.as_ref() }
+    }
 }
 
 /// Middleware that rejects filters on hidden fields, and applies the view to the response.
@@ -65,7 +93,8 @@ pub(super) async fn check(
     let caller = request.extensions().get::<Caller>();
     let view = caller.map(|caller| View::new(&options, openapi, caller)).unwrap_or_default();
     request.extensions_mut().insert(view.clone());
-    if view.is_complete() {
+    // The Twilio handlers build their responses from values that they have passed through the view.
+    if view.is_complete() || audience::is_twilio(request.uri().path()) {
         return next.run(request).await;
     }
     let method = match request.method() {
@@ -83,10 +112,15 @@ pub(super) async fn check(
 }
 
 impl View {
-    fn new(options: &AdminOptions, openapi: &'static LazyLock<Value>, caller: &Caller) -> Self {
+    pub(crate) fn new(
+        options: &AdminOptions,
+        openapi: &'static LazyLock<Value>,
+        caller: &Caller,
+    ) -> Self {
         let tenant = caller.tenant.as_ref().map(|tenant| {
             let schemas = Schema::root(LazyLock::force(openapi));
-            Arc::new(TenantFilter { own_trunks: options.api.trunks_of(tenant), schemas })
+            let own_trunks = options.api.trunks_of(tenant);
+            Arc::new(TenantFilter { name: tenant.clone(), own_trunks, schemas })
         });
         Self { tenant, masks_numbers: caller.role == AccessRole::Support }
     }
@@ -151,14 +185,22 @@ impl View {
         }
         self.hide_hosts([&mut shown.from, &mut shown.to], &cdr.trunk_in, cdr.decision.as_ref());
         self.hide_cause(shown.status, &mut shown.cause);
+        if self.is_other(cdr.details.program.as_ref().map(|it| &it.tenant)) {
+            (shown.application, shown.metadata) = (None, None);
+        }
+        shown.metadata.take_if(|_| self.masks_numbers);
         self.show(shown)
     }
 
-    /// Returns the summary of a call as the token sees it.
-    pub(crate) fn call(&self, record: &CallRecord, slot: Option<&SlotRecord>) -> CallView {
+    /// Returns the summary of a call as the token sees it. `cdrs` are those of an ended call.
+    pub(crate) fn call(
+        &self,
+        record: &CallRecord,
+        slot: Option<&SlotRecord>,
+        cdrs: &[Cdr],
+    ) -> CallView {
         let mut shown = CallView::new(record, slot);
-        let decision = record.terms().map(|it| &it.decision);
-        self.hide_hosts([&mut shown.from, &mut shown.to], &shown.trunk_in, decision);
+        self.summary(&mut shown, record.into(), cdrs);
         shown
     }
 
@@ -166,33 +208,63 @@ impl View {
     pub(crate) fn call_details(
         &self,
         record: &CallRecord,
-        mut shown: CallDetailView,
+        shown: CallDetailView,
+        cdrs: &[Cdr],
     ) -> CallDetailView {
-        // After a transfer, and in an originated call, the caller is a party that the switch dialed.
+        let own = cdrs.iter().find(|cdr| cdr.details.kind.is_none());
+        let mut shown = shown.with_quality(own.and_then(|cdr| cdr.details.media.as_deref()));
+        // After a transfer, and in a call that the API placed, the caller is a party that the switch
+        // dialed.
         if self.is_for_tenant() && record.end_leg(Side::Caller) != Some(LegId::Inbound) {
             shown.caller = LegView::default();
         }
-        self.details(shown, record.terms().map(|it| &it.decision))
+        self.details(shown, record.into(), cdrs)
     }
 
-    /// Returns the details of a call of which only the CDR remains.
-    pub(crate) fn ended_call(&self, cdr: &Cdr) -> CallDetailView {
-        self.details(CallDetailView::from(cdr), cdr.decision.as_ref())
+    /// Returns the details of a call of which only `cdrs` remain. `own` is the call's own CDR.
+    pub(crate) fn ended_call(&self, own: &Cdr, cdrs: &[Cdr]) -> CallDetailView {
+        self.details(CallDetailView::from(own), own.into(), cdrs)
     }
 
-    fn details(
-        &self,
-        mut shown: CallDetailView,
-        decision: Option<&RouteDecision>,
-    ) -> CallDetailView {
-        if !self.shows_caller(&shown.call.trunk_in, decision) {
+    fn details(&self, mut shown: CallDetailView, of: Tenancy<'_>, cdrs: &[Cdr]) -> CallDetailView {
+        if self.is_other(Some(of.tenant)) || !self.shows_caller(&shown.call.trunk_in, of.decision) {
             shown.caller = LegView::default();
         }
-        self.hide_hosts([&mut shown.call.from, &mut shown.call.to], &shown.call.trunk_in, decision);
+        shown.script.take_if(|_| self.is_other(of.program));
+        self.summary(&mut shown.call, of, cdrs);
         if let Some(end) = &mut shown.end {
             self.hide_cause(end.status, &mut end.cause);
         }
         shown
+    }
+
+    /// A call that one tenant sends to another's application is shown to both, and neither sees the
+    /// other's part.
+    fn summary(&self, shown: &mut CallView, of: Tenancy<'_>, cdrs: &[Cdr]) {
+        let own = self.tenant.as_ref().map(|it| &it.name);
+        let payer = own.or(of.program).unwrap_or(of.tenant);
+        shown.settle(cdrs, payer);
+        self.hide_hosts([&mut shown.from, &mut shown.to], &shown.trunk_in, of.decision);
+        if self.is_other(Some(of.tenant)) {
+            let uri = |party: &str| format!("sip:{}@hidden.invalid", number_of(party));
+            (shown.from, shown.to) = (uri(&shown.calling_party), uri(&shown.called_party));
+            (shown.tenant, shown.trunk_in) = (payer.to_string(), String::new());
+        }
+        let hides_program = self.is_other(of.program);
+        if hides_program || of.program.is_none() {
+            shown.calling_party = number_of(&shown.from).to_owned();
+            shown.called_party = number_of(&shown.to).to_owned();
+            shown.application = None;
+        }
+        // Metadata may identify a person in any form, so masking its digits is not enough.
+        if hides_program || self.masks_numbers {
+            shown.metadata.clear();
+        }
+    }
+
+    /// Returns whether the view is that of another tenant than this one.
+    fn is_other(&self, tenant: Option<&Name>) -> bool {
+        self.tenant.as_ref().zip(tenant).is_some_and(|(own, tenant)| own.name != *tenant)
     }
 
     /// Hides the hosts in the calling and called URIs, unless the tenant's own caller wrote them.
@@ -211,6 +283,13 @@ impl View {
         } else if self.is_for_tenant() && decision.is_some_and(|it| it.is_redirected) {
             hide_host(to);
         }
+    }
+
+    /// Returns an event as the token sees it.
+    pub(crate) fn event(&self, event: &Event) -> Result<EventView, ClusterApiError> {
+        let mut shown = EventView::of(event);
+        shown.data.metadata.take_if(|_| self.masks_numbers);
+        self.show(shown)
     }
 
     /// Returns a ladder as the token sees it.
@@ -241,14 +320,11 @@ impl View {
 
     /// Reduces a cause to our own fixed text. A peer's reason phrase, and the names of rules and
     /// limits, may identify a carrier.
-    fn hide_cause(&self, status: u16, cause: &mut String) {
+    pub(crate) fn hide_cause(&self, status: u16, cause: &mut String) {
         if !self.is_for_tenant() {
             return;
         }
-        let fixed = EndReason::ALL.iter().find_map(|it| match it.text().split_once('<') {
-            Some((start, _)) => cause.starts_with(start).then(|| format!("{start}(hidden)")),
-            None => (it.text() == cause.as_str()).then(|| cause.clone()),
-        });
+        let fixed = EndReason::fixed_text(cause);
         *cause = fixed.unwrap_or_else(|| reason_phrase(status).to_owned());
     }
 
@@ -334,7 +410,7 @@ impl<S: Send + Sync> FromRequestParts<S> for View {
 
 /// Keeps only the user part of a URI that a carrier or another tenant has written.
 fn hide_host(uri: &mut String) {
-    let user = if has_user(uri) { holdline_api::number_of(uri) } else { "anonymous" };
+    let user = if has_user(uri) { number_of(uri) } else { "anonymous" };
     *uri = format!("sip:{user}@hidden.invalid");
 }
 

@@ -4,11 +4,13 @@
 use holdline_guard::{BanReason, SourceLimitCause, TopDimension};
 use holdline_model::access::{AccessRole, AuditKind};
 use holdline_model::alarm::Severity;
+use holdline_model::program::{CallStatus, Origin};
 use holdline_model::{
     CancelCause, Disposition, HangupBy, NodeRole, Phase, Relocation, StirResult, TransferReason,
     Transport,
 };
 use holdline_routing::Reachability;
+use holdline_twiml::twilio::direction;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
@@ -44,6 +46,8 @@ enums! {
     BanExtent = ["new", "all"];
     CallPhase = [Phase::Inviting, Phase::Answered, Phase::Confirmed, Phase::Finished]
         .map(phase);
+    CallStatusName = CallStatus::ALL.map(CallStatus::as_str);
+    CallDirection = [Origin::Inbound, Origin::Api].map(direction);
     CdrDisposition = [
         Disposition::Answered,
         Disposition::NoAnswer,
@@ -53,8 +57,8 @@ enums! {
     ].map(Disposition::as_str);
     CdrRating = ["rated", "free", "unpriced", "no_deck"];
     RecordType = ["cdr", "interim"];
-    CdrKind = ["call", "transfer", "forward"];
-    CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced, CancelCause::AddressLost].map(cancel_reason);
+    CdrKind = ["call", "transfer", "forward", "dial"];
+    CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced, CancelCause::AddressLost, CancelCause::Redirected].map(cancel_reason);
     HangupSide = [
         HangupBy::Caller,
         HangupBy::Callee,
@@ -98,5 +102,6 @@ pub(crate) const fn cancel_reason(cause: CancelCause) -> &'static str {
         CancelCause::Admin => "admin",
         CancelCause::Replaced => "replaced",
         CancelCause::AddressLost => "address_lost",
+        CancelCause::Redirected => "redirected",
     }
 }

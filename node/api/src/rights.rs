@@ -34,6 +34,9 @@ pub enum AuditRule {
     /// Like `Change`, but the intent is only spooled, because the endpoint must work without a
     /// quorum.
     Urgent,
+    /// The request places a call, whose CDR is its record. Only a rejection is logged, so that a
+    /// call costs no further commit.
+    Cdr,
 }
 
 impl Right {

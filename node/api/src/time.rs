@@ -6,7 +6,7 @@ use std::ops::Deref;
 use holdline_model::Millis;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use time::format_description::well_known::{Rfc2822, Rfc3339};
 use utoipa::ToSchema;
 
 /// A time: RFC 3339 in UTC with milliseconds.
@@ -45,6 +45,13 @@ pub fn format(at: Millis) -> Timestamp {
         clock.second(),
         clock.millisecond()
     ))
+}
+
+/// Formats a time as RFC 2822, which Twilio uses. A time after the year 9999 yields an empty text.
+#[must_use]
+pub fn rfc2822(at: Millis) -> String {
+    let time = OffsetDateTime::from_unix_timestamp((at.0 / 1_000).cast_signed());
+    time.ok().and_then(|it| it.format(&Rfc2822).ok()).unwrap_or_default()
 }
 
 /// Parses RFC 3339 with any offset, a date (as midnight UTC), or Unix milliseconds. Returns `None`

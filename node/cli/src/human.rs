@@ -56,6 +56,11 @@ pub(super) fn now() -> Millis {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().into()
 }
 
+/// Returns an idempotency key for a request that the user has not given one.
+pub(super) fn random_key() -> String {
+    format!("{:x}-{:x}", now().0, getrandom::u64().unwrap_or_default())
+}
+
 /// Returns the user part of a URI, or the host if there is none.
 pub(super) fn user(uri: &str) -> String {
     holdline_api::number_of(uri).to_owned()

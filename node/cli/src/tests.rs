@@ -1,6 +1,7 @@
 //! Runs whole commands against real nodes in this process, and checks their output and exit codes.
 
 mod audit;
+mod call_control;
 mod console;
 mod consumers;
 mod deck;
@@ -147,6 +148,7 @@ fn call_show_prints_legs_owners_and_deadline() {
     let expected = cluster.fill_in(&format!(
         "\
 call       {call}
+status     in-progress, inbound
 state      confirmed, step *
 tenant     default
 from       sip:alice@office.example

@@ -8,6 +8,7 @@
 //! response repeats a password that the user entered.
 
 mod access;
+mod call;
 mod config;
 mod deck;
 mod field;
@@ -40,6 +41,7 @@ pub(crate) enum Form {
     Rollback,
     Resource(Resource),
     RouteTest,
+    Transfer,
     Suspend,
     TopUp,
     Number,
@@ -52,6 +54,7 @@ pub(crate) enum Form {
 
 /// The path of each form's page. Its first segment is the page's entry in the navigation.
 const FORMS: &[(&str, Form)] = &[
+    ("calls/transfer", Form::Transfer),
     ("config/edit", Form::Config),
     ("config/rollback", Form::Rollback),
     ("tenants/edit", Form::Resource(Resource::Tenant)),
@@ -217,6 +220,7 @@ impl Form {
             Self::Config | Self::Rollback => api::set_config::ENDPOINT,
             Self::Resource(resource) => resource.endpoint(),
             Self::RouteTest => api::test_route::ENDPOINT,
+            Self::Transfer => api::transfer_call::ENDPOINT,
             Self::Suspend => api::suspend_tenant::ENDPOINT,
             Self::TopUp => api::top_up::ENDPOINT,
             Self::Number => api::put_number::ENDPOINT,
@@ -234,6 +238,7 @@ impl Form {
             Self::Rollback => Ok(config::rollback_layout(name)),
             Self::Resource(resource) => resource.layout(user, name).await,
             Self::RouteTest => Ok(route_test::layout(name)),
+            Self::Transfer => Ok(call::transfer_layout(name)),
             Self::Suspend => Ok(tenant::suspension_layout(name)),
             Self::TopUp => Ok(tenant::top_up_layout(name)),
             Self::Number => number::layout(user, name).await,
@@ -268,6 +273,7 @@ impl Form {
             Self::Config | Self::Rollback => config::submit_document(user, draft).await,
             Self::Resource(resource) => resource.submit(user, draft).await,
             Self::RouteTest => route_test::submit(user, draft).await,
+            Self::Transfer => call::transfer(user, draft).await,
             Self::Suspend => tenant::suspend(user, draft).await,
             Self::TopUp => tenant::top_up(user, draft).await,
             Self::Number => number::submit(user, draft).await,

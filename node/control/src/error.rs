@@ -52,6 +52,12 @@ pub enum ClusterApiError {
         /// The unreachable node.
         owner: NodeId,
     },
+    /// The call may have been placed, or may still be placed.
+    #[error("no quorum has confirmed the call in time, so it may or may not be placed")]
+    CallUndecided,
+    /// The order may or may not take effect.
+    #[error("the owner of call {0} has not confirmed the change in time")]
+    OrderUndecided(CallId),
     /// The replicated state could not be read.
     #[error("cannot read the replicated state: {0}")]
     Unreadable(#[source] Box<dyn std::error::Error + Send + Sync>),

@@ -12,13 +12,14 @@
 //! | [`health`] | evaluates status: readiness, alarm conditions and the health verdict |
 //! | `initial_config` | commits the first cluster configuration |
 //! | `key_rotation` | rotates the cluster key |
-//! | `outbox`, `sinks` | deliver alarms and CDRs to the outside |
+//! | `outbox`, `sinks`, `webhooks` | deliver alarms, CDRs and events to the outside |
 //! | `plan` | checks a configuration change: rights, names and destructive effects |
 //! | `queries`, `query_handlers` | the queries between nodes |
 //! | `leader` | the leader's tasks |
 //! | [`raft_timing`], `round_trips` | measure round-trip times and tune Raft's timeouts to them |
 //! | [`reencrypt`], [`scrub`] | background passes over the store |
 //! | `status` | the status of a node and of the cluster |
+//! | `takeover_events` | reports the calls that this node has taken over |
 //! | `start` | starts all of the above |
 
 pub mod active_config;
@@ -45,12 +46,15 @@ mod sinks;
 mod start;
 mod status;
 mod suspended_calls;
+mod takeover_events;
+mod webhooks;
 
 pub use admin_backend::{
-    ActiveDeck, BalanceApi, CallFilter, CallQuery, CursorApi, DeckUpload, DeckVersionApi,
+    ActiveDeck, ApplicationApi, BalanceApi, CallFilter, CallQuery, CdrSearchApi, CursorApi, DeckUpload, DeckVersionApi,
     ImportedRates, KeyGrant, KeyRequest, NodeApi, NumberApi, Page, PersonalData, PrivacyApi,
-    PrivacyCursor, ProtectionApi, SummaryApi, TenantApi, is_join_token,
+    PrivacyCursor, ProtectionApi, SummaryApi, TenantApi, WebhookApi, is_join_token,
 };
+pub use admin_backend::{EventBatch, EventReader, StreamStart};
 pub use drain::drain;
 pub use error::ClusterApiError;
 pub use holdline_routing::numbers::{

@@ -1,5 +1,5 @@
 //! The outbox: delivers committed records to destinations outside the cluster, in order and at least
-//! once. Alarm receivers and CDR sinks are its [`Feed`]s.
+//! once. Alarm receivers, CDR sinks, webhooks and status callbacks are its [`Feed`]s.
 //!
 //! Invariant: a cursor is committed only after the destination has accepted the records before it.
 //!
@@ -51,6 +51,11 @@ pub(crate) trait Feed: Send + 'static {
 
     /// Commits the cursor.
     async fn commit(&mut self, position: Self::Position) -> Result<(), Failure>;
+
+    /// Waits between two rounds that succeed. A feed that is notified of new records ends it early.
+    async fn idle(&mut self, pause: Duration) {
+        tokio::time::sleep(pause).await;
+    }
 }
 
 /// Why a round of delivery ended early.
@@ -85,6 +90,9 @@ pub(crate) enum DeliveryState {
 pub(crate) enum FeedKind {
     Receiver,
     Sink,
+    Webhook,
+    /// The status callbacks of a tenant.
+    Callbacks,
 }
 
 /// The deliveries of this node.
@@ -94,10 +102,11 @@ pub(crate) struct Outbox {
 }
 
 /// What the deliveries run on.
-pub(crate) struct OutboxContext {
+pub(crate) struct OutboxContext<S = ActiveConfig> {
     pub(crate) raft: RaftHandle,
     pub(crate) tasks: TaskTracker,
-    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    /// What determines the destinations.
+    pub(crate) config: watch::Receiver<Arc<S>>,
 }
 
 impl Outbox {
@@ -110,11 +119,11 @@ impl Outbox {
 
     /// Runs a feed for each configured destination while this node is the leader. A new term, or a
     /// change of the destination's settings, starts a new feed.
-    pub(crate) async fn run<C: Clone + PartialEq + Send, F: Feed>(
+    pub(crate) async fn run<S: Send + Sync, C: Clone + PartialEq + Send, F: Feed>(
         &self,
-        OutboxContext { raft, tasks, mut config }: OutboxContext,
+        OutboxContext { raft, tasks, mut config }: OutboxContext<S>,
         kind: FeedKind,
-        configured: impl Fn(&ActiveConfig) -> Vec<(Name, C)> + Send,
+        configured: impl Fn(&S) -> Vec<(Name, C)> + Send,
         feed: impl Fn(C) -> F + Send,
     ) {
         let mut leadership = raft.leadership();
@@ -124,13 +133,13 @@ impl Outbox {
                 let now = leadership.borrow_and_update();
                 (now.is_me, now.term)
             };
-            let mut wanted = configured(&config.borrow_and_update());
-            wanted.retain(|_| is_leader);
+            let mut wanted = BTreeMap::from_iter(configured(&config.borrow_and_update()));
+            wanted.retain(|_, _| is_leader);
             running.retain(|name, (since, settings, _)| {
-                *since == term && wanted.iter().any(|it| it.0 == *name && it.1 == *settings)
+                *since == term && wanted.get(name) == Some(&*settings)
             });
             self.states.lock().retain(|it, _| it.0 != kind || running.contains_key(&it.1));
-            wanted.retain(|(name, _)| !running.contains_key(name));
+            wanted.retain(|name, _| !running.contains_key(name));
             for (name, settings) in wanted {
                 let (state, observer) = watch::channel(DeliveryState::Starting);
                 self.states.lock().insert((kind, name.clone()), observer);
@@ -153,7 +162,7 @@ impl Outbox {
 
 /// The right to deliver.
 #[async_trait]
-trait Fence: Send + Sync + 'static {
+pub(crate) trait Fence: Send + Sync + 'static {
     /// Succeeds if the right still holds, and this node has applied all earlier commits.
     async fn confirm(&self) -> Result<(), Failure>;
 }
@@ -175,7 +184,7 @@ impl Fence for Term {
 }
 
 /// Delivers to one destination until the task is canceled.
-async fn deliver(
+pub(crate) async fn deliver(
     mut feed: impl Feed,
     fence: impl Fence,
     (kind, name): (FeedKind, Name),
@@ -189,7 +198,8 @@ async fn deliver(
                     info!(event = "outbox.delivery_resumed", ?kind, %name, "delivery works again");
                 }
                 state.send_replace(DeliveryState::Working);
-                pause
+                feed.idle(pause).await;
+                continue;
             }
             Err(Failure::Cluster(error)) => {
                 debug!(?kind, %name, %error, "delivery waits for the cluster");

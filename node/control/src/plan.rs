@@ -398,28 +398,37 @@ fn check_names(
     Ok(effects)
 }
 
-/// Describes the numbers whose trunk or tenant is removed. A renamed trunk counts, because numbers
-/// refer to its name.
+/// Describes the numbers whose trunk, application or tenant is removed. A renamed one counts, because
+/// numbers refer to its name.
 fn orphaned_numbers(old: &SharedConfig, new: &SharedConfig, numbers: &NumberTable) -> Vec<String> {
-    let trunks = |config: &SharedConfig| -> BTreeSet<_> {
-        config.trunks.iter().map(|it| (it.name.clone(), it.tenant.clone())).collect()
+    let targets = |config: &SharedConfig| -> BTreeSet<_> {
+        let trunks = config.trunks.iter().map(|it| ("trunk", it.name.clone(), it.tenant.clone()));
+        let applications = config.applications.iter();
+        let applications =
+            applications.map(|(name, it)| ("application", name.clone(), it.tenant.clone()));
+        trunks.chain(applications).collect()
     };
-    let (trunks, tenants) =
-        (&trunks(old) - &trunks(new), &old.defined_names().tenants - &new.defined_names().tenants);
-    if trunks.is_empty() && tenants.is_empty() {
+    let (targets, tenants) = (
+        &targets(old) - &targets(new),
+        &old.defined_names().tenants - &new.defined_names().tenants,
+    );
+    if targets.is_empty() && tenants.is_empty() {
         return Vec::new();
     }
-    let (mut by_trunk, mut by_tenant) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+    let (mut by_target, mut by_tenant) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
     for NumberEntry { range, tenant, target } in numbers.entries() {
         *by_tenant.entry(tenant).or_default() += range.count();
-        if let NumberTarget::Trunk(name) = target {
-            *by_trunk.entry((name, tenant)).or_default() += range.count();
-        }
+        let key = match target {
+            NumberTarget::Trunk(name) => ("trunk", name, tenant),
+            NumberTarget::Application(name) => ("application", name, tenant),
+            NumberTarget::User(_) | NumberTarget::Pbx(_) | NumberTarget::Number(_) => continue,
+        };
+        *by_target.entry(key).or_default() += range.count();
     }
-    let of_trunks = trunks.iter().filter_map(|(name, tenant)| {
-        let count = by_trunk.get(&(name.as_str().into(), tenant.as_str()))?;
+    let of_targets = targets.iter().filter_map(|(kind, name, tenant)| {
+        let count = by_target.get(&(*kind, name.as_str().into(), tenant.as_str()))?;
         Some(format!(
-            "takes trunk \"{name}\" from tenant \"{tenant}\": calls to its {count} numbers fail \
+            "takes {kind} \"{name}\" from tenant \"{tenant}\": calls to its {count} numbers fail \
              until they are rerouted"
         ))
     });
@@ -427,7 +436,7 @@ fn orphaned_numbers(old: &SharedConfig, new: &SharedConfig, numbers: &NumberTabl
         let count = by_tenant.get(name.as_str())?;
         Some(format!("removes tenant \"{name}\", which still owns {count} numbers"))
     });
-    of_trunks.chain(of_tenants).collect()
+    of_targets.chain(of_tenants).collect()
 }
 
 /// Describes the decks that lose more prefixes than a carrier's routine update removes.

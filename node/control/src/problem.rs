@@ -77,6 +77,15 @@ impl From<ClusterApiError> for Problem {
                 detail,
                 "retry in a second; if the node is down, another node takes the call over",
             ),
+            ClusterApiError::CallUndecided => Unavailable::problem(
+                detail,
+                "retry with the same Idempotency-Key, which places the call at most once; without \
+                 a key, first look for the call in GET /v1/calls",
+            ),
+            ClusterApiError::OrderUndecided(_) => OutcomeUnknown::problem(
+                detail,
+                "check with GET /v1/calls/{id} whether the change took effect, then retry",
+            ),
             ClusterApiError::Unreadable(_) => StateUnreadable::problem(
                 detail,
                 "check this node's log and disk; use another node meanwhile",

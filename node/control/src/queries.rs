@@ -6,7 +6,9 @@ use std::io;
 use holdline_api::{FindingView, NodeReportView, TestCallBody, TestCallView};
 use holdline_cluster::forward::Query;
 use holdline_model::privacy::PersonalNumber;
+use holdline_model::program::CallError;
 use holdline_model::{CallId, Name, NodeId};
+use holdline_switch::call_requests::CallRequest;
 use holdline_trace::{NodeTraces, TraceRequest};
 use holdline_trust::KeyringStatus;
 use serde::{Deserialize, Serialize};
@@ -29,8 +31,8 @@ macro_rules! queries {
 }
 
 queries! {
-    /// Hangs up a call, if the node owns its slot.
-    HangUp(CallId) -> HangUpOutcome;
+    /// Places, changes or hangs up a call, if the node owns its slot.
+    ServeCall(CallRequest) -> Result<CallId, CallError>;
     /// Succeeds once the node has activated this configuration version.
     AwaitConfig(u64) -> ();
     /// Succeeds once the node routes calls with this trunk enabled (true) or disabled (false).
@@ -70,19 +72,6 @@ impl Query for ReadTraces {
     fn decode(bytes: &[u8]) -> Option<NodeTraces> {
         NodeTraces::decode(bytes)
     }
-}
-
-/// The response to [`HangUp`].
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum HangUpOutcome {
-    /// The call is being ended, or has already ended.
-    Ended,
-    /// There is no such call.
-    NotFound,
-    /// The given node now owns the call's slot.
-    Moved(NodeId),
-    /// The node has no lease, or its queue is full. Retry later.
-    Unavailable,
 }
 
 /// The result of one node's checks.

@@ -2,25 +2,19 @@
 
 use std::sync::Arc;
 
-use holdline_call::Input;
-use holdline_model::{CallId, Phase};
-use holdline_switch::shard::ToShard;
-use holdline_switch::shard_of;
-
 use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::diagnostics::report;
 use crate::admin_backend::health;
 use crate::outbox::FeedKind;
 use crate::queries::{
     AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetHealth, GetSinkStates,
-    GetSupportReport, HangUp, HangUpOutcome, ReadTraces, RunCheckup, SyncKeys, TestCall,
-    ValidateConfig,
+    GetSupportReport, ReadTraces, RunCheckup, ServeCall, SyncKeys, TestCall, ValidateConfig,
 };
 
 /// Registers the handler of each query. They serve for as long as `api` exists.
 pub(crate) fn serve(api: &Arc<NodeApi>) {
     let node = &api.forwarder;
-    node.serve(api, |api, _, HangUp(call)| async move { Ok(hang_up(&api, call).await) });
+    node.serve(api, |api, _, ServeCall(request)| async move { Ok(api.serve_call(request).await) });
     node.serve(api, |api, _, AwaitConfig(version)| async move { api.await_config(version).await });
     node.serve(api, |api, _, AwaitTrunk(trunk, enabled)| async move {
         api.await_trunk(&trunk, enabled).await
@@ -46,22 +40,4 @@ pub(crate) fn serve(api: &Arc<NodeApi>) {
     node.serve(api, |api, _, TestCall(name, order)| async move {
         Ok(api.diagnostics.test_calls.find_or_place(&api, &name, order))
     });
-}
-
-async fn hang_up(api: &NodeApi, call: CallId) -> HangUpOutcome {
-    let phase = match api.read(move |state| state.call(call)).await {
-        Ok(Some(record)) => record.phase,
-        Ok(None) => return HangUpOutcome::NotFound,
-        Err(_) => return HangUpOutcome::Unavailable,
-    };
-    match api.state.slot(call.slot) {
-        None => return HangUpOutcome::NotFound,
-        Some(slot) if slot.owner != api.me => return HangUpOutcome::Moved(slot.owner),
-        Some(_) if phase == Phase::Finished => return HangUpOutcome::Ended,
-        Some(_) => {}
-    }
-    let shard = &api.shards[shard_of(call.slot, api.shards.len())];
-    let is_queued = api.raft.lease().is_valid(api.clock.monotonic())
-        && shard.try_send(ToShard::Engine(Input::HangUp { call })).is_ok();
-    if is_queued { HangUpOutcome::Ended } else { HangUpOutcome::Unavailable }
 }

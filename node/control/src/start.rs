@@ -70,10 +70,12 @@ pub fn start(
     runtime.spawn(clock.clone().persist(runtime.config.node.data_dir.clone(), tasks.clone()));
     let me = runtime.config.node.id;
     runtime.spawn(crate::suspended_calls::run(me, raft.state(), switch.shards.clone()));
+    runtime.spawn(crate::takeover_events::run(me, raft.clone(), clock.clone(), tasks.clone()));
     let rejected_moves = start_leader_tasks(runtime, parts);
     let api = Arc::new(backend(runtime, parts, rejected_moves)?);
     query_handlers::serve(&api);
     crate::sinks::start(runtime, &api);
+    crate::webhooks::start(runtime, &api);
     runtime.spawn(initial_config::run(runtime.clone(), Arc::clone(&api)));
     Ok(api)
 }
@@ -127,6 +129,7 @@ fn backend(
         shards: switch.shards.clone(),
         traces: Arc::clone(&switch.traces),
         keys: KeyRotation::start(runtime, parts.keyring.clone(), raft, forwarder),
+        auth_tokens: switch.auth_tokens.clone(),
         diagnostics: Diagnostics::new(parts.metrics.clone()),
         outbox: crate::outbox::Outbox::default(),
         alarm_report: watch::Sender::default(),
@@ -145,6 +148,7 @@ fn backend(
         names_looked_up: Arc::clone(&switch.names_looked_up),
         protection: Arc::clone(&switch.protection),
         push: Arc::clone(&switch.push),
+        applications: Arc::clone(&switch.applications),
         media: Arc::clone(&switch.media),
         gossiped: gossip.broadcast().remote(),
         changes: MemberChanges::default(),

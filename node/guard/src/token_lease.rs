@@ -222,6 +222,11 @@ impl TokenLeaser {
         }
     }
 
+    /// Changes the minimum and maximum batch.
+    pub fn set_batch(&mut self, least: Tokens, most: Tokens) {
+        (self.options.least, self.options.most) = (least, most.max(least));
+    }
+
     /// Returns the request to propose now, if any. Call this several times per horizon. The same
     /// request is returned until [`Self::replied`] is called.
     pub fn next_request(

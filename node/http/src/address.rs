@@ -11,17 +11,26 @@ pub enum AddressPolicy {
     Any,
     /// For a URL that a peer has chosen: only globally routable addresses, and these prefixes.
     Public(Vec<Cidr>),
+    /// For a URL that a tenant has chosen: like `Public`, but plain HTTP reaches only these prefixes,
+    /// and an error does not reveal whether an internal name exists.
+    Tenant(Vec<Cidr>),
 }
 
 impl AddressPolicy {
-    pub(crate) fn allows(&self, address: IpAddr) -> bool {
-        let Self::Public(also) = self else { return true };
+    /// Returns whether a request may connect to an address.
+    #[must_use]
+    pub fn allows(&self, address: IpAddr, is_tls: bool) -> bool {
+        let (also, allows_global) = match self {
+            Self::Any => return true,
+            Self::Public(also) => (also, true),
+            Self::Tenant(also) => (also, is_tls),
+        };
         let address = address.to_canonical();
         let is_global = match address {
             IpAddr::V4(address) => is_global_v4(address),
             IpAddr::V6(address) => is_global_v6(address),
         };
-        is_global || also.iter().any(|prefix| prefix.contains(address))
+        (is_global && allows_global) || also.iter().any(|prefix| prefix.contains(address))
     }
 }
 

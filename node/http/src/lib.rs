@@ -9,15 +9,17 @@ mod address;
 mod tests;
 mod webhook;
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use ureq::config::Config;
 use ureq::http::{self, Uri};
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
-use ureq::{Agent, Body};
+use ureq::{Agent, AsSendBody, Body};
 
 pub use address::AddressPolicy;
 pub use webhook::webhook_headers;
@@ -33,6 +35,12 @@ pub struct Client {
     /// The trusted CA certificates in DER. If empty, the public roots of the web are trusted.
     pub roots: Vec<Vec<u8>>,
 }
+
+/// The idle connections of one kind of request, kept for reuse. Clones share them.
+///
+/// Invariant: a connection is reused only under the address policy and the roots that admitted it.
+#[derive(Clone, Debug, Default)]
+pub struct Connections(Arc<Mutex<Option<(Client, Agent)>>>);
 
 /// A GET, POST or PUT.
 #[derive(Clone, Debug)]
@@ -54,6 +62,11 @@ pub struct Response {
 pub enum Error {
     #[error("the host resolves only to internal addresses, which are not allowed")]
     Forbidden,
+    #[error(
+        "the host does not resolve to an allowed address (internal addresses and plain HTTP need \
+         `call_api.allow_networks`)"
+    )]
+    NoAllowedAddress,
     #[error("no complete response within {0:?}")]
     Timeout(Duration),
     #[error("the response is larger than {0} bytes")]
@@ -89,6 +102,23 @@ impl Response {
     }
 }
 
+impl Connections {
+    /// Like [`Client::send`], but reuses a connection if it can. A client with another policy or
+    /// other roots than the previous one closes all idle connections.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn send(&self, client: &Client, request: Request) -> Result<Response, Error> {
+        client.send_with(Some(self.agent(client)), request).await
+    }
+
+    pub(crate) fn agent(&self, client: &Client) -> Agent {
+        let mut current = self.0.lock();
+        current.take_if(|(it, _)| it.addresses != client.addresses || it.roots != client.roots);
+        current.get_or_insert_with(|| (client.clone(), client.agent())).1.clone()
+    }
+}
+
 impl Client {
     /// Returns a client for a configured URL, which trusts the public roots and reads no body.
     #[must_use]
@@ -101,11 +131,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn send(&self, request: Request) -> Result<Response, Error> {
-        let (client, (result, outcome)) = (self.clone(), oneshot::channel());
-        // Not on the runtime's blocking pool, where a hung server would delay the node's shutdown.
-        let thread = std::thread::Builder::new().name("http".to_owned());
-        thread.spawn(move || result.send(client.call(request))).map_err(failed)?;
-        outcome.await.map_err(failed)?
+        self.send_with(None, request).await
     }
 
     /// Sends a request, and blocks until it ends.
@@ -113,28 +139,56 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub fn call(&self, request: Request) -> Result<Response, Error> {
-        self.run(request).map_err(|error| match error {
+        self.call_with(None, request)
+    }
+
+    async fn send_with(&self, shared: Option<Agent>, request: Request) -> Result<Response, Error> {
+        let (client, (result, outcome)) = (self.clone(), oneshot::channel());
+        // Not on the runtime's blocking pool, where a hung server would delay the node's shutdown.
+        let thread = std::thread::Builder::new().name("http".to_owned());
+        thread.spawn(move || result.send(client.call_with(shared, request))).map_err(failed)?;
+        outcome.await.map_err(failed)?
+    }
+
+    fn call_with(&self, shared: Option<Agent>, request: Request) -> Result<Response, Error> {
+        self.run(shared, request).map_err(|error| match error {
             ureq::Error::Timeout(_) => Error::Timeout(self.timeout),
             ureq::Error::BodyExceedsLimit(_) => Error::TooLarge(self.max_body_bytes),
-            ureq::Error::Other(cause) if cause.is::<Error>() => Error::Forbidden,
+            ureq::Error::Other(cause) => cause.downcast().map_or_else(failed, |own| *own),
             error => failed(error.into_io()),
         })
     }
 
-    fn run(&self, Request { url, headers, body }: Request) -> Result<Response, ureq::Error> {
+    fn run(&self, shared: Option<Agent>, request: Request) -> Result<Response, ureq::Error> {
+        let Request { url, headers, body } = request;
         let head = headers
             .into_iter()
             .fold(http::Request::get(url), |head, (name, value)| head.header(name, value));
-        let response: http::Response<Body> = match body {
-            Some((method, body)) => self.agent().run(head.method(method).body(body)?)?,
-            None => self.agent().run(head.body(())?)?,
+        let (is_shared, agent) = (shared.is_some(), shared.unwrap_or_else(|| self.agent()));
+        let response = match body {
+            Some((method, body)) => self.exchange(&agent, head.method(method).body(body)?)?,
+            None => self.exchange(&agent, head.body(())?)?,
         };
-        let status = response.status().as_u16();
+        let (status, mut body) = (response.status().as_u16(), response.into_body());
         let body = match self.max_body_bytes {
-            0 => Vec::new(),
-            max => response.into_body().into_with_config().limit(max).read_to_vec()?,
+            0 => {
+                // A connection is reused only once its response has been read.
+                if is_shared && body.content_length().is_some_and(|it| it <= MAX_SKIPPED_BYTES) {
+                    _ = body.read_to_vec();
+                }
+                Vec::new()
+            }
+            max => body.into_with_config().limit(max).read_to_vec()?,
         };
         Ok(Response { status, body })
+    }
+
+    fn exchange(
+        &self,
+        agent: &Agent,
+        request: http::Request<impl AsSendBody>,
+    ) -> Result<http::Response<Body>, ureq::Error> {
+        agent.run(agent.configure_request(request).timeout_global(Some(self.timeout)).build())
     }
 
     fn agent(&self) -> Agent {
@@ -144,7 +198,9 @@ impl Client {
         };
         let config = Agent::config_builder()
             .tls_config(TlsConfig::builder().root_certs(roots).build())
-            .timeout_global(Some(self.timeout))
+            .max_idle_age(MAX_IDLE)
+            .max_idle_connections(MAX_IDLE_CONNECTIONS)
+            .max_idle_connections_per_host(MAX_IDLE_CONNECTIONS / 2)
             .http_status_as_error(false)
             .max_redirects(0)
             .proxy(None)
@@ -160,12 +216,17 @@ impl Resolver for AddressPolicy {
         config: &Config,
         timeout: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let found = DefaultResolver::default().resolve(uri, config, timeout)?;
-        let mut allowed = self.empty();
-        for address in found.iter().filter(|address| self.allows(address.ip())) {
+        let is_tenants = matches!(self, Self::Tenant(_));
+        let found = match DefaultResolver::default().resolve(uri, config, timeout) {
+            Err(ureq::Error::Io(_) | ureq::Error::HostNotFound) if is_tenants => self.empty(),
+            found => found?,
+        };
+        let (mut allowed, is_tls) = (self.empty(), uri.scheme_str() == Some("https"));
+        for address in found.iter().filter(|address| self.allows(address.ip(), is_tls)) {
             allowed.push(*address);
         }
         match allowed.is_empty() {
+            true if is_tenants => Err(ureq::Error::Other(Box::new(Error::NoAllowedAddress))),
             true => Err(ureq::Error::Other(Box::new(Error::Forbidden))),
             false => Ok(allowed),
         }
@@ -185,3 +246,11 @@ pub fn certificates(pem: &[u8]) -> Vec<Vec<u8>> {
 fn failed(cause: impl ToString) -> Error {
     Error::Failed(cause.to_string())
 }
+
+/// An older connection is not reused. Servers close theirs after 2 s or more, so a request does not
+/// race with that.
+const MAX_IDLE: Duration = Duration::from_secs(1);
+const MAX_IDLE_CONNECTIONS: usize = 64;
+
+/// The longest unwanted body that is read in order to keep its connection.
+const MAX_SKIPPED_BYTES: u64 = 4_096;

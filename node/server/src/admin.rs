@@ -1,41 +1,43 @@
-//! Starts the admin port: its initial token, its certificate and its HTTP server.
+//! Starts the admin port and the customer port: the initial token, the certificates and the HTTP
+//! servers.
 
 use std::error::Error;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use holdline_admin::{AdminLimits, AdminOptions, AdminServer, token};
+use holdline_admin::{AdminLimits, AdminOptions, AdminServer, Audience, token};
 use holdline_config::{Config, files};
 use holdline_console::ConsoleOptions;
 use holdline_control::NodeApi;
 use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
 use holdline_model::NodeAddress;
 use holdline_switch::runtime::NodeRuntime;
-use holdline_transport::Tls;
+use holdline_transport::{Tls, TlsFiles};
 use holdline_trust::{ClusterKeyring, admin_identity};
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::NodeError;
 
-/// Starts the admin server. Returns its certificate and the certificate's path, if one is
-/// configured.
+/// Starts the servers. Returns the certificates that were loaded from files.
 pub(crate) async fn start(
     runtime: &NodeRuntime,
     api: Arc<NodeApi>,
     keyring: &ClusterKeyring,
     metrics: &PrometheusHandle,
-) -> Result<Option<(PathBuf, Tls)>, NodeError> {
+) -> Result<Vec<(Tls, TlsFiles)>, NodeError> {
     let NodeRuntime { config, tasks, halt, .. } = runtime;
     let (admin, directory) = (&config.admin, &config.node.data_dir);
     let token = token::publish(directory, admin.token.as_ref())
         .map_err(|cause| NodeError::Write { path: directory.join(token::TOKEN_FILE), cause })?;
     let tls = Tls::for_port("admin");
-    let certificate = admin.tls.as_ref().map(|files| (files.certificate.clone(), tls.clone()));
-    match &admin.tls {
-        Some(files) => {
-            tls.load(files).map_err(NodeError::AdminTls)?;
+    let mut certificates = Vec::new();
+    let mut load = |tls: &Tls, files: &TlsFiles| {
+        tls.load(files).map(|_| {
             tasks.spawn(tls.clone().watch(files.clone(), CERTIFICATE_POLL_INTERVAL, halt.clone()));
-        }
+            certificates.push((tls.clone(), files.clone()));
+        })
+    };
+    match &admin.tls {
+        Some(files) => load(&tls, files).map_err(NodeError::AdminTls)?,
         None => follow_key(config, keyring, tls.clone()),
     }
     let console = ConsoleOptions {
@@ -46,20 +48,30 @@ pub(crate) async fn start(
     };
     let options = AdminOptions {
         api,
+        audience: Audience::Operators,
         metrics: metrics.clone(),
         token,
         metrics_are_open: admin.token.is_none(),
         tls,
         limits: AdminLimits::default(),
     };
+    if let Some(customer_api) = &config.customer_api {
+        let mut options = AdminOptions { audience: Audience::Customers, ..options.clone() };
+        if let Some(files) = &customer_api.tls {
+            options.tls = Tls::for_port("customer_api");
+            load(&options.tls, files).map_err(NodeError::CustomerApiTls)?;
+        }
+        AdminServer::start(customer_api.listen, options, tasks, halt.clone()).await?;
+    }
     let around = |api| holdline_console::router(api, console);
     AdminServer::start_with(admin.listen, options, around, tasks, halt.clone()).await?;
-    Ok(certificate)
+    Ok(certificates)
 }
 
 /// Derives the admin certificate from the cluster key, now and after each key rotation.
 fn follow_key(config: &Config, keyring: &ClusterKeyring, tls: Tls) {
-    let addresses = [config.admin.listen.ip(), config.cluster.rpc.ip()];
+    let mut addresses = vec![config.admin.listen.ip(), config.cluster.rpc.ip()];
+    addresses.extend(config.customer_api.iter().map(|it| it.listen.ip()));
     let mut names = config.admin.tls_names.clone();
     names.extend(addresses.iter().filter(|ip| !ip.is_unspecified()).map(ToString::to_string));
     if let NodeAddress::Name { host, .. } = &config.cluster.advertise {

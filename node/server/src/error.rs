@@ -87,6 +87,9 @@ pub enum NodeError {
     /// The admin certificate is unusable.
     #[error("admin.tls: {0}")]
     AdminTls(TlsError),
+    /// The certificate of the customer API is unusable.
+    #[error("customer_api.tls: {0}")]
+    CustomerApiTls(TlsError),
     /// The cluster keyring in the data directory is unusable.
     #[error(transparent)]
     ClusterKeys(#[from] ClusterKeyringError),

@@ -109,14 +109,15 @@ async fn open_admin(
     let (config, of_cluster) = (&runtime.config, links.certificate());
     let of_admin = match machine.started(&parts.raft, &api) {
         true => admin::start(runtime, Arc::clone(&api), &links.keyring, &parts.metrics).await?,
-        false => None,
+        false => Vec::new(),
     };
-    let watched = [of_cluster.clone(), of_admin.clone()].into_iter().flatten().collect();
+    let watched = of_admin.iter().map(|(tls, files)| (files.certificate.clone(), tls.clone()));
+    let watched = of_cluster.clone().into_iter().chain(watched).collect();
     alarms::start(runtime, &api, machine.alarm_sender(), watched);
     let certificates = [
         of_cluster.map(|(_, tls)| tls).zip(config.cluster.tls.clone()),
-        of_admin.map(|(_, tls)| tls).zip(config.admin.tls.clone()),
         config.sip.tls.clone().map(|files| (parts.sip_tls.clone(), files)),
     ];
-    Ok(NodeHandle { api, certificates: certificates.into_iter().flatten().collect() })
+    let certificates = certificates.into_iter().flatten().chain(of_admin).collect();
+    Ok(NodeHandle { api, certificates })
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use holdline_config::SharedConfig;
 use holdline_deck::RateTable;
 use holdline_limit::TrunkNames;
-use holdline_model::{Name, PeerCertificate, TrunkKey};
+use holdline_model::{Cidr, Name, PeerCertificate, TrunkKey};
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
 use holdline_stir::Stir;
@@ -46,10 +46,29 @@ pub struct ActiveConfig {
     pub certificates: BTreeMap<Name, Tls>,
     /// The STIR/SHAKEN key and roots, and the cache of certificates.
     pub stir: Arc<Stir>,
+    pub call_api: CallApiOptions,
     /// The resources that are unusable on this node.
     pub problems: Vec<NodeProblem>,
     /// The trunks whose certificate is in memory, but would not load after a restart.
     pub unreadable_certificates: Vec<NodeProblem>,
+}
+
+/// Which applications and status callbacks this node may send requests to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CallApiOptions {
+    /// The loopback, link-local and private networks that may be reached.
+    pub allow_networks: Vec<Cidr>,
+    /// The certificates of `call_api.tls_ca` in DER, as last read. None stand for the public CAs.
+    pub roots: Vec<Vec<u8>>,
+}
+
+impl CallApiOptions {
+    /// Returns the client for a URL that a tenant may have chosen. It reads no body.
+    #[must_use]
+    pub fn client(&self, timeout: Duration) -> holdline_http::Client {
+        let addresses = holdline_http::AddressPolicy::Tenant(self.allow_networks.clone());
+        holdline_http::Client { timeout, max_body_bytes: 0, addresses, roots: self.roots.clone() }
+    }
 }
 
 /// A resource of the cluster configuration that this node cannot use.
@@ -66,9 +85,12 @@ pub enum Resource {
     Deck(Name),
     Receiver(Name),
     Sink(Name),
+    Webhook(Name),
     Collector(Name),
     /// The `[stir]` table.
     Stir,
+    /// The `[call_api]` table.
+    CallApi,
 }
 
 impl fmt::Display for NodeProblem {
@@ -78,8 +100,10 @@ impl fmt::Display for NodeProblem {
             Resource::Deck(name) => ("deck", name),
             Resource::Receiver(name) => ("alarm receiver", name),
             Resource::Sink(name) => ("sink", name),
+            Resource::Webhook(name) => ("webhook", name),
             Resource::Collector(name) => ("HEP collector", name),
             Resource::Stir => return write!(f, "[stir]: {}", self.cause),
+            Resource::CallApi => return write!(f, "[call_api]: {}", self.cause),
         };
         write!(f, "{kind} \"{name}\": {}", self.cause)
     }
@@ -93,7 +117,9 @@ impl ActiveConfig {
             Resource::Deck(_)
             | Resource::Receiver(_)
             | Resource::Sink(_)
+            | Resource::Webhook(_)
             | Resource::Collector(_)
+            | Resource::CallApi
             | Resource::Stir => None,
         });
         trunks.collect()

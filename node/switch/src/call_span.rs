@@ -21,6 +21,7 @@ pub(crate) fn enter_input(node: NodeId, input: &Input) -> Option<EnteredSpan> {
         Input::Sip { message, slot, .. } => (*slot, call_of(message)),
         Input::Decided { call, .. }
         | Input::Queried { call, .. }
+        | Input::Fetched { call, .. }
         | Input::HangUp { call }
         | Input::MediaTimedOut { call }
         | Input::Digit { call, .. }
@@ -48,6 +49,7 @@ pub(crate) fn enter_output(node: NodeId, output: &Output) -> Option<EnteredSpan>
             return entered;
         }
         Output::Propose(command) => command.call,
+        Output::Fetch(fetch) => fetch.call,
         Output::Event(
             Event::Admitted { call, .. }
             | Event::Marked { call }

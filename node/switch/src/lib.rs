@@ -20,8 +20,11 @@
 //! | `trunks` | probes trunks, runs their circuit breakers and publishes their state | one |
 //! | [`registrations`] | registers the cluster with carriers | one |
 //! | `keepalives` | keeps idle phones and apps reachable | one |
+//! | [`call_requests`] | what the API asks of a shard, and the replies that wait for a commit | none |
+//! | [`applications`] | requests verbs from applications, with circuit breakers and fallbacks | none |
 //! | [`push`] | posts push notifications to the webhook | one |
 //! | [`active_config`], [`rate_cache`] | the parsed configuration and its rate tables | none |
+//! | [`auth_tokens`] | reads, creates and rotates the tenants' auth tokens | none |
 //! | [`traces`] | records call traces and sends them to collectors | several |
 //! | [`stats`] | aggregates CDRs into call statistics, and commits counts of rejected calls | two |
 //! | [`pulse`] | detects a loop that has stopped running | none |
@@ -34,7 +37,10 @@
 //! Invariant: without a valid lease, no shard sends or proposes anything.
 
 pub mod active_config;
+pub mod applications;
+pub mod auth_tokens;
 mod backpressure;
+pub mod call_requests;
 mod call_span;
 mod catch_up;
 pub mod clock;

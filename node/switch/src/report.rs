@@ -100,7 +100,11 @@ pub(crate) fn event(event: &Event) {
             holdline_metrics::call_relocations_total(trunk.to_string(), outcome).increment(1);
             debug!(%call, %trunk, outcome, "relocation of a leg ended");
         }
-        Event::NotOriginated { call, cause } | Event::NotReplaced { call, cause } => {
+        Event::Ordered { call, result, .. } => {
+            debug!(%call, is_accepted = result.is_ok(), "order decided");
+        }
+        Event::NotPlaced { call, .. } => debug!(%call, "call not placed"),
+        Event::NotReplaced { call, cause } | Event::ScriptFailed { call, cause } => {
             debug!(%call, status = cause.status, cause = %cause.text, "party not connected");
         }
         // The trunk monitor counts the first, and the second accompanies an event that is counted.

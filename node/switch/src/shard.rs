@@ -19,19 +19,22 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use holdline_call::{Authentication, CallEngine, Event, Input, Originate, Output, Undecided};
+use holdline_model::program::{CallError, Fetch, NewCall};
 use holdline_model::{
-    CallChange, CallId, CallRecord, Cause, Command, Epoch, Flow, Millis, Name, Reply, SlotId, Step,
-    Transport, WaitQueue,
+    CallChange, CallCommand, CallId, CallRecord, Cause, Command, Epoch, Flow, Millis, Name, Reply,
+    SlotId, Step, Transport, WaitQueue, mutant,
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
 use holdline_sip::message::Message;
 use holdline_transport::Datagram;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::active_config::{self, ActiveConfig};
+use crate::applications::{Applications, Fetched};
+use crate::call_requests::{self, CallReply, CallRequest, PendingReplies};
 use crate::call_span;
 use crate::catch_up::CatchUp;
 use crate::clock::Clock;
@@ -56,7 +59,9 @@ pub enum ToShard {
     /// An input for the engine.
     Engine(Input),
     /// A call to originate. The reply is sent when its admission is decided.
-    Originate(Box<Originate>, oneshot::Sender<Result<CallId, Cause>>),
+    Originate(Box<Originate>, CallReply),
+    /// A request of the API.
+    Request(CallRequest, CallReply),
     /// A copy of an unanswered call's INVITE arrived at another address.
     InviteCopied { call: CallId, copy: u64 },
     /// The new listeners at the cluster's addresses.
@@ -100,6 +105,7 @@ pub(crate) struct ShardParts {
     /// The queries in flight.
     pub(crate) lookups: PendingLookups,
     pub(crate) push: Arc<crate::push::PushSender>,
+    pub(crate) applications: Arc<Applications>,
     pub(crate) rejected: Arc<crate::stats::rejected::RejectedCalls>,
     pub(crate) media: Arc<crate::media::MediaHealth>,
     /// Observes the engine's inputs and outputs for tracing.
@@ -131,7 +137,8 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         buffered: WaitQueue::new("lease", MAX_BUFFERED).max_bytes(MAX_BUFFERED_BYTES, |input| {
             sent_once(input).map_or(0, |it| it.bytes().len())
         }),
-        originated: HashMap::new(),
+        replies: PendingReplies::default(),
+        fetches: FuturesUnordered::new(),
         rejections: RejectionLog::default(),
         pushes: FuturesUnordered::new(),
         failed_moves: RejectionLog::default(),
@@ -196,8 +203,9 @@ struct Shard {
     expected: RecoveringSlots,
     /// Inputs that will not be retransmitted, buffered while the engine is suspended.
     buffered: WaitQueue<(), Input>,
-    /// The replies for originated calls whose admission is not yet decided.
-    originated: HashMap<CallId, oneshot::Sender<Result<CallId, Cause>>>,
+    replies: PendingReplies,
+    /// The requests to applications in flight, which their client limits.
+    fetches: FuturesUnordered<BoxFuture<'static, (Box<Fetch>, Fetched)>>,
     rejections: RejectionLog,
     /// The push notifications in flight, which their sender limits. Each yields its failure.
     pushes: FuturesUnordered<BoxFuture<'static, Option<Input>>>,
@@ -229,6 +237,7 @@ impl Shard {
                 count = self.parts.inputs.recv_many(&mut inputs, BATCH) => if count == 0 { return },
                 found = self.parts.lookups.ready() => ready.push(found),
                 Some(failed) = self.pushes.next() => ready.extend(failed),
+                Some((fetch, fetched)) = self.fetches.next() => ready.push(self.fetched(&fetch, fetched)),
                 caught_up = self.catch_up.ready() => ready = caught_up,
                 () = &mut timer => {}
             }
@@ -387,13 +396,13 @@ impl Shard {
                 self.engine(input);
             }
             ToShard::Originate(order, reply) => {
-                self.originated.retain(|_, reply| !reply.is_closed());
                 match self.parts.engine.originate(now, &order) {
-                    Ok(call) => _ = self.originated.insert(call, reply),
-                    Err(cause) => _ = reply.send(Err(cause)),
+                    Ok(call) => self.replies.wait(now, (call, None), None, reply),
+                    Err(error) => _ = reply.send(Err(error)),
                 }
                 self.drain(now);
             }
+            ToShard::Request(request, reply) => self.request(now, request, reply),
             ToShard::InviteCopied { call, copy } => {
                 let Some(flow) = self.parts.engine.caller_flow(call) else { return };
                 self.feed(now, Input::InviteCopied { call, copy, is_served: self.is_served(flow) });
@@ -412,6 +421,72 @@ impl Shard {
                 }
             }
         }
+    }
+
+    /// Passes a request of the API to the engine. If that is not possible now, the reply is dropped
+    /// and the sender repeats the request.
+    fn request(&mut self, now: Millis, request: CallRequest, reply: CallReply) {
+        let slot = request.slot();
+        let is_ready = self.parts.engine.owns(slot) && !self.expected.loading.contains(&slot);
+        if self.suspended || !is_ready || reply.is_closed() || !self.replies.has_capacity(now) {
+            return;
+        }
+        match request {
+            CallRequest::Place(_, call) => match self.place(now, slot, &call) {
+                Ok(id) if mutant::is("ack-before-commit") => _ = reply.send(Ok(id)),
+                Ok(id) => self.replies.wait(now, (id, None), Some(call.key.key), reply),
+                Err(error) => {
+                    self.parts.tap.not_placed(now, &call, &error);
+                    _ = reply.send(Err(error));
+                }
+            },
+            CallRequest::Order(call, id, order) => {
+                self.replies.wait(now, (call, Some(id)), None, reply);
+                self.parts.tap.ordered(now, call, &order);
+                self.parts.engine.order(now, call, id, *order);
+            }
+            CallRequest::HangUp(call) => {
+                if self.parts.engine.record(call).is_some() {
+                    self.feed(now, Input::HangUp { call });
+                }
+                _ = reply.send(Ok(call));
+            }
+        }
+        self.drain(now);
+    }
+
+    /// Passes a call through overload control, like an INVITE, and proposes its admission.
+    fn place(&mut self, now: Millis, slot: SlotId, call: &NewCall) -> Result<CallId, CallError> {
+        let Egress { me, table, .. } = &self.parts.egress;
+        let local = call_requests::local_address(&table.load(), *me, slot);
+        let local = local.ok_or(CallError::Unavailable)?;
+        // A copy of an undecided request must share its outcome.
+        if !self.replies.is_placing(&call.key.key) {
+            let protection = &self.parts.protection;
+            let (from, to) = (call.from.to_string(), call.to.to_string());
+            protection.tops.call(protection.clock.elapsed_ns(), &call.tenant, &from, &to);
+            protection.enter(local.ip(), None).map_err(|closed| CallError::Limited {
+                cause: Cause { status: 503, text: "the cluster is overloaded".into() },
+                retry_after_ms: Some(u64::from(closed.retry_after_s) * 1_000),
+            })?;
+        }
+        self.parts.engine.place(now, slot, local, call)
+    }
+
+    fn fetch(&mut self, now: Millis, fetch: Box<Fetch>) {
+        self.parts.tap.fetching(now, &self.parts.engine, &fetch);
+        let applications = Arc::clone(&self.parts.applications);
+        self.fetches.push(Box::pin(async move {
+            let fetched = applications.fetch(&fetch).await;
+            (fetch, fetched)
+        }));
+    }
+
+    fn fetched(&mut self, fetch: &Fetch, Fetched { result, steps }: Fetched) -> Input {
+        for (at, text) in steps {
+            self.parts.tap.application(at, &self.parts.engine, fetch, text);
+        }
+        Input::Fetched { call: fetch.call, number: fetch.number, result }
     }
 
     /// Returns whether a peer can still be reached on a flow. Its address must be in service, and
@@ -433,7 +508,11 @@ impl Shard {
     /// redelivered by [`super::unanswered`].
     fn buffer_if_suspended(&mut self, input: Input) -> Option<Input> {
         // An unknown source cannot fill the buffer, because it does not know our branches.
-        if self.suspended && sent_once(&input).is_some_and(|it| self.parts.engine.expects(it)) {
+        let is_expected = |message| self.parts.engine.expects(message);
+        if self.suspended
+            && (matches!(input, Input::Fetched { .. })
+                || sent_once(&input).is_some_and(is_expected))
+        {
             return self.buffered.push((), input).err();
         }
         Some(input)
@@ -462,6 +541,9 @@ impl Shard {
     fn feed(&mut self, now: Millis, input: Input) {
         let _span = call_span::enter_input(self.parts.egress.me, &input);
         self.parts.tap.input(now, &input);
+        if let Input::Lost { slot } | Input::Gained { slot, .. } = &input {
+            self.replies.lost(*slot);
+        }
         self.parts.engine.handle(now, input);
         self.drain(now);
     }
@@ -512,6 +594,11 @@ impl Shard {
                     self.parts.tap.sent(now, &self.parts.engine, flow, &bytes);
                     self.send(flow, bytes);
                 }
+                Output::Propose(command) if is_lost_by_mutant(now, &command) => {
+                    let (call, step) = (command.call, command.step);
+                    let undecided = Input::Decided { call, step, outcome: Err(Undecided) };
+                    self.parts.engine.handle(now, undecided);
+                }
                 Output::Propose(command) => {
                     let admits = matches!(command.change, CallChange::Admit(_));
                     let (call, step) = (command.call, command.step);
@@ -540,6 +627,7 @@ impl Shard {
                         (!sender.call(&push).await).then_some(failed)
                     }));
                 }
+                Output::Fetch(fetch) => self.fetch(now, fetch),
                 Output::Event(Event::Trunk(outcome)) => {
                     self.parts.to_trunks.send(ToTrunks::Outcome(outcome));
                 }
@@ -552,12 +640,11 @@ impl Shard {
     /// Counts and logs an engine event.
     fn report(&mut self, now: Millis, event: &Event) {
         match event {
-            Event::Admitted { call, .. } => {
-                _ = self.originated.remove(call).map(|reply| reply.send(Ok(*call)));
+            Event::Admitted { call, .. } => self.replies.decided((*call, None), &Ok(())),
+            Event::NotPlaced { call, error } => {
+                self.replies.decided((*call, None), &Err(error.clone()));
             }
-            Event::NotOriginated { call, cause } => {
-                _ = self.originated.remove(call).map(|reply| reply.send(Err(cause.clone())));
-            }
+            Event::Ordered { call, id, result } => self.replies.decided((*call, Some(*id)), result),
             Event::Authenticated { outcome: Authentication::Wrong { issued_to } } => {
                 self.parts.protection.auth_failed(*issued_to);
                 let (reason, from) = ("wrong_password", *issued_to);
@@ -619,6 +706,14 @@ impl Shard {
             }
         }
     }
+}
+
+/// The mutant `ack-before-commit` delays the admission of an API call, so that a kill is likely to
+/// fall between the acknowledgment and the commit.
+fn is_lost_by_mutant(now: Millis, command: &CallCommand) -> bool {
+    mutant::is("ack-before-commit")
+        && matches!(&command.change, CallChange::Admit(admit) if admit.key.is_some())
+        && now.since(command.at) < 1_000
 }
 
 /// Returns the message of an input that is not repeated: one from a connection (RFC 3261 section

@@ -19,6 +19,8 @@ use holdline_transport::{Ports, Streams};
 use tokio::sync::{mpsc, watch};
 
 use crate::active_config::ActiveConfig;
+use crate::applications::Applications;
+use crate::auth_tokens::AuthTokens;
 use crate::backpressure::BackpressureQueue;
 use crate::cut_off::RecentInvites;
 use crate::deferred_sends::DeferredSends;
@@ -87,7 +89,9 @@ pub struct Switch {
     pub trunks: watch::Receiver<Arc<TrunksView>>,
     pub pulses: Pulses,
     pub push: Arc<PushSender>,
+    pub applications: Arc<Applications>,
     pub media: Arc<MediaHealth>,
+    pub auth_tokens: AuthTokens,
     rejected: Arc<RejectedCalls>,
     to_registrations: mpsc::Sender<ToRegistrations>,
     raft: RaftHandle,
@@ -122,6 +126,9 @@ impl Switch {
         let (push, refreshes) = PushSender::new(parts.config.clone(), runtime.clock.clone());
         runtime.spawn(refreshes);
         let (to_registrations, responses) = mpsc::channel(registrations::QUEUE);
+        let auth_tokens = AuthTokens::new(runtime, parts.raft.clone());
+        let applications =
+            Applications::new(parts.config.clone(), runtime.clock.clone(), auth_tokens.clone());
         let switch = Self {
             config: parts.config.clone(),
             raft: parts.raft.clone(),
@@ -138,6 +145,8 @@ impl Switch {
             pulses: Pulses::default(),
             push,
             media: Arc::default(),
+            auth_tokens,
+            applications: Arc::new(applications),
             to_registrations,
             fill,
             progress,
@@ -251,6 +260,7 @@ impl Switch {
                 trunk_calls: watch::Sender::default(),
                 to_trunks: self.to_trunks.clone(),
                 push: Arc::clone(&self.push),
+                applications: Arc::clone(&self.applications),
                 rejected: Arc::clone(&self.rejected),
                 media: Arc::clone(&self.media),
                 tap: TraceTap::new(&self.traces),

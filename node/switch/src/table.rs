@@ -19,6 +19,8 @@ pub(crate) const fn concerns_slots(action: Action) -> bool {
         Action::CallsChanged(_)
         | Action::ConfigChanged(_)
         | Action::RatesPinned
+        | Action::EventRecorded(_)
+        | Action::DeliveryQueued(_)
         | Action::MediaChanged(_)
         | Action::MediaTimedOut(_)
         | Action::Digit { .. }

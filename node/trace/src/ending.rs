@@ -52,18 +52,20 @@ impl CallEnding {
     #[must_use]
     pub fn of(record: &CallRecord) -> Option<Self> {
         use EndingPhase::{Answered, Inviting, Routing};
-        // An originated call may fail while its caller is being dialed.
-        let is_first = matches!(record.controller, Controller::Originate(_));
-        let side = if is_first { Side::Caller } else { Side::Callee };
-        let (end, trunk) = (record.end.as_ref()?, record.trunk(side).cloned());
+        let (end, trunk) = (record.end.as_ref()?, record.trunk(Side::Callee).cloned());
         let phase = match (&record.answer, &trunk) {
             (Some(_), _) => Answered,
             (None, Some(_)) => Inviting,
             (None, None) => Routing,
         };
+        let is = |reason: EndReason| reason.is_in(&end.cause);
         let cause = match (phase, end.by, end.cause.status) {
             (_, HangupBy::Admin, _) => "admin",
             (_, HangupBy::Switch, 503) if end.cause.text.starts_with("restored") => "restored",
+            _ if is(EndReason::ApplicationFailed) => "application_failed",
+            _ if is(EndReason::NotDialed) => "not_dialed",
+            _ if is(EndReason::ScriptEnded) || is(EndReason::NotConnected) => "script_ended",
+            _ if is(EndReason::ScriptRejected) => "script_rejected",
             (Answered, HangupBy::Caller, 200) => "caller_hung_up",
             (Answered, HangupBy::Callee, 200) => "callee_hung_up",
             (Answered, HangupBy::Switch, 200) => "test_completed",
@@ -78,7 +80,7 @@ impl CallEnding {
                 "not_verified"
             }
             (Routing, ..) if record.terms().is_some_and(|it| it.rejection.is_some()) => "barred",
-            (Routing, ..) => "no_route",
+            (Routing, ..) if record.program.is_none() => "no_route",
             _ if matches!(record.cancel, Some(CancelCause::AddressLost)) => "address_lost",
             (_, HangupBy::Timer, _) if record.cancel.is_some() => "no_answer",
             (_, HangupBy::Timer, _) => "no_response",

@@ -62,6 +62,8 @@ pub enum TraceEvent {
     Truncated,
     /// The switch dials a further party at these targets.
     Dialed(Vec<(Name, SocketAddr)>),
+    /// A request to an application or from the API, as free text that the call's tenant may see.
+    Application(String),
 }
 
 /// A SIP message after redaction.

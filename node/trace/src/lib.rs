@@ -33,7 +33,7 @@ pub use hep::HepEncoder;
 pub use keys::{TraceId, TraceKeys};
 pub use ladder::parts::{Blame, Participant, ParticipantRole, RowKind, TraceVerdict};
 pub use ladder::{Ladder, LadderRow, printable};
-pub use observation::{AdmittedCall, Observation, RecoveredCall};
+pub use observation::{AdmittedCall, Observation, RecoveredCall, UnplacedCall};
 pub use options::{HepCollector, HepTransport, TraceBodies, TraceOptions};
 pub use recorder::{Recorder, TraceBatch};
 pub use store::{

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use holdline_model::limit::Demand;
+use holdline_model::program::{CallError, NewCall};
 use holdline_model::{
     Admit, CallId, CallRecord, CallTerms, Controller, Flow, Millis, Name, RouteDecision, SlotId,
     Target,
@@ -25,6 +26,8 @@ pub enum Observation {
     Rejected(TraceId, Box<CallEnding>, Option<(Name, Name)>),
     /// This REGISTER failed. Includes the tenant of its user, if that user exists.
     RegisterFailed(Flow, Bytes, Box<CallEnding>, Option<Name>),
+    /// An API request was rejected before it became a call.
+    NotPlaced(Box<UnplacedCall>),
     /// A call's admission was proposed.
     Began(Box<AdmittedCall>),
     /// An event of a known call.
@@ -49,6 +52,16 @@ pub struct AdmittedCall {
     pub(crate) targets: Vec<(Name, SocketAddr)>,
 }
 
+/// The data that tracing needs from an API request that placed no call.
+#[derive(Debug)]
+pub struct UnplacedCall {
+    pub(crate) key: [u8; 32],
+    pub(crate) tenant: Name,
+    pub(crate) from: Name,
+    pub(crate) to: Name,
+    pub(crate) ending: CallEnding,
+}
+
 /// A call that this node took over.
 #[derive(Debug)]
 pub struct RecoveredCall {
@@ -69,6 +82,7 @@ impl Observation {
                 | Self::Sent(_, bytes)
                 | Self::RegisterFailed(_, bytes, ..) => bytes.len(),
                 Self::Gained(_, _, calls) => size_of_val(calls.as_slice()),
+                Self::NotPlaced(_) => size_of::<UnplacedCall>(),
                 Self::Began(_) => size_of::<AdmittedCall>(),
                 Self::Ignored(_) | Self::Rejected(..) | Self::Call(..) | Self::Lost(_) => 0,
             }
@@ -88,11 +102,26 @@ impl AdmittedCall {
             flow: admit.flow,
             demand: admit.demand.clone(),
             decision: decision(admit.terms.as_deref()),
-            // The decision of an originated call is its callee's.
-            targets: target_addresses(
-                admit.callee.as_ref().map_or(&admit.targets, |it| &it.targets),
-            ),
+            targets: target_addresses(&admit.targets),
         }
+    }
+}
+
+impl UnplacedCall {
+    /// Extracts the data from a request and its rejection.
+    #[must_use]
+    pub fn new(call: &NewCall, error: &CallError) -> Self {
+        let (status, cause) = match error {
+            CallError::CallerId(_) => (403, "foreign_caller_id"),
+            CallError::Unroutable(cause) | CallError::Limited { cause, .. } => {
+                (cause.status, "not_placed")
+            }
+            _ => (400, "not_placed"),
+        };
+        let [from, to, detail] = [call.from.to_string(), call.to.to_string(), error.to_string()]
+            .map(|text| Name::from(text.as_str()));
+        let ending = CallEnding::rejected(status, cause, detail);
+        Self { key: call.key.key, tenant: call.tenant.clone(), from, to, ending }
     }
 }
 
@@ -125,7 +154,7 @@ impl TraceEvent {
     pub fn attempted(record: &CallRecord) -> Self {
         let round = usize::from(record.attempt)..usize::from(record.round().end);
         let party = |index: usize| record.targets.get(index).map(|target| target.party);
-        let is_new_party = party(round.start.saturating_sub(1)) != party(round.start);
+        let is_new_party = round.start.checked_sub(1).and_then(party) != party(round.start);
         let targets = target_addresses(record.targets.get(round).unwrap_or_default());
         if is_new_party { Self::Dialed(targets) } else { Self::FailedOver(targets) }
     }

@@ -201,7 +201,9 @@ impl TraceReader {
             TraceEvent::Message(it) | TraceEvent::RecoveredInvite(it) => {
                 number.is_in_text(&it.bytes)
             }
-            TraceEvent::Remark(text) => number.is_in_text(text.as_bytes()),
+            TraceEvent::Remark(text) | TraceEvent::Application(text) => {
+                number.is_in_text(text.as_bytes())
+            }
             _ => false,
         };
         let mut found = TraceErasure::default();

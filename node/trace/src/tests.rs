@@ -385,6 +385,26 @@ fn an_originated_call_shows_each_party_in_its_own_column() {
     assert!(ladder.for_tenant(is_callers_trunk).rows.iter().all(|row| row.message.is_none()));
 }
 
+#[test]
+fn a_tenant_sees_what_its_application_returned() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    node.begin(1);
+    node.round([Observation::Call(id(1), TraceEvent::Application("failed: why".to_owned()))]);
+    let ladder = ladder(&[&node], 1).for_tenant(is_callers_trunk);
+    assert_eq!(texts(&ladder, RowKind::Application), ["failed: why"]);
+}
+
+#[test]
+fn a_rejected_api_request_is_found_by_its_number() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    let ending = CallEnding::rejected(403, "foreign_caller_id", "why".into());
+    let (tenant, from, to) = ("odd".into(), "+1".into(), "+492".into());
+    let call = UnplacedCall { key: [1; 32], tenant, from, to, ending };
+    node.round([Observation::NotPlaced(Box::new(call))]);
+    let found = node.find("+492").summaries.remove(0);
+    assert_eq!((found.tenant, found.status), (Some("odd".into()), Some(403)));
+}
+
 fn is_callers_trunk(trunk: &str) -> bool {
     trunk == admit(1).trunk.as_str()
 }

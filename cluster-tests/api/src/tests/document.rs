@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use holdline_admin::DOCUMENT;
 use holdline_api::{AuditRule, Right};
+use holdline_model::delivery::QueueId;
 use holdline_model::{CallId, InterimRecord, State as _};
 
 use super::*;
@@ -54,6 +55,8 @@ pub(super) fn example(
             uri = uri.replace(&format!("{{{name}}}"), &example);
         } else if parameter["required"] == true {
             query.push(format!("{name}={example}"));
+        } else if name == "follow" {
+            query.push("follow=false".to_owned());
         } else if name == "yes" {
             query.push("yes=true".to_owned());
         } else if name == "version" && method != Method::GET {
@@ -76,9 +79,11 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     let rule = "[[fraud_rule]]\nname = 'satellite'\nprefixes = ['+870']\nmax_attempts = 9\n";
     let sink =
         "[[sink]]\nname = 'billing'\ntype = 'https'\nurl = 'http://127.0.0.1:9'\nstart = 'now'\n";
-    let config = Some(CONFIG.to_owned() + sink + rule + &toml::to_string(&limits).unwrap());
+    let webhook = webhooks::table("http://127.0.0.1:9", "events = ['call.taken_over']");
+    let config = Some(CONFIG.to_owned() + sink + &webhook + rule + &toml::to_string(&limits).unwrap());
     let cluster = Setup { nodes, config, ..Setup::default() }.start();
     cluster.raise_alarms();
+    webhooks::add_dead_letter(&cluster, &QueueId::Webhook("crm".into()), None);
     let forward = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;
     assert_eq!(put(&cluster, "/v1/numbers/+4930555100", forward).await.status, 200);
     // A failed change creates an audit entry, but no version.
@@ -137,12 +142,15 @@ async fn every_example_of_a_change_succeeds_and_logs_its_intent_and_then_its_eff
         let (method, path, documented) = operation;
         let needs_peers = ["/v1/nodes", "/v1/members", "/v1/leader"].map(|it| path.starts_with(it));
         let (cluster, call) = populated(if needs_peers.contains(&true) { 3 } else { 1 }).await;
+        if documented["operationId"] == "resumeCall" {
+            assert_eq!(run(&cluster, &format!("POST /v1/calls/{call}/hold")).await.status, 202);
+        }
         if path.ends_with("/promote") {
             assert_eq!(run(&cluster, "POST /v1/members/2/demote").await.status, 200);
         }
         let response = send(cluster.options(), example(operation, call, None)).await;
         assert_succeeded(operation, &response);
-        if Right::of(method, path).audit == AuditRule::Read {
+        if matches!(Right::of(method, path).audit, AuditRule::Read | AuditRule::Cdr) {
             continue;
         }
         let entries = audit_entries(&cluster, "reverse=true&limit=2").await;

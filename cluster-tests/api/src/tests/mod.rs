@@ -3,11 +3,13 @@
 
 mod access;
 mod alarms;
+mod call_control;
 mod cdr_retention;
 mod config;
 mod consistency;
 mod console;
 mod document;
+mod events;
 mod export;
 mod idempotency;
 mod limits;
@@ -21,6 +23,8 @@ mod reference;
 mod roles;
 mod slips;
 mod tenants;
+mod twilio;
+mod webhooks;
 mod writes;
 
 use std::time::Duration;
@@ -72,13 +76,17 @@ fn with_token(request: Request<Body>) -> Request<Body> {
 
 async fn send_without_token(options: AdminOptions, request: Request<Body>) -> TestResponse {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let response = exchange(options, request).await;
+    document::assert_documented(&method, &path, &response);
+    response
+}
+
+/// Sends a request as it is, without checking the response against the OpenAPI document.
+async fn exchange(options: AdminOptions, request: Request<Body>) -> TestResponse {
     let response = router(options).oneshot(request).await.unwrap();
     let (status, headers) = (response.status(), response.headers().clone());
     let body = to_bytes(response.into_body(), 1 << 20).await.unwrap();
-    let response =
-        TestResponse { status, headers, body: String::from_utf8_lossy(&body).into_owned() };
-    document::assert_documented(&method, &path, &response);
-    response
+    TestResponse { status, headers, body: String::from_utf8_lossy(&body).into_owned() }
 }
 
 /// Builds a request from `METHOD PATH [BODY]`.

@@ -70,7 +70,7 @@ fn cdr_reference_is_current() {
 }
 
 /// OpenAPI tags and their section titles, in page order.
-const SECTIONS: [(&str, &str); 14] = [
+const SECTIONS: [(&str, &str); 15] = [
     ("calls", "Calls, traces and statistics"),
     ("cdrs", "CDRs"),
     ("trunks", "Trunk status"),
@@ -81,6 +81,7 @@ const SECTIONS: [(&str, &str); 14] = [
     ("limits", "Limits"),
     ("protection", "Protection"),
     ("alarms", "Alarms"),
+    ("events", "Events"),
     ("cluster", "Cluster"),
     ("members", "Membership"),
     ("node", "Nodes"),

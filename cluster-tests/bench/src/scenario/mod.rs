@@ -6,6 +6,7 @@
 
 mod active;
 mod billing;
+mod events;
 mod export;
 mod join;
 mod load;
@@ -32,6 +33,7 @@ impl Scenario {
             Self::Export => export::run(args, recorder).await,
             Self::Traces => traces::run(args, recorder).await,
             Self::Billing => billing::run(args, recorder).await,
+            Self::Events => events::run(args, recorder).await,
             Self::Active => active::run(args, recorder).await,
             Self::Pops => pops::run(args, recorder).await,
             Self::Overload => overload::run(args, recorder).await,

@@ -1,7 +1,8 @@
 //! Audit logging of requests.
 //!
 //! Invariants: a change starts only after its intent is in the audit log, and personal data is sent
-//! only after the read has been spooled. Request bodies and headers are never recorded.
+//! only after the read has been spooled. Request bodies and headers are never recorded. Placing a
+//! call is the exception: its CDR is its record.
 
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
@@ -55,6 +56,14 @@ pub(super) async fn run(
     request.extensions_mut().insert(caller.clone());
     match rule {
         AuditRule::Never => next.run(request).await,
+        AuditRule::Cdr => {
+            let response = next.run(request).await;
+            if response.status() == StatusCode::FORBIDDEN {
+                let (kind, status) = (AuditKind::Rejection, Some(response.status().as_u16()));
+                let _counted = api.audit(AuditEvent { kind, status, ..event }).await;
+            }
+            response
+        }
         // Otherwise a client could pad the query to push its real parameters out of the audit
         // entry.
         _ if request.uri().query().is_some() && request.uri().to_string().len() > URI_BYTES => {

@@ -12,6 +12,8 @@ use axum::http::{HeaderMap, header};
 use holdline_api::Problem;
 use holdline_api::kind::{CrossOrigin, UnsupportedMediaType};
 
+use crate::audience;
+
 /// Rejects a request from a web page. Browsers mark those with Origin or Sec-Fetch-Site, which a
 /// page can neither set nor remove. A URL that the user typed has `Sec-Fetch-Site: none`.
 pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), Problem> {
@@ -50,7 +52,12 @@ pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
     let headers = request.headers();
     let path = request.uri().path();
     let is_file = path.starts_with("/v1/decks/") || path == "/v1/numbers";
-    let expected = if is_file { "text/csv" } else { "application/json" };
+    let expected = match is_file {
+        true => "text/csv",
+        // A page can send a form, but cannot set the Authorization header that these paths require.
+        false if audience::is_twilio(path) => "application/x-www-form-urlencoded",
+        false => "application/json",
+    };
     let has_token = headers.contains_key(header::AUTHORIZATION);
     let has_body = request.body().size_hint().exact() != Some(0);
     let is_allowed = match headers.get(header::CONTENT_TYPE) {

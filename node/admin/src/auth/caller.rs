@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::connection::PresentedSecret;
 use crate::params::shortened;
 
 /// The identity behind an authenticated request, stored in the request's extensions. Clones share
@@ -30,6 +31,8 @@ pub struct Caller {
     pub expires_at: Option<Millis>,
     /// The key of the stored token; `None` for the root token.
     pub(crate) digest: Option<Sha256Hash>,
+    /// The digest of the tenant's auth token, if that was presented instead.
+    auth_token: Option<Sha256Hash>,
     changes: Arc<Mutex<Vec<String>>>,
 }
 
@@ -37,7 +40,23 @@ impl Caller {
     /// Returns the caller that presents the root token.
     pub(super) fn root() -> Self {
         let (name, role) = (ApiToken::ROOT.into(), AccessRole::Admin);
-        Self { name, role, tenant: None, expires_at: None, digest: None, changes: Arc::default() }
+        let changes = Arc::default();
+        Self { name, role, tenant: None, expires_at: None, digest: None, auth_token: None, changes }
+    }
+
+    /// Returns the caller that presents a tenant's auth token. Its name is the Account SID.
+    pub(super) fn account(sid: &str, tenant: Name, auth_token: Sha256Hash) -> Self {
+        let (name, role, tenant) = (sid.into(), AccessRole::Operator, Some(tenant));
+        Self { name, role, tenant, auth_token: Some(auth_token), ..Self::root() }
+    }
+
+    /// Returns the secret that the caller has presented.
+    pub(super) fn secret(&self) -> PresentedSecret {
+        match (self.digest, self.tenant.clone().zip(self.auth_token)) {
+            (Some(digest), _) => PresentedSecret::Token(digest),
+            (None, Some((tenant, digest))) => PresentedSecret::AuthToken(tenant, digest),
+            (None, None) => PresentedSecret::Root,
+        }
     }
 
     /// Returns the identity to which the caller's use of shared pools is charged.
@@ -104,7 +123,7 @@ impl Caller {
 
 impl From<ApiToken> for Caller {
     fn from(ApiToken { name, role, tenant, expires_at, digest, .. }: ApiToken) -> Self {
-        Self { name, role, tenant, expires_at, digest: Some(digest), changes: Arc::default() }
+        Self { name, role, tenant, expires_at, digest: Some(digest), ..Self::root() }
     }
 }
 

@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use axum::extract::State;
 use holdline_api as api;
 use holdline_api::kind::BadRequest;
 use holdline_api::{CallView, CallsQuery, PageView, Problem};
-use holdline_control::CallQuery;
-use holdline_model::CallId;
+use holdline_control::{CallFilter, CallQuery};
+use holdline_model::{CallId, Phase};
 
+use super::call_service::{self, CallRequestError, Calls};
 use crate::params::{self, QueryParams};
 use crate::view::View;
-use crate::{AdminOptions, Caller};
 
 /// List calls, ordered by id
 #[utoipa::path(
@@ -24,17 +23,22 @@ use crate::{AdminOptions, Caller};
     ),
 )]
 pub(crate) async fn list(
-    State(options): State<AdminOptions>,
-    caller: Caller,
-    view: View,
+    calls: Calls,
     QueryParams(query): QueryParams<CallsQuery>,
-) -> Result<Json<PageView<CallView>>, Problem> {
-    let mut query = read(query, &view)?;
-    query.tenant = caller.resolve_tenant(query.tenant)?;
-    let page = options.api.calls(&query).await?;
-    let slots: BTreeMap<_, _> =
-        options.api.slots().into_iter().map(|slot| (slot.slot, slot)).collect();
-    let items = page.items.iter().map(|it| view.call(it, slots.get(&it.call.slot))).collect();
+) -> Result<Json<PageView<CallView>>, CallRequestError> {
+    let status = query.status.as_deref().map(call_service::status).transpose()?;
+    let (api, mut query) = (&*calls.options.api, read(query, &calls.view)?);
+    query.tenant = calls.caller.resolve_tenant(query.tenant)?;
+    if query.state == CallFilter::Active && status.is_some_and(|it| !api::is_active_status(it)) {
+        query.state = CallFilter::In(Phase::Finished);
+    }
+    let page = api.calls(&query).await?;
+    let slots: BTreeMap<_, _> = api.slots().into_iter().map(|slot| (slot.slot, slot)).collect();
+    let mut items = Vec::new();
+    for record in &page.items {
+        items.push(calls.summary(record, slots.get(&record.call.slot)).await);
+    }
+    items.retain(|call| status.is_none_or(|status| status.as_str() == call.status));
     Ok(Json(PageView { items, next: page.next.map(|call| call.to_string()) }))
 }
 

@@ -40,7 +40,7 @@ pub(crate) async fn list(
     let (api, cursor, limit) = (&*options.api, query.after, query.limit);
     let ended_from = query.ended_from;
     let page = match reverse {
-        true => api.newest_cdrs(&by_index(query), cursor, limit).await?,
+        true => api.cdr_search().newest_cdrs(&by_index(query), cursor, limit).await?,
         false => api.cdrs(&query).await?,
     };
     let items = page.items.iter().map(|cdr| view.cdr(cdr)).collect::<Result<Vec<_>, _>>()?;

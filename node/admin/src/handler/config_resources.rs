@@ -137,6 +137,10 @@ resources! {
     "putRoute" "setRoute" "removeRoute"; "listRoutes" "getRoute"
 }
 resources! {
+    applications: Application, APPLICATIONS, "ivr", {"url": "https://app.example.com/calls", "tenant": "acme"};
+    "putApplication" "setApplication" "removeApplication"; "listApplications" "getApplication"
+}
+resources! {
     barrings: Barring, BARRINGS, "premium", {"prefixes": ["+49900"], "status": 603};
     "putBarring" "setBarring" "removeBarring"; "listBarrings" "getBarring"
 }
@@ -152,6 +156,11 @@ resources! {
 resources! {
     domains: Domain, DOMAINS, "example.com", {"tenant": "acme"};
     "putDomain" "setDomain" "removeDomain"; "listDomains" "getDomain"
+}
+// Webhooks are read together with their queues, in `webhooks`.
+resources! {
+    webhooks: Webhook, WEBHOOKS, "crm", {"url": "https://crm.example.com/events", "secret": "whsec_c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"};
+    "putWebhook" "setWebhook" "removeWebhook"
 }
 // Concurrent call limits are read together with their usage, in `limits`.
 resources! {

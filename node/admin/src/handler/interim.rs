@@ -35,7 +35,7 @@ pub(crate) async fn list(
         tenant.as_ref().is_none_or(|it| *it == record.tenant)
             && call.is_none_or(|it| it == record.call)
     };
-    let page = options.api.interim_records(after, limit, is_wanted).await?;
+    let page = options.api.cdr_search().interim_records(after, limit, is_wanted).await?;
     let items = page.items.iter().map(|record| view.cdr_as(CdrView::interim(record), record));
     let items = items.collect::<Result<_, _>>()?;
     Ok(Json(PageView { items, next: page.next.map(|id| id.to_string()) }))

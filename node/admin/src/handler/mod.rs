@@ -1,13 +1,15 @@
 //! The endpoint handlers, one file per resource, each with its OpenAPI annotations.
 //!
 //! Listing an endpoint in one of the three routers here serves, guards and documents it; a probe
-//! must also be in `auth::PROBES`. Its path, role and types are declared in
+//! must also be in `audience::PROBES`. Its path, role and types are declared in
 //! [`holdline_api`].
 
 mod alarms;
 mod audit;
 mod balance;
 mod call;
+mod call_control;
+pub(crate) mod call_service;
 mod calls;
 mod cdr_export;
 mod cdr_loss;
@@ -21,6 +23,7 @@ mod config_resources;
 pub(super) mod deck_import;
 mod decks;
 mod doctor;
+mod events;
 mod interim;
 mod limits;
 mod members;
@@ -40,6 +43,7 @@ mod tokens;
 mod traces;
 mod trunk;
 mod users;
+mod webhooks;
 
 use axum::http::{HeaderName, StatusCode};
 use utoipa_axum::router::OpenApiRouter;
@@ -97,8 +101,14 @@ pub(super) fn local_endpoints() -> OpenApiRouter<AdminOptions> {
 /// opts out ([`crate::consistency`]).
 pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
     OpenApiRouter::default()
-        .routes(routes!(calls::list))
+        .routes(routes!(calls::list, call_control::create))
+        .routes(routes!(call_control::hold))
+        .routes(routes!(call_control::resume))
+        .routes(routes!(call_control::transfer))
+        .routes(routes!(call_control::redirect))
+        .routes(routes!(call_control::digits))
         .routes(routes!(call::show, call::hang_up))
+        .routes(routes!(events::listen))
         .routes(routes!(cdrs::list))
         .routes(routes!(interim::list))
         .routes(routes!(cdr_export::export))
@@ -107,6 +117,8 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(cdr_retention::purge))
         .routes(routes!(cdr_loss::accept))
         .merge(sinks::router())
+        .merge(webhooks::router())
+        .merge(config_resources::webhooks::router())
         .routes(routes!(cdr_summary::show))
         .routes(routes!(stats::show))
         .routes(routes!(stats::compare))
@@ -119,10 +131,12 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .merge(config_resources::trunks::router())
         .merge(config_resources::groups::router())
         .merge(config_resources::routes::router())
+        .merge(config_resources::applications::router())
         .merge(config_resources::barrings::router())
         .merge(config_resources::tenants::router())
         .routes(routes!(tenants::list))
         .routes(routes!(tenants::show))
+        .routes(routes!(tenants::auth_token, tenants::rotate_auth_token))
         .routes(routes!(tenants::suspend_tenant))
         .routes(routes!(tenants::resume_tenant))
         .routes(routes!(tenants::suspend_user))

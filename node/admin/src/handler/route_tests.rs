@@ -97,7 +97,7 @@ fn uri(text: &str) -> Result<String, Problem> {
 
 async fn record(options: &AdminOptions, id: &str) -> Result<Cdr, Problem> {
     let found = if let Ok(call) = id.parse::<CallId>() {
-        options.api.cdr_of(call).await?
+        options.api.cdr_search().cdr_of(call).await?
     } else {
         let id: CdrId = params::parse("cdr", id, "1234.0")?;
         let after = match id.position.checked_sub(1) {

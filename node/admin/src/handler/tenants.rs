@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, ChangeRejected, NotFound};
 use holdline_api::{
-    FraudStatusView, PageView, Problem, Right, SuspendBody, SuspensionView, TenantDetailView,
-    TenantView,
+    AuthTokenView, FraudStatusView, PageView, Problem, Right, SuspendBody, SuspensionView,
+    TenantDetailView, TenantView,
 };
 use holdline_config::ConfigSection;
 use holdline_model::Name;
@@ -20,6 +22,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::config_change::{Tagged, tagged};
+use super::tokens::Uncached;
 use super::{LOG_INDEX, LoggedChange, users};
 use crate::params::{PathParams, RequestBody, UserPath, shortened};
 use crate::{AdminOptions, Caller};
@@ -88,6 +91,62 @@ pub(crate) async fn show(
         }
     }
     Ok(tagged(newest.version, detail))
+}
+
+/// Show a tenant's auth token, which is created on first use
+#[utoipa::path(
+    get, path = api::get_auth_token::PATH, operation_id = "getAuthToken", tag = "tenants",
+    params(TenantPath),
+    responses((status = 200, description = "The credentials", body = AuthTokenView), NotFound),
+)]
+pub(crate) async fn auth_token(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    PathParams(TenantPath { name }): PathParams<TenantPath>,
+) -> Result<Uncached<AuthTokenView>, Problem> {
+    credentials(&options, &caller, &name, false).await
+}
+
+/// Replace a tenant's auth token; the previous one stops working at once
+#[utoipa::path(
+    post, path = api::rotate_auth_token::PATH, operation_id = "rotateAuthToken", tag = "tenants",
+    params(TenantPath),
+    responses((status = 200, description = "The new credentials", body = AuthTokenView), NotFound),
+)]
+pub(crate) async fn rotate_auth_token(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    PathParams(TenantPath { name }): PathParams<TenantPath>,
+) -> Result<Uncached<AuthTokenView>, Problem> {
+    let rotated = credentials(&options, &caller, &name, true).await?;
+    caller.audit([format!("new auth token issued for tenant {name}")]);
+    Ok(rotated)
+}
+
+async fn credentials(
+    options: &AdminOptions,
+    caller: &Caller,
+    name: &str,
+    is_rotation: bool,
+) -> Result<Uncached<AuthTokenView>, Problem> {
+    let (tenants, tenant) = (options.api.tenants(), Name::from(name));
+    if !caller.can_see(name) {
+        return Err(unknown(name));
+    }
+    // Only the removal of such a tenant is an event, at which its token can be dropped.
+    if !tenants.defined().await?.contains(&tenant) {
+        return Err(NotFound::problem(
+            format!("tenant \"{}\" is not in the configuration", shortened(name)),
+            "add it with holdline tenant add NAME",
+        ));
+    }
+    let auth_token = tenants.auth_token(&tenant, is_rotation).await?;
+    let view = AuthTokenView {
+        account_sid: holdline_twiml::twilio::account_sid(&tenant),
+        webhook_secret: format!("whsec_{}", BASE64.encode(&auth_token)),
+        auth_token,
+    };
+    Ok(([(header::CACHE_CONTROL, "no-store")], Json(view)))
 }
 
 /// Reject a tenant's new calls on all nodes, except emergency calls

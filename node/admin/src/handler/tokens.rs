@@ -34,7 +34,7 @@ pub(crate) struct TokenPath {
 
 /// A response with `Cache-Control: no-store`, because it may contain a secret (RFC 6749, section
 /// 5.1).
-type Uncached<T = TokenView> = ([(HeaderName, &'static str); 1], Json<T>);
+pub(super) type Uncached<T = TokenView> = ([(HeaderName, &'static str); 1], Json<T>);
 
 /// Show the caller's identity and role
 #[utoipa::path(

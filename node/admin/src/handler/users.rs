@@ -234,4 +234,4 @@ pub(super) async fn page(
 
 const EXAMPLE: &str = "alice@example.com";
 
-const DEFAULT_TENANT: &str = "default";
+pub(super) const DEFAULT_TENANT: &str = "default";

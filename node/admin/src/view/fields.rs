@@ -7,26 +7,36 @@
 use holdline_api as api;
 
 /// The visible fields of each schema in the OpenAPI document. `Type.field` lists the keys of a
-/// free-form object.
+/// free-form object, where `*` stands for all.
 pub(super) const SHOWN: &[(&str, &str)] = &[
     ("PageView", "items next"),
     // Calls
     (
         "CallView",
-        "id state slot owner tenant trunk_in trunk_out from to started_at answered_at ended_at",
+        "id state slot owner tenant trunk_in trunk_out from to started_at answered_at ended_at status
+         direction calling_party called_party held application metadata duration_s price currency",
     ),
+    ("CallView.metadata", "*"),
     (
         "CallDetailView",
         "step epoch owners relocation stir caller early_status cancel_reason answer_deadline
-         end_deadline end media",
+         end_deadline end media script",
     ),
     ("LegView", "call_id peer local relocation dialog media"),
-    ("LegMediaView", "relay latched quality"),
+    ("LegMediaView", "relay latched codec srtp quality"),
     ("MediaQualityView", "packets loss_percent jitter_ms round_trip_ms mos"),
     ("DialogView", "local remote local_cseq remote_cseq remote_target route_set"),
     ("CallEndView", "at hangup_by status cause cdr expires_at"),
     ("OwnerView", "node epoch since reason"),
     ("StirView", "result signed signed_origid"),
+    // Events
+    ("EventView", "id type timestamp tenant data"),
+    (
+        "EventDataView",
+        "call_id status direction from to metadata side duration_s price currency sip_status cause aor
+         contact reason",
+    ),
+    ("EventDataView.metadata", "*"),
     // CDRs
     ("CdrPageView", "items next lost"),
     (
@@ -36,8 +46,10 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
          takeovers relocation kind diverted_by q850_cause emergency stir_result stir_signed
          record_type caller callee received_caller received_callee pop pdd_ms ack_missing
          answered_after_cancel rating billed_seconds price overrun currency sell_deck sell_deck_version
-         sell_prefix sell_rate sell_connect_fee sell_minimum_s sell_increment_s user media",
+         sell_prefix sell_rate sell_connect_fee sell_minimum_s sell_increment_s user media
+         direction application metadata",
     ),
+    ("CdrView.metadata", "*"),
     ("CdrMediaView", "caller callee"),
     ("LostCdrsView", "from to detected_at accepted"),
     ("SummaryView", "from to incomplete totals rows"),
@@ -46,6 +58,10 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
         "day from to tenant trunk_in trunk destination prefix user calls answered rejected attempts
          asr_percent pdd_avg_ms duration_ms billed_seconds unpriced ack_missing currency price",
     ),
+    // Status callbacks
+    ("WebhookView", "type name url tenant events state error pending lag_s dead_letters lost"),
+    ("DeadLetterView", "id since reason url event"),
+    ("DeadLettersChangedView", "count remaining"),
     // Money
     (
         "BalanceView",
@@ -101,9 +117,11 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     ),
     (
         "TenantView.config",
-        "name cps channels sell_deck currency unpriced prepaid credit_limit daily_limit low_balance",
+        "name cps channels sell_deck currency unpriced prepaid credit_limit daily_limit low_balance
+         api_requests_per_second api_burst",
     ),
     ("TenantDetailView", "user_count users number_count numbers"),
+    ("AuthTokenView", "account_sid auth_token webhook_secret"),
     ("TenantTrunkView", "name cps channels calls"),
     ("SuspensionView", "tenant user since hang_up"),
     // Users and numbers
@@ -133,7 +151,7 @@ pub(super) const TRUNKS: &str = "trunk trunk_in trunk_out";
 pub(super) const PARAMETERS: &str = "
     consistency limit cursor after reverse format since from to step
     tenant state status failed rejected q number caller callee call call_id destination pop
-    user target kind actor";
+    user target kind actor type follow";
 
 /// The values of `by`.
 pub(super) const GROUPS: &str = "tenant trunk_in destination prefix user pop day hour minute";
@@ -143,6 +161,7 @@ pub(super) const GROUPS: &str = "tenant trunk_in destination prefix user pop day
 pub(super) const STREAMS: &[&str] = &[
     api::list_cdrs::PATH,
     api::export_cdrs::PATH,
+    api::stream_events::PATH,
     api::download_trace::PATH,
     api::export_numbers::PATH,
     api::export_deck::PATH,

@@ -76,7 +76,7 @@ impl Schema {
     }
 
     fn shows(&self, key: &str) -> bool {
-        SHOWN.get(self.name.as_str()).is_some_and(|fields| fields.contains(key))
+        SHOWN.get(self.name.as_str()).is_some_and(|it| it.contains(key) || it.contains("*"))
     }
 
     /// Hides the fields that a tenant may not see.

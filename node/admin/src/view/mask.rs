@@ -23,8 +23,10 @@ fn is_plain(key: &str, value: &str) -> bool {
     let parts = value.trim_start_matches('-').split_once('.');
     match key {
         "id" | "call" | "next" => true,
+        // A SIP Call-ID has the same key, and may contain a number.
+        "call_id" if value.parse::<holdline_model::CallId>().is_ok() => true,
         "from" | "to" => false,
-        _ if key.ends_with("caller") || key.ends_with("callee") => false,
+        _ if ["caller", "callee", "party"].iter().any(|it| key.ends_with(it)) => false,
         _ => parts.is_some_and(|(whole, fraction)| is_digits(whole) && is_digits(fraction)),
     }
 }

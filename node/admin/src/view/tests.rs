@@ -5,8 +5,11 @@ use super::*;
 use crate::document::OPENAPI;
 
 fn tenant() -> View {
-    let filter =
-        TenantFilter { own_trunks: ["pbx".into()].into(), schemas: Schema::root(&OPENAPI) };
+    let filter = TenantFilter {
+        name: "acme".into(),
+        own_trunks: ["pbx".into()].into(),
+        schemas: Schema::root(&OPENAPI),
+    };
     View { tenant: Some(Arc::new(filter)), masks_numbers: false }
 }
 

@@ -105,6 +105,16 @@ problem_kinds! {
     InvalidDeck: UNPROCESSABLE_ENTITY "invalid-deck" "Invalid rate deck";
     /// A number, its target or a row of a number file is invalid. Nothing was changed.
     InvalidNumbers: UNPROCESSABLE_ENTITY "invalid-numbers" "Invalid numbers";
+    /// The tenant may not present this caller ID.
+    CallerIdRejected: UNPROCESSABLE_ENTITY "caller-id-rejected" "Caller ID rejected";
+    /// The party has no route, is barred or is not registered, or the tenant is suspended.
+    CallRejected: UNPROCESSABLE_ENTITY "call-rejected" "Call rejected";
+    /// The tenant's balance or daily spend limit does not cover the call.
+    InsufficientFunds: PAYMENT_REQUIRED "insufficient-funds" "Insufficient funds";
+    /// The call has ended, or its state does not allow the order.
+    CallConflict: CONFLICT "call-conflict" "Call conflict";
+    /// A CPS limit, a concurrent call limit or overload control rejects the call. `Retry-After` gives the delay.
+    CallLimited: TOO_MANY_REQUESTS "call-limited" "Call limited";
     /// A rate limit for API requests was exceeded. `Retry-After` gives the delay.
     TooManyRequests: TOO_MANY_REQUESTS "rate-limited" "Too many requests";
     /// The token or its tenant holds its share of the node's connections, requests or exports.

@@ -1,11 +1,15 @@
 //! Active and recently ended calls.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use holdline_model::media::{CdrMedia, MediaState};
+use holdline_model::program::{CallStatus, NewCall, Origin};
 use holdline_model::{
-    CallRecord, Cause, Cdr, CdrId, Dialog, Epoch, HangupBy, Millis, Phase, Side, SlotRecord, limits,
+    CallId, CallRecord, CancelCause, Cause, Cdr, CdrId, Dialog, Epoch, HangupBy, Millis, Money,
+    Name, Phase, Relocation, Side, SlotRecord, limits,
 };
+use holdline_twiml::twilio::direction;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -49,6 +53,31 @@ pub struct CallView {
     pub answered_at: Option<Timestamp>,
     /// When the call ended.
     pub ended_at: Option<Timestamp>,
+    /// `queued`, `ringing` or `in-progress`; once ended `completed`, `busy`, `failed`, `no-answer` or
+    /// `canceled`.
+    #[schema(value_type = enums::CallStatusName)]
+    pub status: String,
+    /// `outbound-api` if the API placed the call, otherwise `inbound`.
+    #[schema(value_type = enums::CallDirection)]
+    pub direction: String,
+    /// The caller as applications and events see it; in a call that the API placed, `from` as given.
+    pub calling_party: String,
+    /// The called party in the same form.
+    pub called_party: String,
+    /// Whether the API or a party has put the call on hold.
+    pub held: bool,
+    /// The configured application that runs the call; `null` if there is none.
+    pub application: Option<String>,
+    /// The metadata with which the API placed the call.
+    pub metadata: BTreeMap<String, String>,
+    /// The time from answer to end, rounded up; `null` while the call is active.
+    pub duration_s: Option<u64>,
+    /// The sum of the call's CDRs that are billed to the token's tenant, or else to the tenant that
+    /// controls the call; `null` while the call is active, and if none of them has a price.
+    #[schema(format = "decimal")]
+    pub price: Option<String>,
+    /// The currency of `price`, such as `EUR`.
+    pub currency: Option<String>,
 }
 
 /// The details of a call.
@@ -57,6 +86,8 @@ pub struct CallDetailView {
     /// The summary.
     #[serde(flatten)]
     pub call: CallView,
+    /// The position in the application's verbs; `null` if there are none, or the call has ended.
+    pub script: Option<String>,
     /// The last committed step; `null` if only the CDR remains.
     pub step: Option<u32>,
     /// The slot's epoch when that step was committed; `null` if only the CDR remains.
@@ -168,6 +199,8 @@ impl CallView {
     pub fn new(record: &CallRecord, slot: Option<&SlotRecord>) -> Self {
         let admission = &record.admission;
         let date = |at| time::format(admission.utc_offset.to_utc(at));
+        let program = record.program.as_deref();
+        let talk_ms = |end: Millis| record.answer.as_ref().map_or(0, |it| end.since(it.at));
         Self {
             id: record.call.to_string(),
             state: phase(record.phase).to_owned(),
@@ -181,11 +214,115 @@ impl CallView {
             started_at: date(admission.at),
             answered_at: record.answer.as_ref().map(|answer| date(answer.at)),
             ended_at: record.end.as_ref().map(|end| date(end.at)),
+            status: status(record).as_str().to_owned(),
+            direction: direction(program.map_or(Origin::Inbound, |it| it.origin)).to_owned(),
+            calling_party: program.map_or(number_of(&admission.from), |it| &it.from).to_owned(),
+            called_party: program.map_or(number_of(&admission.to), |it| &it.to).to_owned(),
+            held: record.end.is_none() && record.is_held(),
+            application: program.and_then(|it| it.script.application()).map(ToString::to_string),
+            metadata: program.map(|it| it.metadata.clone()).unwrap_or_default(),
+            duration_s: record.end.as_ref().map(|end| talk_ms(end.at).div_ceil(1_000)),
+            price: None,
+            currency: None,
         }
+    }
+
+    /// Returns the status with the duration and price, such as `completed after 61 s, price 0.02 EUR`.
+    #[must_use]
+    pub fn outcome(&self) -> String {
+        let talked = self.duration_s.filter(|_| self.answered_at.is_some());
+        let currency = self.currency.as_ref().map(|it| format!(" {it}")).unwrap_or_default();
+        let after = talked.map(|seconds| format!(" after {seconds} s")).unwrap_or_default();
+        let price = self.price.as_ref().map(|it| format!(", price {it}{currency}"));
+        format!("{}{after}{}", self.status, price.unwrap_or_default())
+    }
+
+    /// Adds what the CDRs of an ended call show: its status, and the price that `payer` pays.
+    pub fn settle(&mut self, cdrs: &[Cdr], payer: &Name) {
+        if let Some(own) = cdrs.iter().find(|cdr| cdr.details.kind.is_none()) {
+            CallStatus::of_cdr(own).as_str().clone_into(&mut self.status);
+        }
+        let billed = || cdrs.iter().filter(|cdr| cdr.tenant == *payer);
+        let price: Option<Money> = billed().filter_map(|it| it.rating.price).reduce(|a, b| a + b);
+        self.price = price.map(|it| it.to_string());
+        self.currency =
+            price.and_then(|_| billed().find_map(Cdr::currency)).map(|it| it.to_string());
     }
 }
 
+/// Returns the status of a call. That of a tombstone is inferred, and its CDR has the exact one.
+fn status(record: &CallRecord) -> CallStatus {
+    let cause = record.end.as_ref().map(|end| end.cause.status);
+    CallStatus::of_active(record).unwrap_or(match (cause, record.cancel) {
+        _ if record.answer.is_some() => CallStatus::Completed,
+        (_, Some(CancelCause::NoAnswer)) => CallStatus::NoAnswer,
+        (Some(486 | 600 | 603), _) => CallStatus::Busy,
+        (Some(487), _) | (_, Some(CancelCause::Caller)) => CallStatus::Canceled,
+        _ => CallStatus::Failed,
+    })
+}
+
+/// Returns whether a call with this status has not ended.
+#[must_use]
+pub const fn is_active_status(status: CallStatus) -> bool {
+    matches!(status, CallStatus::Queued | CallStatus::Ringing | CallStatus::InProgress)
+}
+
 impl CallDetailView {
+    /// Returns the details of a call of which only the request that has placed it is known.
+    #[must_use]
+    pub fn queued(call: CallId, request: &NewCall, at: Millis) -> Self {
+        let (from, to) = (request.from.to_string(), request.to.to_string());
+        let call = CallView {
+            id: call.to_string(),
+            state: phase(Phase::Inviting).to_owned(),
+            slot: call.slot.0,
+            owner: None,
+            tenant: request.tenant.to_string(),
+            trunk_in: String::new(),
+            trunk_out: None,
+            from: from.clone(),
+            to: to.clone(),
+            started_at: time::format(at),
+            answered_at: None,
+            ended_at: None,
+            status: CallStatus::Queued.as_str().to_owned(),
+            direction: direction(Origin::Api).to_owned(),
+            calling_party: from,
+            called_party: to,
+            held: false,
+            application: None,
+            metadata: request.metadata.clone(),
+            duration_s: None,
+            price: None,
+            currency: None,
+        };
+        Self::of_summary(call)
+    }
+
+    fn of_summary(call: CallView) -> Self {
+        Self {
+            call,
+            script: None,
+            step: None,
+            epoch: None,
+            owners: Vec::new(),
+            relocation: Relocation::None.as_str().to_owned(),
+            config_version: None,
+            route: None,
+            stir: None,
+            media: media_path(false),
+            caller: LegView::default(),
+            callee: LegView::default(),
+            targets: Vec::new(),
+            early_status: None,
+            cancel_reason: None,
+            answer_deadline: None,
+            end_deadline: None,
+            end: None,
+        }
+    }
+
     /// Adds the final quality of a call that has ended.
     #[must_use]
     pub fn with_quality(mut self, media: Option<&CdrMedia>) -> Self {
@@ -200,10 +337,12 @@ impl CallDetailView {
     #[must_use]
     pub fn new(record: &CallRecord, slot: Option<&SlotRecord>, learned: &MediaState) -> Self {
         let answer = record.answer.as_deref();
+        let program = record.program.as_deref().filter(|_| record.end.is_none());
         let utc = |at| record.admission.utc_offset.to_utc(at);
         let decision = record.terms().map(|terms| &terms.decision);
         Self {
             call: CallView::new(record, slot),
+            script: program.map(|it| it.script.describe()),
             step: Some(record.step.0),
             epoch: Some(record.epoch.0),
             owners: owners(record, slot),
@@ -237,23 +376,32 @@ impl From<&Cdr> for CallDetailView {
             dialog: None,
             media: None,
         };
+        let program = cdr.details.program.as_deref();
+        let call = CallView {
+            id: cdr.call.to_string(),
+            state: phase(Phase::Finished).to_owned(),
+            slot: cdr.call.slot.0,
+            owner: cdr.owners.last().map(|owner| owner.node.0),
+            tenant: cdr.tenant.to_string(),
+            trunk_in: cdr.trunk_in.to_string(),
+            trunk_out: cdr.trunk_out.as_ref().map(ToString::to_string),
+            from: cdr.from.clone(),
+            to: cdr.to.clone(),
+            started_at: time::format(cdr.started_at),
+            answered_at: cdr.answered_at.map(time::format),
+            ended_at: Some(time::format(cdr.ended_at)),
+            status: CallStatus::of_cdr(cdr).as_str().to_owned(),
+            direction: direction(program.map_or(Origin::Inbound, |it| it.origin)).to_owned(),
+            calling_party: program.map_or(number_of(&cdr.from), |it| &it.from).to_owned(),
+            called_party: program.map_or(number_of(&cdr.to), |it| &it.to).to_owned(),
+            held: false,
+            application: program.and_then(|it| it.application.as_deref()).map(str::to_owned),
+            metadata: program.map(|it| it.metadata.clone()).unwrap_or_default(),
+            duration_s: Some(cdr.duration_ms.div_ceil(1_000)),
+            price: None,
+            currency: None,
+        };
         Self {
-            call: CallView {
-                id: cdr.call.to_string(),
-                state: phase(Phase::Finished).to_owned(),
-                slot: cdr.call.slot.0,
-                owner: cdr.owners.last().map(|owner| owner.node.0),
-                tenant: cdr.tenant.to_string(),
-                trunk_in: cdr.trunk_in.to_string(),
-                trunk_out: cdr.trunk_out.as_ref().map(ToString::to_string),
-                from: cdr.from.clone(),
-                to: cdr.to.clone(),
-                started_at: time::format(cdr.started_at),
-                answered_at: cdr.answered_at.map(time::format),
-                ended_at: Some(time::format(cdr.ended_at)),
-            },
-            step: None,
-            epoch: None,
             config_version: cdr.decision.as_ref().map(|it| it.version),
             route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
@@ -262,12 +410,8 @@ impl From<&Cdr> for CallDetailView {
             media: media_path(cdr.details.media.is_some()),
             caller: leg(&cdr.caller_call_id),
             callee: leg(&cdr.callee_call_id),
-            targets: Vec::new(),
-            early_status: None,
-            cancel_reason: None,
-            answer_deadline: None,
-            end_deadline: None,
             end: Some(CallEndView::new(cdr.ended_at, cdr.hangup_by, &cdr.cause, cdr.id)),
+            ..Self::of_summary(call)
         }
         .with_quality(cdr.details.media.as_deref())
     }
@@ -370,6 +514,9 @@ pub struct CallsQuery {
     #[serde(default)]
     #[param(inline)]
     pub state: CallState,
+    /// Only calls with this status; a final status selects among the `finished` calls
+    #[param(inline, value_type = Option<enums::CallStatusName>)]
+    pub status: Option<String>,
     /// Only calls from or to this trunk
     pub trunk: Option<String>,
     /// Only this tenant's calls

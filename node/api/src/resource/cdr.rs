@@ -1,6 +1,10 @@
 //! Call detail records. The field comments are the source of `docs/reference/cdr.md`.
 
+use std::collections::BTreeMap;
+
+use holdline_model::program::Origin;
 use holdline_model::{CallId, Cdr, RouteDecision, TransferKind, TrunkAttempt};
+use holdline_twiml::twilio::direction;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -71,8 +75,9 @@ pub struct CdrView {
     /// Whether the call had to leave a lost SIP address, and the worse result of its two legs.
     #[schema(value_type = enums::RelocationState)]
     pub relocation: String,
-    /// `call`, or `transfer` or `forward` for a party to which Holdline passed a call on. That CDR
-    /// has the same `call`, and is billed to the party that asked for it.
+    /// `call`; `transfer` or `forward` for a party to which Holdline passed a call on; or `dial` for a
+    /// party that an application dialed. Such a CDR has the same `call`, and is billed to the party
+    /// that asked for it.
     #[schema(value_type = enums::CdrKind)]
     pub kind: String,
     /// The URI of the party that last forwarded or transferred the call to `to`; `null` if none did.
@@ -184,6 +189,14 @@ pub struct CdrView {
     /// The rate at which `cost` was converted from the currency of the carrier's deck, if it was.
     #[schema(format = "decimal")]
     pub cost_exchange_rate: Option<String>,
+    /// `outbound-api` for a call that the API placed, and for the parties that it dialed; otherwise
+    /// `inbound`.
+    #[schema(value_type = enums::CallDirection)]
+    pub direction: String,
+    /// The configured application that ran the call; `null` if there was none.
+    pub application: Option<String>,
+    /// The metadata with which the API placed the call; `null` if there is none.
+    pub metadata: Option<BTreeMap<String, String>>,
     /// The audio from the `caller` and from the `callee`, each with `packets`, `loss_percent`,
     /// `jitter_ms`, `round_trip_ms` and `mos`; `null` if the media was not relayed.
     pub media: Option<super::CdrMediaView>,
@@ -295,6 +308,7 @@ impl From<&Cdr> for CdrView {
         let stir = cdr.decision.as_ref().and_then(|it| StirView::new(cdr.call, it));
         let stir = stir.unwrap_or_default();
         let (rating, (received_caller, received_callee)) = (&cdr.rating, cdr.received_numbers());
+        let program = cdr.details.program.as_deref();
         let (sell, cost) = (cdr.pricing().rate(), rating.cost_rate.as_deref());
         Self {
             id: cdr.id.to_string(),
@@ -364,6 +378,9 @@ impl From<&Cdr> for CdrView {
             cost_minimum_s: cost.map(|it| it.terms.minimum_s),
             cost_increment_s: cost.map(|it| it.terms.increment_s),
             cost_exchange_rate: text(cost.and_then(|it| it.exchange_rate)),
+            direction: direction(program.map_or(Origin::Inbound, |it| it.origin)).to_owned(),
+            application: text(program.and_then(|it| it.application.as_ref())),
+            metadata: program.map(|it| it.metadata.clone()).filter(|it| !it.is_empty()),
             media: cdr.details.media.as_deref().map(Into::into),
             attempts: cdr.attempts.iter().map(Into::into).collect(),
         }

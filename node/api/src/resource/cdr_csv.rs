@@ -14,12 +14,13 @@ pub const CSV_HEADER: &str = "\
     ack_missing,answered_after_cancel,rating,billed_seconds,price,overrun,currency,sell_deck,\
     sell_deck_version,sell_prefix,sell_rate,sell_connect_fee,sell_minimum_s,sell_increment_s,cost,\
     cost_seconds,cost_deck,cost_deck_version,cost_prefix,cost_rate,cost_connect_fee,\
-    cost_minimum_s,cost_increment_s,cost_exchange_rate,media,attempts\n";
+    cost_minimum_s,cost_increment_s,cost_exchange_rate,direction,application,metadata,media,\
+    attempts\n";
 
 impl CdrView {
     /// Returns the CDR as one CSV line, without a line ending, with the columns of [`CSV_HEADER`].
-    /// Absent values are empty, `owners` is written as `1>3`, `media` and `attempts` as JSON, and line
-    /// breaks in values become spaces.
+    /// Absent values are empty, `owners` is written as `1>3`, `metadata`, `media` and `attempts` as
+    /// JSON, and line breaks in values become spaces.
     #[must_use]
     pub fn csv(&self) -> String {
         let fields = serde_json::to_value(self).unwrap_or_default();

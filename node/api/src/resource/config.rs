@@ -176,12 +176,16 @@ pub const FRAUD_RULES: ResourceKind =
     ResourceKind { path: "/v1/fraud/rules/{name}", read: VIEW, write: OPERATE };
 pub const DOMAINS: ResourceKind =
     ResourceKind { path: "/v1/domains/{name}", read: VIEW, write: ADMINISTER };
+pub const APPLICATIONS: ResourceKind =
+    ResourceKind { path: "/v1/applications/{name}", read: VIEW, write: ADMINISTER };
+pub const WEBHOOKS: ResourceKind =
+    ResourceKind { path: "/v1/webhooks/{name}", read: None, write: ADMINISTER };
 pub const CONCURRENT_LIMITS: ResourceKind =
     ResourceKind { path: "/v1/limits/concurrent/{name}", read: None, write: OPERATE };
 
 impl ResourceKind {
-    pub(super) const ALL: [Self; 8] =
-        [TRUNKS, GROUPS, ROUTES, BARRINGS, FRAUD_RULES, TENANTS, DOMAINS, CONCURRENT_LIMITS];
+    pub(super) const ALL: [Self; 10] =
+        [TRUNKS, GROUPS, ROUTES, APPLICATIONS, BARRINGS, FRAUD_RULES, TENANTS, DOMAINS, CONCURRENT_LIMITS, WEBHOOKS];
 
     /// Returns the path of the list.
     pub fn list_path(self) -> &'static str {

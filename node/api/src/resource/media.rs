@@ -43,6 +43,10 @@ pub struct LegMediaView {
     /// The address from which that stream last came; `null` before the first packet and after the end.
     #[schema(value_type = Option<String>)]
     pub latched: Option<SocketAddr>,
+    /// The audio codec, such as `PCMA`; `null` before the answer and after the end.
+    pub codec: Option<String>,
+    /// `off`, or how the SRTP keys were exchanged: `sdes` or `dtls`; `null` if `codec` is.
+    pub srtp: Option<String>,
     /// The quality so far; `null` before the first report.
     pub quality: Option<MediaQualityView>,
 }
@@ -87,7 +91,11 @@ impl LegMediaView {
     pub(super) fn new(record: &CallRecord, leg: LegId, learned: &MediaState) -> Option<Self> {
         let media = record.media.as_ref()?.leg(leg)?;
         let endpoint = learned.endpoints.iter().find(|it| it.leg == leg && it.stream == 0);
+        let audio = record.leg(leg).and_then(|leg| holdline_sdp::agreed_audio(&leg.sdp));
+        let (codec, srtp) = audio.map(|(codec, srtp)| (codec, srtp.to_owned())).unzip();
         Some(Self {
+            codec,
+            srtp,
             relay: media.ports.first().map(|port| SocketAddr::new(media.advertised, *port)),
             latched: endpoint.and_then(|it| it.latch?.rtp),
             quality: learned.quality_of(leg).map(Into::into),
@@ -98,6 +106,8 @@ impl LegMediaView {
     #[must_use]
     pub fn summary(&self) -> String {
         let parts = [
+            self.codec.clone(),
+            self.srtp.as_ref().map(|it| format!("SRTP {it}")),
             self.relay.map(|it| format!("relay {it}")),
             self.latched.map(|it| format!("latched to {it}")),
             self.quality.as_ref().map(MediaQualityView::summary),

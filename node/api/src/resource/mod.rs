@@ -4,6 +4,7 @@ mod alarm;
 mod audit;
 mod balance;
 mod call;
+mod call_control;
 mod cdr;
 mod cdr_csv;
 mod cdr_summary;
@@ -11,6 +12,7 @@ mod cluster;
 mod config;
 mod deck;
 mod diagnostics;
+mod event;
 mod limits;
 mod media;
 mod member;
@@ -29,11 +31,13 @@ mod token;
 mod trace;
 mod trunk;
 mod user;
+mod webhook;
 
 pub use alarm::*;
 pub use audit::*;
 pub use balance::*;
 pub use call::*;
+pub use call_control::*;
 pub use cdr::*;
 pub use cdr_csv::*;
 pub use cdr_summary::*;
@@ -41,6 +45,7 @@ pub use cluster::*;
 pub use config::*;
 pub use deck::*;
 pub use diagnostics::*;
+pub use event::*;
 pub use limits::*;
 pub use media::*;
 pub use member::*;
@@ -59,6 +64,7 @@ pub use token::*;
 pub use trace::*;
 pub use trunk::*;
 pub use user::*;
+pub use webhook::*;
 
 use axum::http::Method;
 
@@ -73,12 +79,14 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
         audit::ENDPOINTS,
         balance::ENDPOINTS,
         call::ENDPOINTS,
+        call_control::ENDPOINTS,
         cdr::ENDPOINTS,
         cdr_summary::ENDPOINTS,
         cluster::ENDPOINTS,
         config::ENDPOINTS,
         deck::ENDPOINTS,
         diagnostics::ENDPOINTS,
+        event::ENDPOINTS,
         limits::ENDPOINTS,
         member::ENDPOINTS,
         node::ENDPOINTS,
@@ -96,6 +104,7 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
         trace::ENDPOINTS,
         trunk::ENDPOINTS,
         user::ENDPOINTS,
+        webhook::ENDPOINTS,
     ];
     let resources = ResourceKind::ALL.into_iter().flat_map(ResourceKind::endpoints);
     DECLARED.iter().copied().flatten().cloned().chain(resources)

@@ -30,7 +30,8 @@ pub struct NumberView {
     pub count: u64,
     /// The tenant that owns them.
     pub tenant: String,
-    /// Where calls go: `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `trunk:NAME` or `number:+NUMBER`.
+    /// Where calls go: `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `trunk:NAME`, `application:NAME` or
+    /// `number:+NUMBER`.
     pub target: String,
 }
 
@@ -45,7 +46,8 @@ impl From<NumberEntry<'_>> for NumberView {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NumberBody {
-    /// Where calls go: `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `trunk:NAME` or `number:+NUMBER`.
+    /// Where calls go: `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `trunk:NAME`, `application:NAME` or
+    /// `number:+NUMBER`.
     pub target: String,
     /// The tenant that owns the numbers; defaults to the target's, or to their present owner.
     pub tenant: Option<String>,

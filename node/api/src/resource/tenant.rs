@@ -13,6 +13,10 @@ declare! {
     suspend_tenant(name: &str) +SuspendBody -> SuspensionView:
         POST "/v1/tenants/{name}/suspend", OPERATOR, AllTenants, Change;
     resume_tenant(name: &str) -> (): POST "/v1/tenants/{name}/resume", OPERATOR, AllTenants, Change;
+    get_auth_token(name: &str) -> AuthTokenView:
+        GET "/v1/tenants/{name}/auth-token", ADMIN, OwnTenant, Read;
+    rotate_auth_token(name: &str) -> AuthTokenView:
+        POST "/v1/tenants/{name}/auth-token", ADMIN, OwnTenant, Change;
     suspend_user(id: &str) +SuspendBody -> SuspensionView:
         POST "/v1/users/{id}/suspend", OPERATOR, AllTenants, Change;
     resume_user(id: &str) -> (): POST "/v1/users/{id}/resume", OPERATOR, AllTenants, Change;
@@ -83,6 +87,24 @@ pub struct TenantDetailView {
 impl TenantDetailView {
     /// The maximum length of `users` and of `numbers`.
     pub const LISTED: usize = 20;
+}
+
+/// The credentials of a tenant's programmable calls.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct AuthTokenView {
+    /// The user name for the Twilio-compatible API. It is not a secret, and never changes.
+    pub account_sid: String,
+    /// The password for the Twilio-compatible API, and the key of `X-Twilio-Signature`.
+    pub auth_token: String,
+    /// The same key in the form of Standard Webhooks, for requests and callbacks in JSON.
+    pub webhook_secret: String,
+}
+
+/// Omits the secrets.
+impl std::fmt::Debug for AuthTokenView {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("AuthTokenView").field(&self.account_sid).finish_non_exhaustive()
+    }
 }
 
 /// A request to suspend a tenant or a user.

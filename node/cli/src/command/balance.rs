@@ -61,10 +61,8 @@ pub(super) fn run(
             Ok(())
         }
         BalanceCommand::TopUp { name, amount, key, note } => {
-            let random =
-                || format!("{:x}-{:x}", human::now().0, getrandom::u64().unwrap_or_default());
             let (key, note) =
-                (key.clone().unwrap_or_else(random), note.clone().unwrap_or_default());
+                (key.clone().unwrap_or_else(human::random_key), note.clone().unwrap_or_default());
             top_up(
                 target,
                 name,

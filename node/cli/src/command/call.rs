@@ -1,9 +1,12 @@
 //! `holdline call list`, `show` and `hangup`.
 
 use clap::Subcommand;
+use clap::builder::PossibleValuesParser;
 use holdline_api as api;
 use holdline_api::{CallDetailView, CallState, CallView, CallsQuery, LegView};
+use holdline_model::program::CallStatus;
 
+use super::call_control::{self, ControlCommand};
 use super::call_trace::{self, TraceArgs};
 use super::options::PageArgs;
 use super::paged;
@@ -16,7 +19,7 @@ use crate::target::ClusterTarget;
 pub(crate) enum CallCommand {
     /// List calls, by default the active ones
     List(CallListArgs),
-    /// Show a call's legs, route and owners
+    /// Show a call's status, legs, route and owners
     Show {
         /// Call ID, as shown by `call list`
         id: String,
@@ -28,6 +31,8 @@ pub(crate) enum CallCommand {
         /// Call ID, as shown by `call list`
         id: String,
     },
+    #[command(flatten)]
+    Control(ControlCommand),
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -35,6 +40,9 @@ pub(crate) struct CallListArgs {
     /// Only calls in this state
     #[arg(long, default_value = "active", value_parser = human::one_of::<CallState>(STATES))]
     state: CallState,
+    /// Only calls with this status. Ended calls are listed for 32 s
+    #[arg(long, value_parser = PossibleValuesParser::new(CallStatus::ALL.map(CallStatus::as_str)))]
+    status: Option<String>,
     /// Only calls with this trunk as either the inbound or the outbound trunk
     #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
@@ -64,14 +72,17 @@ pub(crate) fn run(
         CallCommand::Show { id } => show(target, id, output)?,
         CallCommand::Trace(args) => call_trace::run(target, args, output)?,
         CallCommand::Hangup { id } => hang_up(target, id, output)?,
+        CallCommand::Control(command) => call_control::run(target, command, output)?,
     }
     Ok(())
 }
 
 fn list(target: &ClusterTarget, args: &CallListArgs, output: &mut Console) -> Result<(), CliError> {
-    let CallListArgs { state, trunk, tenant, number, address, call_id, page } = args.clone();
+    let CallListArgs { state, status, trunk, tenant, number, address, call_id, page } =
+        args.clone();
     let query = CallsQuery {
         state,
+        status,
         trunk,
         tenant,
         number,
@@ -110,8 +121,10 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
     let owners = detail.owners.iter().map(|owner| {
         format!("node {} since {} ({})", owner.node, human::time(&owner.since), owner.reason)
     });
+    let hold = if call.held { ", on hold" } else { "" };
     let mut fields = vec![
         ("call", call.id.clone()),
+        ("status", format!("{}, {}{hold}", call.outcome(), call.direction)),
         (
             "state",
             detail.step.map_or(call.state.clone(), |step| format!("{}, step {step}", call.state)),
@@ -124,6 +137,9 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
         ("caller", leg(&call.trunk_in, &detail.caller)),
         ("callee", leg(call.trunk_out.as_deref().unwrap_or("-"), &detail.callee)),
     ];
+    fields.extend(call.application.clone().map(|name| ("app", name)));
+    fields.extend(detail.script.clone().map(|position| ("script", position)));
+    fields.extend(call.metadata.iter().map(|(key, value)| ("metadata", format!("{key}={value}"))));
     fields.push(("media", detail.media.clone()));
     for (name, leg) in [("caller RTP", &detail.caller), ("callee RTP", &detail.callee)] {
         fields.extend(leg.media.as_ref().map(|it| (name, it.summary())));

@@ -213,7 +213,9 @@ impl LadderDrawing {
             (None, RowKind::Gap) => (0, format!(" ? gap: {} ", row.text)),
             (None, RowKind::Takeover) => (0, format!(" ! {} ", row.text)),
             (None, RowKind::Commit) => (row.from, format!(" ✓ {} ", row.text)),
-            (None, RowKind::Decision | RowKind::Message) => (row.from, format!(" · {} ", row.text)),
+            (None, RowKind::Decision | RowKind::Application | RowKind::Message) => {
+                (row.from, format!(" · {} ", row.text))
+            }
         };
         let rails = format!("{:WIDTH$}", "│").repeat(self.columns.len());
         let start = column * WIDTH + 1;

@@ -10,6 +10,7 @@ mod balance;
 mod ban;
 mod ca;
 mod call;
+mod call_control;
 mod call_trace;
 mod cdr;
 mod cdr_export;
@@ -24,6 +25,7 @@ mod config_import;
 mod deck;
 mod doctor;
 mod drain;
+mod events;
 mod fraud;
 mod healthcheck;
 mod help;
@@ -57,6 +59,7 @@ mod top;
 mod trunk;
 mod upgrade;
 mod user;
+mod webhook;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -108,15 +111,22 @@ pub(crate) enum CliCommand {
     ///
     /// Without --callee, only loopback calls are placed. Exits with code 5 if a call fails.
     Selftest(selftest::SelftestArgs),
-    /// List, inspect, trace and hang up calls
+    /// List, inspect, trace, place and control calls
     #[command(subcommand)]
     Call(call::CallCommand),
+    /// Show the events of calls, registrations, trunks and alarms
+    ///
+    /// Events are stored only from the first such request on, and until an hour after the last.
+    Events(events::EventsArgs),
     /// List, export and purge call detail records (CDRs)
     #[command(subcommand)]
     Cdr(cdr::CdrCommand),
     /// Show and move the sinks to which the cluster pushes CDRs
     #[command(subcommand)]
     Sink(sink::SinkCommand),
+    /// Manage the webhooks to which the cluster posts events, and replay dead letters
+    #[command(subcommand)]
+    Webhook(webhook::WebhookCommand),
     /// Show call statistics: ASR, NER, ACD, PDD and failure codes
     ///
     /// The time options select calls by their start time. The default period is the last hour.
@@ -165,6 +175,9 @@ pub(crate) enum CliCommand {
     /// Manage barring rules, which block called or calling numbers
     #[command(subcommand)]
     Barring(resource::SectionCommand),
+    /// Manage the applications to which numbers, trunks and routes hand calls
+    #[command(subcommand)]
+    Application(resource::SectionCommand),
     /// Manage fraud rules, and show what they have counted and suspended
     #[command(subcommand)]
     Fraud(fraud::FraudCommand),
@@ -307,6 +320,7 @@ pub(super) fn run(
         CliCommand::Dev(args) => dev::run(&args, output),
         CliCommand::Group(it) => resource::run(target, resource::GROUPS, &it, output),
         CliCommand::Tenant(it) => tenant::run(target, &it, output),
+        CliCommand::Application(it) => resource::run(target, resource::APPLICATIONS, &it, output),
         CliCommand::Barring(it) => resource::run(target, resource::BARRINGS, &it, output),
         CliCommand::Domain(it) => resource::run(target, resource::DOMAINS, &it, output),
         CliCommand::SupportBundle { file } => support_bundle::run(target, &file, output),
@@ -327,6 +341,7 @@ pub(super) fn run(
         CliCommand::Config(it) => config::run(target, &it, output),
         CliCommand::Number(it) => number::run(target, it, output),
         CliCommand::Deck(it) => deck::run(target, &it, output),
+        CliCommand::Events(it) => events::run(target, &it, output),
         CliCommand::Fraud(it) => fraud::run(target, &it, output),
         CliCommand::Init(it) => init::run(target, &it, output),
         CliCommand::Key(it) => key::run(target, &it, output),
@@ -334,6 +349,7 @@ pub(super) fn run(
         CliCommand::Member(it) => member::run(target, &it, output),
         CliCommand::Registration(it) => registration::run(target, &it, output),
         CliCommand::Privacy(it) => privacy::run(target, &it, output),
+        CliCommand::Webhook(it) => webhook::run(target, &it, output),
         CliCommand::Sink(it) => sink::run(target, &it, output),
         CliCommand::Subscription(it) => subscription::run(target, &it, output),
         CliCommand::Route(it) => route::run(target, &it, output),
@@ -356,6 +372,14 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Show the numbers that call most often", "top callers"),
     ("Place a real call through every node and trunk group", "selftest --callee +4930123456"),
     ("List a tenant's active calls", "call list --tenant acme"),
+    (
+        "Call a number, and connect it to a second one",
+        "call create +4930555101 --caller +4930555100 --connect-to +4930555102 --tenant acme",
+    ),
+    ("Replace the callee of a call", "call transfer 003f0123456789abcdef +4930555103"),
+    ("Add an application", "application add ivr url=https://app.example.com/calls tenant=acme"),
+    ("Hand a call to an application", "call redirect 003f0123456789abcdef --application ivr"),
+    ("Print each call as it ends", "events --follow --type call.completed"),
     ("Find out why the last failed call to a number failed", "call trace +4930123456 --failed"),
     ("Capture the next call of a number", "call trace +4930123456 --follow --pcap call.pcap"),
     ("List the calls of a number in the last hour", "cdr list --number +4930123456 --since 1h"),
@@ -367,6 +391,11 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Create a consumer for one tenant's CDRs", "cdr consumer create billing --tenant acme"),
     ("Show the margin per carrier and day", "cdr summary --by trunk,day --since 7d"),
     ("Skip a CDR that a sink rejects", "sink seek billing 4711.0"),
+    (
+        "Post the end of every call to a URL",
+        "webhook add crm url=https://crm.example.com/events secret=@key.txt events=call.completed",
+    ),
+    ("Send the events that a webhook has missed", "webhook replay crm"),
     ("Clear the alarm for lost CDRs after reconciling them", "cdr accept-loss"),
     ("Count the CDRs that a purge would delete", "cdr purge --before 2026-01-01 --dry-run"),
     ("Silence a trunk's alarms during maintenance", "alarm silence --subject carrier-a --for 2h"),
@@ -388,6 +417,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Route all other numbers to a trunk group", "route add any group=lcr"),
     ("Explain the routing of a call from a PBX", "route test +4930123456 --trunk office"),
     ("Add a customer, or change its limits", "tenant set acme cps=10 channels=30"),
+    ("Show a customer's credentials for Twilio's SDKs", "tenant auth-token acme"),
     ("Stop all calls of a customer", "tenant suspend acme --hang-up --reason unpaid"),
     ("Accept registrations for a domain", "domain add example.com tenant=acme"),
     ("Add a user with a generated password", "user add alice@example.com --generate"),

@@ -26,7 +26,7 @@ pub(crate) enum NumberCommand {
         /// Number in E.164 form, or a range: +4930555100..+4930555149 or +49305551XX
         number: NumberRange,
         /// Where calls go: user:NAME@DOMAIN, pbx:NAME@DOMAIN (a user that receives the number in the
-        /// Request-URI), trunk:NAME or number:+NUMBER
+        /// Request-URI), trunk:NAME, application:NAME or number:+NUMBER
         target: String,
         /// Tenant that owns the number. Defaults to the target's tenant
         #[arg(long, value_name = "NAME")]

@@ -84,14 +84,17 @@ pub(super) const BARRINGS: Kind = kind("barring", "barring rule", Section::Barri
 pub(super) const FRAUD_RULES: Kind =
     kind("fraud", "fraud rule", Section::FraudRule, api::FRAUD_RULES);
 pub(super) const DOMAINS: Kind = kind("domain", "domain", Section::Domain, api::DOMAINS);
+pub(super) const APPLICATIONS: Kind =
+    kind("application", "application", Section::Application, api::APPLICATIONS);
+pub(super) const WEBHOOKS: Kind = kind("webhook", "webhook", Section::Webhook, api::WEBHOOKS);
 pub(super) const CONCURRENT_LIMITS: Kind = kind(
     "limit concurrent",
     "concurrent call limit",
     Section::ConcurrentLimit,
     api::CONCURRENT_LIMITS,
 );
-pub(super) const ALL: [Kind; 8] =
-    [TRUNKS, GROUPS, ROUTES, TENANTS, BARRINGS, FRAUD_RULES, DOMAINS, CONCURRENT_LIMITS];
+pub(super) const ALL: [Kind; 10] =
+    [TRUNKS, GROUPS, ROUTES, APPLICATIONS, TENANTS, BARRINGS, FRAUD_RULES, DOMAINS, CONCURRENT_LIMITS, WEBHOOKS];
 
 pub(super) fn run(
     target: &ClusterTarget,

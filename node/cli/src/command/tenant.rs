@@ -1,4 +1,4 @@
-//! `holdline tenant list`, `show`, `suspend` and `resume`.
+//! `holdline tenant list`, `show`, `suspend`, `resume` and `auth-token`.
 
 use clap::Subcommand;
 use holdline_api as api;
@@ -34,6 +34,17 @@ pub(crate) enum TenantCommand {
         /// Tenant name
         name: String,
     },
+    /// Show the credentials of a tenant's programmable calls
+    ///
+    /// The auth token is the password of the Twilio-compatible API, and signs the requests to the
+    /// tenant's applications and status callbacks. It is created on first use.
+    AuthToken {
+        /// Tenant name
+        name: String,
+        /// Replace the token; the previous one stops working at once
+        #[arg(long)]
+        rotate: bool,
+    },
     #[command(flatten)]
     Money(super::balance::BalanceCommand),
     #[command(flatten)]
@@ -64,6 +75,7 @@ pub(crate) fn run(
         TenantCommand::Resume { name } => {
             target.perform(api::resume_tenant(name), &format!("tenant {name} is active"), output)
         }
+        TenantCommand::AuthToken { name, rotate } => auth_token(target, name, *rotate, output),
         TenantCommand::Money(it) => super::balance::run(target, it, output),
         TenantCommand::Change(it) => resource::change(target, resource::TENANTS, it, output),
     }
@@ -96,6 +108,24 @@ pub(super) fn cause(suspension: &SuspensionView) -> Option<String> {
         None | Some("") => author,
         Some(reason) => format!("{author}: {reason}"),
     })
+}
+
+fn auth_token(
+    target: &ClusterTarget,
+    name: &str,
+    rotate: bool,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let request = if rotate { api::rotate_auth_token(name) } else { api::get_auth_token(name) };
+    let Some(it) = target.fetch(request, output)? else { return Ok(()) };
+    for (label, value) in [
+        ("account SID", it.account_sid),
+        ("auth token", it.auth_token),
+        ("webhook secret", it.webhook_secret),
+    ] {
+        output.line(&format!("{label:<15} {value}"))?;
+    }
+    Ok(())
 }
 
 fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {

@@ -306,6 +306,7 @@ const UNRELATED: &[&str] = &[
     "version_mismatch",
     "trunk_registration_failed",
     "push_failing",
+    "application_failing",
     "trunk_down",
     "anomaly",
     "calls_rejected",

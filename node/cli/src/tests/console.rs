@@ -6,7 +6,8 @@ use std::io::{BufRead as _, BufReader};
 use super::*;
 
 /// The path and the body of a plan for each kind of form.
-const FORMS: [&str; 13] = [
+const FORMS: [&str; 14] = [
+    "calls/transfer name=003f0123456789abcdef&to=%2B4930555103&caller=true",
     "config/edit version=2&text=%5Bsip%5D&comment=-why&confirm_within_s=300",
     "trunks/edit new=true&name=b&key.address=127.0.0.9&comment=why",
     "routes/group name=carriers&remove=true",

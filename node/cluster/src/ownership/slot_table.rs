@@ -148,7 +148,13 @@ impl SlotTable {
     /// before any slots exist.
     #[must_use]
     pub fn slot_of_aor(&self, aor: &str) -> Option<SlotId> {
-        slot_of(aor.as_bytes(), &self.inner.all)
+        self.slot_of_key(aor.as_bytes())
+    }
+
+    /// Returns the slot of a key that belongs to no address. `None` before any slots exist.
+    #[must_use]
+    pub fn slot_of_key(&self, key: &[u8]) -> Option<SlotId> {
+        slot_of(key, &self.inner.all)
     }
 
     /// Returns the node that holds `addr` if it is running, or `None` if no node should.

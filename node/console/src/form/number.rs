@@ -64,4 +64,4 @@ fn outcome(changed: NumbersChangedView, command: String) -> Outcome {
 }
 
 const TARGETS: &str =
-    "Where calls go: `trunk:NAME`, `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN` or `number:+NUMBER`.";
+    "Where calls go: `trunk:NAME`, `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `application:NAME` or `number:+NUMBER`.";

@@ -42,10 +42,13 @@ pub(super) async fn submit(user: &ConsoleUser, draft: &Draft) -> Result<Outcome,
             (notice(Tone::Bad, &format!("the call would be rejected with {status}"), ""))
         } @else {
             (notice(Tone::Good, "the call would be routed", ""))
-            (table("Trunk|Request-URI and address", "", &html! { @for target in &test.targets { tr {
-                th { (target.trunk) }
-                td.wrap { code { (target.uri) } small { (target.address) } }
-            } } }))
+            // A call that is handed to an application has no targets.
+            @if !test.targets.is_empty() {
+                (table("Trunk|Request-URI and address", "", &html! { @for target in &test.targets { tr {
+                    th { (target.trunk) }
+                    td.wrap { code { (target.uri) } small { (target.address) } }
+                } } }))
+            }
         }
         ol.changes {
             @for step in &test.steps { li { (step) } }

@@ -32,6 +32,11 @@ pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
                     h2 { (number_of(&call.from)) " → " (number_of(&call.to)) }
                     (calls::phase(&call.state))
                     @if call.ended_at.is_none() { (ConsoleAction::HangUp(call.id.clone()).button(user)) }
+                    @if call.status == "in-progress" {
+                        @let action = if call.held { ConsoleAction::ResumeCall } else { ConsoleAction::Hold };
+                        (action(call.id.clone()).button(user))
+                        (Form::Transfer.button(user, "Transfer", id))
+                    }
                 }
                 (Err(_), Ok(trace)) => { h2 { (trace.call.from) " → " (trace.call.to) } }
                 (Err(problem), Err(_)) => { (failure(problem)) }
@@ -105,6 +110,10 @@ fn charges(cdr: &CdrView) -> Markup {
 fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
     let (call, now) = (&detail.call, user.now());
     html! { dl.details {
+        dt { "Status" } dd #status { (call.outcome()) ", " (call.direction) @if call.held { ", on hold" } }
+        @if let Some(name) = &call.application { dt { "Application" } dd { (name) } }
+        @if let Some(position) = &detail.script { dt { "Script" } dd { (position) } }
+        @for (key, value) in &call.metadata { dt { "Metadata" } dd { code { (key) "=" (value) } } }
         dt { "Started" } dd { (timestamp(&call.started_at, now)) }
         @if let Some(at) = &call.answered_at { dt { "Answered" } dd { (timestamp(at, now)) } }
         @if let Some(end) = &detail.end {

@@ -53,7 +53,7 @@ fn arrow(trace: &TraceView, row: &TraceRowView, to: usize) -> Markup {
 
 fn note(trace: &TraceView, row: &TraceRowView) -> Markup {
     let kind = match row.kind {
-        RowKind::Message | RowKind::Decision => "decision",
+        RowKind::Message | RowKind::Decision | RowKind::Application => "decision",
         RowKind::Commit => "commit",
         RowKind::Takeover => "takeover",
         RowKind::Gap => "gap",

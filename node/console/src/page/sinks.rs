@@ -1,7 +1,7 @@
-//! The page of CDR sinks and consumers, with how far each is behind.
+//! The page of CDR sinks, consumers and webhooks, with how far each is behind.
 
 use holdline_api as api;
-use holdline_api::{CdrConsumerView, SinkState, SinkView};
+use holdline_api::{CdrConsumerView, SinkState, SinkView, WebhookView};
 use maud::{Markup, html};
 
 use crate::client::ConsoleUser;
@@ -9,11 +9,15 @@ use crate::text::{dash, duration, grouped};
 use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
-    let (sinks, consumers) =
-        tokio::join!(user.read(api::list_sinks()), user.read(api::list_cdr_consumers()));
+    let (sinks, consumers, webhooks) = tokio::join!(
+        user.read(api::list_sinks()),
+        user.read(api::list_cdr_consumers()),
+        user.read(api::list_webhooks()),
+    );
     html! {
         (card("Sinks, to which the cluster pushes CDRs", "sink list", &render(&sinks, |it| pushed(user, &it.items))))
         (card("Consumers, which pull CDRs", "cdr consumer list", &render(&consumers, |it| pulled(user, &it.items))))
+        (card("Webhooks and status callbacks, which get events", "webhook list", &render(&webhooks, |it| queues(&it.items))))
     }
 }
 
@@ -51,6 +55,24 @@ fn pulled(user: &ConsoleUser, consumers: &[CdrConsumerView]) -> Markup {
         td.wrap { (it.filter.summary()) }
     } } };
     table("Consumer|>Lag|Last commit|Filter", "There are no consumers.", &rows)
+}
+
+fn queues(webhooks: &[WebhookView]) -> Markup {
+    let rows = html! { @for it in webhooks { tr id={ (it.kind) "-" (it.name) } {
+        @let tone = match it.state.as_str() {
+            "ok" => Tone::Good,
+            "lagging" => Tone::Warn,
+            "failing" => Tone::Bad,
+            _ => Tone::Plain,
+        };
+        th { (it.name) small { (it.kind) } }
+        td { (badge(tone, &it.state)) }
+        td.num { (lag(Some(it.lag_s))) }
+        td.num { (grouped(it.pending)) }
+        td.num { (grouped(it.dead_letters)) }
+        td.wrap { (dash(it.url.clone())) @if let Some(error) = &it.error { small { (error) } } }
+    } } };
+    table("Name|State|>Lag|>Pending|>Dead letters|URL", "No webhooks are configured.", &rows)
 }
 
 fn lag(seconds: Option<u64>) -> String {

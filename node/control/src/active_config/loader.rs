@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
-use holdline_config::{Config, SharedConfig};
+use holdline_config::{CallApiConfig, Config, SharedConfig};
 use holdline_model::Name;
 use holdline_stir::Stir;
 use holdline_storage::StateReader;
-use holdline_switch::active_config::{ActiveConfig, NodeProblem, Resource};
+use holdline_switch::active_config::{ActiveConfig, CallApiOptions, NodeProblem, Resource};
 use holdline_switch::rate_cache::{DeckTables, RateCache, rated_routing};
-use holdline_transport::{Tls, TlsFiles};
+use holdline_transport::{Tls, TlsFiles, read_authorities};
 use tracing::{error, info, warn};
 
 use super::parse;
@@ -86,10 +86,12 @@ impl ConfigLoader {
         });
         self.stir = setup.stir(shared, &self.stir, &mut problems);
         let tables = self.tables(&mut problems);
+        let call_api = call_api(&shared.call_api, previous.as_deref());
         let is_same = |it: &Arc<ActiveConfig>| {
             (it.version, it.newest, &it.problems, &it.unreadable_certificates)
                 == (version, self.seen, &problems, &unreadable)
                 && it.stir.is_same(&self.stir)
+                && it.call_api == call_api
         };
         if let Some(previous) = previous.filter(is_same) {
             return previous;
@@ -107,6 +109,7 @@ impl ConfigLoader {
             trunk_names: self.state.limits(|table| table.trunks().clone()).unwrap_or_default(),
             certificates: certificates.collect(),
             stir: Arc::new(self.stir.clone()),
+            call_api,
             problems,
             unreadable_certificates: unreadable,
         })
@@ -148,6 +151,20 @@ impl ConfigLoader {
         }
         tables
     }
+}
+
+/// Loads the CAs of `[call_api]`. While their file is unreadable, which is reported as a problem, an
+/// earlier copy stays in use.
+fn call_api(config: &CallApiConfig, previous: Option<&ActiveConfig>) -> CallApiOptions {
+    let roots = match config.tls_ca.as_deref().map(read_authorities) {
+        None => Vec::new(),
+        Some(Ok(roots)) => roots.iter().map(|der| der.to_vec()).collect(),
+        Some(Err(_)) => {
+            let known = previous.filter(|it| it.shared.call_api.tls_ca == config.tls_ca);
+            known.map(|it| it.call_api.roots.clone()).unwrap_or_default()
+        }
+    };
+    CallApiOptions { allow_networks: config.allow_networks.clone(), roots }
 }
 
 impl TrunkCertificate {

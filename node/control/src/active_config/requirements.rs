@@ -2,7 +2,7 @@
 //!
 //! Activation and the validation of a change use the same checks. All of them block.
 
-use holdline_config::{Config, SharedConfig, TrunkConfig};
+use holdline_config::{Config, SharedConfig, TrunkConfig, WebhookConfig};
 use holdline_model::{Name, NodeRole};
 use holdline_routing::{LocalAddress, TrunkAddress};
 use holdline_stir::Stir;
@@ -79,9 +79,15 @@ impl NodeSetup<'_> {
         let collectors = shared.trace.collectors.iter();
         let collectors = collectors.filter(|it| has_sip && it.transport == HepTransport::Tls);
         let collectors = collectors.map(|it| (Resource::Collector(it.name.clone()), &it.tls_ca));
-        for (resource, path) in receivers.chain(sinks).chain(collectors) {
+        let call_api = shared.call_api.tls_ca.iter().map(|path| (Resource::CallApi, path));
+        for (resource, path) in receivers.chain(sinks).chain(collectors).chain(call_api) {
             if let Err(error) = read_authorities(path) {
                 add(resource, error.to_string());
+            }
+        }
+        for webhook in &shared.webhooks {
+            if let Err(cause) = webhook_files(webhook) {
+                add(Resource::Webhook(webhook.filter.name.clone()), cause);
             }
         }
         problems
@@ -146,6 +152,12 @@ impl NodeSetup<'_> {
                      set sip.tls.verify_client and add a TLS listener in its node file";
         (!verifies).then(|| cause.to_owned())
     }
+}
+
+/// Returns the signing key and the CA certificates of a webhook.
+pub(crate) fn webhook_files(webhook: &WebhookConfig) -> Result<(Vec<u8>, Vec<Vec<u8>>), String> {
+    let roots = crate::outbox::trusted_roots(webhook.tls_ca.as_deref());
+    Ok((webhook.signing_key()?, roots.map_err(|error| error.to_string())?))
 }
 
 /// The number of problems of each kind that a node returns for one change.

@@ -47,7 +47,6 @@ use crate::health::readiness::Readiness;
 use crate::health::{NodeReport, cdr_copies};
 use crate::key_rotation::KeyRotation;
 use crate::leader::{self, formats};
-use crate::queries::{HangUp, HangUpOutcome};
 use crate::raft_timing::RaftTiming;
 use crate::round_trips;
 use crate::status::{
@@ -76,6 +75,7 @@ pub struct NodeApi {
     pub(crate) traces: Arc<Traces>,
     /// The cluster key and its rotation.
     pub keys: KeyRotation,
+    pub(crate) auth_tokens: holdline_switch::auth_tokens::AuthTokens,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) outbox: crate::outbox::Outbox,
     /// This node's latest alarm report, which the leader collects.
@@ -89,6 +89,7 @@ pub struct NodeApi {
     pub(crate) view: watch::Receiver<ClusterView>,
     pub(crate) protection: Arc<Protection>,
     pub(crate) push: Arc<holdline_switch::push::PushSender>,
+    pub(crate) applications: Arc<holdline_switch::applications::Applications>,
     pub(crate) media: Arc<holdline_switch::media::MediaHealth>,
     pub(crate) gossiped: watch::Receiver<Arc<NodeTexts>>,
     pub(crate) changes: MemberChanges,
@@ -250,23 +251,6 @@ impl NodeApi {
     /// Returns all slots, ordered by id.
     pub fn slots(&self) -> Vec<SlotRecord> {
         self.state.slots().into_iter().map(|slot| self.slot_in_utc(slot)).collect()
-    }
-
-    /// Requests that the call's owner hang up both legs. Returns once the owner has the request,
-    /// which is before the call has ended.
-    pub async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError> {
-        let mut owner = self.me;
-        // The slot may move while the query is in flight, so follow two redirects.
-        for _ in 0..3 {
-            match self.forwarder.query(owner, &HangUp(call)).await {
-                Ok(HangUpOutcome::Ended) => return Ok(()),
-                Ok(HangUpOutcome::NotFound) => return Err(ClusterApiError::UnknownCall(call)),
-                Ok(HangUpOutcome::Unavailable) => return Err(ClusterApiError::NoQuorum),
-                Ok(HangUpOutcome::Moved(to)) => owner = to,
-                Err(_) => break,
-            }
-        }
-        Err(ClusterApiError::OwnerUnreachable { call, owner })
     }
 
     /// Reads this node's clock.

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use holdline_api::{OverloadView, ProtectionView};
 use holdline_call::Allowed;
 use holdline_guard::{Ban, BanScope, OverloadState, TopDimension, TopList};
-use holdline_model::Cidr;
 use holdline_model::limit::{LimitRequest, Operation};
+use holdline_model::{Cidr, Name};
 use holdline_switch::protect::ban_sync::BanEvent;
 use tokio::sync::oneshot;
 
@@ -67,6 +67,17 @@ impl ProtectionApi<'_> {
             called: "",
         };
         self.0.protection.allowances.take(&request, again)
+    }
+
+    /// Like [`Self::allow`], for the limit on a tenant's requests to the call API.
+    pub fn allow_tenant(self, tenant: &Name, again: bool) -> Allowed {
+        match self.0.protection.allowances.take_for_tenant(tenant, again) {
+            // No tokens can be leased without a quorum. Only stale reads succeed then.
+            Allowed::Wait(_) if !self.0.raft.lease().is_valid(self.0.clock.monotonic()) => {
+                Allowed::Pass
+            }
+            allowed => allowed,
+        }
     }
 
     /// Returns the heavy hitters of one dimension, across all reachable nodes or, with `here`, on

@@ -14,39 +14,57 @@ use crate::leader::cdrs;
 /// The number of interim records that one request examines. It is at least the largest page.
 const MAX_INTERIM_SCAN: usize = 4_096;
 
-impl NodeApi {
+/// Finds CDRs and interim records.
+#[derive(Clone, Copy, Debug)]
+pub struct CdrSearchApi<'a>(pub(super) &'a NodeApi);
+
+impl CdrSearchApi<'_> {
     /// Returns a page of interim records in log order. It may be short although more follow.
     pub async fn interim_records(
-        &self,
+        self,
         after: Option<CdrId>,
         limit: usize,
         is_wanted: impl Fn(&Cdr) -> bool + Send + 'static,
     ) -> Result<Page<Cdr, CdrId>, ClusterApiError> {
-        self.read(move |state| {
-            let from = after.map(InterimRecord::key_after).unwrap_or_default();
-            let scanned = state.scan_keyed::<InterimRecord>(&from, MAX_INTERIM_SCAN)?;
-            let last = scanned.get(MAX_INTERIM_SCAN - 1).map(|(_, record)| record.0.id);
-            let mut wanted = scanned.into_iter().map(|(_, record)| record.0).filter(is_wanted);
-            let items: Vec<_> = wanted.by_ref().take(limit).collect();
-            let next = wanted.next().and(items.last()).map(|record| record.id).or(last);
-            Ok::<_, StateError>(Page { items, next })
-        })
-        .await
+        self.0
+            .read(move |state| {
+                let from = after.map(InterimRecord::key_after).unwrap_or_default();
+                let scanned = state.scan_keyed::<InterimRecord>(&from, MAX_INTERIM_SCAN)?;
+                let last = scanned.get(MAX_INTERIM_SCAN - 1).map(|(_, record)| record.0.id);
+                let mut wanted = scanned.into_iter().map(|(_, record)| record.0).filter(is_wanted);
+                let items: Vec<_> = wanted.by_ref().take(limit).collect();
+                let next = wanted.next().and(items.last()).map(|record| record.id).or(last);
+                Ok::<_, StateError>(Page { items, next })
+            })
+            .await
     }
 
     /// Returns the CDR of an ended call, or `None` if there is none or it has been purged.
-    pub async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
-        let call_id = Some(call.to_string());
-        let is_own = |cdr: &Cdr| cdr.call == call && cdr.details.kind.is_none();
-        let mut query = CdrQuery { call_id, limit: 1, ..CdrQuery::default() };
+    pub async fn cdr_of(self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
+        Ok(self.cdrs_of(call).await?.into_iter().find(|cdr| cdr.details.kind.is_none()))
+    }
+
+    /// Returns the CDRs of a call and of its charged parties, in log order.
+    pub async fn cdrs_of(self, call: CallId) -> Result<Vec<Cdr>, ClusterApiError> {
+        let mut query = CdrQuery { call_id: Some(call.to_string()), ..CdrQuery::default() };
+        let mut found: Vec<Cdr> = Vec::new();
         loop {
-            let page = self.cdrs(&query).await?;
-            match (page.items.into_iter().find(is_own), page.next) {
-                (Some(cdr), _) => return Ok(Some(cdr)),
-                (None, None) => return Ok(None),
-                (None, next) => query.after = next,
+            let page = self.0.cdrs(&query).await?;
+            found.extend(page.items.into_iter().filter(|cdr| cdr.call == call));
+            // No CDR is written after the entry that has the call's own.
+            let end = found.iter().find(|cdr| cdr.details.kind.is_none()).map(|cdr| cdr.id.index);
+            query.after = page.next.filter(|next| end.is_none_or(|end| next.index <= end));
+            if query.after.is_none() {
+                return Ok(found);
             }
         }
+    }
+}
+
+impl NodeApi {
+    /// Returns the part of the backend that finds CDRs.
+    pub const fn cdr_search(&self) -> CdrSearchApi<'_> {
+        CdrSearchApi(self)
     }
 
     /// Returns the retention period and the cursors.

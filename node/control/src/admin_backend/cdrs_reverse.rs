@@ -8,20 +8,22 @@ use std::collections::BTreeMap;
 use holdline_model::{Cdr, CdrId};
 use holdline_storage::{CdrQuery, CdrReadError};
 
-use super::api::NodeApi;
+use super::cdr_api::CdrSearchApi;
 use super::pages::Page;
 use crate::error::ClusterApiError;
 
-impl NodeApi {
+impl CdrSearchApi<'_> {
     /// Returns up to `limit` CDRs before the cursor that match any of the queries, newest first.
     pub async fn newest_cdrs(
-        &self,
+        self,
         queries: &[CdrQuery],
         cursor: Option<CdrId>,
         limit: usize,
     ) -> Result<Page<Cdr, CdrId>, ClusterApiError> {
-        let end =
-            CdrId { index: self.raft.applied_index().unwrap_or(0).saturating_add(1), position: 0 };
+        let end = CdrId {
+            index: self.0.raft.applied_index().unwrap_or(0).saturating_add(1),
+            position: 0,
+        };
         let mut before = cursor.map_or(end, |cursor| cursor.min(end));
         let (mut items, mut width, mut purged) = (Vec::new(), 64_u64, None);
         for _ in 0..WINDOWS {
@@ -59,7 +61,7 @@ impl NodeApi {
     /// Returns all matching CDRs between two ids, or `None` if that needs more than `max_records` records to
     /// be scanned.
     async fn cdr_window(
-        &self,
+        self,
         queries: &[CdrQuery],
         (after, before): (Option<CdrId>, CdrId),
         max_records: usize,
@@ -69,7 +71,7 @@ impl NodeApi {
             let scan_limit =
                 max_records.max(if query.criteria.is_empty() { 0 } else { FILTERED_CHUNK });
             let query = CdrQuery { after, limit: max_records, scan_limit, ..query.clone() };
-            let page = self.cdrs(&query).await?;
+            let page = self.0.cdrs(&query).await?;
             if page.next.is_some_and(|next| next < before) {
                 return Ok(None);
             }

@@ -62,6 +62,7 @@ pub(crate) async fn observe(
     let mut observation = Observation::of_cluster(status, reports, table);
     observation.found.extend(of_retention(api).await);
     super::sink_api::observe(api, &mut observation).await;
+    super::webhook_api::observe(api, &mut observation).await;
     for (tenant, account) in api.balances().accounts().await.unwrap_or_default() {
         observation.found.extend(health::of_account(&tenant, &account, api.clock.utc()));
     }

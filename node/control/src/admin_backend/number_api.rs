@@ -174,7 +174,7 @@ impl Drop for NumberUpdate<'_> {
     }
 }
 
-/// The users, trunks and tenants that numbers may refer to. The methods block.
+/// The users, trunks, applications and tenants that numbers may refer to. The methods block.
 struct Resources {
     config: Arc<ActiveConfig>,
     state: StateReader,
@@ -214,6 +214,10 @@ impl NumberContext for Resources {
     fn tenant_of(&self, target: &NumberTarget<'_>) -> Option<Name> {
         if let NumberTarget::Trunk(name) = target {
             return self.config.routing.trunk(&Name::from(&**name)).map(|it| it.tenant.clone());
+        }
+        if let NumberTarget::Application(name) = target {
+            let application = self.config.routing.application(&Name::from(&**name));
+            return application.map(|it| it.tenant.clone());
         }
         let user = self.checked(self.state.user(&target.user()?.parse().ok()?))??;
         Some(user.tenant)

@@ -1,7 +1,7 @@
 //! Queries for calls, and pages of results. CDRs are queried with [`holdline_storage::CdrQuery`].
 
 use holdline_api::CallState;
-use holdline_model::{CallCriteria, CallId, CallRecord, Name, Phase, Side};
+use holdline_model::{CallCriteria, CallId, CallRecord, Name, Phase, SearchedCall, Side};
 
 /// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum CallFilter {
 pub struct CallQuery {
     /// Only calls in this state.
     pub state: CallFilter,
-    /// Only this tenant's calls.
+    /// Only this tenant's calls, and those that its applications run.
     pub tenant: Option<Name>,
     /// Only calls that meet these criteria.
     pub criteria: CallCriteria,
@@ -50,15 +50,25 @@ impl CallQuery {
             CallFilter::In(phase) => call.phase == phase,
             CallFilter::Any => true,
         };
+        let is_own = self.tenant.as_ref().is_none_or(|tenant| call.admission.tenant == *tenant);
+        let program = call.program.as_ref().filter(|it| Some(&it.tenant) == self.tenant.as_ref());
+        // A search must not reveal more of another tenant's call than the application is sent.
+        let foreign = program.filter(|_| !is_own && self.criteria.is_for_tenant);
         let has_id = |id: &String| {
             let [caller, callee] = Side::BOTH.map(|side| call.call_id(side));
             let decision = call.terms().map(|terms| &terms.decision);
             id.parse::<CallId>().is_ok_and(|id| id == call.call)
-                || self.criteria.has_call_id(id, [&caller, &callee], decision)
+                || foreign.is_none() && self.criteria.has_call_id(id, [&caller, &callee], decision)
+        };
+        let meets_criteria = || match foreign {
+            Some(it) => {
+                self.criteria.matches(SearchedCall { numbers: [&it.from, &it.to], ..call.into() })
+            }
+            None => self.criteria.matches(call),
         };
         state
-            && self.tenant.as_ref().is_none_or(|tenant| call.admission.tenant == *tenant)
-            && self.criteria.matches(call)
+            && (is_own || program.is_some())
+            && meets_criteria()
             && self.call_id.as_ref().is_none_or(has_id)
     }
 }

@@ -74,7 +74,7 @@ impl NodeApi {
 
     /// Removes a user and its bindings, and returns the log index.
     pub async fn remove_user(&self, aor: Aor) -> Result<u64, ClusterApiError> {
-        self.committed(&Command::RemoveUser(RemoveUser { aor })).await
+        self.committed(&Command::RemoveUser(RemoveUser { aor, at: self.clock.now() })).await
     }
 
     /// Removes the user's binding with this key, or all its bindings, and returns how many were
@@ -84,7 +84,7 @@ impl NodeApi {
         aor: Aor,
         key: Option<String>,
     ) -> Result<u32, ClusterApiError> {
-        let command = Command::RemoveBindings(RemoveBindings { aor, key });
+        let command = Command::RemoveBindings(RemoveBindings { aor, key, at: self.clock.now() });
         let Reply::Count(removed) = self.raft.propose(&command).await? else {
             return Err(ClusterApiError::NoQuorum);
         };

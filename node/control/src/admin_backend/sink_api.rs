@@ -37,7 +37,7 @@ impl CursorApi<'_> {
     pub async fn consumer(self, cursor: &CdrCursor) -> CdrConsumerView {
         let first_index = self.0.raft.first_index();
         // A node that is still fetching CDRs can nevertheless show and move the cursor.
-        let newest = self.0.newest_cdrs(&[CdrQuery::default()], None, 1).await.ok();
+        let newest = self.0.cdr_search().newest_cdrs(&[CdrQuery::default()], None, 1).await.ok();
         CdrConsumerView {
             name: cursor.name.to_string(),
             cursor: cursor.position.to_string(),
@@ -116,13 +116,11 @@ pub(super) async fn observe(api: &NodeApi, seen: &mut Observation) {
 
 fn observe_deliveries(api: &NodeApi, config: &SharedConfig, seen: &mut Observation) {
     let receivers = config.alarms.receivers.iter();
-    let receivers = receivers.map(|it| (FeedKind::Receiver, ReceiverFailing, &it.name));
-    let sinks = config.sinks.iter().map(|it| (FeedKind::Sink, SinkFailing, &it.name));
-    for (feed, alarm, name) in receivers.chain(sinks) {
-        let what = match feed {
-            FeedKind::Receiver => "notifications to receiver",
-            FeedKind::Sink => "CDRs to sink",
-        };
+    let receivers = receivers
+        .map(|it| (FeedKind::Receiver, ReceiverFailing, "notifications to receiver", &it.name));
+    let sinks = config.sinks.iter();
+    let sinks = sinks.map(|it| (FeedKind::Sink, SinkFailing, "CDRs to sink", &it.name));
+    for (feed, alarm, what, name) in receivers.chain(sinks) {
         match api.outbox.states(feed).remove(name) {
             Some(DeliveryState::Working) => {}
             Some(DeliveryState::Failing(error)) => seen.found.push(alarm.finding(

@@ -9,9 +9,11 @@ use holdline_api::{
 };
 use holdline_config::SharedConfig;
 use holdline_limit::{FraudStatus, LimitTable};
+use holdline_model::access::DefinedTenants;
 use holdline_model::limit::{Capacity, Customer, CustomerCommand, Match, SuspendedBy, Suspension};
 use holdline_model::{Aor, Command, Name, UtcOffset};
 use holdline_storage::{StateError, StateReader};
+use holdline_switch::auth_tokens::AuthTokenError;
 
 use super::api::NodeApi;
 use crate::error::ClusterApiError;
@@ -71,6 +73,40 @@ impl TenantApi<'_> {
         Ok(is_configured || self.show(name.clone()).await?.is_some())
     }
 
+    /// Returns the tenants that the newest configuration version defines.
+    pub async fn defined(self) -> Result<BTreeSet<Name>, ClusterApiError> {
+        let defined = self.0.read(|state| state.keyed::<DefinedTenants>(&[])).await?;
+        Ok(defined.unwrap_or_default().0)
+    }
+
+    /// Returns the number of that version, or 0 if there is none.
+    pub fn config_version(self) -> u64 {
+        self.0.state.config().map_or(0, |config| config.version)
+    }
+
+    /// Returns whether the whole tenant is suspended.
+    pub async fn is_suspended(self, name: &Name) -> Result<bool, ClusterApiError> {
+        let customer = Customer::of_tenant(name);
+        self.0.read(move |state| state.limits(|it| it.suspension(&customer).is_some())).await
+    }
+
+    /// Returns a tenant's auth token from the local state.
+    pub async fn stored_auth_token(self, name: &Name) -> Result<Option<String>, ClusterApiError> {
+        self.0.auth_tokens.stored(name).await.map_err(token_error)
+    }
+
+    /// Returns a tenant's auth token. It is created if there is none, and replaced by a rotation.
+    pub async fn auth_token(
+        self,
+        name: &Name,
+        is_rotation: bool,
+    ) -> Result<String, ClusterApiError> {
+        match is_rotation {
+            true => self.0.auth_tokens.rotate(name).await.map_err(token_error),
+            false => self.0.auth_tokens.signing_token(name).await.map_err(token_error),
+        }
+    }
+
     /// Suspends a tenant or a user for the token `by`. Returns the log index and the suspension.
     pub async fn suspend(
         self,
@@ -116,6 +152,15 @@ impl TenantApi<'_> {
             throttled_logins: table.throttled_logins(MAX_LISTED),
         };
         self.0.read(move |state| state.limits(status)).await
+    }
+}
+
+fn token_error(error: AuthTokenError) -> ClusterApiError {
+    match error {
+        AuthTokenError::Unavailable(_) => ClusterApiError::Undecided,
+        AuthTokenError::State(_) | AuthTokenError::Undecryptable(_) => {
+            ClusterApiError::Unreadable(Box::new(error))
+        }
     }
 }
 

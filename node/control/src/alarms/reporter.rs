@@ -79,7 +79,9 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
             Resource::Deck(_)
             | Resource::Receiver(_)
             | Resource::Sink(_)
+            | Resource::Webhook(_)
             | Resource::Collector(_)
+            | Resource::CallApi
             | Resource::Stir => false,
         };
         problems.iter().filter(|it| !is_disabled(it)).map(ToString::to_string).collect()
@@ -108,6 +110,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         media_failure: api.media.failure(api.clock.monotonic()),
         lacks_media_ports: api.media.is_exhausted(api.clock.monotonic()),
         push_failure: api.push.failure(),
+        failing_applications: api.applications.failing(),
         is_overloaded: api.protection.overload().0 != OverloadState::Open,
         is_config_behind: api.state.config().is_some_and(|newest| newest.version > active_version),
     }

@@ -94,8 +94,8 @@ alarm_kinds! {
         => "Run `holdline trunk show NAME`, and check `credentials` and `registration` with the \
             carrier. The cluster retries with backoff, and at once when the trunk is changed.";
     ResourceUnusable "resource_unusable" Critical:
-        "A node lacks a file, listener, name server or rate table that a trunk, sink, alarm receiver or \
-            HEP collector needs, and sends nothing to it. Or it cannot load a file of `[stir]`, and \
+        "A node lacks a file, listener, name server or rate table that a trunk, sink, webhook, alarm \
+            receiver or HEP collector needs, and sends nothing to it. Or it cannot load a file of `[stir]`, and \
             uses its earlier copy, or else does not sign or verify calls."
         => "Provide what the alarm names, or change the resource. The node finds a new file within \
             5 s; a change of the node file needs a restart.";
@@ -166,6 +166,21 @@ alarm_kinds! {
     SinkLagging "sink_lagging" Warning:
         "A CDR has been waiting for a sink for longer than its `interval_ms` plus `max_lag_s`."
         => "Run `holdline sink list`. If the sink works but is too slow, raise its `batch_size`.";
+    WebhookFailing "webhook_failing" Warning:
+        "An event has been waiting for a `[[webhook]]` for more than a minute. Calls are not \
+            affected. The status callbacks of tenants never raise an alarm."
+        => "Run `holdline webhook list` for the last error, and fix the endpoint or the \
+            `[[webhook]]`. Events are retried for a day.";
+    WebhookDeadLetters "webhook_dead_letters" Warning:
+        "A `[[webhook]]` has events that are no longer retried, because they are a day old or its \
+            queue was full. They are kept for seven days."
+        => "Fix the endpoint and run `holdline webhook replay NAME`, or run `holdline webhook \
+            discard NAME`.";
+    WebhookEventsLost "webhook_events_lost" Warning:
+        "In the last hour, dead letters of a `[[webhook]]` were removed because they were seven \
+            days old or too many."
+        => "Fix the endpoint and replay the remaining dead letters. The CDRs have the outcome of \
+            the calls that it missed.";
     ConsumerStalled "consumer_stalled" Warning:
         "Expired CDRs are not purged, because a consumer has not committed them."
         => "Restart the consumer's export, or run `holdline cdr consumer remove NAME`.";
@@ -214,6 +229,13 @@ alarm_kinds! {
     RpcUnreachable "rpc_unreachable" Warning:
         "A node is up, but its RPC traffic (TCP) does not reach another node."
         => "Allow the TCP port that the alarm names between all nodes, in both directions.";
+    ApplicationFailing "application_failing" Warning:
+        "A node's last five requests to an endpoint of an `[[application]]` have failed, so its \
+            calls use the fallback or are rejected. If the endpoint is unreachable or responds with \
+            5xx, its circuit breaker is open."
+        => "Run `holdline call trace` for one of the calls, and fix the application. The alarm \
+            clears when the endpoint returns verbs to that node, or ten minutes after the last \
+            failure.";
     PushFailing "push_failing" Warning:
         "A node's last three push notifications could not be posted to the webhook, so sleeping \
             mobile apps do not ring."

@@ -56,6 +56,8 @@ pub struct NodeVitals {
     pub lacks_media_ports: bool,
     /// Why the push webhook keeps failing, if it does.
     pub push_failure: Option<String>,
+    /// The configured applications that keep failing, each with its last outcome.
+    pub failing_applications: BTreeMap<Name, &'static str>,
     /// True if the active configuration is older than the latest one that the node has applied.
     pub is_config_behind: bool,
     /// The resources that the node cannot use, each with the cause.
@@ -122,7 +124,8 @@ impl Observation {
             // dead node is irrelevant.
             if member.alive {
                 all.unknown.extend(BETWEEN_NODES.map(|kind| kind.matcher(None)));
-                all.unknown.extend([TrunkDown, Anomaly].map(|kind| kind.matcher(None)));
+                let kinds = [TrunkDown, Anomaly, AlarmKind::ApplicationFailing];
+                all.unknown.extend(kinds.map(|kind| kind.matcher(None)));
             }
         }
         // Gossip may notice that a node has died before another node's RPC probes do.
@@ -168,6 +171,9 @@ impl NodeReport {
         let mut report =
             Self { is_complete: true, own: of_node(local, vitals), pop, ..Self::default() };
         report.own.found.extend(of_resources(local.node, vitals));
+        // Customers cause these alarms, so they must not crowd out the others.
+        let failing = vitals.failing_applications.iter().take(AlarmTable::MAX_ACTIVE / 8);
+        report.own.found.extend(failing.map(of_application));
         let is_own = |it: &Finding| BETWEEN_NODES.iter().any(|kind| kind.as_str() == it.key.kind);
         report.own.found.extend(of_health(facts).filter(is_own));
         let down = trunks.iter().filter_map(|trunk| of_trunk(trunk, &report.pop));
@@ -361,6 +367,14 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     let near = near.into_iter().filter(|(_, value, threshold)| *value > threshold / 2);
     observation.unknown.extend(near.map(|(kind, ..)| kind.matcher(Some(&subject))));
     observation
+}
+
+fn of_application((name, outcome): (&Name, &&str)) -> Finding {
+    AlarmKind::ApplicationFailing.finding(
+        name,
+        &format!("requests to application \"{name}\" keep failing: {}", outcome.replace('_', " ")),
+        "find a call in the `application.failed` events, and run `holdline call trace` for it",
+    )
 }
 
 /// Returns one finding per kind. It names the first resource, and counts the other problems.

@@ -14,6 +14,7 @@
 //! | `config` | rolls back a configuration that was not confirmed |
 //! | `decks` | deletes unused rate tables |
 //! | `numbers` | discards abandoned changes to the number table |
+//! | `streams` | expires the interests and events of streams |
 //! | `cdrs` | purges expired CDRs, and indexes the local ones |
 
 pub(crate) mod cdrs;
@@ -24,6 +25,7 @@ pub(crate) mod formats;
 mod members;
 mod numbers;
 mod rejected_moves;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -117,6 +119,7 @@ async fn do_chores(leader_loop: &LeaderLoop) {
             if leader_loop.is_due(&mut collected_at, COLLECT_EVERY) {
                 leader_loop.collect_rates().await;
                 leader_loop.collect_numbers().await;
+                leader_loop.expire_events().await;
             }
             if leader_loop.is_due(&mut swept_at, SWEEP_EVERY) {
                 leader_loop.sweep().await;
@@ -392,7 +395,7 @@ const SWEEP_EVERY: Duration = Duration::from_millis(holdline_model::limits::LIMI
 /// How often the leader records that the cluster is in service.
 const IN_SERVICE_EVERY: Duration = Duration::from_millis(holdline_model::limits::IN_SERVICE_MS);
 
-/// How often unused rate tables are collected.
+/// How often unused rate tables and expired events are collected.
 const COLLECT_EVERY: Duration = Duration::from_secs(3);
 
 /// The maximum lag, in log entries, of a follower that counts as caught up.

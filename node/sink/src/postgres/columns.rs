@@ -56,7 +56,7 @@ mod tests {
             ("price cost sell_rate sell_connect_fee cost_rate cost_connect_fee", "numeric"),
             ("cost_exchange_rate", "numeric"),
             ("emergency", "boolean"),
-            ("owners media attempts", "jsonb"),
+            ("owners metadata media attempts", "jsonb"),
         ] {
             names.split(' ').for_each(|name| assert_eq!(columns[name], kind, "{name}"));
         }

@@ -4,17 +4,20 @@
 //! Each class of the active limits has one [`LeasedTokens`]. Any task can spend from it within
 //! nanoseconds, and the task in `token_leases` refills it. A class keeps its tokens when the limits
 //! change, even if it is removed and added again, so leased tokens are always accounted for.
+//!
+//! A tenant's requests to the call API are leased in the same way, from a bucket of its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use holdline_call::{Allowance, Allowed, Throttled};
-use holdline_guard::{LeaseStatus, LeasedTokenCounts, LeasedTokens, SpendOutcome};
+use holdline_guard::{
+    LeaseStatus, LeasedTokenCounts, LeasedTokens, SpendOutcome, TokenLeaserOptions,
+};
 use holdline_limit::{LimitPlan, LimitTable};
 use holdline_model::Name;
-use holdline_model::limit::LimitRequest;
-use holdline_model::limit::Tokens;
+use holdline_model::limit::{ApiRate, LimitRequest, Tokens};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -28,6 +31,9 @@ pub struct Allowances {
     limits: ArcSwap<LeasedLimits>,
     /// The tokens of every class seen so far, up to [`MAX_CLASSES`].
     leased_tokens: Mutex<BTreeMap<Name, Arc<LeasedTokens>>>,
+    /// The tokens of the tenants that have sent an API request within [`TENANT_IDLE_NS`], with the
+    /// time of the last one. Each has valid credentials, whose number is limited.
+    tenants: Mutex<BTreeMap<Name, (Arc<LeasedTokens>, u64)>>,
     /// Notified when a request needs tokens that have not been leased yet.
     pub(super) wanted: Notify,
 }
@@ -48,6 +54,8 @@ pub(crate) struct ClassTokens {
     pub(super) leased_tokens: Arc<LeasedTokens>,
     /// The minimum size of a lease.
     pub(super) least: Tokens,
+    /// The maximum size of a lease.
+    pub(super) most: Tokens,
     /// The status code for rejections, or `None` if requests over the limit are allowed.
     status: Option<u16>,
 }
@@ -58,6 +66,7 @@ impl Allowances {
             clock,
             limits: ArcSwap::default(),
             leased_tokens: Mutex::default(),
+            tenants: Mutex::default(),
             wanted: Notify::new(),
         }
     }
@@ -75,6 +84,7 @@ impl Allowances {
                 name: leasable.name.clone(),
                 leased_tokens: Arc::clone(leased_tokens.entry(leasable.name.clone()).or_default()),
                 least: leasable.least,
+                most: TokenLeaserOptions::default().most,
                 status: leasable.status,
             })
             .collect();
@@ -90,6 +100,50 @@ impl Allowances {
 
     pub(super) fn limits(&self) -> Arc<LeasedLimits> {
         self.limits.load_full()
+    }
+
+    /// Returns the buckets of the tenants that have sent API requests lately, and forgets the others.
+    pub(super) fn of_tenants(&self) -> Vec<ClassTokens> {
+        let (now_ns, limits) = (self.clock.elapsed_ns(), self.limits.load());
+        let mut tenants = self.tenants.lock();
+        tenants.retain(|_, (_, used_ns)| now_ns.saturating_sub(*used_ns) < TENANT_IDLE_NS);
+        let classes = tenants.iter().map(|(tenant, (leased_tokens, _))| {
+            let rate = limits.plan.as_ref().map(|it| it.api_rate(tenant)).unwrap_or_default();
+            // Tokens that one node holds are missing on the others, so a lease is a small part.
+            let most = Tokens::whole((u64::from(rate.burst) / TENANT_SLICES).max(1));
+            ClassTokens {
+                name: ApiRate::class(tenant),
+                leased_tokens: Arc::clone(leased_tokens),
+                least: TokenLeaserOptions::default().least.min(most),
+                most,
+                status: Some(TOO_MANY_REQUESTS),
+            }
+        });
+        classes.collect()
+    }
+
+    /// Spends one token of a tenant's API requests.
+    pub fn take_for_tenant(&self, tenant: &Name, again: bool) -> Allowed {
+        let now_ns = self.clock.elapsed_ns();
+        let mut tenants = self.tenants.lock();
+        let (leased_tokens, used_ns) = tenants.entry(tenant.clone()).or_default();
+        *used_ns = now_ns;
+        let outcome = match again {
+            true => leased_tokens.take_again(now_ns, Tokens::ONE),
+            false => leased_tokens.take(now_ns, Tokens::ONE),
+        };
+        drop(tenants);
+        let (class, status) = (ApiRate::LIMIT.into(), TOO_MANY_REQUESTS);
+        match outcome {
+            SpendOutcome::Taken => Allowed::Pass,
+            SpendOutcome::Empty { retry_after_ms } => {
+                Allowed::Rejected(Throttled { class, status, retry_after_ms })
+            }
+            SpendOutcome::NotYet => {
+                self.wanted.notify_one();
+                Allowed::Wait(Throttled { class, status, retry_after_ms: UNKNOWN_RETRY_MS })
+            }
+        }
     }
 
     /// Returns the lease status of each class for which tokens were ever granted or requested.
@@ -165,6 +219,14 @@ pub(crate) fn count_rejection(operation: holdline_model::limit::Operation, statu
 
 /// The maximum number of classes whose tokens are tracked, including removed classes.
 pub(super) const MAX_CLASSES: usize = 4 * holdline_model::limits::MAX_LIMIT_CLASSES;
+
+/// A tenant's tokens are returned long before it has been idle for this long.
+const TENANT_IDLE_NS: u64 = 60_000_000_000;
+
+/// A node leases at most a tenant's burst divided by this number.
+const TENANT_SLICES: u64 = 8;
+
+const TOO_MANY_REQUESTS: u16 = 429;
 
 /// The retry delay to report while the cluster has not replied to a lease request.
 const UNKNOWN_RETRY_MS: u64 = 1_000;

@@ -4,7 +4,7 @@
 //!
 //! Invariant: each class has at most one request in flight.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -88,11 +88,13 @@ impl LeaseRenewer {
     /// Polls every leaser and proposes its request, if any.
     fn poll_leasers(&self, classes: &mut LeasedClasses, to: &mpsc::Sender<DecidedProposal>) {
         let limits = self.protection.allowances.limits();
-        if classes.by_name.len() > MAX_CLASSES {
-            let named = |name: &Name| limits.classes.iter().any(|class| class.name == *name);
-            classes.by_name.retain(|name, state| state.in_flight || named(name));
+        let tenants = self.protection.allowances.of_tenants();
+        let all = || limits.classes.iter().chain(&tenants);
+        if classes.by_name.len() > MAX_CLASSES + tenants.len() {
+            let named: BTreeSet<&Name> = all().map(|class| &class.name).collect();
+            classes.by_name.retain(|name, state| state.in_flight || named.contains(name));
         }
-        for class in &limits.classes {
+        for class in all() {
             if classes.proposed.len() >= MAX_IN_FLIGHT {
                 return;
             }
@@ -208,14 +210,14 @@ impl LeasedClasses {
             if class.leased_tokens.counts().rejected.0 == 0 {
                 return None;
             }
-            let options =
-                TokenLeaserOptions { least: class.least, ..TokenLeaserOptions::default() };
-            let leaser = TokenLeaser::after(options, last_request);
+            let leaser = TokenLeaser::after(TokenLeaserOptions::default(), last_request);
             let leased_tokens = Arc::clone(&class.leased_tokens);
             let state = LeasedClass { leaser, leased_tokens, sent_ns: None, in_flight: false };
             self.by_name.insert(class.name.clone(), state);
         }
-        self.by_name.get_mut(&class.name)
+        let state = self.by_name.get_mut(&class.name)?;
+        state.leaser.set_batch(class.least, class.most);
+        Some(state)
     }
 }
 

@@ -9,12 +9,13 @@ use holdline_call::{
 };
 use holdline_model::balance::PAYMENT_REQUIRED;
 use holdline_model::limit::LimitRejection;
+use holdline_model::program::{CallError, Fetch, NewCall, Order};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Relocation, Reply,
     SlotId,
 };
 use holdline_sip::message::Method;
-use holdline_trace::{AdmittedCall, CallEnding, Handover, Observation, TraceEvent};
+use holdline_trace::{AdmittedCall, CallEnding, Handover, Observation, TraceEvent, UnplacedCall};
 
 use super::Traces;
 use super::failure_log::FailureLog;
@@ -140,6 +141,11 @@ impl TraceTap {
                     CallEnding::rejected(482, RejectReason::Merged.as_str(), Name::default());
                 self.ended(now, call, trunk.as_ref(), ending);
             }
+            Reply::Rejected(holdline_model::Rejection::Duplicate { call: first, .. }) => {
+                let ending =
+                    CallEnding::rejected(482, "duplicate", first.to_string().as_str().into());
+                self.ended(now, call, trunk.as_ref(), ending);
+            }
             Reply::Rejected(reason) => {
                 self.remark(now, call, format!("{change} was rejected: {reason}"))
             }
@@ -210,9 +216,27 @@ impl TraceTap {
                     self.ended(now, *call, Some(&record.admission.trunk), ending);
                 }
             }
+            _ => self.comment(now, engine, event),
+        }
+    }
+
+    /// Records the events that become free text.
+    fn comment(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
+        match event {
             // A failure was already recorded when it was proposed.
             Event::Relocated { call, outcome: Relocation::Moved, .. } => {
                 self.remark(now, *call, "the peer accepted our new address".to_owned());
+            }
+            Event::Ordered { call, result: Err(error), .. } => {
+                self.remark(now, *call, format!("the API request was rejected: {error}"));
+            }
+            Event::ScriptFailed { call, cause } => {
+                let record = engine.record(*call);
+                let is_own = record.is_some_and(|it| {
+                    it.program.as_ref().is_some_and(|program| program.tenant == it.admission.tenant)
+                });
+                let event = if is_own { TraceEvent::Application } else { TraceEvent::Remark };
+                self.note(now, *call, event(cause.text.to_string()));
             }
             Event::Undecided { call } => {
                 self.remark(now, *call, "the commit did not reach a quorum; retrying".to_owned());
@@ -226,6 +250,46 @@ impl TraceTap {
             }
             _ => {}
         }
+    }
+
+    /// Observes an API request that was rejected before it became a call.
+    pub(crate) fn not_placed(&mut self, now: Millis, call: &NewCall, error: &CallError) {
+        if *error != CallError::Unavailable {
+            self.observe(now, || Observation::NotPlaced(Box::new(UnplacedCall::new(call, error))));
+        }
+    }
+
+    pub(crate) fn ordered(&mut self, now: Millis, call: CallId, order: &Order) {
+        // Digits may be a PIN, so they are not recorded.
+        let what = match order {
+            Order::Hold => "hold",
+            Order::Resume => "resume",
+            Order::Transfer { .. } => "transfer",
+            Order::Redirect { .. } => "redirect",
+            Order::Digits { .. } => "send digits",
+        };
+        self.note(now, call, TraceEvent::Application(format!("API request: {what}")));
+    }
+
+    pub(crate) fn fetching(&mut self, now: Millis, engine: &CallEngine, fetch: &Fetch) {
+        let address = crate::applications::address_of(&fetch.application.endpoint.url);
+        let text = format!("request {} to the application at {address}", fetch.number);
+        self.application(now, engine, fetch, text);
+    }
+
+    /// Records a step of a request to an application. The trace belongs to the tenant of the call,
+    /// which must not see the application of another.
+    pub(crate) fn application(
+        &mut self,
+        at: Millis,
+        engine: &CallEngine,
+        fetch: &Fetch,
+        text: String,
+    ) {
+        let is_own =
+            engine.record(fetch.call).is_some_and(|it| it.admission.tenant == fetch.tenant);
+        let event = if is_own { TraceEvent::Application(text) } else { TraceEvent::Remark(text) };
+        self.note(at, fetch.call, event);
     }
 
     /// Passes the observations to the recorder at the end of an iteration.

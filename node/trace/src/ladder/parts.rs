@@ -36,6 +36,8 @@ pub enum RowKind {
     Commit,
     /// A routing, limit or failover decision.
     Decision,
+    /// A request to an application or its outcome, or a request from the API.
+    Application,
     /// Another node took over the call.
     Takeover,
     /// Rows may be missing at this point.

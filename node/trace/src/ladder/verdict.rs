@@ -143,6 +143,15 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
         "callee_hung_up" => (NoFault, "the callee hung up"),
         "max_duration" => (NoFault, "the call reached its maximum duration"),
         "test_completed" => (NoFault, "the test call was hung up by the switch"),
+        "script_ended" => (NoFault, "the call's script has ended ({detail})"),
+        "script_rejected" => (NoFault, "the application rejected the call ({status})"),
+        "application_failed" => {
+            (Configuration, "{detail}; check the application's log, and give it a fallback")
+        }
+        "not_dialed" => (
+            Configuration,
+            "the script's last party was {detail}; check it with `holdline route test`",
+        ),
         "not_connected" => (
             NoFault,
             "the parties could not be connected ({status}, {detail}); see the responses to our re-INVITE",
@@ -234,6 +243,14 @@ fn not_admitted(cause: &str) -> (Blame, &'static str) {
             Configuration,
             "limit \"{detail}\" was reached, so the call was rejected with {status}; see `holdline limit list`",
         ),
+        "foreign_caller_id" => (
+            Caller,
+            "the API request has a caller ID that its tenant may not use (403); change `from`",
+        ),
+        "not_placed" => (Caller, "the API request was rejected with {status} ({detail})"),
+        "duplicate" => {
+            (NoFault, "the API request repeated an earlier one, and placed no second call")
+        }
         "suspended" => {
             (Caller, "the tenant or the user is suspended (403); see `holdline fraud status`")
         }

@@ -21,7 +21,8 @@ use self::open_trace::{OpenTrace, TraceDecision};
 use crate::head::MessageHead;
 use crate::{
     AdmittedCall, CallEnding, CallSummary, CapturedMessage, Handover, Observation, RecoveredCall,
-    RouteTaken, TraceEntry, TraceEvent, TraceId, TraceKeys, TraceOptions, count_dropped,
+    RouteTaken, TraceEntry, TraceEvent, TraceId, TraceKeys, TraceOptions, UnplacedCall,
+    count_dropped,
 };
 
 /// Builds traces from the observations of one node's shards.
@@ -87,6 +88,7 @@ impl Recorder {
             Observation::RegisterFailed(flow, request, ending, tenant) => {
                 self.register_failed(at, (flow, request), ending, tenant);
             }
+            Observation::NotPlaced(call) => self.not_placed(at, *call),
             Observation::Began(admitted) => self.began(at, *admitted),
             Observation::Call(call, event) => {
                 if let Some(trace) = self.calls.get(&call) {
@@ -215,6 +217,18 @@ impl Recorder {
             self.message(at, false, flow, request);
         }
         self.add(trace, at, TraceEvent::Ended(ending));
+    }
+
+    /// Records an API request that placed no call. It has no trunk, and so is limited like an unknown
+    /// source.
+    fn not_placed(&mut self, at: Millis, call: UnplacedCall) {
+        let UnplacedCall { key, tenant, from, to, ending } = call;
+        let trace = self.keys.trace(&key, &[], std::net::Ipv4Addr::UNSPECIFIED.into());
+        let Some(open) = self.open(trace, at) else { return };
+        open.summary.belongs_to(tenant);
+        (open.summary.from, open.summary.to) = (from, to);
+        self.add(trace, at, TraceEvent::Application("API request: place a call".to_owned()));
+        self.add(trace, at, TraceEvent::Ended(Box::new(ending)));
     }
 
     fn began(&mut self, at: Millis, admitted: AdmittedCall) {

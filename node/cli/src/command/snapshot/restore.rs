@@ -5,7 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdline_api::time;
-use holdline_config::{ClusterKey, Config, Environment, SecretCipher, read_secret};
+use holdline_config::{
+    ClusterKey, Config, Environment, SecretCipher, UndecryptableSecret, read_secret,
+};
+use holdline_model::access::AuthToken;
 use holdline_model::{ClusterId, ConfigVersion, Format, GroupId};
 use holdline_raft::{Member, Restore, Restored};
 use holdline_server::Clock;
@@ -18,7 +21,7 @@ use super::{BackupCommandError, invalid, open};
 use crate::error::CliError;
 use crate::output::Console;
 
-/// How to decrypt the secrets in the backed-up configuration.
+/// How to decrypt the secrets in the backed-up configuration, and the auth tokens.
 pub(super) enum SavedSecrets {
     SameKey,
     OldKey(SecretCipher),
@@ -45,13 +48,30 @@ impl SavedSecrets {
             Self::OldKey(old) => old.decrypt(&saved.text),
             Self::Lost => Ok(cipher.replace(&saved.text)),
         };
-        let text = opened.map_err(|cause| {
-            BackupCommandError::Restore(format!(
-                "{cause}: pass the old cluster key with --old-cluster-key-file, or restore --without-secrets"
-            ))
-        })?;
+        let text = opened.map_err(|cause| needs_old_key(&cause))?;
         Ok(ConfigVersion { text: cipher.encrypt(&text), ..saved.clone() })
     }
+
+    /// Returns `None` if the secrets are lost. The tenant then gets a new token when it needs one.
+    fn reencrypt_token(
+        &self,
+        saved: &AuthToken,
+        cipher: &SecretCipher,
+    ) -> Option<Result<AuthToken, BackupCommandError>> {
+        let old = match self {
+            Self::SameKey => cipher,
+            Self::OldKey(old) => old,
+            Self::Lost => return None,
+        };
+        let token = old.decrypt_auth_token(saved).map_err(|cause| needs_old_key(&cause));
+        Some(token.map(|token| cipher.encrypt_auth_token(&saved.tenant, &token)))
+    }
+}
+
+fn needs_old_key(cause: &UndecryptableSecret) -> BackupCommandError {
+    BackupCommandError::Restore(format!(
+        "{cause}: pass the old cluster key with --old-cluster-key-file, or restore --without-secrets"
+    ))
 }
 
 pub(super) fn run(
@@ -126,16 +146,23 @@ fn install(
         .cloned()
         .map(|member| (member.id, Member { rpc: member.rpc, pop: member.pop, role: member.role }))
         .collect();
-    let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
-    let saved = state.map_err(|error| failed(&error))?.reader().configs();
+    let (saved, tokens) = {
+        let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
+        let state = state.map_err(|error| failed(&error))?;
+        (state.reader().configs(), state.reader().scan_keyed::<AuthToken>(&[], usize::MAX))
+    };
     let cipher = SecretCipher::new(&config.cluster.key);
     let configs =
         saved.iter().map(|it| secrets.reencrypt(it, &cipher)).collect::<Result<_, _>>()?;
+    let tokens = tokens.map_err(|error| failed(&error))?.into_iter();
+    let tokens = tokens.filter_map(|(_, it)| secrets.reencrypt_token(&it, &cipher));
+    let auth_tokens = tokens.collect::<Result<_, _>>()?;
     // The ages of CDRs and all deadlines in the backup are measured on its cluster clock.
     let clock_file = holdline_storage::ClockFile::new(data_dir.path());
     clock_file.write(header.metadata.at).map_err(|error| failed(&error))?;
     let restore = Restore {
         configs,
+        auth_tokens,
         engine,
         snapshots: &snapshots,
         group: GROUP,

@@ -1,4 +1,4 @@
-//! Test calls. This node originates a call from its loopback destination (RFC 3725), and the result
+//! Test calls. This node places a call that is hung up as soon as it is answered, and the result
 //! is derived from the CDR.
 //!
 //! Invariant: the admission includes the call's deadlines, so it ends even if this node dies.
@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_api::{TestCallBody, TestCallView};
-use holdline_call::{Originate, Party, USERS};
+use holdline_call::{Originate, USERS};
+use holdline_model::program::CallError;
 use holdline_model::{CallId, Cause, Cdr, Disposition, HangupBy, Transport};
 use holdline_routing::Routing;
 use holdline_switch::shard::ToShard;
@@ -75,7 +76,7 @@ impl TestCalls {
 }
 
 /// Receives the outcome of a call's admission.
-type Admitted = oneshot::Receiver<Result<CallId, Cause>>;
+type Admitted = oneshot::Receiver<Result<CallId, CallError>>;
 
 fn place(api: &NodeApi, call: TestCallBody) -> Result<Admitted, DiagnosticsError> {
     let mut routing = Routing::clone(&api.config.borrow().routing);
@@ -100,11 +101,9 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<Admitted, DiagnosticsError
         slot,
         local,
         tenant: TENANT.into(),
-        from: format!("sip:{}@{local}", call.from.as_deref().unwrap_or(TENANT)),
-        caller: Party::Loopback,
-        callee: call.to.map_or(Party::Loopback, |to| Party::Uri(format!("sip:{to}@{local}"))),
+        from: call.from.unwrap_or_else(|| TENANT.to_owned()),
+        to: call.to,
         answer_timeout: ANSWER_TIMEOUT,
-        max_duration: Some(Duration::ZERO),
         routing: Some(Arc::new(routing)),
     };
     let (reply, admitted) = oneshot::channel();
@@ -121,7 +120,8 @@ async fn evaluate(
     let failed = |detail| TestCallView { passed: Some(false), detail, ..TestCallView::default() };
     let call = match timeout(GRACE, admitted).await {
         Ok(Ok(Ok(call))) => call,
-        Ok(Ok(Err(Cause { status, text }))) => {
+        Ok(Ok(Err(CallError::Unroutable(cause) | CallError::Limited { cause, .. }))) => {
+            let Cause { status, text } = cause;
             return TestCallView { status: Some(status), ..failed(format!("{status}: {text}")) };
         }
         _ => return failed("not admitted: check that the cluster has a quorum".to_owned()),
@@ -129,7 +129,7 @@ async fn evaluate(
     publish.send_modify(|view| view.call = Some(call.to_string()));
     let ended = async {
         loop {
-            if let Ok(Some(cdr)) = api.cdr_of(call).await {
+            if let Ok(Some(cdr)) = api.cdr_search().cdr_of(call).await {
                 return cdr;
             }
             sleep(Duration::from_millis(50)).await;
@@ -144,7 +144,6 @@ async fn evaluate(
 
 fn verdict(cdr: Cdr) -> TestCallView {
     let trunk = cdr.trunk_out.filter(|trunk| trunk.as_str() != USERS);
-    // The loopback caller has no attempt, so all are the callee's.
     let (first, last) = (cdr.attempts.first(), cdr.attempts.last());
     let has_rung = last.is_some_and(|it| it.rang_ms.is_some());
     let responded_ms = last.and_then(|it| it.rang_ms.or(it.status.and(it.over_ms)));
@@ -156,7 +155,7 @@ fn verdict(cdr: Cdr) -> TestCallView {
         }
         _ if cdr.hangup_by != HangupBy::Timer => (false, format!("{status}: {text}")),
         _ if has_rung => (true, "rang, canceled, CDR written".to_owned()),
-        _ if first.is_none() => (
+        _ if trunk.is_none() => (
             false,
             "the node cannot reach its own SIP address: check the host's firewall".to_owned(),
         ),

@@ -41,6 +41,10 @@ fn each_condition_is_found_with_its_subject() {
         (|it, _, _| it.rejected_moves = Some(String::new()), "slot_moves_rejected cluster"),
         (|it, _, _| it.slots += 1, "slots_orphaned cluster"),
         (|_, it, _| it.disk_protected = true, "disk_full node-1"),
+        (
+            |_, _, it| it.failing_applications = [("ivr".into(), "timeout")].into(),
+            "application_failing ivr",
+        ),
         (|_, _, it| it.push_failure = Some(String::new()), "push_failing node-1"),
         (|_, _, it| it.media_failure = Some(""), "media_relay_failing node-1"),
         (|_, _, it| it.lacks_media_ports = true, "media_ports_exhausted node-1"),

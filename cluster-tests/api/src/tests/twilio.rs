@@ -1,0 +1,289 @@
+//! Auth tokens, the Twilio-compatible API, the customer listener and the tenants' request rate.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use holdline_admin::Audience;
+use holdline_config::NewConfig;
+use holdline_control::ConfigChange;
+use holdline_model::access::AccessRole::{Admin, Operator};
+use holdline_model::access::AuthToken;
+
+use super::*;
+
+const HANG_UP: &str = "Twiml=%3CResponse%3E%3CHangup/%3E%3C/Response%3E";
+
+/// The credentials of a tenant.
+#[derive(Clone, Debug, PartialEq)]
+struct Account {
+    sid: String,
+    token: String,
+}
+
+impl Account {
+    /// `method` is GET to read the token, and POST to rotate it.
+    async fn of(cluster: &TestCluster, method: &str, tenant: &str) -> Self {
+        let view = run(cluster, &format!("{method} /v1/tenants/{tenant}/auth-token")).await.json();
+        let [sid, token] =
+            ["account_sid", "auth_token"].map(|it| view[it].as_str().unwrap().into());
+        Self { sid, token }
+    }
+
+    /// Builds a request from `METHOD PATH [FORM]`, in which `~` stands for the account's path.
+    fn request(&self, line: &str) -> Request<Body> {
+        let line = line.replacen('~', &format!("/2010-04-01/Accounts/{}", self.sid), 1);
+        let basic = format!("Basic {}", BASE64.encode(format!("{}:{}", self.sid, self.token)));
+        let form = "application/x-www-form-urlencoded";
+        with_headers(request(&line), &[("authorization", &basic), ("content-type", form)])
+    }
+
+    async fn run(&self, cluster: &TestCluster, line: &str) -> TestResponse {
+        exchange(for_customers(cluster), self.request(line)).await
+    }
+}
+
+fn for_customers(cluster: &TestCluster) -> AdminOptions {
+    AdminOptions { audience: Audience::Customers, ..cluster.options() }
+}
+
+/// Returns the status and the code of an error, and checks its form.
+fn error(response: &TestResponse) -> (u16, u64) {
+    let (body, status) = (response.json(), response.status.as_u16());
+    assert_eq!(response.headers["content-type"], "application/json", "{body}");
+    assert!(body["status"] == status && body["message"].is_string(), "{body}");
+    assert!(body["more_info"].as_str().unwrap().ends_with(&body["code"].to_string()), "{body}");
+    (status, body["code"].as_u64().unwrap())
+}
+
+/// Starts a cluster in which the tenant `default` owns +4930555100.
+async fn with_number() -> (TestCluster, Account) {
+    let cluster = TestCluster::of(1);
+    let number = r#"{"tenant": "default", "target": "trunk:carrier-a"}"#;
+    assert_eq!(put(&cluster, "/v1/numbers/+4930555100", number).await.status, 200);
+    let account = Account::of(&cluster, "GET", "default").await;
+    (cluster, account)
+}
+
+#[tokio::test]
+async fn an_auth_token_is_created_once_stored_encrypted_and_never_recorded() {
+    let cluster = TestCluster::of(1);
+    let racing = join_all((0..4).map(|_| Account::of(&cluster, "GET", "acme"))).await;
+    let first = &racing[0];
+    assert!(racing.iter().all(|it| it == first), "{racing:?}");
+    assert!(first.token.len() == 32 && first.token.bytes().all(|it| it.is_ascii_hexdigit()));
+    let stored = cluster.raft.state().keyed::<AuthToken>(b"acme").unwrap().unwrap();
+    assert!(!String::from_utf8_lossy(&stored.encrypted).contains(&first.token[..8]));
+
+    let boss = cluster.grant("boss", Admin, Some("acme"));
+    let rotate = || request("POST /v1/tenants/acme/auth-token");
+    let with_key = || with_headers(rotate(), &[("idempotency-key", "k")]);
+    let rotated = send_as(&cluster, &boss, with_key()).await.json();
+    let token = rotated["auth_token"].as_str().unwrap();
+    assert_eq!(rotated["webhook_secret"], format!("whsec_{}", BASE64.encode(token)));
+    let replayed = send_as(&cluster, &boss, with_key()).await;
+    assert!(replayed.problem().kind.ends_with("not-stored"), "{}", replayed.body);
+    assert_eq!(error(&first.run(&cluster, "GET ~.json").await), (401, 20_003));
+    let second = Account { token: token.to_owned(), ..first.clone() };
+    assert_eq!(second.run(&cluster, "GET ~.json").await.json()["friendly_name"], "acme");
+
+    let operator = cluster.grant("ops", Operator, Some("acme"));
+    assert_eq!(send_as(&cluster, &operator, rotate()).await.status, 403);
+    let foreign = request("GET /v1/tenants/default/auth-token");
+    assert_eq!(send_as(&cluster, &boss, foreign).await.status, 404);
+    let audited = json!(audit_entries(&cluster, "").await).to_string();
+    assert!(audited.contains("new auth token issued") && audited.contains(&first.sid));
+    assert!(!audited.contains(token) && !audited.contains(&first.token));
+}
+
+#[tokio::test]
+async fn a_new_tenant_does_not_inherit_the_token_of_a_removed_one() {
+    let cluster = TestCluster::of(1);
+    let old = Account::of(&cluster, "GET", "acme").await;
+    for text in [CONFIG.replace("[[tenant]]\nname = \"acme\"\n", ""), CONFIG.to_owned()] {
+        let change = ConfigChange::new(NewConfig::Text(cluster.fill_in(&text)));
+        cluster.api.change_config(ConfigChange { yes: true, ..change }).await.unwrap();
+        assert_eq!(error(&old.run(&cluster, "GET ~.json").await), (401, 20_003));
+    }
+    assert_ne!(Account::of(&cluster, "GET", "acme").await, old);
+    assert_eq!(get(&cluster, "/v1/tenants/unknown/auth-token").await.status, 404);
+}
+
+#[tokio::test]
+async fn each_kind_of_credential_works_only_on_its_own_paths() {
+    let cluster = TestCluster::of(1);
+    let acme = Account::of(&cluster, "GET", "acme").await;
+    let other = Account::of(&cluster, "GET", "default").await;
+    let admin = async |request| exchange(cluster.options(), request).await;
+    assert_eq!(admin(acme.request("GET ~/Calls.json")).await.status, 200);
+    assert_eq!(admin(acme.request("GET /v1/calls")).await.problem().status, 401);
+    let bearer = admin(with_token(acme.request("GET ~/Calls.json"))).await;
+    assert_eq!(error(&bearer), (401, 20_003));
+    assert!(bearer.headers["www-authenticate"].to_str().unwrap().starts_with("Basic"));
+    let swapped = Account { token: other.token.clone(), ..acme.clone() };
+    assert_eq!(error(&swapped.run(&cluster, "GET ~.json").await), (401, 20_003));
+    let foreign = format!("GET /2010-04-01/Accounts/{}/Calls.json", other.sid);
+    assert_eq!(error(&acme.run(&cluster, &foreign).await), (403, 20_003));
+    let page = with_headers(acme.request("GET ~.json"), &[("origin", "https://evil.example")]);
+    assert_eq!(error(&admin(page).await), (403, 20_403));
+    let call = format!("~/Calls/CA{}000000000000.json", cluster.call("49691", 200));
+    assert_eq!(other.run(&cluster, &format!("GET {call}")).await.json()["direction"], "inbound");
+    for line in [format!("GET {call}"), format!("POST {call} Status=completed")] {
+        assert_eq!(error(&acme.run(&cluster, &line).await), (404, 20_404), "{line}");
+    }
+}
+
+#[tokio::test]
+async fn a_bad_request_gets_the_code_of_its_cause_and_places_nothing() {
+    let (cluster, account) = with_number().await;
+    let parties = "To=%2B49691&From=%2B4930555100";
+    let create = |rest: &str| format!("POST ~/Calls.json {parties}&{rest}");
+    let with_twiml = |rest: &str| create(&format!("{HANG_UP}&{rest}"));
+    let between = |parties: &str| format!("POST ~/Calls.json {parties}&{HANG_UP}");
+    for (line, expected, named) in [
+        (between("From=1"), (400, 21_201), "To"),
+        (between("To=1"), (400, 21_213), "From"),
+        (between("To=unknown&From=1"), (400, 21_211), "unknown"),
+        (between("To=1&From=unknown"), (400, 21_212), "unknown"),
+        (between("To=%2B49691&From=%2B4930999"), (400, 21_210), ""),
+        (between("To=%2B491371&From=%2B4930555100"), (400, 21_215), ""),
+        (create(""), (400, 21_205), "Url"),
+        (create("Url=ftp://example.com"), (400, 21_205), "Url"),
+        (create("Twiml=%3CResponse%3E%3CSay/%3E%3C/Response%3E"), (400, 12_100), "Say"),
+        (with_twiml("Record=true"), (400, 20_001), "Record"),
+        (with_twiml("MachineDetection=Enable"), (400, 20_001), "MachineDetection"),
+        (with_twiml("To=2"), (400, 20_001), "To is repeated"),
+        (with_twiml("StatusCallbackEvent=held"), (400, 21_626), "held"),
+        ("GET ~/Calls.json?PageSize=0".into(), (400, 20_007), "PageSize"),
+        ("GET ~/Calls.json?ParentCallSid=CA1".into(), (400, 20_001), "ParentCallSid"),
+        ("GET ~/Calls.json?PageToken=x".into(), (400, 20_001), "PageToken"),
+        ("GET ~/Calls/CA1.json".into(), (404, 20_404), ""),
+        ("GET ~/Messages.json".into(), (404, 20_404), ""),
+        ("PUT ~/Calls.json".into(), (405, 20_004), "PUT"),
+        ("DELETE ~/Calls/CA1.json".into(), (405, 20_004), "Status=completed"),
+    ] {
+        let response = account.run(&cluster, &line).await;
+        assert_eq!(error(&response), expected, "{line}: {}", response.body);
+        assert!(response.body.contains(named), "{line}: {}", response.body);
+    }
+    assert_eq!(run(&cluster, "POST /v1/tenants/default/suspend").await.status, 200);
+    assert_eq!(error(&account.run(&cluster, &with_twiml("")).await), (403, 10_001));
+    assert_eq!(account.run(&cluster, "GET ~.json").await.json()["status"], "suspended");
+    assert_eq!(get(&cluster, "/v1/calls").await.json()["items"], json!([]));
+}
+
+#[tokio::test]
+async fn a_call_is_placed_once_listed_in_pages_and_canceled() {
+    let (cluster, account) = with_number().await;
+    let create = async |key: &str| {
+        let line = format!("POST ~/Calls.json To=%2B49691&From=%2B4930555100&{HANG_UP}");
+        let request = with_headers(account.request(&line), &[("idempotency-key", key)]);
+        let response = exchange(for_customers(&cluster), request).await;
+        assert_eq!(response.status, 201, "{}", response.body);
+        response.json()
+    };
+    let (first, again, second) = (create("a").await, create("a").await, create("b").await);
+    assert!(first["sid"] == again["sid"] && first["sid"] != second["sid"]);
+    let shown =
+        ["account_sid", "to", "from", "status", "direction", "duration"].map(|it| &first[it]);
+    let expected = json!([account.sid, "+49691", "+4930555100", "queued", "outbound-api", null]);
+    assert_eq!(json!(shown), expected);
+    assert!(first["date_created"].as_str().unwrap().ends_with(" +0000"));
+
+    let list = async |query: &str| {
+        let (mut next, mut sids) = (json!(format!("~/Calls.json?To=%2B49691&{query}")), Vec::new());
+        while let Some(uri) = next.as_str() {
+            let page = account.run(&cluster, &format!("GET {uri}")).await.json();
+            let calls = page["calls"].as_array().unwrap();
+            assert!(calls.len() as u64 <= page["page_size"].as_u64().unwrap());
+            sids.extend(calls.iter().map(|it| it["sid"].clone()));
+            next = page["next_page_uri"].clone();
+        }
+        sids
+    };
+    let all = list("PageSize=1&StartTime%3E=2020-01-01").await;
+    assert!(all.len() == 2 && all.contains(&first["sid"]) && all.contains(&second["sid"]));
+    for query in ["StartTime%3C=2020-01-01T00:00:00Z", "EndTime%3E=2020-01-01", "Status=busy"] {
+        assert!(list(query).await.is_empty(), "{query}");
+    }
+
+    let uri = first["uri"].as_str().unwrap();
+    assert_eq!(account.run(&cluster, &format!("POST {uri} Status=canceled")).await.status, 200);
+    let show = async || account.run(&cluster, &format!("GET {uri}")).await;
+    let ended = eventually(show, |it| it.json()["end_time"].is_string()).await.json();
+    assert_eq!([&ended["status"], &ended["duration"]], ["canceled", "0"]);
+    assert_eq!(list("EndTime%3E=2020-01-01").await, [first["sid"].clone()]);
+    let redirect = account.run(&cluster, &format!("POST {uri} {HANG_UP}")).await;
+    assert_eq!(error(&redirect), (400, 21_220));
+}
+
+#[tokio::test]
+async fn only_completed_ends_an_answered_call() {
+    let (cluster, account) = with_number().await;
+    let call = format!("~/Calls/CA{}000000000000.json", cluster.call("49691", 200));
+    let update =
+        async |status| account.run(&cluster, &format!("POST {call} Status={status}")).await;
+    assert_eq!(update("canceled").await.json()["status"], "in-progress");
+    eventually(async || update("completed").await, |it| it.json()["status"] == "completed").await;
+    let audited = json!(audit_entries(&cluster, &format!("actor={}", account.sid)).await);
+    assert!(audited.to_string().contains("hung up call"), "{audited}");
+}
+
+#[tokio::test]
+async fn the_customer_listener_serves_only_the_call_api_and_only_to_tenants() {
+    let cluster = TestCluster::of(1);
+    let (boss, everyone) =
+        (cluster.grant("boss", Admin, Some("acme")), cluster.grant("everyone", Admin, None));
+    let ask = async |secret: &str, line: &str| {
+        let request =
+            with_headers(request(line), &[("authorization", &format!("Bearer {secret}"))]);
+        exchange(for_customers(&cluster), request).await
+    };
+    let served = ["/v1/calls", "/v1/events", "/v1/dead-letters", "/v1/whoami", "/livez", "/readyz"];
+    let own = ["/v1/cdrs", "/v1/cdrs/export", "/v1/traces/{id}"];
+    for path in document::paths() {
+        let is_served = served.iter().any(|it| path.starts_with(it))
+            || own.contains(&path.as_str())
+            || ["/balance", "/auth-token"].iter().any(|it| path.ends_with(it));
+        let response = ask("wrong", &format!("GET {}", path.replace(['{', '}'], ""))).await;
+        assert_eq!(response.status != 404, is_served, "{path}");
+    }
+    for (secret, expected) in [(&*boss, 200), (&*everyone, 403), (TOKEN, 401)] {
+        assert_eq!(ask(secret, "GET /v1/calls").await.status, expected, "{secret}");
+    }
+    assert_eq!(ask(&boss, "GET /v1/tenants/acme/auth-token").await.status, 200);
+    assert_eq!(ask("", "GET /readyz").await.body, "");
+}
+
+#[tokio::test]
+async fn a_tenant_has_one_request_rate_across_nodes_and_dialects() {
+    let rate = "name = \"acme\"\napi_requests_per_second = 1\napi_burst = 8\n";
+    let config = Some(CONFIG.replace("name = \"acme\"\n", rate));
+    let cluster = Setup { nodes: 2, config, ..Setup::default() }.start();
+    let acme = Account::of(&cluster, "GET", "acme").await;
+    let boss = cluster.grant("boss", Admin, Some("acme"));
+    let second = AdminOptions { api: cluster.node(2).api.clone(), ..cluster.options() };
+    let (started, mut passed, mut rejected) = (tokio::time::Instant::now(), 0, [0, 0]);
+    while rejected.contains(&0) {
+        let twilio = exchange(second.clone(), acme.request("GET ~.json")).await;
+        let native = send_as(&cluster, &boss, request("GET /v1/calls")).await;
+        if twilio.status != 200 {
+            assert_eq!(error(&twilio), (429, 20_429));
+        }
+        for (response, rejected) in [twilio, native].iter().zip(&mut rejected) {
+            passed += u64::from(response.status == 200);
+            *rejected += u64::from(response.headers.contains_key("retry-after"));
+        }
+        assert!(passed <= 8 + started.elapsed().as_secs() + 1, "{passed} requests have passed");
+        assert!(started.elapsed().as_secs() < 60, "{rejected:?}");
+    }
+    assert!(passed >= 6, "each node may hold one token, but only {passed} requests have passed");
+    let other = Account::of(&cluster, "GET", "default").await;
+    assert_eq!(other.run(&cluster, "GET ~.json").await.status, 200);
+    let rotate = request("POST /v1/tenants/acme/auth-token");
+    let rotate = with_headers(rotate, &[("authorization", &format!("Bearer {boss}"))]);
+    assert_eq!(exchange(for_customers(&cluster), rotate).await.status, 200);
+    eventually(
+        async || send_as(&cluster, &boss, request("GET /v1/calls")).await,
+        |it| it.status == 200,
+    )
+    .await;
+}

@@ -1,0 +1,131 @@
+//! Why a request about a call has failed, and its problem in `/v1`.
+
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use holdline_api::Problem;
+use holdline_api::kind::{
+    BadRequest, CallConflict, CallLimited, CallRejected, CallerIdRejected, InsufficientFunds,
+    KeyReused, NotFound, Unavailable,
+};
+use holdline_control::ClusterApiError;
+use holdline_model::program::CallError;
+
+/// Why a request about a call has failed.
+#[derive(Debug)]
+pub(crate) enum CallRequestError {
+    /// A field of the request is invalid. `field` is its name in `/v1`.
+    Invalid {
+        field: &'static str,
+        detail: String,
+    },
+    Call(CallError),
+    Other(Problem),
+}
+
+impl From<CallError> for CallRequestError {
+    fn from(error: CallError) -> Self {
+        Self::Call(error)
+    }
+}
+
+impl From<Problem> for CallRequestError {
+    fn from(problem: Problem) -> Self {
+        Self::Other(problem)
+    }
+}
+
+impl From<ClusterApiError> for CallRequestError {
+    fn from(error: ClusterApiError) -> Self {
+        match error {
+            ClusterApiError::UnknownCall(_) => Self::Call(CallError::NotFound),
+            other => Self::Other(other.into()),
+        }
+    }
+}
+
+impl From<CallRequestError> for Problem {
+    fn from(error: CallRequestError) -> Self {
+        match error {
+            CallRequestError::Invalid { field, detail } => {
+                BadRequest::problem(detail, format!("correct {field}; see {GUIDE}"))
+            }
+            CallRequestError::Call(error) => problem(&error),
+            CallRequestError::Other(problem) => problem,
+        }
+    }
+}
+
+impl IntoResponse for CallRequestError {
+    fn into_response(self) -> Response {
+        let delay_ms = match &self {
+            Self::Call(CallError::Limited { retry_after_ms, .. }) => *retry_after_ms,
+            Self::Call(_) | Self::Invalid { .. } | Self::Other(_) => None,
+        };
+        let mut response = Problem::from(self).into_response();
+        if let Some(ms) = delay_ms.filter(|_| response.status() == StatusCode::TOO_MANY_REQUESTS) {
+            let seconds = HeaderValue::from(ms.div_ceil(1_000).max(1));
+            response.headers_mut().insert(header::RETRY_AFTER, seconds);
+        }
+        response
+    }
+}
+
+fn problem(error: &CallError) -> Problem {
+    let detail = error.to_string();
+    match error {
+        CallError::CallerId(_) => CallerIdRejected::problem(
+            detail,
+            "use a number or a user of the tenant; GET /v1/numbers lists its numbers",
+        ),
+        CallError::Unroutable(cause) => CallRejected::problem(
+            format!("the party cannot be called: {detail} ({})", cause.status),
+            "check the number; an operator can explain its routing with holdline route test",
+        ),
+        CallError::Limited { cause, retry_after_ms } => match (cause.status, retry_after_ms) {
+            (402, _) => InsufficientFunds::problem(
+                detail,
+                "check the balance and the daily limit: holdline tenant balance NAME",
+            ),
+            (403, None) => CallRejected::problem(
+                format!("the party cannot be called: {detail} (403)"),
+                "check whether the tenant is suspended: holdline tenant show NAME",
+            ),
+            _ => CallLimited::problem(detail, "retry after the time in Retry-After"),
+        },
+        CallError::KeyReused => KeyReused::problem(detail, "use a new key for each call"),
+        CallError::NotFound => NotFound::problem(
+            "the call does not exist",
+            "GET /v1/calls lists active calls, and GET /v1/cdrs lists ended ones",
+        ),
+        CallError::Conflict(_) => {
+            CallConflict::problem(detail, "GET /v1/calls/{id} shows the call's status")
+        }
+        CallError::Unavailable => Unavailable::problem(detail, "retry the same request"),
+    }
+}
+
+const GUIDE: &str = "docs/how-to/control-calls-by-api.md";
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::Cause;
+
+    use super::*;
+
+    #[test]
+    fn only_a_limit_that_passes_with_time_is_429() {
+        for (status, retry_after_ms, expected) in [
+            (503, Some(2_001), (429, Some("3"))),
+            (403, Some(0), (429, Some("1"))),
+            (486, None, (429, Some("1"))),
+            (402, None, (402, None)),
+            (403, None, (422, None)),
+        ] {
+            let cause = Cause { status, text: "limit".into() };
+            let error = CallRequestError::from(CallError::Limited { cause, retry_after_ms });
+            let response = error.into_response();
+            let delay = response.headers().get(header::RETRY_AFTER).map(|it| it.to_str().unwrap());
+            assert_eq!((response.status().as_u16(), delay), expected, "{status}");
+        }
+    }
+}

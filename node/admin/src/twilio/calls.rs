@@ -1,0 +1,139 @@
+//! Creates, shows and updates one call.
+
+use axum::Json;
+use axum::extract::RawQuery;
+use axum::http::{HeaderMap, StatusCode};
+use holdline_api::{CallBody, CallView, Problem, RedirectBody};
+use holdline_model::CallId;
+use serde_json::Value;
+
+use super::error::{Code, TwilioError};
+use super::form::Form;
+use super::{Account, resource};
+use crate::idempotency;
+use crate::params::{RequestBody, shortened};
+
+/// The events that a status callback can ask for.
+const EVENTS: [&str; 4] = ["initiated", "ringing", "answered", "completed"];
+
+pub(super) async fn create(
+    account: Account,
+    headers: HeaderMap,
+    RawQuery(query): RawQuery,
+    body: Result<RequestBody, Problem>,
+) -> Result<(StatusCode, Json<Value>), TwilioError> {
+    let body = call_body(Form::new(query.as_deref(), &body?.0)?)?;
+    let key = idempotency::key(&headers)?;
+    let call = account.calls.create(&body, key).await?.call;
+    Ok((StatusCode::CREATED, Json(resource::call(&account, &call))))
+}
+
+pub(super) async fn show(
+    account: Account,
+    RawQuery(query): RawQuery,
+) -> Result<Json<Value>, TwilioError> {
+    Form::new(query.as_deref(), &[])?.finish()?;
+    respond(&account, account.call()?).await
+}
+
+pub(super) async fn update(
+    account: Account,
+    RawQuery(query): RawQuery,
+    body: Result<RequestBody, Problem>,
+) -> Result<Json<Value>, TwilioError> {
+    let (call, mut form) = (account.call()?, Form::new(query.as_deref(), &body?.0)?);
+    let expected = (Code::Parameter, "completed or canceled");
+    let ends_answered = form.parsed("Status", expected, |status| match status {
+        "completed" => Some(true),
+        "canceled" => Some(false),
+        _ => None,
+    })?;
+    if let Some(ends_answered) = ends_answered {
+        form.finish().map_err(|error| error.with_hint("together with Status"))?;
+        if ends_answered || view(&account, call).await?.answered_at.is_none() {
+            account.calls.hang_up(call).await?;
+        }
+    } else {
+        let body = instructions(&mut form)?;
+        form.finish()?;
+        if body.url.is_none() && body.instructions.is_none() {
+            return Err(TwilioError::invalid(Code::Url, "Status, Url or Twiml is required"));
+        }
+        account.calls.redirect(call, &body).await?;
+    }
+    respond(&account, call).await
+}
+
+pub(super) async fn delete(_account: Account) -> TwilioError {
+    let message = "a call's record cannot be deleted, because it is billed; to end the call, \
+                   update it with Status=completed";
+    TwilioError::new(StatusCode::METHOD_NOT_ALLOWED, Code::MethodNotAllowed, message)
+}
+
+async fn view(account: &Account, call: CallId) -> Result<CallView, TwilioError> {
+    Ok(account.calls.show(call).await?.call)
+}
+
+async fn respond(account: &Account, call: CallId) -> Result<Json<Value>, TwilioError> {
+    Ok(Json(resource::call(account, &view(account, call).await?)))
+}
+
+fn call_body(mut form: Form) -> Result<CallBody, TwilioError> {
+    let missing = |code, name| TwilioError::invalid(code, format!("{name} is required"));
+    let to = form.party("To", Code::InvalidTo)?.ok_or_else(|| missing(Code::NoTo, "To"))?;
+    let from = form.party("From", Code::InvalidFrom)?;
+    let from = from.ok_or_else(|| missing(Code::NoFrom, "From"))?;
+    let RedirectBody { url, method, fallback_url, fallback_method, instructions, .. } =
+        instructions(&mut form)?;
+    let status_callback = form.text("StatusCallback")?;
+    let events = events(&form.list("StatusCallbackEvent"))?;
+    let only_completed = || status_callback.as_ref().map(|_| vec!["completed".to_owned()]);
+    let is_false = |value: &str| value.eq_ignore_ascii_case("false").then_some(());
+    form.parsed("Record", (Code::Parameter, "false, because calls cannot be recorded"), is_false)?;
+    let body = CallBody {
+        to,
+        from,
+        url,
+        method,
+        fallback_url,
+        fallback_method,
+        instructions,
+        application: form.text("ApplicationSid")?,
+        status_callback_events: Some(events).filter(|it| !it.is_empty()).or_else(only_completed),
+        status_callback,
+        status_callback_method: form.text("StatusCallbackMethod")?,
+        timeout_s: form.number("Timeout")?,
+        max_duration_s: form.number("TimeLimit")?,
+        ..CallBody::default()
+    };
+    form.finish()?;
+    let sources = [body.url.is_some(), body.instructions.is_some(), body.application.is_some()];
+    if sources.into_iter().filter(|is_set| *is_set).count() != 1 {
+        return Err(missing(Code::Url, "exactly one of Url, Twiml and ApplicationSid"));
+    }
+    Ok(body)
+}
+
+/// Takes the parameters that tell a call what to do.
+fn instructions(form: &mut Form) -> Result<RedirectBody, TwilioError> {
+    Ok(RedirectBody {
+        url: form.text("Url")?,
+        method: form.text("Method")?,
+        fallback_url: form.text("FallbackUrl")?,
+        fallback_method: form.text("FallbackMethod")?,
+        instructions: form.text("Twiml")?.map(Value::String),
+        ..RedirectBody::default()
+    })
+}
+
+/// Clients repeat the parameter, or separate the events by spaces as in TwiML.
+fn events(values: &[String]) -> Result<Vec<String>, TwilioError> {
+    let check = |event: &str| {
+        EVENTS.contains(&event).then(|| event.to_owned()).ok_or_else(|| {
+            let (event, all) = (shortened(event), EVENTS.join(", "));
+            let message = format!("invalid StatusCallbackEvent \"{event}\": expected {all}");
+            TwilioError::invalid(Code::CallbackEvent, message)
+        })
+    };
+    values.iter().flat_map(|value| value.split_whitespace()).map(check).collect()
+}

@@ -1,0 +1,74 @@
+//! The parameters of a request, from its form or its query.
+
+use std::str::FromStr;
+
+use holdline_twiml::twilio::party;
+
+use super::error::{Code, TwilioError};
+use crate::params::shortened;
+
+/// The parameters that have not been read yet.
+#[derive(Debug)]
+pub(super) struct Form(pub(super) Vec<(String, String)>);
+
+impl Form {
+    /// Reads the query and the body together, so that neither can hold an ignored parameter.
+    pub(super) fn new(query: Option<&str>, body: &[u8]) -> Result<Self, TwilioError> {
+        let mut pairs = Vec::new();
+        for encoded in [query.unwrap_or_default().as_bytes(), body] {
+            let more = serde_urlencoded::from_bytes::<Vec<_>>(encoded);
+            pairs.extend(more.map_err(|it| TwilioError::invalid(Code::Parameter, it.to_string()))?);
+        }
+        Ok(Self(pairs))
+    }
+
+    /// Takes all values of a parameter.
+    pub(super) fn list(&mut self, name: &str) -> Vec<String> {
+        self.0.extract_if(.., |(key, _)| key == name).map(|(_, value)| value).collect()
+    }
+
+    /// Takes a parameter that may occur once. An empty value counts as absent.
+    pub(super) fn text(&mut self, name: &str) -> Result<Option<String>, TwilioError> {
+        let mut values = self.list(name);
+        if values.len() > 1 {
+            return Err(TwilioError::invalid(Code::Parameter, format!("{name} is repeated")));
+        }
+        Ok(values.pop().filter(|value| !value.is_empty()))
+    }
+
+    /// Takes a parameter and converts it. `expected` describes the valid values.
+    pub(super) fn parsed<T>(
+        &mut self,
+        name: &str,
+        (code, expected): (Code, &str),
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>, TwilioError> {
+        let Some(text) = self.text(name)? else { return Ok(None) };
+        parse(&text).map(Some).ok_or_else(|| {
+            let message = format!("invalid {name} \"{}\": expected {expected}", shortened(&text));
+            TwilioError::invalid(code, message)
+        })
+    }
+
+    pub(super) fn number<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, TwilioError> {
+        self.parsed(name, (Code::Parameter, "a whole number"), |text| text.parse().ok())
+    }
+
+    /// Takes a party, and returns it in the form of `/v1`.
+    pub(super) fn party(&mut self, name: &str, code: Code) -> Result<Option<String>, TwilioError> {
+        let expected = "a number such as +4930555100, sip:USER@HOST or client:NAME@DOMAIN";
+        // A plus sign that the client has not encoded arrives as a space.
+        let plus = |text: &str| text.strip_prefix(' ').map(|digits| format!("+{digits}"));
+        self.parsed(name, (code, expected), |text| {
+            party(plus(text).as_deref().unwrap_or(text)).ok().map(|it| it.to_string())
+        })
+    }
+
+    /// Rejects the parameters that are left.
+    pub(super) fn finish(self) -> Result<(), TwilioError> {
+        self.0.first().map_or(Ok(()), |(name, _)| {
+            let message = format!("the parameter {} is not supported", shortened(name));
+            Err(TwilioError::invalid(Code::Parameter, message))
+        })
+    }
+}

@@ -1,0 +1,134 @@
+//! `holdline webhook`: webhooks, the status callbacks of tenants, and their dead letters.
+
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{DeadLetterQuery, DeadLetterSelection, DeadLetterView, WebhookView};
+
+use super::resource::{self, ResourceCommand};
+use crate::error::CliError;
+use crate::human;
+use crate::output::Console;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum WebhookCommand {
+    /// List the webhooks and the tenants' status callbacks, with their state and lag
+    List,
+    /// List the events that are no longer retried
+    DeadLetters {
+        #[command(flatten)]
+        queue: QueueArgs,
+        /// Maximum number of dead letters
+        #[arg(long, default_value_t = 100, value_name = "COUNT")]
+        limit: usize,
+        /// Start at the dead letter with this ID
+        #[arg(long, value_name = "ID")]
+        from: Option<String>,
+    },
+    /// Queue dead letters again, for another day of retries
+    Replay(SelectionArgs),
+    /// Delete dead letters
+    Discard(SelectionArgs),
+    #[command(flatten)]
+    Change(ResourceCommand),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct QueueArgs {
+    /// Only those of this webhook
+    name: Option<String>,
+    /// Only those of this tenant's status callbacks
+    #[arg(long, value_name = "NAME", conflicts_with = "name")]
+    tenant: Option<String>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct SelectionArgs {
+    #[command(flatten)]
+    queue: QueueArgs,
+    /// Only the dead letter with this ID
+    #[arg(long, value_name = "ID")]
+    id: Option<String>,
+}
+
+impl SelectionArgs {
+    fn query(&self, yes: bool) -> DeadLetterSelection {
+        let Self { queue: QueueArgs { name, tenant }, id } = self.clone();
+        DeadLetterSelection { webhook: name, tenant, id, yes }
+    }
+}
+
+pub(crate) fn run(
+    target: &ClusterTarget,
+    command: &WebhookCommand,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let (verb, changed) = match command {
+        WebhookCommand::List => return list(target, output),
+        WebhookCommand::Change(it) => {
+            return resource::change(target, resource::WEBHOOKS, it, output);
+        }
+        WebhookCommand::DeadLetters { queue, limit, from } => {
+            let QueueArgs { name: webhook, tenant } = queue.clone();
+            let query =
+                DeadLetterQuery { webhook, tenant, cursor: from.clone(), limit: Some(*limit) };
+            return dead_letters(target, &query, output);
+        }
+        WebhookCommand::Replay(args) => {
+            ("replayed", target.fetch(api::replay_dead_letters(&args.query(false)), output)?)
+        }
+        WebhookCommand::Discard(args) => {
+            let response = target.send_confirmed(&target.client()?, output, |yes, _| {
+                api::delete_dead_letters(&args.query(yes))
+            })?;
+            ("deleted", target.view(&response, output)?)
+        }
+    };
+    let Some(changed) = changed else { return Ok(()) };
+    output.line(&format!("dead letters {verb}: {}", changed.count))?;
+    if changed.remaining > 0 {
+        output.line(&format!("{} remain: run the command again", changed.remaining))?;
+    }
+    Ok(())
+}
+
+fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let Some(page) = target.fetch(api::list_webhooks(), output)? else { return Ok(()) };
+    if page.items.is_empty() {
+        return Ok(output.line("no webhooks: add one with `holdline webhook add`")?);
+    }
+    let row = |it: &WebhookView| {
+        let [pending, dead, lost] = [it.pending, it.dead_letters, it.lost].map(|it| it.to_string());
+        let (lag, url) = (human::long(it.lag_s), human::dash(it.url.as_ref()));
+        vec![it.name.clone(), it.kind.clone(), it.state.clone(), lag, pending, dead, lost, url]
+    };
+    let header = ["NAME", "TYPE", "STATE", "LAG", "PENDING", "DEAD LETTERS", "LOST", "URL"];
+    output.table(&header, &[3, 4, 5, 6], page.items.iter().map(row).collect())?;
+    for WebhookView { kind, name, error, .. } in &page.items {
+        if let Some(error) = error {
+            output.line(&format!("{kind} {name}: {error}"))?;
+        }
+    }
+    Ok(())
+}
+
+fn dead_letters(
+    target: &ClusterTarget,
+    query: &DeadLetterQuery,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let Some(page) = target.fetch(api::list_dead_letters(query), output)? else { return Ok(()) };
+    if page.items.is_empty() {
+        return Ok(output.line("no dead letters")?);
+    }
+    let row = |it: DeadLetterView| {
+        let (at, call) = (human::time(&it.event.timestamp), human::dash(it.event.data.call_id));
+        vec![it.id, it.reason, it.event.kind, at, call]
+    };
+    let header = ["ID", "REASON", "EVENT", "TIME", "CALL"];
+    output.table(&header, &[], page.items.into_iter().map(row).collect())?;
+    if let Some(next) = page.next {
+        output.line(&format!("there are more: continue with --from {next}"))?;
+    }
+    Ok(())
+}

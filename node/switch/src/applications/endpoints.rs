@@ -1,0 +1,121 @@
+//! Each tenant's requests in progress, and the circuit breakers of its failing endpoints.
+//!
+//! A breaker opens after consecutive outages. It then lets one trial request through at intervals,
+//! and any response other than a 5xx closes it. An endpoint that is no longer requested is forgotten.
+
+use std::collections::BTreeMap;
+
+use holdline_model::{Millis, Name};
+
+use super::Failure;
+
+/// The number of consecutive outages that open a breaker, and of failures that raise the alarm.
+pub(super) const MIN_FAILURES: u32 = 5;
+/// The time from an outage to the next trial, and between trials.
+pub(super) const TRIAL_INTERVAL_MS: u64 = 5_000;
+/// An endpoint is forgotten this long after its last failure.
+pub(super) const MEMORY_MS: u64 = 600_000;
+/// The maximum number of failing endpoints per tenant. The least recent one is forgotten first.
+pub(super) const MAX_FAILING: usize = 256;
+
+/// The maximum number of requests in progress, in total and per tenant. Each takes a thread.
+const MAX_REQUESTS: usize = 1_024;
+pub(super) const MAX_REQUESTS_PER_TENANT: usize = 256;
+/// The part of that quota which only fallbacks may use, so that a hanging endpoint cannot block its own.
+pub(super) const FALLBACK_RESERVE: usize = 64;
+
+/// The endpoint of a request, and on whose behalf it is requested.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EndpointUse<'a> {
+    pub(super) tenant: &'a Name,
+    /// The origin and path.
+    pub(super) address: &'a str,
+    pub(super) application: Option<&'a Name>,
+    pub(super) is_fallback: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Endpoints {
+    requests: usize,
+    tenants: BTreeMap<Name, TenantEndpoints>,
+}
+
+#[derive(Debug, Default)]
+struct TenantEndpoints {
+    requests: usize,
+    /// The endpoints whose last request has failed, by address.
+    failing: BTreeMap<String, Breaker>,
+}
+
+#[derive(Debug, Default)]
+struct Breaker {
+    /// The number of consecutive failures, and how many of the last were outages.
+    failures: u32,
+    outages: u32,
+    failed_at: Millis,
+    outcome: &'static str,
+    trial_at: Millis,
+    application: Option<Name>,
+}
+
+impl Endpoints {
+    /// Counts a request as in progress, or returns why it must not be sent.
+    pub(super) fn begin(&mut self, now: Millis, to: &EndpointUse<'_>) -> Result<(), Failure> {
+        let tenant = self.tenants.entry(to.tenant.clone()).or_default();
+        let quota = MAX_REQUESTS_PER_TENANT - if to.is_fallback { 0 } else { FALLBACK_RESERVE };
+        let open = tenant.failing.get_mut(to.address).filter(|it| it.outages >= MIN_FAILURES);
+        if open.as_ref().is_some_and(|it| now < it.trial_at) {
+            return Err(Failure::BreakerOpen);
+        }
+        if self.requests >= MAX_REQUESTS || tenant.requests >= quota {
+            return Err(Failure::Overloaded);
+        }
+        if let Some(breaker) = open {
+            breaker.trial_at = now.plus_ms(TRIAL_INTERVAL_MS);
+        }
+        self.requests += 1;
+        tenant.requests += 1;
+        Ok(())
+    }
+
+    /// Records the outcome of a request. Returns whether an endpoint that kept failing has recovered.
+    pub(super) fn end(
+        &mut self,
+        now: Millis,
+        to: &EndpointUse<'_>,
+        failure: Option<&Failure>,
+    ) -> bool {
+        let Some(tenant) = self.tenants.get_mut(to.tenant) else { return false };
+        self.requests -= 1;
+        tenant.requests -= 1;
+        let before = tenant.failing.remove(to.address).unwrap_or_default();
+        let Some(failure) = failure else { return before.failures >= MIN_FAILURES };
+        if tenant.failing.len() >= MAX_FAILING {
+            let oldest = tenant.failing.iter().min_by_key(|(_, it)| it.failed_at);
+            let oldest = oldest.map(|(address, _)| address.clone()).unwrap_or_default();
+            tenant.failing.remove(&oldest);
+        }
+        let breaker = Breaker {
+            failures: before.failures.saturating_add(1),
+            outages: if failure.is_outage() { before.outages.saturating_add(1) } else { 0 },
+            failed_at: now,
+            outcome: failure.outcome(),
+            trial_at: now.plus_ms(TRIAL_INTERVAL_MS),
+            application: to.application.cloned().or(before.application),
+        };
+        tenant.failing.insert(to.address.to_owned(), breaker);
+        false
+    }
+
+    /// Forgets old failures. Returns the named applications with an endpoint that keeps failing,
+    /// each with its last outcome.
+    pub(super) fn failing(&mut self, now: Millis) -> BTreeMap<Name, &'static str> {
+        self.tenants.retain(|_, tenant| {
+            tenant.failing.retain(|_, it| now.since(it.failed_at) < MEMORY_MS);
+            tenant.requests > 0 || !tenant.failing.is_empty()
+        });
+        let all = self.tenants.values().flat_map(|tenant| tenant.failing.values());
+        let failing = all.filter(|it| it.failures >= MIN_FAILURES);
+        failing.filter_map(|it| Some((it.application.clone()?, it.outcome))).collect()
+    }
+}

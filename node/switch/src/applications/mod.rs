@@ -1,0 +1,297 @@
+//! Asks applications what their calls are to do, and parses the documents that they return.
+//!
+//! Each endpoint is requested once, within the application's deadline. A request's ID depends only
+//! on committed state, so an application can recognize a successor's copy.
+//!
+//! Invariant: the text of a [`Failure`] may be shown to the tenant. It says nothing about a host
+//! that the address policy forbids.
+
+mod endpoints;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdline_http::{Client, Connections, Request};
+use holdline_model::program::{Dialect, Endpoint, Fetch, HttpMethod, MAX_DOCUMENT_BYTES, Verb};
+use holdline_model::{Millis, Name};
+use holdline_twiml::{DocumentError, HttpRequest, twilio};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use self::endpoints::{EndpointUse, Endpoints};
+use crate::active_config::ActiveConfig;
+use crate::auth_tokens::AuthTokens;
+use crate::clock::Clock;
+use crate::rejections::RejectionLog;
+
+/// The node's client of applications.
+#[derive(Debug)]
+pub struct Applications {
+    config: watch::Receiver<Arc<ActiveConfig>>,
+    tokens: AuthTokens,
+    fetcher: Fetcher,
+}
+
+/// The outcome of a [`Fetch`].
+#[derive(Debug)]
+pub(crate) struct Fetched {
+    /// The verbs, or why the last endpoint has returned none.
+    pub(crate) result: Result<Vec<Verb>, String>,
+    /// The outcome of each request with its time, for the call's trace.
+    pub(crate) steps: Vec<(Millis, String)>,
+}
+
+#[derive(Debug)]
+struct Fetcher {
+    clock: Clock,
+    connections: Connections,
+    endpoints: Mutex<Endpoints>,
+    log: Mutex<RejectionLog<Name>>,
+}
+
+/// Why an endpoint has returned no verbs.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum Failure {
+    #[error("{0}")]
+    Http(holdline_http::Error),
+    #[error("HTTP status {0}: redirects are not followed, so use the final URL")]
+    Redirected(u16),
+    #[error("HTTP status {0}")]
+    Status(u16),
+    #[error("{0}")]
+    Document(DocumentError),
+    #[error("not requested, because its last requests have failed (the circuit breaker is open)")]
+    BreakerOpen,
+    #[error("not requested, because too many requests to applications are in progress")]
+    Overloaded,
+}
+
+impl Applications {
+    pub(crate) fn new(
+        config: watch::Receiver<Arc<ActiveConfig>>,
+        clock: Clock,
+        tokens: AuthTokens,
+    ) -> Self {
+        Self { config, tokens, fetcher: Fetcher::new(clock) }
+    }
+
+    /// Returns the configured applications that keep failing, each with its last outcome.
+    pub fn failing(&self) -> BTreeMap<Name, &'static str> {
+        let mut failing = self.fetcher.endpoints.lock().failing(self.fetcher.clock.now());
+        failing.retain(|name, _| self.config.borrow().routing.application(name).is_some());
+        failing
+    }
+
+    /// Requests an application's endpoint, and its fallback if that fails.
+    pub(crate) async fn fetch(&self, fetch: &Fetch) -> Fetched {
+        let timeout = fetch.application.timeout;
+        let token = tokio::time::timeout(timeout, self.tokens.signing_token(&fetch.tenant)).await;
+        let token = match token {
+            Ok(Ok(token)) => token,
+            Ok(Err(error)) => return self.fetcher.unsigned(fetch, &error.to_string()),
+            Err(_) => return self.fetcher.unsigned(fetch, "reading the auth token timed out"),
+        };
+        let client = self.config.borrow().call_api.client(timeout);
+        self.fetcher.fetch(client, fetch, &token).await
+    }
+}
+
+impl Fetcher {
+    fn new(clock: Clock) -> Self {
+        let (connections, endpoints, log) = Default::default();
+        Self { clock, connections, endpoints, log }
+    }
+
+    async fn fetch(&self, client: Client, fetch: &Fetch, token: &str) -> Fetched {
+        let client = Client { max_body_bytes: MAX_DOCUMENT_BYTES as u64, ..client };
+        let (application, mut steps) = (&fetch.application, Vec::new());
+        let (mut endpoint, mut failed) = (&application.endpoint, None);
+        loop {
+            let (address, started) = (address_of(&endpoint.url), self.clock.now());
+            let request = signed(fetch, endpoint, failed.as_ref(), token, self.clock.utc());
+            let to = EndpointUse {
+                tenant: &fetch.tenant,
+                address: &address,
+                application: application.name.as_ref(),
+                is_fallback: failed.is_some(),
+            };
+            let result = self.request(&client, &to, &endpoint.url, request).await;
+            let now = self.clock.now();
+            let outcome = match &result {
+                Ok(verbs) => format!("returned {}", describe(verbs)),
+                Err(failure) => format!("failed: {failure}"),
+            };
+            steps.push((now, format!("after {} ms, {address} {outcome}", now.since(started))));
+            match &result {
+                Ok(_) => holdline_metrics::application_requests_total("ok").increment(1),
+                Err(failure) => self.report(now, fetch, failure.outcome(), None),
+            }
+            match (result, application.fallback.as_ref().filter(|_| failed.is_none())) {
+                (Err(failure), Some(fallback)) => (endpoint, failed) = (fallback, Some(failure)),
+                (result, _) => {
+                    return Fetched { result: result.map_err(|it| it.to_string()), steps };
+                }
+            }
+        }
+    }
+
+    /// Sends one request, unless the endpoint's breaker or the tenant's quota forbids it.
+    async fn request(
+        &self,
+        client: &Client,
+        to: &EndpointUse<'_>,
+        base: &str,
+        request: Request,
+    ) -> Result<Vec<Verb>, Failure> {
+        let started = self.clock.monotonic();
+        self.endpoints.lock().begin(self.clock.now(), to)?;
+        let response = self.connections.send(client, request).await.map_err(Failure::Http);
+        let result = response.and_then(|response| match response.status {
+            200..300 => {
+                holdline_twiml::parse(&response.body, Some(base)).map_err(Failure::Document)
+            }
+            300..400 => Err(Failure::Redirected(response.status)),
+            status => Err(Failure::Status(status)),
+        });
+        let took = self.clock.monotonic().saturating_duration_since(started);
+        holdline_metrics::application_request_duration_seconds().record(took.as_secs_f64());
+        if self.endpoints.lock().end(self.clock.now(), to, result.as_ref().err()) {
+            let (tenant, application) = (to.tenant, to.application.map(Name::as_str));
+            info!(event = "application.recovered", %tenant, application, "an application works again");
+        }
+        result
+    }
+
+    /// Fails a request that cannot be signed. The cause is for the operator.
+    fn unsigned(&self, fetch: &Fetch, cause: &str) -> Fetched {
+        let (now, text) = (self.clock.now(), "the request could not be signed".to_owned());
+        self.report(now, fetch, "unsigned", Some(cause));
+        Fetched { result: Err(text.clone()), steps: vec![(now, text)] }
+    }
+
+    /// Counts and logs a failed request. URLs and documents may contain phone numbers, so they
+    /// appear only in the trace.
+    fn report(&self, now: Millis, fetch: &Fetch, outcome: &'static str, cause: Option<&str>) {
+        holdline_metrics::application_requests_total(outcome).increment(1);
+        if self.log.lock().may_log(now, fetch.tenant.clone(), outcome) {
+            warn!(
+                event = "application.failed",
+                call = %fetch.call,
+                tenant = %fetch.tenant,
+                application = fetch.application.name.as_deref(),
+                outcome,
+                cause,
+                "a request to an application failed; `holdline call trace` shows the details"
+            );
+        }
+    }
+}
+
+impl Failure {
+    /// Returns the name used in metrics, logs and alarms.
+    const fn outcome(&self) -> &'static str {
+        use holdline_http::Error::{Failed, Forbidden, NoAllowedAddress, Timeout, TooLarge};
+        match self {
+            Self::Http(Timeout(_)) => "timeout",
+            Self::Http(Forbidden | NoAllowedAddress) => "no_allowed_address",
+            Self::Http(Failed(_)) => "connection_failed",
+            Self::Redirected(_) | Self::Status(_) => "error_status",
+            Self::Http(TooLarge(_)) | Self::Document(_) => "invalid_document",
+            Self::BreakerOpen => "breaker_open",
+            Self::Overloaded => "overloaded",
+        }
+    }
+
+    /// Returns whether the server is down, as opposed to having a problem with one call.
+    const fn is_outage(&self) -> bool {
+        use holdline_http::Error::{Failed, Timeout};
+        matches!(self, Self::Http(Timeout(_) | Failed(_)) | Self::Status(500..))
+    }
+
+    /// Returns the number in <https://www.twilio.com/docs/api/errors>.
+    const fn twilio_code(&self) -> u16 {
+        match self {
+            Self::Http(holdline_http::Error::TooLarge(_)) => 11750,
+            Self::Document(_) => 12100,
+            Self::Http(_)
+            | Self::Redirected(_)
+            | Self::Status(_)
+            | Self::BreakerOpen
+            | Self::Overloaded => 11200,
+        }
+    }
+}
+
+/// Converts a request that `holdline_twiml` has built.
+#[must_use]
+pub fn http_request(HttpRequest { url, headers, body }: HttpRequest) -> Request {
+    let request = match body {
+        Some(body) => Request::post(url, body),
+        None => Request::get(url),
+    };
+    headers.into_iter().fold(request, |all, (name, value)| all.header(name, value))
+}
+
+/// Builds the request to `endpoint`. If that is the fallback, `failed` is the first one's failure.
+fn signed(
+    fetch: &Fetch,
+    endpoint: &Endpoint,
+    failed: Option<&Failure>,
+    token: &str,
+    utc: Millis,
+) -> Request {
+    let id = holdline_twiml::fetch_id(fetch);
+    if fetch.dialect == Dialect::Twilio {
+        let mut fields = holdline_twiml::fetch_fields(fetch);
+        if let Some(failure) = failed {
+            fields.push(("ErrorCode".to_owned(), failure.twilio_code().to_string()));
+            fields.push(("ErrorUrl".to_owned(), address_of(&fetch.application.endpoint.url)));
+        }
+        return http_request(twilio::signed(endpoint, fields, token, &id));
+    }
+    signed_json(endpoint, (&id, holdline_twiml::fetch_json(fetch)), token, utc)
+}
+
+/// Builds a request in the JSON dialect, signed as Standard Webhooks with a tenant's token.
+#[must_use]
+pub fn signed_json(
+    endpoint: &Endpoint,
+    (id, json): (&str, String),
+    token: &str,
+    utc: Millis,
+) -> Request {
+    let (url, body) = match endpoint.method {
+        HttpMethod::Post => (endpoint.url.clone(), Some(json)),
+        HttpMethod::Get => (holdline_twiml::with_query(endpoint, &json), None),
+    };
+    // A GET has no body, so its signature covers the query.
+    let content = body.as_deref().or_else(|| Some(url.split_once('?')?.1)).unwrap_or_default();
+    let headers = holdline_http::webhook_headers(id, content, utc, (Some(token.as_bytes()), None));
+    let headers = headers.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    http_request(HttpRequest { url, headers, body: body.map(String::into_bytes) })
+}
+
+/// Returns the origin and path of a URL, without its credentials and query.
+pub(crate) fn address_of(url: &str) -> String {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let rest = rest.split(['?', '#']).next().unwrap_or_default();
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    format!("{scheme}://{}{path}", authority.rsplit('@').next().unwrap_or_default())
+}
+
+fn describe(verbs: &[Verb]) -> String {
+    let name = |verb: &Verb| match verb {
+        Verb::Dial(_) => "Dial",
+        Verb::Reject { .. } => "Reject",
+        Verb::Hangup => "Hangup",
+        Verb::Redirect(_) => "Redirect",
+        Verb::Pause(_) => "Pause",
+    };
+    match verbs {
+        [] => "no verbs".to_owned(),
+        _ => verbs.iter().map(name).collect::<Vec<_>>().join(", "),
+    }
+}

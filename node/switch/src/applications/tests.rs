@@ -1,0 +1,166 @@
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpListener;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::Duration;
+
+use holdline_model::program::{Application, CallStatus, Origin};
+use holdline_model::{CallId, SlotId};
+
+use super::endpoints::*;
+use super::*;
+use crate::active_config::CallApiOptions;
+
+const HANGUP: &str = "<Response><Hangup/></Response>";
+
+/// Responds to every request in the same way. Returns its URL and the requests that it receives.
+fn server(status: u16, body: &'static str) -> (String, Receiver<String>) {
+    let (listener, (received, requests)) =
+        (TcpListener::bind("127.0.0.1:0").unwrap(), sync_channel(16));
+    let url = format!("http://{}/voice", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for stream in listener.incoming() {
+            let (mut stream, mut request) = (BufReader::new(stream.unwrap()), String::new());
+            while stream.read_line(&mut request).unwrap() > 2 {}
+            let length = request.lines().find_map(|it| it.strip_prefix("content-length: "));
+            let length = length.map_or(0, |it| it.parse().unwrap());
+            stream.by_ref().take(length).read_to_string(&mut request).unwrap();
+            _ = received.send(request);
+            let head = format!("connection: close\r\ncontent-length: {}", body.len());
+            write!(stream.get_mut(), "HTTP/1.1 {status} -\r\n{head}\r\n\r\n{body}").unwrap();
+        }
+    });
+    (url, requests)
+}
+
+fn fetch(dialect: Dialect, url: &str, fallback: Option<&str>) -> Fetch {
+    let endpoint = |url: &str| Endpoint { url: url.to_owned(), method: HttpMethod::Post };
+    Fetch {
+        call: CallId { slot: SlotId(1), nonce: 2 },
+        number: 1,
+        application: Application {
+            name: Some("ivr".into()),
+            endpoint: endpoint(url),
+            fallback: fallback.map(endpoint),
+            fallback_to: None,
+            timeout: Duration::from_secs(15),
+        },
+        tenant: "acme".into(),
+        origin: Origin::Inbound,
+        dialect,
+        from: "+1".to_owned(),
+        to: "+2".to_owned(),
+        status: CallStatus::Ringing,
+        metadata: BTreeMap::new(),
+        dialed: None,
+    }
+}
+
+async fn run(fetcher: &Fetcher, fetch: &Fetch) -> Fetched {
+    let allow_networks = vec!["127.0.0.1/32".parse().unwrap()];
+    let options = CallApiOptions { allow_networks, ..CallApiOptions::default() };
+    fetcher.fetch(options.client(fetch.application.timeout), fetch, "token").await
+}
+
+#[tokio::test]
+async fn a_signed_request_returns_the_verbs() {
+    let (url, requests) = server(200, HANGUP);
+    let fetch = fetch(Dialect::Json, &format!("{url}?secret=1"), None);
+    let Fetched { result, steps } = run(&Fetcher::new(Clock::start()), &fetch).await;
+    assert_eq!(result, Ok(vec![Verb::Hangup]));
+    assert!(steps[0].1.ends_with(&format!("{url} returned Hangup")), "{steps:?}");
+    let request = requests.recv().unwrap();
+    assert!(request.contains(&format!("webhook-id: {}-1\r\n", fetch.call)), "{request}");
+    assert!(request.contains("webhook-signature: v1,") && request.contains(r#""to":"+2""#));
+}
+
+#[tokio::test]
+async fn the_fallback_learns_why_the_endpoint_has_failed() {
+    let cases = [
+        (200, "<Response><Say/></Response>", "Say is not supported", 12100),
+        (302, "", "redirects are not followed", 11200),
+        (500, HANGUP, "HTTP status 500", 11200),
+    ];
+    for (status, body, cause, code) in cases {
+        let ((url, _), (fallback, requests)) = (server(status, body), server(200, HANGUP));
+        let fetch = fetch(Dialect::Twilio, &url, Some(&fallback));
+        let Fetched { result, steps } = run(&Fetcher::new(Clock::start()), &fetch).await;
+        assert_eq!(result, Ok(vec![Verb::Hangup]));
+        assert!(steps.len() == 2 && steps[0].1.contains(cause), "{steps:?}");
+        let request = requests.recv().unwrap();
+        assert!(request.contains(&format!("ErrorCode={code}&ErrorUrl=http")), "{request}");
+    }
+}
+
+#[tokio::test]
+async fn an_internal_address_is_not_requested() {
+    let fetch = fetch(Dialect::Json, "https://127.0.0.2/", Some("https://169.254.169.254/"));
+    let Fetched { result, .. } = run(&Fetcher::new(Clock::start()), &fetch).await;
+    assert_eq!(result, Err(holdline_http::Error::NoAllowedAddress.to_string()));
+}
+
+#[tokio::test]
+async fn an_open_breaker_goes_straight_to_the_fallback() {
+    let ((url, requests), (fallback, _)) = (server(503, ""), server(200, HANGUP));
+    let (fetcher, fetch) =
+        (Fetcher::new(Clock::start()), fetch(Dialect::Json, &url, Some(&fallback)));
+    for _ in 0..=MIN_FAILURES {
+        assert_eq!(run(&fetcher, &fetch).await.result, Ok(vec![Verb::Hangup]));
+    }
+    assert_eq!(requests.try_iter().count(), MIN_FAILURES as usize);
+    let failing = fetcher.endpoints.lock().failing(fetcher.clock.now());
+    assert_eq!(failing, [("ivr".into(), "error_status")].into());
+}
+
+fn endpoint<'a>(tenant: &'a Name, address: &'a str) -> EndpointUse<'a> {
+    EndpointUse { tenant, address, application: Some(tenant), is_fallback: false }
+}
+
+fn fail(endpoints: &mut Endpoints, now: u64, to: &EndpointUse<'_>, status: u16) {
+    for _ in 0..MIN_FAILURES {
+        endpoints.begin(Millis(now), to).unwrap();
+        endpoints.end(Millis(now), to, Some(&Failure::Status(status)));
+    }
+}
+
+#[test]
+fn an_open_breaker_allows_one_trial_at_a_time_and_affects_no_other_tenant() {
+    let (endpoints, acme, other) = (&mut Endpoints::default(), "acme".into(), "other".into());
+    let (to, due) = (endpoint(&acme, "a"), Millis(TRIAL_INTERVAL_MS));
+    fail(endpoints, 0, &to, 500);
+    assert_eq!(endpoints.begin(Millis(due.0 - 1), &to), Err(Failure::BreakerOpen));
+    assert_eq!(endpoints.begin(Millis(0), &endpoint(&other, "a")), Ok(()));
+    assert_eq!(endpoints.begin(due, &to), Ok(()));
+    assert_eq!(endpoints.begin(due, &to), Err(Failure::BreakerOpen));
+    assert!(endpoints.end(due, &to, None));
+    assert_eq!(endpoints.begin(due, &to), Ok(()));
+    assert!(endpoints.failing(due).is_empty());
+}
+
+#[test]
+fn client_errors_raise_the_alarm_for_a_while_but_open_no_breaker() {
+    let (endpoints, acme) = (&mut Endpoints::default(), "acme".into());
+    fail(endpoints, 0, &endpoint(&acme, "a"), 404);
+    assert_eq!(endpoints.begin(Millis(0), &endpoint(&acme, "a")), Ok(()));
+    assert_eq!([MEMORY_MS - 1, MEMORY_MS].map(|it| endpoints.failing(Millis(it)).len()), [1, 0]);
+}
+
+#[test]
+fn a_tenant_has_a_bounded_number_of_breakers_and_requests() {
+    let (endpoints, acme, other) = (&mut Endpoints::default(), "acme".into(), "other".into());
+    for it in 0..=MAX_FAILING as u64 {
+        fail(endpoints, it, &endpoint(&acme, &it.to_string()), 500);
+    }
+    let mut begin = |to: &EndpointUse<'_>| endpoints.begin(Millis(1_000), to);
+    assert_eq!(begin(&endpoint(&acme, "1")), Err(Failure::BreakerOpen));
+    let to = endpoint(&acme, "0");
+    let fallback = EndpointUse { is_fallback: true, ..to };
+    let started = [to, fallback].map(|to| (0..1_000).filter(|_| begin(&to).is_ok()).count());
+    assert_eq!(started, [MAX_REQUESTS_PER_TENANT - FALLBACK_RESERVE, FALLBACK_RESERVE]);
+    assert_eq!(begin(&endpoint(&other, "0")), Ok(()));
+}
+
+#[test]
+fn an_address_has_no_credentials_and_no_query() {
+    assert_eq!(address_of("https://u:p@a.example:8/b@c?d=/e"), "https://a.example:8/b@c");
+    assert_eq!(address_of("http://a.example?x=@"), "http://a.example");
+}
