@@ -354,12 +354,14 @@ async fn initial_secrets_are_encrypted_and_survive_key_rotation_and_restore() {
     cluster.seed(&trunk).unwrap();
     cluster.start_all().await.unwrap();
     wait_active(&cluster, 1).await;
+    let account = cli(&cluster, "tenant auth-token default");
+    let token = account.split_whitespace().find(|it| it.len() == 32).expect(&account);
     cli(&cluster, "key rotate --cluster");
     write(&cluster, "backup.key", &"07".repeat(32));
     cli(&cluster, "snapshot save c.hlb --key-file backup.key");
     cluster.kill(1).unwrap();
     let (data, lost) = (cluster.dir().join("node-1"), cluster.dir().join("lost"));
-    assert!(holds(&data, "its-user") && !holds(&data, PASSWORD));
+    assert!(holds(&data, "its-user") && !holds(&data, PASSWORD) && !holds(&data, token));
     std::fs::rename(&data, lost).unwrap();
     let file = std::fs::read_to_string(&cluster.node(1).unwrap().config).unwrap();
     write(&cluster, "node-1.toml", &file.replace(&"5e".repeat(32), &"6f".repeat(32)));
@@ -373,6 +375,7 @@ async fn initial_secrets_are_encrypted_and_survive_key_rotation_and_restore() {
         cluster.start_all().await.unwrap();
         let printed = cli(&cluster, "trunk set c credentials.password=@password");
         assert_eq!(printed.contains("is replaced"), is_lost, "{printed}");
+        assert_eq!(cli(&cluster, "tenant auth-token default").contains(token), !is_lost);
         cluster.kill(1).unwrap();
         std::fs::remove_dir_all(&data).unwrap();
     }

@@ -5,6 +5,7 @@
 mod access;
 mod agents_on_sockets;
 mod alarms;
+mod api_calls;
 mod attacks;
 mod backup;
 mod balance;
@@ -65,6 +66,7 @@ mod transfers;
 mod trunks;
 mod trust;
 mod tutorial;
+mod twilio_sdk;
 mod undecodable_entry;
 mod unknown_sources;
 mod unwanted;

@@ -1,9 +1,13 @@
 #!/usr/bin/env bash
 # Runs the `sh` blocks of docs/tutorial.md in this shell, and compares the output of each with the `text` block that
 # follows it. `<!-- test: skip -->` before a block skips it. `<!-- test: retry -->` repeats it until it passes or 60 s elapse.
-# Usage: tutorial.sh BINARY NETWORK    NETWORK, such as 127.16.3.0, is an unused /24 that replaces 127.0.0.0/24.
+# Usage: tutorial.sh BINARY NETWORK [PAGE]
+# NETWORK, such as 127.16.3.0, is an unused /24 that replaces 127.0.0.0/24. PAGE is a tutorial that continues after step 4.
 set -u
-page=$(realpath "$(dirname "$0")/../../../docs/tutorial.md")
+root=$(realpath "$(dirname "$0")/../../..")
+page=$(< "$root/docs/tutorial.md")
+[ -z "${3:-}" ] || page="${page%%## 5.*}$(< "$root/docs/$3")"
+examples=$root/deploy/examples
 network=${2%0}
 work=$(mktemp -d)
 ln -s "$(realpath "$1")" "$work/holdline"
@@ -44,7 +48,7 @@ passes() {
 }
 
 # Split the page into N.sh, N.text and N.mode.
-sed "s/127\.0\.0\./$network/g" "$page" | awk -v dir="$work" '
+sed "s/127\.0\.0\./$network/g" <<< "$page" | awk -v dir="$work" '
     /^<!-- test: / { mode = $3 }
     /^```sh$/      { n++; print mode > (dir "/" n ".mode"); mode = ""; file = dir "/" n ".sh"; next }
     /^```text$/    { file = dir "/" n ".text"; next }
@@ -66,4 +70,4 @@ for ((block = 1; ; block++)); do
     done
     [ -e "$work/$block.text" ] && ((++checked))
 done
-((checked >= 8)) || fail "only $checked outputs were checked; has the page's format changed?"
+((checked >= 7)) || fail "only $checked outputs were checked; has the page's format changed?"

@@ -121,6 +121,19 @@ impl Admin {
         self.exchange(http::Request::post(path).header("idempotency-key", key), String::new()).await
     }
 
+    /// Sends any POST request with a body, and an idempotency key if there is one. Waits for as long
+    /// as a node retries it, and returns the response whatever its status.
+    pub async fn post(
+        &self,
+        path: &str,
+        key: Option<&str>,
+        body: &Value,
+    ) -> Result<ApiResponse, ClientError> {
+        let head = http::Request::post(path).header("content-type", "application/json");
+        let head = key.into_iter().fold(head, |head, key| head.header("idempotency-key", key));
+        Self { timeout: MEMBERSHIP_TIMEOUT, ..self.clone() }.exchange(head, body.to_string()).await
+    }
+
     /// Replaces the configuration, if `version` is active or `None`. Confirms the destructive effects
     /// for the version that the node planned against.
     pub async fn set_config(
@@ -269,6 +282,7 @@ pub fn unsettled(health: &ClusterHealthView) -> Option<&Reason> {
         "version_mismatch",
         "trunk_",
         "anomaly",
+        "application_failing",
         "calls_rejected",
         "flood",
         "overload",
