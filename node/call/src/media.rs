@@ -4,6 +4,7 @@
 //! Invariant: port pair `n` is assigned only to calls of slot `n % slots`, so the owner of a slot
 //! knows every use of its pairs.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -14,7 +15,7 @@ use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, dialog};
 use holdline_model::media::{CallMedia, DtmfMode, LegMedia, MediaMode, MediaPolicy, SrtpMode};
 use holdline_model::{
-    CallId, CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Phase, Sdp,
+    CallId, CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Name, Phase, Sdp,
     SlotId, Target, Transport, is_private,
 };
 use holdline_registrar::Directory;
@@ -28,25 +29,41 @@ use crate::{RejectReason, link};
 /// calls, and to emergency calls.
 const RESERVE_ONE_IN: usize = 8;
 
+/// A tenant may hold this many times the pairs that are still free: two thirds of an idle slot, and
+/// less of a busy one. [`holdline_model::access`] shares the pools of the admin API in the same way.
+const QUOTA_PER_FREE: usize = 2;
+
+/// The pairs of one call with video, which are within any quota.
+const MIN_QUOTA: usize = 4;
+
+/// The tenant of the operator's own calls, which has no quota.
+const DEFAULT_TENANT: &str = "default";
+
 /// The codecs between which the relay converts.
 const G711: [&str; 2] = ["PCMA", "PCMU"];
 
 /// Returns the response to an offer that cannot be relayed.
 pub(crate) const fn bad_media(error: SdpError) -> (ErrorResponse, RejectReason) {
-    let reason = match error {
+    (ErrorResponse::NotAcceptable(reason_phrase(error)), RejectReason::BadMedia)
+}
+
+pub(crate) const fn reason_phrase(error: SdpError) -> &'static str {
+    match error {
         SdpError::Malformed => "Malformed SDP",
         SdpError::Unencrypted => "SRTP Required",
         SdpError::Encrypted => "SRTP Not Allowed",
         SdpError::NoCryptoSuite => "No Supported Crypto Suite",
         SdpError::NoCodec => "No Allowed Codec",
-    };
-    (ErrorResponse::NotAcceptable(reason), RejectReason::BadMedia)
+        SdpError::HostName => "Host Name in SDP",
+        SdpError::NoStream => "No Accepted Stream",
+    }
 }
 
 /// The RTP sockets that the calls of one engine use.
 #[derive(Debug, Default)]
 pub(crate) struct PortPool {
-    used: BTreeSet<SocketAddr>,
+    /// The tenant of the call that holds each socket.
+    used: BTreeMap<SocketAddr, Name>,
     by_call: BTreeMap<CallId, Vec<SocketAddr>>,
     /// The last port that each slot has assigned. Continuing from it keeps a freed port idle for as
     /// long as possible, so that a peer's late packets do not reach another call.
@@ -55,14 +72,22 @@ pub(crate) struct PortPool {
 
 impl PortPool {
     /// Replaces the sockets of a call.
-    pub(crate) fn set<'a>(&mut self, call: CallId, media: impl IntoIterator<Item = &'a CallMedia>) {
+    pub(crate) fn set<'a>(
+        &mut self,
+        record: &CallRecord,
+        media: impl Iterator<Item = &'a CallMedia>,
+    ) {
+        self.free(record.call);
+        let sockets: Vec<_> = media.flat_map(CallMedia::sockets).collect();
+        if !sockets.is_empty() {
+            self.used.extend(sockets.iter().map(|it| (*it, record.admission.tenant.clone())));
+            self.by_call.insert(record.call, sockets);
+        }
+    }
+
+    pub(crate) fn free(&mut self, call: CallId) {
         for socket in self.by_call.remove(&call).into_iter().flatten() {
             self.used.remove(&socket);
-        }
-        let sockets: Vec<_> = media.into_iter().flat_map(CallMedia::sockets).collect();
-        if !sockets.is_empty() {
-            self.used.extend(&sockets);
-            self.by_call.insert(call, sockets);
         }
     }
 }
@@ -74,6 +99,9 @@ fn ports_of(range: &RangeInclusive<u16>, slot: SlotId, slots: u16) -> Vec<u16> {
     let pairs = (first + skipped..u32::from(*range.end()).div_ceil(2)).step_by(slots as usize);
     pairs.filter_map(|pair| u16::try_from(pair * 2).ok()).collect()
 }
+
+/// The SDP of a peer, and its summary if it can be parsed.
+type ParsedOffer = OnceCell<(Bytes, Option<Summary>)>;
 
 /// Plans the media of a call. `record` includes the change that is about to be proposed.
 #[derive(Debug)]
@@ -127,16 +155,12 @@ impl Planner<'_> {
     /// Returns media without ports if the parties that are being dialed need the relay.
     pub(crate) fn start(&self) -> Option<CallMedia> {
         let record = self.record;
-        let waiting = match record.controller {
-            Controller::Bridge => Some(LegId::Inbound),
-            Controller::Join(side) => record.end_leg(side.other()),
-        };
         let joining = record.joining().map(|leg| leg.id);
-        let mut dialed = record.pending().map(LegId::Outbound).chain(joining);
+        let dialed = record.pending().map(LegId::Outbound).chain(joining);
         // The offer of a caller that always needs the relay is checked before its script runs.
         let is_scripted = record.targets.is_empty() && record.program.is_some();
         let is_needed = (is_scripted && is_always_relayed(&self.policy(LegId::Inbound)))
-            || dialed.any(|leg| self.is_needed(waiting.unwrap_or(leg), leg));
+            || self.is_needed_by_any(dialed);
         is_needed.then(|| {
             let outdated = connected(record);
             CallMedia {
@@ -149,6 +173,19 @@ impl Planner<'_> {
                 timeout: self.env.options.media_timeout,
                 digits: Vec::new(),
             }
+        })
+    }
+
+    /// Returns whether any of these parties needs the relay if it is dialed.
+    pub(crate) fn is_needed_by_any(&self, mut dialed: impl Iterator<Item = LegId>) -> bool {
+        let waiting = match self.record.controller {
+            Controller::Bridge => Some(LegId::Inbound),
+            Controller::Join(side) => self.record.end_leg(side.other()),
+        };
+        let offer = OnceCell::new();
+        dialed.any(|leg| match waiting {
+            Some(waiting) => self.is_needed((waiting, &offer), leg),
+            None => self.is_needed((leg, &OnceCell::new()), leg),
         })
     }
 
@@ -175,6 +212,10 @@ impl Planner<'_> {
         let streams = usize::from(counts.fold(streams.max(1), u8::max));
         let mut taken: Vec<_> = media.sockets().collect();
         let mut is_complete = true;
+        // The calls of a lost anchor were within their quota, and must keep their audio.
+        let has_quota = record.admission.tenant.as_str() != DEFAULT_TENANT
+            && !record.admission.demand.is_emergency
+            && (is_new || media.moves <= u32::from(media.began_direct));
         for id in active() {
             if media.leg(id).is_none() {
                 media.legs.push(self.leg(media.anchor, id));
@@ -183,8 +224,8 @@ impl Planner<'_> {
             while leg.ports.len() < streams {
                 // A failover can always use the ports of the target that has failed.
                 let freed = before.iter().find(|it| it.ip() == leg.address && !taken.contains(it));
-                let Some(socket) = self.free_socket(leg.address, &taken, is_new).or(freed.copied())
-                else {
+                let free = self.free_socket(leg.address, &taken, is_new, has_quota);
+                let Some(socket) = free.or(freed.copied()) else {
                     is_complete = false;
                     break;
                 };
@@ -200,6 +241,7 @@ impl Planner<'_> {
         ip: IpAddr,
         taken: &[SocketAddr],
         is_new: bool,
+        has_quota: bool,
     ) -> Option<SocketAddr> {
         let slot = self.record.call.slot;
         let mut ports = ports_of(&self.relay.ports, slot, self.directory.slots());
@@ -208,8 +250,12 @@ impl Planner<'_> {
         let passed = ports.partition_point(|port| port <= last);
         ports.rotate_left(passed);
         let sockets = ports.into_iter().map(|port| SocketAddr::new(ip, port));
-        let mut free = sockets.filter(|it| !self.pool.used.contains(it) && !taken.contains(it));
-        let socket = free.next().filter(|_| free.take(reserve).count() == reserve)?;
+        let (used, tenant) = (&self.pool.used, &self.record.admission.tenant);
+        let is_held = |it: &SocketAddr| taken.contains(it) || used.get(it) == Some(tenant);
+        let held = if has_quota { sockets.clone().filter(is_held).count() } else { 0 };
+        let spare = reserve + if held < MIN_QUOTA { 0 } else { held / QUOTA_PER_FREE };
+        let mut free = sockets.filter(|it| !used.contains_key(it) && !taken.contains(it));
+        let socket = free.next().filter(|_| free.take(spare).count() == spare)?;
         *last = socket.port();
         Some(socket)
     }
@@ -250,7 +296,8 @@ impl Planner<'_> {
     }
 
     /// Returns whether a party needs the relay to exchange media with one that is being dialed.
-    fn is_needed(&self, waiting: LegId, dialed: LegId) -> bool {
+    /// `offer` keeps that party's SDP, so that it is parsed once for all targets.
+    fn is_needed(&self, (waiting, offer): (LegId, &ParsedOffer), dialed: LegId) -> bool {
         let record = self.record;
         if let Some(target) = record.target(dialed).filter(|it| link::is_link(it)) {
             return self.is_linked_to_relay(dialed, target);
@@ -263,8 +310,11 @@ impl Planner<'_> {
         if any(|it| it.mode == MediaMode::Direct) {
             return false;
         }
-        let sdp = offer_of(record, waiting);
-        let summary = inspect(&sdp).ok();
+        let (sdp, summary) = offer.get_or_init(|| {
+            let sdp = offer_of(record, waiting);
+            let summary = inspect(&sdp).ok();
+            (sdp, summary)
+        });
         let named = summary.and_then(|it| it.address);
         let flows = [waiting, dialed].map(|leg| flow_of(record, leg));
         let hosts = [named.unwrap_or(flows[0].peer.ip()), flows[1].peer.ip()];
@@ -280,7 +330,10 @@ impl Planner<'_> {
         let is_end_to_end = |it: Summary| it.security == Offered::Dtls && !is_browser(flows[0]);
         let can_carry = || {
             summary.is_some_and(|it| it.streams > 0 && !is_end_to_end(it))
-                && check_offer(&sdp, &policies[0]) != Err(SdpError::NoCryptoSuite)
+                && !matches!(
+                    check_offer(sdp, &policies[0]),
+                    Err(SdpError::NoCryptoSuite | SdpError::HostName)
+                )
         };
         is_useful && (sdp.is_empty() || can_carry())
     }

@@ -50,9 +50,10 @@ mod takeover_events;
 mod webhooks;
 
 pub use admin_backend::{
-    ActiveDeck, ApplicationApi, BalanceApi, CallFilter, CallQuery, CdrSearchApi, CursorApi, DeckUpload, DeckVersionApi,
-    ImportedRates, KeyGrant, KeyRequest, NodeApi, NumberApi, Page, PersonalData, PrivacyApi,
-    PrivacyCursor, ProtectionApi, SummaryApi, TenantApi, WebhookApi, is_join_token,
+    ActiveDeck, ApplicationApi, BalanceApi, CallFilter, CallQuery, CdrSearchApi, CursorApi,
+    DeckUpload, DeckVersionApi, ImportedRates, KeyGrant, KeyRequest, NodeApi, NumberApi, Page,
+    PersonalData, PrivacyApi, PrivacyCursor, ProtectionApi, SummaryApi, TenantApi, WebhookApi,
+    is_join_token,
 };
 pub use admin_backend::{EventBatch, EventReader, StreamStart};
 pub use drain::drain;

@@ -8,6 +8,7 @@ use holdline_routing::{OurVia, is_sips};
 use holdline_sdp::{Role, peer_sdp, rewrite};
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
+use crate::guarded_body::{Replacement, guarded};
 use crate::header_policy::{self, MessageKind, TimerRewrite, copy_headers, with_allow};
 use crate::reply::{reason_of, status_of};
 use crate::view::{LegView, RequestKind};
@@ -273,12 +274,10 @@ impl LegView<'_> {
     fn body_of<'m>(&self, message: &'m Message, role: Role<'_>, in_dialog: bool) -> Cow<'m, [u8]> {
         let body = message.body();
         let origin = self.record.map(|leg| &leg.sdp).filter(|it| it.owns_origin && in_dialog);
-        // A peer that got its own address past the relay could talk without being billed.
         let is_guarded = self.call.media.is_some() && *message.method() != Method::Message;
-        let other = |part: &'m [u8]| if is_guarded { without_addresses(part) } else { part.into() };
         let is_held = in_dialog && self.call.is_held_by_order();
         if (origin.is_none() && self.call.media.is_none() && !is_held) || !message.has_sdp() {
-            return other(body);
+            return if is_guarded { guarded(message, None).into() } else { body.into() };
         }
         // SDP that we cannot locate must not pass a relay unchanged.
         let Some(sdp) = Sdp::in_body(body) else { return self.rewritten(body.into(), role) };
@@ -286,7 +285,11 @@ impl LegView<'_> {
         let held = is_held.then(|| Sdp::inactive(sdp));
         let continued = origin.map(|it| it.continued(held.as_deref().unwrap_or(sdp))).or(held);
         let ours = self.rewritten(continued.as_deref().unwrap_or(sdp).into(), role);
-        [other(before), ours, other(rest.split_at(sdp.len()).1)].concat().into()
+        if is_guarded {
+            let ours = Replacement { start: before.len(), len: sdp.len(), sdp: &ours };
+            return guarded(message, Some(ours)).into();
+        }
+        [before, &ours, rest.split_at(sdp.len()).1].concat().into()
     }
 
     const fn timer(&self) -> TimerRewrite {
@@ -357,17 +360,6 @@ impl LegView<'_> {
             .header(HeaderName::CallId, &dialog.call_id)
             .header_display(HeaderName::CSeq, format_args!("{cseq} {method}"))
     }
-}
-
-/// Removes the lines that a lenient peer might take for a media address.
-fn without_addresses(body: &[u8]) -> Cow<'_, [u8]> {
-    let is_address = |line: &[u8]| {
-        let text = line.iter().filter(|byte| !byte.is_ascii_whitespace());
-        let start: Vec<u8> = text.take(11).map(u8::to_ascii_lowercase).collect();
-        [&b"c=in"[..], b"a=candidate", b"a=rtcp:"].iter().any(|it| start.starts_with(it))
-    };
-    let lines = body.split_inclusive(|byte| matches!(byte, b'\r' | b'\n'));
-    lines.filter(|line| !is_address(line)).flatten().copied().collect()
 }
 
 /// Returns the role of the SDP in a response to `request` (RFC 6337 section 2.2).

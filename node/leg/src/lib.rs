@@ -20,6 +20,7 @@
 mod compose;
 pub mod dialog;
 pub mod digest;
+mod guarded_body;
 pub mod header_policy;
 mod leg;
 mod reach;

@@ -164,6 +164,14 @@ impl Stream {
         address(&self.host)
     }
 
+    /// Checks that the relay needs no name resolution to reach the peer. A full ICE agent shows its
+    /// address by its checks, and `.invalid` stands for no address (RFC 6157 section 4.1).
+    pub(crate) fn check_address(&self) -> Result<(), SdpError> {
+        let has_ice = self.value("ice-ufrag").is_some() && self.value("ice-lite").is_none();
+        let is_none = self.host.is_empty() || self.host.ends_with(".invalid");
+        (has_ice || is_none || self.address().is_some()).then_some(()).ok_or(SdpError::HostName)
+    }
+
     /// Returns the values of all attributes with this name. A flag has an empty one.
     pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = &str> {
         let named = self.attributes.iter().filter(|it| it.attribute.eq_ignore_ascii_case(name));

@@ -18,4 +18,10 @@ pub enum SdpError {
     /// The policy allows none of its audio codecs.
     #[error("the SDP has no allowed audio codec")]
     NoCodec,
+    /// Its connection address is a host name, which the relay does not resolve.
+    #[error("the SDP has a host name instead of an IP address")]
+    HostName,
+    /// It rejects every stream that the other party can use.
+    #[error("the SDP accepts no stream")]
+    NoStream,
 }

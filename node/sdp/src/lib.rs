@@ -26,7 +26,7 @@ pub use crate::error::SdpError;
 pub use crate::keys::MediaKeys;
 pub use crate::party::peer_sdp;
 pub use crate::rewrite::{Role, rewrite};
-pub use crate::session::{receives_events, session};
+pub use crate::session::{receives_events, session, unusable};
 pub use crate::transport::Offered;
 
 /// What decides whether a call is relayed, and how many ports it needs.
@@ -87,6 +87,7 @@ pub fn check_offer(sdp: &[u8], policy: &MediaPolicy) -> Result<(), SdpError> {
     }
     let check = |stream: &Stream| {
         transport::protection(stream, policy.srtp)?;
+        stream.check_address()?;
         let has_codec = codecs::allowed(stream, policy).iter().any(codecs::Format::is_codec);
         if has_codec || !is_audio(stream) { Ok(()) } else { Err(SdpError::NoCodec) }
     };

@@ -6,15 +6,15 @@ use holdline_model::media::{
     CallMedia, Endpoint, MAX_STREAMS, MediaPolicy, MediaState, Secret, Security, Session, SrtpKeys,
     StreamKind,
 };
-use holdline_model::{CallRecord, LegId, is_private};
+use holdline_model::{CallRecord, LegId, Side, is_private};
 use sha2::{Digest as _, Sha256};
 
-use crate::Offered;
 use crate::codecs::Payloads;
 use crate::description::{self, Description, Direction, Stream};
 use crate::keys::{MediaKeys, StreamKeys};
 use crate::party::{Party, current_sdp};
 use crate::transport::{self, Keying, Protection, Transport};
+use crate::{Offered, SdpError};
 
 /// The lowest port that SDP may name. Those below belong to services, such as DNS.
 const MIN_REMOTE_PORT: u16 = 1024;
@@ -52,6 +52,29 @@ pub fn receives_events(record: &CallRecord, leg: LegId) -> bool {
     (0..peer.party.media.ports.len()).any(|index| {
         peer.negotiated(index).is_some() && peer.payloads(index).receives_events.is_some()
     })
+}
+
+/// Returns the end whose SDP leaves a relayed call without any stream, and why. Returns `None` while
+/// an end has sent no SDP, and if both have disabled all streams.
+#[must_use]
+pub fn unusable(record: &CallRecord) -> Option<(Side, SdpError)> {
+    let peer = |side| {
+        let leg = record.connected_end(side)?.id;
+        Party::of(record, leg).filter(|_| !current_sdp(record, leg).is_empty()).map(Peer::new)
+    };
+    let ends = [peer(Side::Caller)?, peer(Side::Callee)?];
+    let mut first = None;
+    for index in 0..usize::from(MAX_STREAMS) {
+        let fault = |side: Side| Some((side, side.of(&ends).check(index).err()?));
+        match Side::BOTH.map(fault) {
+            [None, None] => return None,
+            [Some((_, SdpError::NoStream)), Some((_, SdpError::NoStream))] => {}
+            // One end is told that a stream is rejected if the other's is at fault.
+            [Some((_, SdpError::NoStream)), Some(fault)] => first = first.or(Some(fault)),
+            [caller, callee] => first = first.or(caller).or(callee),
+        }
+    }
+    first
 }
 
 /// Returns whether silence means that the call is dead.
@@ -129,6 +152,18 @@ impl<'a> Peer<'a> {
             _ => false,
         };
         is_match.then_some((stream, transport, protection))
+    }
+
+    /// Checks that the relay can exchange the packets of a stream with the peer.
+    fn check(&self, index: usize) -> Result<(), SdpError> {
+        let stream = self.own.streams.get(index).filter(|it| it.is_active());
+        let stream = stream.ok_or(SdpError::NoStream)?;
+        let mismatch = match transport::protection(stream, self.party.srtp())? {
+            Protection::Plain => SdpError::Unencrypted,
+            Protection::Sdes { .. } | Protection::Dtls { .. } => SdpError::NoCryptoSuite,
+        };
+        self.negotiated(index).ok_or(mismatch)?;
+        stream.check_address()
     }
 
     fn payloads(&self, index: usize) -> Payloads {

@@ -104,7 +104,11 @@ pub(crate) fn event(event: &Event) {
             debug!(%call, is_accepted = result.is_ok(), "order decided");
         }
         Event::NotPlaced { call, .. } => debug!(%call, "call not placed"),
-        Event::NotReplaced { call, cause } | Event::ScriptFailed { call, cause } => {
+        Event::ScriptFailed { call, reason, cause } => {
+            holdline_metrics::call_script_failures_total(*reason).increment(1);
+            debug!(%call, status = cause.status, cause = %cause.text, "script step failed");
+        }
+        Event::NotReplaced { call, cause } => {
             debug!(%call, status = cause.status, cause = %cause.text, "party not connected");
         }
         // The trunk monitor counts the first, and the second accompanies an event that is counted.

@@ -603,7 +603,7 @@ impl Shard {
                     let admits = matches!(command.change, CallChange::Admit(_));
                     let (call, step) = (command.call, command.step);
                     tracing::debug!(step = step.0, "proposing");
-                    let tapped = self.parts.tap.proposed(now, &command);
+                    let tapped = self.parts.tap.proposed(now, &self.parts.engine, &command);
                     let proposed = ProposedFor::Call { call, step, admits, tapped };
                     self.propose(now, &Command::Call(command), proposed);
                 }

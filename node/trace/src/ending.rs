@@ -63,6 +63,7 @@ impl CallEnding {
             (_, HangupBy::Admin, _) => "admin",
             (_, HangupBy::Switch, 503) if end.cause.text.starts_with("restored") => "restored",
             _ if is(EndReason::ApplicationFailed) => "application_failed",
+            _ if is(EndReason::UnusableMedia) => "unusable_media",
             _ if is(EndReason::NotDialed) => "not_dialed",
             _ if is(EndReason::ScriptEnded) || is(EndReason::NotConnected) => "script_ended",
             _ if is(EndReason::ScriptRejected) => "script_rejected",

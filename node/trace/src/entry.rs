@@ -7,7 +7,8 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use holdline_model::{Flow, Millis, Name, NodeId, Side, TransferReason};
+use holdline_model::media::{MediaQuality, MediaState};
+use holdline_model::{CallRecord, Flow, LegId, Millis, Name, NodeId, Side, TransferReason};
 use serde::{Deserialize, Serialize};
 
 use crate::{CallEnding, TraceId};
@@ -64,6 +65,19 @@ pub enum TraceEvent {
     Dialed(Vec<(Name, SocketAddr)>),
     /// A request to an application or from the API, as free text that the call's tenant may see.
     Application(String),
+    /// The totals of one leg's audio, at the end of a relayed call.
+    Quality(Box<LegQuality>),
+}
+
+/// How the relay received the audio of one leg.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LegQuality {
+    pub leg: LegId,
+    /// The source of the packets. If it is no longer known, the peer's SIP host with port 0.
+    pub peer: SocketAddr,
+    /// The relay's socket. If it is no longer known, our SIP host with port 0.
+    pub local: SocketAddr,
+    pub quality: MediaQuality,
 }
 
 /// A SIP message after redaction.
@@ -106,6 +120,31 @@ impl TraceEntry {
                 TraceEvent::Message(it) | TraceEvent::RecoveredInvite(it) => it.bytes.len(),
                 _ => 0,
             }
+    }
+}
+
+impl LegQuality {
+    /// Returns the totals of every leg from which the relay has received audio.
+    #[must_use]
+    pub fn all(record: &CallRecord, learned: &MediaState) -> Vec<Self> {
+        let of = |&(leg, quality): &(LegId, MediaQuality)| {
+            let flow = record.target(leg).map_or(record.admission.flow, |it| it.flow);
+            let mut endpoints = learned.endpoints.iter().filter(|it| it.leg == leg);
+            let latched = endpoints.find_map(|it| Some((it.stream, it.latch?.rtp?)));
+            let (stream, peer) = latched.unwrap_or((0, (flow.peer.ip(), 0).into()));
+            let ours = record.media.as_ref().and_then(|it| it.leg(leg));
+            let local = ours.and_then(|it| Some((it.address, *it.ports.get(usize::from(stream))?)));
+            Self { leg, peer, local: local.unwrap_or((flow.local.ip(), 0)).into(), quality }
+        };
+        learned.quality.iter().filter(|(_, quality)| quality.packets > 0).map(of).collect()
+    }
+
+    /// Describes the totals for a ladder.
+    pub(crate) fn text(&self) -> String {
+        let Self { leg, quality, .. } = self;
+        let (loss, mos) = (quality.loss_percent(), quality.mos().unwrap_or_default());
+        let jitter = f64::from(quality.jitter_us) / 1_000.0;
+        format!("audio from leg {leg}: {loss:.1}% lost, jitter {jitter:.1} ms, MOS {mos:.1}")
     }
 }
 

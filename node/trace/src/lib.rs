@@ -28,7 +28,7 @@ mod summary;
 mod tests;
 
 pub use ending::{CallEnding, EndingPhase};
-pub use entry::{CapturedMessage, Handover, RouteTaken, TraceEntry, TraceEvent};
+pub use entry::{CapturedMessage, Handover, LegQuality, RouteTaken, TraceEntry, TraceEvent};
 pub use hep::HepEncoder;
 pub use keys::{TraceId, TraceKeys};
 pub use ladder::parts::{Blame, Participant, ParticipantRole, RowKind, TraceVerdict};

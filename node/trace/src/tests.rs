@@ -494,3 +494,46 @@ fn a_restart_during_an_erasure_discards_all_traces() {
     TraceWriter::open(&node.reader.directory, node.reader.keys.clone()).unwrap();
     assert!(node.files().is_empty());
 }
+
+#[test]
+fn collectors_get_the_audio_quality_of_traced_calls_only() {
+    use holdline_model::LegId;
+    use holdline_model::media::{MediaQuality, MediaState};
+
+    let collector = HepCollector {
+        name: "homer".into(),
+        host: "localhost".to_owned(),
+        port: 9060,
+        transport: HepTransport::Udp,
+        password: None,
+        capture_id: None,
+        tls_ca: Default::default(),
+    };
+    let (tenants, collectors) = (vec!["even".into()], vec![collector.clone()]);
+    let mut node = TracingNode::new(TraceOptions { tenants, collectors, ..Default::default() });
+    let heard = MediaQuality { packets: 950, lost: 50, jitter_us: 1_500, round_trip_us: Some(800) };
+    let quality = vec![(LegId::Inbound, MediaQuality::default()), (LegId::Outbound(0), heard)];
+    let learned = MediaState { quality, ..MediaState::default() };
+    (1..=2).for_each(|n| node.begin(n));
+    for n in 1..=2 {
+        let record = CallRecord::admitted(id(n), Step(1), Epoch(1), node.now, &admit(n));
+        for leg in LegQuality::all(&record, &learned) {
+            let event = TraceEvent::Quality(Box::new(leg));
+            node.recorder.observe(node.now, Observation::Call(id(n), event));
+        }
+    }
+    let batch = node.recorder.finish(node.now).remove(0);
+    let packets = HepEncoder::new(collector, NodeId(1)).packets(&batch);
+    assert_eq!((packets.len(), batch.packet_count()), (1, 1));
+    let packet = String::from_utf8_lossy(&packets[0]);
+    for expected in [
+        "\0\0\0\x0b\0\x07\x22",
+        "\0\0\0\x11\0\x0ccall-2",
+        r#""SRC_IP":"192.0.2.8""#,
+        r#""TOTAL_PK":950,"EXPECTED_PK":1000,"PACKET_LOSS":50,"JITTER":1.500"#,
+        r#""MOS":3.9"#,
+        r#""RTT":0.800}"#,
+    ] {
+        assert!(packet.contains(expected), "{expected:?} in {packet:?}");
+    }
+}

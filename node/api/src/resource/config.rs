@@ -184,8 +184,18 @@ pub const CONCURRENT_LIMITS: ResourceKind =
     ResourceKind { path: "/v1/limits/concurrent/{name}", read: None, write: OPERATE };
 
 impl ResourceKind {
-    pub(super) const ALL: [Self; 10] =
-        [TRUNKS, GROUPS, ROUTES, APPLICATIONS, BARRINGS, FRAUD_RULES, TENANTS, DOMAINS, CONCURRENT_LIMITS, WEBHOOKS];
+    pub(super) const ALL: [Self; 10] = [
+        TRUNKS,
+        GROUPS,
+        ROUTES,
+        APPLICATIONS,
+        BARRINGS,
+        FRAUD_RULES,
+        TENANTS,
+        DOMAINS,
+        CONCURRENT_LIMITS,
+        WEBHOOKS,
+    ];
 
     /// Returns the path of the list.
     pub fn list_path(self) -> &'static str {

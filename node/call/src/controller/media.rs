@@ -1,15 +1,17 @@
-//! What the media relay asks of a call: further ports, a new anchor, and DTMF by INFO.
+//! What the media relay asks of a call: further ports, a new anchor, DTMF by INFO, and its end if
+//! the relay cannot carry it.
 
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Content, Request, RequestKind};
 use holdline_model::media::{CallMedia, Digit, MAX_DIGITS, PlayedDigit};
-use holdline_model::{CallChange, LegId, LocalRequest, Phase, Sdp};
-use holdline_sdp::{check_offer, inspect, receives_events};
+use holdline_model::{CallChange, EndReason, HangupBy, LegId, LocalRequest, Phase, Sdp};
+use holdline_sdp::{check_offer, inspect, receives_events, unusable};
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
-use super::relocation;
+use super::liveness::Liveness;
 use super::scope::{CallEvent, Rejection, Scope, TOO_MANY};
-use crate::media::{bad_media, successor};
+use super::{hangup, relocation};
+use crate::media::{bad_media, reason_phrase, successor};
 use crate::{DropReason, RejectReason};
 
 const NO_PORTS: Rejection =
@@ -104,6 +106,29 @@ pub(super) fn act(cx: &mut Scope<'_>) -> bool {
         cx.propose(CallChange::Media, None);
     }
     is_due
+}
+
+/// Ends an answered call whose SDP leaves the relay nothing to carry, so that its silence is not
+/// billed. Returns whether it proposed anything.
+pub(super) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
+    let record = cx.record;
+    let is_settled = record.media.as_deref().is_some_and(|it| it.outdated.is_empty())
+        && record.answer.is_some()
+        && !record.is_dialing()
+        && record.legs.iter().all(|leg| leg.offer().is_none());
+    // Even a silent emergency call tells the operator where the caller is.
+    if !is_settled || cx.agenda.media_checked == record.step || record.admission.demand.is_emergency
+    {
+        return false;
+    }
+    let Some((side, error)) = unusable(record) else {
+        cx.agenda.media_checked = record.step;
+        return false;
+    };
+    let detail = format!("{} ({})", reason_phrase(error), side.of(&["caller", "callee"]));
+    let cause = EndReason::UnusableMedia.cause_with(488, detail);
+    hangup::end(cx, liveness, (HangupBy::Switch, cause), None);
+    true
 }
 
 /// Proposes the CSeq number of the INFO for a digit that has arrived as an RTP event.

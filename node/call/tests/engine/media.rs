@@ -80,6 +80,8 @@ fn an_unacceptable_offer_gets_488_only_where_the_relay_is_required() {
     let (garbage, plain) = ("v=0\r\nm=audio many\r\n", sdp("192.0.2.10"));
     for (policy, offer, expected) in [
         (relay(), garbage, "488 INVITE > caller"),
+        (relay(), &sdp("pbx.example.com"), "488 INVITE > caller"),
+        (filtered.clone(), &sdp("pbx.example.com"), "INVITE > target0"),
         (relay(), "hello", "488 INVITE > caller"),
         (required, &plain, "488 INVITE > caller"),
         (filtered.clone(), &plain, "488 INVITE > caller"),
@@ -209,4 +211,74 @@ fn a_session_that_the_relay_cannot_carry_as_offered_stays_direct() {
 fn rejected_streams_take_no_ports() {
     let offer = sdp("192.0.2.10") + &"m=video 0 RTP/AVP 96\r\n".repeat(3);
     assert_eq!(dial(&mut world(&relay(), 2), "1", "+1555", &offer).summary(), "INVITE > target0");
+}
+
+#[test]
+fn an_encoded_or_second_sdp_part_is_dropped_and_other_parts_pass() {
+    let real = sdp("192.0.2.10");
+    let parts = format!(
+        "--x\r\nContent-Type: Application / SDP\r\nContent-Transfer-Encoding: base64\r\n\r\ndj0w\r\n\
+         --x\r\nContent-Type: application/sdp\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n{real}\r\n\
+         --x\r\nContent-Type: application/pidf+xml\r\n\r\n<here/>\r\n\
+         --x\r\nContent-Type: application/sdp\r\n\r\n{real}\r\n--x--\r\n"
+    );
+    let mut world = world(&relay(), 2);
+    let invite = invite_to("1", "+1555", &parts);
+    world.receive(caller(), invite.replacen("application/sdp", "multipart/mixed;boundary=x", 1));
+    let offer = body(&world.expect_sent("INVITE > target0"));
+    assert!(offer.starts_with("--x\r\nContent-Type: application/sdp\r\n\r\nv=0"), "{offer}");
+    assert!(offer.ends_with("pidf+xml\r\n\r\n<here/>\r\n--x--\r\n"), "{offer}");
+    assert!(!["dj0w", "Encoding", "192.0.2.10"].iter().any(|it| offer.contains(it)), "{offer}");
+}
+
+#[test]
+fn a_tenant_cannot_take_all_ports_but_its_emergency_calls_can() {
+    // Two of the 16 pairs are the reserve. The tenant gets two thirds of the others.
+    let (mut world, offer) = (world(&relay(), 16), sdp("192.0.2.10"));
+    let is_dialed =
+        |n: &u8| dial(&mut world, &n.to_string(), "+1555", &offer).summary() == "INVITE > target0";
+    assert_eq!((0..8).filter(is_dialed).count(), 5);
+    assert!(body(&dial(&mut world, "8", "+1112", &offer)).contains("m=audio 200"));
+
+    let mut trunks = routing().trunks().to_vec();
+    (trunks[0].policy.media, trunks[0].tenant) = (Arc::new(relay()), "other".into());
+    trunks[0].policy.transit = vec!["*".into()];
+    world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
+    assert!(body(&dial(&mut world, "9", "+1555", &offer)).contains("m=audio 200"));
+}
+
+#[test]
+fn an_answer_that_the_relay_cannot_carry_ends_the_call() {
+    let plain = sdp("198.51.100.1");
+    for (srtp, answer, detail) in [
+        (SrtpMode::Required, plain.clone(), "SRTP Required (callee)"),
+        (SrtpMode::Optional, plain.replace("audio 4000", "audio 0"), "No Accepted Stream (callee)"),
+        (SrtpMode::Optional, sdp("gw.example.com"), "Host Name in SDP (callee)"),
+    ] {
+        let mut world = world(&relay(), 2);
+        let mut trunks = routing().trunks().to_vec();
+        trunks[0].policy.media = Arc::new(relay());
+        for trunk in &mut trunks[1..] {
+            trunk.policy.media = Arc::new(MediaPolicy { srtp, ..relay() });
+        }
+        world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
+        let invite = dial(&mut world, "1", "+1555", &sdp("192.0.2.10"));
+        world.respond(&invite, 200, &answer);
+        assert!(world.sent().iter().any(|it| it.summary() == "BYE > target0"), "{detail}");
+        assert_eq!(world.cdr().cause, EndReason::UnusableMedia.cause_with(488, detail));
+    }
+}
+
+#[test]
+fn a_direct_call_moves_to_the_relay_only_if_its_next_target_needs_it() {
+    for policy in [MediaPolicy::default(), relay()] {
+        let (mut world, offer) = (world(&MediaPolicy::default(), 2), sdp("192.0.2.10"));
+        let mut trunks = routing().trunks().to_vec();
+        trunks[2].policy.media = Arc::new(policy.clone());
+        world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
+        let first = dial(&mut world, "1", "+49", &offer);
+        assert_eq!(body(&first), offer);
+        world.respond(&first, 503, "");
+        assert_eq!(body(&world.expect_sent("INVITE > target1")) != offer, policy == relay());
+    }
 }

@@ -75,6 +75,6 @@ pub use number_api::NumberApi;
 pub use pages::{CallFilter, CallQuery, Page};
 pub use privacy_api::{PersonalData, PrivacyApi, PrivacyCursor};
 pub use sink_api::CursorApi;
-pub use webhook_api::WebhookApi;
 pub use stats_api::SummaryApi;
 pub use tenant_api::TenantApi;
+pub use webhook_api::WebhookApi;

@@ -81,7 +81,7 @@ alarm_kinds! {
             `media.ports`. Drain the node meanwhile.";
     MediaPortsExhausted "media_ports_exhausted" Critical:
         "In the last minute, a call was rejected or could not be moved because its slot had no free \
-            media ports."
+            media ports, or none within its tenant's quota."
         => "Widen `media.ports` in the node files, or add SIP addresses.";
     TrunkDown "trunk_down" Critical:
         "A node has marked a trunk as down because OPTIONS pings fail, calls \

@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdline_model::Target;
 use holdline_model::media::MediaPolicy;
+use holdline_model::{Target, is_private};
 
 use super::{Routing, Trunk};
 
 /// The widest private network is `fc00::/7`. A wider source, such as `0.0.0.0/0`, stands for any
 /// sender, and must not give the trunk access to every internal address.
 const MIN_NETWORK_PREFIX: u8 = 7;
+
+/// The most sources that a policy takes over. It is stored in the record of every relayed call.
+const MAX_SOURCE_NETWORKS: usize = 32;
 
 impl Routing {
     /// Sets the media settings of each domain's users. The domain names are in lower case.
@@ -31,6 +34,12 @@ impl Routing {
         Arc::clone(policy.unwrap_or(&self.default_media))
     }
 
+    /// Returns the media settings of all trunks and domains.
+    pub fn media_policies(&self) -> impl Iterator<Item = &MediaPolicy> {
+        let of_trunks = self.trunks.iter().map(|it| &it.policy.media);
+        of_trunks.chain(self.domain_media.values()).map(|policy| &**policy)
+    }
+
     fn media_of_domain(&self, domain: &str) -> Option<&Arc<MediaPolicy>> {
         if domain.bytes().any(|byte| byte.is_ascii_uppercase()) {
             return self.domain_media.get(&domain.to_ascii_lowercase());
@@ -42,7 +51,11 @@ impl Routing {
 /// Adds a trunk's sources to the networks that its SDP may name.
 pub(super) fn with_source_networks(mut trunk: Trunk) -> Trunk {
     if trunk.sends_calls() {
-        for source in trunk.sources.iter().filter(|it| it.prefix() >= MIN_NETWORK_PREFIX) {
+        let mut sources: Vec<_> =
+            trunk.sources.iter().filter(|it| it.prefix() >= MIN_NETWORK_PREFIX).collect();
+        // Public addresses are permitted anyway, so they are the first to be left out.
+        sources.sort_by_key(|it| !is_private(it.network()) && !it.network().is_loopback());
+        for source in sources.into_iter().take(MAX_SOURCE_NETWORKS) {
             if !trunk.policy.media.networks.contains(source) {
                 Arc::make_mut(&mut trunk.policy.media).networks.push(*source);
             }

@@ -219,6 +219,15 @@ fn a_trunk_may_receive_media_at_its_sources_unless_they_cover_any_sender() {
 }
 
 #[test]
+fn the_media_policy_takes_a_bounded_number_of_sources_and_private_ones_first() {
+    let public: Vec<_> = (0..200).map(|n| format!("198.51.100.{n}/32")).collect();
+    let sources: Vec<_> = public.iter().map(String::as_str).chain(["10.0.0.0/24"]).collect();
+    let routing = Routing::new(vec![trunk("a", "10.0.0.1:5060", &sources)], Vec::new()).unwrap();
+    let networks = &routing.media_policy("a", None).networks;
+    assert_eq!((networks.len(), networks[0].to_string().as_str()), (32, "10.0.0.0/24"));
+}
+
+#[test]
 fn users_get_the_media_policy_of_their_domain() {
     let policy = Arc::new(MediaPolicy { codecs: vec!["PCMA".into()], ..MediaPolicy::default() });
     let routing = Routing::default().with_domain_media([("a.test".into(), policy.clone())].into());

@@ -45,7 +45,7 @@ impl CollectorLink {
     /// Queues a batch without blocking, or drops and counts it.
     pub(super) fn offer(&self, batch: &Arc<TraceBatch>) {
         if self.queue.try_send(Arc::clone(batch)).is_err() {
-            self.dropped.increment(batch.messages().count() as u64);
+            self.dropped.increment(batch.packet_count() as u64);
         }
     }
 }
@@ -69,7 +69,7 @@ async fn run(
             io::Result::Ok(socket)
         });
         let outcome = timeout(SEND_WITHIN, send).await.unwrap_or_else(|late| Err(late.into()));
-        if outcome.is_ok() { &sent } else { &dropped }.increment(batch.messages().count() as u64);
+        if outcome.is_ok() { &sent } else { &dropped }.increment(batch.packet_count() as u64);
         match outcome {
             Ok(socket) => open = Some(socket),
             Err(error) => {

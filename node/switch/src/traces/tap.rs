@@ -9,13 +9,16 @@ use holdline_call::{
 };
 use holdline_model::balance::PAYMENT_REQUIRED;
 use holdline_model::limit::LimitRejection;
+use holdline_model::media::MediaState;
 use holdline_model::program::{CallError, Fetch, NewCall, Order};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Relocation, Reply,
     SlotId,
 };
 use holdline_sip::message::Method;
-use holdline_trace::{AdmittedCall, CallEnding, Handover, Observation, TraceEvent, UnplacedCall};
+use holdline_trace::{
+    AdmittedCall, CallEnding, Handover, LegQuality, Observation, TraceEvent, UnplacedCall,
+};
 
 use super::Traces;
 use super::failure_log::FailureLog;
@@ -41,6 +44,8 @@ pub(crate) struct TappedProposal {
     change: &'static str,
     /// The source trunk, if the proposal is an admission.
     trunk: Option<Name>,
+    /// The totals of the audio, if the proposal ends a relayed call. Its commit deletes them.
+    quality: Vec<LegQuality>,
 }
 
 impl TraceTap {
@@ -100,7 +105,12 @@ impl TraceTap {
         self.observe(now, || Observation::Sent(flow, bytes.clone()));
     }
 
-    pub(crate) fn proposed(&mut self, now: Millis, command: &CallCommand) -> TappedProposal {
+    pub(crate) fn proposed(
+        &mut self,
+        now: Millis,
+        engine: &CallEngine,
+        command: &CallCommand,
+    ) -> TappedProposal {
         let (call, mut trunk) = (command.call, None);
         if let CallChange::Admit(admit) = &command.change {
             self.observe(now, || Observation::Began(Box::new(AdmittedCall::new(call, admit))));
@@ -109,7 +119,16 @@ impl TraceTap {
         if let Some(text) = describe_move(&command.change) {
             self.remark(now, call, text);
         }
-        TappedProposal { call, change: command.change.name(), trunk }
+        let quality = self.final_quality(engine, command).unwrap_or_default();
+        TappedProposal { call, change: command.change.name(), trunk, quality }
+    }
+
+    fn final_quality(&self, engine: &CallEngine, command: &CallCommand) -> Option<Vec<LegQuality>> {
+        let ends = matches!(command.change, CallChange::End(_) | CallChange::Fail(_));
+        let call = (ends && self.config.shared.trace.enabled).then_some(command.call)?;
+        let record = engine.record(call).filter(|it| it.media.is_some())?;
+        let learned = self.traces.state.keyed::<MediaState>(&MediaState::key(call)).ok()??;
+        Some(LegQuality::all(record, &learned))
     }
 
     pub(crate) fn decided(
@@ -119,7 +138,10 @@ impl TraceTap {
         reply: &Reply,
         took_ns: u64,
     ) {
-        let TappedProposal { call, change, trunk } = proposal;
+        let TappedProposal { call, change, trunk, quality } = proposal;
+        for leg in quality.into_iter().filter(|_| matches!(reply, Reply::Ended(_))) {
+            self.note(now, call, TraceEvent::Quality(Box::new(leg)));
+        }
         match reply {
             Reply::Limited(LimitRejection { class, shortage, status, .. }) if trunk.is_some() => {
                 let cause = RejectReason::of_limit(*shortage).as_str();
@@ -230,7 +252,7 @@ impl TraceTap {
             Event::Ordered { call, result: Err(error), .. } => {
                 self.remark(now, *call, format!("the API request was rejected: {error}"));
             }
-            Event::ScriptFailed { call, cause } => {
+            Event::ScriptFailed { call, cause, .. } => {
                 let record = engine.record(*call);
                 let is_own = record.is_some_and(|it| {
                     it.program.as_ref().is_some_and(|program| program.tenant == it.admission.tenant)

@@ -176,6 +176,7 @@ impl<'a> LadderBuilder<'a> {
                 self.targets.splice(..0, targets.iter().cloned());
             }
             TraceEvent::Remark(text) => self.decision(text),
+            TraceEvent::Quality(leg) => self.decision(&leg.text()),
             TraceEvent::Application(text) => self.note(RowKind::Application, text),
             TraceEvent::TakenOver(handover, target) => {
                 self.targets.splice(..0, target.clone());

@@ -39,6 +39,8 @@ pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) 
              ({detail}); check that this node can reach the URL in the Identity header",
         ),
         "rejected" => rejected(ending.status),
+        "unusable_media" if ending.detail.contains("caller") => (Caller, UNUSABLE_MEDIA),
+        "unusable_media" => (Trunk, UNUSABLE_MEDIA),
         "session_lost" if ending.detail.contains("caller") => (Caller, PEER_GONE),
         "session_lost" if ending.detail.contains("callee") => (Trunk, PEER_GONE),
         cause => admitted(cause).unwrap_or_else(|| not_admitted(cause)),
@@ -324,4 +326,6 @@ fn not_admitted(cause: &str) -> (Blame, &'static str) {
 /// that ITU-T E.721 allows for international calls.
 const RINGS_WITHIN_MS: u64 = 8_000;
 
+const UNUSABLE_MEDIA: &str =
+    "the call was ended ({detail}); compare that side's SDP with its `srtp` and `codecs` settings";
 const PEER_GONE: &str = "the call was dropped ({detail}); check whether that endpoint restarted or lost its network connection";

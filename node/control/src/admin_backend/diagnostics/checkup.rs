@@ -1,5 +1,5 @@
-//! The checks of `holdline doctor` for one host: ports, MTU and virtual IPs. Whatever raises an
-//! alarm, such as the clock or DNS, reaches the doctor through the health verdict instead.
+//! The checks of `holdline doctor` for one host: ports, MTU, virtual IPs and stored keys. Whatever
+//! raises an alarm, such as the clock or DNS, reaches the doctor through the health verdict instead.
 //!
 //! They change nothing, and send traffic only to the cluster's own addresses.
 
@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdline_api::{FindingView, TrunkView};
 use holdline_config::VirtualIpConfig;
+use holdline_model::media::{MediaPolicy, SrtpKeying, SrtpMode};
 use holdline_model::{Listener, Transport};
 use holdline_sip::message::{Builder, HeaderName, Method};
 use rustix::net::sockopt::{ip_mtu, ipv6_mtu};
@@ -32,6 +33,8 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     let listeners = if takes_calls { api.listeners() } else { Vec::new() };
     let mut findings: Vec<_> =
         join_all(listeners.iter().map(port)).await.into_iter().flatten().collect();
+    let routing = Arc::clone(&api.config.borrow().routing);
+    findings.extend(stored_keys(routing.media_policies(), !config.storage.keys.is_empty()));
     if takes_calls {
         let addresses = movable_addresses(api);
         findings.extend(virtual_ips(&config.sip.virtual_ip, &addresses, config.cluster.rpc.ip()));
@@ -41,7 +44,6 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
             &foreign(api),
         ));
         let trunks = api.trunks();
-        let routing = Arc::clone(&api.config.borrow().routing);
         let enabled = trunks.iter().filter(|it| it.disabled_since.is_none());
         findings.extend(enabled.filter_map(|it| trunk(it, routing.trunk(&it.name)?.transport)));
     }
@@ -55,6 +57,24 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     let names = ours.map(|it| [it.contents.names, it.contents.sip_domains].concat());
     let certified = takes_calls.then(|| names.unwrap_or_default());
     Checkup { findings, mtu: mtu.into_iter().collect(), certified }
+}
+
+/// Checks that the SDES keys of peers, which are part of their SDP, do not reach the disk unencrypted.
+fn stored_keys<'a>(
+    mut policies: impl Iterator<Item = &'a MediaPolicy>,
+    is_encrypted: bool,
+) -> Option<FindingView> {
+    let needs_sdes =
+        policies.any(|it| (it.srtp, it.keying) == (SrtpMode::Required, SrtpKeying::Sdes));
+    (needs_sdes && !is_encrypted).then(|| {
+        FindingView::new(
+            "encryption",
+            "a trunk or domain requires SRTP by SDES, but this node stores the peers' keys \
+             unencrypted in its log and snapshots"
+                .to_owned(),
+            "set [storage.encryption] in the node file, or use srtp_keying = \"dtls\"",
+        )
+    })
 }
 
 /// Returns the addresses that can move between this node and another.
@@ -265,6 +285,18 @@ mod tests {
         assert_eq!(route_finding("a", path_mtu(([127, 0, 0, 1], 5060).into()).ok()), None);
         assert_eq!(route_finding("a", Some(1_280)).unwrap().check, "mtu");
         assert_eq!(route_finding("a", None).unwrap().check, "ports");
+    }
+
+    #[test]
+    fn required_sdes_needs_storage_encryption() {
+        let is_reported = |srtp, keying, is_encrypted| {
+            let policy = MediaPolicy { srtp, keying, ..MediaPolicy::default() };
+            stored_keys([&policy].into_iter(), is_encrypted).is_some()
+        };
+        assert!(is_reported(SrtpMode::Required, SrtpKeying::Sdes, false));
+        assert!(!is_reported(SrtpMode::Required, SrtpKeying::Sdes, true));
+        assert!(!is_reported(SrtpMode::Required, SrtpKeying::Dtls, false));
+        assert!(!is_reported(SrtpMode::Optional, SrtpKeying::Sdes, false));
     }
 
     #[test]
