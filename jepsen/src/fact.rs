@@ -220,6 +220,54 @@ pub struct CallFact {
     pub fault_id: Option<u64>,
 }
 
+/// `:api-call`: a `POST /v1/calls` with its retries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApiCallFact {
+    /// The party that is called first. It is also the idempotency key.
+    pub number: String,
+    /// The party that is dialed after the answer.
+    pub party: String,
+    /// The call id in the 201.
+    pub id: Option<String>,
+}
+
+/// `:inbound-call`: the caller calls a number that belongs to the application.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InboundCallFact {
+    pub number: String,
+    /// The party that the application dials.
+    pub party: String,
+}
+
+/// `:fetch`: a request that the application has received.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FetchFact {
+    /// The `webhook-id`.
+    pub id: String,
+    pub path: String,
+    pub body: String,
+}
+
+/// A way in which events are delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Channel {
+    Webhook,
+    Callback,
+    Stream,
+}
+
+/// `:event`: one delivery of an event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventFact {
+    pub channel: Channel,
+    /// The `webhook-id`, or the `id` in the stream.
+    pub id: String,
+    pub body: String,
+    /// Whether the receiver responded with 2xx.
+    pub accepted: bool,
+}
+
 /// `:limit`: a rate limit was set on a class of calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {

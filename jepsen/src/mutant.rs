@@ -26,7 +26,7 @@ const fn mutant(
 }
 
 /// All mutants.
-pub const ALL: [Mutant; 13] = [
+pub const ALL: [Mutant; 14] = [
     mutant(
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
@@ -100,5 +100,12 @@ pub const ALL: [Mutant; 13] = [
         "a takeover refills the rate limiters' token buckets",
         "--workload limits --fault kill-follower",
         "limits",
+    ),
+    mutant(
+        "ack-before-commit",
+        "POST /v1/calls gets its 201 before the admission is committed",
+        // Each kill loses about three calls.
+        "--workload api-calls --fault kill-leader,kill-follower,kill-leader",
+        "api-calls",
     ),
 ];

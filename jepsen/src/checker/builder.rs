@@ -1,7 +1,7 @@
 //! Builds synthetic histories for the checkers' tests.
 
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::fact::{CallFact, Inject, RegisterFact};
 use crate::history::{EntryRecord, EventRecord, History, HistoryOp, OpType, Process, edn};
@@ -121,29 +121,36 @@ impl HistoryBuilder {
 
     /// Adds the CDR of a call admitted at `admitted_at`.
     pub(super) fn cdr_admitted(self, id: &str, number: &str, admitted_at: &str) -> Self {
-        self.record(id, number, 10, admitted_at)
+        self.record(id, number, &json!({"admitted_at": admitted_at}))
     }
 
     /// Adds the CDR of an answered call.
     pub(super) fn cdr(self, id: &str, number: &str, duration_ms: u64) -> Self {
-        self.record(id, number, duration_ms, "")
+        self.record(id, number, &json!({"duration_ms": duration_ms}))
     }
 
-    fn record(self, id: &str, number: &str, duration_ms: u64, admitted_at: &str) -> Self {
-        self.fact(
-            "cdr",
-            &json!({
-                "id": id, "call": number, "to": format!("sip:{number}@h"),
-                "caller_call_id": "a", "callee_call_id": "b", "disposition": "ANSWERED",
-                "hangup_by": "caller", "status": 200, "started_at": "", "answered_at": "",
-                "admitted_at": admitted_at, "ended_at": "", "duration_ms": duration_ms, "takeovers": 0,
-                "owners": [{"node": 1, "epoch": 1, "since": "", "reason": "formed"}],
-                "tenant": "t", "trunk_in": "in", "from": "sip:1@h", "cause": "", "emergency": false,
-                "attempts": [], "relocation": "none", "kind": "call",
-                "record_type": "cdr", "caller": "", "callee": "", "received_caller": "",
-                "received_callee": "", "pop": "", "rating": "no_deck", "ack_missing": false,
-                "answered_after_cancel": false,
-            }),
-        )
+    /// Adds the CDR of an answered party of a call that the API placed.
+    pub(super) fn cdr_of(self, call: &str, kind: &str, number: &str) -> Self {
+        let id = format!("{}.0", self.ops.len());
+        self.record(&id, number, &json!({"call": call, "kind": kind, "direction": "outbound-api"}))
+    }
+
+    fn record(self, id: &str, number: &str, fields: &Value) -> Self {
+        let mut cdr = json!({
+            "id": id, "call": number, "to": format!("sip:{number}@h"),
+            "caller_call_id": "a", "callee_call_id": "b", "disposition": "ANSWERED",
+            "hangup_by": "caller", "status": 200, "started_at": "", "answered_at": "",
+            "admitted_at": "", "ended_at": "", "duration_ms": 10, "takeovers": 0,
+            "owners": [{"node": 1, "epoch": 1, "since": "", "reason": "formed"}],
+            "tenant": "t", "trunk_in": "in", "from": "sip:1@h", "cause": "", "emergency": false,
+            "attempts": [], "relocation": "none", "kind": "call",
+            "record_type": "cdr", "caller": "", "callee": "", "received_caller": "",
+            "received_callee": "", "pop": "", "rating": "no_deck", "ack_missing": false,
+            "answered_after_cancel": false, "direction": "inbound",
+        });
+        for (name, value) in fields.as_object().unwrap() {
+            cdr[name] = value.clone();
+        }
+        self.fact("cdr", &cdr)
     }
 }

@@ -23,8 +23,10 @@ fn check(history: &History) -> CheckResult {
         if cdr.disposition == "ANSWERED" {
             billed.insert(cdr.number().to_owned());
         }
+        // Each party that a call dials has a CDR of its own.
+        let party = (cdr.kind == "dial").then(|| format!(" to {}", cdr.number()));
         ids.entry(cdr.id).or_default().push(op);
-        calls.entry(cdr.call).or_default().push(op);
+        calls.entry(cdr.call + &party.unwrap_or_default()).or_default().push(op);
     }
     let answered: BTreeSet<String> = entries(history, UaRole::Callee)
         .filter(|entry| entry.over && entry.first(true, "200 INVITE").is_some())
@@ -66,5 +68,8 @@ mod tests {
         assert_eq!(check(&twice).verdict, Verdict::Invalid);
         let same = call().cdr("5.0", "100", 10).cdr("5.0", "101", 10).done();
         assert_eq!(check(&same).verdict, Verdict::Invalid);
+        let dialed = || call().cdr_of("a", "call", "100").cdr_of("a", "dial", "101");
+        assert_eq!(check(&dialed().done()).verdict, Verdict::Valid);
+        assert_eq!(check(&dialed().cdr_of("a", "dial", "101").done()).verdict, Verdict::Invalid);
     }
 }

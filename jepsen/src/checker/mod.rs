@@ -5,6 +5,7 @@
 //! requires is `Idle`. A run that the harness aborted neither passes nor fails: see [`Outcome`].
 
 mod alarms;
+mod api_calls;
 mod balance;
 mod call_leak;
 mod cdr_cursor;
@@ -14,6 +15,7 @@ mod configuration;
 mod converge;
 mod duration;
 mod effect;
+mod events;
 mod fencing;
 mod hang_up;
 mod ledgers;
@@ -117,7 +119,7 @@ pub struct Checker {
 }
 
 /// All checkers, in report order.
-pub const ALL: [Checker; 25] = [
+pub const ALL: [Checker; 27] = [
     effect::CHECKER,
     ledgers::CHECKER,
     no_481::CHECKER,
@@ -143,6 +145,8 @@ pub const ALL: [Checker; 25] = [
     alarms::CHECKER,
     sinks::CHECKER,
     media::CHECKER,
+    api_calls::CHECKER,
+    events::CHECKER,
 ];
 
 impl Checker {

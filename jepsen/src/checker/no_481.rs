@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use holdline_api::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
 use super::{CheckResult, Checker, Finding};
@@ -28,6 +29,9 @@ fn check(history: &History) -> CheckResult {
             }
         }
     }
+    // These legs have no caller.
+    let is_placed = |cdr: &CdrView| cdr.direction == "outbound-api" && cdr.answered_at.is_none();
+    unanswered += history.facts("cdr").filter(|(_, cdr)| is_placed(cdr)).count();
     let mut given_up = BTreeSet::new();
     for (op, stray) in history.facts::<StrayRecord>("stray") {
         // After a takeover, the new owner cannot know whether the INVITE of an abandoned call

@@ -16,10 +16,13 @@ pub(super) struct RunArgs {
     #[arg(long, value_enum, default_value = "calls")]
     workload: Workload,
     /// Faults to inject (comma-separated); `all` for each fault in turn, `mix` for random faults.
+    /// The default for `api-calls` and `events` is to kill the leader and a follower in turn.
     #[arg(long, default_value = "mix", value_delimiter = ',')]
+    #[arg(default_value_ifs = for_api_calls("kill-leader,kill-follower"))]
     fault: Vec<String>,
-    /// Approximate duration, excluding setup and teardown.
-    #[arg(long, default_value_t = 5.0)]
+    /// Approximate duration, excluding setup and teardown. The default for `api-calls` and `events`
+    /// is 2.5, which is enough for 1,000 calls.
+    #[arg(long, default_value_t = 5.0, default_value_ifs = for_api_calls("2.5"))]
     minutes: f64,
     /// Random seed. The same seed gives the same fault schedule.
     #[arg(long, default_value_t = 1)]
@@ -37,6 +40,11 @@ pub(super) struct RunArgs {
     /// Directory for the history and reports [default: target/jepsen].
     #[arg(long)]
     out: Option<PathBuf>,
+}
+
+/// Returns the conditions under which an option has the default `value`.
+fn for_api_calls(value: &'static str) -> [(&'static str, &'static str, &'static str); 2] {
+    ["api-calls", "events"].map(|workload| ("workload", workload, value))
 }
 
 pub(super) fn execute(args: RunArgs) -> anyhow::Result<bool> {

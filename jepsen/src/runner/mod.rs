@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use holdline_cluster_tests::ua::AgentError;
+use holdline_cluster_tests::ua::{Agent, AgentError};
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
@@ -29,11 +29,11 @@ use crate::checker;
 use crate::fact::{Aborted, Converged};
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, Calls, HealthProbe, Kind, ProbeWorkload, Registers, Replicated, Stores,
-    administer, consume, final_balances, final_states, limit, make_prepaid, pay, record_media_legs,
-    resources, run_alarms, sample_media, spend, storm, watch_balance,
+    ADMINISTRATORS, ApiCalls, Calls, HealthProbe, Kind, ProbeWorkload, Registers, Replicated,
+    Stores, administer, consume, final_balances, final_states, limit, make_prepaid, pay,
+    record_media_legs, resources, run_alarms, sample_media, spend, storm, watch_balance,
 };
-use crate::world::{DRAINED, Needs, Network, Stuck, World};
+use crate::world::{Agents, DRAINED, Needs, Network, Stuck, World};
 
 /// Time limit for the cluster to recover fully.
 const CONVERGE_LIMIT: Duration = Duration::from_secs(60);
@@ -48,6 +48,8 @@ const FRESH: usize = 12;
 /// Time limit for all nodes to report the same final state. It exceeds the lifetime of tombstones,
 /// because on a busy host a sweep falls between any two reads until they are gone.
 const SAME_LIMIT: Duration = Duration::from_secs(50);
+/// The interval between two kills while the API places calls.
+const KILLS_APART: Duration = Duration::from_secs(10);
 
 /// A callback for progress messages.
 pub type Progress<'a> = &'a mut (dyn FnMut(&str) + Send);
@@ -60,6 +62,7 @@ struct Run<'a> {
     registers: Arc<Registers>,
     /// The destinations of the sinks workload.
     stores: Option<Stores>,
+    api_calls: Option<ApiCalls>,
     rng: SplitMix64,
     progress: Progress<'a>,
 }
@@ -85,7 +88,12 @@ pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyho
         Workload::Sinks => Some(Stores::start(&world).await?),
         _ => None,
     };
-    let mut run = Run { plan, world, calls, registers, stores, rng, progress };
+    let api_calls = match plan.workload {
+        Workload::ApiCalls => Some(ApiCalls::start(&world, plan.seed, false).await?),
+        Workload::Events => Some(ApiCalls::start(&world, plan.seed, true).await?),
+        _ => None,
+    };
+    let mut run = Run { plan, world, calls, registers, stores, api_calls, rng, progress };
     let outcome = run.execute().await;
     // Keep the history of an aborted run for diagnosis.
     if let Err(error) = &outcome {
@@ -119,7 +127,7 @@ impl Run<'_> {
             self.plan.request.rate,
             self.rng.fork(),
         ));
-        self.overload(&mut traffic)?;
+        self.own_traffic(&mut traffic)?;
         for number in (1..=ADMINISTRATORS).filter(|_| self.plan.workload == Workload::Configuration)
         {
             let (admins, rng) = (self.world.admins(), self.rng.fork());
@@ -140,10 +148,10 @@ impl Run<'_> {
                 recorder.fact("nemesis", "converged", &fact);
                 break;
             }
-            // Leave a quarter of the time free of faults. Skip the pause after the last fault, so
-            // that the final state is read before tombstones expire.
+            // Skip the pause after the last fault, so that the final state is read before tombstones
+            // expire.
             if id < self.plan.faults.len() as u64 {
-                tokio::time::sleep(began.elapsed() / 3).await;
+                tokio::time::sleep(self.pause_after(spec.name, began.elapsed())).await;
             }
         }
 
@@ -159,6 +167,9 @@ impl Run<'_> {
         no_more.send_replace(true);
         if tokio::time::timeout(END_LIMIT, consumer.join_all()).await.is_err() {
             (self.progress)("the CDR or alarm consumer did not finish in time");
+        }
+        if let Some(api_calls) = &self.api_calls {
+            api_calls.settle(END_LIMIT).await;
         }
         if let Some(stores) = &self.stores {
             stores.record(&self.world).await.context("cannot read the sinks")?;
@@ -176,11 +187,21 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Sets the limit of a workload that has one, and starts the traffic that exceeds it.
-    fn overload(&mut self, traffic: &mut JoinSet<()>) -> anyhow::Result<()> {
+    /// Returns the pause after a fault. It normally leaves a quarter of the time free of faults.
+    fn pause_after(&self, fault: &str, took: Duration) -> Duration {
+        match self.api_calls {
+            Some(_) if fault.starts_with("kill-") => KILLS_APART.saturating_sub(took),
+            _ => took / 3,
+        }
+    }
+
+    /// Starts the workload's own traffic, after setting the limit that it is to exceed, if any.
+    fn own_traffic(&mut self, traffic: &mut JoinSet<()>) -> anyhow::Result<()> {
         let (agents, to) = (Arc::clone(&self.world.agents), self.addresses());
         let World { cluster, recorder, .. } = &self.world;
-        if self.plan.workload == Workload::Limits {
+        if let Some(api_calls) = &self.api_calls {
+            traffic.spawn(api_calls.traffic(to, self.rng.fork()));
+        } else if self.plan.workload == Workload::Limits {
             limit(cluster, recorder)?;
             let storm = storm(agents, to, self.rng.fork());
             traffic.spawn(async move {
@@ -255,12 +276,15 @@ impl Run<'_> {
 
     async fn wait_over(&mut self) {
         let deadline = Instant::now() + END_LIMIT;
-        // The calls of the balance workload are no operations, and may last for seconds.
-        let is_spending = || {
-            let caller = self.world.agents.caller.ledger();
-            self.plan.workload == Workload::Balance && caller.entries().iter().any(|it| !it.over)
+        // Some workloads have calls of their own, which may last for seconds.
+        let is_busy = |agent: &Agent| agent.ledger().entries().iter().any(|it| !it.over);
+        let Agents { caller, callee } = &*self.world.agents;
+        let has_own_calls = || match self.plan.workload {
+            Workload::Balance => is_busy(caller),
+            Workload::ApiCalls | Workload::Events => is_busy(caller) || is_busy(callee),
+            _ => false,
         };
-        while (self.calls.still_open() > 0 || is_spending()) && Instant::now() < deadline {
+        while (self.calls.still_open() > 0 || has_own_calls()) && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }

@@ -36,6 +36,10 @@ pub enum Workload {
     Sinks,
     /// Calls whose media is relayed.
     Media,
+    /// Calls, and calls that the API places or an unreliable application controls.
+    ApiCalls,
+    /// As `api-calls`, with the events sent to a webhook, to status callbacks and to a stream.
+    Events,
 }
 
 /// The parameters of a run.
@@ -141,28 +145,27 @@ impl Plan {
             Workload::Sinks => (names(&["calls", "cdr-consumer", "sinks"]), names(&CHECKERS)),
             Workload::Media => (names(&["calls", "cdr-consumer", "media"]), names(&CHECKERS)),
             Workload::Alarms => (names(&["calls", "cdr-consumer", "alarms"]), names(&CHECKERS)),
+            Workload::ApiCalls => {
+                (names(&["calls", "cdr-consumer", "api-calls"]), names(&CHECKERS))
+            }
+            Workload::Events => {
+                (names(&["calls", "cdr-consumer", "api-calls", "events"]), names(&CHECKERS))
+            }
             Workload::Configuration => {
                 (names(&["calls", "cdr-consumer", "configuration"]), names(&CHECKERS))
             }
         };
-        if self.workload == Workload::Configuration {
-            checkers.push("configuration".into());
-        }
-        if self.workload == Workload::Sinks {
-            checkers.push("sinks".into());
-        }
-        if self.workload == Workload::Media {
-            checkers.push("media".into());
-        }
-        if self.workload == Workload::Alarms {
-            checkers.push("alarms".into());
-        }
-        if self.workload == Workload::Balance {
-            checkers.push("balance".into());
-        }
-        if self.workload == Workload::Admin {
-            checkers.extend(names(&["linearizable", "log-index"]));
-        }
+        checkers.extend(names(match self.workload {
+            Workload::Calls | Workload::Limits => &[],
+            Workload::Admin => &["linearizable", "log-index"],
+            Workload::Balance => &["balance"],
+            Workload::Configuration => &["configuration"],
+            Workload::Alarms => &["alarms"],
+            Workload::Sinks => &["sinks"],
+            Workload::Media => &["media"],
+            Workload::ApiCalls => &["api-calls"],
+            Workload::Events => &["api-calls", "events"],
+        }));
         let clocks = self.faults.iter().any(|fault| fault.name.starts_with("clock"));
         if self.workload == Workload::Limits && !clocks {
             checkers.push("limits".into());
@@ -200,6 +203,8 @@ impl Plan {
             Workload::Alarms => "alarms",
             Workload::Sinks => "sinks",
             Workload::Media => "media",
+            Workload::ApiCalls => "api-calls",
+            Workload::Events => "events",
             Workload::Configuration => "configuration",
         };
         let faults = self.request.faults.join(",");

@@ -2,6 +2,7 @@
 
 mod admin;
 mod alarms;
+mod api_calls;
 mod balance;
 mod calls;
 mod cdrs;
@@ -15,6 +16,7 @@ mod sites;
 
 pub use admin::Registers;
 pub use alarms::run_alarms;
+pub use api_calls::ApiCalls;
 pub use balance::{final_balances, make_prepaid, pay, spend, watch_balance};
 pub use calls::{Calls, Kind};
 pub use cdrs::consume;
