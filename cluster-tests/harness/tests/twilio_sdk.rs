@@ -37,7 +37,8 @@ async fn the_sdk_controls_calls_and_accepts_our_callbacks() {
     let names = ["account_sid", "auth_token", "webhook_secret"];
     let token = cli(cluster, "token create app --role operator --tenant caller");
 
-    let mut python = Command::new(std::env::var("TWILIO_PYTHON").expect("TWILIO_PYTHON has twilio"));
+    let mut python =
+        Command::new(std::env::var("TWILIO_PYTHON").expect("TWILIO_PYTHON has twilio"));
     python.args(["-c", include_str!("twilio_sdk.py"), cluster.admin(2).url()]);
     python.arg(cluster.site().callee().ip().to_string()).env("API_TOKEN", token.trim());
     python.envs(names.map(|name| (name.to_uppercase(), secrets[name].as_str().unwrap())));

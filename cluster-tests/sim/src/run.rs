@@ -316,7 +316,8 @@ impl Run {
     }
 
     fn outcome(self, plan: &Plan) -> anyhow::Result<Outcome> {
-        let Self { world, workload, planned, incidents, fresh, administrator, api_client, .. } = self;
+        let Self { world, workload, planned, incidents, fresh, administrator, api_client, .. } =
+            self;
         let mut violations = world.checker.violations();
         let state = world.checker.state();
         let records = ledgers::records(&state)?;

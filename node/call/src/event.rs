@@ -102,7 +102,7 @@ pub enum Event {
     NotPlaced { call: CallId, error: holdline_model::program::CallError },
     /// A call's application has failed, or a party of its script was not dialed. The cause may
     /// contain phone numbers.
-    ScriptFailed { call: CallId, cause: Cause },
+    ScriptFailed { call: CallId, reason: &'static str, cause: Cause },
     /// An end of a call could not be replaced. The call continues unchanged.
     NotReplaced { call: CallId, cause: Cause },
     /// The outcome of [`crate::CallEngine::order`]. It is `Ok` once the order is committed.

@@ -6,8 +6,8 @@ use holdline_limit::LimitState;
 use holdline_model::limit::LimitRejection;
 use holdline_model::program::Verb;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, CdrId, Controller, LegId, LegRecord, NodeId, Phase,
-    Rejection, Reply, ScriptChange, ScriptStep, SlotRecord, limits, mutant,
+    CallChange, CallCommand, CallRecord, CdrId, Controller, End, EndReason, LegId, LegRecord,
+    NodeId, Phase, Rejection, Reply, ScriptChange, ScriptStep, SlotRecord, limits, mutant,
 };
 
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
@@ -74,7 +74,10 @@ pub(crate) fn apply<S: LimitState>(
         interim::put(state, position, (&record, &slot), ending)?;
     }
     if !charged.is_empty() {
-        let ending = CallEnding::of(command, media::learned(state, &record)?);
+        let mut ending = CallEnding::of(command, media::learned(state, &record)?);
+        if let Some(loss) = lost_party(&command.change) {
+            end::estimate(state, &record, &loss, &mut ending)?;
+        }
         cdr::put_charged(state, position, (&record, &slot), &charged, &ending)?;
     }
     let renews = matches!(command.change, CallChange::Reserve);
@@ -87,6 +90,14 @@ pub(crate) fn apply<S: LimitState>(
     Events::new(position, actions).changed(state, before, &record, command.at)?;
     standalone::put_call(state, record, actions)?;
     Ok(Ok(reply))
+}
+
+/// Returns the end of a script's party if a change drops it because it is gone.
+fn lost_party(change: &CallChange) -> Option<End> {
+    let CallChange::Script(change) = change else { return None };
+    let ScriptChange::Dropped { by, cause } = &**change else { return None };
+    let is_gone = EndReason::CalleeGone.is_in(cause) || EndReason::CallerGone.is_in(cause);
+    is_gone.then(|| End::new(*by, cause.clone()))
 }
 
 /// Checks the limits if a change dials a new target. `record` includes the change.
@@ -262,7 +273,11 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         }
         CallChange::BranchFailed(it) => {
             let has_others = record.pending().any(|other| other != it.attempt);
-            index(record.is_pending(it.attempt) && has_others)
+            index(record.is_pending(it.attempt) && (has_others || it.retry.is_some()))
+                .or_else(|| {
+                    let retry = std::slice::from_ref(it.retry.as_ref()?);
+                    targets_out_of_bounds(record.targets.len(), retry)
+                })
                 .or_else(|| size(&it.best.as_ref()?.response))
         }
         CallChange::Answer(it) => {

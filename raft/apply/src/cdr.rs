@@ -212,7 +212,8 @@ fn own_failure(cdr: &mut Cdr, record: &CallRecord, party: &ChargedParty, ending:
     let is_shared = record.targets.get(usize::from(party.tried.end)).is_some_and(|it| it.parallel)
         || record.targets.get(usize::from(party.tried.start)).is_some_and(|it| it.parallel);
     // A 487 only confirms our CANCEL.
-    let statuses = cdr.attempts.iter().filter_map(|it| it.status);
+    let is_last = |it: &&TrunkAttempt| party.retries.last().is_none_or(|last| it.target == *last);
+    let statuses = cdr.attempts.iter().filter(is_last).filter_map(|it| it.status);
     let status = statuses.filter(|it| *it >= 400 && *it != 487).max();
     (cdr.hangup_by, cdr.disposition, cdr.cause) = match status {
         _ if !is_shared => return,
@@ -258,7 +259,7 @@ fn of_party(
     // A script or an API request may present a user, who has not placed the call.
     let is_programmed = charge.kind == TransferKind::Dial || charge.order.is_some();
     let is_by_user = charge.trunk.as_str() == Target::USERS && !is_programmed;
-    let attempts = record.attempts.iter().filter(|it| party.tried.contains(&it.target));
+    let attempts = record.attempts.iter().filter(|it| party.has(LegId::Outbound(it.target)));
     let attempts = attempts.map(|it| TrunkAttempt {
         sent_ms: it.sent_ms.saturating_sub(late_ms),
         rang_ms: it.rang_ms.map(|ms| ms.saturating_sub(late_ms)),

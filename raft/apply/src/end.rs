@@ -63,7 +63,7 @@ pub(crate) fn apply<S: LimitState>(
 /// Dates the end back to an outage or a media timeout, unless a BYE shows that the call outlasted it,
 /// and at most to the last packet. A restored call keeps its cause, by which billing systems
 /// recognize it.
-fn estimate<S: LimitState>(
+pub(crate) fn estimate<S: LimitState>(
     state: &S,
     record: &CallRecord,
     end: &End,

@@ -50,6 +50,10 @@ declare_metrics! {
         /// or `forward`. `outcome` is `rejected` or `started`, and later `completed` or `failed` for
         /// a transfer that has started.
         call_transfers_total(kind, outcome): Counter;
+        /// Failed steps of programmed calls. `reason` is `application_failed` (no valid document,
+        /// even from the fallback URL), `not_dialed` (a party has no route, or a limit rejected it)
+        /// or `too_many_requests`.
+        call_script_failures_total(reason): Counter;
         /// Calls that were lost in a takeover because their record could not be restored. Any
         /// increase is a bug: please report it.
         calls_lost_total(): Counter;

@@ -80,7 +80,8 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     let sink =
         "[[sink]]\nname = 'billing'\ntype = 'https'\nurl = 'http://127.0.0.1:9'\nstart = 'now'\n";
     let webhook = webhooks::table("http://127.0.0.1:9", "events = ['call.taken_over']");
-    let config = Some(CONFIG.to_owned() + sink + &webhook + rule + &toml::to_string(&limits).unwrap());
+    let config =
+        Some(CONFIG.to_owned() + sink + &webhook + rule + &toml::to_string(&limits).unwrap());
     let cluster = Setup { nodes, config, ..Setup::default() }.start();
     cluster.raise_alarms();
     webhooks::add_dead_letter(&cluster, &QueueId::Webhook("crm".into()), None);

@@ -273,6 +273,9 @@ fn record(call: &mut Committed, change: &CallChange) {
         }
         CallChange::BranchFailed(over) => {
             call.over.insert(over.attempt);
+            let end = (0..).take_while(|it| call.is_tried(*it)).count().min(call.targets.len());
+            let retry = over.retry.clone().map(|it| Target { parallel: true, ..it });
+            call.targets.splice(end..end, retry);
             call.declined |= over.best.as_ref().is_some_and(|best| best.status >= 600);
         }
         CallChange::Merged(_) => call.merged = true,

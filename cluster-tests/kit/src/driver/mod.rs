@@ -226,9 +226,10 @@ impl World {
                     assert!(!self.is_checked, "this engine has no registrar");
                     self.requests.push(output);
                 }
-                Output::Query { .. } | Output::Standalone { .. } | Output::Push(_) | Output::Fetch(_) => {
-                    self.requests.push(output)
-                }
+                Output::Query { .. }
+                | Output::Standalone { .. }
+                | Output::Push(_)
+                | Output::Fetch(_) => self.requests.push(output),
                 Output::Propose(command) => {
                     self.proposed += 1;
                     self.held.push(command);

@@ -16,7 +16,7 @@ use holdline_leg::{CancelReason, RequestKind, digest};
 use holdline_model::{
     Accepted, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel, CancelCause,
     Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegRecord, LegState, Millis,
-    Phase, Target, TransferKind, Transport, limits,
+    Phase, Script, Target, TransferKind, Transport, limits,
 };
 use holdline_routing::Routing;
 use holdline_sip::message::{Message, Method};
@@ -37,7 +37,7 @@ const CANCEL_GRACE_MS: u64 = 1_000;
 /// delay. Ringing is committed lazily, so the target must get the chance to repeat it.
 const PROGRESS_GRACE_MS: u64 = 2_000;
 
-/// The maximum number of challenges accepted from one target in one call.
+/// The maximum number of challenges accepted from one target of one party.
 const MAX_CHALLENGES: usize = 3;
 
 /// The resolved destination of a redirect.
@@ -129,6 +129,15 @@ impl Dialer {
         }
         self.cancel_unwanted(cx, None);
         self.start_round(cx, None);
+    }
+
+    /// Acts on the committed failure of one branch, and starts its retry if it has one.
+    pub(super) fn on_branch_failed(&mut self, cx: &mut Scope<'_>, change: &BranchFailed) {
+        self.cancel_unwanted(cx, None);
+        if let Some(target) = &change.retry {
+            cx.out.event(Event::Attempted { call: cx.record.call, trunk: target.trunk.clone() });
+            self.start_target(cx, cx.record.round().end.saturating_sub(1), None);
+        }
     }
 
     /// Resumes the legs of a previous owner. The progress of a CANCEL is not replicated, so it is
@@ -304,6 +313,16 @@ impl Dialer {
         }
         let (status, response) = (status_of(&message), message.bytes().clone());
         let is_open = record.round().len() == 1 && !record.is_given_up();
+        let is_shared = record.script().is_some_and(Script::is_simultaneous);
+        if is_shared
+            && !is_open
+            && !record.is_given_up()
+            && let retry @ Some(_) = retry(cx, attempt, &message)
+        {
+            let change = Box::new(BranchFailed { attempt, best: None, retry });
+            let trigger = CallEvent::Response(leg, RequestKind::Invite, message);
+            return cx.propose(CallChange::BranchFailed(change), Some(trigger));
+        }
         let redirected = self.redirected.take_if(|(by, _)| *by == leg).map(|(_, to)| *to);
         let follow_up = match redirected {
             // One device forwards the call for all that are ringing.
@@ -696,7 +715,8 @@ fn retry(cx: &Scope<'_>, attempt: u16, failure: &Message) -> Option<Target> {
         session_timer::longer(target, failure)?
     } else {
         let is_same = |it: &&Target| {
-            (&it.trunk, it.flow, &it.uri) == (&target.trunk, target.flow, &target.uri)
+            (it.party, &it.trunk, it.flow, &it.uri)
+                == (target.party, &target.trunk, target.flow, &target.uri)
         };
         let before = digest::credentials_in(target);
         let field = view.authorize(&cx.env.routing, failure, &target.uri, before);
@@ -723,8 +743,8 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         // A 6xx speaks for all devices of one party, but not for the other parties of a `Dial`.
         let is_partial = status >= 600 && record.has_rival_party(attempt);
         let best = (earlier.is_none() && record.cancel.is_none() && !is_partial).then_some(failure);
-        return cx
-            .propose(CallChange::BranchFailed(Box::new(BranchFailed { attempt, best })), trigger);
+        let change = BranchFailed { attempt, best, retry: None };
+        return cx.propose(CallChange::BranchFailed(Box::new(change)), trigger);
     }
     if let Some(cause) = record.cancel {
         return fail(cx, canceled(cause, record.attempt), trigger);

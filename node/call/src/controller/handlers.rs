@@ -24,6 +24,7 @@ use super::relocation::{self, Relocator};
 use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
 use super::script::{self, Interpreter};
 use super::transfer::{self, Transfers};
+use super::vacancy;
 use crate::{DropReason, Event, Query, RejectReason, TransferOutcome, Unconfirmed};
 
 /// The unreplicated state of a call's controller.
@@ -268,7 +269,9 @@ impl Handlers {
 
     /// Relays a request to the other end, queues it behind a commit, or rejects it.
     fn forward(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
-        if media::needed(cx, leg, &request.message).is_some() {
+        if vacancy::is_ours(cx.record, leg, &request.message)
+            || media::needed(cx, leg, &request.message).is_some()
+        {
             cx.push(CallEvent::Request(leg, request));
         } else if *request.message.method() == Method::Invite {
             self.reinvites.on_request(cx, (&mut self.relay, &mut self.bridge), leg, request);
@@ -302,6 +305,9 @@ impl Handlers {
         }
         let was_pending = cx.leg(leg).on_response(kind, &message);
         let is_first_final = was_pending == Some(true) && status >= 200;
+        if script::intercept_loss(cx, (leg, kind), &message) {
+            return;
+        }
         match (kind, message.method(), leg) {
             (RequestKind::Invite, Method::Invite, LegId::Outbound(attempt)) => {
                 if self.dialer.on_response(cx, attempt, &message, was_pending.is_some()) {
@@ -455,7 +461,11 @@ impl Handlers {
                     );
                 }
             }
-            CallEvent::Gone(leg, status) => hangup::on_gone(cx, &mut self.liveness, leg, status),
+            CallEvent::Gone(leg, status) => {
+                if !script::on_gone(cx, &mut self.liveness, leg, status) {
+                    hangup::on_gone(cx, &mut self.liveness, leg, status);
+                }
+            }
             CallEvent::OfferLost(leg, cseq, status) => join::on_lost(cx, leg, cseq, status),
             CallEvent::Seen(leg, flow) => relocation::follow_peer(cx, leg, flow),
             CallEvent::HangUp => match cx.record.phase {
@@ -537,6 +547,12 @@ impl Handlers {
 
     fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         let (message, record) = (&request.message, cx.record);
+        if vacancy::is_ours(record, leg, message) {
+            if let Err(rejection) = vacancy::on_request(cx, leg, &request) {
+                self.relay.reject(cx, leg, &request, rejection);
+            }
+            return;
+        }
         if let Some(needed) = media::needed(cx, leg, message) {
             if let Err(rejection) = media::propose(cx, (leg, &request), &needed) {
                 self.relay.reject(cx, leg, &request, rejection);
@@ -627,9 +643,9 @@ impl Handlers {
                 self.dialer.on_attempt(cx);
             }
             (CallChange::Woken(it), _) => self.dialer.start_target(cx, it.attempt, None),
-            (CallChange::BranchFailed(_), trigger) => {
+            (CallChange::BranchFailed(it), trigger) => {
                 self.dialer.settle(cx, trigger.as_ref());
-                self.dialer.cancel_unwanted(cx, None);
+                self.dialer.on_branch_failed(cx, it);
             }
             (CallChange::Cancel(_), trigger) => {
                 self.hangup.confirm(cx, trigger);
@@ -709,6 +725,12 @@ impl Handlers {
             }
             (CallChange::Reinvited(it), _, Some((.., message))) => {
                 reinvite::on_committed(cx, it.reinvite.exchange, &message)
+            }
+            (CallChange::Reinvited(it), Some((leg, request)), _) => {
+                self.reinvites.respond(cx, leg, request, &it.response)
+            }
+            (CallChange::Updated(_), Some((leg, request)), _) => {
+                vacancy::confirm_update(cx, leg, &request)
             }
             (CallChange::ReinviteAcked { from, .. }, request, _) => {
                 self.reinvites.on_acked(cx, *from, request.is_some())
@@ -871,6 +893,7 @@ impl Handlers {
         if cx.is_finished() {
             self.liveness.stop(cx);
             join::on_end(cx);
+            script::report_end(cx);
         }
     }
 
@@ -950,6 +973,7 @@ impl Handlers {
             || self.run_script(cx)
             || self.commit_lazily(cx)
             || self.join.act(cx)
+            || media::end_if_unusable(cx, &mut self.liveness)
             || self.orders.send_digit(cx)
             || self.liveness.act_on_deadline(cx)
             || hangup::record_interim(cx)

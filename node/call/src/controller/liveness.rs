@@ -166,6 +166,12 @@ impl Liveness {
         }
     }
 
+    /// Notes that an end is vacant. It shows nothing, so the other one alone verifies the call.
+    pub(super) fn stop_verifying(&mut self, side: Side) {
+        let probing = self.watch(side).filter(|it| it.verification == Verification::Probing);
+        probing.into_iter().for_each(|it| it.verification = Verification::Silent);
+    }
+
     /// Returns whether a side has shown since the last outage that it still has its dialog.
     pub(super) fn is_up(&self, side: Side) -> bool {
         side.of(&self.watches)
@@ -206,10 +212,7 @@ impl Liveness {
                 continue;
             }
             let Some(leg) = record.connected_end(side) else {
-                // A vacant end shows nothing, so the other one alone verifies the call.
-                let probing =
-                    self.watch(side).filter(|it| it.verification == Verification::Probing);
-                probing.into_iter().for_each(|it| it.verification = Verification::Silent);
+                self.stop_verifying(side);
                 continue;
             };
             if self.verification(side) != Verification::Probing && schedule(cx, side).is_none() {

@@ -26,7 +26,7 @@ use super::relay::{self, Relay};
 use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Rejection, Relayed, Scope, TOO_MANY};
 use crate::{DropReason, RejectReason};
 
-const GLARE: Rejection = (ErrorResponse::Pending, RejectReason::Glare);
+pub(super) const GLARE: Rejection = (ErrorResponse::Pending, RejectReason::Glare);
 
 /// How long after a takeover a 2xx waits for its re-INVITE to be retransmitted, in multiples of T1.
 /// It covers the first four retransmissions.
@@ -71,6 +71,24 @@ impl Reinvites {
         // A new re-INVITE implies that the sender has the final response to the previous one.
         self.acked.retain(|leg| *leg != from);
         relay.send(cx, from, request);
+    }
+
+    /// Sends the committed 2xx to a re-INVITE that is not relayed.
+    pub(super) fn respond(
+        &mut self,
+        cx: &mut Scope<'_>,
+        from: LegId,
+        request: ReceivedRequest,
+        content: &Bytes,
+    ) {
+        self.acked.retain(|leg| *leg != from);
+        let content = Message::parse(content.clone()).ok();
+        let response = content.and_then(|it| relay::compose_response(cx, from, &request, &it));
+        let note =
+            Relayed { to: from, sent_cseq: 0, rseq: None, authorization: None, is_canceled: false };
+        let mut leg = cx.leg(from);
+        leg.serve(Served::Reinvite, request, Some(note));
+        response.into_iter().for_each(|it| leg.respond(Served::Reinvite, it));
     }
 
     /// Returns the held re-INVITE once it can be relayed. It is dropped when its sender has timed
@@ -381,6 +399,9 @@ pub(super) fn ack_to_commit(cx: &Scope<'_>, from: LegId, ack: &Message) -> Optio
 
 /// Acknowledges the committed final response to a relayed re-INVITE.
 fn ack(cx: &mut Scope<'_>, known: &Reinvite, resend_at: Option<Millis>) {
+    if known.exchange.is_local() {
+        return;
+    }
     let (mut leg, kind) =
         (cx.leg(known.exchange.to), RequestKind::Relayed(known.exchange.sent_cseq));
     if known.is_success() {

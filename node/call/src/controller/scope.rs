@@ -265,7 +265,7 @@ impl Outbox {
         self.events.clear();
         self.waiting.take(&call);
         self.queries.take(&call);
-        self.ports.set(call, None);
+        self.ports.free(call);
         self.abandon_orders(call);
     }
 
@@ -309,6 +309,8 @@ pub(super) struct Agenda {
     pub(super) attempts: Vec<TrunkAttempt>,
     /// The Q.850 cause in the caller's CANCEL.
     pub(super) q850: Option<u8>,
+    /// The last step at which the relay was found able to carry the call.
+    pub(super) media_checked: Step,
     changes: [Meter; 2],
 }
 
@@ -541,7 +543,17 @@ impl<'a> Scope<'a> {
             matches!(change, C::Dial(_) | C::Attempt(_) | C::Redial(_) | C::Woken(_) | C::Link(_));
         let is_relayed = self.record.media.is_some() && !matches!(change, C::End(_) | C::Fail(_));
         self.env.media.as_ref().filter(|_| adds_party || is_relayed)?;
-        let mut next = self.record.clone();
+        let record = self.record;
+        // A failover to known targets does not need the changed record to stay direct.
+        if let (C::Attempt(it), None) = (change, &record.media)
+            && it.targets.is_empty()
+            && !self
+                .planner(record)?
+                .is_needed_by_any(record.round_from(it.index).map(LegId::Outbound))
+        {
+            return None;
+        }
+        let mut next = record.clone();
         next.change(change, self.now, CdrId::default());
         let planner = self.planner(&next)?;
         let mut media = next.media.as_deref().cloned().or_else(|| planner.start())?;

@@ -9,17 +9,18 @@
 
 use std::time::Duration;
 
+use holdline_leg::RequestKind;
 use holdline_model::program::{CallError, Verb};
 use holdline_model::{
     CallChange, CallRecord, CancelCause, Cause, Dial, Disposition, EndReason, Fail, HangupBy,
     LegId, Millis, Phase, Script, ScriptChange, ScriptEnd, ScriptStep, Side, Step,
 };
-use holdline_sip::message::ReceivedRequest;
+use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::bridge::Bridge;
 use super::liveness::Liveness;
 use super::scope::{CallEvent, Scope};
-use super::{dialer, hangup, join};
+use super::{dialer, hangup, join, relay};
 use crate::{DropReason, Event, Output};
 
 /// The time that a request gets beyond the deadlines of its endpoint and its fallback. After that,
@@ -163,9 +164,76 @@ pub(super) fn skip(cx: &mut Scope<'_>, why: &Cause) {
 
 /// Reports the failure in a committed change, if it has one.
 pub(super) fn report(cx: &mut Scope<'_>, change: &ScriptChange) {
-    if let ScriptChange::Fetched(Err(cause)) | ScriptChange::Skipped(cause) = change {
-        cx.out.event(Event::ScriptFailed { call: cx.record.call, cause: cause.clone() });
+    let (reason, cause) = match change {
+        ScriptChange::Fetched(Err(cause)) => ("application_failed", cause.clone()),
+        ScriptChange::Skipped(cause) => ("not_dialed", cause.clone()),
+        ScriptChange::Fetched(Ok(_)) | ScriptChange::Resumed | ScriptChange::Dropped { .. } => {
+            return;
+        }
+    };
+    cx.out.event(Event::ScriptFailed { call: cx.record.call, reason, cause });
+}
+
+/// Reports a call that has ended because its script needed too many requests.
+pub(super) fn report_end(cx: &mut Scope<'_>) {
+    if let Some(Script { step: ScriptStep::Ending(ScriptEnd::Failed(cause)), .. }) =
+        cx.record.script()
+        && *cause == Script::too_many_requests()
+    {
+        let (call, cause) = (cx.record.call, cause.clone());
+        cx.out.event(Event::ScriptFailed { call, reason: "too_many_requests", cause });
     }
+}
+
+/// Returns the end of a leg if it is the script's party, and the script continues without it.
+fn outlasted_side(record: &CallRecord, leg: LegId) -> Option<Side> {
+    let continues = |it: &Script| it.outlasts_party() || it.step == ScriptStep::Pending;
+    let side = record.scripted_side().filter(|side| record.end_leg(*side) == Some(leg));
+    side.filter(|_| record.script().is_some_and(continues))
+}
+
+/// Handles a 481 or 408 to a relayed re-INVITE or UPDATE from a party that the script outlasts. The
+/// anchor would end its own dialog on that response, so it is told to retry. Returns `false` for any
+/// other response.
+pub(super) fn intercept_loss(
+    cx: &mut Scope<'_>,
+    (leg, kind): (LegId, RequestKind),
+    response: &Message,
+) -> bool {
+    let (RequestKind::Relayed(cseq), Some(status @ (481 | 408))) = (kind, response.status()) else {
+        return false;
+    };
+    let is_lost = matches!(response.method(), Method::Invite | Method::Update)
+        && outlasted_side(cx.record, leg).is_some()
+        && relay::fail(cx, leg, cseq);
+    if is_lost {
+        cx.push(CallEvent::Gone(leg, status));
+    }
+    is_lost
+}
+
+/// Drops a party that has lost its dialog or has stopped responding, if the script outlasts it.
+/// Returns `false` if the whole call is to end.
+pub(super) fn on_gone(
+    cx: &mut Scope<'_>,
+    liveness: &mut Liveness,
+    leg: LegId,
+    status: u16,
+) -> bool {
+    let side = outlasted_side(cx.record, leg).filter(|_| cx.record.droppable_party().is_some());
+    // Silence may be that of both ends.
+    let Some(side) = side.filter(|side| status == 481 || liveness.is_up(side.other())) else {
+        return false;
+    };
+    // As at the end of a call, only a 481 after an outage dates the party's CDR back.
+    if (status != 481 || liveness.is_up(side)) && liveness.confirm_survival(cx) {
+        cx.push(CallEvent::Gone(leg, status));
+        return true;
+    }
+    liveness.stop_verifying(side);
+    let reason = if side == Side::Caller { EndReason::CallerGone } else { EndReason::CalleeGone };
+    propose(cx, ScriptChange::Dropped { by: HangupBy::Switch, cause: reason.cause(status) }, None);
+    true
 }
 
 /// Handles the BYE of a party that the script outlasts. Returns any other BYE.
@@ -176,11 +244,7 @@ pub(super) fn on_bye(
     bye: ReceivedRequest,
 ) -> Option<ReceivedRequest> {
     let record = cx.record;
-    let continues = |it: &Script| it.outlasts_party() || it.step == ScriptStep::Pending;
-    let side = record.scripted_side().filter(|side| record.end_leg(*side) == Some(leg));
-    let Some(side) = side.filter(|_| record.script().is_some_and(continues)) else {
-        return Some(bye);
-    };
+    let Some(side) = outlasted_side(record, leg) else { return Some(bye) };
     if record.droppable_party().is_some() {
         let (by, reason) = match side {
             Side::Caller => (HangupBy::Caller, EndReason::CallerHangup),

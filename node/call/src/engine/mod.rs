@@ -40,29 +40,25 @@ use holdline_leg::{LegOutput as _, RequestKind};
 use holdline_model::hash::mix;
 use holdline_model::program::{Origin, RequestKey};
 use holdline_model::{
-    Admit, CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, LegId, Millis,
-    Name, Outage, Rejection, Reply, SlotId, Step, UtcOffset, Verification, WaitQueue,
-    WaitReport,
+    Admit, CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, LegId, Millis, Name,
+    Outage, Rejection, Reply, SlotId, Step, UtcOffset, Verification, WaitQueue, WaitReport,
 };
 use holdline_registrar::{Directory, Registrar, RegistrarOptions};
 use holdline_routing::{Certificates, Listeners, Names, Routing, Selector, Steps, StirKeys};
 use holdline_sip::digest::NonceKey;
-use holdline_sip::message::{
-    Message, Method, ParseError, ParseErrorKind, ReceivedRequest, Via,
-};
+use holdline_sip::message::{Message, Method, ParseError, ParseErrorKind, ReceivedRequest, Via};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 
 use crate::admission::{IdentifiedCall, Router, Unroutable};
 use crate::capacity::Originator;
 use crate::controller::{
-    Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, StandaloneInput, is_redirection,
-    sender,
+    Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, StandaloneInput, is_redirection, sender,
 };
 use crate::environment::Environment;
 use crate::{
-    Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input,
-    Output, Query, RejectReason, Undecided, Unlimited, link, loopback,
+    Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input, Output, Query,
+    RejectReason, Undecided, Unlimited, link, loopback,
 };
 
 use call_table::CallTable;

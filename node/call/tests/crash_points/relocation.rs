@@ -191,10 +191,11 @@ fn ending_violation(
         return is_late
             .then(|| format!("billed until {billed_until:?}, although both ends were gone"));
     }
-    // A party that is replaced leaves early, but two must stay.
+    // A party that is replaced leaves early, but two must stay, unless a script runs the call.
+    let needed = if world.script().is_programmed() { 1 } else { ends.len().min(2) };
     let hung_up_at = ends.iter().filter_map(|it| it.entry.sent(BYE)).min();
     let stayed = |at| ends.iter().filter(|it| it.ended_at().is_none_or(|end| end >= at)).count();
-    let Some(hung_up_at) = hung_up_at.filter(|at| stayed(*at) >= ends.len().min(2)) else {
+    let Some(hung_up_at) = hung_up_at.filter(|at| stayed(*at) >= needed) else {
         // The 2xx may never have reached a caller behind a firewall.
         let is_dropped = ends.len() > 1 && !lacks_sdp_answer(world);
         return is_dropped.then(|| format!("the switch ended the call: {:?}", cdr.cause));

@@ -522,6 +522,7 @@ scripts! {
     ),
     script_in_turn: connects([0, 2], dials(in_turn(&[0, 1]), plain(&[BUSY, ANSWERS]))),
     script_at_once: connects([0, 2], dials(dial(&[0, 1]), plain(&[RINGS, ANSWERS]))),
+    script_at_once_challenged: connects([0, 1], dials(dial(&[0, 1]), plain(&[CHALLENGES, RINGS]))),
     script_at_once_all_fail: dials(dial(&[0, 1]), call(waits(), &[BUSY, responds(480, 15_000)])),
     script_canceled: dials(dial(&[0]), call(cancels(15_000), &[RINGS])),
     script_action_fails: dials(with_action(dial(&[0])), call(waits(), &[BUSY])),
@@ -529,6 +530,17 @@ scripts! {
     script_action_dials: connects([0, 2], programmed(
         &[&[Verb::Dial(with_action(dial(&[0])))], &[Verb::Dial(dial(&[1]))]],
         call(hangs_up(35_000), &[answers_and_hangs_up(3_000), ANSWERS]),
+    )),
+    script_holds_alone: connects([0, 2], programmed(
+        &[&[
+            Verb::Dial(dial(&[0])),
+            Verb::Pause(Duration::from_secs(30)),
+            Verb::Dial(dial(&[1])),
+        ]],
+        call(
+            sends(&[PlannedRequest { after_ms: 18_000, ..HOLD }], 55_000),
+            &[answers_and_hangs_up(3_000), ANSWERS],
+        ),
     )),
     script_time_limit: connects([0, 2], programmed(
         &[&[
@@ -629,6 +641,19 @@ scripts! {
     )),
     move_reinvite_late_offer: moving(call(sends(&[LATE_HOLD], 50_000), &[RINGS_LONG])),
     move_replace: connects([0, 2], moving(replaced(Side::Callee, call(hangs_up(20_000), &[RINGS_LONG; 2])))),
+    // The caller is alone while the action is requested and during both pauses. It outlasts a party
+    // that is lost while it is being dialed.
+    move_script: race(moving(programmed(
+        &[
+            &[Verb::Dial(DialVerb { time_limit: Some(Duration::from_secs(3)), ..with_action(dial(&[0])) })],
+            &[
+                Verb::Pause(Duration::from_secs(2)),
+                Verb::Dial(dial(&[1])),
+                Verb::Pause(Duration::from_secs(300)),
+            ],
+        ],
+        call(hangs_up(50_000), &[RINGS_LONG; 2]),
+    ))),
     move_hold: moving(ordered(&[orders::HOLD], orders::Effect::Held, call(hangs_up(50_000), &[RINGS_LONG]))),
     move_transfer: race(moving(passed_on(call(
         hangs_up(50_000),

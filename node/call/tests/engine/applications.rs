@@ -12,12 +12,13 @@ use holdline_model::program::{
     Application, CallStatus, DialOutcome, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT, Fetch,
     HttpMethod, Instructions, MAX_FETCHES, NewCall, Order, RequestKey, Verb,
 };
-use holdline_model::{Disposition, EndReason, HangupBy, Name, Phase, TransferKind, limits};
-use holdline_routing::{ApplicationRoute, Route, Routing};
+use holdline_model::{Disposition, EndReason, HangupBy, LegId, Name, Phase, TransferKind, limits};
+use holdline_routing::{ApplicationRoute, Route, Routing, TrunkCredentials, TrunkSecret};
 use holdline_sip::message::Message;
 
 use super::driver::*;
 use super::limits::concurrent_limit;
+use super::trunk_digest::{MD5, challenge};
 
 const BOB: &str = "+1555";
 const CAROL: &str = "+2555";
@@ -41,6 +42,8 @@ fn programmed(fallback_to: Option<&str>, mode: MediaMode) -> Arc<Routing> {
     let mut trunks = routing().trunks().to_vec();
     trunks[0].policy.application = Some("app".into());
     trunks[0].policy.inbound.default_caller_id = Some(OURS.into());
+    let secret = TrunkSecret::Password("secret".to_owned());
+    trunks[1].policy.credentials = Some(TrunkCredentials::new("us", secret));
     trunks[2].policy.media = Arc::new(MediaPolicy { mode, ..MediaPolicy::default() });
     let carol = Route { prefix: "+2".into(), trunks: vec!["carrier-b".into()], ..Route::default() };
     let routing = Routing::new(trunks, [routes(), vec![carol]].concat()).unwrap();
@@ -232,6 +235,8 @@ fn redirects_are_bounded() {
     }
     reply(&mut world, &request, Ok(vec![Verb::Redirect(endpoint("next"))]));
     world.expect(["502 INVITE > caller"]);
+    let is_it = |it: &Event| matches!(it, Event::ScriptFailed { reason: "too_many_requests", .. });
+    assert!(world.events.iter().any(is_it));
 }
 
 #[test]
@@ -298,6 +303,52 @@ fn a_party_that_declines_does_not_stop_the_others() {
     assert_eq!(
         parties(&world),
         [("carrier-b", Disposition::Busy, 603, 0), ("carrier-a", Disposition::Failed, 404, 0)]
+    );
+}
+
+/// Rings Bob and Carol, and lets Bob's carrier challenge. Returns his second INVITE and hers.
+fn challenged(world: &mut World) -> (Sent, Sent) {
+    run(world, &[with_action(&[BOB, CAROL])]);
+    let [first, carol] = world.expect(["INVITE > target0", "INVITE > target1"]);
+    world.receive(target(0), challenge(&first.message(), 407, &[MD5]));
+    let [_, second] = world.expect(["ACK > target0", "INVITE > target0"]);
+    assert_eq!(second.message().call_id(), first.message().call_id());
+    assert_eq!(values(&second.message(), "Proxy-Authorization").len(), 1);
+    assert_eq!(parties(world), []);
+    (second, carol)
+}
+
+#[test]
+fn a_party_that_rings_with_others_is_retried_with_credentials_by_any_owner() {
+    let mut world = world();
+    let (bob, _) = challenged(&mut world);
+    take_over(&mut world);
+    world.pass(400);
+    assert_eq!(world.expect_sent("INVITE > target0"), bob);
+    world.respond(&bob, 200, &sdp("bob", 5000));
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    world.skip(2_000);
+    world.receive(target(0), request_from_callee("BYE", 1, &bob.message()));
+    assert_eq!(fetch(&mut world).dialed.unwrap().party, BOB.parse().ok());
+    assert_eq!(
+        parties(&world),
+        [
+            ("carrier-b", Disposition::Canceled, 487, 0),
+            ("carrier-a", Disposition::Answered, 200, 2_000)
+        ]
+    );
+}
+
+#[test]
+fn a_challenge_is_not_the_outcome_of_a_party_that_was_retried() {
+    let mut world = world();
+    let (bob, carol) = challenged(&mut world);
+    world.respond(&bob, 404, "");
+    world.respond(&carol, 486, "");
+    assert_eq!(
+        parties(&world),
+        [("carrier-a", Disposition::Failed, 404, 0), ("carrier-b", Disposition::Busy, 486, 0)]
     );
 }
 
@@ -389,6 +440,76 @@ fn the_action_gets_the_outcome_and_its_party_joins_by_reinvite() {
         ]
     );
     assert_eq!(own_cdr(&world).duration_ms, 7_000);
+}
+
+/// Connects Bob, who hangs up. Returns the 200 to Alice and the request for the `action`.
+fn left_alone(world: &mut World) -> (Message, Fetch) {
+    run(world, &[with_action(&[BOB])]);
+    let (bob, ok) = bob_answers(world);
+    world.receive(target(0), request_from_callee("BYE", 1, &bob));
+    world.expect(["200 BYE > target0"]);
+    (ok, fetch(world))
+}
+
+#[test]
+fn the_switch_answers_the_reinvite_of_an_anchor_that_is_alone() {
+    let mut world = world();
+    let (ok, action) = left_alone(&mut world);
+    world.decide = Decide::Withhold;
+    let hold = sdp("alice", 4000) + "a=sendonly\r\n";
+    world.receive(caller(), request_from_caller("INVITE", 2, &ok, &hold));
+    world.expect([]);
+    world.commit_held();
+    let [held] = world.expect(["200 INVITE > caller"]);
+    assert_eq!(body(&held), sdp("bob", 5000).replace("bob 1 1", "bob 1 2") + "a=inactive\r\n");
+    assert_eq!(held.message().contact_uri(), ok.contact_uri());
+
+    take_over(&mut world);
+    world.pass(600);
+    assert_eq!(world.expect_sent("200 INVITE > caller"), held);
+    world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
+    reply(&mut world, &action, Ok(vec![Verb::Dial(dial(&[CAROL]))]));
+    let [carol] = world.expect(["INVITE > target1"]);
+    assert!(body(&carol_joins(&mut world, &carol, "caller")).starts_with("v=0\r\no=bob 1 3 "));
+}
+
+#[test]
+fn the_switch_responds_to_the_other_requests_of_an_anchor_that_is_alone() {
+    let mut world = world();
+    let (ok, _) = left_alone(&mut world);
+    let (same, other_codec) = (sdp("alice", 4000), sdp("alice", 4000).replace("AVP 8", "AVP 9"));
+    for (method, cseq, offer, status, answer) in [
+        ("INFO", 2, "", 200, String::new()),
+        ("UPDATE", 3, "", 200, String::new()),
+        ("UPDATE", 4, &same, 200, sdp("bob", 5000)),
+        ("UPDATE", 4, &same, 200, sdp("bob", 5000)),
+        ("UPDATE", 5, &other_codec, 488, String::new()),
+        ("INVITE", 6, "", 200, sdp("bob", 5000)),
+    ] {
+        world.receive(caller(), request_from_caller(method, cseq, &ok, offer));
+        let [response] = world.expect([&format!("{status} {method} > caller")]);
+        assert_eq!(body(&response), answer, "{cseq}");
+    }
+    world.receive(caller(), request_from_caller("ACK", 6, &ok, &sdp("alice", 4002)));
+    world.expect([]);
+    let record = world.record();
+    let agreed = &record.leg(LegId::Inbound).unwrap().sdp;
+    assert_eq!(agreed.local, sdp("bob", 5000));
+    assert_eq!(agreed.remote, sdp("alice", 4002));
+}
+
+#[test]
+fn a_lost_party_ends_only_its_dial() {
+    let mut world = world();
+    run(&mut world, &[with_action(&[BOB])]);
+    let (_, ok) = bob_answers(&mut world);
+    world.receive(caller(), request_from_caller("UPDATE", 2, &ok, ""));
+    let [update] = world.expect(["UPDATE > target0"]);
+    world.respond(&update, 481, "");
+    world.expect(["500 UPDATE > caller", "BYE > target0"]);
+    assert_eq!(fetch(&mut world).dialed.unwrap().status, CallStatus::Completed);
+    assert_eq!(parties(&world), [("carrier-a", Disposition::Answered, 481, 0)]);
+    assert_eq!(world.record().phase, Phase::Confirmed);
 }
 
 #[test]
@@ -534,6 +655,14 @@ fn connecting() -> (World, Message, Sent) {
     let bob = place(&mut world, vec![Verb::Dial(dial(&[CAROL]))]);
     let [_, carol] = world.expect(["ACK > target0", "INVITE > target1"]);
     (world, bob, carol)
+}
+
+#[test]
+fn the_callee_of_an_api_call_can_refresh_before_a_party_joins() {
+    let (mut world, bob, carol) = connecting();
+    world.receive(target(0), request_from_callee("UPDATE", 1, &bob));
+    world.expect(["200 UPDATE > target0"]);
+    carol_joins(&mut world, &carol, "target0");
 }
 
 #[test]

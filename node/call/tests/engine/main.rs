@@ -7,8 +7,8 @@
 mod advertised;
 mod allowance;
 mod answer;
-mod applications;
 mod api_calls;
+mod applications;
 mod balance;
 mod bounds;
 mod cancel;

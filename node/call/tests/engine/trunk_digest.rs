@@ -12,7 +12,8 @@ use holdline_routing::{
     PeerSecret, Routing, Trunk, TrunkAuth, TrunkCredentials, TrunkPolicy, TrunkSecret,
 };
 
-const MD5: &str = r#"Digest realm="carrier", nonce="n1", algorithm=MD5, qop="auth", opaque="o""#;
+pub(super) const MD5: &str =
+    r#"Digest realm="carrier", nonce="n1", algorithm=MD5, qop="auth", opaque="o""#;
 const SHA: &str = r#"Digest realm="carrier", nonce="n1", algorithm=SHA-256, qop="auth""#;
 
 /// Returns routing with our credentials for both carriers.
@@ -37,7 +38,7 @@ fn password() -> TrunkSecret {
     TrunkSecret::Password("secret".to_owned())
 }
 
-fn challenge(request: &Message, status: u16, values: &[&str]) -> String {
+pub(super) fn challenge(request: &Message, status: u16, values: &[&str]) -> String {
     let text = String::from_utf8(response(request, status, "").to_vec()).unwrap();
     let name = if status == 407 { "Proxy-Authenticate" } else { "WWW-Authenticate" };
     let fields: String = values.iter().map(|value| format!("\r\n{name}: {value}")).collect();

@@ -93,8 +93,18 @@ pub(super) const CONCURRENT_LIMITS: Kind = kind(
     Section::ConcurrentLimit,
     api::CONCURRENT_LIMITS,
 );
-pub(super) const ALL: [Kind; 10] =
-    [TRUNKS, GROUPS, ROUTES, APPLICATIONS, TENANTS, BARRINGS, FRAUD_RULES, DOMAINS, CONCURRENT_LIMITS, WEBHOOKS];
+pub(super) const ALL: [Kind; 10] = [
+    TRUNKS,
+    GROUPS,
+    ROUTES,
+    APPLICATIONS,
+    TENANTS,
+    BARRINGS,
+    FRAUD_RULES,
+    DOMAINS,
+    CONCURRENT_LIMITS,
+    WEBHOOKS,
+];
 
 pub(super) fn run(
     target: &ClusterTarget,

@@ -63,5 +63,4 @@ fn outcome(changed: NumbersChangedView, command: String) -> Outcome {
     Outcome { changes, effects: changed.effects, command, ..Outcome::default() }
 }
 
-const TARGETS: &str =
-    "Where calls go: `trunk:NAME`, `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `application:NAME` or `number:+NUMBER`.";
+const TARGETS: &str = "Where calls go: `trunk:NAME`, `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `application:NAME` or `number:+NUMBER`.";

@@ -66,7 +66,7 @@ fn dialing() -> impl Strategy<Value = CallChange> {
             CallChange::Attempt(Box::new(Attempt { index, targets, best: None, cancels: false }))
         }),
         index().prop_map(|attempt| {
-            CallChange::BranchFailed(Box::new(BranchFailed { attempt, best: None }))
+            CallChange::BranchFailed(Box::new(BranchFailed { attempt, best: None, retry: None }))
         }),
         (index(), any::<Option<u32>>()).prop_map(|(attempt, rseq)| {
             CallChange::Early(Early {

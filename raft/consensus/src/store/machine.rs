@@ -55,11 +55,7 @@ struct ApplyWork {
 const BATCH_ENTRIES: usize = 1_024;
 
 impl StateMachine {
-    pub(crate) fn new(
-        state: Arc<StateStore>,
-        snapshots: Snapshots,
-        applied: Publisher,
-    ) -> Self {
+    pub(crate) fn new(state: Arc<StateStore>, snapshots: Snapshots, applied: Publisher) -> Self {
         let entries = holdline_metrics::applied_entries_total();
         let commands = holdline_metrics::applied_commands_total();
         let seconds = holdline_metrics::apply_duration_seconds();
@@ -80,7 +76,9 @@ impl StateMachine {
         for (responder, replies) in work.replies {
             responder.send(replies);
         }
-        work.actions.into_iter().for_each(|action| self.applied.publish(AppliedEffect::Action(action)));
+        work.actions
+            .into_iter()
+            .for_each(|action| self.applied.publish(AppliedEffect::Action(action)));
         Ok(())
     }
 }

@@ -203,6 +203,7 @@ impl CallRecord {
     pub(crate) fn branch_failed(&mut self, change: &BranchFailed) {
         self.legs.retain(|leg| leg.pending_target() != Some(change.attempt));
         self.best = change.best.clone().map(Box::new).or(self.best.take());
+        change.add_retry(self);
     }
 
     /// Records a target's 2xx, and marks the other targets of its round for cancellation.
@@ -306,6 +307,25 @@ impl CallRecord {
         self.drop_sleeping();
         for leg in self.legs.iter_mut().filter(|leg| leg.pending_target().is_some()) {
             (leg.state, leg.early, leg.sdp) = (LegState::Canceling, None, Sdp::default());
+        }
+    }
+}
+
+impl BranchFailed {
+    /// Adds the retry to the current round, as a target of the same party.
+    fn add_retry(&self, record: &mut CallRecord) {
+        let Some(retry) = self.retry.clone() else { return };
+        let (failed, index) = (LegId::Outbound(self.attempt), record.round().end);
+        let at = usize::from(index).min(record.targets.len());
+        record.targets.insert(at, Target { parallel: true, ..retry });
+        record.legs.push(LegRecord::new(LegId::Outbound(index)));
+        let mut parties = record.transfers.iter_mut().flat_map(|it| &mut it.charged);
+        if let Some(party) = parties.find(|party| party.has(failed)) {
+            party.retries.push(index);
+        }
+        if let Some(program) = &mut record.program {
+            let party = program.script.party_of(self.attempt);
+            program.script.dialed.push((index, party));
         }
     }
 }

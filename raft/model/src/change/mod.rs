@@ -11,8 +11,8 @@ use bytes::Bytes;
 
 use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Relocation, Sdp};
 use crate::{
-    CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail,
-    Millis, OfferAnswered, Phase, limits,
+    CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail, Millis,
+    OfferAnswered, Phase, limits,
 };
 
 impl CallRecord {

@@ -118,7 +118,9 @@ impl CallRecord {
         if change.status >= 300 {
             return;
         }
-        self.update_leg(exchange.to, LegRecord::accepted_invite);
+        if !exchange.is_local() {
+            self.update_leg(exchange.to, LegRecord::accepted_invite);
+        }
         let sdp = [request, &change.response].map(|message| Sdp::in_message(message));
         let (targets, session_by) = (change.targets.clone(), change.session_by);
         self.updated(&Updated { exchange: *exchange, targets, sdp, session_by });
@@ -139,7 +141,12 @@ impl CallRecord {
             change;
         self.advance_cseq(change.exchange);
         self.relay_sdp(*from, *to, offer);
-        self.relay_sdp(*to, *from, answer);
+        if !change.exchange.is_local() {
+            self.relay_sdp(*to, *from, answer);
+        } else if let Some(leg) = self.leg_mut(*from).filter(|_| !answer.is_empty()) {
+            leg.sdp.owns_origin |= *answer != leg.sdp.local;
+            leg.sdp.local = answer.clone();
+        }
         for (leg, target) in [*from, *to].into_iter().zip(targets) {
             self.update_leg(leg, |leg| leg.retarget(target.as_ref()));
         }
@@ -174,9 +181,12 @@ impl CallRecord {
         }
     }
 
-    /// Records SDP that was relayed from one leg to another.
+    /// Records SDP that was relayed from one leg to another, or only received if they are the same.
     pub(crate) fn relay_sdp(&mut self, from: LegId, to: LegId, sdp: &Bytes) {
         self.update_leg(from, |leg| leg.sdp.received(sdp));
+        if from == to {
+            return;
+        }
         let sent = self.sdp_to_send(sdp);
         self.update_leg(to, |leg| {
             leg.sdp.sent(&sent);

@@ -29,6 +29,7 @@ impl CallRecord {
         state.charged.extend(transfer.charge.clone().map(|charge| ChargedParty {
             charge,
             tried,
+            retries: Vec::new(),
             started_at: at,
             epoch,
             answer: None,
@@ -46,20 +47,23 @@ impl CallRecord {
     /// Updates the charged parties after a change.
     pub(crate) fn follow_charges(&mut self, at: Millis) {
         let Some(mut state) = self.transfers.take() else { return };
+        let current = LegId::Outbound(self.attempt);
+        let is_new_round = !state.charged.iter().any(|party| party.has(current));
         // Only the newest party fails over. Any other that is unanswered shares its round.
-        if let Some(party) =
-            state.charged.last_mut().filter(|it| it.is_active && it.answer.is_none())
+        if let Some(party) = state
+            .charged
+            .last_mut()
+            .filter(|it| is_new_round && it.is_active && it.answer.is_none())
         {
             party.tried.end = party.tried.end.max(self.round().end);
         }
-        let current = LegId::Outbound(self.attempt);
         for party in state.charged.iter_mut().filter(|party| party.is_active) {
             if party.answer.is_none() && party.has(current) {
                 party.answer = self.is_up(current).then_some((self.attempt, at));
             }
             party.is_active = match party.answer {
                 Some(_) => self.is_up(party.leg()),
-                None => self.pending().any(|target| party.tried.contains(&target)),
+                None => self.pending().any(|target| party.has(LegId::Outbound(target))),
             };
             let end_by = party.answer.zip(party.charge.max_duration).map(|((_, at), it)| at + it);
             let is_connected = party.is_active && self.side_of(party.leg()).is_some();

@@ -345,6 +345,8 @@ pub struct BranchFailed {
     pub attempt: u16,
     /// The failure, if it is better than all earlier ones.
     pub best: Option<BranchFailure>,
+    /// A copy of the target that takes its place in the round, such as one with credentials.
+    pub retry: Option<Target>,
 }
 
 /// A provisional response from a target.

@@ -17,8 +17,8 @@ pub use config::{
     Borrow, ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, Match, PerKeyConfig,
 };
 pub use customer::{
-    ApiRate, Capacity, Customer, CustomerCommand, CustomerLimits, FraudRule, LoginLimit, LoginReport,
-    SuspendedBy, Suspension, TrunkPeers,
+    ApiRate, Capacity, Customer, CustomerCommand, CustomerLimits, FraudRule, LoginLimit,
+    LoginReport, SuspendedBy, Suspension, TrunkPeers,
 };
 pub use error::LimitConfigError;
 pub use lease::{LeaseTokens, TokenGrant};

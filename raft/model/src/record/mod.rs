@@ -38,11 +38,11 @@ pub use call::{
     Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,
     SessionTimer, Target,
 };
+pub use cdr::plain_number;
 pub(crate) use cdr::user_of;
 pub use cdr::{
     Cause, Cdr, CdrDetails, CdrProgram, Disposition, HangupBy, InvalidPattern, NumberPattern,
 };
-pub use cdr::plain_number;
 pub use cdr_cursor::{
     CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
 };

@@ -222,14 +222,15 @@ impl FromStr for Destination {
             Some(("sip" | "sips", rest)) => (rest.split_once('@'))
                 .filter(|(user, host)| !user.is_empty() && !host.is_empty())
                 .map(|_| Self::Sip(text.to_owned())),
-            Some(("user", name)) => {
-                name.split_once('@').and_then(|(user, host)| Aor::new(user, host).ok()).map(Self::User)
-            }
+            Some(("user", name)) => name
+                .split_once('@')
+                .and_then(|(user, host)| Aor::new(user, host).ok())
+                .map(Self::User),
             Some(_) => None,
             None => {
                 let digits = text.strip_prefix('+').unwrap_or(text);
-                let is_number =
-                    (1..=32).contains(&digits.len()) && digits.bytes().all(|it| it.is_ascii_digit());
+                let is_number = (1..=32).contains(&digits.len())
+                    && digits.bytes().all(|it| it.is_ascii_digit());
                 is_number.then(|| Self::Number(text.to_owned()))
             }
         };
@@ -252,7 +253,9 @@ pub enum Verb {
     /// Connects the anchor to another party, and continues when that has failed or hung up.
     Dial(DialVerb),
     /// Ends an unanswered call with 486 if `is_busy`, otherwise with 603. Hangs up an answered one.
-    Reject { is_busy: bool },
+    Reject {
+        is_busy: bool,
+    },
     Hangup,
     /// Replaces the remaining verbs by those that this endpoint returns.
     Redirect(Endpoint),
@@ -391,11 +394,22 @@ pub enum Order {
     Hold,
     Resume,
     /// Replaces one end, once the new party has answered. The tenant pays for that party.
-    Transfer { tenant: Name, side: Side, to: Destination },
+    Transfer {
+        tenant: Name,
+        side: Side,
+        to: Destination,
+    },
     /// Hangs up the party opposite the anchor, and replaces the call's script.
-    Redirect { tenant: Name, dialect: Dialect, instructions: Instructions },
+    Redirect {
+        tenant: Name,
+        dialect: Dialect,
+        instructions: Instructions,
+    },
     /// Sends `0` to `9`, `*`, `#` and `A` to `D` to one end. `w` waits for half a second.
-    Digits { side: Side, digits: String },
+    Digits {
+        side: Side,
+        digits: String,
+    },
 }
 
 /// Why a call was not placed, or an order was not accepted. Nothing has changed.

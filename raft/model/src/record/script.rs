@@ -37,8 +37,8 @@ pub struct Script {
     pub fetches: u16,
     /// The time at which an inbound call is given up if no party has answered.
     pub answer_by: Millis,
-    /// The parties of the current `Dial` that were dialed: the index of each one's first target, and
-    /// its position in the verb.
+    /// The parties of the current `Dial` that were dialed: the index of each one's first target or
+    /// retry, and its position in the verb.
     pub dialed: Vec<(u16, u8)>,
     /// Why the latest party was not connected.
     pub failure: Option<PartyFailure>,
@@ -278,8 +278,7 @@ impl Script {
     fn request(&mut self, endpoint: Endpoint, dialed: Option<DialOutcome>) {
         (self.verbs, self.position) = (Vec::new(), 0);
         if self.fetches >= MAX_FETCHES {
-            let cause = Self::failure_of(&format!("more than {MAX_FETCHES} requests for one call"));
-            self.step = ScriptStep::Ending(ScriptEnd::Failed(cause));
+            self.step = ScriptStep::Ending(ScriptEnd::Failed(Self::too_many_requests()));
         } else {
             self.fetches += 1;
             self.step = ScriptStep::Fetching { endpoint, dialed };
@@ -291,6 +290,12 @@ impl Script {
     pub fn failure_of(reason: &str) -> Cause {
         let cause = EndReason::ApplicationFailed.cause_with(BAD_GATEWAY, reason);
         Self::bounded(&cause)
+    }
+
+    /// Returns the cause of a call whose script needs more than [`MAX_FETCHES`] requests.
+    #[must_use]
+    pub fn too_many_requests() -> Cause {
+        Self::failure_of(&format!("more than {MAX_FETCHES} requests for one call"))
     }
 
     /// Shortens the text of a cause to [`limits::MAX_CAUSE_BYTES`].

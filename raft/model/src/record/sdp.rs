@@ -7,6 +7,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+/// The connection address of a rejected stream, which needs one if the session has none.
+const NO_ADDRESS: &[u8] = b"c=IN IP4 0.0.0.0";
+
 /// The session descriptions that the two parties of a dialog last agreed on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sdp {
@@ -95,6 +98,41 @@ impl Sdp {
         join(head.map(str::to_owned).into_iter().chain(streams))
     }
 
+    /// Returns the SDP that we last sent as the answer to a new offer (section 6.1). Its streams are
+    /// rejected or made inactive where they do not fit. Returns `None` if all are rejected.
+    #[must_use]
+    pub fn answering(&self, offer: &[u8]) -> Option<Bytes> {
+        let (ours, sent, offered) = (streams(&self.local), sections(&self.local), streams(offer));
+        let rejected = Self::rejecting(offer);
+        let rejected = sections(&rejected);
+        let kept = |index: usize| {
+            let (ours, theirs) = (ours.get(index)?, offered.get(index)?);
+            let (head, section) = (sent.first()?, sent.get(index + 1)?);
+            if !ours.has_format_of(theirs) {
+                return None;
+            }
+            // A direction at the session level applies to the stream, unless that has its own.
+            let directed = section.iter().chain(head).find(|line| is_direction(line)).copied();
+            let direction = match (theirs.direction, ours.direction) {
+                (None, _)
+                | (Some(b"a=sendonly"), Some(b"a=recvonly"))
+                | (Some(b"a=recvonly"), Some(b"a=sendonly")) => directed,
+                _ => Some(&b"a=inactive"[..]),
+            };
+            if direction == directed {
+                return Some(join(section.iter()));
+            }
+            Some(join(section.iter().copied().filter(|it| !is_direction(it)).chain(direction)))
+        };
+        let answers: Vec<_> = (0..offered.len()).map(kept).collect();
+        answers.iter().flatten().next()?;
+        let mut all = vec![join(sent.first()?.iter())];
+        for (answer, rejection) in answers.into_iter().zip(rejected.iter().skip(1)) {
+            all.push(answer.unwrap_or_else(|| join(rejection.iter().chain([&NO_ADDRESS]))));
+        }
+        Some(all.concat().into())
+    }
+
     /// Returns a description in which no stream is sent or received (section 8.4).
     #[must_use]
     pub fn inactive(sdp: &[u8]) -> Bytes {
@@ -153,6 +191,31 @@ struct Stream<'a> {
     direction: Option<&'a [u8]>,
     /// The attributes with keys and ICE credentials.
     bindings: Vec<&'a [u8]>,
+}
+
+impl Stream<'_> {
+    /// Returns whether both streams are in use, and have the same type, protocol and a common format.
+    fn has_format_of(&self, other: &Self) -> bool {
+        match (self.transport.as_slice(), other.transport.as_slice()) {
+            ([_, media, port, protocol], [_, other_media, other_port, other_protocol]) => {
+                (media, protocol) == (other_media, other_protocol)
+                    && *port != b"0"
+                    && *other_port != b"0"
+                    && self.formats.iter().any(|it| other.formats.contains(it))
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Returns the lines of the session, and then those of each media description.
+fn sections(sdp: &[u8]) -> Vec<Vec<&[u8]>> {
+    let lines: Vec<_> = lines(sdp).collect();
+    lines.chunk_by(|_, next| !next.starts_with(b"m=")).map(<[_]>::to_vec).collect()
+}
+
+fn is_direction(line: &[u8]) -> bool {
+    is_hold_line(line) || line == b"a=sendrecv"
 }
 
 /// Returns the media descriptions, each with the session-level lines that apply to it.
@@ -275,6 +338,24 @@ mod tests {
         assert_eq!([before.as_slice(), &held, &resumed].map(Sdp::is_hold), [false, true, false]);
         assert!(Sdp::is_hold(b"v=0\r\nc=IN IP4 0.0.0.0\r\nm=audio 2 RTP/AVP 8\r\n"));
         assert!(Sdp::inactive(b"").is_empty() && !Sdp::is_hold(b""));
+    }
+
+    #[test]
+    fn our_last_sdp_is_fitted_to_a_new_offer() {
+        let text = |rest: &str| Bytes::from(format!("v=0|m=audio {rest}|").replace('|', "\r\n"));
+        let state = Sdp { local: text("2 RTP/AVP 8|a=sendrecv|a=ptime:20"), ..Sdp::default() };
+        for (offer, answer) in [
+            ("4 RTP/AVP 0 8", Some("2 RTP/AVP 8|a=sendrecv|a=ptime:20")),
+            ("4 RTP/AVP 8|a=sendonly", Some("2 RTP/AVP 8|a=ptime:20|a=inactive")),
+            (
+                "4 RTP/AVP 8|m=video 6 RTP/AVP 9",
+                Some("2 RTP/AVP 8|a=sendrecv|a=ptime:20|m=video 0 RTP/AVP 9|c=IN IP4 0.0.0.0"),
+            ),
+            ("4 RTP/AVP 0", None),
+            ("4 RTP/SAVP 8", None),
+        ] {
+            assert_eq!(state.answering(&text(offer)), answer.map(text), "{offer}");
+        }
     }
 
     #[test]

@@ -108,6 +108,20 @@ pub struct NewTarget {
     pub flow: Flow,
 }
 
+impl Exchange {
+    /// Identifies a request to which the switch itself responds, because the other end is vacant.
+    #[must_use]
+    pub const fn local(from: LegId, cseq: u32) -> Self {
+        Self { from, cseq, to: from, sent_cseq: 0 }
+    }
+
+    /// Returns whether the request is not relayed. See [`Exchange::local`].
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.from == self.to
+    }
+}
+
 impl Reinvite {
     /// Returns whether the re-INVITE has no final response yet.
     #[must_use]

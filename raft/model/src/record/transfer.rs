@@ -101,6 +101,8 @@ pub struct ChargedParty {
     pub charge: Charge,
     /// The indexes of its targets that have been tried.
     pub tried: Range<u16>,
+    /// The indexes of its retries in a round that it shares with other parties.
+    pub retries: Vec<u16>,
     /// The time at which dialing was proposed.
     pub started_at: Millis,
     /// The epoch of the slot at that time.
@@ -171,13 +173,14 @@ impl ChargedParty {
     /// Returns the target that answered, or else the last one that was tried.
     #[must_use]
     pub fn leg(&self) -> LegId {
-        LegId::Outbound(self.answer.map_or(self.tried.end.saturating_sub(1), |(target, _)| target))
+        let last = self.retries.iter().copied().fold(self.tried.end.saturating_sub(1), u16::max);
+        LegId::Outbound(self.answer.map_or(last, |(target, _)| target))
     }
 
     /// Returns whether a leg is one of this party's.
     #[must_use]
     pub fn has(&self, leg: LegId) -> bool {
-        matches!(leg, LegId::Outbound(target) if self.tried.contains(&target))
+        matches!(leg, LegId::Outbound(it) if self.tried.contains(&it) || self.retries.contains(&it))
     }
 }
 

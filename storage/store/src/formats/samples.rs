@@ -12,8 +12,8 @@ pub(crate) mod media;
 mod number;
 mod rejected;
 mod script;
-pub(crate) mod stream;
 pub(crate) mod standalone;
+pub(crate) mod stream;
 mod transfer;
 
 use std::net::SocketAddr;

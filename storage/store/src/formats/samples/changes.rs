@@ -87,7 +87,7 @@ const fn early(response: Bytes) -> Early {
 }
 
 fn dialing_changes() -> Vec<(&'static str, CallChange)> {
-    let failed = BranchFailed { attempt: 2, best: Some(best()) };
+    let failed = BranchFailed { attempt: 2, best: Some(best()), retry: attempt().targets.pop() };
     vec![
         ("branch_failed", CallChange::BranchFailed(Box::new(failed))),
         ("merged", CallChange::Merged(77)),

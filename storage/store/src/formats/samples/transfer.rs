@@ -40,6 +40,7 @@ pub(super) fn transfers() -> Transfers {
     let party = ChargedParty {
         charge: charge(),
         tried: 2..4,
+        retries: vec![5],
         started_at: Millis(2_500),
         epoch: Epoch(5),
         answer: Some((3, Millis(2_900))),

@@ -1,0 +1,113 @@
+//! Responds to the anchor of a programmed call while no party is connected to it.
+//!
+//! A re-INVITE or UPDATE is recorded like a relayed one, with a 2xx that stands for the missing
+//! party's. That 2xx has the SDP that the anchor was last sent, and no session timer of its own. An
+//! INFO is confirmed and discarded.
+
+use bytes::Bytes;
+use holdline_leg::Served;
+use holdline_leg::reply::{self, ErrorResponse};
+use holdline_model::{
+    CallChange, CallRecord, Exchange, LegId, LegRecord, LegState, Reinvited, Reinviting, Sdp,
+    Updated,
+};
+use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
+
+use super::reinvite::{self, GLARE};
+use super::relay;
+use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Rejection, Scope, TOO_MANY};
+use crate::RejectReason;
+
+const NOT_ACCEPTABLE: Rejection = (ErrorResponse::NotAcceptable(""), RejectReason::BadMedia);
+
+/// Returns whether the switch itself responds to a request.
+pub(super) fn is_ours(record: &CallRecord, from: LegId, request: &Message) -> bool {
+    matches!(request.method(), Method::Invite | Method::Update | Method::Info)
+        && record.program.is_some()
+        && record.vacant_end().is_some()
+        && record.leg(from).is_some_and(|leg| leg.state == LegState::Connected)
+}
+
+/// Responds to a request, or proposes its effect. The request then returns with the commit.
+///
+/// # Errors
+/// Returns the response if the request is rejected.
+pub(super) fn on_request(
+    cx: &mut Scope<'_>,
+    from: LegId,
+    request: &ReceivedRequest,
+) -> Result<(), Rejection> {
+    let (record, message) = (cx.record, &request.message);
+    let (leg, dialog) = record.leg(from).zip(record.dialog(from)).ok_or(NO_DIALOG)?;
+    let (cseq, is_invite) = (message.cseq().number, *message.method() == Method::Invite);
+    if reply::has_bad_extension(message) {
+        return Err((ErrorResponse::BadExtension, RejectReason::BadExtension));
+    }
+    if *message.method() == Method::Info {
+        cx.reply_ok(request);
+        return Ok(());
+    }
+    if !is_invite && cseq > 0 && cseq == dialog.remote_cseq {
+        confirm_update(cx, from, request);
+        return Ok(());
+    }
+    let offer = Sdp::in_message(message.bytes());
+    let sdp =
+        if is_invite || !offer.is_empty() { next_sdp(cx, leg, &offer)? } else { Bytes::new() };
+    if !cx.may_change(from) {
+        return Err(TOO_MANY);
+    }
+    let (exchange, response) =
+        (Exchange::local(from, cseq), success(message, &sdp).ok_or(NO_DIALOG)?);
+    let ([target, _], session_by) = relay::refreshed(cx, exchange, request, &response);
+    let targets = [target, None];
+    let change = if is_invite {
+        let reinvite =
+            Reinviting { exchange, flow: request.flow, request: message.bytes().clone() };
+        let response = response.bytes().clone();
+        let change = Reinvited { reinvite, status: 200, response, targets, session_by };
+        CallChange::Reinvited(Box::new(change))
+    } else {
+        CallChange::Updated(Box::new(Updated { exchange, targets, sdp: [offer, sdp], session_by }))
+    };
+    cx.propose(change, Some(CallEvent::Request(from, request.clone())));
+    Ok(())
+}
+
+/// Sends the 2xx to a committed UPDATE. It follows from the record, so any owner can repeat it.
+pub(super) fn confirm_update(cx: &mut Scope<'_>, from: LegId, request: &ReceivedRequest) {
+    let leg = cx.record.leg(from).filter(|_| !Sdp::in_message(request.message.bytes()).is_empty());
+    let content = success(&request.message, leg.map_or(&[], |leg| &leg.sdp.local));
+    if let Some(bytes) = content.and_then(|it| relay::compose_response(cx, from, request, &it)) {
+        cx.out.reply(request, 200, bytes);
+    }
+}
+
+/// Returns our answer to an offer, or our own offer if that is empty.
+fn next_sdp(cx: &Scope<'_>, leg: &LegRecord, offer: &[u8]) -> Result<Bytes, Rejection> {
+    let (record, local) = (cx.record, &leg.sdp.local);
+    if leg.offer().is_some() {
+        return Err(GLARE);
+    }
+    let served = cx.state(leg.id).and_then(|it| it.served(Served::Reinvite));
+    if reinvite::has_late_offer(cx) || served.is_some_and(|it| it.is_pending()) {
+        return Err(OVERLAPPING);
+    }
+    // The relay fits its own description to the offer, so that may change even if ours does not.
+    if record.media.is_some() {
+        return Ok(Sdp::next_version(&record.sdp_to_send(local)));
+    }
+    let sdp = if offer.is_empty() { Some(local.clone()) } else { leg.sdp.answering(offer) };
+    Ok(leg.sdp.continued(&record.sdp_to_send(&sdp.ok_or(NOT_ACCEPTABLE)?)))
+}
+
+/// Builds the 2xx that stands for the missing party's. Its Contact is replaced when it is sent.
+fn success(request: &Message, sdp: &[u8]) -> Option<Message> {
+    let builder =
+        Builder::response_to(request, 200, "").header(HeaderName::Contact, "<sip:vacant.invalid>");
+    let bytes = match sdp {
+        [] => builder.finish(),
+        _ => builder.header(HeaderName::ContentType, "application/sdp").body(sdp),
+    };
+    Message::parse(bytes).ok()
+}
