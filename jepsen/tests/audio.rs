@@ -3,6 +3,7 @@
 //! The tests need an idle machine, and must run one at a time because they share the namespaces' names.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(clippy::print_stdout, reason = "make chaos shows the measured gaps")]
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -176,6 +176,11 @@ impl Run<'_> {
         }
         resources(&mut self.world, "after").await;
         final_states(&self.world, SAME_LIMIT).await.context("cannot read the final state")?;
+        self.record_workload().await
+    }
+
+    /// Records the ledgers, and the final state that only some workloads have.
+    async fn record_workload(&self) -> anyhow::Result<()> {
         if self.plan.workload == Workload::Balance {
             final_balances(&self.world).await.context("cannot read the final balance")?;
         }

@@ -70,10 +70,7 @@ pub(super) async fn check(
     }
     let route = request.extensions().get::<MatchedPath>().cloned();
     let route = route.as_ref().map(MatchedPath::as_str);
-    let right = route.map(|route| match audience::is_twilio(route) {
-        true => account::right(request.method(), route),
-        false => Right::of(request.method(), route),
-    });
+    let right = route.map(|route| right_of(request.method(), route));
     let is_change = right.is_some_and(|it| matches!(it.audit, AuditRule::Change | AuditRule::Cdr));
     let caller = match credential(&options, &request) {
         Ok(credential) => identify((api, &accounts), credential, is_change).await,
@@ -123,9 +120,18 @@ pub(super) async fn check(
         let _slot = slot;
         audit::run(&api, (caller, right.audit), request, next).await
     });
-    if is_import {
-        return work.await;
+    if is_import { work.await } else { detached(work).await }
+}
+
+fn right_of(method: &axum::http::Method, route: &str) -> Right {
+    if audience::is_twilio(route) {
+        account::right(method, route)
+    } else {
+        Right::of(method, route)
     }
+}
+
+async fn detached(work: impl Future<Output = Response> + Send + 'static) -> Response {
     // The request runs to its end even if the client disconnects. Otherwise a client could free its
     // slot while a scan continues, or keep the result of a change out of the audit log.
     let response = TaskTracker::new().spawn(work.in_current_span()).await;

@@ -97,6 +97,7 @@ pub struct SharedConfig {
     pub webhooks: Vec<webhook::WebhookConfig>,
 }
 
+#[expect(clippy::too_many_lines, reason = "it declares the sections of the document")]
 pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let (trunk_names, group_names) = (root.names("trunk"), root.names("trunk_group"));
     let (deck_names, applications) = (root.names("deck"), root.names("application"));

@@ -230,6 +230,7 @@ fn is_awaited(record: &CallRecord, change: &ScriptChange) -> bool {
 }
 
 /// Returns the part of a command that exceeds a limit or refers to nothing.
+#[expect(clippy::too_many_lines, reason = "it is one exhaustive match over the changes")]
 fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static str> {
     let size =
         |bytes: &[u8]| (bytes.len() > limits::MAX_MESSAGE_BYTES).then_some("size of a message");

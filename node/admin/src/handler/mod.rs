@@ -99,6 +99,7 @@ pub(super) fn local_endpoints() -> OpenApiRouter<AdminOptions> {
 
 /// Returns the endpoints that read or change replicated state. They are linearizable unless a GET
 /// opts out ([`crate::consistency`]).
+#[expect(clippy::too_many_lines, reason = "it is a list with one line per path")]
 pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
     OpenApiRouter::default()
         .routes(routes!(calls::list, call_control::create))

@@ -231,31 +231,9 @@ impl<'r> Router<'r> {
         {
             self.by_trunks(now, request, &caller, &mut numbers)?
         } else {
-            let (env, registrar) = (self.env, self.registrar);
-            let callee = Callee { env, registrar, call: &numbers.screened, uri: dialled };
-            match callee.locate(now) {
-                LocatedUri::Foreign => self.by_trunks(now, request, &caller, &mut numbers)?,
-                LocatedUri::Targets(_) if !callee.is_reached_from(&caller.trunk) => {
-                    return Err(TRANSIT);
-                }
-                LocatedUri::Targets(targets) => {
-                    let targets = Some(secured(dialled, targets)).filter(|it| !it.is_empty());
-                    one_by_one_if_reliable(&request.message, targets.ok_or(NOT_SECURE)?)
-                }
-                // Not a user, but a phone number dialed at one of our domains.
-                LocatedUri::Unknown if is_number(dialled) && numbers.screened.user().is_none() => {
-                    self.by_trunks(now, request, &caller, &mut numbers)?
-                }
-                LocatedUri::Unknown => {
-                    return Err(Unroutable::NoUser((
-                        ErrorResponse::NotFound,
-                        RejectReason::UnknownUser,
-                    )));
-                }
-                LocatedUri::Absent => {
-                    return Err(Unroutable::NoUser((ErrorResponse::Absent, RejectReason::Absent)));
-                }
-                LocatedUri::Unreadable => return Err(Unroutable::Dropped(DropReason::Unreadable)),
+            match self.by_location(now, &request.message, (&caller, &numbers), dialled)? {
+                Some(targets) => targets,
+                None => self.by_trunks(now, request, &caller, &mut numbers)?,
             }
         };
         for target in &mut targets {
@@ -269,6 +247,35 @@ impl<'r> Router<'r> {
             is_on_behalf: false,
             numbers,
         })
+    }
+
+    /// Returns the devices of the user that `uri` leads to, or `None` if it is routed to trunks.
+    fn by_location(
+        &self,
+        now: Millis,
+        request: &Message,
+        (caller, numbers): (&Caller, &CallNumbers),
+        uri: &str,
+    ) -> Result<Option<Vec<Target>>, Unroutable> {
+        let (env, registrar) = (self.env, self.registrar);
+        let callee = Callee { env, registrar, call: &numbers.screened, uri };
+        match callee.locate(now) {
+            LocatedUri::Foreign => Ok(None),
+            LocatedUri::Targets(_) if !callee.is_reached_from(&caller.trunk) => Err(TRANSIT),
+            LocatedUri::Targets(targets) => {
+                let targets = Some(secured(uri, targets)).filter(|it| !it.is_empty());
+                Ok(Some(one_by_one_if_reliable(request, targets.ok_or(NOT_SECURE)?)))
+            }
+            // Not a user, but a phone number dialed at one of our domains.
+            LocatedUri::Unknown if is_number(uri) && numbers.screened.user().is_none() => Ok(None),
+            LocatedUri::Unknown => {
+                Err(Unroutable::NoUser((ErrorResponse::NotFound, RejectReason::UnknownUser)))
+            }
+            LocatedUri::Absent => {
+                Err(Unroutable::NoUser((ErrorResponse::Absent, RejectReason::Absent)))
+            }
+            LocatedUri::Unreadable => Err(Unroutable::Dropped(DropReason::Unreadable)),
+        }
     }
 
     /// Resolves the caller against the active configuration. Returns `None` if the trunk has been

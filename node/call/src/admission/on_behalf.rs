@@ -78,9 +78,7 @@ impl OnBehalf<'_, '_> {
         let uri = Address::parse(refer_to).ok().and_then(|it| Uri::parse(it.uri).ok());
         let uri = uri.filter(|uri| uri.param("method").is_none_or(|it| it == "INVITE"));
         let mut uri = as_request_uri(uri.ok_or(denied("Refer-To does not ask for a call"))?.raw);
-        let is_declined =
-            |value: &[u8]| value.trim_ascii().to_ascii_lowercase().starts_with(b"false");
-        let is_subscribed = !refer.header_named("Refer-Sub").is_some_and(is_declined);
+        let is_subscribed = is_subscribed(refer);
         let refer = Some(Refer { cseq: refer.cseq().number, is_subscribed });
 
         let mut named = NamedDialogs::default();
@@ -409,6 +407,12 @@ impl OnBehalf<'_, '_> {
         let (invite, targets, answer_by) = (admit.invite, admit.targets, admit.answer_by);
         Ok((Dial { side: Side::Callee, invite, targets, answer_by, transfer: None }, charge))
     }
+}
+
+/// Returns whether the sender of a REFER wants NOTIFYs (RFC 4488).
+fn is_subscribed(refer: &Message) -> bool {
+    let is_false = |value: &[u8]| value.trim_ascii().to_ascii_lowercase().starts_with(b"false");
+    !refer.header_named("Refer-Sub").is_some_and(is_false)
 }
 
 fn denied(text: &str) -> Cause {

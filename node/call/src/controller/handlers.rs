@@ -416,6 +416,7 @@ impl Handlers {
     }
 
     /// Handles an event while no proposal is in flight.
+    #[expect(clippy::too_many_lines, reason = "it is one exhaustive match over the events")]
     pub(super) fn work(&mut self, cx: &mut Scope<'_>, event: CallEvent) {
         match event {
             CallEvent::Request(leg, request) => self.work_on_request(cx, leg, request),

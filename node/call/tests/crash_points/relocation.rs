@@ -125,8 +125,9 @@ pub(crate) fn has_settled(world: &World) -> bool {
         let mut dialogs = party.ledger.entries().iter().map(|entry| Dialog { party, entry });
         dialogs.any(|it| it.has_timed_out(UaMethod::Invite))
     });
+    let lacks_audio = is_stuck && world.script().relays;
     world.script().moves == Some(Moves::Always)
-        && !(is_stuck && world.script().relays)
+        && !lacks_audio
         && !world.consensus.cdrs.is_empty()
         && !lacks_sdp_answer(world)
         && (world.takeovers == 0 || entries.all(|it| it.sent(BYE).is_none_or(|at| at > settled_at)))

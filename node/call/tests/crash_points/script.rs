@@ -529,12 +529,12 @@ scripts! {
     // The caller stays when the first callee hangs up, and the action connects the second.
     script_action_dials: connects([0, 2], programmed(
         &[&[Verb::Dial(with_action(dial(&[0])))], &[Verb::Dial(dial(&[1]))]],
-        call(hangs_up(35_000), &[answers_and_hangs_up(3_000), ANSWERS]),
+        call(hangs_up(32_000), &[answers_and_hangs_up(3_000), ANSWERS]),
     )),
     script_holds_alone: connects([0, 2], programmed(
         &[&[
             Verb::Dial(dial(&[0])),
-            Verb::Pause(Duration::from_secs(30)),
+            Verb::Pause(Duration::from_secs(25)),
             Verb::Dial(dial(&[1])),
         ]],
         call(
@@ -547,7 +547,7 @@ scripts! {
             Verb::Dial(DialVerb { time_limit: Some(Duration::from_secs(3)), ..dial(&[0]) }),
             Verb::Dial(dial(&[1])),
         ]],
-        call(hangs_up(35_000), &[ANSWERS, ANSWERS]),
+        call(hangs_up(32_000), &[ANSWERS, ANSWERS]),
     )),
     // The caller cancels while the first party is being given up.
     race_script_cancel_timeout: race(dials(
@@ -609,12 +609,12 @@ scripts! {
     hold_and_resume: connects([0, 1], ordered(
         &[orders::HOLD, orders::RESUME],
         orders::Effect::Resumed,
-        call(hangs_up(35_000), &[ANSWERS]),
+        call(hangs_up(32_000), &[ANSWERS]),
     )),
     hold_outlasts_reinvite: connects([0, 1], ordered(
         &[orders::HOLD],
         orders::Effect::Held,
-        call(sends(&[PlannedRequest { after_ms: 22_000, ..HOLD }], 35_000), &[ANSWERS]),
+        call(sends(&[PlannedRequest { after_ms: 22_000, ..HOLD }], 32_000), &[ANSWERS]),
     )),
     // A digit is lost if its owner crashes between the commit and the INFO.
     race_digits: race(ordered(&[orders::DIGITS], orders::Effect::Dialed, call(hangs_up(25_000), &[ANSWERS]))),

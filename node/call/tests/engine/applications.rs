@@ -465,7 +465,7 @@ fn the_switch_answers_the_reinvite_of_an_anchor_that_is_alone() {
     assert_eq!(held.message().contact_uri(), ok.contact_uri());
 
     take_over(&mut world);
-    world.pass(600);
+    world.pass(400);
     assert_eq!(world.expect_sent("200 INVITE > caller"), held);
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
     reply(&mut world, &action, Ok(vec![Verb::Dial(dial(&[CAROL]))]));

@@ -60,7 +60,7 @@ fn listening() -> Cluster {
 
 fn early() -> CallChange {
     let (response, ringing) = (Bytes::new(), Bytes::from_static(b"SIP/2.0 180 Ringing"));
-    CallChange::Early(Early { attempt: 0, status: 180, response, rseq: None, ringing }.into())
+    CallChange::Early(Early { attempt: 0, status: 180, response, rseq: None, ringing })
 }
 
 fn order(id: u64, order: Order) -> CallChange {
