@@ -6,7 +6,7 @@ use holdline_limit::LimitState;
 use holdline_model::limit::LimitRejection;
 use holdline_model::program::Verb;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, CdrId, Controller, End, EndReason, LegId, LegRecord,
+    CallChange, CallCommand, CallRecord, CdrId, Controller, Dial, End, EndReason, LegId, LegRecord,
     NodeId, Phase, Rejection, Reply, ScriptChange, ScriptStep, SlotRecord, limits, mutant,
 };
 
@@ -183,7 +183,7 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         CallChange::Dial(dial) if dial.is_scripted() => {
             record.is_routing() && record.scripted_side() == Some(dial.side)
         }
-        CallChange::Dial(_) => may_replace,
+        CallChange::Dial(dial) => may_replace && is_permitted(record, dial),
         CallChange::Script(change) => is_awaited(record, change),
         CallChange::Attempt(_) | CallChange::Early(_) | CallChange::BranchFailed(_) => {
             has_targets_ringing
@@ -216,6 +216,14 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         | CallChange::Reserve
         | CallChange::Media => is_active,
     }
+}
+
+/// Returns `false` if a tenant's order is to replace an end that it may not replace.
+fn is_permitted(record: &CallRecord, dial: &Dial) -> bool {
+    let charge = dial.transfer.as_ref().and_then(|it| it.charge.as_ref());
+    charge.is_none_or(|it| {
+        it.order.is_none() || record.admission.may_order_transfer(&it.tenant, dial.side)
+    })
 }
 
 /// Returns whether the call's script waits for a change.

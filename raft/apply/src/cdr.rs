@@ -5,8 +5,9 @@ use holdline_model::balance::Reservation;
 use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, CdrProgram,
-    ChargedParty, Disposition, EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan, Rating,
-    RouteDecision, ScriptChange, Side, SlotRecord, Target, TransferKind, TrunkAttempt, limits,
+    ChargedParty, Dismissal, Disposition, EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan,
+    Rating, RouteDecision, ScriptChange, Side, SlotRecord, Target, TransferKind, TrunkAttempt,
+    limits,
 };
 
 use crate::LogPosition;
@@ -95,6 +96,11 @@ pub(crate) fn compose(
     let admission = &record.admission;
     // Of several branches, the one that answered too late is the one that a carrier bills.
     let late = ending.late.filter(|_| record.answer.is_none() && record.charged().is_empty());
+    let (late, most_ms) = match record.dismissal() {
+        Some(Dismissal::AnsweredLate(leg)) => (Some(leg), 0),
+        Some(Dismissal::After(ms)) => (None, ms),
+        None => (late, u64::MAX),
+    };
     let callee = late.or(record.billed_callee());
     // The caller may have transferred the call since. A call that the switch originated has no
     // inbound leg.
@@ -143,7 +149,13 @@ pub(crate) fn compose(
         },
         rating: Rating {
             is_ack_missing: ending.is_ack_missing,
-            ..rating(record, (callee, late.is_some()), decision, duration_ms, ending.by)
+            ..rating(
+                record,
+                (callee, late.is_some()),
+                decision,
+                duration_ms.min(most_ms),
+                ending.by,
+            )
         },
     }
 }
@@ -303,7 +315,8 @@ fn of_party(
 }
 
 /// Rates a call to `callee`. If that answered too late, the carrier bills its first increment. The
-/// tenant pays for it only if the caller gave up, which a caller can time on purpose.
+/// tenant pays for it unless the switch gave up an ordinary call by itself: a caller, an API client, a
+/// script and a transferor can all time that on purpose.
 fn rating(
     record: &CallRecord,
     (callee, is_answered_late): (Option<LegId>, bool),
@@ -319,8 +332,11 @@ fn rating(
     if !is_answered_late {
         return Rating::new(decision, cost_rate, duration_ms);
     }
-    let Rating { billed_seconds, price, .. } =
-        Rating::new(decision, None, u64::from(by == HangupBy::Caller));
+    let party = callee.and_then(|leg| record.charged_party(leg));
+    let is_paid = matches!(by, HangupBy::Caller | HangupBy::Admin)
+        || record.program.is_some()
+        || party.is_some_and(|it| it.charge.kind != TransferKind::Forward);
+    let Rating { billed_seconds, price, .. } = Rating::new(decision, None, u64::from(is_paid));
     Rating { billed_seconds, price, is_answered_late, ..Rating::new(None, cost_rate, 1) }
 }
 

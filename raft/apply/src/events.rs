@@ -115,12 +115,14 @@ impl<'a> Events<'a> {
         }
         let own = outcome.price.filter(|_| record.admission.tenant == *tenant_of(record));
         let total = own.into_iter().chain(parties).reduce(|a, b| (a.0 + b.0, a.1.or(b.1)));
+        let concealed = record.program.as_ref().and_then(|it| it.concealed_failure(&outcome.cause));
+        let cause = concealed.unwrap_or(&outcome.cause);
         let end = CallEnd {
             duration_ms: outcome.duration_ms,
             price: total.map(|(price, _)| price),
             currency: total.and_then(|(_, currency)| currency),
             sip_status: outcome.cause.status,
-            cause: EndReason::fixed_text(&outcome.cause.text),
+            cause: EndReason::fixed_text(&cause.text),
         };
         let event = body(record, CallEventKind::Completed);
         self.of_call(

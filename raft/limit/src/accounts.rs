@@ -152,8 +152,10 @@ impl Accounts {
         let (utc, mut reservations) = (record.admission.utc_offset.to_utc(at), Vec::new());
         for payer in record.payers() {
             let held = record.reservation(payer.party);
-            let is_current =
-                |it: &&Reservation| payer.answered_at.is_none() || (it.until.is_some() && !renews);
+            let is_current = |it: &&Reservation| match payer.final_ms {
+                Some(ms) => it.until.is_none() && it.amount == payer.rate.charge(ms),
+                None => payer.answered_at.is_none() || (it.until.is_some() && !renews),
+            };
             if let Some(held) = held.filter(is_current) {
                 reservations.push(held.clone());
             } else if held.is_some() || self.is_limited(payer.tenant) {
@@ -222,7 +224,13 @@ fn reserve(
         left += account.reserved;
     }
     account.reservations = account.reservations.saturating_add(1);
-    let rate = payer.rate;
+    let (rate, party) = (payer.rate, payer.party);
+    if let Some(paid_ms) = payer.final_ms {
+        // The price is known, and is held until the end of the call writes its CDR.
+        let amount = rate.charge(paid_ms).min(left.max(held.map_or(Money::ZERO, |it| it.amount)));
+        account.reserved += amount;
+        return Some(Reservation { party, amount, paid_ms, until: None, exhausted: None });
+    }
     let (needed_ms, wanted_ms) = payer.answered_at.map_or((1, 1), |answered| {
         let elapsed_ms = at.since(answered);
         (elapsed_ms.saturating_add(RENEW_AHEAD_MS + 1), elapsed_ms.saturating_add(HORIZON_MS))
@@ -243,7 +251,7 @@ fn reserve(
     let amount = rate.charge(paid_ms);
     account.reserved += amount;
     let until = payer.answered_at.map(|answered| answered.plus_ms(paid_ms));
-    Some(Reservation { party: payer.party, amount, paid_ms, until, exhausted })
+    Some(Reservation { party, amount, paid_ms, until, exhausted })
 }
 
 /// Returns the longest duration up to `most_ms` that costs at most `budget`.

@@ -48,6 +48,8 @@ pub struct ActiveCall {
     pub has_callback: bool,
     pub(crate) payer: Payer,
     pub(crate) answered_at: Option<Millis>,
+    /// The time that is rated, in milliseconds, if that no longer grows.
+    pub(crate) final_ms: Option<u64>,
 }
 
 impl ActiveCall {
@@ -74,6 +76,7 @@ impl ActiveCall {
             has_callback: record.program.as_ref().is_some_and(|it| it.callback.is_some()),
             payer: Payer::of_record(record),
             answered_at: record.answer.as_ref().map(|answer| answer.at),
+            final_ms: record.dismissal().map(holdline_model::Dismissal::rated_ms),
         }
     }
 
@@ -96,6 +99,7 @@ impl ActiveCall {
             attempts: TrunkAttempts::default(),
             payer: Payer::of_party(record, party),
             answered_at: party.answer.map(|(_, at)| at),
+            final_ms: None,
         }
     }
 

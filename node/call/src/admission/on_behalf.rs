@@ -18,6 +18,7 @@ use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust};
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest, Uri};
 
 use super::numbers::holder;
+use super::programmed::Parties;
 use super::redirect::contacts;
 use super::transfer::{authorized, replaced, uri_of};
 use super::{Caller, IdentifiedCall, NamedDialogs, Router, synthetic_invite};
@@ -78,8 +79,7 @@ impl OnBehalf<'_, '_> {
         let uri = Address::parse(refer_to).ok().and_then(|it| Uri::parse(it.uri).ok());
         let uri = uri.filter(|uri| uri.param("method").is_none_or(|it| it == "INVITE"));
         let mut uri = as_request_uri(uri.ok_or(denied("Refer-To does not ask for a call"))?.raw);
-        let is_subscribed = is_subscribed(refer);
-        let refer = Some(Refer { cseq: refer.cseq().number, is_subscribed });
+        let refer = Some(Refer { cseq: refer.cseq().number, is_subscribed: is_subscribed(refer) });
 
         let mut named = NamedDialogs::default();
         let value = replaces::replaces_in(refer_to);
@@ -117,7 +117,8 @@ impl OnBehalf<'_, '_> {
         }
 
         let is_attended = named.target.is_some() || !named.fields.is_empty();
-        let (hop, (from, is_private)) = (hop(record, leg, "deflection"), shown(record, stays));
+        let (hop, (from, is_private)) =
+            (hop(record, leg, "deflection"), self.shown(now, record, stays));
         let headers = [
             (!hop.is_private).then(|| ("Referred-By", format!("<{}>", hop.uri))),
             is_private.then(|| ("Privacy", "id".to_owned())),
@@ -146,6 +147,15 @@ impl OnBehalf<'_, '_> {
         let (mut dial, charge) = self.plan(now, record, &payer, order, &diversion)?;
         dial.transfer = Some(Box::new(Transfer { leg, refer, charge: Some(charge) }));
         Ok(Dial { side, ..dial })
+    }
+
+    /// Like [`shown`], but screens a party that an application or an API request may have named.
+    fn shown(&mut self, now: Millis, record: &CallRecord, leg: LegId) -> (String, bool) {
+        let is_ordered = record.charged_party(leg).is_some_and(|it| it.charge.order.is_some());
+        match is_ordered || record.program.is_some() {
+            true => Parties(self.0).present(now, record, leg),
+            false => shown(record, leg),
+        }
     }
 
     /// Plans a link to the end `far` of another call, unless that peer is known to support Replaces.

@@ -62,7 +62,7 @@ impl Router<'_> {
     ) -> Result<(Admit, Message), CallError> {
         check_headers(&call.headers).map_err(CallError::Unroutable)?;
         let flow = Flow::udp(local, local);
-        let from = Parties(self).caller_id(now, (&call.tenant, flow), &call.from, false)?;
+        let from = Parties(self).caller_id(now, (&call.tenant, flow), &call.from)?;
         let program = Program {
             tenant: call.tenant.clone(),
             origin: Origin::Api,

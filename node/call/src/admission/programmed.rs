@@ -3,15 +3,16 @@
 //! Invariant: such a party is a user, a trunk of the tenant, or a number that the routes lead to. It
 //! is never an arbitrary address.
 //!
-//! Invariant: it is shown a caller ID that the tenant owns, or one of the call's own parties.
+//! Invariant: it is shown a caller ID that the tenant owns, or a party that is in the call.
+//! A tenant can make its own trunks and users answer for any number, so those are screened.
 
 use std::time::Duration;
 
 use holdline_leg::header_policy::is_named;
 use holdline_model::program::{CallError, Destination, Origin, Verb};
 use holdline_model::{
-    Admit, CallId, CallRecord, Cause, Dial, Epoch, Flow, LegId, Millis, Name, Phase, Side, Step,
-    Target, Transfer, TransferKind,
+    Admit, CallId, CallRecord, Cause, Dial, Epoch, Flow, LegId, LegState, Millis, Name, Phase,
+    Side, Step, Target, Transfer, TransferKind,
 };
 use holdline_registrar::Registrar;
 use holdline_routing::{Routing, RuleStage, Steps, is_number};
@@ -22,10 +23,13 @@ use super::transfer::uri_of;
 use super::{Caller, NamedDialogs, Router, application, synthetic_invite};
 use crate::controller::Outbox;
 use crate::diversion::{DIVERSION, Hop};
-use crate::{USERS, caller_id};
+use crate::{USERS, caller_id, link};
 
 /// How many parties of a new call's verbs are planned in advance. Each may cost a signature.
 const MAX_CHECKED: usize = 16;
+
+/// A user whose name has more digits could pass for a public number.
+const MAX_EXTENSION_DIGITS: usize = 5;
 
 /// The URI in an INVITE of which only the absence of other headers matters.
 const BLANK: &str = "sip:blank.invalid";
@@ -91,8 +95,9 @@ impl Parties<'_, '_> {
         // The tenant's CDR shows this flow, so it must not have a carrier's address.
         let flow = Flow::new(near.transport, near.local, near.local);
         let (uri, trunk) = self.resolve((tenant, flow), to)?;
-        let stays = record.end_leg(side.other()).unwrap_or(LegId::Inbound);
-        let identity = match self.own_caller_id(now, (record, flow), order)? {
+        let anchor = if record.is_placed() { LegId::Outbound(0) } else { LegId::Inbound };
+        let stays = record.end_leg(side.other()).unwrap_or(anchor);
+        let identity = match self.own_caller_id(now, (record, flow, stays), order)? {
             Some(calling) => {
                 let from = format!("<{calling}>");
                 Identity { from, calling, is_private: false, diversion: None, is_relayed: false }
@@ -147,7 +152,7 @@ impl Parties<'_, '_> {
     fn own_caller_id(
         &self,
         now: Millis,
-        (record, flow): (&CallRecord, Flow),
+        (record, flow, stays): (&CallRecord, Flow, LegId),
         PartyOrder { tenant, caller_id, .. }: PartyOrder<'_>,
     ) -> Result<Option<String>, CallError> {
         let program = record.program.as_deref().filter(|it| it.tenant == *tenant);
@@ -158,8 +163,72 @@ impl Parties<'_, '_> {
         };
         let Some(text) = text else { return Ok(None) };
         let party = text.parse().map_err(|_| not_owned(tenant, text))?;
-        let is_of_call = program.is_some_and(|it| text == it.from || text == it.to);
-        self.caller_id(now, (tenant, flow), &party, is_of_call).map(Some)
+        let is_staying = || {
+            (text == Routing::number(uri_of(record, stays))
+                || program.is_some_and(|it| text == it.to))
+                && self.callee(now, record, stays).is_some()
+        };
+        match self.caller_id(now, (tenant, flow), &party) {
+            Err(_) if caller_id.is_some() && is_staying() => Ok(None),
+            owned => owned.map(Some),
+        }
+    }
+
+    /// Returns the From that presents the peer of an outbound leg, or `None` if that has not answered
+    /// or fails its screening.
+    fn callee(&self, now: Millis, record: &CallRecord, leg: LegId) -> Option<String> {
+        // The verbs of an API call are checked in advance, but run only after the answer.
+        let has_answered = (record.is_placed() && record.phase == Phase::Inviting)
+            || record.leg(leg).is_some_and(|it| it.state == LegState::Connected);
+        let target = record.target(leg).filter(|_| has_answered)?;
+        let tenant =
+            record.charged_party(leg).map_or(&record.admission.tenant, |it| &it.charge.tenant);
+        let is_own = |it: &&Target| match (&it.user, self.0.env.routing.trunk(&it.trunk)) {
+            (Some(user), _) => {
+                self.0.registrar.tenant_of(&format!("sip:{user}")).is_none_or(|it| it == *tenant)
+            }
+            (None, trunk) => trunk.is_none_or(|it| it.tenant == *tenant),
+        };
+        // A redirect can lead to a party that does not have the dialed number.
+        let earlier =
+            record.targets.iter().filter(|it| target.redirects > 0 && it.party == target.party);
+        let own = [target].into_iter().chain(earlier).find(is_own);
+        let Some(own) = own.filter(|_| !link::is_link(target)) else {
+            return Some(shown(record, leg).0);
+        };
+        let uri = uri_of(record, leg);
+        let is_plausible = match own.user {
+            Some(_) => self.owns(tenant, uri),
+            None => !self.is_foreign(tenant, uri),
+        };
+        let caller = Caller { tenant: tenant.clone(), trunk: own.trunk.clone() };
+        let screened = self.screened(now, (&caller, record.admission.flow), uri);
+        screened.filter(|_| is_plausible).map(|uri| format!("<{uri}>"))
+    }
+
+    /// Returns the From that presents the peer of a leg, and whether it has requested privacy. The
+    /// call's own caller stands in for a peer that may not be presented.
+    pub(super) fn present(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        leg: LegId,
+    ) -> (String, bool) {
+        if let Some(from) = self.callee(now, record, leg) {
+            self.0.present_end(record, Some(leg));
+            return (from, false);
+        }
+        self.0.present_end(record, Some(LegId::Inbound));
+        let admission = &record.admission;
+        // The stored INVITE has the caller's own request for privacy.
+        if admission.presentation.is_withheld && record.phase != Phase::Inviting {
+            return shown(record, LegId::Inbound);
+        }
+        let blank = synthetic_invite(admission.flow, (BLANK, BLANK), &[], None);
+        let screened = blank.ok().and_then(|it| {
+            application::after_inbound_rules(self.0, now, record, &it.message)?.from
+        });
+        (screened.unwrap_or_else(|| admission.caller_id.clone()), false)
     }
 
     /// Presents the peer of the leg `stays` to the party that takes the end `side`.
@@ -170,21 +239,8 @@ impl Parties<'_, '_> {
         tenant: &Name,
         (side, stays): (Side, LegId),
     ) -> Identity {
-        self.0.present_end(record, Some(stays));
+        let (from, is_private) = self.present(now, record, stays);
         let admission = &record.admission;
-        let (from, is_private) = match stays {
-            // The stored INVITE has the caller's own request for privacy.
-            LegId::Inbound
-                if !admission.presentation.is_withheld || record.phase == Phase::Inviting =>
-            {
-                let blank = synthetic_invite(admission.flow, (BLANK, BLANK), &[], None);
-                let screened = blank.ok().and_then(|it| {
-                    application::after_inbound_rules(self.0, now, record, &it.message)?.from
-                });
-                (screened.unwrap_or_else(|| admission.caller_id.clone()), false)
-            }
-            LegId::Inbound | LegId::Outbound(_) => shown(record, stays),
-        };
         let replaced = if side == Side::Callee { &admission.to } else { &admission.from };
         let is_own_call = admission.tenant == *tenant && admission.demand.foreign_tenant.is_none();
         let (calling, is_diverted) = if self.owns(tenant, replaced) {
@@ -327,14 +383,12 @@ impl Parties<'_, '_> {
         }
     }
 
-    /// Returns the URI of a caller ID after screening. The tenant must own it, unless it is a party of
-    /// the call.
+    /// Returns the URI of a caller ID after screening. The tenant must own it.
     pub(super) fn caller_id(
         &self,
         now: Millis,
         (tenant, flow): (&Name, Flow),
         from: &Destination,
-        is_of_call: bool,
     ) -> Result<String, CallError> {
         let uri = match from {
             Destination::Number(number) => self.at_ours(flow, number),
@@ -346,31 +400,54 @@ impl Parties<'_, '_> {
             }
             Destination::Sip(uri) => caller_id::without_parameters(uri),
         };
-        if !is_of_call && !self.owns(tenant, &uri) {
+        if !self.owns(tenant, &uri) {
             return Err(not_owned(tenant, &from.to_string()));
         }
-        let (routing, number) = (&self.0.env.routing, Routing::number(&uri));
         let caller = Caller { tenant: tenant.clone(), trunk: USERS.into() };
-        let rules = routing.inbound_rules(USERS, tenant);
-        match rules.calling(RuleStage::Inbound, &number, &caller.origin(now, self.0.env, &number)) {
-            Some(shown) if shown == rules.translated_caller(&number) => Ok(uri),
-            Some(default) => Ok(self.at_ours(flow, &default)),
-            None => Err(CallError::CallerId(format!(
+        self.screened(now, (&caller, flow), &uri).ok_or_else(|| {
+            CallError::CallerId(format!(
                 "tenant \"{tenant}\" may not present the caller ID {from}: add it to the tenant's `inbound.caller_ids`"
-            ))),
-        }
+            ))
+        })
     }
 
-    /// Returns whether a URI names one of the tenant's users, or has one of its numbers.
+    /// Returns the URI that a call from `caller` with this From would present, if it is allowed.
+    fn screened(&self, now: Millis, (caller, flow): (&Caller, Flow), uri: &str) -> Option<String> {
+        let (env, number) = (self.0.env, Routing::number(uri));
+        let rules = env.routing.inbound_rules(&caller.trunk, &caller.tenant);
+        let shown =
+            rules.calling(RuleStage::Inbound, &number, &caller.origin(now, env, &number))?;
+        let is_kept = shown == rules.translated_caller(&number);
+        Some(if is_kept { uri.to_owned() } else { self.at_ours(flow, &shown) })
+    }
+
+    /// Returns whether a URI has one of the tenant's numbers, or names one of its users. A tenant
+    /// chooses the names of its users, so a name that is a public number proves nothing.
     fn owns(&self, tenant: &Name, uri: &str) -> bool {
         let Router { env, registrar, .. } = &*self.0;
         let is_own = |uri: &str| registrar.tenant_of(uri).map(|it| it == *tenant);
-        let (routing, numbers) = (&env.routing, &*env.numbers);
-        is_own(uri).unwrap_or_else(|| {
-            let holder = || routing.user_with_number(tenant, uri, numbers);
-            is_number(uri) && routing.has_number(tenant, &Routing::number(uri), numbers)
-                || holder().is_some_and(|user| is_own(&format!("sip:{user}")) == Some(true))
-        })
+        let (routing, numbers, number) = (&env.routing, &*env.numbers, Routing::number(uri));
+        let is_extension = number.len() <= MAX_EXTENSION_DIGITS && !number.starts_with('+');
+        match is_own(uri) {
+            _ if self.is_foreign(tenant, uri) => false,
+            Some(false) => false,
+            Some(true) if is_extension || !is_number(uri) => true,
+            Some(true) | None => {
+                let holder = || routing.user_with_number(tenant, uri, numbers);
+                is_number(uri) && routing.has_number(tenant, &number, numbers)
+                    || holder().is_some_and(|user| is_own(&format!("sip:{user}")) == Some(true))
+            }
+        }
+    }
+
+    /// Returns whether the number table gives the number in a URI to another tenant.
+    fn is_foreign(&self, tenant: &Name, uri: &str) -> bool {
+        let (env, number) = (self.0.env, Routing::number(uri));
+        let translated = env.routing.inbound_rules(USERS, tenant).translated_caller(&number);
+        // A carrier may read digits without a `+` as E.164.
+        let e164 = format!("+{}", translated.trim_start_matches('+'));
+        let entry = e164.parse().ok().and_then(|it| env.numbers.get(it));
+        entry.is_some_and(|it| it.tenant != tenant.as_str())
     }
 
     /// Returns a URI with this user part at our address, as peers know it.

@@ -118,7 +118,7 @@ impl Interpreter {
                 return skip(cx, &cause);
             }
             Err(CallError::CallerId(text)) => {
-                return skip(cx, &Cause { status: 403, text: text.into() });
+                return skip(cx, &EndReason::CallerIdNotAllowed.cause_with(403, text));
             }
             Err(error) => return skip(cx, &Cause { status: 503, text: error.to_string().into() }),
         };

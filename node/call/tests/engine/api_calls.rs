@@ -9,14 +9,14 @@ use holdline_call::{Event, Input, Originate, TestedCall};
 use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::program::{
     Application, CallError, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT, HttpMethod, Instructions,
-    NewCall, Origin, RequestKey, Verb,
+    NewCall, Order, Origin, RequestKey, Verb,
 };
-use holdline_model::{CallId, Disposition, Flow, LegId, Pricing, TransferKind};
+use holdline_model::{CallId, Disposition, Flow, LegId, Pricing, Side, TransferKind};
 use holdline_routing::{
     ApplicationRoute, Barring, HeaderAction, Route, Routing, Rules, SellTerms, Trunk, TrunksView,
     UnpricedPolicy,
 };
-use holdline_sip::message::Message;
+use holdline_sip::message::{Message, Method};
 
 use super::driver::{self, SLOT, values};
 use super::limits::concurrent_limit;
@@ -434,4 +434,100 @@ fn a_route_test_names_the_application() {
     assert_eq!(found.rejection, None);
     let step = "the call is handed to application \"ivr\" of tenant acme".to_owned();
     assert!(found.steps.contains(&step), "{:?}", found.steps);
+}
+
+/// Numbers that `acme` does not own: one of `beta`, and one that is not in the table.
+const FOREIGN: [&str; 2] = ["+4930800", "+4989123456"];
+
+#[test]
+fn neither_a_user_name_nor_a_list_makes_a_foreign_number_the_tenants_own() {
+    for (name, is_owned) in
+        [(FOREIGN[0], false), (FOREIGN[1], false), ("4930800", false), (OWN, true), ("100", true)]
+    {
+        let mut world = world();
+        world.state.put_user(aor(name), "acme", PASSWORD);
+        let found = outcome(&mut world, &new_call(&format!("user:{name}@example.com"), "+33123"));
+        assert_eq!(found != "caller ID", is_owned, "{name}: {found}");
+    }
+    let mut world = world_of(routing_with(|trunks, _| {
+        trunks[1].policy.inbound.caller_ids = Some(["+4930*"].into_iter().collect());
+    }));
+    assert_eq!(outcome(&mut world, &new_call(FOREIGN[0], "+33123")), "caller ID");
+}
+
+#[test]
+fn a_party_on_the_tenants_own_trunk_does_not_lend_its_number() {
+    for number in FOREIGN {
+        let to = format!("sip:{number}@198.51.100.9");
+        let instructions = Instructions::Verbs(dial("+33123", Some(&to)));
+        let call = NewCall { instructions, ..new_call(OWN, &to) };
+        assert_eq!(outcome(&mut world(), &call), "caller ID", "{number}");
+    }
+}
+
+/// Lets the office call `number`, and redirects the call to `verbs` while it rings at the carrier.
+fn redirected(number: &str, verbs: Vec<Verb>) -> World {
+    let mut world =
+        world_of(routing_with(|trunks, _| trunks[1].policy.transit = vec!["telco".into()]));
+    let sdp = sdp(1);
+    let text = invite(number, "Content-Type: application/sdp\r\n").replace("+4411", "+49307123");
+    let (head, _) = text.split_once("\r\n\r\n").unwrap();
+    let head: Vec<_> = head.lines().filter(|it| !it.starts_with("Content-Length")).collect();
+    let text = format!("{}\r\nContent-Length: {}\r\n\r\n{sdp}", head.join("\r\n"), sdp.len());
+    let inner: &mut driver::World = &mut world;
+    inner.receive(addr(OFFICE), text);
+    let ringing = next_invite(inner);
+    inner.respond(&ringing, 180, "");
+    let instructions = Instructions::Verbs(verbs);
+    give(inner, 1, Order::Redirect { tenant: "acme".into(), dialect: Dialect::Json, instructions });
+    inner.respond(&ringing, 487, "");
+    world
+}
+
+fn next_invite(world: &mut driver::World) -> driver::Sent {
+    let is_invite = |it: &Message| it.is_request() && *it.method() == Method::Invite;
+    world.sent().into_iter().find(|it| is_invite(&it.message())).unwrap()
+}
+
+fn sdp(version: u32) -> String {
+    format!(
+        "v=0\r\no=- 1 {version} IN IP4 203.0.113.1\r\ns=-\r\nc=IN IP4 203.0.113.1\r\nt=0 0\r\n\
+         m=audio 4000 RTP/AVP 0\r\n"
+    )
+}
+
+fn give(world: &mut driver::World, id: u64, order: Order) {
+    world.engine.order(world.now, world.call(), id, order);
+    world.pump();
+}
+
+#[test]
+fn a_number_that_has_not_answered_is_not_presented() {
+    for (caller_id, parties) in [(FOREIGN[1], 0), (OWN, 1)] {
+        let world = redirected(FOREIGN[1], dial("+33123", Some(caller_id)));
+        assert_eq!(world.record().charged().len(), parties, "{caller_id}");
+    }
+}
+
+#[test]
+fn a_transfer_screens_a_party_that_stays_on_the_tenants_own_trunk() {
+    for (to, expected) in [
+        ("sip:+4930800@198.51.100.9", "+49307123"),
+        ("sip:+4989123456@198.51.100.9", "+49307123"),
+        ("sip:+49307555@198.51.100.9", "+49307555"),
+        ("+33456", "+33456"),
+    ] {
+        let world: &mut driver::World = &mut redirected("+33999", dial(to, None));
+        let party = next_invite(world);
+        world.respond(&party, 200, &sdp(1));
+        let mut sent = world.sent().into_iter().map(|it| it.message());
+        let ok = sent.find(|it| it.status() == Some(200)).unwrap();
+        let ack = driver::request_from_caller("ACK", ok.cseq().number, &ok, "");
+        world.receive(addr(OFFICE), ack);
+        world.sent();
+        let (tenant, carol) = ("acme".into(), "+33123".parse().unwrap());
+        give(world, 2, Order::Transfer { tenant, side: Side::Caller, to: carol });
+        let sent = sent_invite(world).unwrap();
+        assert_eq!(Routing::number(sent.from().uri), expected, "{to}");
+    }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::{CallEngine, Event, Input, MediaRelay, TransferOutcome};
+use holdline_kit::money::{cents, priced};
 use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::media::{MediaMode, MediaPolicy};
 use holdline_model::program::{
@@ -22,12 +23,18 @@ const BOB: u16 = 4000;
 const CAROL: u16 = 5000;
 const INACTIVE: &str = "a=inactive\r\n";
 
-fn configure(engine: &mut CallEngine, mode: MediaMode) {
+fn routing_with(mode: MediaMode) -> Routing {
     let mut trunks = routing().trunks().to_vec();
     trunks[0].policy.media = Arc::new(MediaPolicy { mode, ..MediaPolicy::default() });
     trunks[2].policy.inbound.default_caller_id = Some("+1000".into());
     let carol = Route { prefix: "+2".into(), trunks: vec!["carrier-b".into()], ..Route::default() };
-    engine.set_routing(Routing::new(trunks, [routes(), vec![carol]].concat()).unwrap().into());
+    // Carol's second number has a price.
+    let rated = Route { prefix: "+12".into(), ..carol.clone() };
+    Routing::new(trunks, [routes(), vec![carol, rated]].concat()).unwrap()
+}
+
+fn configure(engine: &mut CallEngine, mode: MediaMode) {
+    engine.set_routing(routing_with(mode).into());
     engine.set_media(MediaRelay { keys: Arc::default(), ports: 20_000..=20_015 });
 }
 
@@ -572,4 +579,122 @@ fn place(world: &mut World, verbs: Vec<Verb>) -> Sent {
     world.engine.place(world.now, SLOT, switch(), &call).unwrap();
     world.pump();
     world.expect_sent("INVITE > target0")
+}
+
+/// Returns a world in which every second costs one cent.
+fn with_credit(limit: i128) -> World {
+    let mut world = World::new();
+    world.engine.set_routing(priced(&routing_with(MediaMode::Direct), &["acme"]));
+    world.state.set_credit_limit("acme", cents(limit));
+    world.notify();
+    world
+}
+
+fn call_bob(world: &mut World) -> Sent {
+    world.receive(caller(), invite_to("1", "+1555", &sdp(ALICE, 1, "")));
+    world.expect_sent("INVITE > target0")
+}
+
+/// Lets a party answer Alice, and returns the 200 to her.
+fn connect(world: &mut World, invite: &Sent) -> Message {
+    world.respond(invite, 200, &sdp(BOB, 1, ""));
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    ok
+}
+
+/// Returns the billed seconds of the call's own CDR and of its parties, once all money is settled.
+fn billed(world: &World) -> (u64, Vec<u64>) {
+    let seconds = |is_own: bool| {
+        let cdrs = world.state.cdrs.iter().filter(move |it| it.details.kind.is_none() == is_own);
+        cdrs.map(|it| it.rating.billed_seconds.unwrap())
+    };
+    assert_eq!((world.state.account("acme").reserved, seconds(true).count()), (cents(0), 1));
+    (seconds(true).sum(), seconds(false).collect())
+}
+
+#[test]
+fn no_tenant_can_replace_the_caller_of_another() {
+    let (mut world, _) = call();
+    let to = Destination::Number("+1255".into());
+    let foreign = Order::Transfer { tenant: "beta".into(), side: Side::Caller, to };
+    assert_conflict(order(&mut world, 1, foreign), "another tenant");
+    world.expect([]);
+}
+
+#[test]
+fn a_callee_that_a_redirect_has_hung_up_costs_and_reserves_no_more() {
+    let mut world = with_credit(20);
+    let bob = call_bob(&mut world);
+    let ok = connect(&mut world, &bob);
+    world.pass(2_000);
+    redirect(&mut world);
+    world.pass(30_000);
+    assert_eq!(world.state.account("acme").reserved, cents(2));
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!((billed(&world), world.cdr().duration_ms), ((2, vec![]), 32_000));
+}
+
+#[test]
+fn a_callee_that_a_redirect_has_canceled_costs_only_a_late_answer() {
+    for (status, answer, seconds) in [(487, String::new(), 0), (200, sdp(BOB, 1, ""), 1)] {
+        let mut world = with_credit(10_000);
+        let bob = call_bob(&mut world);
+        world.respond(&bob, 180, "");
+        let carol = DialVerb::to(Destination::Number("+1255".into()));
+        let (tenant, instructions) = ("acme".into(), Instructions::Verbs(vec![Verb::Dial(carol)]));
+        let redirect = Order::Redirect { tenant, dialect: Dialect::Json, instructions };
+        order(&mut world, 1, redirect).unwrap();
+        world.expect_sent("CANCEL > target0");
+        world.respond(&bob, status, &answer);
+        let carol = world.expect_sent("INVITE > target1");
+        let ok = connect(&mut world, &carol);
+        world.pass(5_000);
+        world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+        assert_eq!(billed(&world), (seconds, vec![5]));
+    }
+}
+
+#[test]
+fn a_transfer_stops_billing_the_callee_that_it_replaces() {
+    let mut world = with_credit(10_000);
+    let bob = call_bob(&mut world);
+    let ok = connect(&mut world, &bob);
+    world.pass(2_000);
+    order(&mut world, 1, transfer("+1255")).unwrap();
+    let carol = world.expect_sent("INVITE > target1");
+    let offer = carol_answers(&mut world, &carol);
+    world.respond(&offer, 200, &sdp(ALICE, 2, ""));
+    world.pass(5_000);
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!(billed(&world), (2, vec![5]));
+}
+
+#[test]
+fn a_late_answer_to_an_api_call_is_billed() {
+    for is_hung_up in [true, false] {
+        let mut world = with_credit(10_000);
+        let bob = place(&mut world, Vec::new());
+        world.respond(&bob, 180, "");
+        match is_hung_up {
+            true => world.input(Input::HangUp { call: world.call() }),
+            false => world.pass(10_100),
+        }
+        world.respond(&bob, 200, &sdp(BOB, 1, ""));
+        assert_eq!(billed(&world), (1, vec![]));
+    }
+}
+
+#[test]
+fn a_late_answer_of_a_dialed_party_is_billed() {
+    let mut world = with_credit(10_000);
+    let carol = DialVerb::to(Destination::Number("+1255".into()));
+    let carol = DialVerb { timeout: Duration::from_secs(1), ..carol };
+    let bob = place(&mut world, vec![Verb::Dial(carol)]);
+    world.respond(&bob, 200, &sdp(BOB, 1, ""));
+    let carol = world.expect_sent("INVITE > target1");
+    world.respond(&carol, 180, "");
+    world.pass(1_100);
+    world.respond(&carol, 200, &sdp(CAROL, 1, ""));
+    assert_eq!(billed(&world), (2, vec![1]));
 }

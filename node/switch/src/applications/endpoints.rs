@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use holdline_model::access::{AccessRole, Holder, Usage};
 use holdline_model::{Millis, Name};
 
 use super::Failure;
@@ -18,11 +19,8 @@ pub(super) const MEMORY_MS: u64 = 600_000;
 /// The maximum number of failing endpoints per tenant. The least recent one is forgotten first.
 pub(super) const MAX_FAILING: usize = 256;
 
-/// The maximum number of requests in progress, in total and per tenant. Each takes a thread.
+/// The maximum number of requests in progress. Each takes a thread.
 const MAX_REQUESTS: usize = 1_024;
-pub(super) const MAX_REQUESTS_PER_TENANT: usize = 256;
-/// The part of that quota which only fallbacks may use, so that a hanging endpoint cannot block its own.
-pub(super) const FALLBACK_RESERVE: usize = 64;
 
 /// The endpoint of a request, and on whose behalf it is requested.
 #[derive(Clone, Copy, Debug)]
@@ -34,15 +32,22 @@ pub(super) struct EndpointUse<'a> {
     pub(super) is_fallback: bool,
 }
 
+impl EndpointUse<'_> {
+    /// Fallbacks have a share of their own, so that a hanging endpoint does not block them.
+    fn holder(&self) -> Holder {
+        let name = if self.is_fallback { "fallback" } else { "endpoint" };
+        Holder::token(name, AccessRole::Operator, Some(self.tenant))
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Endpoints {
-    requests: usize,
+    requests: Usage,
     tenants: BTreeMap<Name, TenantEndpoints>,
 }
 
 #[derive(Debug, Default)]
 struct TenantEndpoints {
-    requests: usize,
     /// The endpoints whose last request has failed, by address.
     failing: BTreeMap<String, Breaker>,
 }
@@ -62,19 +67,19 @@ impl Endpoints {
     /// Counts a request as in progress, or returns why it must not be sent.
     pub(super) fn begin(&mut self, now: Millis, to: &EndpointUse<'_>) -> Result<(), Failure> {
         let tenant = self.tenants.entry(to.tenant.clone()).or_default();
-        let quota = MAX_REQUESTS_PER_TENANT - if to.is_fallback { 0 } else { FALLBACK_RESERVE };
         let open = tenant.failing.get_mut(to.address).filter(|it| it.outages >= MIN_FAILURES);
         if open.as_ref().is_some_and(|it| now < it.trial_at) {
             return Err(Failure::BreakerOpen);
         }
-        if self.requests >= MAX_REQUESTS || tenant.requests >= quota {
+        // `Usage` opens half of a pool to tenants, and this pool has no other clients.
+        let holder = to.holder();
+        if self.requests.check(&holder, 2 * MAX_REQUESTS).is_err() {
             return Err(Failure::Overloaded);
         }
         if let Some(breaker) = open {
             breaker.trial_at = now.plus_ms(TRIAL_INTERVAL_MS);
         }
-        self.requests += 1;
-        tenant.requests += 1;
+        self.requests.add(&holder);
         Ok(())
     }
 
@@ -85,9 +90,8 @@ impl Endpoints {
         to: &EndpointUse<'_>,
         failure: Option<&Failure>,
     ) -> bool {
-        let Some(tenant) = self.tenants.get_mut(to.tenant) else { return false };
-        self.requests -= 1;
-        tenant.requests -= 1;
+        self.requests.remove(&to.holder());
+        let tenant = self.tenants.entry(to.tenant.clone()).or_default();
         let before = tenant.failing.remove(to.address).unwrap_or_default();
         let Some(failure) = failure else { return before.failures >= MIN_FAILURES };
         if tenant.failing.len() >= MAX_FAILING {
@@ -112,7 +116,7 @@ impl Endpoints {
     pub(super) fn failing(&mut self, now: Millis) -> BTreeMap<Name, &'static str> {
         self.tenants.retain(|_, tenant| {
             tenant.failing.retain(|_, it| now.since(it.failed_at) < MEMORY_MS);
-            tenant.requests > 0 || !tenant.failing.is_empty()
+            !tenant.failing.is_empty()
         });
         let all = self.tenants.values().flat_map(|tenant| tenant.failing.values());
         let failing = all.filter(|it| it.failures >= MIN_FAILURES);

@@ -155,7 +155,12 @@ fn a_tenant_has_a_bounded_number_of_breakers_and_requests() {
     let to = endpoint(&acme, "0");
     let fallback = EndpointUse { is_fallback: true, ..to };
     let started = [to, fallback].map(|to| (0..1_000).filter(|_| begin(&to).is_ok()).count());
-    assert_eq!(started, [MAX_REQUESTS_PER_TENANT - FALLBACK_RESERVE, FALLBACK_RESERVE]);
+    assert_eq!(started, [205, 137]);
+    for greedy in (0..9).map(|it| Name::from(it.to_string().as_str())) {
+        for is_fallback in [false, true] {
+            while begin(&EndpointUse { is_fallback, ..endpoint(&greedy, "0") }).is_ok() {}
+        }
+    }
     assert_eq!(begin(&endpoint(&other, "0")), Ok(()));
 }
 

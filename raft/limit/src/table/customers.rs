@@ -314,8 +314,8 @@ impl LimitTable {
 
     fn counted_spend(&self, key: &FraudKey, call: &ActiveCall, now: Millis) -> Money {
         let is_reset = self.fraud.get(key).is_some_and(|it| call.started_at < it.resumed_at);
-        match (&call.payer.rate, call.answered_at) {
-            (Some(rate), Some(answered_at)) if !is_reset => rate.charge(now.since(answered_at)),
+        match (&call.payer.rate, call.final_ms.or(call.answered_at.map(|at| now.since(at)))) {
+            (Some(rate), Some(ms)) if !is_reset => rate.charge(ms),
             _ => Money::ZERO,
         }
     }

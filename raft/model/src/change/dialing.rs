@@ -137,6 +137,8 @@ impl CallRecord {
         match self.script().map(|it| it.answer_by).filter(|_| self.phase == Phase::Inviting) {
             Some(answer_by) => {
                 (self.answer_by, *Side::Callee.of_mut(&mut self.ends)) = (answer_by, None);
+                let late = fail.is_answered_late.then_some(LegId::Outbound(fail.attempt));
+                super::transfer::dismiss_callee(self, at, late);
             }
             None => self.invite = Bytes::new(),
         }

@@ -9,7 +9,7 @@ mod transfer;
 
 use bytes::Bytes;
 
-use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Relocation, Sdp};
+use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Relocation, Sdp, Side};
 use crate::{
     CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail, Millis,
     OfferAnswered, Phase, limits,
@@ -39,7 +39,7 @@ impl CallRecord {
             CallChange::Link(link) => self.linked(link, at),
             CallChange::Notify(notice) => self.notifying(*notice),
             CallChange::Notified(status) => self.notified(*status),
-            CallChange::Left(leg) => self.update_leg(*leg, |leg| leg.state = LegState::Closed),
+            CallChange::Left(leg) => transfer::left(self, *leg, at),
             CallChange::Attempt(attempt) => self.attempted(attempt),
             CallChange::Redial(targets) => self.redialed(targets),
             CallChange::Woken(woken) => self.woken(woken),
@@ -63,7 +63,7 @@ impl CallRecord {
                 self.update_leg(it.to, |leg| leg.local_request_sent(it))
             }
             CallChange::Offer(it) => self.update_leg(it.request.to, |leg| leg.offering(it)),
-            CallChange::OfferAnswered(change) => self.offer_answered(change),
+            CallChange::OfferAnswered(change) => self.offer_answered(change, at),
             CallChange::Released => self.released(),
             CallChange::Ordered(order) => self.ordered(order),
             CallChange::DigitSent(info) => self.digit_sent(info.as_ref(), at),
@@ -125,7 +125,7 @@ impl CallRecord {
 
     /// Records the final response to our own re-INVITE, which completes a join if the offer was the
     /// joining leg's.
-    fn offer_answered(&mut self, change: &OfferAnswered) {
+    fn offer_answered(&mut self, change: &OfferAnswered, at: Millis) {
         let accepted = self.leg_mut(change.leg).and_then(|leg| leg.offer_answered(change));
         accepted.iter().for_each(|offer| self.hold_state_accepted(offer));
         let other = self.opposite(change.leg).map(|leg| self.relocation_of(leg));
@@ -143,6 +143,11 @@ impl CallRecord {
             return;
         }
         self.joined(side, &change.sdp);
+        if side == Side::Callee
+            && self.end_leg(side).is_some_and(|leg| transfer::is_ordered(self, leg))
+        {
+            transfer::dismiss_callee(self, at, None);
+        }
         self.transfer_finished(200);
         self.leave_script_if_transferred(side);
         // A session timer was negotiated between the previous ends.

@@ -12,8 +12,8 @@ impl CallRecord {
         ids.insert(0, *id);
         ids.truncate(MAX_ORDER_IDS);
         match order {
-            Order::Hold => self.set_held(true),
-            Order::Resume => self.set_held(false),
+            Order::Hold => set_held(self, true),
+            Order::Resume => set_held(self, false),
             Order::Digits { side, digits } => {
                 let to = self.end_leg(*side);
                 let added = digits.chars().filter_map(|symbol| PendingDigit::new(to?, symbol));
@@ -26,20 +26,6 @@ impl CallRecord {
             // It is committed as the `Dial` of its party.
             Order::Transfer { .. } => {}
         }
-    }
-
-    /// Holds or resumes the call. Repeating an order retries the re-INVITEs that have failed.
-    fn set_held(&mut self, is_held: bool) {
-        let ends = Side::BOTH.into_iter().filter_map(|side| self.connected_end(side));
-        // The timeout of a re-INVITE would end the call.
-        let ends = ends.filter(|leg| leg.relocation != Relocation::Unreachable);
-        let ends = ends.map(|leg| leg.id).collect();
-        let orders = self.orders.get_or_insert_default();
-        if orders.is_held != is_held {
-            (orders.is_held, orders.outdated) = (is_held, ends);
-        }
-        let outdated = self.legs.iter_mut().filter(|leg| orders.outdated.contains(&leg.id));
-        outdated.flat_map(|leg| &mut leg.session).for_each(|session| session.offers = 0);
     }
 
     /// Records that a peer has accepted our offer. It may predate the latest hold or resume.
@@ -75,4 +61,18 @@ impl CallRecord {
             self.update_leg(info.to, |leg| leg.local_request_sent(info));
         }
     }
+}
+
+/// Holds or resumes the call. Repeating an order retries the re-INVITEs that have failed.
+fn set_held(record: &mut CallRecord, is_held: bool) {
+    let ends = Side::BOTH.into_iter().filter_map(|side| record.connected_end(side));
+    // The timeout of a re-INVITE would end the call.
+    let ends = ends.filter(|leg| leg.relocation != Relocation::Unreachable);
+    let ends = ends.map(|leg| leg.id).collect();
+    let orders = record.orders.get_or_insert_default();
+    if orders.is_held != is_held {
+        (orders.is_held, orders.outdated) = (is_held, ends);
+    }
+    let outdated = record.legs.iter_mut().filter(|leg| orders.outdated.contains(&leg.id));
+    outdated.flat_map(|leg| &mut leg.session).for_each(|session| session.offers = 0);
 }

@@ -7,7 +7,7 @@ use crate::command::{CallChange, ScriptChange};
 use crate::record::program::{CallStatus, Dialect, Instructions, Origin, Program};
 use crate::record::{
     CallRecord, Disposition, HangupBy, LegState, PartyFailure, Phase, Script, ScriptEnd,
-    ScriptStep, user_of,
+    ScriptStep, Side, user_of,
 };
 use crate::{Millis, Name};
 
@@ -57,6 +57,9 @@ impl CallRecord {
                 }
                 // The session timer was negotiated with that party.
                 self.answer.iter_mut().for_each(|answer| answer.session_by = None);
+                if self.scripted_side() == Some(Side::Callee) {
+                    super::transfer::dismiss_callee(self, at, None);
+                }
             }
         }
     }

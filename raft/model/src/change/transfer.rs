@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::Millis;
 use crate::record::{
-    CallRecord, ChargedParty, Dial, LegId, LegState, Link, Notice, Phase, Referral, Sdp, Side,
-    Transfer, TransferKind,
+    CallRecord, ChargedParty, Dial, Dismissal, LegId, LegState, Link, Notice, Phase, Referral, Sdp,
+    Side, Transfer, TransferKind,
 };
 
 impl CallRecord {
@@ -131,4 +131,33 @@ impl CallRecord {
     fn referral_mut(&mut self) -> Option<&mut Referral> {
         self.transfers.as_mut()?.referral.as_mut()
     }
+}
+
+/// Stops the meter of the call's own CDR, because the call goes on without its callee. `late` is
+/// the leg that answered after it was canceled.
+pub(super) fn dismiss_callee(record: &mut CallRecord, at: Millis, late: Option<LegId>) {
+    // The callee of a call that was handed to an application is that application, which stays.
+    if record.targets.is_empty() || record.charged_party(LegId::Outbound(0)).is_some() {
+        return;
+    }
+    let connected_ms = record.answer.as_ref().map_or(0, |answer| at.since(answer.at));
+    let late = late.filter(|leg| record.charged_party(*leg).is_none());
+    let dismissal = late.map_or(Dismissal::After(connected_ms), Dismissal::AnsweredLate);
+    record.transfers.get_or_insert_default().dismissal.get_or_insert(dismissal);
+}
+
+/// Records the BYE of a peer that is being replaced, or has been.
+pub(super) fn left(record: &mut CallRecord, leg: LegId, at: Millis) {
+    record.update_leg(leg, |leg| leg.state = LegState::Closed);
+    let is_callee = record.end_leg(Side::Callee) == Some(leg);
+    if is_callee && is_ordered(record, LegId::Outbound(record.attempt)) {
+        dismiss_callee(record, at, None);
+    }
+}
+
+/// Returns whether a leg's party was dialed by an API order, or forwarded to by one that was.
+pub(super) fn is_ordered(record: &CallRecord, leg: LegId) -> bool {
+    let parties = record.charged().iter().rev().skip_while(|party| !party.has(leg));
+    let charge = parties.map(|it| &it.charge).find(|it| it.kind != TransferKind::Forward);
+    charge.is_some_and(|it| it.order.is_some())
 }

@@ -128,6 +128,8 @@ pub struct Payer<'a> {
     pub rate: &'a Rate,
     /// The time from which it pays.
     pub answered_at: Option<Millis>,
+    /// The time that it pays for, in milliseconds, if that no longer grows.
+    pub final_ms: Option<u64>,
 }
 
 impl Rate {
@@ -241,6 +243,7 @@ impl CallRecord {
             tenant: &self.admission.tenant,
             rate,
             answered_at: self.answer.as_ref().map(|answer| answer.at),
+            final_ms: self.dismissal().map(super::Dismissal::rated_ms),
         });
         let parties = self.charged().iter().filter(|it| it.is_active).filter_map(|party| {
             let charge = &party.charge;
@@ -249,6 +252,7 @@ impl CallRecord {
                 tenant: &charge.tenant,
                 rate: charge.sell_rate().filter(|_| !charge.demand.is_emergency)?,
                 answered_at: party.answer.map(|(_, at)| at),
+                final_ms: None,
             })
         });
         own.into_iter().chain(parties).filter(|payer| !payer.rate.is_free())

@@ -156,12 +156,37 @@ impl EndReason {
 
     /// Reduces the text of a cause to our own fixed words, or returns `None` if it is a peer's. A
     /// peer's reason phrase, and the names of rules and limits, may identify a carrier.
+    ///
+    /// What a script has done is kept. A call ends with such a cause only if the script is its own
+    /// tenant's.
     #[must_use]
     pub fn fixed_text(cause: &str) -> Option<String> {
         Self::ALL.iter().find_map(|it| match it.text().split_once('<') {
-            Some((start, _)) => cause.starts_with(start).then(|| format!("{start}(hidden)")),
+            Some((start, _)) => {
+                let detail = it.fixed_detail(cause.strip_prefix(start)?);
+                Some(format!("{start}{}", detail.as_deref().unwrap_or("(hidden)")))
+            }
             None => (it.text() == cause).then(|| cause.to_owned()),
         })
+    }
+
+    /// Returns what a tenant may see of the detail in this reason's placeholder.
+    fn fixed_detail(self, detail: &str) -> Option<String> {
+        if matches!(self, Self::ApplicationFailed) {
+            Some(detail.to_owned())
+        } else if matches!(self, Self::PartyFailed) {
+            detail.parse::<u16>().ok().map(|status| status.to_string())
+        } else if matches!(self, Self::NotConnected) {
+            Some(
+                Self::fixed_text(detail)
+                    .unwrap_or_else(|| "the last party was busy or rejected the call".to_owned()),
+            )
+        } else if matches!(self, Self::NotDialed) {
+            let (party, why) = detail.split_once(": ")?;
+            Some(format!("{party}: {}", Self::fixed_text(why).as_deref().unwrap_or("(hidden)")))
+        } else {
+            None
+        }
     }
 
     /// Returns whether a cause was made of this reason.

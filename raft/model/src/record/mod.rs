@@ -73,7 +73,8 @@ pub use slot::{OwnerSpan, SlotRecord, TransferReason};
 pub use stir::{Attestation, StirResult, Verification};
 pub use terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
 pub use transfer::{
-    Charge, ChargedParty, Link, Notice, Refer, Referral, Transfer, TransferKind, Transfers,
+    Charge, ChargedParty, Dismissal, Link, Notice, Refer, Referral, Transfer, TransferKind,
+    Transfers,
 };
 pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkDirection, TrunkIdentity};
 pub use trunk_registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};

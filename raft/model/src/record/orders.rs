@@ -133,6 +133,11 @@ impl CallRecord {
                 "the instructions are too large: shorten them"
             }
             Order::Redirect { .. } => return Ok(()),
+            Order::Transfer { tenant, side, .. }
+                if !self.admission.may_order_transfer(tenant, *side) =>
+            {
+                "the caller belongs to another tenant, which pays for the call: transfer the callee"
+            }
             _ if self.answer.is_none() => {
                 "the call is not answered yet: wait until its status is in-progress"
             }
@@ -143,7 +148,7 @@ impl CallRecord {
                 "the caller has not acknowledged the answer yet: retry in a second"
             }
             Order::Transfer { .. } if self.is_dialing() => {
-                "the call is already dialing a party: wait until that party answers or fails"
+                "the call is already dialing or connecting a party: wait until that has finished"
             }
             Order::Transfer { .. } if self.connected_ends().is_none() => {
                 "the call has only one party: redirect it to a Dial instead"
@@ -154,21 +159,21 @@ impl CallRecord {
             Order::Digits { .. } if self.is_held_by_order() => {
                 "the call is on hold: resume it before sending digits"
             }
-            Order::Digits { side, digits } => return self.check_digits(*side, digits),
+            Order::Digits { side, digits } => return check_digits(self, *side, digits),
             Order::Hold | Order::Resume | Order::Transfer { .. } => return Ok(()),
         })
     }
+}
 
-    fn check_digits(&self, side: Side, digits: &str) -> Result<(), &'static str> {
-        let Some(leg) = self.connected_end(side) else {
-            return Err("no party is connected at that side: choose the other side, or wait");
-        };
-        if digits.chars().any(|symbol| PendingDigit::new(leg.id, symbol).is_none()) {
-            return Err("a character is not a digit: use 0 to 9, *, #, A to D and w");
-        }
-        if self.pending_digits().count() + digits.len() > MAX_PENDING_DIGITS {
-            return Err("too many digits wait to be sent: send fewer, or retry in a few seconds");
-        }
-        Ok(())
+fn check_digits(record: &CallRecord, side: Side, digits: &str) -> Result<(), &'static str> {
+    let Some(leg) = record.connected_end(side) else {
+        return Err("no party is connected at that side: choose the other side, or wait");
+    };
+    if digits.chars().any(|symbol| PendingDigit::new(leg.id, symbol).is_none()) {
+        return Err("a character is not a digit: use 0 to 9, *, #, A to D and w");
     }
+    if record.pending_digits().count() + digits.len() > MAX_PENDING_DIGITS {
+        return Err("too many digits wait to be sent: send fewer, or retry in a few seconds");
+    }
+    Ok(())
 }

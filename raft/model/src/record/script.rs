@@ -347,6 +347,19 @@ impl Instructions {
 }
 
 impl Program {
+    /// Returns the failure that ended the script, if the call's cause `end` conceals it from a caller of
+    /// another tenant. Only the program's tenant may see it.
+    #[must_use]
+    pub fn concealed_failure(&self, end: &Cause) -> Option<&Cause> {
+        let script = EndReason::ScriptEnded.is_in(end).then_some(&self.script)?;
+        if let ScriptStep::Ending(ScriptEnd::Failed(cause)) = &script.step {
+            return Some(cause);
+        }
+        let is_finished = script.step == ScriptStep::Ending(ScriptEnd::Finished);
+        let cause = script.failure.as_ref().map(|failure| &failure.cause);
+        cause.filter(|cause| is_finished && EndReason::NotDialed.is_in(cause))
+    }
+
     /// Returns the part that exceeds a limit.
     #[must_use]
     pub fn out_of_bounds(&self) -> Option<&'static str> {

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::limit::Demand;
 use crate::record::{
-    CallRecord, Controller, Dialog, LegId, LegRecord, LegState, LocalRequest, Phase, RouteDecision,
-    Side, Target,
+    Admission, CallRecord, Controller, Dialog, LegId, LegRecord, LegState, LocalRequest, Phase,
+    RouteDecision, Side, Target,
 };
 use crate::{Epoch, Millis, Name};
 
@@ -155,6 +155,27 @@ pub struct Link {
     pub answer_by: Millis,
 }
 
+/// The end of the time that a call's own CDR is rated for, because an API order or a script has
+/// removed the callee and kept the call. Each party that follows has its own CDR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Dismissal {
+    /// The callee was connected for this many milliseconds, or 0 if it never answered.
+    After(u64),
+    /// This leg answered after it had been canceled.
+    AnsweredLate(LegId),
+}
+
+impl Dismissal {
+    /// Returns the time that is rated, in milliseconds.
+    #[must_use]
+    pub const fn rated_ms(self) -> u64 {
+        match self {
+            Self::After(ms) => ms,
+            Self::AnsweredLate(_) => 1,
+        }
+    }
+}
+
 /// The state of a call that has been transferred or forwarded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transfers {
@@ -167,6 +188,8 @@ pub struct Transfers {
     pub charged: Vec<ChargedParty>,
     /// The legs of accepted [`Link`]s.
     pub links: Vec<LegId>,
+    /// Set once the call's own CDR is no longer rated by the call's duration.
+    pub dismissal: Option<Dismissal>,
 }
 
 impl ChargedParty {
@@ -181,6 +204,15 @@ impl ChargedParty {
     #[must_use]
     pub fn has(&self, leg: LegId) -> bool {
         matches!(leg, LegId::Outbound(it) if self.tried.contains(&it) || self.retries.contains(&it))
+    }
+}
+
+impl Admission {
+    /// Returns whether a tenant may order an end to be replaced. The caller pays for as long as the
+    /// call lasts, so no other tenant may continue the call without it.
+    #[must_use]
+    pub fn may_order_transfer(&self, tenant: &Name, side: Side) -> bool {
+        side == Side::Callee || *tenant == self.tenant
     }
 }
 
@@ -203,6 +235,12 @@ impl CallRecord {
     pub fn billed_callee(&self) -> Option<LegId> {
         let first = self.transfers.as_ref().and_then(|it| it.first_callee);
         first.or(self.end_leg(Side::Callee)).filter(|leg| self.charged_party(*leg).is_none())
+    }
+
+    /// Returns how the callee was removed, if an API order or a script has done that.
+    #[must_use]
+    pub fn dismissal(&self) -> Option<Dismissal> {
+        self.transfers.as_ref()?.dismissal
     }
 
     /// Returns the latest REFER that the switch has accepted.

@@ -1,8 +1,8 @@
 //! Samples of the state and the changes of transfers.
 
 use holdline_model::{
-    Charge, ChargedParty, Link, Notice, Presentation, Refer, Referral, Transfer, TransferKind,
-    Transfers,
+    Charge, ChargedParty, Dismissal, Link, Notice, Presentation, Refer, Referral, Transfer,
+    TransferKind, Transfers,
 };
 
 use super::*;
@@ -58,6 +58,7 @@ pub(super) fn transfers() -> Transfers {
         }),
         charged: vec![party],
         links: vec![LegId::Outbound(4)],
+        dismissal: Some(Dismissal::After(900)),
     }
 }
 
