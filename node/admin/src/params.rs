@@ -89,14 +89,15 @@ impl NodePath {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(super) struct CallPath {
-    /// The call's id
-    #[param(pattern = "^[0-9a-f]{20}$", example = "000100c0ffee00000001")]
+    /// The call's id, or its Twilio Call SID
+    #[param(pattern = "^([0-9a-f]{20}|CA[0-9a-f]{20}0{12})$", example = "000100c0ffee00000001")]
     id: String,
 }
 
 impl CallPath {
     pub(super) fn call(&self) -> Result<CallId, Problem> {
-        parse("id", &self.id, "003f0123456789abcdef")
+        let of_sid = holdline_twiml::twilio::parse_call_sid(&self.id);
+        of_sid.map_or_else(|| parse("id", &self.id, "003f0123456789abcdef"), Ok)
     }
 }
 

@@ -31,7 +31,8 @@ use holdline_control::ClusterApiError;
 use holdline_model::access::AccessRole;
 use holdline_model::event::Event;
 use holdline_model::{
-    CallCriteria, CallRecord, Cdr, EndReason, LegId, Name, RouteDecision, Side, SlotRecord, Target,
+    CallCriteria, CallRecord, Cdr, ChargedParty, EndReason, LegId, Name, RouteDecision, Side,
+    SlotRecord, Target,
 };
 use holdline_sip::message::reason_phrase;
 use holdline_stats::{Dimension, OTHER, StatsReport};
@@ -218,7 +219,22 @@ impl View {
         if self.is_for_tenant() && record.end_leg(Side::Caller) != Some(LegId::Inbound) {
             shown.caller = LegView::default();
         }
-        self.details(shown, record.into(), cdrs)
+        // A tenant sees only the dialed parties that it pays for.
+        let is_foreign =
+            |party: Option<&ChargedParty>| self.is_other(party.map(|it| &it.charge.tenant));
+        let at = |side| record.end_leg(side).and_then(|leg| record.charged_party(leg));
+        shown.caller_party.take_if(|_| is_foreign(at(Side::Caller)));
+        shown.callee_party.take_if(|_| is_foreign(at(Side::Callee)));
+        shown.last_transfer.take_if(|_| is_foreign(record.charged().last()));
+        let of = Tenancy::from(record);
+        let ended = record.program.as_ref().zip(record.end.as_ref());
+        let concealed = ended.and_then(|(program, end)| program.concealed_failure(&end.cause));
+        if let Some((end, cause)) = shown.end.as_mut().zip(concealed)
+            && !self.is_other(of.program)
+        {
+            end.cause = cause.text.to_string();
+        }
+        self.details(shown, of, cdrs)
     }
 
     /// Returns the details of a call of which only `cdrs` remain. `own` is the call's own CDR.

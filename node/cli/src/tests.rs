@@ -160,7 +160,7 @@ callee     a at NET.31:PORT, local NET.11:PORT, Call-ID hl{call}-*
 media      direct
 config     version 1
 route      any
-owner      node 1 since 20*
+owner      node 1
 deadline   20*
 "
     ));
@@ -260,7 +260,7 @@ fn errors_state_the_cause_and_the_fix_and_set_the_exit_code() {
     assert_eq!(code, NOT_FOUND);
     assert_eq!(
         text,
-        "Not found: call 0001000000000000dead does not exist; GET /v1/calls lists active \
+        "Not found: the call does not exist; GET /v1/calls lists active \
          calls, and GET /v1/cdrs lists ended ones"
     );
     let (code, text) = holdline(&[&["call", "list", "--limit", "0"][..], &url].concat()).error();

@@ -63,7 +63,7 @@ pub(crate) struct FoundCall {
     /// Unique among the results.
     pub(crate) key: String,
     pub(crate) id: String,
-    /// The state of an active call, the disposition of a CDR in lower case, or `rejected`.
+    /// The state of an active call or `held`, the disposition of a CDR in lower case, or `rejected`.
     pub(crate) state: String,
     pub(crate) status: Option<u16>,
     pub(crate) reason: String,
@@ -300,16 +300,17 @@ pub(crate) async fn download(
 impl FoundCall {
     fn active(call: CallView, now: Millis) -> Self {
         let answered = call.answered_at.as_deref().and_then(time::parse);
+        let origin = call.origin().to_owned();
         Self {
             key: format!("active-{}", call.id),
             id: call.id,
-            state: call.state,
+            state: if call.held { "held".to_owned() } else { call.state },
             from: number_of(&call.from).to_owned(),
             to: number_of(&call.to).to_owned(),
             started_at: Some(call.started_at),
             duration_ms: answered.map(|at| now.since(at)),
             tenant: Some(call.tenant),
-            trunk_in: Some(call.trunk_in),
+            trunk_in: Some(origin),
             trunk_out: call.trunk_out,
             ..Self::default()
         }
@@ -344,6 +345,7 @@ impl FoundCall {
 
 impl From<CdrView> for FoundCall {
     fn from(cdr: CdrView) -> Self {
+        let is_placed = cdr.direction == "outbound-api" && cdr.kind == "call";
         Self {
             key: format!("cdr-{}", cdr.id),
             reason: format!("{}{}", cdr.cause, cdr.kind_note()),
@@ -356,7 +358,7 @@ impl From<CdrView> for FoundCall {
             ended_at: Some(cdr.ended_at),
             duration_ms: cdr.answered_at.map(|_| cdr.duration_ms),
             tenant: Some(cdr.tenant),
-            trunk_in: Some(cdr.trunk_in),
+            trunk_in: Some(if is_placed { "api".to_owned() } else { cdr.trunk_in }),
             trunk_out: cdr.trunk_out,
             address: cdr.caller_address,
             call_id: Some(cdr.caller_call_id),

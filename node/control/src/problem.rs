@@ -130,9 +130,10 @@ impl From<ClusterApiError> for Problem {
 
 fn of_config(error: &ClusterApiError, detail: String) -> Problem {
     match error {
-        ClusterApiError::Config(PlanError::Edit(EditError::Unknown(..))) => {
-            NotFound::problem(detail, "list the existing ones, as with holdline route list")
-        }
+        ClusterApiError::Config(PlanError::Edit(EditError::Unknown(..))) => NotFound::problem(
+            detail,
+            "list the existing ones, for example with holdline route list",
+        ),
         ClusterApiError::Config(PlanError::Edit(EditError::Needed { .. })) => {
             InUse::problem(detail, "change or remove the resources that refer to it first")
         }

@@ -126,6 +126,10 @@ fn transfer(call: CallId, kind: &'static str, outcome: &holdline_call::TransferO
             event = "call.transfer_rejected", %call, kind, cause = %cause.text,
             "the call was not transferred or forwarded; test the destination with `holdline route test`"
         ),
+        holdline_call::TransferOutcome::Failed => info!(
+            event = "call.transfer_failed", %call,
+            "the new party of a transfer was not connected; `holdline call trace` shows its response"
+        ),
         _ => debug!(%call, kind, outcome = outcome.as_str(), "transfer"),
     }
 }

@@ -38,6 +38,9 @@ pub enum Observation {
     Lost(SlotId),
 }
 
+/// Stands in for the inbound trunk of a call that the API placed.
+const API: &str = "api";
+
 /// The data that tracing needs from a call's admission.
 #[derive(Debug)]
 pub struct AdmittedCall {
@@ -96,7 +99,7 @@ impl AdmittedCall {
         Self {
             call,
             tenant: admit.tenant.clone(),
-            trunk: admit.trunk.clone(),
+            trunk: if admit.is_placed() { API.into() } else { admit.trunk.clone() },
             call_id: admit.call_id.as_str().into(),
             from_tag: admit.from_tag.clone(),
             flow: admit.flow,
@@ -131,7 +134,7 @@ impl From<&CallRecord> for RecoveredCall {
         let admitted = AdmittedCall {
             call: record.call,
             tenant: admission.tenant.clone(),
-            trunk: admission.trunk.clone(),
+            trunk: if record.is_placed() { API.into() } else { admission.trunk.clone() },
             call_id: admission.call_id.as_str().into(),
             from_tag: admission.from_tag.clone(),
             flow: admission.flow,

@@ -395,6 +395,18 @@ fn a_tenant_sees_what_its_application_returned() {
 }
 
 #[test]
+fn a_script_failure_is_shown_once_and_names_no_limit_to_a_tenant() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    node.begin(1);
+    let notes =
+        ["url failed: why", "application failed: why", "not dialed: 1: rejected by limit a"];
+    node.round(notes.map(|it| Observation::Call(id(1), TraceEvent::Application(it.to_owned()))));
+    let ladder = ladder(&[&node], 1).for_tenant(is_callers_trunk);
+    let expected = ["url failed: why", "not dialed: 1: rejected by limit (hidden)"];
+    assert_eq!(texts(&ladder, RowKind::Application), expected);
+}
+
+#[test]
 fn a_rejected_api_request_is_found_by_its_number() {
     let mut node = TracingNode::new(TraceOptions::default());
     let ending = CallEnding::rejected(403, "foreign_caller_id", "why".into());

@@ -127,7 +127,7 @@ async fn unknown_paths_and_methods_return_problems() {
     );
     let method = run(&cluster, "PUT /v1/calls").await;
     assert_eq!(method.status, 405);
-    assert_eq!(method.headers["allow"], "GET,HEAD");
+    assert_eq!(method.headers["allow"], "GET,HEAD,POST");
     assert!(method.problem().detail.contains("PUT"));
 }
 

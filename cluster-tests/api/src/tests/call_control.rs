@@ -1,7 +1,7 @@
 //! Placing calls, their views, and orders for them.
 
 use holdline_model::access::AccessRole::{Operator, Support};
-use holdline_model::program::Origin;
+use holdline_model::program::{Dialect, Instructions, Order, Origin, Verb};
 use holdline_model::{Cdr, CdrProgram, TransferKind};
 
 use super::*;
@@ -167,4 +167,30 @@ async fn a_call_for_another_tenants_application_shows_neither_tenant_the_others_
     assert_eq!(run(&cluster, erase).await.status, 200);
     let left = get(&cluster, &format!("/v1/calls/{call}")).await.json();
     assert_eq!(fields(&left, ["called_party", "metadata"]), json!(["erased", {}]));
+}
+
+#[tokio::test]
+async fn the_tenant_that_sent_a_call_to_an_application_can_only_hang_up() {
+    let cluster = cluster().await;
+    let call = cluster.call("49691", 200);
+    let instructions = Instructions::Verbs(vec![Verb::Pause(std::time::Duration::from_secs(60))]);
+    let order = Order::Redirect { tenant: "acme".into(), dialect: Dialect::Json, instructions };
+    cluster.api.order_call(call, order).await.unwrap().unwrap();
+    let sender = cluster.grant("peer", Operator, Some("default"));
+    for order in ["hold", "resume", r#"digits {"digits": "1"}"#] {
+        let line = format!("POST /v1/calls/{call}/{order}");
+        let problem = send_as(&cluster, &sender, request(&line)).await.problem();
+        assert!(problem.detail.contains("application controls the call"), "{line}: {problem}");
+    }
+    let ended = send_as(&cluster, &sender, request(&format!("DELETE /v1/calls/{call}"))).await;
+    assert!(ended.status.is_success(), "{}", ended.body);
+}
+
+#[tokio::test]
+async fn a_suspended_tenant_is_told_so() {
+    let cluster = cluster().await;
+    let secret = cluster.grant("app", Operator, Some("acme"));
+    assert_eq!(run(&cluster, "POST /v1/tenants/acme/suspend").await.status, 200);
+    let problem = send_as(&cluster, &secret, create(&json!({}))).await.problem();
+    assert!(problem.status == 422 && problem.detail.contains("is suspended"), "{problem}");
 }

@@ -22,7 +22,8 @@ async fn an_export_has_one_line_per_cdr() {
         "1.1,0001000000000000abc1,default,office,carrier-a,sip:alice@office.example,\
          sip:49691@127.0.0.11,call-1@office,hl…c,2026-11-23T00:01:00.000Z,\
          2026-11-23T00:01:00.002Z,,2026-11-23T00:02:00.000Z,0,BUSY,486,Busy Here,callee,2>3>2,2,none,,,\
-         call,,,,,,,,,false,,,cdr,alice,49691,alice,49691,,fra,,false,false,no_deck"
+         call,,,,,,,,,false,,,cdr,alice,49691,alice,49691,,fra,,false,false,no_deck,,,,,,,,,,,,,,,,,,,,,,\
+         inbound"
     );
     assert_eq!(cells.split(',').count() + 1, lines[0].split(',').count());
     let attempts = attempts.strip_suffix('"').unwrap().replace("\"\"", "\"");

@@ -9,6 +9,7 @@ use holdline_api::kind::{BadRequest, NotFound, StateUnreadable};
 use holdline_api::{Problem, TraceView, TracedCallView, TracesQuery, TracesView, time};
 use holdline_model::{CallId, CallIdentifier, Millis};
 use holdline_trace::{GatheredTraces, Ladder, TraceId, TraceRequest, TraceSearch};
+use holdline_twiml::twilio::parse_call_sid;
 use utoipa::ToSchema;
 
 use crate::params::{self, CallPath, PathParams, QueryParams};
@@ -41,7 +42,9 @@ pub(crate) async fn list(
     let (from, to) = params::period(query.from.as_deref(), query.to.as_deref())?;
     let cursor = query.cursor.as_deref().map(position).transpose()?;
     let search = TraceSearch {
-        call: text.and_then(|text| text.parse().ok().or_else(|| of_leg(text))),
+        call: text.and_then(|text| {
+            text.parse().ok().or_else(|| parse_call_sid(text)).or_else(|| of_leg(text))
+        }),
         text: text.map(str::to_owned),
         person: None,
         tenant: caller.resolve_tenant(query.tenant.as_deref().map(Into::into))?,

@@ -20,9 +20,9 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     (
         "CallDetailView",
         "step epoch owners relocation stir caller early_status cancel_reason answer_deadline
-         end_deadline end media script",
+         end_deadline end media script caller_party callee_party last_transfer",
     ),
-    ("LegView", "call_id peer local relocation dialog media"),
+    ("LegView", "trunk call_id peer local relocation dialog media"),
     ("LegMediaView", "relay latched codec srtp quality"),
     ("MediaQualityView", "packets loss_percent jitter_ms round_trip_ms mos"),
     ("DialogView", "local remote local_cseq remote_cseq remote_target route_set"),

@@ -116,6 +116,23 @@ fn a_cause_is_reduced_to_our_own_text() {
         (403, "Carrier Inc: account 4711 suspended", "Forbidden"),
         (403, "canceled by Carrier Inc", "Forbidden"),
         (503, "rejected by limit carrier-channels", "rejected by limit (hidden)"),
+        (502, "application failed: status 404", "application failed: status 404"),
+        (
+            503,
+            "not dialed: +4930: rejected by limit a",
+            "not dialed: +4930: rejected by limit (hidden)",
+        ),
+        (
+            200,
+            "no party was connected: not dialed: sip:a@b: Carrier Inc",
+            "no party was connected: not dialed: sip:a@b: (hidden)",
+        ),
+        (
+            200,
+            "no party was connected: Carrier Inc",
+            "no party was connected: the last party was busy or rejected the call",
+        ),
+        (486, "rejected with 486", "rejected with 486"),
     ] {
         let mut cause = cause.to_owned();
         tenant().hide_cause(status, &mut cause);

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::program::{CallStatus, NewCall, Origin};
 use holdline_model::{
-    CallId, CallRecord, CancelCause, Cause, Cdr, CdrId, Dialog, Epoch, HangupBy, Millis, Money,
-    Name, Phase, Relocation, Side, SlotRecord, limits,
+    CallId, CallRecord, CancelCause, Cause, Cdr, CdrId, Dialog, EndReason, Epoch, HangupBy, Millis,
+    Money, Name, Phase, Relocation, Side, SlotRecord, TransferKind, limits,
 };
-use holdline_twiml::twilio::direction;
+use holdline_twiml::twilio::{direction, parse_call_sid};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -88,6 +88,14 @@ pub struct CallDetailView {
     pub call: CallView,
     /// The position in the application's verbs; `null` if there are none, or the call has ended.
     pub script: Option<String>,
+    /// The party that a `Dial`, a transfer or a forward has connected at the caller's end; `null` if
+    /// there is none, or only the CDR remains.
+    pub caller_party: Option<String>,
+    /// The same for the callee's end.
+    pub callee_party: Option<String>,
+    /// The new party and the outcome, such as `to +4930555103: failed`, if the party that was dialed
+    /// last is that of a transfer.
+    pub last_transfer: Option<String>,
     /// The last committed step; `null` if only the CDR remains.
     pub step: Option<u32>,
     /// The slot's epoch when that step was committed; `null` if only the CDR remains.
@@ -127,6 +135,8 @@ pub struct CallDetailView {
 /// One leg of a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LegView {
+    /// The leg's trunk; `null` if this end has no party, or only the CDR remains.
+    pub trunk: Option<String>,
     /// The leg's Call-ID.
     pub call_id: String,
     /// The peer's address.
@@ -227,6 +237,27 @@ impl CallView {
         }
     }
 
+    /// Returns whether the API placed the call.
+    #[must_use]
+    pub fn is_placed(&self) -> bool {
+        self.direction == direction(Origin::Api)
+    }
+
+    /// Returns where the call came from: `api`, or its inbound trunk.
+    #[must_use]
+    pub fn origin(&self) -> &str {
+        if self.is_placed() { "api" } else { &self.trunk_in }
+    }
+
+    /// Returns `from` and `to` for display. The URIs of a call that the API placed have a node's host.
+    #[must_use]
+    pub fn addresses(&self) -> [&str; 2] {
+        match self.is_placed() {
+            true => [&self.calling_party, &self.called_party],
+            false => [&self.from, &self.to],
+        }
+    }
+
     /// Returns the status with the duration and price, such as `completed after 61 s, price 0.02 EUR`.
     #[must_use]
     pub fn outcome(&self) -> String {
@@ -269,6 +300,14 @@ pub const fn is_active_status(status: CallStatus) -> bool {
 }
 
 impl CallDetailView {
+    /// Returns the party that is now at the caller's end and at the callee's end, where there is one.
+    #[must_use]
+    pub fn parties(&self) -> [Option<&str>; 2] {
+        let [from, to] = self.call.addresses();
+        let caller = self.caller_party.as_deref().or((!self.call.is_placed()).then_some(from));
+        [caller, self.callee_party.as_deref().or(Some(to))]
+    }
+
     /// Returns the details of a call of which only the request that has placed it is known.
     #[must_use]
     pub fn queued(call: CallId, request: &NewCall, at: Millis) -> Self {
@@ -304,6 +343,9 @@ impl CallDetailView {
         Self {
             call,
             script: None,
+            caller_party: None,
+            callee_party: None,
+            last_transfer: None,
             step: None,
             epoch: None,
             owners: Vec::new(),
@@ -340,9 +382,16 @@ impl CallDetailView {
         let program = record.program.as_deref().filter(|_| record.end.is_none());
         let utc = |at| record.admission.utc_offset.to_utc(at);
         let decision = record.terms().map(|terms| &terms.decision);
+        let party = |side| {
+            let party = record.charged_party(record.end_leg(side)?)?;
+            Some(number_of(&party.charge.to).to_owned())
+        };
         Self {
             call: CallView::new(record, slot),
             script: program.map(|it| it.script.describe()),
+            caller_party: party(Side::Caller),
+            callee_party: party(Side::Callee),
+            last_transfer: last_transfer(record),
             step: Some(record.step.0),
             epoch: Some(record.epoch.0),
             owners: owners(record, slot),
@@ -368,14 +417,7 @@ impl CallDetailView {
 
 impl From<&Cdr> for CallDetailView {
     fn from(cdr: &Cdr) -> Self {
-        let leg = |call_id: &str| LegView {
-            call_id: call_id.to_owned(),
-            peer: None,
-            local: None,
-            relocation: None,
-            dialog: None,
-            media: None,
-        };
+        let leg = |call_id: &str| LegView { call_id: call_id.to_owned(), ..LegView::default() };
         let program = cdr.details.program.as_deref();
         let call = CallView {
             id: cdr.call.to_string(),
@@ -417,11 +459,31 @@ impl From<&Cdr> for CallDetailView {
     }
 }
 
+fn last_transfer(record: &CallRecord) -> Option<String> {
+    let party = record.charged().last().filter(|it| it.charge.kind == TransferKind::Transfer)?;
+    let is_connected = Side::BOTH.into_iter().any(|side| record.end_leg(side) == Some(party.leg()));
+    let outcome = match (party.is_active, party.answer) {
+        (_, Some(_)) if is_connected => "completed",
+        (true, _) => "in progress",
+        (false, Some(_)) => "answered, but no longer in the call",
+        (false, None) => "failed",
+    };
+    Some(format!("to {}: {outcome}", number_of(&party.charge.to)))
+}
+
 fn media_path(is_relayed: bool) -> String {
     if is_relayed { "relayed" } else { "direct" }.to_owned()
 }
 
 impl CallEndView {
+    /// Returns whether the call ended because its application failed, or its script connected no party.
+    #[must_use]
+    pub fn is_script_failure(&self) -> bool {
+        let cause = Cause { status: self.status, text: self.cause.as_str().into() };
+        let reasons = [EndReason::ApplicationFailed, EndReason::NotConnected, EndReason::NotDialed];
+        reasons.iter().any(|reason| reason.is_in(&cause))
+    }
+
     fn new(at: Millis, by: HangupBy, cause: &Cause, cdr: CdrId) -> Self {
         Self {
             at: time::format(at),
@@ -442,6 +504,7 @@ impl LegView {
         let flow = dialog.map(|it| it.flow).or(first);
         let relocation = leg.map(|leg| record.relocation_of(leg)).unwrap_or_default();
         Self {
+            trunk: record.trunk(side).map(ToString::to_string),
             call_id: record.call_id(side),
             peer: flow.map(|flow| flow.peer),
             local: Some(flow.unwrap_or(record.admission.flow).local),
@@ -478,6 +541,12 @@ fn targets(record: &CallRecord) -> Vec<TargetView> {
             },
         })
         .collect()
+}
+
+/// Returns whether a text is a Twilio Call SID, which is accepted in place of a call's id.
+#[must_use]
+pub fn is_call_sid(text: &str) -> bool {
+    parse_call_sid(text).is_some()
 }
 
 /// Returns the user part of a SIP URI, or the host if there is none.

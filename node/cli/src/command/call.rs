@@ -99,11 +99,11 @@ fn list(target: &ClusterTarget, args: &CallListArgs, output: &mut Console) -> Re
 fn row(call: &CallView) -> Vec<String> {
     vec![
         call.id.clone(),
-        call.state.clone(),
+        if call.held { "held".to_owned() } else { call.state.clone() },
         human::dash(call.owner),
         human::user(&call.from),
         human::user(&call.to),
-        format!("{}>{}", call.trunk_in, human::dash(call.trunk_out.as_ref())),
+        format!("{}>{}", call.origin(), human::dash(call.trunk_out.as_ref())),
         human::time(&call.started_at),
     ]
 }
@@ -118,9 +118,17 @@ fn show(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(), Cl
 
 fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
     let call = &detail.call;
-    let owners = detail.owners.iter().map(|owner| {
-        format!("node {} since {} ({})", owner.node, human::time(&owner.since), owner.reason)
+    // The first owner had the slot before the call began.
+    let owners = detail.owners.iter().enumerate().map(|(place, owner)| match place {
+        0 => format!("node {}", owner.node),
+        _ => format!("node {} since {} ({})", owner.node, human::time(&owner.since), owner.reason),
     });
+    let [from, to] = call.addresses();
+    let caller_trunk = (!call.is_placed()).then_some(call.trunk_in.as_str());
+    let caller = match (&detail.caller_party, caller_trunk) {
+        (None, None) => "-".to_owned(),
+        (party, trunk) => leg(party.as_deref(), trunk, &detail.caller),
+    };
     let hold = if call.held { ", on hold" } else { "" };
     let mut fields = vec![
         ("call", call.id.clone()),
@@ -130,13 +138,14 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
             detail.step.map_or(call.state.clone(), |step| format!("{}, step {step}", call.state)),
         ),
         ("tenant", call.tenant.clone()),
-        ("from", call.from.clone()),
-        ("to", call.to.clone()),
+        ("from", from.to_owned()),
+        ("to", to.to_owned()),
         ("started", human::time(&call.started_at)),
         ("answered", human::dash(call.answered_at.as_deref().map(human::time))),
-        ("caller", leg(&call.trunk_in, &detail.caller)),
-        ("callee", leg(call.trunk_out.as_deref().unwrap_or("-"), &detail.callee)),
+        ("caller", caller),
+        ("callee", leg(detail.callee_party.as_deref(), call.trunk_out.as_deref(), &detail.callee)),
     ];
+    fields.extend(detail.last_transfer.clone().map(|outcome| ("transfer", outcome)));
     fields.extend(call.application.clone().map(|name| ("app", name)));
     fields.extend(detail.script.clone().map(|position| ("script", position)));
     fields.extend(call.metadata.iter().map(|(key, value)| ("metadata", format!("{key}={value}"))));
@@ -177,10 +186,13 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
     fields
 }
 
-fn leg(trunk: &str, leg: &LegView) -> String {
+/// `party` is set if the end has another party than `from` or `to`.
+fn leg(party: Option<&str>, first_trunk: Option<&str>, leg: &LegView) -> String {
+    let trunk = leg.trunk.as_deref().or(first_trunk).unwrap_or("-");
+    let party = party.map(|party| format!("{party} via ")).unwrap_or_default();
     let note = api::relocation_note(leg.relocation.as_deref().unwrap_or_default());
     let local = leg.local.map(|local| format!(", local {local}{note}")).unwrap_or_default();
-    format!("{trunk} at {}{local}, Call-ID {}", human::dash(leg.peer), leg.call_id)
+    format!("{party}{trunk} at {}{local}, Call-ID {}", human::dash(leg.peer), leg.call_id)
 }
 
 fn hang_up(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(), CliError> {

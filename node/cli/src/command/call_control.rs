@@ -23,7 +23,8 @@ use crate::target::ClusterTarget;
 pub(crate) enum ControlCommand {
     /// Place a call, and connect it to a second party or hand it to an application
     ///
-    /// With --wait, waits until the call has ended, and fails unless it was answered.
+    /// With --wait, waits until the call has ended, and fails if it was not answered, if its
+    /// application failed, or if its last Dial connected no party.
     Create(Box<CreateArgs>),
     /// Put both parties of a call on hold
     Hold {
@@ -202,8 +203,15 @@ fn create(target: &ClusterTarget, args: &CreateArgs, output: &mut Console) -> Re
         let error = format!("the call was not answered: {outcome}; see: holdline call trace {id}");
         return Err(CliError::failed(error));
     }
+    if end.is_script_failure() {
+        let error = format!(
+            "the call was answered, and then ended: {}; see: holdline call trace {id}",
+            end.cause
+        );
+        return Err(CliError::failed(error));
+    }
     if is_text {
-        output.line(&format!("call {id} is {}", call.outcome()))?;
+        output.line(&format!("call {id} is {}: {}", call.outcome(), end.cause))?;
     }
     Ok(())
 }

@@ -123,7 +123,7 @@ fn find(
 ) -> Result<String, CliError> {
     let TracesView { items, since, gaps, .. } = client.fetch(search(args))?;
     let is_number = |call: &TracedCallView| call.call_id != wanted && !wanted.contains(&call.id);
-    if wanted.parse::<CallId>().is_ok() {
+    if api::is_call_sid(wanted) || wanted.parse::<CallId>().is_ok() {
         return Ok(items.first().map_or(wanted, |call| &call.id).to_owned());
     }
     if args.follow && items.first().is_none_or(|call| call.status.is_some() && is_number(call)) {

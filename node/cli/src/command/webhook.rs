@@ -19,11 +19,11 @@ pub(crate) enum WebhookCommand {
         #[command(flatten)]
         queue: QueueArgs,
         /// Maximum number of dead letters
-        #[arg(long, default_value_t = 100, value_name = "COUNT")]
+        #[arg(long, default_value_t = 100, value_name = "N")]
         limit: usize,
-        /// Start at the dead letter with this ID
-        #[arg(long, value_name = "ID")]
-        from: Option<String>,
+        /// Show the next page, using the cursor printed after the previous one
+        #[arg(long)]
+        cursor: Option<String>,
     },
     /// Queue dead letters again, for another day of retries
     Replay(SelectionArgs),
@@ -68,10 +68,10 @@ pub(crate) fn run(
         WebhookCommand::Change(it) => {
             return resource::change(target, resource::WEBHOOKS, it, output);
         }
-        WebhookCommand::DeadLetters { queue, limit, from } => {
+        WebhookCommand::DeadLetters { queue, limit, cursor } => {
             let QueueArgs { name: webhook, tenant } = queue.clone();
             let query =
-                DeadLetterQuery { webhook, tenant, cursor: from.clone(), limit: Some(*limit) };
+                DeadLetterQuery { webhook, tenant, cursor: cursor.clone(), limit: Some(*limit) };
             return dead_letters(target, &query, output);
         }
         WebhookCommand::Replay(args) => {
@@ -128,7 +128,7 @@ fn dead_letters(
     let header = ["ID", "REASON", "EVENT", "TIME", "CALL"];
     output.table(&header, &[], page.items.into_iter().map(row).collect())?;
     if let Some(next) = page.next {
-        output.line(&format!("there are more: continue with --from {next}"))?;
+        output.line(&format!("there are more: continue with --cursor {next}"))?;
     }
     Ok(())
 }

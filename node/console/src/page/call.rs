@@ -30,7 +30,7 @@ pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
             @match (&call, &trace) {
                 (Ok(CallDetailView { call, .. }), _) => {
                     h2 { (number_of(&call.from)) " → " (number_of(&call.to)) }
-                    (calls::phase(&call.state))
+                    (calls::phase(if call.held { "held" } else { &call.state }))
                     @if call.ended_at.is_none() { (ConsoleAction::HangUp(call.id.clone()).button(user)) }
                     @if call.status == "in-progress" {
                         @let action = if call.held { ConsoleAction::ResumeCall } else { ConsoleAction::Hold };
@@ -109,6 +109,7 @@ fn charges(cdr: &CdrView) -> Markup {
 
 fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
     let (call, now) = (&detail.call, user.now());
+    let [caller, callee] = detail.parties();
     html! { dl.details {
         dt { "Status" } dd #status { (call.outcome()) ", " (call.direction) @if call.held { ", on hold" } }
         @if let Some(name) = &call.application { dt { "Application" } dd { (name) } }
@@ -128,10 +129,11 @@ fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
         @if let Some(stir) = &detail.stir { dt { "STIR/SHAKEN" } dd #stir { (stir.summary()) } }
         dt { "Media" } dd #media { (detail.media) }
         dt { "Tenant" } dd { (call.tenant) }
-        dt { "Trunks" } dd { (call.trunk_in) " → " (dash(call.trunk_out.as_ref())) }
+        dt { "Trunks" } dd { (call.origin()) " → " (dash(call.trunk_out.as_ref())) }
         dt { "Route" } dd { (dash(detail.route.as_ref().filter(|it| !it.is_empty()))) }
-        @for (side, uri, leg) in [("Caller", &call.from, &detail.caller), ("Callee", &call.to, &detail.callee)] {
-            dt { (side) } dd { code { (uri) } }
+        @if let Some(outcome) = &detail.last_transfer { dt { "Transfer" } dd { (outcome) } }
+        @for (side, party, leg) in [("Caller", caller, &detail.caller), ("Callee", callee, &detail.callee)] {
+            dt { (side) } dd { code { (dash(party)) } @if let Some(trunk) = &leg.trunk { " via " (trunk) } }
             dt { "Call-ID" } dd { code { (leg.call_id) } }
             @if let Some(media) = &leg.media { dt { "Audio" } dd { (media.summary()) } }
             @if let Some(local) = leg.local {

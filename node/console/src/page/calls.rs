@@ -24,6 +24,7 @@ pub(super) fn phase(state: &str) -> Markup {
     match state {
         "inviting" => badge(Tone::Warn, "setting up"),
         "confirmed" => badge(Tone::Good, "connected"),
+        "held" => badge(Tone::Warn, "on hold"),
         "finished" => badge(Tone::Plain, "ended"),
         other => badge(Tone::Good, other),
     }

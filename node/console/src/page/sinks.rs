@@ -12,12 +12,14 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (sinks, consumers, webhooks) = tokio::join!(
         user.read(api::list_sinks()),
         user.read(api::list_cdr_consumers()),
-        user.read(api::list_webhooks()),
+        user.part(api::list_webhooks()),
     );
     html! {
         (card("Sinks, to which the cluster pushes CDRs", "sink list", &render(&sinks, |it| pushed(user, &it.items))))
         (card("Consumers, which pull CDRs", "cdr consumer list", &render(&consumers, |it| pulled(user, &it.items))))
-        (card("Webhooks and status callbacks, which get events", "webhook list", &render(&webhooks, |it| queues(&it.items))))
+        @if let Some(webhooks) = &webhooks {
+            (card("Webhooks and status callbacks, which get events", "webhook list", &render(webhooks, |it| queues(&it.items))))
+        }
     }
 }
 

@@ -373,7 +373,7 @@ fn of_application((name, outcome): (&Name, &&str)) -> Finding {
     AlarmKind::ApplicationFailing.finding(
         name,
         &format!("requests to application \"{name}\" keep failing: {}", outcome.replace('_', " ")),
-        "find a call in the `application.failed` events, and run `holdline call trace` for it",
+        "find a call in the `application.failed` log events, and run `holdline call trace` for it",
     )
 }
 

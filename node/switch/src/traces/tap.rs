@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_call::{
-    Authentication, CallEngine, DropReason, Event, Input, RejectReason, is_loopback_request,
+    Authentication, CallEngine, DropReason, Event, Input, RejectReason, TransferOutcome,
+    is_loopback_request,
 };
 use holdline_model::balance::PAYMENT_REQUIRED;
 use holdline_model::limit::LimitRejection;
@@ -259,6 +260,13 @@ impl TraceTap {
                 });
                 let event = if is_own { TraceEvent::Application } else { TraceEvent::Remark };
                 self.note(now, *call, event(cause.text.to_string()));
+            }
+            Event::Transfer { call, outcome: TransferOutcome::Failed, .. } => {
+                let party = engine.record(*call).and_then(|it| it.charged().last());
+                let is_ordered = party.is_some_and(|it| it.charge.order.is_some());
+                let event = if is_ordered { TraceEvent::Application } else { TraceEvent::Remark };
+                let text = "the transfer failed: the new party was not connected";
+                self.note(now, *call, event(text.to_owned()));
             }
             Event::Undecided { call } => {
                 self.remark(now, *call, "the commit did not reach a quorum; retrying".to_owned());

@@ -9,7 +9,7 @@ mod verdict;
 use std::collections::HashSet;
 use std::net::SocketAddr;
 
-use holdline_model::{Millis, Name, NodeId, Side, TransferReason};
+use holdline_model::{EndReason, Millis, Name, NodeId, Side, TransferReason};
 
 use self::parts::{Participant, ParticipantRole, RowKind, TraceVerdict};
 use crate::head::MessageHead;
@@ -175,6 +175,7 @@ impl<'a> LadderBuilder<'a> {
                 self.decision(&format!("dialing {}", names(targets)));
                 self.targets.splice(..0, targets.iter().cloned());
             }
+            TraceEvent::Remark(text) | TraceEvent::Application(text) if self.has_failure(text) => {}
             TraceEvent::Remark(text) => self.decision(text),
             TraceEvent::Quality(leg) => self.decision(&leg.text()),
             TraceEvent::Application(text) => self.note(RowKind::Application, text),
@@ -344,8 +345,16 @@ impl<'a> LadderBuilder<'a> {
             (EndingPhase::Admission | EndingPhase::Registration, cause) => {
                 self.decision(&format!("rejected: {}", cause.replace('_', " ")))
             }
+            _ if self.has_failure(&ending.detail) => {}
             _ => self.decision(&ending.detail),
         }
+    }
+
+    /// Returns whether `text` is the failure of an application, and an earlier row gives its reason.
+    fn has_failure(&self, text: &str) -> bool {
+        let prefix = EndReason::ApplicationFailed.text().split('<').next().unwrap_or_default();
+        let reason = text.strip_prefix(prefix).map(printable);
+        reason.is_some_and(|reason| self.rows.iter().any(|row| row.text.ends_with(&reason)))
     }
 
     fn column(&mut self, role: ParticipantRole, name: &str, address: Option<SocketAddr>) -> usize {

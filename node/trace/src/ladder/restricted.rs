@@ -1,6 +1,6 @@
 //! Reduces a ladder to what a restricted API token may see.
 
-use holdline_model::Side;
+use holdline_model::{EndReason, Side};
 use holdline_sip::message::reason_phrase;
 
 use super::parts::{Participant, ParticipantRole, RowKind};
@@ -20,6 +20,12 @@ impl Ladder {
         let mut shows_address = self.call.has_own_caller(&is_own);
         let shows_caller = shows_address;
         for row in &mut self.rows {
+            // The cause of a party that was not dialed may name a rule or a limit.
+            if row.kind == RowKind::Application
+                && let Some(text) = EndReason::fixed_text(&row.text)
+            {
+                row.text = text;
+            }
             let Some(mut message) = row.message.take() else { continue };
             let head = MessageHead::read(&message.bytes);
             let is_outbound = head.our_tag(message.is_sent).is_some_and(|it| it.party().is_some());

@@ -55,6 +55,7 @@ pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) 
         Caller => "Caller problem",
         Callee => "Callee problem",
         Trunk => "Trunk problem",
+        Configuration if ending.cause == "application_failed" => "Application problem",
         Configuration => "Configuration",
         Switch => "Cluster problem",
     };
@@ -75,7 +76,8 @@ pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) 
 /// rule or limit, and repeats no peer's reason phrase.
 pub(super) fn for_tenant(mut ending: CallEnding, is_own: impl Fn(&str) -> bool) -> TraceVerdict {
     let (status, phrase) = (ending.status, reason_phrase(ending.status));
-    if ending.phase == EndingPhase::Registration {
+    // A call ends with its application's failure only if the application is its own tenant's.
+    if ending.phase == EndingPhase::Registration || ending.cause == "application_failed" {
         return of(&ending, None, 0);
     }
     let is_foreign = ending.trunk.take_if(|trunk| !is_own(trunk)).is_some();

@@ -46,8 +46,8 @@ impl From<ClusterApiError> for CallRequestError {
 impl From<CallRequestError> for Problem {
     fn from(error: CallRequestError) -> Self {
         match error {
-            CallRequestError::Invalid { field, detail } => {
-                BadRequest::problem(detail, format!("correct {field}; see {GUIDE}"))
+            CallRequestError::Invalid { detail, .. } => {
+                BadRequest::problem(detail, format!("see {GUIDE}"))
             }
             CallRequestError::Call(error) => problem(&error),
             CallRequestError::Other(problem) => problem,
@@ -73,10 +73,12 @@ impl IntoResponse for CallRequestError {
 fn problem(error: &CallError) -> Problem {
     let detail = error.to_string();
     match error {
-        CallError::CallerId(_) => CallerIdRejected::problem(
-            detail,
-            "use a number or a user of the tenant; GET /v1/numbers lists its numbers",
-        ),
+        CallError::CallerId(text) => {
+            // The text is the cause, followed by the next step.
+            let fallback = (text.as_str(), "use a number or a user of the tenant");
+            let (cause, next_step) = text.split_once(": ").unwrap_or(fallback);
+            CallerIdRejected::problem(cause.to_owned(), next_step.to_owned())
+        }
         CallError::Unroutable(cause) => CallRejected::problem(
             format!("the party cannot be called: {detail} ({})", cause.status),
             "check the number; an operator can explain its routing with holdline route test",

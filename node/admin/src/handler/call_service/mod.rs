@@ -13,7 +13,7 @@ use holdline_api::kind::Unavailable;
 use holdline_api::{CallBody, CallDetailView, CallTransferBody, CallView, DigitsBody};
 use holdline_api::{Problem, RedirectBody};
 use holdline_model::program::{CallError, Dialect, NewCall, Order, RequestKey};
-use holdline_model::{CallId, CallRecord, Cdr, Name, Phase, SlotRecord};
+use holdline_model::{CallId, CallRecord, Cause, Cdr, EndReason, LegId, Name, Phase, SlotRecord};
 
 pub(crate) use self::error::CallRequestError;
 pub(crate) use self::history::HistoryQuery;
@@ -87,8 +87,10 @@ impl Calls {
 
     /// Hangs up a call. Returns `false` if it had already ended.
     pub(crate) async fn hang_up(&self, call: CallId) -> Result<bool, CallRequestError> {
-        if self.active(call).await?.is_none() {
-            return Ok(false);
+        let Some(record) = self.active(call).await? else { return Ok(false) };
+        // The tenant that has sent the call may end it for as long as it takes part.
+        if record.leg(LegId::Inbound).is_none_or(|leg| leg.is_leaving()) {
+            self.controller(&record)?;
         }
         self.options.api.hang_up(call).await?;
         self.caller.audit([format!("hung up call {call}")]);
@@ -110,7 +112,7 @@ impl Calls {
         body: &CallTransferBody,
     ) -> Result<(), CallRequestError> {
         let to = validate::party("to", &body.to)?;
-        let tenant = self.controller(&self.controlled(call).await?)?;
+        let (_, tenant) = self.controlled(call).await?;
         let done = format!("transferred the {} of", body.side.as_str());
         self.order(call, Order::Transfer { tenant, side: body.side.into(), to }, &done).await
     }
@@ -121,8 +123,7 @@ impl Calls {
         call: CallId,
         body: &RedirectBody,
     ) -> Result<(), CallRequestError> {
-        let record = self.controlled(call).await?;
-        let tenant = self.controller(&record)?;
+        let (record, tenant) = self.controlled(call).await?;
         let (instructions, dialect) = validate::instructions(&self.options.api, &tenant, body)?;
         let dialect = dialect.unwrap_or(match (self.dialect, &record.program) {
             (Dialect::Json, Some(program)) => program.dialect,
@@ -160,8 +161,8 @@ impl Calls {
         Ok(tenant)
     }
 
-    /// Returns the tenant that pays for the parties that an order dials. Only that tenant may take
-    /// a call away from its application.
+    /// Returns the tenant that pays for the parties that an order dials. Only that tenant may give
+    /// orders.
     fn controller(&self, record: &CallRecord) -> Result<Name, CallError> {
         let tenant = record.program.as_ref().map_or(&record.admission.tenant, |it| &it.tenant);
         match self.caller.can_see(tenant) {
@@ -170,10 +171,12 @@ impl Calls {
         }
     }
 
-    /// Returns the record of a call that is to be given an order.
-    async fn controlled(&self, call: CallId) -> Result<CallRecord, CallRequestError> {
-        let ended = || CallError::Conflict("the call has ended".to_owned()).into();
-        self.active(call).await?.ok_or_else(ended)
+    /// Returns the record of a call that the caller may give an order, and its controller.
+    async fn controlled(&self, call: CallId) -> Result<(CallRecord, Name), CallRequestError> {
+        let ended = || CallError::Conflict("the call has ended".to_owned());
+        let record = self.active(call).await?.ok_or_else(ended)?;
+        let tenant = self.controller(&record)?;
+        Ok((record, tenant))
     }
 
     /// Returns the record of a call, or `None` if it has ended.
@@ -214,6 +217,11 @@ impl Calls {
     /// Removes the names of limits and rules, which may identify a carrier, from a rejection.
     fn rejected(&self, mut error: CallError) -> CallRequestError {
         if let CallError::Unroutable(cause) | CallError::Limited { cause, .. } = &mut error {
+            if *cause == EndReason::LimitReached.cause_with(403, "suspension") {
+                let text = "the tenant or the calling user is suspended".into();
+                let cause = Cause { status: 403, text };
+                return CallError::Limited { cause, retry_after_ms: None }.into();
+            }
             let mut text = cause.text.to_string();
             self.view.hide_cause(cause.status, &mut text);
             cause.text = text.into();
