@@ -25,11 +25,12 @@ def store(event):
     if event.get("type") != "call.completed":
         return print(f"events may be missing; reconcile with the CDRs: {event}", flush=True)
     call = event["data"]
-    row = [event["id"], call["call_id"], event["tenant"], call["duration_s"], call["price"], call["currency"]]
+    price, currency = call.get("price"), call.get("currency")  # absent if the call is not rated
+    row = [event["id"], call["call_id"], event["tenant"], call["duration_s"], price, currency]
     # An event may arrive twice, but its ID is stable.
     with db:
         db.execute("INSERT OR IGNORE INTO charges VALUES (?, ?, ?, ?, ?, ?)", row)
-    print(call["status"], call["to"], call["price"], call["currency"], flush=True)
+    print(call["status"], call["to"], price, currency, flush=True)
 
 
 for node in cycle(os.environ["HOLDLINE_URL"].split(",")):

@@ -33,7 +33,7 @@ for node in islice(cycle(nodes), 10):
             print(json.load(response)["id"])
             sys.exit()
     except HTTPError as error:
-        if error.code not in (429, 503):
+        if error.code != 429 and error.code < 500:
             sys.exit(f"rejected: {error.read().decode()}")
         time.sleep(int(error.headers.get("Retry-After", 1)))
     except OSError as error:

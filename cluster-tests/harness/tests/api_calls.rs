@@ -8,7 +8,7 @@ use axum::http::HeaderMap;
 use holdline_api::{self as api, RowKind};
 use holdline_cluster_tests::cluster::{Admin, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Entry};
+use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Entry, InDialog};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -28,6 +28,10 @@ tenant = "caller"
 address = "192.0.2.1:5060"
 inbound.caller_ids = ["+4930555100"]
 "#;
+
+/// The first party is connected to the second by a re-INVITE.
+const ANSWERS: CalleeScript =
+    CalleeScript { in_dialog: Some(InDialog::ACCEPTS), ..CalleeScript::answer_after_ms(20) };
 
 /// The ID and the path of each request that the application has received.
 type Requests = Arc<Mutex<Vec<(String, String)>>>;
@@ -89,7 +93,7 @@ async fn hang_up(stage: &Stage, admin: &Admin, call: &str, numbers: &[String]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_yields_the_same_call_after_its_node_has_died() {
     let (mut stage, _) = open(ClusterOptions::default()).await;
-    let numbers = stage.numbers(2, CalleeScript::answer_after_ms(20)).await.unwrap();
+    let numbers = stage.numbers(2, ANSWERS).await.unwrap();
     let (body, first) = (click_to_call(&numbers), stage.cluster.admin(1));
     let call = create(&first, "k", &body).await;
     let owner = owner_of(&first, &call).await;
@@ -110,7 +114,7 @@ async fn a_key_yields_the_same_call_after_its_node_has_died() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_places_calls_while_their_owner_is_replaced() {
     let (mut stage, _) = open(ClusterOptions { witness: Some(3), ..Default::default() }).await;
-    let numbers = stage.numbers(24, CalleeScript::answer_after_ms(20)).await.unwrap();
+    let numbers = stage.numbers(24, ANSWERS).await.unwrap();
     let (leader, witness) = (stage.cluster.leader().await.unwrap(), stage.cluster.admin(3));
     // Without an election, the requests are served at once, and half of them by a dead owner.
     stage.kill(if leader == 1 { 2 } else { 1 }).await.unwrap();

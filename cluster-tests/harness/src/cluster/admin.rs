@@ -105,6 +105,14 @@ impl Admin {
         self.run(move |client| client.send(request)).await
     }
 
+    /// Sends a request, and returns its body as it arrives. Reading it blocks.
+    pub async fn stream(
+        &self,
+        request: Request<api::Raw>,
+    ) -> Result<api::ResponseStream, ClientError> {
+        self.run(move |client| client.stream(request)).await
+    }
+
     /// Sends any request without a body. Returns the response whatever its status.
     pub async fn request(&self, method: &str, path: &str) -> Result<ApiResponse, ClientError> {
         self.exchange(http::Request::builder().method(method).uri(path), String::new()).await

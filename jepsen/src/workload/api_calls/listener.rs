@@ -1,13 +1,11 @@
-//! A client of `GET /v1/events` that resumes at the next node with `Last-Event-ID`.
+//! A client of `GET /v1/events` that resumes at the next node, after the last ID that it has received.
 
-use std::io;
+use std::io::BufRead as _;
 use std::time::Duration;
 
-use holdline_api::stream_events;
+use holdline_api::{ClientError, EventsQuery, stream_events};
 use holdline_cluster_tests::cluster::Admin;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use crate::fact::{Channel, EventFact};
 use crate::history::Recorder;
@@ -32,21 +30,17 @@ impl Listener {
         }
     }
 
-    /// HTTP/1.0 has no chunked encoding, so the body is plain lines. No line of the head or of an
-    /// error looks like a field.
-    async fn read(&self, admin: &Admin) -> io::Result<()> {
-        let host = admin.url().trim_start_matches("http://");
-        let request = format!(
-            "GET {}?type=call.* HTTP/1.0\r\nhost: {host}\r\nauthorization: Bearer {}\r\n\
-             last-event-id: {}\r\n\r\n",
-            stream_events::PATH,
-            admin.token().unwrap_or_default(),
-            self.position.borrow().as_str(),
-        );
-        let mut stream = TcpStream::connect(host).await?;
-        stream.write_all(request.as_bytes()).await?;
-        let (mut lines, mut id, mut data) = (BufReader::new(stream).lines(), None, None);
-        while let Some(line) = lines.next_line().await? {
+    async fn read(&self, admin: &Admin) -> Result<(), ClientError> {
+        let after = Some(self.position.borrow().clone()).filter(|it| !it.is_empty());
+        let query = EventsQuery { types: Some("call.*".into()), after, ..EventsQuery::default() };
+        let body = admin.stream(stream_events(&query)).await?.body;
+        let (sender, mut lines) = mpsc::unbounded_channel();
+        // The thread ends with the stream, or at its first line after this future is dropped.
+        std::thread::spawn(move || {
+            body.lines().map_while(Result::ok).all(|line| sender.send(line).is_ok())
+        });
+        let (mut id, mut data) = (None, None);
+        while let Some(line) = lines.recv().await {
             if let Some(value) = line.strip_prefix("id: ") {
                 id = Some(value.to_owned());
             } else if let Some(value) = line.strip_prefix("data: ") {
