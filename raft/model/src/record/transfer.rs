@@ -293,11 +293,11 @@ impl CallRecord {
         Side::BOTH.into_iter().find(is_vacant).filter(|_| self.phase == Phase::Confirmed)
     }
 
-    /// Returns whether [`crate::CallChange::Released`] would change a leg.
+    /// Returns whether [`crate::CallChange::Released`] would change a leg. A closed one stays until
+    /// the call ends, because its peer may still retransmit its BYE.
     #[must_use]
     pub fn is_releasable(&self, leg: &LegRecord) -> bool {
-        let is_settled = leg.state == LegState::Closed && self.is_kept(leg.id);
-        leg.is_leaving() && !is_settled && !self.is_notifying(leg.id)
+        leg.is_leaving() && leg.state != LegState::Closed && !self.is_notifying(leg.id)
     }
 
     /// Returns whether a leg stays after it has left the call. A transferor may retransmit its
