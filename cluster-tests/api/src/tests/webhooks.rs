@@ -119,7 +119,9 @@ async fn a_dead_letter_is_listed_and_replayed_once() {
     let replay = "POST /v1/dead-letters/replay?id=webhook.crm.0";
     assert_eq!(run(&cluster, replay).await.json(), json!({"count": 1, "remaining": 0}));
     queue(&cluster, |it| it["pending"] == 0 && it["dead_letters"] == 0).await;
-    assert_eq!(receiver.events(KEY), [letters["items"][0]["event"].clone()]);
+    let listed: holdline_api::EventView =
+        serde_json::from_value(letters["items"][0]["event"].clone()).unwrap();
+    assert_eq!(receiver.events(KEY), [listed.to_json().parse::<serde_json::Value>().unwrap()]);
     assert_eq!(run(&cluster, replay).await.status, 404);
 }
 

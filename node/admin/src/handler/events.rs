@@ -153,12 +153,7 @@ impl EventStream {
         let mut sent = 0;
         for event in batch.events.iter().filter(|event| self.selects(event)) {
             let shown = self.view.event(event)?;
-            let data = serde_json::to_string(&shown);
-            add(
-                &shown.id,
-                &shown.kind,
-                &data.map_err(|it| ClusterApiError::Unreadable(it.into()))?,
-            );
+            add(&shown.id, &shown.kind, &shown.to_json());
             sent += 1;
         }
         holdline_metrics::events_streamed_total().increment(sent);

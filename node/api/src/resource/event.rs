@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use holdline_model::Side;
 use holdline_model::alarm::Finding;
 use holdline_model::event::{CallEvent, Event, EventBody, RegisteredContact};
-use holdline_model::program::Origin;
 use holdline_sip::message::reason_phrase;
+use holdline_twiml::twilio::direction;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -55,75 +55,64 @@ pub struct EventView {
     pub data: EventDataView,
 }
 
-/// The fields of an event. Those that do not apply to it are absent.
+/// The fields of an event. Streams and webhooks omit those that are `null`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventDataView {
     /// The call's id.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub call_id: Option<String>,
     /// The call's status after the event.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<String>,
     /// `inbound`, or `outbound-api` for a call that the API has placed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub direction: Option<String>,
     /// The calling party, or `anonymous`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
     /// The called party.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// The metadata with which the call was placed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub metadata: Option<BTreeMap<String, String>>,
     /// The end that was transferred: `caller` or `callee`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub side: Option<String>,
     /// The time from the answer to the end, in seconds, rounded up.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub duration_s: Option<u64>,
     /// The sum of the tenant's CDRs of the call, if any has a price.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub price: Option<String>,
     /// The currency of the price.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub currency: Option<String>,
     /// The SIP status with which the call ended; 200 if it was hung up normally.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub sip_status: Option<u16>,
     /// Why the call ended, or what was wrong when the alarm was raised.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// The registered user.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub aor: Option<String>,
     /// The URI of the user's device.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub contact: Option<String>,
     /// Why the binding was removed: `unregistered`, `expired` or `admin`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The trunk's name.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub trunk: Option<String>,
     /// The alarm's id.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub alarm_id: Option<u64>,
     /// The alarm's kind.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// The object that the alarm concerns.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
     /// `warning` or `critical`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub severity: Option<String>,
     /// How to fix the alarm's cause.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub next_step: Option<String>,
 }
 
 impl EventView {
+    /// Returns the JSON that streams and webhooks send, whose `data` has only the fields that apply.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let mut event = serde_json::json!(self);
+        if let Some(data) = event["data"].as_object_mut() {
+            data.retain(|_, value| !value.is_null());
+        }
+        event.to_string()
+    }
+
     /// Returns the view of an event. The event's tenant may see all of it.
     #[must_use]
     pub fn of(event: &Event) -> Self {
@@ -154,10 +143,6 @@ impl EventView {
 impl EventDataView {
     fn of_call(call: &CallEvent) -> Self {
         let end = call.end.as_ref();
-        let direction = match call.origin {
-            Origin::Inbound => "inbound",
-            Origin::Api => "outbound-api",
-        };
         let side = call.side.map(|side| match side {
             Side::Caller => "caller",
             Side::Callee => "callee",
@@ -165,7 +150,7 @@ impl EventDataView {
         Self {
             call_id: Some(call.call.to_string()),
             status: Some(call.status.as_str().to_owned()),
-            direction: Some(direction.to_owned()),
+            direction: Some(direction(call.origin).to_owned()),
             from: Some(call.from.clone()),
             to: Some(call.to.clone()),
             metadata: Some(call.metadata.clone()),

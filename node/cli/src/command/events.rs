@@ -149,6 +149,7 @@ fn describe(event: &EventView) -> String {
     let data = serde_json::json!(event.data);
     for (key, value) in data.as_object().into_iter().flatten() {
         match value {
+            Value::Null => {}
             Value::Object(fields) if fields.is_empty() => {}
             Value::String(text) if !text.contains(' ') => words.push(format!("{key}={text}")),
             value => words.push(format!("{key}={value}")),

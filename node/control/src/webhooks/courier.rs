@@ -215,7 +215,7 @@ pub(super) fn twilio_fields(
 }
 
 fn json(event: &Event) -> String {
-    serde_json::to_string(&EventView::of(event)).expect("all map keys are strings")
+    EventView::of(event).to_json()
 }
 
 fn status_error(status: u16) -> String {
