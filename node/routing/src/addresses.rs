@@ -45,6 +45,12 @@ impl Addresses {
         Some(Flow { local: find(allowed).or_else(|| find(&[]))?, ..flow })
     }
 
+    /// Returns `flow`, or its replacement if its local address is lost and it can be moved.
+    #[must_use]
+    pub fn current(&self, listeners: &Listeners, flow: Flow) -> Flow {
+        self.moved(listeners, flow).filter(|_| self.lost.contains(&flow.local)).unwrap_or(flow)
+    }
+
     /// Returns the flow on which a message for `flow` can be sent.
     #[must_use]
     pub fn usable(&self, listeners: &Listeners, flow: Flow) -> Option<Flow> {

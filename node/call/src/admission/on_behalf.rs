@@ -334,10 +334,8 @@ impl OnBehalf<'_, '_> {
         };
         let tenant = tenant.ok_or(denied("the party may not place calls"))?;
         let first = record.target(leg).map_or(record.admission.flow, |target| target.flow);
-        let (addresses, flow) =
-            (&self.0.env.addresses, record.dialog(leg).map_or(first, |it| it.flow));
-        let moved = addresses.moved(&self.0.env.listeners, flow);
-        let flow = moved.filter(|_| addresses.lost.contains(&flow.local)).unwrap_or(flow);
+        let flow = record.dialog(leg).map_or(first, |it| it.flow);
+        let flow = self.0.env.addresses.current(&self.0.env.listeners, flow);
         let (uri, user) = (uri_of(record, leg), record.user_of(leg));
         let has_number =
             user.is_some() && holder(self.0.env, self.0.registrar, &tenant, uri) == user;

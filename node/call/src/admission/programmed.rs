@@ -89,9 +89,7 @@ impl Parties<'_, '_> {
     ) -> Result<Dial, CallError> {
         let PartyOrder { tenant, kind, side, to, timeout, .. } = order;
         // The call may have had to leave its first address.
-        let (addresses, first) = (&self.0.env.addresses, record.admission.flow);
-        let moved = addresses.moved(&self.0.env.listeners, first);
-        let near = moved.filter(|_| addresses.lost.contains(&first.local)).unwrap_or(first);
+        let near = self.0.env.addresses.current(&self.0.env.listeners, record.admission.flow);
         // The tenant's CDR shows this flow, so it must not have a carrier's address.
         let flow = Flow::new(near.transport, near.local, near.local);
         let (uri, trunk) = self.resolve((tenant, flow), to)?;

@@ -43,13 +43,8 @@ impl EndpointUse<'_> {
 #[derive(Debug, Default)]
 pub(super) struct Endpoints {
     requests: Usage,
-    tenants: BTreeMap<Name, TenantEndpoints>,
-}
-
-#[derive(Debug, Default)]
-struct TenantEndpoints {
-    /// The endpoints whose last request has failed, by address.
-    failing: BTreeMap<String, Breaker>,
+    /// The endpoints whose last request has failed, by tenant and address.
+    tenants: BTreeMap<Name, BTreeMap<String, Breaker>>,
 }
 
 #[derive(Debug, Default)]
@@ -66,8 +61,8 @@ struct Breaker {
 impl Endpoints {
     /// Counts a request as in progress, or returns why it must not be sent.
     pub(super) fn begin(&mut self, now: Millis, to: &EndpointUse<'_>) -> Result<(), Failure> {
-        let tenant = self.tenants.entry(to.tenant.clone()).or_default();
-        let open = tenant.failing.get_mut(to.address).filter(|it| it.outages >= MIN_FAILURES);
+        let failing = self.tenants.entry(to.tenant.clone()).or_default();
+        let open = failing.get_mut(to.address).filter(|it| it.outages >= MIN_FAILURES);
         if open.as_ref().is_some_and(|it| now < it.trial_at) {
             return Err(Failure::BreakerOpen);
         }
@@ -91,13 +86,13 @@ impl Endpoints {
         failure: Option<&Failure>,
     ) -> bool {
         self.requests.remove(&to.holder());
-        let tenant = self.tenants.entry(to.tenant.clone()).or_default();
-        let before = tenant.failing.remove(to.address).unwrap_or_default();
+        let failing = self.tenants.entry(to.tenant.clone()).or_default();
+        let before = failing.remove(to.address).unwrap_or_default();
         let Some(failure) = failure else { return before.failures >= MIN_FAILURES };
-        if tenant.failing.len() >= MAX_FAILING {
-            let oldest = tenant.failing.iter().min_by_key(|(_, it)| it.failed_at);
+        if failing.len() >= MAX_FAILING {
+            let oldest = failing.iter().min_by_key(|(_, it)| it.failed_at);
             let oldest = oldest.map(|(address, _)| address.clone()).unwrap_or_default();
-            tenant.failing.remove(&oldest);
+            failing.remove(&oldest);
         }
         let breaker = Breaker {
             failures: before.failures.saturating_add(1),
@@ -107,18 +102,18 @@ impl Endpoints {
             trial_at: now.plus_ms(TRIAL_INTERVAL_MS),
             application: to.application.cloned().or(before.application),
         };
-        tenant.failing.insert(to.address.to_owned(), breaker);
+        failing.insert(to.address.to_owned(), breaker);
         false
     }
 
     /// Forgets old failures. Returns the named applications with an endpoint that keeps failing,
     /// each with its last outcome.
     pub(super) fn failing(&mut self, now: Millis) -> BTreeMap<Name, &'static str> {
-        self.tenants.retain(|_, tenant| {
-            tenant.failing.retain(|_, it| now.since(it.failed_at) < MEMORY_MS);
-            !tenant.failing.is_empty()
+        self.tenants.retain(|_, failing| {
+            failing.retain(|_, it| now.since(it.failed_at) < MEMORY_MS);
+            !failing.is_empty()
         });
-        let all = self.tenants.values().flat_map(|tenant| tenant.failing.values());
+        let all = self.tenants.values().flat_map(BTreeMap::values);
         let failing = all.filter(|it| it.failures >= MIN_FAILURES);
         failing.filter_map(|it| Some((it.application.clone()?, it.outcome))).collect()
     }
