@@ -39,10 +39,11 @@ async fn check_repeated_test_call(cluster: &Cluster) {
     tokio::time::timeout(Duration::from_secs(30), ended).await.unwrap();
     let call = place(1).await.call.unwrap();
     assert_eq!(place(2).await.call.unwrap(), call);
-    let wanted = ["dialing a", "200 OK (BYE)", "the test call was hung up"];
+    let wanted = ["selected a (configuration", "200 OK (BYE)", "the test call was hung up"];
     let trace = wait_output(cluster, &format!("call trace {call}"), &wanted).await;
-    // One INVITE for each party, and the re-INVITE that connects them.
-    assert!(trace.matches("INVITE").count() >= 3, "{trace}");
+    // A test call has one party, which is dialed once although the request was repeated.
+    assert_eq!(trace.matches("Admit committed").count(), 1, "{trace}");
+    assert!(trace.contains("INVITE") && trace.contains("ACK"), "{trace}");
 }
 
 #[tokio::test]

@@ -27,6 +27,11 @@ static STARTS: AtomicU32 = AtomicU32::new(1);
 const LIMIT: Duration = Duration::from_secs(20);
 const PASSWORD: &str = "correct horse battery";
 const SDP: &str = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=-\r\n";
+/// A browser's answer to the relay's offer. Without a usable stream, the call would be hung up.
+const ANSWER: &str = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=-\r\nc=IN IP4 0.0.0.0\r\nt=0 0\r\n\
+    m=audio 9 UDP/TLS/RTP/SAVPF 0\r\na=rtcp-mux\r\na=setup:active\r\n\
+    a=ice-ufrag:desk\r\na=ice-pwd:0123456789012345678901\r\na=fingerprint:sha-256 \
+    00:01:02:03:04:05:06:07:08:09:0A:0B:0C:0D:0E:0F:10:11:12:13:14:15:16:17:18:19:1A:1B:1C:1D:1E:1F\r\n";
 
 /// A client with one connection.
 struct Client {
@@ -188,7 +193,7 @@ impl Client {
         )
         .await;
         let ok = Draft::response(&invite, 200, Some("ws")).line("Contact", &self.contact());
-        self.send(ok.end(Some(SDP))).await;
+        self.send(ok.end(Some(ANSWER))).await;
         self.request(UaMethod::Ack).await;
     }
 

@@ -80,7 +80,7 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     let sink =
         "[[sink]]\nname = 'billing'\ntype = 'https'\nurl = 'http://127.0.0.1:9'\nstart = 'now'\n";
     let webhook = webhooks::table("http://127.0.0.1:9", "events = ['call.taken_over']")
-        + "[[application]]\nname = 'ivr'\ntenant = 'acme'\nurl = 'https://127.0.0.1:9'\n";
+        + "[[application]]\nname = 'ivr'\ntenant = 'default'\nurl = 'https://127.0.0.1:9'\n";
     let config =
         Some(CONFIG.to_owned() + sink + &webhook + rule + &toml::to_string(&limits).unwrap());
     let cluster = Setup { nodes, config, ..Setup::default() }.start();

@@ -45,7 +45,7 @@ fn record(disposition: &str, duration_ms: u64) -> CdrView {
             "callee_call_id": "b", "disposition": "{disposition}", "hangup_by": "caller",
             "status": 200, "started_at": "", "admitted_at": "", "answered_at": null, "ended_at": "",
             "duration_ms": {duration_ms}, "owners": [], "takeovers": 0, "tenant": "t",
-            "relocation": "none", "kind": "call",
+            "relocation": "none", "kind": "call", "direction": "inbound",
             "record_type": "cdr", "caller": "", "callee": "", "received_caller": "",
             "received_callee": "", "pop": "", "rating": "no_deck", "ack_missing": false,
             "answered_after_cancel": false,
