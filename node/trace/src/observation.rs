@@ -111,6 +111,13 @@ impl AdmittedCall {
 }
 
 impl UnplacedCall {
+    /// Describes a request that failed validation. `key` identifies its trace, and its tenant may
+    /// read `reason`.
+    #[must_use]
+    pub fn invalid(key: [u8; 32], tenant: Name, [from, to]: [Name; 2], reason: Name) -> Self {
+        Self { key, tenant, from, to, ending: CallEnding::rejected(400, "invalid_request", reason) }
+    }
+
     /// Extracts the data from a request and its rejection.
     #[must_use]
     pub fn new(call: &NewCall, error: &CallError) -> Self {

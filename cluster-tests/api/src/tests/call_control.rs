@@ -194,3 +194,22 @@ async fn a_suspended_tenant_is_told_so() {
     let problem = send_as(&cluster, &secret, create(&json!({}))).await.problem();
     assert!(problem.status == 422 && problem.detail.contains("is suspended"), "{problem}");
 }
+
+#[tokio::test]
+async fn a_rejected_request_has_a_trace_that_shows_the_reason_only_to_its_tenant() {
+    let cluster = cluster().await;
+    let [own, other] = ["acme", "globex"].map(|it| cluster.grant(it, Operator, Some(it)));
+    for (changes, reason) in [
+        (json!({"to": "+49 30"}), "to \"+49 30\" is invalid"),
+        (json!({"to": "+4931", "connect_to": null, "instructions": "<Response"}), "instructions"),
+        (json!({"to": "+4932", "from": "+4930555999"}), "caller ID"),
+    ] {
+        assert!(send_as(&cluster, &own, create(&changes)).await.status.is_client_error());
+        let list = async || send_as(&cluster, &own, request("GET /v1/traces?rejected=true")).await;
+        let found = eventually(list, |it| it.json()["items"][0]["to"] == changes["to"]).await;
+        let line = format!("GET /v1/traces/{}", found.json()["items"][0]["id"].as_str().unwrap());
+        let trace = send_as(&cluster, &own, request(&line)).await.json();
+        assert!(trace["verdict"]["text"].as_str().is_some_and(|it| it.contains(reason)), "{trace}");
+        assert_eq!(send_as(&cluster, &other, request(&line)).await.status, 404);
+    }
+}

@@ -287,3 +287,14 @@ async fn a_tenant_has_one_request_rate_across_nodes_and_dialects() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn a_request_with_an_invalid_number_has_a_trace() {
+    let (cluster, account) = with_number().await;
+    let line = format!("POST ~/Calls.json From=%2B4930555100&To=49%1B30&{HANG_UP}");
+    assert_eq!(error(&account.run(&cluster, &line).await), (400, 21_211));
+    let traced = get(&cluster, "/v1/traces?rejected=true").await.json()["items"][0].take();
+    assert!(traced["from"] == "+4930555100" && traced["tenant"] == "default", "{traced}");
+    assert!(traced["rejected_by"].as_str().unwrap().starts_with("invalid To"), "{traced}");
+    assert!(!traced["to"].as_str().unwrap().contains(char::is_control), "{traced}");
+}

@@ -22,7 +22,14 @@ pub(super) async fn create(
     RawQuery(query): RawQuery,
     body: Result<RequestBody, Problem>,
 ) -> Result<(StatusCode, Json<Value>), TwilioError> {
-    let body = call_body(Form::new(query.as_deref(), &body?.0)?)?;
+    let form = Form::new(query.as_deref(), &body?.0)?;
+    let [from, to] = ["From", "To"].map(|name| {
+        form.0.iter().find(|it| it.0 == name).map(|it| it.1.clone()).unwrap_or_default()
+    });
+    let body = call_body(form).inspect_err(|error| {
+        let tenant = account.tenant.clone();
+        account.calls.trace_invalid(tenant, [from.trim(), to.trim()], &error.message);
+    })?;
     let key = idempotency::key(&headers)?;
     let call = account.calls.create(&body, key).await?.call;
     Ok((StatusCode::CREATED, Json(resource::call(&account, &call))))

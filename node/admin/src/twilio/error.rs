@@ -47,7 +47,7 @@ pub(super) enum Code {
 pub(super) struct TwilioError {
     status: StatusCode,
     code: Code,
-    message: String,
+    pub(super) message: String,
     retry_after_s: u64,
 }
 

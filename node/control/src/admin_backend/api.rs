@@ -72,7 +72,8 @@ pub struct NodeApi {
     pub(crate) tasks: TaskTracker,
     pub(crate) audit: Arc<AuditTrail>,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
-    pub(crate) traces: Arc<Traces>,
+    /// This node's own traces.
+    pub traces: Arc<Traces>,
     /// The cluster key and its rotation.
     pub keys: KeyRotation,
     pub(crate) auth_tokens: holdline_switch::auth_tokens::AuthTokens,

@@ -128,6 +128,13 @@ impl Traces {
         tokio::time::timeout(READ_TIMEOUT, read).await?
     }
 
+    /// Records an observation that was made outside the shards.
+    pub fn observe(&self, observation: Observation) {
+        if self.config.borrow().shared.trace.enabled {
+            self.offer(&mut vec![(self.clock.now(), observation)]);
+        }
+    }
+
     /// Queues the observations of one shard iteration, or drops them if the queue is full.
     fn offer(&self, turn: &mut Vec<(Millis, Observation)>) {
         let Some(&(at, _)) = turn.last() else { return };

@@ -77,7 +77,8 @@ pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) 
 pub(super) fn for_tenant(mut ending: CallEnding, is_own: impl Fn(&str) -> bool) -> TraceVerdict {
     let (status, phrase) = (ending.status, reason_phrase(ending.status));
     // A call ends with its application's failure only if the application is its own tenant's.
-    if ending.phase == EndingPhase::Registration || ending.cause == "application_failed" {
+    let is_own_error = matches!(&*ending.cause, "application_failed" | "invalid_request");
+    if ending.phase == EndingPhase::Registration || is_own_error {
         return of(&ending, None, 0);
     }
     let is_foreign = ending.trunk.take_if(|trunk| !is_own(trunk)).is_some();
@@ -251,7 +252,9 @@ fn not_admitted(cause: &str) -> (Blame, &'static str) {
             Caller,
             "the API request has a caller ID that its tenant may not use (403); change `from`",
         ),
-        "not_placed" => (Caller, "the API request was rejected with {status} ({detail})"),
+        "not_placed" | "invalid_request" => {
+            (Caller, "the API request was rejected with {status} ({detail})")
+        }
         "duplicate" => {
             (NoFault, "the API request repeated an earlier one, and placed no second call")
         }

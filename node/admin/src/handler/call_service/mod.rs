@@ -14,6 +14,7 @@ use holdline_api::{CallBody, CallDetailView, CallTransferBody, CallView, DigitsB
 use holdline_api::{Problem, RedirectBody};
 use holdline_model::program::{CallError, Dialect, NewCall, Order, RequestKey};
 use holdline_model::{CallId, CallRecord, Cause, Cdr, EndReason, LegId, Name, Phase, SlotRecord};
+use holdline_trace::{Observation, UnplacedCall, printable};
 
 pub(crate) use self::error::CallRequestError;
 pub(crate) use self::history::HistoryQuery;
@@ -42,13 +43,42 @@ impl Calls {
         key: Option<&[u8]>,
     ) -> Result<CallDetailView, CallRequestError> {
         let (api, tenant) = (&*self.options.api, self.payer(body.tenant.as_deref()).await?);
+        let request = self.validated(tenant.clone(), body, key).inspect_err(|error| {
+            if let CallRequestError::Invalid { detail, .. } = error {
+                self.trace_invalid(tenant, [body.from.as_str(), body.to.as_str()], detail);
+            }
+        })?;
+        let call = api.create_call(request.clone()).await?.map_err(|it| self.rejected(it))?;
+        // The call is placed, so the response is a success even if its record cannot be read.
+        let shown = self.show(call).await;
+        Ok(shown.unwrap_or_else(|_| CallDetailView::queued(call, &request, api.now())))
+    }
+
+    /// Traces a request for a call that failed validation, and so reaches no shard.
+    pub(crate) fn trace_invalid(&self, tenant: Name, [from, to]: [&str; 2], reason: &str) {
+        let [from, to, reason] = [from, to, reason]
+            .map(|text| Name::from(printable(&text[..text.floor_char_boundary(MAX_TRACED_BYTES)])));
+        let mut key = [0_u8; 32];
+        if getrandom::fill(&mut key).is_ok() {
+            let call = UnplacedCall::invalid(key, tenant, [from, to], reason);
+            self.options.api.traces.observe(Observation::NotPlaced(Box::new(call)));
+        }
+    }
+
+    fn validated(
+        &self,
+        tenant: Name,
+        body: &CallBody,
+        key: Option<&[u8]>,
+    ) -> Result<NewCall, CallRequestError> {
+        let api = &*self.options.api;
         let (to, from) = (validate::party("to", &body.to)?, validate::party("from", &body.from)?);
         let (instructions, dialect) = validate::instructions(api, &tenant, &body.into())?;
         let mut random = [0; 16];
         getrandom::fill(&mut random).map_err(|it| Unavailable::problem(it.to_string(), "retry"))?;
         // The parsed body is hashed, so that a retry may differ in white space and field order.
         let request = serde_json::to_vec(&(body, self.dialect)).unwrap_or_default();
-        let request = NewCall {
+        Ok(NewCall {
             key: RequestKey::new(&tenant, key, random, &request),
             tenant,
             from,
@@ -60,11 +90,7 @@ impl Calls {
             max_duration: validate::max_duration(body.max_duration_s)?,
             headers: validate::headers(&body.headers)?,
             metadata: validate::metadata(&body.metadata)?,
-        };
-        let call = api.create_call(request.clone()).await?.map_err(|it| self.rejected(it))?;
-        // The call is placed, so the response is a success even if its record cannot be read.
-        let shown = self.show(call).await;
-        Ok(shown.unwrap_or_else(|_| CallDetailView::queued(call, &request, api.now())))
+        })
     }
 
     /// Returns a call, from its record or else from its CDR.
@@ -242,3 +268,6 @@ impl FromRequestParts<AdminOptions> for Calls {
         })
     }
 }
+
+/// The length to which each text of an invalid request is cut in its trace.
+const MAX_TRACED_BYTES: usize = 256;
