@@ -30,7 +30,9 @@ pub(crate) fn apply<S: State>(
             let log: AuditLog = state.keyed(&[])?.unwrap_or_default();
             Ok(purge(state, chains.iter().take(AuditLog::MAX_APPEND), log.retention, *at)?)
         }
-        AccessCommand::Erase { cdrs, interim } => privacy::erase(state, cdrs, interim)?,
+        AccessCommand::Erase { cdrs, interim, deliveries } => {
+            privacy::erase(state, cdrs, interim, deliveries)?
+        }
         AccessCommand::DiscardTraces { nodes, before } => {
             Ok(privacy::discard_traces(state, nodes, *before)?)
         }

@@ -84,7 +84,13 @@ impl<'a> Events<'a> {
         for side in Side::BOTH.into_iter().filter(|_| before.is_answered) {
             let new = record.end_leg(side).filter(|new| Some(*new) != *side.of(&before.ends));
             if new.is_some_and(|leg| is_transferee(record, leg)) {
-                emit(CallEvent { side: Some(side), ..body(record, CallEventKind::Transferred) })?;
+                // A tenant sees only the dialed parties that it pays for.
+                let party = new
+                    .and_then(|leg| record.charged_party(leg))
+                    .filter(|it| it.charge.tenant == *tenant_of(record))
+                    .map(|it| without_host(&it.charge.to));
+                let event = body(record, CallEventKind::Transferred);
+                emit(CallEvent { side: Some(side), party, ..event })?;
             }
         }
         match (before.is_held, after.is_held) {
@@ -326,19 +332,24 @@ fn body(record: &CallRecord, kind: CallEventKind) -> CallEvent {
         to,
         metadata: program.map(|it| it.metadata.clone()).unwrap_or_default(),
         side: None,
+        party: None,
         end: None,
     }
 }
 
-/// Returns the calling and called numbers of a call without a program. Hosts may be a carrier's.
+/// Returns the calling and called numbers of a call without a program.
 fn parties(record: &CallRecord) -> (String, String) {
-    let user = |uri: &str| match uri.contains('@') || uri.starts_with("tel:") {
+    let is_hidden = record.terms().is_some_and(|terms| terms.decision.hides_caller);
+    let from = if is_hidden { ANONYMOUS.to_owned() } else { without_host(&record.admission.from) };
+    (from, without_host(&record.admission.to))
+}
+
+/// Returns the number or user of a URI. Its host may be a carrier's.
+fn without_host(uri: &str) -> String {
+    match uri.contains('@') || uri.starts_with("tel:") {
         true => holdline_model::plain_number(uri),
         false => ANONYMOUS.to_owned(),
-    };
-    let is_hidden = record.terms().is_some_and(|terms| terms.decision.hides_caller);
-    let from = if is_hidden { ANONYMOUS.to_owned() } else { user(&record.admission.from) };
-    (from, user(&record.admission.to))
+    }
 }
 
 const ANONYMOUS: &str = "anonymous";

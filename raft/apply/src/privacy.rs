@@ -3,7 +3,8 @@
 //!
 //! Invariant: a field that has been erased stays erased until its CDR is purged.
 
-use holdline_model::privacy::{CdrErasure, TraceCutoff};
+use holdline_model::delivery::Delivery;
+use holdline_model::privacy::{CdrErasure, TraceCutoff, erase_event};
 use holdline_model::{InterimRecord, Millis, NodeId, Rejection, State, limits};
 
 use crate::outcome::out_of_bounds;
@@ -12,8 +13,9 @@ pub(crate) fn erase<S: State>(
     state: &mut S,
     cdrs: &[CdrErasure],
     interim: &[CdrErasure],
+    deliveries: &[Vec<u8>],
 ) -> Result<Result<(), Rejection>, S::Error> {
-    if cdrs.len().max(interim.len()) > CdrErasure::MAX_PER_COMMAND {
+    if cdrs.len().max(interim.len()).max(deliveries.len()) > CdrErasure::MAX_PER_COMMAND {
         return Ok(Err(out_of_bounds("number of erased records")));
     }
     for erasure in cdrs {
@@ -26,6 +28,12 @@ pub(crate) fn erase<S: State>(
         if let Some(mut record) = state.keyed::<InterimRecord>(&key)? {
             erasure.apply(&mut record.0);
             state.put_keyed(&key, &record)?;
+        }
+    }
+    for key in deliveries {
+        if let Some(mut delivery) = state.keyed::<Delivery>(key)? {
+            erase_event(&mut delivery.event);
+            state.put_keyed(key, &delivery)?;
         }
     }
     purge(state).map(Ok)

@@ -206,6 +206,8 @@ pub struct CallEvent {
     pub metadata: BTreeMap<String, String>,
     /// Set for [`CallEventKind::Transferred`]: the end that has a new party.
     pub side: Option<Side>,
+    /// The number or user of that party, if the event's tenant pays for it.
+    pub party: Option<String>,
     /// Set for [`CallEventKind::Completed`].
     pub end: Option<CallEnd>,
 }

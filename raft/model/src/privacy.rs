@@ -1,15 +1,16 @@
-//! Finds a person's phone number in records, and erases it from CDRs.
+//! Finds a person's phone number in records, and erases it from CDRs and events.
 //!
-//! Invariant: the replicated record of an erasure names CDRs and their fields, never the number or
-//! a hash of it.
+//! Invariant: the replicated record of an erasure names records and their fields, never the number
+//! or a hash of it.
 
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use crate::dialed::{country_code_digits, normalized};
+use crate::event::{Event, EventBody};
 use crate::record::user_of;
-use crate::{Cdr, CdrId, InterimRecord, Keyed, Keyspace, Millis, Target};
+use crate::{Aor, Cdr, CdrId, InterimRecord, Keyed, Keyspace, Millis, Target};
 
 /// A phone number, which matches its usual notations.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +86,25 @@ impl PersonalNumber {
         let is_found = fields != 0
             || metadata.any(|(key, value)| self.is_in_field(key) || self.is_in_field(value));
         is_found.then_some(CdrErasure { id: cdr.id, fields })
+    }
+
+    /// Returns whether an event of a call or a registration contains the number.
+    #[must_use]
+    pub fn is_in_event(&self, event: &Event) -> bool {
+        match &event.body {
+            EventBody::Call(call) => {
+                let metadata = call.metadata.iter().flat_map(|(key, value)| [key, value]);
+                let parties = [&call.from, &call.to].into_iter().chain(&call.party);
+                parties.chain(metadata).any(|it| self.is_in_field(it))
+            }
+            EventBody::RegistrationAdded(it) | EventBody::RegistrationRemoved(it, _) => {
+                self.is_in_field(it.aor.user()) || self.is_in_field(&it.contact)
+            }
+            EventBody::TrunkUp(_)
+            | EventBody::TrunkDown(_)
+            | EventBody::AlarmRaised(..)
+            | EventBody::AlarmCleared(..) => false,
+        }
     }
 
     fn in_field(&self, field: &str) -> Match {
@@ -281,6 +301,30 @@ impl CdrErasure {
 
 impl Keyed for CdrErasure {
     const KEYSPACE: Keyspace = Keyspace::CdrErasures;
+}
+
+/// Erases every field that [`PersonalNumber::is_in_event`] searches. IDs and amounts stay.
+pub fn erase_event(event: &mut Event) {
+    match &mut event.body {
+        EventBody::Call(call) => {
+            for party in [&mut call.from, &mut call.to].into_iter().chain(&mut call.party) {
+                ERASED.clone_into(party);
+            }
+            call.metadata.clear();
+        }
+        EventBody::RegistrationAdded(it) | EventBody::RegistrationRemoved(it, _) => {
+            it.aor = erased_aor();
+            ERASED_URI.clone_into(&mut it.contact);
+        }
+        EventBody::TrunkUp(_)
+        | EventBody::TrunkDown(_)
+        | EventBody::AlarmRaised(..)
+        | EventBody::AlarmCleared(..) => {}
+    }
+}
+
+fn erased_aor() -> Aor {
+    Aor::in_uri(ERASED_URI).expect("the URI has a user and a domain")
 }
 
 /// The time before which a node must discard all of its traces, because it missed an erasure and

@@ -1,14 +1,16 @@
 //! The export and erasure of the data about a phone number.
 
 use holdline_model::access::AccessRole::{Admin, Operator};
-use holdline_model::{Cdr, CdrDetails, InterimRecord, State as _};
+use holdline_model::delivery::{Delivery, List, QueueId};
+use holdline_model::event::{Event, EventBody, EventId, RegisteredContact};
+use holdline_model::{Aor, Cdr, CdrDetails, InterimRecord, State as _};
 
 use super::*;
 
 const NUMBER: &str = "+4930123456";
 
 /// Runs all steps of an export or erasure, and returns the responses.
-async fn steps(cluster: &TestCluster, path: &str, number: &str) -> Vec<Value> {
+pub(super) async fn steps(cluster: &TestCluster, path: &str, number: &str) -> Vec<Value> {
     let (mut pages, mut cursor) = (Vec::new(), Value::Null);
     loop {
         let body = json!({"number": number, "cursor": cursor});
@@ -22,7 +24,7 @@ async fn steps(cluster: &TestCluster, path: &str, number: &str) -> Vec<Value> {
     }
 }
 
-fn count(pages: &[Value], field: &str) -> u64 {
+pub(super) fn count(pages: &[Value], field: &str) -> u64 {
     let of =
         |value: &Value| value.as_u64().unwrap_or_else(|| value.as_array().unwrap().len() as u64);
     pages.iter().map(|page| of(&page[field])).sum()
@@ -117,4 +119,23 @@ async fn an_erasure_of_many_records_continues_with_its_cursor() {
     let erased = steps(&cluster, "erase?yes=true", NUMBER).await;
     assert!(erased.len() > 1 && count(&erased, "cdrs") == 1_300, "{erased:?}");
     assert_eq!(count(&steps(&cluster, "export", NUMBER).await, "cdrs"), 0);
+}
+
+#[tokio::test]
+async fn an_erasure_of_many_dead_letters_continues_with_its_cursor() {
+    let cluster = TestCluster::of(1);
+    let (aor, contact) = (Aor::new(NUMBER, "acme.test").unwrap(), format!("sip:{NUMBER}@h"));
+    let body = EventBody::RegistrationAdded(RegisteredContact { aor, contact });
+    let event = Event { id: EventId::default(), at: START, tenant: None, body };
+    let letter = Delivery { number: 0, since: START, has_overflowed: false, callback: None, event };
+    cluster.tamper(|tables| {
+        for number in 0..600 {
+            let key = QueueId::Webhook("crm".into()).key_of(List::Dead, number);
+            tables.put_keyed(&key, &Delivery { number, ..letter.clone() }).unwrap();
+        }
+    });
+    assert_eq!(count(&steps(&cluster, "export", NUMBER).await, "events"), 600);
+    let erased = steps(&cluster, "erase?yes=true", NUMBER).await;
+    assert!(erased.len() > 1 && count(&erased, "events") == 600, "{erased:?}");
+    assert_eq!(count(&steps(&cluster, "export", NUMBER).await, "events"), 0);
 }

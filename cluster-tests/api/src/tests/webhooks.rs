@@ -161,3 +161,30 @@ async fn only_the_dead_letters_of_a_configured_webhook_affect_the_health() {
     add_dead_letter(&cluster, &QueueId::Webhook("crm".into()), None);
     eventually(health, |it| it.body.contains("webhook crm has events that are no longer")).await;
 }
+
+#[tokio::test]
+async fn a_pending_event_is_delivered_without_an_erased_number() {
+    let receiver = Receiver::start(503).await;
+    let cluster = start(&table(&receiver.url, "events = ['call.completed']"));
+    let calls = ["4930123456", "4930123457"].map(|number| cluster.call(number, 486).to_string());
+    queue(&cluster, |it| it["state"] == "failing" && it["pending"] == 2).await;
+    let erased = privacy::steps(&cluster, "erase?yes=true", "+4930123456").await;
+    assert_eq!(privacy::count(&erased, "events"), 1);
+    receiver.status.store(204, Ordering::Relaxed);
+    queue(&cluster, |it| it["pending"] == 0).await;
+    let events = receiver.events(KEY);
+    for (call, to) in calls.into_iter().zip(["erased", "4930123457"]) {
+        let event = events.iter().find(|it| it["data"]["call_id"] == call).unwrap();
+        assert!(event["data"]["to"].as_str().unwrap().ends_with(to), "{event}");
+    }
+}
+
+#[tokio::test]
+async fn an_erasure_covers_the_event_of_a_binding_that_it_removes() {
+    let cluster = start(&table("http://127.0.0.1:9", "events = ['registration.removed']"));
+    let (_, mut location) = records::alice();
+    location.bindings[0].contact = "sip:+4930123456@127.0.0.8".to_owned();
+    cluster.tamper(|tables| tables.put_location(location).unwrap());
+    let erased = privacy::steps(&cluster, "erase?yes=true", "+4930123456").await;
+    assert_eq!(["bindings", "events"].map(|it| privacy::count(&erased, it)), [1, 1]);
+}

@@ -7,8 +7,8 @@ use axum::extract::State;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, ConfirmationRequired, RecordsGone};
 use holdline_api::{
-    CdrView, EraseQuery, ErasureView, PersonalDataView, PrivacyBody, Problem, RegistrationView,
-    TracedCallView,
+    CdrView, EraseQuery, ErasureView, EventView, PersonalDataView, PrivacyBody, Problem,
+    RegistrationView, TracedCallView,
 };
 use holdline_control::{ClusterApiError, PrivacyCursor};
 use holdline_model::privacy::{InvalidPersonalNumber, PersonalNumber};
@@ -17,7 +17,7 @@ use holdline_trace::{TraceRequest, TraceSearch};
 use crate::params::{self, QueryParams, RequestBody};
 use crate::{AdminOptions, Caller};
 
-/// Export the CDRs, traces and registrations that contain a phone number
+/// Export the CDRs, traces, events and registrations that contain a phone number
 ///
 /// The search reads all records. Repeat the request with `cursor` until `next` is `null`.
 #[utoipa::path(
@@ -50,6 +50,7 @@ pub(crate) async fn export(
     Ok(Json(PersonalDataView {
         cdrs: found.cdrs.iter().map(CdrView::from).collect(),
         interim_records: found.interim.iter().map(CdrView::interim).collect(),
+        events: found.deliveries.iter().map(|(_, it)| EventView::of(&it.event)).collect(),
         registrations: found
             .registrations
             .iter()
@@ -61,7 +62,7 @@ pub(crate) async fn export(
     }))
 }
 
-/// Erase a phone number from CDRs, traces and registrations; times and amounts are kept
+/// Erase a phone number from CDRs, traces, events and registrations; times and amounts are kept
 ///
 /// The erasure reads all records. Repeat the request with `cursor` until `next` is `null`. See
 /// docs/how-to/export-or-erase-personal-data.md for the copies that remain.
@@ -83,10 +84,11 @@ pub(crate) async fn erase(
     let found = privacy.find(&number, cursor).await?;
     if !query.yes {
         let effect = format!(
-            "permanently erases the number from {}{} CDRs, {} interim records and {} registrations, and deletes its traces",
+            "permanently erases the number from {}{} CDRs, {} interim records, {} events and {} registrations, and deletes its traces",
             if found.next.is_some() { "at least " } else { "" },
             found.cdrs.len(),
             found.interim.len(),
+            found.deliveries.len(),
             found.registrations.len(),
         );
         return Err(ClusterApiError::unconfirmed(effect).into());
@@ -100,9 +102,9 @@ pub(crate) async fn erase(
     if is_first && outcome.is_ok() {
         outcome = privacy.erase_traces(&number, &mut erased).await;
     }
-    let ErasureView { cdrs, interim_records, bindings, traces, .. } = &erased;
+    let ErasureView { cdrs, interim_records, bindings, events, traces, .. } = &erased;
     caller.audit([format!(
-        "erased a number from {cdrs} CDRs, {interim_records} interim records, {bindings} bindings and {traces} traces"
+        "erased a number from {cdrs} CDRs, {interim_records} interim records, {bindings} bindings, {events} events and {traces} traces"
     )]);
     outcome?;
     Ok(Json(erased))

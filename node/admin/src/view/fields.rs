@@ -33,8 +33,8 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     ("EventView", "id type timestamp tenant data"),
     (
         "EventDataView",
-        "call_id status direction from to metadata side duration_s price currency sip_status cause aor
-         contact reason",
+        "call_id status direction from to metadata side party duration_s price currency sip_status cause
+         aor contact reason",
     ),
     ("EventDataView.metadata", "*"),
     // CDRs

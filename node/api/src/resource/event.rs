@@ -72,6 +72,8 @@ pub struct EventDataView {
     pub metadata: Option<BTreeMap<String, String>>,
     /// The end that was transferred: `caller` or `callee`.
     pub side: Option<String>,
+    /// The new party at that end, if it was dialed at the tenant's expense.
+    pub party: Option<String>,
     /// The time from the answer to the end, in seconds, rounded up.
     pub duration_s: Option<u64>,
     /// The sum of the tenant's CDRs of the call, if any has a price.
@@ -155,6 +157,7 @@ impl EventDataView {
             to: Some(call.to.clone()),
             metadata: Some(call.metadata.clone()),
             side: side.map(str::to_owned),
+            party: call.party.clone(),
             duration_s: end.map(|it| it.duration_s()),
             price: end.and_then(|it| it.price).map(|it| it.to_string()),
             currency: end.and_then(|it| it.currency).map(|it| it.to_string()),

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{CdrView, RegistrationView, TracedCallView};
+use super::{CdrView, EventView, RegistrationView, TracedCallView};
 use crate::endpoint::declare;
 
 declare! {
@@ -44,6 +44,8 @@ pub struct PersonalDataView {
     pub interim_records: Vec<CdrView>,
     /// The registrations.
     pub registrations: Vec<RegistrationView>,
+    /// The pending events and dead letters, once for each webhook or status callback.
+    pub events: Vec<EventView>,
     /// The traced calls, on the first page. `GET /v1/traces/{id}` returns their messages.
     pub traces: Vec<TracedCallView>,
     /// The ids of the active calls, on the first page. They have no CDR yet.
@@ -63,6 +65,8 @@ pub struct ErasureView {
     pub interim_records: u64,
     /// The number of bindings that were removed.
     pub bindings: u64,
+    /// The number of pending events and dead letters from which the number was removed.
+    pub events: u64,
     /// The number of traces that were deleted. A call that several nodes traced counts on each.
     pub traces: u64,
     /// The ids of active calls with the number. Repeat the erasure after they have ended.

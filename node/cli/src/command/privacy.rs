@@ -11,12 +11,12 @@ use crate::target::ClusterTarget;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PrivacyCommand {
-    /// Print the CDRs, traces and registrations that contain a phone number, as one JSON document
+    /// Print the CDRs, traces, events and registrations that contain a phone number, as one JSON document
     Export {
         /// Phone number, preferably in international format, such as +4930123456
         number: String,
     },
-    /// Permanently erase a phone number from CDRs, traces and registrations. Amounts are kept
+    /// Permanently erase a phone number from CDRs, traces, events and registrations. Amounts are kept
     Erase {
         /// Phone number, preferably in international format, such as +4930123456
         number: String,
@@ -45,6 +45,7 @@ fn export(target: &ClusterTarget, number: &str, output: &mut Console) -> Result<
         all.cdrs.extend(more.cdrs);
         all.interim_records.extend(more.interim_records);
         all.registrations.extend(more.registrations);
+        all.events.extend(more.events);
         all.active_calls.extend(more.active_calls);
         all.next = more.next;
     }
@@ -64,6 +65,7 @@ fn export(target: &ClusterTarget, number: &str, output: &mut Console) -> Result<
         "cdrs": all.cdrs,
         "interim_records": all.interim_records,
         "registrations": all.registrations,
+        "events": all.events,
         "traces": traces,
         "active_calls": all.active_calls,
         "warnings": all.warnings,
@@ -88,15 +90,16 @@ fn erase(target: &ClusterTarget, number: &str, output: &mut Console) -> Result<(
         all.cdrs += more.cdrs;
         all.interim_records += more.interim_records;
         all.bindings += more.bindings;
+        all.events += more.events;
         all.active_calls.extend(more.active_calls);
         all.next = more.next;
     }
     all.warnings.iter().for_each(|warning| output.note(warning));
-    let ErasureView { cdrs, interim_records, bindings, traces, active_calls, .. } = &all;
+    let ErasureView { cdrs, interim_records, bindings, events, traces, active_calls, .. } = &all;
     output.line(&match target.is_json() {
         true => json!(all).to_string(),
         false => format!(
-            "erased the number from {cdrs} CDRs, {interim_records} interim records, {bindings} bindings and {traces} traces"
+            "erased the number from {cdrs} CDRs, {interim_records} interim records, {bindings} bindings, {events} events and {traces} traces"
         ),
     })?;
     if active_calls.is_empty() {

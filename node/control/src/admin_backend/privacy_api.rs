@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use holdline_api::ErasureView;
 use holdline_model::access::AccessCommand;
+use holdline_model::delivery::Delivery;
 use holdline_model::privacy::{CdrErasure, PersonalNumber};
 use holdline_model::{Aor, CallId, Cdr, CdrId, InterimRecord, LocationRecord, NodeRole, Phase};
 use holdline_storage::{CdrQuery, StateError};
@@ -28,6 +29,8 @@ pub struct PersonalData {
     pub active_calls: Vec<CallId>,
     /// The registrations, reduced to the bindings that concern the number.
     pub registrations: Vec<LocationRecord>,
+    /// The pending events and dead letters, with their storage keys.
+    pub deliveries: Vec<(Vec<u8>, Delivery)>,
     pub interim: Vec<Cdr>,
     pub cdrs: Vec<Cdr>,
     /// Where the search continues, or `None` if it is complete.
@@ -42,6 +45,8 @@ pub enum PrivacyCursor {
     Registrations(Option<Aor>),
     Interim(Option<CdrId>),
     Cdrs(Option<CdrId>),
+    /// A storage key, which is empty at the start.
+    Deliveries(Vec<u8>),
 }
 
 impl NodeApi {
@@ -65,7 +70,7 @@ impl PrivacyApi<'_> {
         while let Some(cursor) = found.next.take() {
             found.next = self.read_chunk(number, cursor, &mut found).await?;
             let records = found.cdrs.len() + found.interim.len() + found.registrations.len();
-            if records >= CHUNK || self.0.clock.monotonic() >= until {
+            if records + found.deliveries.len() >= CHUNK || self.0.clock.monotonic() >= until {
                 break;
             }
         }
@@ -124,7 +129,18 @@ impl PrivacyApi<'_> {
                 });
                 let page = read.await?;
                 found.cdrs.extend(page.cdrs);
-                page.next.map(|id| PrivacyCursor::Cdrs(Some(id)))
+                let next = page.next.map(|id| PrivacyCursor::Cdrs(Some(id)));
+                next.or(Some(PrivacyCursor::Deliveries(Vec::new())))
+            }
+            PrivacyCursor::Deliveries(mut from) => {
+                // This is the least key after the last one.
+                from.push(0);
+                let page =
+                    api.read(move |state| state.scan_keyed::<Delivery>(&from, CHUNK)).await?;
+                let next = page.last().map(|(key, _)| PrivacyCursor::Deliveries(key.clone()));
+                let matching = page.into_iter().filter(|(_, it)| number.is_in_event(&it.event));
+                found.deliveries.extend(matching);
+                next
             }
         })
     }
@@ -139,14 +155,20 @@ impl PrivacyApi<'_> {
         let erasures = |records: &[Cdr]| -> Vec<CdrErasure> {
             records.iter().filter_map(|cdr| number.find_in(cdr)).collect()
         };
+        let erase = |cdrs, interim, deliveries| {
+            self.0.change_access(AccessCommand::Erase { cdrs, interim, deliveries })
+        };
+        for records in found.deliveries.chunks(CdrErasure::MAX_PER_COMMAND) {
+            let keys: Vec<_> = records.iter().map(|(key, _)| key.clone()).collect();
+            erase(Vec::new(), Vec::new(), keys).await?;
+            erased.events += records.len() as u64;
+        }
         for records in found.cdrs.chunks(CdrErasure::MAX_PER_COMMAND) {
-            let command = AccessCommand::Erase { cdrs: erasures(records), interim: Vec::new() };
-            self.0.change_access(command).await?;
+            erase(erasures(records), Vec::new(), Vec::new()).await?;
             erased.cdrs += records.len() as u64;
         }
         for records in found.interim.chunks(CdrErasure::MAX_PER_COMMAND) {
-            let command = AccessCommand::Erase { cdrs: Vec::new(), interim: erasures(records) };
-            self.0.change_access(command).await?;
+            erase(Vec::new(), erasures(records), Vec::new()).await?;
             erased.interim_records += records.len() as u64;
         }
         for record in &found.registrations {
@@ -154,6 +176,10 @@ impl PrivacyApi<'_> {
                 let removed = self.0.remove_bindings(record.aor.clone(), Some(binding.key.clone()));
                 erased.bindings += u64::from(removed.await?);
             }
+        }
+        // The removal of a binding is itself an event with the number.
+        if erased.bindings > 0 && matches!(found.next, None | Some(PrivacyCursor::Deliveries(_))) {
+            erased.next = Some(PrivacyCursor::Deliveries(Vec::new()).to_string());
         }
         Ok(())
     }
@@ -194,6 +220,9 @@ impl fmt::Display for PrivacyCursor {
         let (table, after) = match self {
             Self::Calls(after) => ("calls", after.map(|it| it.to_string())),
             Self::Registrations(after) => ("registrations", after.as_ref().map(Aor::to_string)),
+            Self::Deliveries(key) => {
+                ("events", Some(key.iter().map(u8::to_string).collect::<Vec<_>>().join(".")))
+            }
             Self::Interim(after) => ("interim", after.map(|it| it.to_string())),
             Self::Cdrs(after) => ("cdrs", after.map(|it| it.to_string())),
         };
@@ -212,6 +241,11 @@ impl FromStr for PrivacyCursor {
         match text.split_once(':').ok_or(INVALID)? {
             ("calls", text) => after(text).map(Self::Calls),
             ("registrations", text) => after(text).map(Self::Registrations),
+            ("events", text) => {
+                let key: Result<Vec<u8>, _> =
+                    text.split_terminator('.').map(str::parse::<u8>).collect();
+                key.map(Self::Deliveries).map_err(|_| INVALID)
+            }
             ("interim", text) => after(text).map(Self::Interim),
             ("cdrs", text) => after(text).map(Self::Cdrs),
             _ => Err(INVALID),

@@ -58,6 +58,7 @@ fn call_event(nonce: u64, kind: CallEventKind) -> CallEvent {
         to: "+2".to_owned(),
         metadata: BTreeMap::new(),
         side: None,
+        party: None,
         end: None,
     }
 }

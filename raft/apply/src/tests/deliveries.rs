@@ -49,6 +49,7 @@ fn event(index: u64, tenant: Option<&str>, kind: CallEventKind) -> Event {
         to: String::new(),
         metadata: std::collections::BTreeMap::new(),
         side: None,
+        party: None,
         end: None,
     };
     let (id, tenant) = (EventId { index, ..EventId::default() }, tenant.map(Name::from));

@@ -114,38 +114,57 @@ fn a_failed_call_reveals_neither_a_withheld_number_nor_the_carriers_text() {
     assert_eq!(last.end.map(|it| (it.sip_status, it.cause, it.price)), Some((486, None, None)));
 }
 
+/// Returns a cluster whose call was answered by a party to which `payer` has forwarded it.
+fn forwarded_by(payer: &str) -> Cluster {
+    let (mut cluster, admit) = (listening(), admission(1, PER_SECOND));
+    let decision = admit.terms.as_ref().map(|it| it.decision.clone());
+    let charge = Charge {
+        kind: TransferKind::Forward,
+        tenant: payer.into(),
+        trunk: "out-1".into(),
+        source: admit.flow.peer,
+        call_id: String::new(),
+        from: admit.to.clone(),
+        to: "sip:+1416@h".to_owned(),
+        demand: admit.demand.clone(),
+        decision,
+        max_duration: None,
+        order: None,
+    };
+    let forward = Dial {
+        side: Side::Callee,
+        invite: Bytes::new(),
+        targets: vec![target("out-2")],
+        answer_by: Millis(60_000),
+        transfer: Some(Transfer { leg: CALLEE, refer: None, charge: Some(charge) }.into()),
+    };
+    let CallChange::Answer(mut answer) = answer() else { unreachable!() };
+    answer.callee.attempt = 1;
+    let changes = [CallChange::Admit(admit), CallChange::Dial(Box::new(forward))];
+    cluster.changes(changes.into_iter().chain([CallChange::Answer(answer)]));
+    cluster
+}
+
+#[test]
+fn a_transfer_names_the_new_party_only_to_the_tenant_that_pays_for_it() {
+    for (payer, party) in [("acme", Some("+1416")), ("rival", None)] {
+        let mut cluster = forwarded_by(payer);
+        let record = cluster.state.calls[&CALL].clone();
+        let mut earlier = record.clone();
+        earlier.ends[1] = Some(CALLEE);
+        let Command::Call(command) = call_command(CALL, 1, 4, 0, ack()) else { unreachable!() };
+        let before = Progress::before(&cluster.state, &earlier, &command).unwrap();
+        let mut events = Events::new(LogPosition { index: 99, position: 0 }, &mut cluster.actions);
+        events.changed(&mut cluster.state, before, &record, Millis(5_000)).unwrap();
+        assert_eq!(cluster.events(None)[2].call().unwrap().party.as_deref(), party);
+    }
+}
+
 #[test]
 fn the_price_includes_the_parties_that_the_tenant_pays_for() {
     for (payer, total) in [("acme", 2), ("rival", 1)] {
-        let (mut cluster, admit) = (listening(), admission(1, PER_SECOND));
-        let decision = admit.terms.as_ref().map(|it| it.decision.clone());
-        let charge = Charge {
-            kind: TransferKind::Forward,
-            tenant: payer.into(),
-            trunk: "out-1".into(),
-            source: admit.flow.peer,
-            call_id: String::new(),
-            from: admit.to.clone(),
-            to: "sip:+1416@h".to_owned(),
-            demand: admit.demand.clone(),
-            decision,
-            max_duration: None,
-            order: None,
-        };
-        let forward = Dial {
-            side: Side::Callee,
-            invite: Bytes::new(),
-            targets: vec![target("out-2")],
-            answer_by: Millis(60_000),
-            transfer: Some(Transfer { leg: CALLEE, refer: None, charge: Some(charge) }.into()),
-        };
-        let CallChange::Answer(mut answer) = answer() else { unreachable!() };
-        answer.callee.attempt = 1;
-        let changes = [CallChange::Admit(admit), CallChange::Dial(Box::new(forward))];
-        cluster.changes(
-            changes.into_iter().chain([CallChange::Answer(answer), end(HangupBy::Caller)]),
-        );
-
+        let mut cluster = forwarded_by(payer);
+        cluster.call(1, 4, 4_000, end(HangupBy::Caller));
         assert_eq!(
             cluster.event_types(None),
             ["call.initiated", "call.answered", "call.completed"]

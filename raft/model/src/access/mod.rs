@@ -47,8 +47,9 @@ pub enum AccessCommand {
         /// The proposer's time.
         at: Millis,
     },
-    /// Erases fields from CDRs and interim records, at most [`CdrErasure::MAX_PER_COMMAND`] of each.
-    Erase { cdrs: Vec<CdrErasure>, interim: Vec<CdrErasure> },
+    /// Erases fields from CDRs, interim records, and the deliveries with these storage keys, at most
+    /// [`CdrErasure::MAX_PER_COMMAND`] of each.
+    Erase { cdrs: Vec<CdrErasure>, interim: Vec<CdrErasure>, deliveries: Vec<Vec<u8>> },
     /// Makes nodes that missed an erasure discard the traces that they recorded before it.
     DiscardTraces { nodes: Vec<NodeId>, before: Millis },
     /// Sets the retention of the audit log.

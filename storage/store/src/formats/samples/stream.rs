@@ -20,6 +20,7 @@ pub(crate) fn events() -> [Event; 7] {
         to: "alice".into(),
         metadata: [("k".into(), "v".into())].into(),
         side: Some(Side::Callee),
+        party: Some("bob".into()),
         end: Some(CallEnd { duration_ms: 9, price, currency, sip_status: 200, cause }),
     };
     let contact = RegisteredContact { aor: super::aor(), contact: "sip:a@h".into() };
