@@ -50,6 +50,15 @@ sip:
     # How long a pod that is being stopped keeps serving, so that the load balancer can drop it first.
     deregistrationSeconds: 15
 
+# The call API for customers, which serves nothing of cluster management, and its Service RELEASE-customer-api.
+customerAPI:
+  enabled: false
+  port: 8443
+  # A Secret of type kubernetes.io/tls. If it is empty, the listener uses the certificate of the admin listener.
+  tlsSecret: ""
+  # ClusterIP, NodePort or LoadBalancer. An ingress must pass TLS through or encrypt again.
+  serviceType: ClusterIP
+
 # A Secret with the keys cluster.key and admin.token. By default, `helm install` creates RELEASE-keys unless it exists.
 existingSecret: ""
 

@@ -30,3 +30,19 @@ spec:
     - {name: {{ .transport }}-{{ .port }}, port: {{ .port }}, protocol: {{ eq .transport "udp" | ternary "UDP" "TCP" }}}
     {{- end }}
 {{- end }}
+{{- if .Values.customerAPI.enabled }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-customer-api
+  labels: {{- include "holdline.labels" . | nindent 4 }}
+spec:
+  type: {{ .Values.customerAPI.serviceType }}
+  {{- if ne .Values.customerAPI.serviceType "ClusterIP" }}
+  # Quotas depend on the client's source address.
+  externalTrafficPolicy: Local
+  {{- end }}
+  selector: {{- include "holdline.selector" . | nindent 4 }}
+  ports: [{name: https, port: 443, targetPort: customer-api, protocol: TCP}]
+{{- end }}

@@ -1,5 +1,7 @@
 {{- $name := .Release.Name }}
 {{- $sip := .Values.sip }}
+{{- $api := .Values.customerAPI }}
+{{- $apiSecret := and $api.enabled $api.tlsSecret }}
 {{- $hasVirtualIP := eq $sip.mode "virtualIP" }}
 {{- $delay := eq $sip.mode "loadBalancer" | ternary $sip.loadBalancer.deregistrationSeconds 0 | int -}}
 apiVersion: apps/v1
@@ -85,6 +87,13 @@ spec:
             - {name: HOLDLINE_SIP_TLS_KEY, value: /run/tls/tls.key}
             - {name: HOLDLINE_SIP_TLS_CA, value: /etc/ssl/certs/ca-certificates.crt}
             {{- end }}
+            {{- if $api.enabled }}
+            - {name: HOLDLINE_CUSTOMER_API_LISTEN, value: "0.0.0.0:{{ $api.port }}"}
+            {{- end }}
+            {{- if $apiSecret }}
+            - {name: HOLDLINE_CUSTOMER_API_TLS_CERTIFICATE, value: /run/customer-api/tls.crt}
+            - {name: HOLDLINE_CUSTOMER_API_TLS_KEY, value: /run/customer-api/tls.key}
+            {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
@@ -95,6 +104,9 @@ spec:
             - {name: rpc, containerPort: 7060, protocol: TCP}
             - {name: gossip, containerPort: 7060, protocol: UDP}
             - {name: admin, containerPort: 8060, protocol: TCP}
+            {{- if $api.enabled }}
+            - {name: customer-api, containerPort: {{ $api.port }}, protocol: TCP}
+            {{- end }}
           # A node that joins opens its admin port only after it has been admitted.
           startupProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 300}
           livenessProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 3}
@@ -113,6 +125,9 @@ spec:
             {{- if $sip.tlsSecret }}
             - {name: tls, mountPath: /run/tls}
             {{- end }}
+            {{- if $apiSecret }}
+            - {name: customer-api, mountPath: /run/customer-api}
+            {{- end }}
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
@@ -124,6 +139,9 @@ spec:
         {{- end }}
         {{- with $sip.tlsSecret }}
         - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 288}}
+        {{- end }}
+        {{- with $apiSecret }}
+        - {name: customer-api, secret: {secretName: {{ quote . }}, defaultMode: 288}}
         {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
