@@ -16,7 +16,7 @@ use crate::system::SystemKind;
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) internal: Option<Internal>,
-    /// Scenarios to run [default: all]
+    /// Scenarios to run [default: all but soak]
     #[arg(long, value_delimiter = ',')]
     pub(crate) only: Vec<Scenario>,
     /// Use smaller defaults, to check in a few minutes that every scenario works
@@ -28,16 +28,16 @@ pub(crate) struct Args {
     /// Systems to compare in `load` and `ramp` [default: all that are installed]
     #[arg(long, value_delimiter = ',')]
     pub(crate) systems: Vec<SystemKind>,
-    /// Interleaved repetitions [default: load and billing 5; transports, traces, events, media and store 3; join 1]
+    /// Interleaved repetitions [default: load and billing 5; transports, traces, events, media, scale and store 3; join 1]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100))]
     pub(crate) runs: Option<u32>,
-    /// Length of each run in seconds [default: 6 to 15, depending on the scenario]
+    /// Length of each run in seconds [default: 6 to 15, depending on the scenario; soak 3600]
     #[arg(long, value_parser = value_parser!(u32).range(3..=86_400))]
     pub(crate) seconds: Option<u32>,
-    /// Call rate in CPS [default: 300; join 200]. `overload` starts at this rate [default: 200]
+    /// Call rate in CPS [default: 300; join and soak 200]. `overload` starts at this rate [default: 200]
     #[arg(long, value_parser = value_parser!(u32).range(3..=20_000))]
     pub(crate) rate: Option<u32>,
-    /// Rates in CPS for `ramp` [default: 100 to 3000] and `pops` [default: 50 to 1000]
+    /// Rates in CPS for `ramp` [default: steps of 250] and `pops` [default: 50 to 1000]
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(3..=20_000))]
     pub(crate) rates: Vec<u32>,
     /// Duration of each call in milliseconds
@@ -62,10 +62,14 @@ pub(crate) struct Args {
     /// Stored CDRs in `join` [default: 1000000]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100_000_000))]
     pub(crate) cdrs: Option<u32>,
+    /// Numbers, and prefixes, in `scale` [default: 1000000]
+    #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub(crate) entries: Option<u32>,
     /// Times that `takeover` kills a follower, and then the leader [default: 5]
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) kills: Option<u32>,
-    /// Active calls at each kill in `takeover` [default: 100], and in `media` [default: 200]
+    /// Active calls at each kill in `takeover` [default: 100], and calls with RTP in `media`
+    /// [default: 200] and `soak` [default: 20]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1000))]
     pub(crate) calls: Option<u32>,
     /// Concurrent writers in `store` [default: 1,16,64,256]
@@ -102,6 +106,8 @@ pub(crate) enum Scenario {
     Events,
     /// Memory, cost of new calls and takeover time with many active calls
     Active,
+    /// CPU time, latency and memory with 3, 5 and 7 nodes, and with many numbers and prefixes
+    Scale,
     /// Latency and highest rate with a long round-trip time between the nodes
     Pops,
     /// Goodput at twice the highest rate
@@ -114,6 +120,8 @@ pub(crate) enum Scenario {
     Media,
     /// Throughput and latency of Raft and storage alone, without SIP
     Store,
+    /// Whether memory, descriptors and disk usage stay flat with rating, events and the relay
+    Soak,
 }
 
 #[derive(Debug, clap::Args)]

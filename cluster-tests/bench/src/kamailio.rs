@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use holdline_cluster_tests::cluster::{SIP_PORT, Site};
+use holdline_cluster_tests::peers::PostgresServer;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -21,6 +22,8 @@ const DMQ_DISCOVERY: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Shared and private memory per node in MiB, large enough never to be the bottleneck.
 const MEMORY: [&str; 4] = ["-m", "1024", "-M", "32"];
+const SCHEMAS: &str = "/usr/share/kamailio/postgres";
+const POSTGRES_PORT: u16 = 5433;
 
 /// One or more Kamailio nodes, which are killed on drop.
 #[derive(Debug)]
@@ -28,6 +31,8 @@ pub(crate) struct Kamailio {
     pub(crate) site: Site,
     pub(crate) directory: TempDir,
     nodes: Vec<Child>,
+    /// The primary and its standby.
+    databases: Option<Box<[PostgresServer; 2]>>,
 }
 
 /// Returns Kamailio's version, or an error that names the package to install.
@@ -41,6 +46,13 @@ pub(crate) fn version(needs_dmq: bool) -> Result<String> {
     Ok(version.trim_start_matches("version: ").to_owned())
 }
 
+/// Returns the SQL that creates Kamailio's tables, or an error that names the package to install.
+pub(crate) fn schema() -> Result<String> {
+    let read = |name| fs::read_to_string(format!("{SCHEMAS}/{name}-create.sql"));
+    let sql: Result<String, _> = ["standard", "dialog", "acc"].into_iter().map(read).collect();
+    sql.context("cannot read Kamailio's schema: install the package kamailio-postgres-modules")
+}
+
 /// Finds the module directory, whose path on Debian depends on the architecture.
 fn modules() -> Option<PathBuf> {
     let libraries = fs::read_dir("/usr/lib").ok()?.flatten();
@@ -50,10 +62,16 @@ fn modules() -> Option<PathBuf> {
 
 impl Kamailio {
     /// Starts the nodes and waits until they respond. Several nodes replicate dialogs over DMQ.
-    pub(crate) async fn start(nodes: u8) -> Result<Self> {
+    pub(crate) async fn start(nodes: u8, with_postgres: bool) -> Result<Self> {
         let site = Site::claim(nodes)?;
         let directory = tempfile::Builder::new().prefix("holdline-kamailio-").tempdir()?;
-        let mut this = Self { site, directory, nodes: Vec::new() };
+        let mut this = Self { site, directory, nodes: Vec::new(), databases: None };
+        if with_postgres {
+            let addresses = [1, 2].map(|id| this.site.node(id, POSTGRES_PORT));
+            let databases = PostgresServer::start_replicated(addresses).await?;
+            databases[0].query(&schema()?)?;
+            this.databases = Some(Box::new(databases));
+        }
         let nodes = u64::from(nodes);
         for id in 1..=nodes {
             let child = this.command(id, nodes)?.spawn().context("cannot start Kamailio")?;
@@ -86,15 +104,33 @@ impl Kamailio {
             command.args(["-A", "WITH_DMQ", "-A", &uri("DMQADDR", sip(id))]);
             command.args(["-A", &uri("DMQPEER", sip(id % nodes + 1))]);
         }
+        if self.databases.is_some() {
+            let primary = self.site.node(1, POSTGRES_PORT);
+            command.args(["-A", &format!("DBURL=\"postgres://holdline@{primary}/postgres\"")]);
+        }
         command.stdin(Stdio::null()).stderr(log.try_clone()?).stdout(log);
         // A separate process group identifies its workers, and keeps Ctrl-C from reaching them.
         command.process_group(0);
         Ok(command)
     }
 
-    /// Returns the process IDs of each node.
+    /// Returns the process IDs of each node, and then of each database server.
     pub(crate) fn pids(&self) -> Vec<Vec<u32>> {
-        self.nodes.iter().map(|node| procfs::process_group(node.id())).collect()
+        let nodes = self.nodes.iter().map(|node| procfs::process_group(node.id()));
+        let databases = self.databases.as_deref().into_iter().flatten();
+        nodes.chain(databases.filter_map(PostgresServer::pid).map(procfs::with_children)).collect()
+    }
+
+    /// Returns how many calls have had a dialog row, and have both accounting rows on the standby.
+    /// Fails if the standby is not synchronous.
+    pub(crate) fn stored_calls(&self) -> Result<Option<u64>> {
+        let Some([primary, standby]) = self.databases.as_deref() else { return Ok(None) };
+        primary.check_synchronous()?;
+        // A dialog's row is deleted when it ends, so only the sequence shows that it existed.
+        let dialogs: u64 =
+            primary.query("SELECT last_value FROM dialog_id_seq")?.concat().parse()?;
+        let rows: u64 = standby.query("SELECT count(*) FROM acc")?.concat().parse()?;
+        Ok(Some(dialogs.min(rows / 2)))
     }
 
     /// Returns an error, with the end of the log, if a node has exited.

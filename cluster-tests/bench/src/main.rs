@@ -3,6 +3,7 @@
 //! It runs the selected [`scenario`]s, writes one JSON [`report`] and prints the same data as tables.
 //! There are no performance thresholds. The exit status is 1 if a scenario could not be completed or
 //! if Holdline lost calls that it should have served, because the measurements are then misleading.
+//! It is also 1 if resource usage keeps growing in `soak`.
 
 mod args;
 mod kamailio;
@@ -45,7 +46,7 @@ async fn main() -> Result<ExitCode> {
 
     let mut terminate = signal(SignalKind::terminate()).context("cannot handle SIGTERM")?;
     let scenarios = if args.only.is_empty() { Scenario::value_variants() } else { &args.only };
-    for &scenario in scenarios {
+    for &scenario in scenarios.iter().filter(|it| **it != Scenario::Soak || !args.only.is_empty()) {
         let mut recorder = Recorder::new(scenario, &mut report);
         let interrupted = async {
             tokio::select! {

@@ -55,9 +55,19 @@ pub(crate) fn memory_mib(pids: &[u32]) -> f64 {
 
 /// Returns the members of a process group.
 pub(crate) fn process_group(leader: u32) -> Vec<u32> {
+    processes_with(5, leader)
+}
+
+/// Returns a process and its children.
+pub(crate) fn with_children(parent: u32) -> Vec<u32> {
+    [vec![parent], processes_with(4, parent)].concat()
+}
+
+/// Returns the processes that have `value` in a field of [`stat`].
+fn processes_with(number: usize, value: u32) -> Vec<u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    pids.filter(|pid| stat(*pid, 5) == Some(f64::from(leader))).collect()
+    pids.filter(|pid| stat(*pid, number) == Some(f64::from(value))).collect()
 }
 
 /// Returns the non-idle CPU seconds of the whole machine since boot.

@@ -22,7 +22,7 @@ pub(crate) const ACTIVE_CALLS: &str = "holdline_calls_active";
 pub(crate) const WARM_UP_SECONDS: u32 = 2;
 const IDLE_WINDOW: Duration = Duration::from_secs(2);
 /// Time after which SIPp is stopped and its unfinished calls count as failed.
-const SIPP_GRACE: Duration = Duration::from_secs(12);
+pub(crate) const SIPP_GRACE: Duration = Duration::from_secs(12);
 
 /// The calls to offer in one run.
 #[derive(Clone, Copy, Debug)]
@@ -117,6 +117,7 @@ impl Rig {
 
     /// Offers a load and measures it until its last call has ended.
     pub(crate) async fn run(&mut self, load: Load) -> Result<Run> {
+        let stored_before = self.system.stored_calls()?;
         let before = self.counters().await?;
         let callee_before = Usage::of(&[self.callee.pid()]);
         let callers = self.start_callers(load)?;
@@ -141,6 +142,13 @@ impl Rig {
         let mut run = Run::new(load, &reports, probe?, after.servers - before.servers);
         run.add_details(&before, &after, sipp);
         run.details.add("memory_per_node", "MiB", memory_mib);
+        if let Some((old, new)) = stored_before.zip(self.system.stored_calls()?) {
+            let (stored, completed) = (new - old, run.calls - run.failed);
+            run.details.add("stored", "calls", stored as f64);
+            // Kamailio writes after it has responded, so the last rows may be pending.
+            let is_complete = stored >= completed * 99 / 100;
+            ensure!(is_complete || !run.sustained, "PostgreSQL has {stored} of {completed} calls");
+        }
         Ok(run)
     }
 
@@ -155,6 +163,7 @@ impl Rig {
             let scenario = Scenario::Ours("uac.xml");
             let mut sipp = SippPlan::caller(scenario, local, *to, cps * load.seconds, cps);
             sipp.hold_ms = load.hold_ms;
+            sipp.numbers.clone_from(&self.system.numbers);
             let name = format!("caller-{}-{number}", self.runs);
             callers.push(sipp.start(self.system.directory(), &name)?);
         }

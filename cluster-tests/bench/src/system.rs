@@ -1,12 +1,13 @@
 //! The systems under test, behind one interface.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, Result, bail};
 use clap::ValueEnum;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Metrics, SIP_PORT, Site};
+use holdline_cluster_tests::peers::PostgresServer;
 use serde::Serialize;
 
 use crate::kamailio::{self, Kamailio};
@@ -31,17 +32,23 @@ pub(crate) enum SystemKind {
     Kamailio1,
     /// Three Kamailios that replicate dialogs asynchronously over DMQ, in memory
     Kamailio3,
+    /// One Kamailio that writes dialogs and accounting to PostgreSQL with a synchronous standby
+    KamailioPostgres,
 }
 
 impl SystemKind {
     pub(crate) const fn is_holdline(self) -> bool {
-        !matches!(self, Self::Kamailio1 | Self::Kamailio3)
+        !matches!(self, Self::Kamailio1 | Self::Kamailio3 | Self::KamailioPostgres)
     }
 
     /// Returns an error if software that the system needs is not installed.
     pub(crate) fn check_installed(self) -> Result<()> {
         if !self.is_holdline() {
             kamailio::version(self == Self::Kamailio3)?;
+        }
+        if self == Self::KamailioPostgres {
+            kamailio::schema()?;
+            PostgresServer::programs()?;
         }
         Ok(())
     }
@@ -64,6 +71,8 @@ pub(crate) struct System {
     servers: Servers,
     /// The addresses to which callers send INVITEs.
     pub(crate) ingress: Vec<SocketAddr>,
+    /// A SIPp injection file with the numbers to call. By default, all calls go to one number.
+    pub(crate) numbers: Option<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -79,22 +88,24 @@ impl System {
             SystemKind::Holdline3 | SystemKind::Kamailio3 => (3, Ingress::Follower),
             SystemKind::Holdline3Leader => (3, Ingress::Leader),
             SystemKind::Holdline3Spread => (3, Ingress::Spread),
-            SystemKind::Holdline1 | SystemKind::Kamailio1 => (1, Ingress::Leader),
+            SystemKind::Holdline1 | SystemKind::Kamailio1 | SystemKind::KamailioPostgres => {
+                (1, Ingress::Leader)
+            }
         };
         if kind.is_holdline() {
             let cluster = Cluster::prepare(&ClusterOptions { nodes, ..options.clone() })?;
             return Self::holdline(cluster, ingress).await;
         }
-        let kamailio = Kamailio::start(nodes).await?;
+        let kamailio = Kamailio::start(nodes, kind == SystemKind::KamailioPostgres).await?;
         let ingress = vec![kamailio.site.node(1, SIP_PORT)];
-        Ok(Self { servers: Servers::Kamailio(kamailio), ingress })
+        Ok(Self { servers: Servers::Kamailio(kamailio), ingress, numbers: None })
     }
 
     /// Starts the nodes of a prepared cluster.
     pub(crate) async fn holdline(mut cluster: Cluster, ingress: Ingress) -> Result<Self> {
         cluster.start_all().await?;
         let servers = Servers::Holdline(Box::new(cluster));
-        let mut system = Self { servers, ingress: Vec::new() };
+        let mut system = Self { servers, ingress: Vec::new(), numbers: None };
         system.set_ingress(ingress).await?;
         Ok(system)
     }
@@ -171,6 +182,12 @@ impl System {
             scrapes.push(cluster.admin(id).metrics().await?);
         }
         Ok(scrapes)
+    }
+
+    /// Returns the number of calls that Kamailio has written to PostgreSQL, if it uses it.
+    pub(crate) fn stored_calls(&self) -> Result<Option<u64>> {
+        let Servers::Kamailio(kamailio) = &self.servers else { return Ok(None) };
+        kamailio.stored_calls()
     }
 
     /// Returns an error if a server process has exited unexpectedly.

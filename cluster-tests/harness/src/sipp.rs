@@ -33,6 +33,8 @@ pub struct SippPlan {
     /// The destination of calls, or `None` for a callee.
     pub remote: Option<SocketAddr>,
     pub number: String,
+    /// An injection file (`-inf`) whose numbers are called instead. Needs [`Scenario::Ours`].
+    pub numbers: Option<PathBuf>,
     /// Calls per second.
     pub rate: u32,
     /// Number of calls. With `None`, SIPp runs until it is stopped.
@@ -95,6 +97,7 @@ impl SippPlan {
             local,
             remote: None,
             number,
+            numbers: None,
             rate: 0,
             calls: None,
             hold_ms: 0,
@@ -118,6 +121,7 @@ impl SippPlan {
             local,
             remote,
             number: "900".into(),
+            numbers: None,
             rate,
             calls,
             hold_ms: 500,
@@ -140,9 +144,15 @@ impl SippPlan {
             }
             None => Command::new(PROGRAM),
         };
-        match &self.scenario {
-            Scenario::BuiltIn(name) => command.arg("-sn").arg(name),
-            Scenario::Ours(file) => command.arg("-sf").arg(scenario_file(file)),
+        match (&self.scenario, &self.numbers) {
+            (Scenario::BuiltIn(name), _) => command.arg("-sn").arg(name),
+            (Scenario::Ours(file), None) => command.arg("-sf").arg(scenario_file(file)),
+            (Scenario::Ours(file), Some(numbers)) => {
+                let text = fs::read_to_string(scenario_file(file)).map_err(SippError::Process)?;
+                let text = text.replace("[service]", "[field0]");
+                fs::write(dir.join(file), text).map_err(SippError::Process)?;
+                command.arg("-sf").arg(file).arg("-inf").arg(numbers)
+            }
         };
         command.args(self.remote.map(|remote| remote.to_string()));
         for (key, value) in [

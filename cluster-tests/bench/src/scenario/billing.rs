@@ -33,8 +33,7 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
             rig.system.stop()?;
 
             let parameters = load.parameters(json!({ "billing": is_billed }));
-            let is_rated = |it: &&holdline_api::CdrView| it.price.is_some() && it.cost.is_some();
-            let rated = cdrs.iter().filter(is_rated).count();
+            let rated = cdrs.iter().filter(|it| is_rated(it)).count();
             let expected = if is_billed { cdrs.len() } else { 0 };
             ensure!(rated == expected, "{parameters}: {rated} of {} CDRs are rated", cdrs.len());
             recorder.expect_none(&parameters, run.failed, "calls failed");
@@ -48,25 +47,34 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
     Ok(())
 }
 
+pub(super) fn is_rated(cdr: &holdline_api::CdrView) -> bool {
+    cdr.price.is_some() && cdr.cost.is_some()
+}
+
 /// Gives the carriers a deck, and the callers a sell deck, a credit limit and a daily limit.
-fn configure(cluster: &Cluster) -> Result<()> {
+pub(super) fn configure(cluster: &Cluster) -> Result<()> {
     let mut deck = "prefix,rate,increment\n1,0.01,6/6\n9,0.01,6/6\n".to_owned();
     for n in 0..PREFIXES {
         writeln!(deck, "{},0.0{:03},6/6", 100_000 + n * 17, 100 + n % 900)?;
     }
-    let path = cluster.dir().join("deck.csv");
-    fs::write(&path, deck)?;
-    let path = path.to_str().context("the directory's name is not UTF-8")?;
-    let limits = ["sell_deck=retail", "credit_limit=1000000", "daily_limit=1000000"];
-    for args in [
-        vec!["deck", "apply", "retail", path, "--currency=EUR"],
-        vec!["deck", "apply", "callee", path, "--currency=EUR"],
-        vec!["deck", "apply", "sipp-callee", path, "--currency=EUR"],
-        [&["tenant", "set", "caller"][..], &limits[..]].concat(),
-        [&["tenant", "set", "sipp-caller"][..], &limits[..]].concat(),
-    ] {
-        let output = cluster.operator(&args).output()?;
-        ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    fs::write(cluster.dir().join("deck.csv"), deck)?;
+    for deck in ["retail", "callee", "sipp-callee"] {
+        cli(cluster, &format!("deck apply {deck} deck.csv --currency=EUR"))?;
     }
+    bill_callers(cluster)
+}
+
+/// Gives the callers the sell deck `retail` and spend limits.
+pub(super) fn bill_callers(cluster: &Cluster) -> Result<()> {
+    let settings = "sell_deck=retail credit_limit=1000000 daily_limit=1000000";
+    cli(cluster, &format!("tenant set caller {settings}"))?;
+    cli(cluster, &format!("tenant set sipp-caller {settings}"))
+}
+
+/// Runs a `holdline` command in the cluster's directory.
+pub(super) fn cli(cluster: &Cluster, command: &str) -> Result<()> {
+    let args: Vec<&str> = command.split(' ').collect();
+    let output = cluster.operator(&args).current_dir(cluster.dir()).output()?;
+    ensure!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

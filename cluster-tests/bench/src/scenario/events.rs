@@ -20,7 +20,7 @@ use crate::system::SystemKind;
 /// The type of a received event, and its age on arrival.
 type Arrivals = mpsc::Sender<(String, Duration)>;
 
-const MAX_EVENTS: usize = 1 << 22;
+pub(super) const MAX_EVENTS: usize = 1 << 22;
 
 pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
     let load = args.load(15, 5);
@@ -30,13 +30,7 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
             let (arrivals, mut arrived) = mpsc::channel(MAX_EVENTS);
             let (mut options, mut tasks) = (args.cluster(), JoinSet::new());
             if listener == "webhook" {
-                let socket = TcpListener::bind("127.0.0.1:0").await?;
-                options.more = format!(
-                    "[[webhook]]\nname = 'bench'\nurl = 'http://{}/'\nsecret = '{}'",
-                    socket.local_addr()?,
-                    "A".repeat(32)
-                );
-                tasks.spawn(serve(socket, arrivals.clone()));
+                options.more = start_webhook(&mut tasks, arrivals.clone()).await?;
             }
             let options = ClusterOptions { overload: false, ..options };
             let mut rig = Rig::start(SystemKind::Holdline3, &options, load).await?;
@@ -73,7 +67,7 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
 }
 
 /// Opens a stream. HTTP/1.0 has no chunked encoding, so the body is plain lines.
-async fn connect(admin: &Admin) -> Result<BufReader<TcpStream>> {
+pub(super) async fn connect(admin: &Admin) -> Result<BufReader<TcpStream>> {
     let host = admin.url().trim_start_matches("http://");
     let token = admin.token().context("the node has no API token")?;
     let path = holdline_api::stream_events::PATH;
@@ -86,7 +80,7 @@ async fn connect(admin: &Admin) -> Result<BufReader<TcpStream>> {
     Ok(stream)
 }
 
-async fn follow(stream: BufReader<TcpStream>, arrivals: Arrivals) -> Result<Infallible> {
+pub(super) async fn follow(stream: BufReader<TcpStream>, arrivals: Arrivals) -> Result<Infallible> {
     let mut lines = stream.lines();
     while let Some(line) = lines.next_line().await? {
         if let Some(data) = line.strip_prefix("data: ") {
@@ -94,6 +88,17 @@ async fn follow(stream: BufReader<TcpStream>, arrivals: Arrivals) -> Result<Infa
         }
     }
     bail!("the stream has ended")
+}
+
+/// Starts a receiver, and returns the `[[webhook]]` that posts to it.
+pub(super) async fn start_webhook(
+    tasks: &mut JoinSet<Result<Infallible>>,
+    arrivals: Arrivals,
+) -> Result<String> {
+    let socket = TcpListener::bind("127.0.0.1:0").await?;
+    let (address, secret) = (socket.local_addr()?, "A".repeat(32));
+    tasks.spawn(serve(socket, arrivals));
+    Ok(format!("[[webhook]]\nname = 'bench'\nurl = 'http://{address}/'\nsecret = '{secret}'"))
 }
 
 /// Receives webhooks. Connections stay open, as they do at a real receiver.

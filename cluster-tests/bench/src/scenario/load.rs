@@ -65,10 +65,11 @@ async fn measure(
 
 /// Raises the rate until no system sustains it, or the rates are exhausted.
 pub(super) async fn ramp(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
-    use SystemKind::{Holdline1, Holdline3, Kamailio1, Kamailio3};
-    let systems = installed(args, &[Holdline3, Holdline1, Kamailio1, Kamailio3], recorder);
+    use SystemKind::{Holdline1, Holdline3, Kamailio1, Kamailio3, KamailioPostgres};
+    let defaults = [Holdline3, Holdline1, Kamailio1, Kamailio3, KamailioPostgres];
+    let systems = installed(args, &defaults, recorder);
     let mut ramps: Vec<_> = systems.into_iter().map(|system| (system, Ramp::default())).collect();
-    let rates = [100, 300, 600, 1000, 1500, 2000, 2500, 3000];
+    let rates: Vec<u32> = (250..=20_000).step_by(250).collect();
     for cps in args.list(&args.rates, &rates, &rates[..3]) {
         let load = Load { cps, ..args.load(6, 4) };
         for (system, ramp) in ramps.iter_mut().filter(|(_, ramp)| ramp.failed_at.is_none()) {

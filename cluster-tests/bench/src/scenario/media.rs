@@ -69,28 +69,20 @@ async fn through_holdline(args: &Args, calls: u32, seconds: u32) -> Result<Outco
     let options = ClusterOptions { relays_media: true, overload: false, ..args.cluster() };
     let mut system = System::start(SystemKind::Holdline1, &options).await?;
     let mut phones = Phones::bind(system.site())?;
-    let caller = Agent::start(system.site().caller(), 1)?;
-    let callee = Agent::start(system.site().callee(), 2)?;
-    callee.order(vec![Order::Script("1".into(), CalleeScript::answer_after_ms(10))]).await?;
+    let agents = start_agents(system.site()).await?;
     let numbers: Vec<String> = (0..calls).map(|call| format!("1{call:06}")).collect();
-    for number in &numbers {
-        caller
-            .order(vec![Order::Place(CallerPlan::hold(number.clone(), system.ingress[0]))])
-            .await?;
-        sleep(SETUP_INTERVAL).await;
-    }
-    let are_up =
-        |ledger: &Ledger| numbers.iter().all(|it| ledger.call(it).is_some_and(|it| it.up()));
-    callee.wait(SETUP_LIMIT, "all calls are established", are_up).await?;
-    caller.wait(SETUP_LIMIT, "all calls are established", are_up).await?;
-    for number in &numbers {
-        let relay = |agent: &Agent| agent.ledger().call(number)?.remote_audio;
-        phones.calls.push(relay(&caller).zip(relay(&callee)).context("a call has no SDP")?.into());
-    }
+    phones.connect(&agents, &numbers, &system.ingress).await?;
     let pid = system.cluster()?.node(1)?.relay_pid().context("the node has no relay process")?;
     let outcome = phones.measure(pid, seconds).await.context("Holdline")?;
     system.stop()?;
     Ok(outcome)
+}
+
+/// Starts the caller and the callee that signal for [`Phones`].
+pub(super) async fn start_agents(site: &Site) -> Result<[Agent; 2]> {
+    let (caller, callee) = (Agent::start(site.caller(), 1)?, Agent::start(site.callee(), 2)?);
+    callee.order(vec![Order::Script("1".into(), CalleeScript::answer_after_ms(10))]).await?;
+    Ok([caller, callee])
 }
 
 /// Returns the audio addresses of the callers and of the callees.
@@ -112,7 +104,7 @@ impl Outcome {
 }
 
 /// The senders and receivers of all calls.
-struct Phones {
+pub(super) struct Phones {
     sockets: [UdpSocket; 2],
     /// The relay's addresses for the caller and the callee of each call.
     calls: Vec<[SocketAddr; 2]>,
@@ -120,7 +112,7 @@ struct Phones {
 }
 
 impl Phones {
-    fn bind(site: &Site) -> Result<Self> {
+    pub(super) fn bind(site: &Site) -> Result<Self> {
         let [caller, callee] = addresses(site).map(UdpSocket::bind);
         let sockets = [caller?, callee?];
         for socket in &sockets {
@@ -129,6 +121,29 @@ impl Phones {
             rustix::net::sockopt::set_socket_recv_buffer_size(socket, 8 << 20)?;
         }
         Ok(Self { sockets, calls: Vec::new(), sequence: 0 })
+    }
+
+    /// Places calls through the addresses in turn. From then on, only these calls have audio.
+    pub(super) async fn connect(
+        &mut self,
+        [caller, callee]: &[Agent; 2],
+        numbers: &[String],
+        ingress: &[SocketAddr],
+    ) -> Result<()> {
+        self.calls.clear();
+        for (number, to) in numbers.iter().zip(ingress.iter().cycle()) {
+            caller.order(vec![Order::Place(CallerPlan::hold(number.clone(), *to))]).await?;
+            sleep(SETUP_INTERVAL).await;
+        }
+        let are_up =
+            |ledger: &Ledger| numbers.iter().all(|it| ledger.call(it).is_some_and(|it| it.up()));
+        callee.wait(SETUP_LIMIT, "all calls are established", are_up).await?;
+        caller.wait(SETUP_LIMIT, "all calls are established", are_up).await?;
+        for number in numbers {
+            let relay = |agent: &Agent| agent.ledger().call(number)?.remote_audio;
+            self.calls.push(relay(caller).zip(relay(callee)).context("a call has no SDP")?.into());
+        }
+        Ok(())
     }
 
     /// Measures the process `pid`. Fails if over 1 % of the packets are lost.
@@ -142,7 +157,7 @@ impl Phones {
     }
 
     /// Spreads the packets evenly over the milliseconds. Returns how many were sent and received.
-    async fn talk(&mut self, seconds: u32) -> Result<(u32, u32)> {
+    pub(super) async fn talk(&mut self, seconds: u32) -> Result<(u32, u32)> {
         let (mut sent, mut received) = (0, 0);
         let mut ticks = interval(Duration::from_millis(1));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);

@@ -13,6 +13,8 @@ mod load;
 mod media;
 mod overload;
 mod pops;
+mod scale;
+mod soak;
 pub(crate) mod store;
 mod takeover;
 mod traces;
@@ -35,12 +37,14 @@ impl Scenario {
             Self::Billing => billing::run(args, recorder).await,
             Self::Events => events::run(args, recorder).await,
             Self::Active => active::run(args, recorder).await,
+            Self::Scale => scale::run(args, recorder).await,
             Self::Pops => pops::run(args, recorder).await,
             Self::Overload => overload::run(args, recorder).await,
             Self::Takeover => takeover::run(args, recorder).await,
             Self::Join => join::run(args, recorder).await,
             Self::Media => media::run(args, recorder).await,
             Self::Store => store::run(args, recorder).await,
+            Self::Soak => soak::run(args, recorder).await,
         }
     }
 }

@@ -74,6 +74,11 @@ impl Program {
         Ok(Self { name, child, log: log.to_owned() })
     }
 
+    #[must_use]
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Returns the last 30 lines of output.
     #[must_use]
     pub fn printed(&self) -> String {

@@ -22,49 +22,88 @@ use crate::ua::{AUTHORITY, UaCertificates};
 /// The password of the PostgreSQL user, and the secret access key for S3.
 pub const STORE_SECRET: &str = "only-the-store-knows";
 
-/// A PostgreSQL server that accepts only TLS and SCRAM over the network.
+/// A PostgreSQL server.
 #[derive(Debug)]
 pub struct PostgresServer {
     at: SocketAddr,
     programs: PathBuf,
+    /// Command-line options. Paths are relative to the data directory.
+    settings: &'static str,
     server: Option<Program>,
     dir: TempDir,
 }
 
 impl PostgresServer {
-    /// Creates a database and starts its server.
-    pub async fn start(at: SocketAddr) -> anyhow::Result<Self> {
+    /// Returns the directory of PostgreSQL's binaries, or an error that names the package.
+    pub fn programs() -> anyhow::Result<PathBuf> {
         let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
         let programs =
             versions.map(|it| it.path().join("bin")).find(|it| it.join("initdb").exists());
-        let programs =
-            programs.context("PostgreSQL is not installed: apt-get install postgresql")?;
-        let mut this = Self { at, programs, server: None, dir: tempfile::tempdir()? };
+        programs.context("PostgreSQL is not installed: apt-get install postgresql")
+    }
+
+    fn new(at: SocketAddr, settings: &'static str) -> anyhow::Result<Self> {
+        let dir = tempfile::tempdir()?;
+        chown(dir.path(), unprivileged(), None)?;
+        Ok(Self { at, programs: Self::programs()?, settings, server: None, dir })
+    }
+
+    /// Starts a server that never syncs, and accepts only TLS and SCRAM over the network.
+    pub async fn start(at: SocketAddr) -> anyhow::Result<Self> {
+        let settings = "-F -l -c shared_buffers=16MB -c ssl_cert_file=../certificate.pem \
+                        -c ssl_key_file=../key.pem";
+        let mut this = Self::new(at, settings)?;
         let dir = this.dir.path();
         UaCertificates::make(dir, &[at.ip()])?;
-        fs::write(
-            dir.join("hba.conf"),
-            "local all all trust\nhostssl all all all scram-sha-256\n",
-        )?;
         fs::set_permissions(dir.join("key.pem"), fs::Permissions::from_mode(0o600))?;
-        for path in [dir.to_owned(), dir.join("key.pem")] {
-            chown(path, unprivileged(), None)?;
-        }
-        output(this.command("initdb").args("-N -U holdline -E UTF8 --no-locale data".split(' ')))?;
-        this.resume().await?;
+        chown(dir.join("key.pem"), unprivileged(), None)?;
+        this.create("hostssl all all all scram-sha-256").await?;
         this.query(&format!("ALTER USER holdline PASSWORD '{STORE_SECRET}'"))?;
         Ok(this)
+    }
+
+    /// Starts a primary and its synchronous standby. Both sync every commit, and accept plaintext
+    /// connections without a password.
+    pub async fn start_replicated(at: [SocketAddr; 2]) -> anyhow::Result<[Self; 2]> {
+        let [primary, standby] = at.map(|at| Self::new(at, "-c synchronous_standby_names=*"));
+        let (mut primary, mut standby) = (primary?, standby?);
+        primary.create("host all,replication all 127.0.0.0/8 trust").await?;
+        let copy = format!("-D data -R -c fast -d postgres://holdline@{}", primary.at);
+        output(standby.command("pg_basebackup").args(copy.split(' ')))?;
+        // `initdb` has not synced its files, and their writeback would delay commits.
+        output(primary.command("initdb").args(["--sync-only", "data"]))?;
+        standby.resume().await?;
+        let server = standby.server.as_ref().context("the standby is not running")?;
+        wait_for(server, || primary.check_synchronous()).await?;
+        Ok([primary, standby])
+    }
+
+    /// Creates a database and starts its server. `access` is a line of `pg_hba.conf`.
+    async fn create(&mut self, access: &str) -> anyhow::Result<()> {
+        output(self.command("initdb").args("-N -U holdline -E UTF8 --no-locale data".split(' ')))?;
+        let rules = format!("local all all trust\n{access}\n");
+        fs::write(self.dir.path().join("data/pg_hba.conf"), rules)?;
+        self.resume().await
+    }
+
+    /// Fails unless commits wait for exactly one standby.
+    pub fn check_synchronous(&self) -> anyhow::Result<()> {
+        let states = self.query("SELECT sync_state FROM pg_stat_replication")?;
+        ensure!(states == ["sync"], "expected one synchronous standby, found {states:?}");
+        Ok(())
+    }
+
+    /// Returns the ID of the main process, which is the parent of all others.
+    #[must_use]
+    pub fn pid(&self) -> Option<u32> {
+        self.server.as_ref().map(Program::pid)
     }
 
     /// Starts the server again after [`Self::crash`].
     pub async fn resume(&mut self) -> anyhow::Result<()> {
         let (mut command, dir) = (self.command("postgres"), self.dir.path().display());
-        let settings = format!(
-            "-D data -h {} -p {} -k {dir} -F -l -c shared_buffers=16MB -c hba_file={dir}/hba.conf \
-             -c ssl_cert_file={dir}/certificate.pem -c ssl_key_file={dir}/key.pem",
-            self.at.ip(),
-            self.at.port()
-        );
+        let settings =
+            format!("-D data -h {} -p {} -k {dir} {}", self.at.ip(), self.at.port(), self.settings);
         command.args(settings.split(' '));
         let log = self.dir.path().join("log");
         let server = Program::start("postgres", "postgresql", &mut command, &log)?;
