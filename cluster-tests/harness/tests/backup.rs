@@ -25,7 +25,7 @@ burst = 500
 "#;
 
 /// Runs a CLI command against the running nodes, if any.
-fn holdline(cluster: &Cluster, args: &[&str]) -> Output {
+pub(crate) fn holdline(cluster: &Cluster, args: &[&str]) -> Output {
     let urls: Vec<_> = cluster.running().map(|id| cluster.admin(id).url().to_owned()).collect();
     let mut command = cluster.command();
     if !urls.is_empty() {

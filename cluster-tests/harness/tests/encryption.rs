@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::ClusterOptions;
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
 
@@ -43,7 +43,7 @@ fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 /// Returns the files that contain `text`.
-fn with(dir: &Path, text: &str) -> Vec<PathBuf> {
+pub(crate) fn with(dir: &Path, text: &str) -> Vec<PathBuf> {
     let files = files(dir).into_iter();
     let holds = |bytes: &[u8]| bytes.windows(text.len()).any(|it| it == text.as_bytes());
     files.filter(|(_, bytes)| holds(bytes)).map(|(path, _)| path).collect()
@@ -65,15 +65,15 @@ async fn wait_logged(log: &Path, text: &str) {
 }
 
 /// Commits entries until every node has a snapshot and, after the resulting log purge, SST files.
-async fn fill_log(stage: &Stage) {
-    let admin = stage.cluster.admin(1);
+pub(crate) async fn fill_log(cluster: &Cluster) {
+    let admin = cluster.admin(1);
     for _ in 0..60 {
         let resumed = admin.request("POST", "/v1/cdrs/retention/resume").await.unwrap();
         assert_eq!(resumed.status, 200, "{}", resumed.body);
     }
     let end = Instant::now() + Duration::from_secs(20);
     let has = |id: u64, ending: &str| {
-        let data = stage.cluster.dir().join(format!("node-{id}"));
+        let data = cluster.dir().join(format!("node-{id}"));
         let dirs = ["db", "snapshots"].into_iter().flat_map(|it| data.join(it).read_dir());
         dirs.flatten().flatten().any(|it| it.path().to_string_lossy().ends_with(ending))
     };
@@ -97,7 +97,7 @@ async fn encrypted_directory_contains_no_number_or_call_id() {
     let finished = stage.bring_up(15, 1).await.unwrap();
     stage.hang_up(&finished).await.unwrap();
     let up = stage.bring_up(5, 2).await.unwrap();
-    fill_log(&stage).await;
+    fill_log(&stage.cluster).await;
     let cdrs = stage.cdrs_of(&finished).await.unwrap();
     let (number, call_id) = (finished[0].clone(), cdrs[0].caller_call_id.clone());
     for id in 1..=3 {

@@ -12,6 +12,8 @@ use holdline_cluster_tests::audio::{
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, GOSSIP_PORT, SIP_PORT};
 use holdline_cluster_tests::ua::UaMethod;
 
+use crate::backup::{holdline, secret, stdout};
+use crate::encryption::{fill_log, with};
 use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -333,5 +335,42 @@ async fn a_reinvite_moves_the_audio_away_from_a_lost_address() {
     }
     assert_eq!(call.foreign_packets(), 0);
     call.hang_up().await.unwrap();
+    rig.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sdes_keys_reach_no_file_and_survive_a_key_rotation_and_a_restart() {
+    const KEY: &str = "WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz";
+    const SDP: &str = "v=0\r\no=- 1 1 IN IP4 203.0.113.5\r\ns=-\r\nc=IN IP4 203.0.113.5\r\nt=0 0\r\n\
+        m=audio 4000 RTP/SAVP 0\r\n\
+        a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\n";
+    let raft = vec![("snapshot_threshold".into(), 40), ("trailing_logs".into(), 10)];
+    let options = ClusterOptions { raft, ..ClusterOptions::default() };
+    let direct = "media = \"direct\"";
+    let mut rig = Rig::start(&options, &[direct, direct, RELAY, RELAY], "").await;
+    let sdes = || AudioOptions { body: Some(SDP), ..muted() };
+    let direct = rig.call(0, 1, [sdes(), sdes()]).await;
+    let relayed = rig.call(2, 3, [sdes(), sdes()]).await;
+    assert!(direct.callee.remote_sdp().contains(KEY) && direct.caller.remote_sdp() == SDP);
+    assert!(!relayed.callee.remote_sdp().contains(KEY));
+
+    let dir = rig.cluster.dir().to_owned();
+    let assert_no_key = || assert_eq!(with(&dir, KEY).first(), None);
+    rig.call(0, 1, [muted(), muted()]).await.hang_up().await.unwrap();
+    assert!(!with(&dir, "o=phone ").is_empty(), "the search must find SDP that has no key");
+    assert_no_key();
+    fill_log(&rig.cluster).await;
+    let (backup, key) = (dir.join("cluster.hlb"), secret(&dir, "backup.key", &"07".repeat(32)));
+    let save = ["snapshot", "save", backup.to_str().unwrap(), "--key-file", &key];
+    stdout(&holdline(&rig.cluster, &save));
+    stdout(&holdline(&rig.cluster, &["key", "rotate", "--cluster"]));
+    for id in 1..=3 {
+        rig.cluster.kill(id).unwrap();
+    }
+    assert_no_key();
+
+    rig.cluster.start_all().await.unwrap();
+    direct.hang_up().await.unwrap();
+    relayed.hang_up().await.unwrap();
     rig.cluster.pass().unwrap();
 }

@@ -4,6 +4,7 @@ use holdline_config::ClusterKey;
 use holdline_model::media::{MediaSecret, Secret};
 use holdline_rpc::ClusterSecret;
 use holdline_sip::digest::NonceKey;
+use holdline_storage::encryption::EncryptionKey;
 use holdline_trust::derive_secret;
 
 /// Returns the cluster secret, which authenticates RPCs.
@@ -20,6 +21,11 @@ pub(crate) fn gossip_key(key: &ClusterKey) -> String {
 /// Returns the secret behind the media relay's keys and certificate.
 pub(crate) fn media_secret(key: &ClusterKey) -> MediaSecret {
     Secret(derive_secret(key.bytes(), "holdline media secret v1"))
+}
+
+/// Returns the key that protects the peers' SDES keys on a node without storage encryption.
+pub(crate) fn sdes_storage_key(key: &ClusterKey) -> EncryptionKey {
+    EncryptionKey::new(derive_secret(key.bytes(), "holdline stored sdes keys v1"))
 }
 
 /// Returns the key that signs digest nonces.

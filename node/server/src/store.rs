@@ -22,6 +22,7 @@ use holdline_storage::{
 use tracing::{error, warn};
 
 use crate::NodeError;
+use crate::keys::sdes_storage_key;
 
 /// Opens or creates the store in the data directory.
 pub(crate) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
@@ -58,7 +59,7 @@ fn open_without_recovery(
     group: GroupId,
 ) -> Result<Storage, NodeError> {
     let (engine, keys) = open_engine(data_dir.path(), config)?;
-    let snapshots = SnapshotStore::open_encrypted(&data_dir.snapshots_path(), keys)?;
+    let snapshots = SnapshotStore::open_encrypted(&data_dir.snapshots_path(), Some(keys))?;
     let state = StateStore::open(Arc::clone(&engine), group, &snapshots)?;
     let path = data_dir.path().join("SYNCED");
     let mark = SyncMark::open(&path).map_err(|cause| DataDirError::Io { path, cause })?;
@@ -75,25 +76,28 @@ fn open_without_recovery(
     })
 }
 
-/// A storage engine and, if it is encrypted, its keys.
-pub type OpenedEngine = (Arc<dyn Engine>, Option<Arc<Keyring>>);
+/// A storage engine and its keys.
+pub type OpenedEngine = (Arc<dyn Engine>, Arc<Keyring>);
 
-/// Opens or creates the database in a data directory. It is encrypted if keys are configured.
+/// Opens or creates the database in a data directory. All of it is encrypted if storage keys are
+/// configured, and otherwise only the values that contain SDES keys.
 pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, NodeError> {
     let db = directory.join("db");
-    let mut random = [0; 72];
+    let (mut random, mut nonce) = ([0; 72], [0; 16]);
     getrandom::fill(&mut random)?;
+    getrandom::fill(&mut nonce)?;
     let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
     let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
     let rocks = rocks.on_corruption(corruption_handler(directory));
-    let Some(keys) = keys.map(Arc::new) else { return Ok((Arc::new(rocks), None)) };
+    let default = || Keyring::for_sdes_keys(sdes_storage_key(&config.cluster.key), nonce);
+    let keys = Arc::new(keys.unwrap_or_else(default));
     let encrypted = EncryptedEngine::new(Arc::new(rocks), Arc::clone(&keys));
     let encrypted = Arc::new(encrypted.on_corruption(corruption_handler(directory)));
     if keys.len() > 1 {
         SnapshotStore::reencrypt(&directory.join("snapshots"), &keys)?;
         reencrypt::start(&encrypted);
     }
-    Ok((encrypted, Some(keys)))
+    Ok((encrypted, keys))
 }
 
 /// Describes the corruption, if that is why the store failed to open.

@@ -65,6 +65,12 @@ impl ClusterKeyring {
         Ok(Self { shared: Arc::new(shared) })
     }
 
+    /// Returns whether a data directory contains the cluster key, as it does after a rotation.
+    #[must_use]
+    pub fn is_stored_in(directory: &Path) -> bool {
+        directory.join(KEY_FILE).exists()
+    }
+
     pub fn ring(&self) -> ClusterKeys {
         self.shared.ring.borrow().clone()
     }

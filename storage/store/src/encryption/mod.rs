@@ -4,6 +4,7 @@
 //! module generates no random numbers: callers must ensure that a nonce is never reused with the
 //! same key.
 
+mod coverage;
 mod file;
 mod key;
 mod keyring;
@@ -14,6 +15,7 @@ use chacha20poly1305::aead::generic_array::GenericArray;
 use chacha20poly1305::aead::{AeadInPlace as _, KeyInit as _};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 
+pub(crate) use coverage::{Coverage, has_sdes_key};
 pub(crate) use file::{FileReader, FileWriter};
 pub use key::{BadKey, EncryptionKey, KeyId};
 pub(crate) use keyring::HASH_KEY_FILE;

@@ -13,7 +13,11 @@
 //! After a key rotation, [`EncryptedEngine::reencrypt`] rewrites old values in batches between
 //! regular writes.
 //!
-//! Invariant: outside [`Table::CdrIndex`], the inner engine never receives a plaintext value.
+//! With [`Keyring::for_sdes_keys`], no key is hashed, and a value without an SDES key is stored
+//! unchanged.
+//!
+//! Invariant: with any other keyring, the inner engine never receives a plaintext value outside
+//! [`Table::CdrIndex`].
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -25,14 +29,14 @@ use bytes::Bytes;
 use holdline_model::GroupId;
 use parking_lot::RwLock;
 
-use crate::encryption::{KeyId, Keyring, NONCE, NotAuthentic};
+use crate::encryption::{Coverage, KeyId, Keyring, NONCE, NotAuthentic, has_sdes_key};
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{
     Durability, Engine, EngineError, IndexFloor, KeyRange, OnCorruption, Read, ScanOrder,
     SortedEntries, StagedIndex, Table, Visit,
 };
 
-/// An engine that encrypts all data before passing it to another engine.
+/// An engine that encrypts data before passing it to another engine.
 pub struct EncryptedEngine {
     inner: Arc<dyn Engine>,
     keys: Arc<Keyring>,
@@ -56,7 +60,7 @@ pub struct ReencryptionProgress {
 }
 
 impl EncryptedEngine {
-    /// Wraps an engine that is empty or contains only encrypted data.
+    /// Wraps an engine that is empty or was written with the same kind of keyring.
     #[must_use]
     pub fn new(inner: Arc<dyn Engine>, keys: Arc<Keyring>) -> Self {
         Self { inner, keys, watch: TamperWatch::default(), rewrite_lock: RwLock::new(()) }
@@ -86,7 +90,7 @@ impl EncryptedEngine {
         let _guard = self.rewrite_lock.write();
         let (mut old, mut left, mut last) = (Vec::new(), limit, None);
         let range = KeyRange { from: &at.from, to: &END };
-        if table != Table::CdrIndex {
+        if self.keys.coverage.includes(table) {
             self.inner.scan(table, range, ScanOrder::Forward, &mut |key, value| {
                 if left == 0 {
                     return ControlFlow::Break(());
@@ -126,10 +130,17 @@ impl EncryptedEngine {
     }
 
     fn encrypt_batch(&self, batch: EngineBatch) -> EngineBatch {
+        let is_plain = |op: &Op| match op {
+            Op::Put(table, _, value) => !self.keys.must_encrypt(*table, value),
+            Op::Delete(..) | Op::DeleteRange(..) => true,
+        };
+        if self.keys.coverage == Coverage::SdesKeys && batch.ops().iter().all(is_plain) {
+            return batch;
+        }
         let mut out = EngineBatch::with_capacity(batch.ops().len());
         for op in batch.into_ops() {
             match op {
-                Op::Put(table, key, value) if table == Table::CdrIndex => {
+                Op::Put(table, key, value) if !self.keys.must_encrypt(table, &value) => {
                     out.put(table, key, value)
                 }
                 Op::Put(table, key, value) => {
@@ -182,7 +193,10 @@ impl Engine for EncryptedEngine {
     }
 
     fn index_key(&self) -> [u8; 16] {
-        self.keys.hash(Table::CdrIndex.ordinal(), b"index")
+        match self.keys.coverage {
+            Coverage::Everything => self.keys.hash(Table::CdrIndex.ordinal(), b"index"),
+            Coverage::SdesKeys => self.inner.index_key(),
+        }
     }
 
     fn estimated_bytes(&self, table: Table) -> u64 {
@@ -268,11 +282,14 @@ fn get(
     table: Table,
     key: &[u8],
 ) -> Result<Option<Vec<u8>>, EngineError> {
-    if table == Table::CdrIndex {
+    if !keys.coverage.includes(table) {
         return inner.get(table, key);
     }
     let stored_key = keys.stored_key(table, key);
     let Some(value) = inner.get(table, &stored_key)? else { return Ok(None) };
+    if keys.is_plaintext(&value) {
+        return Ok(Some(value));
+    }
     let decrypted = keys.decrypt_value(table, &stored_key, &value);
     let decrypted = decrypted.and_then(|plain| keys.restore_entry(table, &stored_key, plain));
     decrypted.map(|(_, value)| Some(value)).map_err(|error| watch.report(error))
@@ -286,13 +303,16 @@ fn scan(
     direction: ScanOrder,
     visit: Visit<'_>,
 ) -> Result<(), EngineError> {
-    if table == Table::CdrIndex {
+    if !keys.coverage.includes(table) {
         return inner.scan(table, range, direction, visit);
     }
     let (from, to) = (keys.bound(table, range.from), keys.bound(table, range.to));
     let mut failed = None;
     let range = KeyRange { from: &from, to: &to };
     inner.scan(table, range, direction, &mut |key, value| {
+        if keys.is_plaintext(value) {
+            return visit(key, value);
+        }
         let decrypted = keys.decrypt_value(table, key, value);
         match decrypted.and_then(|plain| keys.restore_entry(table, key, plain)) {
             Ok((key, value)) => visit(&key, &value),
@@ -307,7 +327,10 @@ fn scan(
 
 /// Returns the length of the key prefix that is not hashed, or `None` if the table's keys are not
 /// hashed at all.
-const fn plaintext_prefix(table: Table) -> Option<usize> {
+const fn plaintext_prefix(coverage: Coverage, table: Table) -> Option<usize> {
+    if !coverage.includes(table) {
+        return None;
+    }
     match table {
         // The group, followed by an address of record.
         Table::Users | Table::Locations => Some(2),
@@ -328,9 +351,21 @@ const fn plaintext_prefix(table: Table) -> Option<usize> {
 }
 
 impl Keyring {
+    /// Returns whether a value is stored encrypted. That includes any value that would be read as
+    /// ciphertext, so that only our own output is ever decrypted.
+    fn must_encrypt(&self, table: Table, value: &[u8]) -> bool {
+        self.coverage.includes(table) && (!self.is_plaintext(value) || has_sdes_key(value))
+    }
+
+    /// Returns whether a stored value is read without decryption.
+    fn is_plaintext(&self, value: &[u8]) -> bool {
+        self.coverage == Coverage::SdesKeys && value.first() != Some(&MARK)
+    }
+
     /// Returns the key under which a record is stored in the inner engine.
     fn stored_key(&self, table: Table, key: &[u8]) -> Vec<u8> {
-        match plaintext_prefix(table).and_then(|prefix| key.split_at_checked(prefix)) {
+        match plaintext_prefix(self.coverage, table).and_then(|prefix| key.split_at_checked(prefix))
+        {
             Some((prefix, rest)) if !rest.is_empty() => {
                 [prefix, &self.hash(table.ordinal(), rest)].concat()
             }
@@ -341,7 +376,8 @@ impl Keyring {
     /// Translates a range bound, which must be a plaintext prefix, a full key, or a full key
     /// followed by a zero byte.
     fn bound(&self, table: Table, key: &[u8]) -> Vec<u8> {
-        let is_hashed = plaintext_prefix(table).is_some_and(|prefix| key.len() > prefix);
+        let is_hashed =
+            plaintext_prefix(self.coverage, table).is_some_and(|prefix| key.len() > prefix);
         match key.split_last() {
             Some((0, key)) if is_hashed => {
                 let mut after = self.stored_key(table, key);
@@ -354,7 +390,7 @@ impl Keyring {
 
     /// Hashes the key's suffix and prepends the original suffix to the value.
     fn hash_entry(&self, table: Table, key: Vec<u8>, value: Bytes) -> (Vec<u8>, Bytes) {
-        let Some(prefix) = plaintext_prefix(table) else { return (key, value) };
+        let Some(prefix) = plaintext_prefix(self.coverage, table) else { return (key, value) };
         let rest = key.get(prefix..).unwrap_or(&[]);
         let length = u16::try_from(rest.len()).unwrap_or(u16::MAX).to_be_bytes();
         let value = [&length, rest, &value].concat();
@@ -368,7 +404,9 @@ impl Keyring {
         stored_key: &[u8],
         mut value: Vec<u8>,
     ) -> Result<(Vec<u8>, Vec<u8>), EngineError> {
-        let Some(prefix) = plaintext_prefix(table) else { return Ok((stored_key.to_vec(), value)) };
+        let Some(prefix) = plaintext_prefix(self.coverage, table) else {
+            return Ok((stored_key.to_vec(), value));
+        };
         let length =
             value.first_chunk::<2>().map(|length| usize::from(u16::from_be_bytes(*length)));
         let rest =
@@ -399,7 +437,7 @@ impl Keyring {
         value: &[u8],
     ) -> Result<Vec<u8>, EngineError> {
         let id = key_of(value).ok_or_else(|| corrupt(table))?;
-        let cipher = self.cipher_for(id).ok_or_else(|| missing(table, id))?;
+        let cipher = self.cipher_for(id).ok_or_else(|| missing(self.coverage, table, id))?;
         let (head, ciphertext) = value.split_at_checked(HEAD).ok_or_else(|| corrupt(table))?;
         let nonce = head.last_chunk::<NONCE>().ok_or_else(|| corrupt(table))?;
         let mut plain = ciphertext.to_vec();
@@ -427,16 +465,21 @@ fn corrupt(table: Table) -> EngineError {
     EngineError::Corrupt { path, cause: Arc::new(NotAuthentic) }
 }
 
-fn missing(table: Table, id: KeyId) -> EngineError {
+fn missing(coverage: Coverage, table: Table, id: KeyId) -> EngineError {
     let path = PathBuf::from(format!("table {}", table.as_str()));
-    EngineError::Corrupt { path, cause: Arc::new(MissingKey(id)) }
+    let remedy = match coverage {
+        Coverage::Everything => "append its file to storage.encryption.key_files",
+        Coverage::SdesKeys => "set cluster.key or cluster.key_file to the key of this cluster",
+    };
+    EngineError::Corrupt { path, cause: Arc::new(MissingKey { id, remedy }) }
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "a value is encrypted with key {0}, which is not configured: append its file to storage.encryption.key_files"
-)]
-struct MissingKey(KeyId);
+#[error("a value is encrypted with key {id}, which is not configured: {remedy}")]
+struct MissingKey {
+    id: KeyId,
+    remedy: &'static str,
+}
 
 impl fmt::Debug for EncryptedEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -16,6 +16,7 @@ use holdline_config::VirtualIpConfig;
 use holdline_model::media::{MediaPolicy, SrtpKeying, SrtpMode};
 use holdline_model::{Listener, Transport};
 use holdline_sip::message::{Builder, HeaderName, Method};
+use holdline_trust::ClusterKeyring;
 use rustix::net::sockopt::{ip_mtu, ipv6_mtu};
 use rustix::thread::{CapabilitySet, capabilities};
 use tokio::net::TcpStream;
@@ -34,7 +35,9 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     let mut findings: Vec<_> =
         join_all(listeners.iter().map(port)).await.into_iter().flatten().collect();
     let routing = Arc::clone(&api.config.borrow().routing);
-    findings.extend(stored_keys(routing.media_policies(), !config.storage.keys.is_empty()));
+    let is_protected =
+        !config.storage.keys.is_empty() || !ClusterKeyring::is_stored_in(&config.node.data_dir);
+    findings.extend(stored_keys(routing.media_policies(), is_protected));
     if takes_calls {
         let addresses = movable_addresses(api);
         findings.extend(virtual_ips(&config.sip.virtual_ip, &addresses, config.cluster.rpc.ip()));
@@ -59,18 +62,18 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     Checkup { findings, mtu: mtu.into_iter().collect(), certified }
 }
 
-/// Checks that the SDES keys of peers, which are part of their SDP, do not reach the disk unencrypted.
+/// Checks that the data directory alone does not suffice to decrypt the SDES keys of peers.
 fn stored_keys<'a>(
     mut policies: impl Iterator<Item = &'a MediaPolicy>,
-    is_encrypted: bool,
+    is_protected: bool,
 ) -> Option<FindingView> {
     let needs_sdes =
         policies.any(|it| (it.srtp, it.keying) == (SrtpMode::Required, SrtpKeying::Sdes));
-    (needs_sdes && !is_encrypted).then(|| {
+    (needs_sdes && !is_protected).then(|| {
         FindingView::new(
             "encryption",
-            "a trunk or domain requires SRTP by SDES, but this node stores the peers' keys \
-             unencrypted in its log and snapshots"
+            "a trunk or domain requires SRTP by SDES, but the cluster key that encrypts the \
+             peers' keys is stored with them in the data directory"
                 .to_owned(),
             "set [storage.encryption] in the node file, or use srtp_keying = \"dtls\"",
         )
@@ -288,10 +291,10 @@ mod tests {
     }
 
     #[test]
-    fn required_sdes_needs_storage_encryption() {
-        let is_reported = |srtp, keying, is_encrypted| {
+    fn required_sdes_is_reported_if_the_stored_keys_are_unprotected() {
+        let is_reported = |srtp, keying, is_protected| {
             let policy = MediaPolicy { srtp, keying, ..MediaPolicy::default() };
-            stored_keys([&policy].into_iter(), is_encrypted).is_some()
+            stored_keys([&policy].into_iter(), is_protected).is_some()
         };
         assert!(is_reported(SrtpMode::Required, SrtpKeying::Sdes, false));
         assert!(!is_reported(SrtpMode::Required, SrtpKeying::Sdes, true));

@@ -171,3 +171,48 @@ fn a_missing_key_is_not_reported_as_corruption() {
     assert!(encrypted.scan(Table::Users, range, ScanOrder::Forward, walk).is_err());
     encrypted.write(EngineBatch::new(), Durability::State).unwrap();
 }
+
+const SDES: &[u8] = b"\x01v=0\r\na=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:SECRET\r\n";
+
+fn sdes_engine(inner: &MemoryEngine, byte: u8, run: u8) -> EncryptedEngine {
+    let keys = Keyring::for_sdes_keys(key(byte), [run; 16]);
+    EncryptedEngine::new(Arc::new(inner.clone()), Arc::new(keys))
+}
+
+fn put_one(engine: &EncryptedEngine, table: Table, value: &[u8]) {
+    let durability = if table.is_state() { Durability::State } else { Durability::Synced };
+    let mut batch = EngineBatch::new();
+    batch.put(table, vec![1], value.to_vec());
+    engine.write(batch, durability).unwrap();
+}
+
+#[test]
+fn by_default_only_values_with_sdes_keys_are_encrypted() {
+    let inner = MemoryEngine::new();
+    let (writer, restarted) = (sdes_engine(&inner, 1, 1), sdes_engine(&inner, 1, 2));
+    fill(&writer);
+    for table in Table::ALL {
+        assert_eq!(all(&inner, table), all(&restarted, table), "{table:?}");
+    }
+    assert_eq!(writer.index_key(), inner.index_key());
+    for table in [Table::Log, Table::Calls] {
+        for value in [SDES.to_vec(), SDES.to_ascii_uppercase()] {
+            put_one(&writer, table, &value);
+            let stored = inner.get(table, &[1]).unwrap().unwrap();
+            assert!(!stored.windows(6).any(|it| it == b"SECRET"), "{table:?}");
+            assert_eq!(restarted.get(table, &[1]).unwrap().unwrap(), value);
+            assert_eq!(all(restarted.view().as_ref(), table).pop().unwrap().1, value);
+        }
+    }
+    assert!(sdes_engine(&inner, 2, 3).get(Table::Calls, &[1]).is_err());
+}
+
+#[test]
+fn writing_an_encrypted_sdes_key_back_does_not_decrypt_it() {
+    let inner = MemoryEngine::new();
+    let engine = sdes_engine(&inner, 1, 1);
+    put_one(&engine, Table::Calls, SDES);
+    let stolen = inner.get(Table::Calls, &[1]).unwrap().unwrap();
+    put_one(&engine, Table::Calls, &stolen);
+    assert_eq!(engine.get(Table::Calls, &[1]).unwrap(), Some(stolen));
+}
