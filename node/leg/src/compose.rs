@@ -163,7 +163,7 @@ impl LegView<'_> {
             None => None,
         };
         let Some(ack) = ack else { return builder.finish() };
-        let role = Role::Answer { offer: &peer_sdp(self.call, self.id) };
+        let role = Role::Answer { offer: &self.peer_offer() };
         copy_headers(builder, &ack, MessageKind::Within, TimerRewrite::Strip)
             .body(&self.body_of(&ack, role, true))
     }
@@ -200,7 +200,7 @@ impl LegView<'_> {
                 let is_answer = *method == Method::Prack
                     && Sdp::in_message(&self.call.invite).is_empty()
                     && self.record.is_none_or(|leg| leg.sdp.local.is_empty());
-                let offer = is_answer.then(|| peer_sdp(self.call, self.id));
+                let offer = is_answer.then(|| self.peer_offer());
                 let role = offer.as_deref().map_or(Role::Offer, |offer| Role::Answer { offer });
                 copy_headers(builder, message, MessageKind::Within, timer)
                     .body(&self.body_of(message, role, true))
@@ -260,7 +260,12 @@ impl LegView<'_> {
     /// Returns another party's SDP as the answer to the peer's latest offer.
     #[must_use]
     pub fn answer<'m>(&self, sdp: &'m [u8]) -> Cow<'m, [u8]> {
-        self.rewritten(sdp.into(), Role::Answer { offer: &peer_sdp(self.call, self.id) })
+        self.rewritten(sdp.into(), Role::Answer { offer: &self.peer_offer() })
+    }
+
+    /// Returns the peer's latest offer. It is empty for a direct call, whose SDP is not rewritten.
+    fn peer_offer(&self) -> Bytes {
+        if self.call.media.is_some() { peer_sdp(self.call, self.id) } else { Bytes::new() }
     }
 
     /// Returns SDP that describes the relay if the call uses it, and otherwise `sdp` itself.
