@@ -2,11 +2,13 @@
 //! first carrier and Carol at the second, and neither carrier takes REFER.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use holdline_call::MediaRelay;
 use holdline_kit::consensus::one_cps_class;
 use holdline_model::limit::{Dimension, LimitConfig};
+use holdline_model::media::{MediaMode, Security};
 use holdline_model::{Cdr, Disposition, EndReason, HangupBy, TransferKind};
 use holdline_routing::{Barring, NumberSet, ReferPolicy, Route, Routing, Trunk, Trust};
 use holdline_sip::message::{Message, Method};
@@ -15,6 +17,9 @@ use super::driver::*;
 use super::limits::concurrent_limit;
 
 const CAROL: &str = "<sip:+44555@192.0.2.1>";
+
+/// The media address of all parties.
+const PHONES: &str = "198.51.100.9";
 
 /// Routes +1 to Bob and +44 to Carol, and bars +44900 for the PBX's tenant.
 fn routing_with(change: impl Fn(&mut [Trunk])) -> Arc<Routing> {
@@ -35,7 +40,10 @@ fn routing_with(change: impl Fn(&mut [Trunk])) -> Arc<Routing> {
 }
 
 fn sdp(who: &str, port: u16) -> String {
-    format!("v=0\r\no={who} 1 1 IN IP4 192.0.2.1\r\ns=-\r\nm=audio {port} RTP/AVP 8\r\n")
+    format!(
+        "v=0\r\no={who} 1 1 IN IP4 192.0.2.1\r\ns=-\r\nc=IN IP4 {PHONES}\r\nt=0 0\r\n\
+         m=audio {port} RTP/AVP 8\r\n"
+    )
 }
 
 fn body(sent: &Sent) -> String {
@@ -349,19 +357,19 @@ struct Attended {
 
 impl Attended {
     /// Lets Alice call Bob and Carol. Bob's last SDP is the answer to being put on hold.
-    fn new(carol: ReferPolicy, steps_left: usize) -> Self {
-        let routing = routing_with(|it| it[2].policy.refer = carol);
+    fn new(routing: Arc<Routing>, steps_left: usize) -> Self {
         let active = Arc::clone(&routing);
         let mut world = World::of(move |_, epoch| {
             let users = Arc::new(holdline_call::NoUsers {
                 identifier_key: holdline_kit::consensus::IDENTIFIER_KEY,
             });
             let seed = [epoch.0.to_le_bytes()[0]; 32];
-            let engine = holdline_call::CallEngine::new(
+            let mut engine = holdline_call::CallEngine::new(
                 holdline_call::CallOptions::default(),
                 Arc::clone(&active),
                 seed,
             );
+            engine.set_media(relay());
             engine.with_registrar(
                 Default::default(),
                 holdline_sip::digest::NonceKey::new(NONCE_KEY),
@@ -370,10 +378,10 @@ impl Attended {
         });
         let held = sdp("bob", 4000) + "a=recvonly\r\n";
         let [first, second] = [("1", "+1555", 0, held), ("2", "+44555", 1, sdp("carol", 5000))]
-            .map(|(id, number, at, sdp)| {
-                world.receive(caller(), invite_to(id, number, SDP));
+            .map(|(id, number, at, answer)| {
+                world.receive(caller(), invite_to(id, number, &sdp("alice", 3000)));
                 let invite = world.expect_sent(&format!("INVITE > target{at}"));
-                world.respond(&invite, 200, &sdp);
+                world.respond(&invite, 200, &answer);
                 let ok = world.expect_sent("200 INVITE > caller").message();
                 world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
                 ok
@@ -511,7 +519,15 @@ impl Attended {
 
 /// Runs an attended transfer with the owner dying after each step in turn.
 fn at_every_step(carol: ReferPolicy, rejecting: Option<SocketAddr>, check: impl Fn(Attended)) {
-    let run = |steps| Attended { rejecting, ..Attended::new(carol, steps) }.run();
+    at_every_step_with(&routing_with(|it| it[2].policy.refer = carol), rejecting, check);
+}
+
+fn at_every_step_with(
+    routing: &Arc<Routing>,
+    rejecting: Option<SocketAddr>,
+    check: impl Fn(Attended),
+) {
+    let run = |steps| Attended { rejecting, ..Attended::new(Arc::clone(routing), steps) }.run();
     let steps = usize::MAX - run(usize::MAX).steps_left;
     assert!(steps > 10, "only {steps} steps");
     for step in (1..=steps).chain([usize::MAX]) {
@@ -586,4 +602,73 @@ fn a_transfer_to_a_call_that_is_still_ringing_dials_its_callee_again() {
         (again.request_uri(), values(&again, "Replaces").len()),
         (carol.message().request_uri(), 0)
     );
+}
+
+fn relay() -> MediaRelay {
+    MediaRelay { keys: Arc::default(), ports: 20_000..=20_099 }
+}
+
+/// Relays the media of Alice's calls.
+fn relayed_routing() -> Arc<Routing> {
+    routing_with(|it| Arc::make_mut(&mut it[0].policy.media).mode = MediaMode::Relay)
+}
+
+/// Follows audio that is sent to the SDP in a message through the committed sessions, and returns the
+/// port of the party that receives it.
+fn receiver_of(world: &World, message: &Message) -> u16 {
+    let sdp = String::from_utf8_lossy(message.body());
+    assert!(!sdp.contains(PHONES), "{sdp}");
+    let port = sdp.split_once("m=audio ").unwrap().1.split(' ').next().unwrap();
+    let mut to = SocketAddr::new(switch().ip(), port.parse().unwrap());
+    let mut from: IpAddr = PHONES.parse().unwrap();
+    let session = |record| holdline_sdp::session(record, Default::default(), &Default::default());
+    let mut sessions: Vec<_> = world.state.calls.values().filter_map(session).collect();
+    while let Some(at) = sessions.iter().position(|it| it.endpoints.iter().any(|it| it.local == to))
+    {
+        let endpoints = sessions.remove(at).endpoints;
+        let entry = endpoints.iter().find(|it| it.local == to).unwrap();
+        let exit = endpoints.iter().find(|it| Some(it.leg) == entry.forward_to).unwrap();
+        assert!(entry.sources.contains(&from), "{entry:?} drops packets from {from}");
+        assert_eq!([&entry.security, &exit.security], [&Security::Plain; 2]);
+        assert_eq!(endpoints.len(), 2, "Alice has left the session");
+        (from, to) = (exit.local.ip(), exit.remote.unwrap());
+    }
+    assert_eq!(to.ip().to_string(), PHONES);
+    to.port()
+}
+
+#[test]
+fn a_blind_transfer_of_a_relayed_call_has_audio_in_both_directions() {
+    let mut world = World::new();
+    world.engine.set_routing(relayed_routing());
+    world.engine.set_media(relay());
+    world.receive(caller(), invite_to("1", "+1555", &sdp("alice", 3000)));
+    let bob = world.expect_sent("INVITE > target0");
+    world.respond(&bob, 200, &sdp("bob", 4000));
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    assert_eq!(receiver_of(&world, &bob.message()), 3000);
+    world.sent();
+
+    let carol = start(&mut world, &ok);
+    world.respond(&carol, 200, &sdp("carol", 5000));
+    let [offer] = world.expect(["INVITE > target0"]);
+    world.respond(&offer, 200, &sdp("bob", 4000));
+    let [_, answer, done] = world.expect(["ACK > target0", "ACK > target1", "NOTIFY > caller"]);
+    world.respond(&done, 200, "");
+    world.expect(["BYE > caller"]);
+    assert_eq!(receiver_of(&world, &offer.message()), 5000);
+    assert_eq!(receiver_of(&world, &answer.message()), 4000);
+}
+
+#[test]
+fn an_attended_transfer_of_relayed_calls_has_audio_in_both_directions() {
+    at_every_step_with(&relayed_routing(), None, |it| {
+        assert_eq!(it.at_alice(), ("SIP/2.0 200 OK".to_owned(), 2));
+        for (peer, other) in [(target(0), 5000), (target(1), 4000)] {
+            let offers = it.requests(peer, &Method::Invite).into_iter();
+            let last = offers.max_by_key(|it| it.cseq().number).unwrap();
+            assert_eq!(receiver_of(&it.world, last), other);
+        }
+    });
 }
