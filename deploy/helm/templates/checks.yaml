@@ -24,6 +24,9 @@
 {{- if and (eq $sip.mode "loadBalancer") (not $sip.loadBalancer.address) }}
 {{- fail "sip.loadBalancer.address is empty, but the nodes must put it in their SIP messages: reserve an address, and set it" }}
 {{- end }}
+{{- if and (eq $sip.mode "loadBalancer") (regexMatch `(?m)^[^#\n]*\b(media\s*=\s*["']relay|srtp\s*=\s*["']required)["']` .Values.configuration) }}
+{{- fail "the configuration requires the media relay, which a load balancer cannot reach, so calls would have no audio: choose another sip.mode, or set media = \"direct\" and remove srtp = \"required\"" }}
+{{- end }}
 {{- range $sip.listeners }}
 {{- if and (has .transport (list "tls" "wss")) (not $sip.tlsSecret) }}
 {{- fail (printf "a %s listener needs a certificate: set sip.tlsSecret" .transport) }}
