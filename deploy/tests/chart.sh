@@ -16,7 +16,9 @@ chart=$(echo "$work"/holdline-*.tgz)
 mkdir -p "$work"/{run/{keys,tls},etc/holdline/{cluster,nodes}}
 (umask 077 && openssl rand -hex 32 | tee "$work/run/keys/cluster.key" >"$work/run/keys/admin.token")
 openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -keyout "$work/run/tls/tls.key" -out "$work/run/tls/tls.crt"
+cp -a "$work/run/tls" "$work/run/customer-api"
 cat >"$work/values.yaml" <<END
+customerAPI: {enabled: true, port: 9443, tlsSecret: api-certificate, serviceType: LoadBalancer}
 replicas: 5
 maxUnavailable: 2
 existingSecret: own-keys
@@ -51,6 +53,9 @@ assert monitor["endpoints"][0]["port"] == scraped["spec"]["ports"][0]["name"]
 for name, text in found.get(("ConfigMap", "sip-nodes"), {}).get("data", {}).items():
     (work / "etc/holdline/nodes" / name).write_text(text)
 [container] = found["StatefulSet", "sip"]["spec"]["template"]["spec"]["containers"]
+[api] = found["Service", "sip-customer-api"]["spec"]["ports"]
+assert {"name": api["targetPort"], "containerPort": 9443, "protocol": "TCP"} in container["ports"]
+assert {"name": "HOLDLINE_CUSTOMER_API_LISTEN", "value": "0.0.0.0:9443"} in container["env"]
 for pod, expected in [("sip-2", "for node 3 of 3"), ("sip-4", "for a node that joins")]:
     def expand(text):
         text = text.replace("$(POD_NAME)", pod).replace("$(POD_IP)", "192.0.2.11")
@@ -86,10 +91,13 @@ replicas=5,maxUnavailable=3|use at most 2
 maxUnavailable=50%|/maxUnavailable
 extraEnv[0].name=HOLDLINE_CLUSTER_MEMBERS|the chart manages
 replica=5|'replica' not allowed
+customerAPI.port=8060|/customerAPI/port
 sip.mode=nodePort|/sip/mode
 sip.mode=virtualIP,sip.virtualIP.addresses={192.0.2.21,192.0.2.22}|2 addresses for 3 replicas
 sip.virtualIP.addresses={192.0.2.21,192.0.2.21}|/sip/virtualIP/addresses
 sip.mode=loadBalancer|reserve an address
+sip.mode=loadBalancer,sip.loadBalancer.address=192.0.2.30,configuration=media = "relay"|would have no audio
+sip.mode=loadBalancer,sip.loadBalancer.address=192.0.2.30,configuration=srtp = 'required'|would have no audio
 sip.listeners[0].transport=tls,sip.listeners[0].port=5061|set sip.tlsSecret
 monitoring.serviceMonitor.enabled=true|needs an API token
 END
