@@ -1,7 +1,7 @@
 //! Known bugs that test the harness itself: a specific checker must detect each one.
 //!
-//! The bugs are compiled only into the `holdline-mutant` binary (feature `mutants`).
-//! `HOLDLINE_MUTANT` selects the active one; see `holdline_model::mutant`.
+//! Only the `holdline-mutant` binary can activate a bug, which `HOLDLINE_MUTANT` selects; see
+//! `holdline_model::mutant`.
 
 /// A known bug.
 #[derive(Clone, Copy, Debug)]

@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::io::Write as _;
 
+use clap::ValueEnum as _;
+use jepsen::runner::Workload;
 use jepsen::world::Network;
 use jepsen::{checker, fault, workload};
 
@@ -28,18 +30,10 @@ fn write(out: &mut String, network: &Network) -> std::fmt::Result {
         Network::Loopback { why } => writeln!(out, "Network: loopback addresses ({why})\n")?,
     }
     writeln!(out, "Workloads (--workload NAME)")?;
-    writeln!(out, "  {:22} calls in every phase, and a CDR consumer", "calls")?;
-    writeln!(
-        out,
-        "  {:22} calls, and concurrent writes and reads of each node's drain flag",
-        "admin"
-    )?;
-    writeln!(out, "  {:22} calls, and concurrent configuration changes", "configuration")?;
-    writeln!(out, "  {:22} calls, and a rate-limited class under overload", "limits")?;
-    writeln!(out, "  {:22} calls, and a prepaid tenant that runs out of money", "balance")?;
-    writeln!(out, "  {:22} calls, and alarms delivered to a webhook", "alarms")?;
-    writeln!(out, "  {:22} calls, and CDRs pushed to PostgreSQL, S3 and a webhook", "sinks")?;
-    writeln!(out, "  {:22} calls whose media is relayed", "media")?;
+    for value in Workload::value_variants().iter().filter_map(Workload::to_possible_value) {
+        let about = value.get_help().map(ToString::to_string).unwrap_or_default();
+        writeln!(out, "  {:22} {about}", value.get_name())?;
+    }
     let phases: Vec<&str> = workload::Kind::PHASES.iter().map(|kind| kind.phase).collect();
     writeln!(out, "\nCall phases that every fault hits: {}", phases.join(", "))?;
     writeln!(out, "(and admin writes, with --workload admin)\n")?;

@@ -15,6 +15,9 @@ pub(super) struct MutantsArgs {
     /// Run only these mutants (comma-separated).
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Do not run these mutants (comma-separated).
+    #[arg(long, value_delimiter = ',')]
+    except: Vec<String>,
     /// Random seed.
     #[arg(long, default_value_t = 5)]
     seed: u64,
@@ -23,26 +26,27 @@ pub(super) struct MutantsArgs {
     no_control: bool,
 }
 
-const BUILD: &str =
-    "cargo build --profile test -p holdline --features mutants --bin holdline-mutant";
+const BUILD: &str = "cargo build --profile test --workspace --example holdline-mutant";
 
 pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
     let own = std::env::current_exe()?;
-    let switch = own.with_file_name("holdline-mutant");
+    let switch = own.with_file_name("examples").join("holdline-mutant");
     anyhow::ensure!(
         switch.is_file(),
         "{} does not exist; build it with: {BUILD}",
         switch.display()
     );
-    for name in &args.only {
+    for name in args.only.iter().chain(&args.except) {
         anyhow::ensure!(ALL.iter().any(|it| it.name == name), "unknown mutant \"{name}\"");
     }
     let mut table = Table::new();
     table.set_header(["mutant", "bug", "run", "expected checker", "detected by", "control run"]);
     let mut all_caught = true;
-    for mutant in
-        ALL.iter().filter(|it| args.only.is_empty() || args.only.iter().any(|n| n == it.name))
-    {
+    for mutant in &ALL {
+        let is_in = |names: &[String]| names.iter().any(|name| name == mutant.name);
+        if is_in(&args.except) || !(args.only.is_empty() || is_in(&args.only)) {
+            continue;
+        }
         println!("jepsen: mutant {}", mutant.name);
         let failed = run_mutant(&own, &switch, mutant, args.seed, true)?;
         let caught = failed.iter().any(|name| mutant.checker.split('|').any(|it| it == name));

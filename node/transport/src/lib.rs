@@ -16,7 +16,6 @@ pub mod dns;
 mod host_routes;
 mod icmp;
 mod kernel_queue;
-mod mutant;
 mod options;
 mod ports;
 mod quota;

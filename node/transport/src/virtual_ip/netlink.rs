@@ -22,7 +22,6 @@ use rtnetlink::{AddressMessageBuilder, Handle, new_connection};
 use super::announce::{announce, interface, solicit};
 use super::{AddressMover, Claim, MoveError, claims, conflict};
 use crate::host_routes::other_interface;
-use crate::mutant;
 
 /// Options of [`Netlink`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -189,7 +188,7 @@ impl AddressMover for Netlink {
     }
 
     fn announce(&self, addr: IpAddr) -> Result<(), MoveError> {
-        if mutant::is("no-gratuitous-arp") {
+        if holdline_model::mutant::is("no-gratuitous-arp") {
             return Ok(());
         }
         let link = self.link(addr)?;
