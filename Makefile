@@ -9,16 +9,15 @@
 # make reference    Regenerate docs/reference from the code
 # make bench        Run the benchmarks and write a JSON report (ARGS='--only load,ramp', ARGS=--help)
 # make build-times  Measure the build times of a new clone, without and with caches (ARGS=demo)
-# make chaos        Run the long tests: interoperability, simulation and random faults (MINUTES=20, ONLY='sim|mutants')
+# make chaos        Run the long tests: interoperability, simulation and random faults (SEEDS=10, ONLY='sim|mutants')
 # make package      Build a Debian package, a tarball, an SBOM and their checksums in dist/
 # make image        Build the container image holdline:VERSION, and holdline-sipp for deploy/compose.yaml
 # make deploy-test  Test the package, the image and the other files in deploy/ (root; ONLY='debian|compose')
 #
-# HOLDLINE_BIN=PATH makes the last three use an existing binary instead of building the release binary.
+# HOLDLINE_BIN=PATH makes the last four use an existing binary instead of building the release binary.
 
 CARGO ?= cargo
 ARGS ?=
-MINUTES ?= 20
 SHELL := /bin/bash
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 RELEASE := $(or $(HOLDLINE_BIN),$(TARGET)/release/holdline)
@@ -91,10 +90,10 @@ build-times:
 	@.ci/setup test
 	@.ci/build-times $(ARGS)
 
-chaos: setup
+chaos: setup release-binary
 	@.ci/setup chaos
-	@$(CARGO) build --profile test --locked --workspace --bins --tests
-	@MINUTES=$(MINUTES) .ci/chaos $(ARGS)
+	@$(CARGO) build --profile test --locked --workspace --bins --tests --examples
+	@HOLDLINE_BIN=$(RELEASE) .ci/chaos $(ARGS)
 
 release-binary: $(if $(HOLDLINE_BIN),,setup)
 ifeq ($(HOLDLINE_BIN),)

@@ -71,6 +71,9 @@ def every_operation_was_called():
 @schemathesis.hook
 def before_call(ctx, case, kwargs):
     subject = case.operation.path.removeprefix("/v1/").split("/")[0]
+    # A stream that follows new events never ends.
+    if case.operation.path == "/v1/events":
+        case.query = {**(case.query or {}), "follow": "false"}
     for name, value in (case.path_parameters or {}).items():
         digest = zlib.crc32(ascii((value, case.query)).encode())
         if subject in EXISTING and digest % 2:
