@@ -1,7 +1,5 @@
 //! Selects the values of a database that are encrypted.
 
-use crate::engine::Table;
-
 /// What a [`super::Keyring`] encrypts in the database. Snapshot files are always encrypted whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Coverage {
@@ -9,16 +7,6 @@ pub(crate) enum Coverage {
     Everything,
     /// Only the log entries and call records that contain a peer's SDES key.
     SdesKeys,
-}
-
-impl Coverage {
-    /// Returns whether a table can contain encrypted values.
-    pub(crate) const fn includes(self, table: Table) -> bool {
-        match self {
-            Self::Everything => !matches!(table, Table::CdrIndex),
-            Self::SdesKeys => matches!(table, Table::Log | Table::Calls),
-        }
-    }
 }
 
 /// Returns whether an encoded value contains the key method `inline:` (RFC 4568 section 6.1).

@@ -325,6 +325,16 @@ fn scan(
     failed.map_or(Ok(()), |error| Err(watch.report(error)))
 }
 
+impl Coverage {
+    /// Returns whether a table can contain encrypted values.
+    const fn includes(self, table: Table) -> bool {
+        match self {
+            Self::Everything => !matches!(table, Table::CdrIndex),
+            Self::SdesKeys => matches!(table, Table::Log | Table::Calls),
+        }
+    }
+}
+
 /// Returns the length of the key prefix that is not hashed, or `None` if the table's keys are not
 /// hashed at all.
 const fn plaintext_prefix(coverage: Coverage, table: Table) -> Option<usize> {
