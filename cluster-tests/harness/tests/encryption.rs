@@ -49,14 +49,14 @@ pub(crate) fn with(dir: &Path, text: &str) -> Vec<PathBuf> {
     files.filter(|(_, bytes)| holds(bytes)).map(|(path, _)| path).collect()
 }
 
-fn rewrite(config: &Path, from: &str, to: &str) {
+pub(crate) fn rewrite(config: &Path, from: &str, to: &str) {
     let text = fs::read_to_string(config).unwrap();
     assert!(text.contains(from), "{text}");
     fs::write(config, text.replace(from, to)).unwrap();
 }
 
 /// Waits until a log file contains `text`.
-async fn wait_logged(log: &Path, text: &str) {
+pub(crate) async fn wait_logged(log: &Path, text: &str) {
     let end = Instant::now() + Duration::from_secs(30);
     while !fs::read_to_string(log).unwrap_or_default().contains(text) {
         assert!(Instant::now() < end, "{} does not contain: {text}", log.display());

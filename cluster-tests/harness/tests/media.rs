@@ -13,7 +13,7 @@ use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, GOSSIP_PORT, SIP_
 use holdline_cluster_tests::ua::UaMethod;
 
 use crate::backup::{holdline, secret, stdout};
-use crate::encryption::{fill_log, with};
+use crate::encryption::{fill_log, rewrite, wait_logged, with};
 use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -368,6 +368,13 @@ async fn sdes_keys_reach_no_file_and_survive_a_key_rotation_and_a_restart() {
         rig.cluster.kill(id).unwrap();
     }
     assert_no_key();
+
+    let (config, [right, wrong]) = (dir.join("node-1.toml"), ["5e", "6f"].map(|it| it.repeat(32)));
+    rewrite(&config, &right, &wrong);
+    rig.cluster.restart(1).unwrap();
+    wait_logged(&dir.join("node-1.log"), "was written with another cluster key").await;
+    rig.cluster.kill(1).unwrap();
+    rewrite(&config, &wrong, &right);
 
     rig.cluster.start_all().await.unwrap();
     direct.hang_up().await.unwrap();

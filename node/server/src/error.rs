@@ -27,6 +27,12 @@ pub enum NodeError {
         path.display()
     )]
     Corrupt { path: PathBuf, what: String },
+    #[error(
+        "data directory {} was written with another cluster key: set cluster.key or \
+         cluster.key_file to the key of this cluster",
+        path.display()
+    )]
+    ClusterKey { path: PathBuf },
     /// The store has lost acknowledged writes, so this node must not vote with it.
     #[error(
         "the store in {} has lost acknowledged writes ({what}): restart the node, and it \

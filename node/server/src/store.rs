@@ -13,11 +13,11 @@ use holdline_config::Config;
 use holdline_control::{reencrypt, scrub};
 use holdline_model::GroupId;
 use holdline_raft::Storage;
-use holdline_storage::encryption::Keyring;
+use holdline_storage::encryption::{EncryptionKey, Keyring};
 use holdline_storage::engine::OnCorruption;
 use holdline_storage::{
     DataDir, DataDirError, EncryptedEngine, Engine, EngineError, LogError, LogOptions, LogStore,
-    RocksEngine, SnapshotStore, StateStore, SyncMark, mark_corrupt,
+    NumberFile, RocksEngine, SnapshotStore, StateStore, SyncMark, mark_corrupt,
 };
 use tracing::{error, warn};
 
@@ -87,10 +87,12 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
     getrandom::fill(&mut random)?;
     getrandom::fill(&mut nonce)?;
     let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
+    let keys = Arc::new(match keys {
+        Some(keys) => keys,
+        None => Keyring::for_sdes_keys(default_key(directory, config)?, nonce),
+    });
     let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
     let rocks = rocks.on_corruption(corruption_handler(directory));
-    let default = || Keyring::for_sdes_keys(sdes_storage_key(&config.cluster.key), nonce);
-    let keys = Arc::new(keys.unwrap_or_else(default));
     let encrypted = EncryptedEngine::new(Arc::new(rocks), Arc::clone(&keys));
     let encrypted = Arc::new(encrypted.on_corruption(corruption_handler(directory)));
     if keys.len() > 1 {
@@ -98,6 +100,24 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
         reencrypt::start(&encrypted);
     }
     Ok((encrypted, keys))
+}
+
+/// Returns the key of a directory without storage encryption, which derives from the cluster key.
+///
+/// With a wrong cluster key, a node would write data that the right one cannot decrypt. The key may
+/// therefore change only until the node has entered a cluster or was restored.
+fn default_key(directory: &Path, config: &Config) -> Result<EncryptionKey, NodeError> {
+    let key = sdes_storage_key(&config.cluster.key);
+    let (file, id) = (NumberFile::new(directory, "KEY_ID"), u32::from_be_bytes(key.id().0).into());
+    let io = |cause| DataDirError::Io { path: directory.to_owned(), cause };
+    let has_data = directory.join("CLUSTER_ID").exists()
+        || fs::read_dir(directory.join("snapshots")).is_ok_and(|mut it| it.next().is_some());
+    match file.read().map_err(io)? {
+        Some(stored) if stored == id => {}
+        Some(_) if has_data => return Err(NodeError::ClusterKey { path: directory.to_owned() }),
+        Some(_) | None => file.write(id).map_err(io)?,
+    }
+    Ok(key)
 }
 
 /// Describes the corruption, if that is why the store failed to open.
