@@ -95,7 +95,8 @@ impl PersonalNumber {
             EventBody::Call(call) => {
                 let metadata = call.metadata.iter().flat_map(|(key, value)| [key, value]);
                 let parties = [&call.from, &call.to].into_iter().chain(&call.party);
-                parties.chain(metadata).any(|it| self.is_in_field(it))
+                let cause = call.end.iter().flat_map(|it| &it.cause);
+                parties.chain(metadata).chain(cause).any(|it| self.is_in_field(it))
             }
             EventBody::RegistrationAdded(it) | EventBody::RegistrationRemoved(it, _) => {
                 self.is_in_field(it.aor.user()) || self.is_in_field(&it.contact)
@@ -108,7 +109,7 @@ impl PersonalNumber {
     }
 
     fn in_field(&self, field: &str) -> Match {
-        let user = normalized(user_of(field));
+        let user = normalized(user_of(field)).replace(' ', "");
         let (has_plus, digits) = user.strip_prefix('+').map_or((false, &*user), |it| (true, it));
         self.compare(has_plus, digits.as_bytes()).max(self.in_text(field.as_bytes()))
     }
@@ -311,6 +312,7 @@ pub fn erase_event(event: &mut Event) {
                 ERASED.clone_into(party);
             }
             call.metadata.clear();
+            call.end.iter_mut().for_each(|it| it.cause = None);
         }
         EventBody::RegistrationAdded(it) | EventBody::RegistrationRemoved(it, _) => {
             it.aor = erased_aor();
@@ -357,6 +359,7 @@ mod tests {
                 "sip:004930123456@h;user=phone",
                 "sip:0114930123456@h",
                 "tel:+49-30-123(456)",
+                "+49 30 123 456",
                 "sip:+49(0)30123456@h",
                 "sip:%2B49301234%356@h",
                 "sip:030123456@h",

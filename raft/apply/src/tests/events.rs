@@ -114,6 +114,19 @@ fn a_failed_call_reveals_neither_a_withheld_number_nor_the_carriers_text() {
     assert_eq!(last.end.map(|it| (it.sip_status, it.cause, it.price)), Some((486, None, None)));
 }
 
+#[test]
+fn a_number_is_found_in_the_cause_of_an_event_and_erased() {
+    let mut cluster = forwarded_by("acme");
+    cluster.call(1, 4, 4_000, end(HangupBy::Caller));
+    let mut event = cluster.events(None).pop().unwrap();
+    let holdline_model::event::EventBody::Call(call) = &mut event.body else { unreachable!() };
+    call.end.as_mut().unwrap().cause = Some("not dialed: +3312345678: no price".into());
+    let number: holdline_model::privacy::PersonalNumber = "+3312345678".parse().unwrap();
+    assert!(number.is_in_event(&event));
+    holdline_model::privacy::erase_event(&mut event);
+    assert!(!number.is_in_event(&event));
+}
+
 /// Returns a cluster whose call was answered by a party to which `payer` has forwarded it.
 fn forwarded_by(payer: &str) -> Cluster {
     let (mut cluster, admit) = (listening(), admission(1, PER_SECOND));
