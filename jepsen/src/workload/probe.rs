@@ -35,20 +35,12 @@ impl ProbeWorkload {
     /// Records samples until dropped.
     pub async fn watch(self) {
         let mut seen = None;
-        let mut acted = None;
         for round in 0_u64.. {
             let requested_at = self.recorder.nanos(Instant::now());
-            if let Ok(metrics) = self.admin.metrics().await {
-                let lease = metrics.sum("holdline_lease_held", &[]) > 0.0;
-                #[expect(
-                    clippy::cast_possible_truncation,
-                    clippy::cast_sign_loss,
-                    reason = "a gauge of slots"
-                )]
-                let slots = metrics.sum("holdline_slots_owned", &[]) as u64;
-                acted = Some(Acting { node: self.node, lease, slots, requested_at });
-            }
-            if let Some(acting) = acted.take() {
+            if let Ok(scrape) = self.admin.send(holdline_api::metrics()).await {
+                let lease = gauge(&scrape.body, "holdline_lease_held ") > 0;
+                let slots = gauge(&scrape.body, "holdline_slots_owned ");
+                let acting = Acting { node: self.node, lease, slots, requested_at };
                 self.recorder.fact("probe", "acting", &acting);
             }
             if round % SLOTS_EVERY == 0
@@ -65,6 +57,12 @@ impl ProbeWorkload {
             tokio::time::sleep(PAUSE).await;
         }
     }
+}
+
+/// Returns the value of the line that starts with `name`, or 0 before the node has set it. Parsing
+/// the whole scrape for each sample would take CPU time from the nodes.
+fn gauge(scrape: &str, name: &str) -> u64 {
+    scrape.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()).unwrap_or(0)
 }
 
 /// Records the resource usage of each node.
