@@ -61,11 +61,12 @@ fn declares_sdp(part: &[u8]) -> bool {
     has(b"application/sdp") || has(b"-sdpfrag")
 }
 
-/// Removes the lines that a lenient peer might take for a media address.
+/// Removes the lines that a lenient peer might take for a media address, or that reveal one.
 fn without_addresses(body: &[u8]) -> Vec<u8> {
     let is_address = |line: &[u8]| {
         let start: Vec<u8> = squeezed(line).take(11).collect();
         [&b"c=in"[..], b"a=candidate", b"a=rtcp:"].iter().any(|it| start.starts_with(it))
+            || (start.starts_with(b"o=") && line.windows(6).any(|it| it == b" IN IP"))
     };
     let lines = body.split_inclusive(|byte| matches!(byte, b'\r' | b'\n'));
     lines.filter(|line| !is_address(line)).flatten().copied().collect()
