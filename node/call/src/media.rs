@@ -72,16 +72,11 @@ pub(crate) struct PortPool {
 
 impl PortPool {
     /// Replaces the sockets of a call.
-    pub(crate) fn set<'a>(
-        &mut self,
-        record: &CallRecord,
-        media: impl Iterator<Item = &'a CallMedia>,
-    ) {
-        self.free(record.call);
-        let sockets: Vec<_> = media.flat_map(CallMedia::sockets).collect();
-        if !sockets.is_empty() {
-            self.used.extend(sockets.iter().map(|it| (*it, record.admission.tenant.clone())));
-            self.by_call.insert(record.call, sockets);
+    pub(crate) fn set<'a>(&mut self, call: CallId, media: impl Iterator<Item = &'a CallMedia>) {
+        self.free(call);
+        for media in media {
+            self.used.extend(media.sockets().map(|it| (it, media.tenant.clone())));
+            self.by_call.entry(call).or_default().extend(media.sockets());
         }
     }
 
@@ -165,6 +160,7 @@ impl Planner<'_> {
             let outdated = connected(record);
             CallMedia {
                 anchor: record.admission.flow.local,
+                tenant: self.tenant(),
                 // The peers of a direct call must see a new SDP version.
                 moves: u32::from(!outdated.is_empty()),
                 legs: Vec::new(),
@@ -174,6 +170,18 @@ impl Planner<'_> {
                 digits: Vec::new(),
             }
         })
+    }
+
+    /// Returns the tenant of the caller, or that of the callee if the call comes from a carrier.
+    fn tenant(&self) -> Name {
+        let CallRecord { admission, program, targets, .. } = self.record;
+        let of_targets = targets.iter().filter_map(|target| match &target.user {
+            Some(user) => Some(self.directory.user(user).ok()??.tenant),
+            None => Some(self.env.routing.trunk(&target.trunk)?.tenant.clone()),
+        });
+        let named = [&admission.tenant].into_iter().chain(program.as_ref().map(|it| &it.tenant));
+        let customer = named.cloned().chain(of_targets).find(|it| it.as_str() != DEFAULT_TENANT);
+        customer.unwrap_or_else(|| admission.tenant.clone())
     }
 
     /// Returns whether any of these parties needs the relay if it is dialed.
@@ -213,9 +221,10 @@ impl Planner<'_> {
         let mut taken: Vec<_> = media.sockets().collect();
         let mut is_complete = true;
         // The calls of a lost anchor were within their quota, and must keep their audio.
-        let has_quota = record.admission.tenant.as_str() != DEFAULT_TENANT
+        let has_quota = media.tenant.as_str() != DEFAULT_TENANT
             && !record.admission.demand.is_emergency
             && (is_new || media.moves <= u32::from(media.began_direct));
+        let quota_of = has_quota.then(|| media.tenant.clone());
         for id in active() {
             if media.leg(id).is_none() {
                 media.legs.push(self.leg(media.anchor, id));
@@ -224,7 +233,7 @@ impl Planner<'_> {
             while leg.ports.len() < streams {
                 // A failover can always use the ports of the target that has failed.
                 let freed = before.iter().find(|it| it.ip() == leg.address && !taken.contains(it));
-                let free = self.free_socket(leg.address, &taken, is_new, has_quota);
+                let free = self.free_socket(leg.address, &taken, is_new, quota_of.as_ref());
                 let Some(socket) = free.or(freed.copied()) else {
                     is_complete = false;
                     break;
@@ -241,7 +250,7 @@ impl Planner<'_> {
         ip: IpAddr,
         taken: &[SocketAddr],
         is_new: bool,
-        has_quota: bool,
+        quota_of: Option<&Name>,
     ) -> Option<SocketAddr> {
         let slot = self.record.call.slot;
         let mut ports = ports_of(&self.relay.ports, slot, self.directory.slots());
@@ -250,9 +259,9 @@ impl Planner<'_> {
         let passed = ports.partition_point(|port| port <= last);
         ports.rotate_left(passed);
         let sockets = ports.into_iter().map(|port| SocketAddr::new(ip, port));
-        let (used, tenant) = (&self.pool.used, &self.record.admission.tenant);
-        let is_held = |it: &SocketAddr| taken.contains(it) || used.get(it) == Some(tenant);
-        let held = if has_quota { sockets.clone().filter(is_held).count() } else { 0 };
+        let used = &self.pool.used;
+        let is_held = |it: &SocketAddr| taken.contains(it) || used.get(it) == quota_of;
+        let held = quota_of.map_or(0, |_| sockets.clone().filter(is_held).count());
         let spare = reserve + if held < MIN_QUOTA { 0 } else { held / QUOTA_PER_FREE };
         let mut free = sockets.filter(|it| !used.contains_key(it) && !taken.contains(it));
         let socket = free.next().filter(|_| free.take(spare).count() == spare)?;

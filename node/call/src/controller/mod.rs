@@ -246,7 +246,7 @@ impl Call {
     pub(crate) fn hold_ports(&self, out: &mut Outbox) {
         let proposed = self.agenda.proposal.as_ref().and_then(|it| it.command.media.as_deref());
         let committed = self.record.media.as_deref().filter(|_| !self.is_finished());
-        out.ports.set(&self.record, committed.into_iter().chain(proposed));
+        out.ports.set(self.record.call, committed.into_iter().chain(proposed));
     }
 
     /// Returns when the call needs its next [`CallInput::Tick`].

@@ -191,7 +191,7 @@ fn no_body_carries_the_callers_address_past_the_relay() {
             invite.replacen("Type: @", kind, 1).replace("Type: @", "Type: application/sdp");
         world.receive(caller(), invite);
         let offer = body(&world.expect_sent("INVITE > target0"));
-        assert!(!offer.contains("c=IN IP4 192.0.2.10"), "{offer}");
+        assert!(!offer.contains("192.0.2.10"), "{offer}");
     }
 }
 
@@ -245,6 +245,18 @@ fn a_tenant_cannot_take_all_ports_but_its_emergency_calls_can() {
     trunks[0].policy.transit = vec!["*".into()];
     world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
     assert!(body(&dial(&mut world, "9", "+1555", &offer)).contains("m=audio 200"));
+}
+
+#[test]
+fn calls_from_a_carrier_count_against_the_quota_of_the_called_tenant() {
+    let (mut world, offer) = (world(&relay(), 16), sdp("192.0.2.10"));
+    let mut trunks = routing().trunks().to_vec();
+    (trunks[0].policy.media, trunks[0].tenant) = (Arc::new(relay()), "default".into());
+    trunks[0].policy.transit = vec!["*".into()];
+    world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
+    let is_dialed =
+        |n: &u8| dial(&mut world, &n.to_string(), "+1555", &offer).summary() == "INVITE > target0";
+    assert_eq!((0..8).filter(is_dialed).count(), 5);
 }
 
 #[test]

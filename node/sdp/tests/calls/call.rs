@@ -52,6 +52,7 @@ pub(crate) fn call(
         policy: Arc::new(policy.clone()),
     };
     record.media = Some(Arc::new(CallMedia {
+        tenant: "acme".into(),
         anchor: admit.flow.local,
         moves: 0,
         legs: vec![leg(A, 30_000, &caller), leg(B, 31_000, &callee), leg(C, 32_000, &callee)],

@@ -20,6 +20,7 @@ fn media(legs: &[LegId]) -> CallMedia {
     let (address, advertised) = (anchor.ip(), anchor.ip());
     let leg = |&leg| LegMedia { leg, address, advertised, ports: vec![2], policy: Arc::default() };
     CallMedia {
+        tenant: "acme".into(),
         anchor,
         moves: 0,
         legs: legs.iter().map(leg).collect(),

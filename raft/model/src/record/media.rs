@@ -87,6 +87,8 @@ pub struct MediaPolicy {
 pub struct CallMedia {
     /// A SIP listener. The node that holds it relays the call, and holds every [`LegMedia::address`].
     pub anchor: SocketAddr,
+    /// The tenant against whose quota the ports count.
+    pub tenant: crate::Name,
     /// How often the call has moved to another anchor. It is added to the version of every SDP.
     pub moves: u32,
     /// The legs that have ports.

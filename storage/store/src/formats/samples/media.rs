@@ -26,6 +26,7 @@ pub(super) fn call_media() -> Arc<CallMedia> {
     });
     let (address, advertised) = (addr(0).ip(), [198, 51, 100, 1].into());
     Arc::new(CallMedia {
+        tenant: "acme".into(),
         anchor: addr(5060),
         moves: 2,
         legs: vec![LegMedia { leg: LEG, address, advertised, ports: vec![20_000], policy }],
