@@ -137,10 +137,6 @@ pub struct RaftTuning {
     pub propose_queue: NonZeroUsize,
     /// The maximum number of proposal batches that a node has in flight.
     pub propose_writes: NonZeroUsize,
-    /// The interval between writes under load; commands that arrive within it share a log entry.
-    /// The effective interval shrinks to zero at low rates. A longer interval saves disk syncs, but
-    /// adds up to twice its length to call setup. Zero disables the delay.
-    pub propose_interval: Duration,
     /// The maximum number of batches from followers that the leader processes at once. Further ones
     /// must be retried.
     pub propose_remote: NonZeroUsize,
@@ -203,7 +199,6 @@ impl Default for RaftTuning {
             propose_timeout: Duration::from_secs(5),
             propose_queue: NonZeroUsize::MIN.saturating_add(65_535),
             propose_writes: NonZeroUsize::MIN.saturating_add(63),
-            propose_interval: Duration::ZERO,
             propose_remote: NonZeroUsize::MIN.saturating_add(255),
             snapshot_threshold: 200_000,
             trailing_logs: 50_000,

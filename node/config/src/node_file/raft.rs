@@ -34,9 +34,6 @@ pub(super) fn read(table: &Table<'_>) -> Option<RaftTuning> {
         propose_queue: ty::int(1..=1 << 24) => raft.propose_queue;
         /// The maximum number of writes that a node has in flight.
         propose_writes: ty::int(1..=1 << 16) => raft.propose_writes;
-        /// Under load, how long proposals are collected into one log entry. A higher value, such
-        /// as 8, saves CPU and disk syncs but delays call setup. 0 disables the wait.
-        propose_interval_ms: ty::millis(0..=DAY_MS) => raft.propose_interval;
         /// The maximum number of batches from other nodes that the leader processes concurrently.
         propose_remote: ty::int(1..=1 << 16) => raft.propose_remote;
         /// The number of log entries between snapshots.

@@ -1,9 +1,9 @@
 //! Proposals: the path from a command to its reply, across leader changes.
 //!
-//! [`Proposals`] is a queue in front of a writer. The writer starts a write as soon as a proposal
-//! is queued, and puts all queued proposals into it. Up to `propose_writes` writes overlap, so a
-//! long round trip costs latency but not throughput. From the third concurrent write on, writes are
-//! spaced by an [`interval`], so under load one entry carries many commands.
+//! [`Proposals`] is a queue in front of a writer. An idle writer starts a write at once. Proposals
+//! that arrive during a write share the next one (group commit), so batches grow with the load. If
+//! commits are slow, up to `propose_writes` writes overlap a few milliseconds apart, so a long round
+//! trip costs latency but not throughput.
 //!
 //! Commands that are in flight at the same time are unordered. A caller that needs an order must
 //! wait for one outcome before it proposes the next command.
@@ -17,7 +17,6 @@
 
 mod commit;
 mod from_peer;
-mod interval;
 mod local;
 mod queue;
 mod reply;

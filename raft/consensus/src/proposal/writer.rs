@@ -14,28 +14,25 @@ use tokio_util::sync::CancellationToken;
 
 use crate::proposal::UnknownOutcome;
 use crate::proposal::commit::Decider;
-use crate::proposal::interval::{BatchInterval, spacing};
 use crate::proposal::queue::PendingProposal;
+
+/// The minimum time between the starts of overlapping writes. With the default of 64 writes in
+/// flight, this covers a commit that takes two transoceanic round trips.
+const SPACING: Duration = Duration::from_millis(4);
 
 pub(super) struct ProposalWriter {
     decider: Decider,
     /// The maximum number of writes in flight.
     writes: NonZeroUsize,
-    /// The minimum time between the starts of two writes.
-    interval: BatchInterval,
     /// When the last write started.
     began: Instant,
     /// A proposal that was taken from the queue but is not in a batch yet.
     next: Option<PendingProposal>,
-    /// Whether `next` arrived while other writes were in flight.
-    came_in_flight: bool,
 }
 
 impl ProposalWriter {
-    pub(super) fn new(decider: Decider, writes: NonZeroUsize, interval: Duration) -> Self {
-        let interval = BatchInterval::new(interval);
-        let began = Instant::now();
-        Self { decider, writes, interval, began, next: None, came_in_flight: false }
+    pub(super) fn new(decider: Decider, writes: NonZeroUsize) -> Self {
+        Self { decider, writes, began: Instant::now(), next: None }
     }
 
     pub(super) async fn run(
@@ -75,17 +72,15 @@ impl ProposalWriter {
     ) -> Option<Vec<PendingProposal>> {
         if self.next.is_none() {
             self.next = Some(waiting.recv().await?);
-            self.came_in_flight = in_flight > 0;
         }
-        let free_at = self.began + self.interval.length().max(spacing(in_flight, self.writes));
-        if Instant::now() < free_at {
+        let free_at = self.began + SPACING;
+        // When the last write completes, `run` cancels this wait and calls again.
+        if in_flight > 0 && Instant::now() < free_at {
             tokio::time::sleep_until(free_at).await;
         }
         let first = self.next.take()?;
         let batch = self.collect(first, waiting);
-        let now = Instant::now();
-        self.interval.wrote(batch.len(), now - self.began, self.came_in_flight);
-        self.began = now;
+        self.began = Instant::now();
         holdline_metrics::proposal_batch_commands().record(batch.len() as f64);
         Some(batch)
     }
@@ -102,7 +97,7 @@ impl ProposalWriter {
             let Ok(pending) = waiting.try_recv() else { break };
             bytes += pending.command.len();
             if bytes > limits::MAX_BATCH_BYTES {
-                (self.next, self.came_in_flight) = (Some(pending), true);
+                self.next = Some(pending);
                 break;
             }
             batch.push(pending);
