@@ -149,7 +149,7 @@ fn the_write_buffer_is_bounded() {
     assert!(commits > 1);
     assert_eq!(written(&engine, id).1, Some(commits.to_be_bytes().to_vec()));
     let mut batch = store.batch();
-    for nonce in 0..1_000 {
+    for nonce in 0..2_000 {
         batch.put_call(call(call_id(3, nonce), Phase::Inviting)).unwrap();
     }
     batch.commit(b"many").unwrap();

@@ -22,9 +22,9 @@ use crate::tables::{StateError, applied_key, calls, cdrs, expiry, limits};
 /// The maximum number of buffered commits.
 const COMMITS: usize = 128;
 
-/// The number of records at which the buffer is written out. This many take about a millisecond and
-/// fit in the CPU cache.
-const RECORDS: usize = 128;
+/// The number of records at which the buffer is written out. It must cover the calls that are being
+/// set up at peak load. Otherwise each is written several times, just when CPU time is scarce.
+const RECORDS: usize = 1_024;
 
 /// The bufferable writes of one or more batches, by record.
 #[derive(Debug, Default)]
