@@ -41,6 +41,8 @@ impl Scratch {
 }
 
 impl Writer for Scratch {
+    // Most writes are of one byte, and would otherwise each call `memcpy`.
+    #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
         self.0.extend_from_slice(bytes);
         Ok(())
