@@ -62,8 +62,10 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
 }
 
 /// Returns cluster options whose concurrent call limit leaves ample capacity above `calls`.
+/// Overload control is off, because a rejected call is not placed again.
 pub(super) fn options(args: &Args, calls: u32) -> ClusterOptions {
-    ClusterOptions { max_calls: Some(u64::from(calls) * 2 + 50_000), ..args.cluster() }
+    let max_calls = Some(u64::from(calls) * 2 + 50_000);
+    ClusterOptions { max_calls, overload: false, ..args.cluster() }
 }
 
 /// Kills the owner under load and measures the takeover. Returns the number of lost calls.
