@@ -289,6 +289,8 @@ impl SlotReconciler {
             if let Some((slot, gain)) = read {
                 self.send_to_shard(slot, gain).await;
             }
+            self.follow_lease();
+            self.pulse.beat();
         }
     }
 
