@@ -110,6 +110,13 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
                 records = cdrs;
             }
         }
+        // Background work, such as webhook retries, can advance the log while the nodes are read in
+        // turn. Their indexes are therefore sampled again, close together.
+        if is_exact && finals.iter().all(|it| it.call_records == 0) {
+            for (fact, (_, admin)) in finals.iter_mut().zip(world.admins()) {
+                fact.applied = admin.health().await?.applied_index;
+            }
+        }
         let same = finals.windows(2).all(|pair| match pair {
             [a, b] => {
                 (a.applied == b.applied || !is_exact) && a.digest == b.digest && a.slots == b.slots
