@@ -23,6 +23,7 @@ use crate::rig::{ACTIVE_CALLS, Load, Rig};
 use crate::stats::{ms, total};
 use crate::system::{System, SystemKind};
 
+const SLOTS_GAINED: &str = "holdline_slots_gained_total";
 const SETUP_CPS: u32 = 800;
 /// Sample calls that are ended before the kill, to measure the normal message rate.
 const CALLS_BEFORE_KILL: u32 = 800;
@@ -46,7 +47,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
         let owner_mib = memory.remove(usize::try_from(owner - 1)?);
         let idle_cores = rig.idle_cores().await;
 
-        let mut sample = rig.run(load).await?.summary;
+        let run = rig.run(load).await?;
+        let mut sample = run.summary;
         sample.add("memory_empty", "MiB", empty_mib);
         sample.add("memory_owner", "MiB", owner_mib);
         sample.add("memory_replica", "MiB", memory.into_iter().reduce(f64::max));
@@ -57,6 +59,7 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
         let parameters = load.parameters(json!({ "active_calls": calls }));
         recorder.record(&parameters, &sample);
         recorder.expect_none(&parameters, lost, "calls were lost in the takeover");
+        recorder.expect_none(&parameters, run.failed, "new calls failed");
     }
     Ok(())
 }
@@ -86,6 +89,9 @@ async fn kill(rig: &mut Rig, owner: u64, load: Load, sample: &mut Sample) -> Res
     sleep(Duration::from_secs(2)).await;
     let metrics = rig.system.metrics().await?;
     let (active, before) = (total(&metrics, ACTIVE_CALLS), Progress::of(&metrics));
+    let of_owner = metrics.get(usize::try_from(owner - 1)?).context("the owner was not scraped")?;
+    let slots = of_owner.sum("holdline_slots_owned", &[]);
+    let gained_before = total(&metrics, SLOTS_GAINED) - of_owner.sum(SLOTS_GAINED, &[]);
     hang_up(&probe.caller, &early, Instant::now()).await?;
     let normal_rate = Progress::of(&rig.system.metrics().await?).message_rate_since(&before);
 
@@ -99,6 +105,8 @@ async fn kill(rig: &mut Rig, owner: u64, load: Load, sample: &mut Sample) -> Res
     let ((), history) = tokio::try_join!(hanging_up, watch_recovery(&rig.system, active))?;
 
     let last = history.last().context("the surviving nodes were not scraped")?;
+    let gained = total(&rig.system.metrics().await?, SLOTS_GAINED) - gained_before;
+    ensure!(gained <= slots, "{gained} slots moved, but the killed node had only {slots}");
     let recovered = history.iter().find(|progress| progress.recovered >= last.recovered);
     sample.add("recovered", "calls", last.recovered);
     sample.add(
@@ -173,9 +181,14 @@ async fn watch_recovery(system: &System, active: f64) -> Result<Vec<Progress>> {
         }
         history.push(now);
         let settled = now.at - last_growth > Duration::from_secs(2);
-        if (settled && now.recovered >= active * 0.9) || start.elapsed() > TAKEOVER_TIMEOUT {
+        if settled && now.recovered >= active * 0.9 {
             return Ok(history);
         }
+        ensure!(
+            start.elapsed() < TAKEOVER_TIMEOUT,
+            "the takeover of {active} calls has not settled after {} recoveries",
+            now.recovered
+        );
         sleep(SCRAPE_INTERVAL).await;
     }
 }

@@ -100,6 +100,7 @@ async fn step(args: &Args, cps: u32, recorder: &mut Recorder<'_>) -> Result<Step
     let parameters = load.parameters(json!({}));
     recorder.record(&parameters, &sample);
     recorder.expect_none(&parameters, lost as u64, "established calls were lost");
+    recorder.expect_none(&parameters, report.failed + report.unfinished, "accepted calls failed");
     Ok(step)
 }
 
