@@ -541,7 +541,7 @@ impl Shard {
 
     fn feed(&mut self, now: Millis, input: Input) {
         let owned = self.parts.engine.live_calls() + self.parts.engine.tombstones();
-        if bulk_inputs::is_bulk(&input, owned) {
+        if bulk_inputs::is_bulk(&input, owned, || self.parts.engine.due_calls(now)) {
             bulk_inputs::run(|| self.handle(now, input));
         } else {
             self.handle(now, input);

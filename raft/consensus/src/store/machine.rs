@@ -51,8 +51,8 @@ struct ApplyWork {
     actions: Vec<Action>,
 }
 
-/// The maximum number of entries in one write batch. It bounds memory use while a node catches up.
-const BATCH_ENTRIES: usize = 1_024;
+/// A batch is written once its entries and commands add up to this number.
+const BATCH_SIZE: usize = 1_024;
 
 impl StateMachine {
     pub(crate) fn new(state: Arc<StateStore>, snapshots: Snapshots, applied: Publisher) -> Self {
@@ -139,10 +139,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some((entry, responder)) = entries.try_next().await? {
             let current = work.get_or_insert_with(|| self.begin(entry.log_id()));
             current.add(entry, responder)?;
-            if current.entries >= BATCH_ENTRIES
+            if current.entries + current.commands >= BATCH_SIZE
                 && let Some(full) = work.take()
             {
                 self.finish(full)?;
+                // A long backlog must not delay heartbeats and lease renewals on this thread.
+                tokio::task::yield_now().await;
             }
         }
         if let Some(rest) = work {
