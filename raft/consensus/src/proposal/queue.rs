@@ -57,8 +57,9 @@ impl Proposals {
         let limit = tuning.propose_queue.get();
         let (queue, waiting) = mpsc::channel(limit);
         let decider = Decider::new(raft.clone(), peers.clone(), leadership.clone());
-        let writer = ProposalWriter::new(decider, tuning.propose_writes);
-        tasks.spawn(writer.run(waiting, cancel.clone()));
+        let stop = cancel.clone();
+        let write = move |batch| decider.clone().decide(batch, stop.clone());
+        tasks.spawn(ProposalWriter::new(tuning.propose_writes).run(waiting, write, cancel.clone()));
         let next_id = Arc::new(AtomicU64::new(RandomState::new().hash_one(peers.node())));
         Self { queue, limit, timeout: tuning.propose_timeout, proposed, next_id }
     }

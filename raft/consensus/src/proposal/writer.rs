@@ -13,7 +13,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::proposal::UnknownOutcome;
-use crate::proposal::commit::Decider;
 use crate::proposal::queue::PendingProposal;
 
 /// The minimum time between the starts of overlapping writes. With the default of 64 writes in
@@ -21,7 +20,6 @@ use crate::proposal::queue::PendingProposal;
 const SPACING: Duration = Duration::from_millis(4);
 
 pub(super) struct ProposalWriter {
-    decider: Decider,
     /// The maximum number of writes in flight.
     writes: NonZeroUsize,
     /// When the last write started.
@@ -31,13 +29,15 @@ pub(super) struct ProposalWriter {
 }
 
 impl ProposalWriter {
-    pub(super) fn new(decider: Decider, writes: NonZeroUsize) -> Self {
-        Self { decider, writes, began: Instant::now(), next: None }
+    pub(super) fn new(writes: NonZeroUsize) -> Self {
+        Self { writes, began: Instant::now(), next: None }
     }
 
-    pub(super) async fn run(
+    /// Passes each batch to `write`, whose future must complete the proposals.
+    pub(super) async fn run<F: Future<Output = ()>>(
         mut self,
         mut waiting: mpsc::Receiver<PendingProposal>,
+        write: impl Fn(Vec<PendingProposal>) -> F,
         cancel: CancellationToken,
     ) {
         let mut writes = FuturesUnordered::new();
@@ -49,9 +49,7 @@ impl ProposalWriter {
                 () = &mut cancelled => break,
                 Some(()) = writes.next() => {}
                 batch = self.batch(&mut waiting, in_flight), if may_begin => match batch {
-                    Some(batch) => {
-                        writes.push(self.decider.clone().decide(batch, cancel.clone()));
-                    }
+                    Some(batch) => writes.push(write(batch)),
                     None => break,
                 },
             }
@@ -103,5 +101,53 @@ impl ProposalWriter {
             batch.push(pending);
         }
         batch
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use tokio::time::{sleep, sleep_until};
+
+    use super::*;
+    use crate::{ReplyTo, clock};
+
+    /// Submits a proposal at each time, and returns the start and size of each write. All times are
+    /// in milliseconds.
+    async fn writes(arrivals: &[u64], commit: u64, max_writes: usize) -> Vec<(u128, usize)> {
+        let (start, writes) = (Instant::now(), RefCell::new(Vec::new()));
+        let (queue, waiting) = mpsc::channel(arrivals.len());
+        let submit = async move {
+            for &id in arrivals {
+                sleep_until(start + Duration::from_millis(id)).await;
+                let reply_to = ReplyTo { token: id, to: mpsc::channel(1).0 };
+                let (command, submitted) = (bytes::Bytes::new(), clock::now());
+                let it = PendingProposal { id, command, reply_to, submitted, deadline: submitted };
+                queue.try_send(it).unwrap();
+            }
+        };
+        let write = |batch: Vec<PendingProposal>| {
+            writes.borrow_mut().push((start.elapsed().as_millis(), batch.len()));
+            sleep(Duration::from_millis(commit))
+        };
+        let writer = ProposalWriter::new(NonZeroUsize::new(max_writes).unwrap());
+        tokio::join!(submit, writer.run(waiting, write, CancellationToken::new()));
+        writes.into_inner()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_writer_adds_no_delay() {
+        assert_eq!(writes(&[0, 2, 4], 1, 64).await, [(0, 1), (2, 1), (4, 1)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn proposals_that_arrive_during_a_write_share_the_next() {
+        assert_eq!(writes(&[0, 1, 2], 3, 64).await, [(0, 1), (3, 2)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_writes_overlap_up_to_the_limit() {
+        assert_eq!(writes(&[0, 1, 2, 5, 50], 100, 2).await, [(0, 1), (4, 2), (100, 2)]);
     }
 }
