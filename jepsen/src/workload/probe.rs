@@ -38,8 +38,8 @@ impl ProbeWorkload {
         for round in 0_u64.. {
             let requested_at = self.recorder.nanos(Instant::now());
             if let Ok(scrape) = self.admin.send(holdline_api::metrics()).await {
-                let lease = gauge(&scrape.body, "holdline_lease_held ") > 0;
-                let slots = gauge(&scrape.body, "holdline_slots_owned ");
+                let lease = gauge(&scrape.body, "holdline_lease_held") > 0;
+                let slots = gauge(&scrape.body, "holdline_slots_owned");
                 let acting = Acting { node: self.node, lease, slots, requested_at };
                 self.recorder.fact("probe", "acting", &acting);
             }
@@ -59,10 +59,12 @@ impl ProbeWorkload {
     }
 }
 
-/// Returns the value of the line that starts with `name`, or 0 before the node has set it. Parsing
-/// the whole scrape for each sample would take CPU time from the nodes.
+/// Returns the value of a gauge, or 0 before the node has set it. Parsing the whole scrape for each
+/// sample would take CPU time from the nodes.
 fn gauge(scrape: &str, name: &str) -> u64 {
-    scrape.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()).unwrap_or(0)
+    let lines = scrape.lines().filter_map(|line| line.strip_prefix(name)?.rsplit_once(' '));
+    let samples = lines.filter(|(labels, _)| labels.is_empty() || labels.starts_with('{'));
+    samples.filter_map(|(_, value)| value.parse::<u64>().ok()).sum()
 }
 
 /// Records the resource usage of each node.
