@@ -64,6 +64,11 @@ class Api:
         """Returns the status, and the headers with the body. Of a console page, it returns the first frame."""
         headers = {"Authorization": f"Bearer {self.token}", "Accept": accept}
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        route, _, query = path.partition("?")
+        if route == "/v1/events":
+            # Read the retained events, because a stream that follows new ones never ends.
+            query = {"after": "oldest", **dict(urllib.parse.parse_qsl(query)), "follow": "false"}
+            path = f"{route}?{urllib.parse.urlencode(query)}"
         for _ in range(100):
             try:
                 response = opener.open(urllib.request.Request(self.url + path, headers=headers), timeout=20)
@@ -151,6 +156,9 @@ def run(t):
     root, support = token("rival-boss", "--role", "admin"), token("helpdesk", "--role", "support")
     acme = token("boss", "--role", "admin", "--tenant", "acme")
     pbx, east, west, rival = (t.ua(name) for name in "abcd")
+    # Events are retained only after somebody has asked for them.
+    for api in (acme, support):
+        api.get("/v1/events")
 
     own = {"frm": f'"+49 30 5550 174" <sip:{CALLER}@{pbx.ip}>', "headers": [f"Identity: e30.{PASSPORT}.c2ln;info=<https://x.example>"]}
     _, ended = place(t, pbx, ENDED, (east, west), **own)
@@ -199,6 +207,7 @@ def run(t):
                 t.check(at < 0, f"{who} sees {word} in {path}: {text[max(0, at - 80):at + 80]!r}")
         for path in ("/v1/cdrs", "/v1/cdrs/export?format=csv") if api is acme else ("/v1/cdrs",):
             t.check(all(word in found[path][1] for word in expected), f"{who} misses its own data in {path}")
+        t.check(expected[0] in found["/v1/events"][1], f"{who} misses its own events: {found['/v1/events']}")
         for path in (f"/v1/traces/{calls[-1]}", f"/v1/traces/{calls[-1]}/pcap", f"calls/{calls[-1]}"):
             t.check("INVITE" in found[path][1], f"{who} does not see the call in {path}: {found[path][1][:400]}")
 
