@@ -146,6 +146,11 @@ impl World {
     fn prepare_node(&mut self, id: u64, needs: &[Needs]) -> anyhow::Result<()> {
         let dir = self.cluster.dir().to_owned();
         let mut wrapper = self.lan().map(|lan| lan.wrapper(id)).unwrap_or_default();
+        if !wrapper.is_empty() {
+            // Clients share the nodes' cores, with a thread for each pending request. At equal
+            // priority, a backlog of requests starves the nodes, which makes the backlog grow.
+            wrapper.extend(["nice", "-n", "-5"].map(str::to_owned));
+        }
         if needs.contains(&Needs::ClockOffsets) {
             let origin = (id * CLOCK_OFFSET_S).to_string();
             wrapper.extend(["unshare", "-T", "--monotonic"].map(str::to_owned));
