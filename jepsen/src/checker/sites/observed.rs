@@ -222,7 +222,10 @@ impl Observed {
                 && at + IN_FLIGHT_MS >= *period.start()
                 && at <= period.start() + MOVE_LIMIT_MS
         };
-        let is_caught = |at| self.troubles(call.fact.via).any(|trouble| is_gap(at, trouble));
+        // A call that has left a lost site has another gap if its successor is lost too.
+        let first = self.lost_at(call.fact.via).unwrap_or(u64::MAX);
+        let later = self.losses().filter(|at| *at > first).map(|at| (SiteState::Off, at..=at));
+        let is_caught = |at| self.troubles(call.fact.via).chain(later).any(|it| is_gap(at, it));
         call.fact.phase == "gap" || call.hung_up().is_some_and(is_caught)
     }
 

@@ -117,6 +117,16 @@ fn wrong_missing_and_doubled_bills_are_detected() {
 }
 
 #[test]
+fn the_loss_of_a_successor_is_another_gap() {
+    let lost_at = |at| {
+        let call = established(CALLER, CALLEE).at(at);
+        let call = call.fact("site", &SiteChange { node: 2, state: SiteState::Off });
+        call.cdr("5.0", "1", 16_000).passes(billed)
+    };
+    assert_eq!([lost_at(17_000), lost_at(13_000)], [true, false]);
+}
+
+#[test]
 fn each_site_owes_new_calls_the_response_that_its_state_requires() {
     let with = |state, site, caller| {
         fault(state).site_call(("1", "new", site), caller, "0<INVITE").passes(new_calls)
