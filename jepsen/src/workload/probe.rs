@@ -4,8 +4,9 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use holdline_api::{CallState, CdrView};
+use holdline_api::{CallState, CdrView, ClusterHealthView};
 use holdline_cluster_tests::cluster::Admin;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::fact::{Acting, Final, Resources, SITES, Slots};
@@ -99,24 +100,20 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
     // Between sites the reads take so long that they never see one log index while tombstones expire.
     let is_exact = world.network() != SITES;
     loop {
+        // Tombstones expire every second, and reading CDRs takes longer than that. They are counted
+        // separately, or the nodes would be compared only when none is left.
+        let mut counts = count_calls(world).await?;
+        while is_exact && !are_comparable(&counts) && Instant::now() < deadline {
+            tokio::time::sleep(PAUSE).await;
+            counts = count_calls(world).await?;
+        }
         let mut finals = Vec::new();
         let mut records = Vec::new();
-        for (id, admin) in world.admins() {
-            let (fact, cdrs) = if is_exact {
-                state(id, &admin, deadline).await?
-            } else {
-                read_state(id, &admin).await?
-            };
+        for (count, (_, admin)) in counts.into_iter().zip(world.admins()) {
+            let (fact, cdrs) = read_state(count, &admin).await?;
             finals.push(fact);
             if records.is_empty() {
                 records = cdrs;
-            }
-        }
-        // Background work, such as webhook retries, can advance the log while the nodes are read in
-        // turn. Their indexes are therefore sampled again, close together.
-        if is_exact && finals.iter().all(|it| it.call_records == 0) {
-            for (fact, (_, admin)) in finals.iter_mut().zip(world.admins()) {
-                fact.applied = admin.health().await?.applied_index;
             }
         }
         let same = finals.windows(2).all(|pair| match pair {
@@ -139,34 +136,50 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
     }
 }
 
-/// Reads a node's state at a single log index, retrying if the index advances during the read.
-/// While calls are active it may never rest, so any read counts after the deadline.
-async fn state(id: u64, admin: &Admin, deadline: Instant) -> anyhow::Result<(Final, Vec<CdrView>)> {
-    let mut before = admin.health().await?.applied_index;
-    loop {
-        let (fact, cdrs) = read_state(id, admin).await?;
-        if fact.applied == before || Instant::now() >= deadline {
-            return Ok((fact, cdrs));
-        }
-        before = fact.applied;
-    }
+/// A node's number of active calls and tombstones.
+struct CallCount {
+    node: u64,
+    records: u64,
+    /// The applied index before the calls were read.
+    applied_before: u64,
+    /// The health after the calls were read.
+    health: ClusterHealthView,
 }
 
-async fn read_state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<CdrView>)> {
+/// Counts the calls on all nodes at the same time.
+async fn count_calls(world: &World) -> anyhow::Result<Vec<CallCount>> {
+    let reads = world.admins().into_iter().map(|(node, admin)| async move {
+        let applied_before = admin.health().await?.applied_index;
+        let records = admin.calls_in(CallState::Any).await?.len() as u64;
+        anyhow::Ok(CallCount { node, records, applied_before, health: admin.health().await? })
+    });
+    let counts = reads.collect::<JoinSet<_>>().join_all().await;
+    let mut counts = counts.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
+    counts.sort_by_key(|count| count.node);
+    Ok(counts)
+}
+
+/// Returns whether all nodes were read at one log index, at which no call was active. Their CDRs no
+/// longer change then.
+fn are_comparable(counts: &[CallCount]) -> bool {
+    let indexes = counts.iter().flat_map(|it| [it.applied_before, it.health.applied_index]);
+    indexes.clone().min() == indexes.max() && counts.iter().all(|it| it.health.calls == 0)
+}
+
+async fn read_state(count: CallCount, admin: &Admin) -> anyhow::Result<(Final, Vec<CdrView>)> {
+    let CallCount { node, records, health, .. } = count;
     let slots = admin.slots().await?;
     let cdrs = admin.cdrs().await?;
-    let kept = admin.calls_in(CallState::Any).await?;
-    let health = admin.health().await?;
     let mut digest = DefaultHasher::new();
     for cdr in &cdrs {
         serde_json::to_string(cdr)?.hash(&mut digest);
     }
 
     let fact = Final {
-        node: id,
+        node,
         applied: health.applied_index,
         active_calls: health.calls as u64,
-        call_records: kept.len() as u64,
+        call_records: records,
         slots: slots.iter().map(|slot| (slot.slot.into(), slot.owner, slot.epoch)).collect(),
         cdrs: cdrs.iter().map(|cdr| cdr.id.clone()).collect(),
         digest: format!("{:016x}", digest.finish()),
