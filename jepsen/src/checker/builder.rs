@@ -135,7 +135,7 @@ impl HistoryBuilder {
         self.record(&id, number, &json!({"call": call, "kind": kind, "direction": "outbound-api"}))
     }
 
-    fn record(self, id: &str, number: &str, fields: &Value) -> Self {
+    pub(super) fn record(self, id: &str, number: &str, fields: &Value) -> Self {
         let mut cdr = json!({
             "id": id, "call": number, "to": format!("sip:{number}@h"),
             "caller_call_id": "a", "callee_call_id": "b", "disposition": "ANSWERED",

@@ -3,7 +3,8 @@
 //! Billing starts when the answer is committed: after the callee sends its 200 and before the
 //! caller receives it. Billing ends when the BYE is committed: after it is first sent and before
 //! its response arrives. Under any fault, the billed duration must lie within these bounds, with a
-//! tolerance of one second.
+//! tolerance of one second. Only a call that is hung up during a fault may be billed for less, in the
+//! two cases that `docs/concepts/billing.md` describes.
 
 use std::collections::HashMap;
 
@@ -11,10 +12,15 @@ use holdline_api::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
 use super::{CheckResult, Checker, Finding};
+use crate::fact::{Converged, Inject};
 use crate::history::{EntryRecord, History, HistoryOp, entries};
 
 /// Tolerance of the billed duration.
 const LIMIT_MS: u64 = 1000;
+/// An outage is dated from the last sign of service, which is recorded at this interval.
+const IN_SERVICE_MS: u64 = 1000;
+/// How long a takeover may keep a call up, unbilled, after its money has run out.
+const UNPAID_MS: u64 = 3000;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "duration",
@@ -37,7 +43,11 @@ fn check(history: &History) -> CheckResult {
         };
         checked += 1;
         let billed = cdr.duration_ms;
-        let error = least.saturating_sub(billed).max(billed.saturating_sub(most));
+        let mut error = least.saturating_sub(billed);
+        if let Some((caller, _)) = sides.filter(|_| error > LIMIT_MS) {
+            error = error.saturating_sub(free_ms(history, &cdr, caller, least).unwrap_or(0));
+        }
+        let error = error.max(billed.saturating_sub(most));
         worst = worst.max(error);
         if error > LIMIT_MS {
             let number = cdr.number();
@@ -50,6 +60,23 @@ fn check(history: &History) -> CheckResult {
         return CheckResult::idle(CHECKER.name, "no CDRs of calls that ended with a BYE");
     }
     CheckResult::of(CHECKER.name, format!("{checked} CDRs, largest error {worst} ms"), findings)
+}
+
+/// Returns how much of a call that lasted `talk_ms` may be unbilled, if it was hung up during a fault.
+fn free_ms(history: &History, cdr: &CdrView, caller: &EntryRecord, talk_ms: u64) -> Option<u64> {
+    let hung_up = super::ms(caller.first(false, "200 INVITE")?) + talk_ms;
+    let is_earlier = |op: &HistoryOp| super::ms(op.time) <= hung_up;
+    let (fault, _) = history.facts::<Inject>("inject").filter(|(op, _)| is_earlier(op)).last()?;
+    let mut recoveries = history.facts::<Converged>("converged");
+    if recoveries.any(|(op, _)| op.time > fault.time && is_earlier(op)) {
+        return None;
+    }
+    let in_fault = hung_up - super::ms(fault.time);
+    if cdr.cause.starts_with("end time estimated") {
+        return Some(in_fault + IN_SERVICE_MS);
+    }
+    // Money runs out at the end of an increment.
+    (cdr.billed_seconds? * 1000 == cdr.duration_ms).then_some(in_fault.min(UNPAID_MS))
 }
 
 /// Returns the lower and upper bound of the call's duration in milliseconds, or `None` if the call
@@ -81,6 +108,8 @@ pub(super) fn lines<'a>(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::super::Verdict;
     use super::super::builder::HistoryBuilder;
     use super::*;
@@ -95,5 +124,27 @@ mod tests {
         assert_eq!(billed(6500), Verdict::Invalid);
         assert_eq!(billed(3900), Verdict::Invalid);
         assert_eq!(billed(0), Verdict::Invalid);
+    }
+
+    #[test]
+    fn only_documented_time_within_a_fault_may_be_unbilled() {
+        let estimated =
+            |ms: u64| json!({"duration_ms": ms, "cause": "end time estimated after an outage"});
+        let exhausted = |s: u64| json!({"duration_ms": s * 1000, "billed_seconds": s});
+        for (cdr, recovered_at, expected) in [
+            (estimated(4000), 11_000, Verdict::Valid),
+            (estimated(2000), 11_000, Verdict::Invalid),
+            (estimated(4000), 9000, Verdict::Invalid),
+            (exhausted(7), 11_000, Verdict::Valid),
+            (exhausted(5), 11_000, Verdict::Invalid),
+            (json!({"duration_ms": 7000}), 11_000, Verdict::Invalid),
+        ] {
+            let fault = Inject { id: 1, fault: "kill".into(), targets: vec![1], leader: None };
+            let converged = Converged { after: Some(1), ok: true, ms: 0, missing: String::new() };
+            let call = HistoryBuilder::default().call(1, "100", None).ledgers("100", 10_000, &[]);
+            let run = call.at(5000).fact("inject", &fault).at(recovered_at);
+            let history = run.fact("converged", &converged).record("5.0", "100", &cdr).done();
+            assert_eq!(check(&history).verdict, expected, "{cdr}");
+        }
     }
 }
