@@ -167,8 +167,9 @@ impl DraftInvite<'_> {
         let is_urn = self.to.get(..5).is_some_and(|head| head.eq_ignore_ascii_case("<urn:"));
         let is_translated =
             is_routed && !is_urn && stage != RuleStage::Inbound && !rules.callee.is_empty();
-        let called =
-            if is_translated { Routing::number(&self.target.uri) } else { number_in(&self.to) };
+        let called = is_translated.then(|| Routing::number(&self.target.uri));
+        // A target without a number yields its whole URI.
+        let called = called.filter(|it| !it.contains(':')).unwrap_or_else(|| number_in(&self.to));
         if let Some(to) = rewritten(&self.to, &called, hosts.to.as_deref()) {
             self.to = to;
         }
@@ -316,7 +317,8 @@ pub(super) fn items(value: &[u8]) -> impl Iterator<Item = String> {
 fn rewritten(identity: &str, number: &str, host: Option<&str>) -> Option<String> {
     let address = Address::parse(identity.as_bytes()).ok()?;
     let is_other = number != Routing::number(address.uri);
-    let mut uri = if is_other { with_number(address.uri, number) } else { address.uri.to_owned() };
+    let number = escape_delimiters(number);
+    let mut uri = if is_other { with_number(address.uri, &number) } else { address.uri.to_owned() };
     if is_other && uri == address.uri {
         // The URI scheme cannot hold a number.
         uri = format!("tel:{number}");
@@ -329,6 +331,22 @@ fn rewritten(identity: &str, number: &str, host: Option<&str>) -> Option<String>
         return Some(identity.to_owned());
     }
     with_uri(identity, &uri, !is_misleading)
+}
+
+/// Escapes what a user part cannot contain (RFC 3261 section 25.1). Rules see the whole URI of an
+/// identity that has no number, and may copy parts of it.
+fn escape_delimiters(number: &str) -> String {
+    let mut escaped = String::with_capacity(number.len());
+    for character in number.chars() {
+        match character {
+            ':' => escaped += "%3A",
+            '@' => escaped += "%40",
+            '[' => escaped += "%5B",
+            ']' => escaped += "%5D",
+            _ => escaped.push(character),
+        }
+    }
+    escaped
 }
 
 /// Replaces the URI of an identity. Returns `None` if the identity does not parse.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use holdline_model::{Flow, HangupBy};
 use holdline_routing::{
     Barring, Conditions, Country, GroupMember, HeaderAction, Hosts, NumberEdit, NumberFormat,
-    NumberRule, NumberSet, Policy, Reachability, RedirectPolicy, Route, Routing, Rules, Trunk,
-    TrunkGroup, TrunkHealth, TrunkState, TrunkTrials, TrunksView,
+    NumberRule, NumberSet, Policy, Reachability, RedirectPolicy, Replacement, Route, Routing,
+    Rules, Trunk, TrunkGroup, TrunkHealth, TrunkState, TrunkTrials, TrunksView,
 };
 use holdline_sip::message::Message;
 
@@ -90,6 +90,19 @@ fn uris(invite: &Message) -> [&str; 3] {
 }
 
 const PAI: &str = "P-Asserted-Identity";
+
+#[test]
+fn number_rules_keep_identities_without_a_number_well_formed() {
+    let mut world = ruled(|trunks| {
+        let edit = NumberEdit::Replace(Replacement::new("(.*)", "0$1").unwrap());
+        trunks[0].policy.inbound = Rules::default();
+        trunks[1].policy.outbound.caller = vec![NumberRule { prefix: String::new(), edit }];
+    });
+    dial(&mut world, ";a", ";b", "");
+    let invite = world.expect_sent("INVITE > target0").message();
+    assert_eq!(invite.to().uri, "sip:;b@sbc.example");
+    assert_eq!(invite.from().uri, "sip:0sip%3A;a%40192.0.2.1;a@sbc.example");
+}
 
 #[test]
 fn per_trunk_invites_survive_takeover_by_a_node_without_those_trunks() {
