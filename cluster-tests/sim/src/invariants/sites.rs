@@ -28,6 +28,9 @@ const MOVE_MS: u64 = 5_000;
 const GAP_MS: u64 = 10_000;
 /// The same if its sender has not accepted the move: probes must find out.
 const STRANDED_MS: u64 = 100_000;
+/// Two elections in a row can delay a BYE at a healthy site by this much, and the delay is billed
+/// (`docs/concepts/guarantees.md`).
+const TWO_ELECTIONS_MS: u64 = 8_000;
 /// The tolerance of the billed duration.
 const BILL_MS: u64 = 3_000;
 /// An isolated site responds with 503 after this time.
@@ -316,9 +319,15 @@ impl Checks<'_> {
     fn bye_limit(&self, bye: Seen, sender: &Party<'_>) -> u64 {
         match self.hit(bye).map(|it| it.condition) {
             Some(_) if !sender.accepts_moves() => STRANDED_MS,
+            None if self.is_during_two_losses(bye) => TWO_ELECTIONS_MS,
             Some(Condition::Restarting) | None => MOVE_MS,
             Some(_) => GAP_MS,
         }
+    }
+
+    fn is_during_two_losses(&self, seen: Seen) -> bool {
+        self.incidents.iter().filter(|it| it.condition == Condition::Off).count() > 1
+            && (self.incidents[0].from_ms..self.moved_by()).contains(&seen.at_ms)
     }
 
     /// An answered call lasts until one end hangs up, and the other end then gets a BYE.
@@ -350,6 +359,7 @@ impl Checks<'_> {
         };
         let (from, to) = (callee.at(Way::Sent, ANSWER)?, caller.at(Way::Received, ANSWER)?);
         let (earliest, excess) = match (self.hit(bye), self.bye_limit(bye, &sender)) {
+            (None, TWO_ELECTIONS_MS) => (bye.at_ms, TWO_ELECTIONS_MS),
             (None, _) | (_, MOVE_MS) => (bye.at_ms, BILL_MS),
             // A 481 dates the end back to the start of the outage.
             (Some(it), GAP_MS) if self.loses_addresses(it) => (self.incidents[0].from_ms, BILL_MS),
