@@ -68,7 +68,8 @@ pub const ALL: [Mutant; 14] = [
     mutant(
         "timer-without-commit",
         "a call at its maximum duration is hung up before the hang-up is committed",
-        "--fault quorum-loss-timer",
+        // A call must expire in the last tenth of a second of the lease, which a slow setup can miss.
+        "--fault quorum-loss-timer,quorum-loss-timer,quorum-loss-timer",
         "commit-first",
     ),
     mutant(

@@ -313,13 +313,17 @@ fn dialogs(history: &History) -> CheckResult {
     let seen = Observed::of(history);
     each("dialogs", seen.calls.iter(), "attempts had no protocol violation", |call| {
         let answered = call.connected().unwrap_or(u64::MAX);
-        // The response to a BYE is committed lazily, so a successor may repeat the BYE.
-        let is_bye_open = |at| !seen.is_healthy(call.fact.via, at, at + 2 * IN_FLIGHT_MS);
+        // The response to a BYE is committed lazily, so a successor may repeat the BYE. A short cut
+        // causes a takeover too.
+        let is_bye_open = |at: u64| {
+            seen.troubles(call.fact.via).any(|(state, period)| {
+                matches!(state, SiteState::Off | SiteState::Isolated | SiteState::Unreachable)
+                    && (at..=at + 2 * IN_FLIGHT_MS).contains(period.start())
+            })
+        };
         let is_interrupted = seen.is_in_gap(call)
             || !seen.is_healthy(call.fact.via, call.placed(), answered)
-            || call
-                .hung_up()
-                .is_some_and(|at| seen.lost_at(call.fact.via) > Some(at) && is_bye_open(at));
+            || call.hung_up().is_some_and(is_bye_open);
         // A second loss interrupts the re-INVITEs of the first.
         let is_interrupted =
             is_interrupted || (seen.losses().count() > 1 && seen.lost_at(call.fact.via).is_some());
