@@ -156,7 +156,7 @@ def run(t):
     root, support = token("rival-boss", "--role", "admin"), token("helpdesk", "--role", "support")
     acme = token("boss", "--role", "admin", "--tenant", "acme")
     pbx, east, west, rival = (t.ua(name) for name in "abcd")
-    # Events are retained only after somebody has asked for them.
+    # Events are retained only after a client has requested them.
     for api in (acme, support):
         api.get("/v1/events")
 

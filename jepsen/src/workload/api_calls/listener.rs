@@ -34,10 +34,10 @@ impl Listener {
         let after = Some(self.position.borrow().clone()).filter(|it| !it.is_empty());
         let query = EventsQuery { types: Some("call.*".into()), after, ..EventsQuery::default() };
         let body = admin.stream(stream_events(&query)).await?.body;
-        let (sender, mut lines) = mpsc::unbounded_channel();
+        let (sender, mut lines) = mpsc::channel(1024);
         // The thread ends with the stream, or at its first line after this future is dropped.
         std::thread::spawn(move || {
-            body.lines().map_while(Result::ok).all(|line| sender.send(line).is_ok())
+            body.lines().map_while(Result::ok).all(|line| sender.blocking_send(line).is_ok())
         });
         let (mut id, mut data) = (None, None);
         while let Some(line) = lines.recv().await {
