@@ -10,6 +10,7 @@ use std::collections::HashMap;
 
 use holdline_api::CdrView;
 use holdline_cluster_tests::ua::UaRole;
+use holdline_model::limits::IN_SERVICE_MS;
 
 use super::{CheckResult, Checker, Finding};
 use crate::fact::{Converged, Inject};
@@ -17,8 +18,6 @@ use crate::history::{EntryRecord, History, HistoryOp, entries};
 
 /// Tolerance of the billed duration.
 const LIMIT_MS: u64 = 1000;
-/// An outage is dated from the last sign of service, which is recorded at this interval.
-const IN_SERVICE_MS: u64 = 1000;
 /// How long a takeover may keep a call up, unbilled, after its money has run out.
 const UNPAID_MS: u64 = 3000;
 
@@ -73,6 +72,7 @@ fn free_ms(history: &History, cdr: &CdrView, caller: &EntryRecord, talk_ms: u64)
     }
     let in_fault = hung_up - super::ms(fault.time);
     if cdr.cause.starts_with("end time estimated") {
+        // An outage is dated from the last recorded sign of service.
         return Some(in_fault + IN_SERVICE_MS);
     }
     // Money runs out at the end of an increment.
