@@ -182,7 +182,7 @@ pub fn check_all(history: &History) -> Vec<CheckResult> {
     if run.world == crate::fact::SITES {
         // The other checkers assume that an address outlives its node, and that no message is lost
         // for good.
-        let general = [effect::CHECKER, call_leak::CHECKER, converge::CHECKER];
+        let general = [effect::CHECKER, call_leak::CHECKER, tolerance::CHECKER, converge::CHECKER];
         return sites::CHECKERS.iter().chain(&general).map(apply).collect();
     }
     ALL.iter().map(apply).collect()

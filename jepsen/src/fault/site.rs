@@ -209,6 +209,10 @@ impl Fault for Cut {
         Ok(Evidence::new(dropped > 0, format!("the router has dropped {dropped} packets")))
     }
 
+    fn takes_out(&self, target: FaultTarget) -> Vec<u64> {
+        Vec::from_iter((self.state != SiteState::PathDown).then_some(target.node))
+    }
+
     async fn heal(&mut self, world: &mut World, _: FaultTarget) -> anyhow::Result<()> {
         world.hosts()?.clear(Rule::Cut)?;
         self.sites.iter().for_each(|site| enter(world, *site, SiteState::Reconnected));

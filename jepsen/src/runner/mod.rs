@@ -29,9 +29,9 @@ use crate::checker;
 use crate::fact::{Aborted, Converged};
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, ApiCalls, Calls, HealthProbe, Kind, ProbeWorkload, Registers, Replicated,
-    Stores, administer, consume, final_balances, final_states, limit, make_prepaid, pay,
-    record_media_legs, resources, run_alarms, sample_media, spend, storm, watch_balance,
+    ADMINISTRATORS, ApiCalls, Calls, Kind, ProbeWorkload, Registers, Stores, administer, consume,
+    final_balances, final_states, limit, make_prepaid, pay, record_media_legs, resources,
+    run_alarms, sample_media, spend, storm, watch_balance, watch_health,
 };
 use crate::world::{Agents, DRAINED, Needs, Network, Stuck, World};
 
@@ -227,12 +227,9 @@ impl Run<'_> {
 
     /// Starts the tasks that sample each node.
     fn probes(&self) -> JoinSet<()> {
-        let (mut probes, replicated) = (JoinSet::new(), Replicated::default());
-        for process in self.world.cluster.nodes() {
-            let (node, process, replicated) = (process.id, process.watch(), replicated.clone());
-            let (admin, recorder) = (self.world.cluster.admin(node), self.world.recorder.clone());
-            probes.spawn(ProbeWorkload::new(node, admin.clone(), recorder.clone()).watch());
-            probes.spawn(HealthProbe { node, admin, process, replicated, recorder }.watch());
+        let mut probes = watch_health(&self.world);
+        for (node, admin) in self.world.admins() {
+            probes.spawn(ProbeWorkload::new(node, admin, self.world.recorder.clone()).watch());
         }
         probes
     }

@@ -66,7 +66,7 @@ impl Run<'_> {
         self.stores.iter().for_each(Stores::release);
         target_calls.send_racing(Half::After).await?;
         fault.proceed(&mut self.world, target).await.context("the fault's second step failed")?;
-        let from = recorder.nanos(Instant::now());
+        let since = Instant::now();
         let seen = evidence(&mut self.world, fault.as_mut(), target).await;
         let seen = seen.context("cannot verify the fault's effect")?;
         (self.progress)(&format!("  {}", seen.detail));
@@ -75,14 +75,7 @@ impl Run<'_> {
 
         target_calls.proceed().await?;
         tokio::time::sleep_until(began + spec.lasts).await;
-        for node in fault.takes_out(target) {
-            let (why, until) = (format!("is hit by {}", spec.name), recorder.nanos(Instant::now()));
-            let detection_ms = u64::try_from(fault.detected_within().as_millis())?;
-            recorder.fact("nemesis", "out", &Outage { node, why, from, until, detection_ms });
-        }
-        recorder.fact("nemesis", "heal", &Heal { id });
-        fault.heal(&mut self.world, target).await.context("cannot heal the fault")?;
-        recorder.fact("nemesis", "healed", &Heal { id });
+        heal(&mut self.world, (id, spec, fault.as_mut()), target, since).await?;
         clients.shutdown().await;
         if self.plan.workload == Workload::Admin {
             self.world.start_dead().await?;
@@ -145,4 +138,24 @@ pub(super) async fn evidence(
         }
         tokio::time::sleep(POLL).await;
     }
+}
+
+/// Records which nodes a fault has taken out `since` its second step, and heals it.
+pub(super) async fn heal(
+    world: &mut World,
+    (id, spec, fault): (u64, FaultSpec, &mut dyn Fault),
+    target: FaultTarget,
+    since: Instant,
+) -> anyhow::Result<()> {
+    let recorder = world.recorder.clone();
+    let (from, until) = (recorder.nanos(since), recorder.nanos(Instant::now()));
+    let detection_ms = u64::try_from(fault.detected_within().as_millis())?;
+    for node in fault.takes_out(target) {
+        let why = format!("is hit by {}", spec.name);
+        recorder.fact("nemesis", "out", &Outage { node, why, from, until, detection_ms });
+    }
+    recorder.fact("nemesis", "heal", &Heal { id });
+    fault.heal(world, target).await.context("cannot heal the fault")?;
+    recorder.fact("nemesis", "healed", &Heal { id });
+    Ok(())
 }

@@ -22,7 +22,7 @@ use crate::fact::{
     Aborted, AnsweredFact, BilledFact, Converged, Effect, Heal, Inject, RestoreFact, Run,
 };
 use crate::history::{History, OpType, Recorder};
-use crate::workload::{Calls, Kind};
+use crate::workload::{Calls, Kind, watch_health};
 use crate::world::{NODES, Network, World};
 
 /// How long traffic runs before a backup, and between the backup and the loss of the disks.
@@ -54,6 +54,7 @@ pub async fn run_restore(
     let mut traffic = JoinSet::new();
     traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, rng.fork()));
     let key = key_file(world.cluster.dir())?;
+    let mut probes = watch_health(&world);
     for number in 1..=restores {
         tokio::time::sleep(TRAFFIC).await;
         let file = world.cluster.dir().join(format!("{number}.hlb"));
@@ -63,7 +64,9 @@ pub async fn run_restore(
         let inject = Inject { id: number, fault: FAULT.into(), targets: vec![], leader: None };
         recorder.fact("nemesis", "inject", &inject);
         recorder.invoke(OPERATOR, "restore", &number);
+        probes.shutdown().await;
         let evidence = lose_and_restore(&mut world, &file, &key).await?;
+        probes = watch_health(&world);
         let took_effect = evidence.contains("calls ended");
         recorder.fact("nemesis", "effect", &Effect { id: number, took_effect, evidence });
         let back = world.converge(CONVERGE_LIMIT).await;
@@ -117,7 +120,7 @@ fn fact(restores: u64, seed: u64, world: &str) -> Run {
         world: world.into(),
         transport: "udp".into(),
         nodes: NODES,
-        checkers: vec!["restored".into()],
+        checkers: vec!["restored".into(), "tolerance".into()],
         ..Run::default()
     }
 }

@@ -18,10 +18,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::plan::{commit, now};
 use super::{CONVERGE_LIMIT, Progress};
 use crate::checker;
-use crate::fact::{Aborted, Converged, Effect, Foreign, Heal, Inject, Run, SITES, SiteState};
+use crate::fact::{Aborted, Converged, Effect, Foreign, Inject, Run, SITES, SiteState};
 use crate::fault::{FaultSpec, FaultTarget, site};
 use crate::history::{History, Recorder};
-use crate::workload::{Calls, Dialer, Kind, final_states, ping, watch_cdrs, watch_readiness};
+use crate::workload::{
+    Calls, Dialer, Kind, final_states, ping, watch_cdrs, watch_health, watch_readiness,
+};
 use crate::world::{Lan, Network, Rule, World};
 
 /// The number of established calls at each site that is not targeted.
@@ -65,7 +67,8 @@ impl SitesRequest {
         let transport = self.transport.param();
         let follower = if self.follower { " --follower" } else { "" };
         let phases = [Kind::SITE_ESTABLISHED, Kind::SITE_GAP, Kind::SITE_RINGING, Kind::SITE_NEW];
-        let required = ["kept", "gap", "billed", "new-calls", "on-air", "sources", "call-leak"];
+        let required =
+            ["kept", "gap", "billed", "new-calls", "on-air", "sources", "call-leak", "tolerance"];
         Run {
             system: "holdline".into(),
             workloads: vec!["calls".into()],
@@ -203,7 +206,7 @@ impl SitesRun<'_> {
     }
 
     async fn observers(&self) -> anyhow::Result<JoinSet<()>> {
-        let (mut tasks, recorder) = (JoinSet::new(), &self.world.recorder);
+        let (mut tasks, recorder) = (watch_health(&self.world), &self.world.recorder);
         let calls = Arc::clone(&self.calls);
         tasks.spawn(async move { calls.watch().await });
         for site in self.sites() {
@@ -233,13 +236,12 @@ impl SitesRun<'_> {
         let began = Instant::now();
         let nemesis = async {
             fault.proceed(&mut self.world, target).await?;
+            let since = Instant::now();
             let seen = super::nemesis::evidence(&mut self.world, fault.as_mut(), target).await?;
             let effect = Effect { id: 1, took_effect: seen.took_effect, evidence: seen.detail };
             recorder.fact("nemesis", "effect", &effect);
             sleep_until(began + spec.lasts).await;
-            recorder.fact("nemesis", "heal", &Heal { id: 1 });
-            fault.heal(&mut self.world, target).await.context("cannot heal the fault")?;
-            recorder.fact("nemesis", "healed", &Heal { id: 1 });
+            super::nemesis::heal(&mut self.world, (1, spec, fault.as_mut()), target, since).await?;
             (self.progress)(&format!("The fault ends after {:.0?}", began.elapsed()));
             anyhow::Ok(self.world.converge(CONVERGE_LIMIT).await)
         };

@@ -8,11 +8,13 @@ use holdline_api as api;
 use holdline_api::CdrsQuery;
 use holdline_cluster_tests::cluster::{Admin, ProcessWatch, unsettled};
 use parking_lot::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::checker::DETECTION;
 use crate::fact::{HealthClaim, Outage};
 use crate::history::Recorder;
+use crate::world::World;
 
 /// The sampling interval. Each sample costs TLS handshakes, so it is only a fraction of
 /// [`DETECTION`].
@@ -20,10 +22,20 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// A prime, so that successive samples are spread over all known CDRs.
 const STRIDE: usize = 7_919;
 
-/// What at least one node has been seen to hold, and so every node must hold. Clones share it.
-#[derive(Clone, Debug, Default)]
-pub struct Replicated(Arc<Mutex<Seen>>);
+/// Samples every node until the returned tasks are dropped. They assume that the log and the CDRs
+/// only grow, so they must be restarted after a restore.
+#[must_use]
+pub fn watch_health(world: &World) -> JoinSet<()> {
+    let (mut probes, seen) = (JoinSet::new(), Arc::default());
+    for process in world.cluster.nodes() {
+        let (node, process, seen) = (process.id, process.watch(), Arc::clone(&seen));
+        let (admin, recorder) = (world.cluster.admin(node), world.recorder.clone());
+        probes.spawn(HealthProbe { node, admin, process, seen, recorder }.watch());
+    }
+    probes
+}
 
+/// What at least one node has been seen to hold, and so every node must hold.
 #[derive(Debug, Default)]
 struct Seen {
     applied: u64,
@@ -33,17 +45,17 @@ struct Seen {
 
 /// Samples one node.
 #[derive(Debug)]
-pub struct HealthProbe {
-    pub node: u64,
-    pub admin: Admin,
-    pub process: ProcessWatch,
-    pub replicated: Replicated,
-    pub recorder: Recorder,
+struct HealthProbe {
+    node: u64,
+    admin: Admin,
+    process: ProcessWatch,
+    seen: Arc<Mutex<Seen>>,
+    recorder: Recorder,
 }
 
 impl HealthProbe {
     /// Records samples until dropped.
-    pub async fn watch(self) {
+    async fn watch(self) {
         tokio::join!(self.process(), self.verdict_and_log(), self.cdrs());
     }
 
@@ -61,7 +73,7 @@ impl HealthProbe {
         let mut lacks: Option<(u64, u64)> = None;
         loop {
             let (index, since) = lacks.unzip();
-            let index = index.unwrap_or_else(|| self.replicated.0.lock().applied);
+            let index = index.unwrap_or_else(|| self.seen.lock().applied);
             let requested_at = self.now();
             if let Ok(health) = self.admin.health().await {
                 let (green, failure_tolerance) =
@@ -71,7 +83,7 @@ impl HealthProbe {
                 lacks = (health.applied_index < index).then(|| {
                     (index, self.out(&format!("lacks log entry {index}"), since, requested_at))
                 });
-                let mut seen = self.replicated.0.lock();
+                let mut seen = self.seen.lock();
                 seen.applied = seen.applied.max(health.applied_index);
             }
             sleep(PAUSE).await;
@@ -83,11 +95,11 @@ impl HealthProbe {
         let (mut position, mut since) = (0, None);
         loop {
             sleep(PAUSE * 2).await;
-            let known = self.replicated.0.lock().cdrs.clone();
+            let known = self.seen.lock().cdrs.clone();
             if since.is_none() {
                 position = (position + STRIDE) % known.len().max(1);
                 let newer = self.ids_after(known.last(), 100).await.unwrap_or_default();
-                let mut seen = self.replicated.0.lock();
+                let mut seen = self.seen.lock();
                 if seen.cdrs.len() == known.len() {
                     seen.cdrs.extend(newer);
                 }

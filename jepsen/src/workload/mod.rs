@@ -21,7 +21,7 @@ pub use balance::{final_balances, make_prepaid, pay, spend, watch_balance};
 pub use calls::{Calls, Kind};
 pub use cdrs::consume;
 pub use configuration::{ADMINISTRATORS, administer};
-pub use health::{HealthProbe, Replicated};
+pub use health::watch_health;
 pub use limits::{limit, storm};
 pub use media::{record_media_legs, sample_media};
 pub use probe::{ProbeWorkload, final_states, resources};
