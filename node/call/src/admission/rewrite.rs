@@ -317,11 +317,10 @@ pub(super) fn items(value: &[u8]) -> impl Iterator<Item = String> {
 fn rewritten(identity: &str, number: &str, host: Option<&str>) -> Option<String> {
     let address = Address::parse(identity.as_bytes()).ok()?;
     let is_other = number != Routing::number(address.uri);
-    let number = escape_delimiters(number);
-    let mut uri = if is_other { with_number(address.uri, &number) } else { address.uri.to_owned() };
+    let mut uri = if is_other { with_number(address.uri, number) } else { address.uri.to_owned() };
     if is_other && uri == address.uri {
         // The URI scheme cannot hold a number.
-        uri = format!("tel:{number}");
+        uri = with_number("tel:0", number);
     }
     if let Some(host) = host {
         uri = at_host(&uri, host).unwrap_or(uri);
@@ -331,22 +330,6 @@ fn rewritten(identity: &str, number: &str, host: Option<&str>) -> Option<String>
         return Some(identity.to_owned());
     }
     with_uri(identity, &uri, !is_misleading)
-}
-
-/// Escapes what a user part cannot contain (RFC 3261 section 25.1). Rules see the whole URI of an
-/// identity that has no number, and may copy parts of it.
-fn escape_delimiters(number: &str) -> String {
-    let mut escaped = String::with_capacity(number.len());
-    for character in number.chars() {
-        match character {
-            ':' => escaped += "%3A",
-            '@' => escaped += "%40",
-            '[' => escaped += "%5B",
-            ']' => escaped += "%5D",
-            _ => escaped.push(character),
-        }
-    }
-    escaped
 }
 
 /// Replaces the URI of an identity. Returns `None` if the identity does not parse.

@@ -3,6 +3,10 @@
 
 use holdline_model::normalized;
 use holdline_sip::message::Uri;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+/// Characters of a URI that its user part cannot contain (RFC 3261 section 25.1).
+const DELIMITERS: &AsciiSet = &CONTROLS.add(b':').add(b'@').add(b'[').add(b']');
 
 /// The part of a Request-URI that routing uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +51,8 @@ impl<'a> Dialled<'a> {
 
 /// Replaces the number in a `sip:`, `sips:` or `tel:` URI and keeps its parameters. A URI with
 /// another scheme is returned unchanged.
+///
+/// Delimiters in `number` are escaped, because a URI without a user part stands for its own number.
 #[must_use]
 pub fn with_number(uri: &str, number: &str) -> String {
     let Some((Dialled { user }, (scheme, rest))) = Dialled::of(uri).zip(uri.split_once(':')) else {
@@ -54,6 +60,7 @@ pub fn with_number(uri: &str, number: &str) -> String {
     };
     let old = user.split(';').next().unwrap_or_default();
     let at = if user.is_empty() { "@" } else { "" };
+    let number = utf8_percent_encode(number, DELIMITERS);
     format!("{scheme}:{number}{at}{}", rest.strip_prefix(old).unwrap_or(rest))
 }
 
@@ -74,6 +81,12 @@ mod tests {
             assert_eq!(Dialled::of(uri).map(|d| d.number()).as_deref(), Some(number), "{uri}");
         }
         assert_eq!(Dialled::of("urn:service:sos"), None);
+    }
+
+    #[test]
+    fn a_whole_uri_as_the_number_stays_within_the_user_part() {
+        let uri = with_number("sip:pbx.example;ob", "sip:[2001:db8::1]");
+        assert_eq!(uri, "sip:sip%3A%5B2001%3Adb8%3A%3A1%5D@pbx.example;ob");
     }
 
     #[test]
