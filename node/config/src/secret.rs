@@ -3,7 +3,8 @@
 
 use std::convert::Infallible;
 use std::fmt::Display;
-use std::io::Read as _;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -34,7 +35,16 @@ pub fn read_secret(path: &Path) -> Result<String, String> {
 }
 
 pub(crate) fn read_secret_file(path: &Path) -> Result<String, InvalidValue> {
-    let file = std::fs::File::open(path).map_err(|error| unreadable(path, error))?;
+    read_opened(path, File::open(path))
+}
+
+/// Like [`read_secret`], for a path from the cluster configuration, which must not be a pipe.
+pub(crate) fn read_shared_secret(path: &Path) -> Result<String, String> {
+    read_opened(path, holdline_transport::open_regular(path)).map_err(|error| error.to_string())
+}
+
+fn read_opened(path: &Path, file: io::Result<File>) -> Result<String, InvalidValue> {
+    let file = file.map_err(|error| unreadable(path, error))?;
     let mode = file.metadata().map_err(|error| unreadable(path, error))?.permissions().mode();
     if mode & WORLD_ACCESS != 0 && !is_container_secret(path) {
         let problem = format!("{} is world-readable (mode {:04o})", path.display(), mode & 0o7777);

@@ -1,12 +1,12 @@
 //! The `[stir]` table, and the reading of the files that it names.
 
-use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdline_model::Cidr;
 use holdline_routing::VerifyTimes;
+use holdline_transport::open_regular;
 
 /// The `[stir]` table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,7 +45,8 @@ pub struct VerifyOptions {
 /// Reads the file that the configuration key `key` names.
 pub(crate) fn read(key: &str, path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|it| it.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
+    let read =
+        open_regular(path).and_then(|it| it.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
     match read {
         Ok(length) if length as u64 <= MAX_FILE_BYTES => Ok(bytes),
         Ok(_) => Err(unusable(key, path, "it is larger than 16 MiB")),

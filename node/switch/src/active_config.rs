@@ -91,6 +91,8 @@ pub enum Resource {
     Stir,
     /// The `[call_api]` table.
     CallApi,
+    /// The `[push]` table.
+    Push,
 }
 
 impl fmt::Display for NodeProblem {
@@ -104,6 +106,7 @@ impl fmt::Display for NodeProblem {
             Resource::Collector(name) => ("HEP collector", name),
             Resource::Stir => return write!(f, "[stir]: {}", self.cause),
             Resource::CallApi => return write!(f, "[call_api]: {}", self.cause),
+            Resource::Push => return write!(f, "[push]: {}", self.cause),
         };
         write!(f, "{kind} \"{name}\": {}", self.cause)
     }
@@ -120,6 +123,7 @@ impl ActiveConfig {
             | Resource::Webhook(_)
             | Resource::Collector(_)
             | Resource::CallApi
+            | Resource::Push
             | Resource::Stir => None,
         });
         trunks.collect()

@@ -13,6 +13,7 @@
 mod counters;
 mod datagram;
 pub mod dns;
+mod file;
 mod host_routes;
 mod icmp;
 mod kernel_queue;
@@ -28,6 +29,7 @@ pub mod virtual_ip;
 mod wire;
 
 pub use datagram::Datagram;
+pub use file::open_regular;
 pub use kernel_queue::KernelQueues;
 pub use options::SocketOptions;
 pub use ports::{ListenerTransports, Ports};

@@ -9,7 +9,7 @@ use holdline_model::event::EventType;
 use super::alarms::{Webhook, parse_signing_key, parse_token};
 use crate::error::{InvalidValue, invalid};
 use crate::reader::{Table, keys, ty};
-use crate::secret::read_secret;
+use crate::secret::read_shared_secret;
 
 /// An endpoint for events.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl WebhookConfig {
         let Some(path) = &self.secret_file else {
             return Ok(self.target.secret.clone().unwrap_or_default());
         };
-        let key = parse_signing_key(&read_secret(path)?);
+        let key = parse_signing_key(&read_shared_secret(path)?);
         key.map_err(|error| format!("{}: {error}", path.display()))
     }
 }

@@ -80,7 +80,10 @@ impl NodeSetup<'_> {
         let collectors = collectors.filter(|it| has_sip && it.transport == HepTransport::Tls);
         let collectors = collectors.map(|it| (Resource::Collector(it.name.clone()), &it.tls_ca));
         let call_api = shared.call_api.tls_ca.iter().map(|path| (Resource::CallApi, path));
-        for (resource, path) in receivers.chain(sinks).chain(collectors).chain(call_api) {
+        let push = shared.push.iter().filter(|_| has_sip);
+        let push = push.filter_map(|it| Some((Resource::Push, it.tls_ca.as_ref()?)));
+        for (resource, path) in receivers.chain(sinks).chain(collectors).chain(call_api).chain(push)
+        {
             if let Err(error) = read_authorities(path) {
                 add(resource, error.to_string());
             }

@@ -1,6 +1,7 @@
 //! Tests of validation and startup, with a real state store and real files.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use holdline_apply::{LogPosition, apply};
@@ -37,7 +38,7 @@ listener = [{ transport = "tls", address = "127.0.0.1:5061" }]
 tls = { certificate = "node.pem", key = "node.key" }
 "#;
 
-/// A document with every section. `@` stands for the directory of the files.
+/// A document with one resource of every kind. `@` stands for the directory of the files.
 const FULL: &str = r#"
 tenant = [{ name = "default" }]
 trunk = [
@@ -51,6 +52,17 @@ deck = [{ name = "d", trunks = ["b"] }]
 domain = [{ name = "example.com" }]
 alarms.receiver = [{ name = "r", url = "https://192.0.2.3/", tls_ca = "@/b.pem" }]
 trace.hep = [{ name = "h", address = "192.0.2.4:9060", transport = "tls", tls_ca = "@/b.pem" }]
+sink = [{ name = "s", type = "https", url = "https://192.0.2.5/", tls_ca = "@/b.pem" }]
+webhook = [{ name = "w", url = "https://192.0.2.6/", secret_file = "@/secret", tls_ca = "@/b.pem" }]
+application = [{ name = "ivr", tenant = "default", url = "https://192.0.2.7/" }]
+call_api.tls_ca = "@/b.pem"
+fraud_rule = [{ name = "f", max_attempts = 10 }]
+push = { url = "https://192.0.2.8/", tls_ca = "@/b.pem" }
+[stir]
+key = "@/b.key"
+certificate = "@/b.pem"
+certificate_url = "https://192.0.2.9/b.pem"
+roots = "@/b.pem"
 [limits]
 class = [{ name = "all", assured = "10/s", burst = 10 }]
 per_key = [{ name = "each", by = "trunk", rate = "10/s", burst = 10 }]
@@ -74,6 +86,9 @@ impl Node {
         let node = Self { dir, config, store, index: 0 };
         node.issue("a");
         node.issue("b");
+        node.damage("fifo", 2);
+        fs::write(node.path("secret"), "0123456789abcdef".repeat(2)).unwrap();
+        fs::set_permissions(node.path("secret"), fs::Permissions::from_mode(0o600)).unwrap();
         node
     }
 
@@ -82,9 +97,14 @@ impl Node {
     }
 
     fn issue(&self, name: &str) {
-        let issued = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
-        fs::write(self.path(&format!("{name}.pem")), issued.cert.pem()).unwrap();
-        fs::write(self.path(&format!("{name}.key")), issued.signing_key.serialize_pem()).unwrap();
+        let mut params = rcgen::CertificateParams::new([name.to_owned()]).unwrap();
+        // STIR/SHAKEN needs a TNAuthList (RFC 8226 section 9).
+        let (oid, list) = ([1, 3, 6, 1, 5, 5, 7, 1, 26], b"\x30\x08\xa0\x06\x16\x041234".to_vec());
+        params.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(&oid, list)];
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = params.self_signed(&key).unwrap();
+        fs::write(self.path(&format!("{name}.pem")), certificate.pem()).unwrap();
+        fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).unwrap();
     }
 
     /// Replaces a file with nothing, a directory, a FIFO, garbage, an endless device or another pair's file.
@@ -161,6 +181,10 @@ fn leaves(keys: &'static [ConfigKey]) -> Vec<Vec<&'static ConfigKey>> {
     keys.iter().flat_map(below).collect()
 }
 
+fn names_a_file(key: &ConfigKey) -> bool {
+    key.type_name.contains("absolute path")
+}
+
 /// Returns values to try for a key: the bounds and choices that its type names, and hostile strings.
 fn candidates(key: &ConfigKey) -> Vec<Value> {
     let documented = format!("{} {}", key.type_name, key.default).replace(',', "");
@@ -170,7 +194,7 @@ fn candidates(key: &ConfigKey) -> Vec<Value> {
         .collect();
     let strings = "@/a.pem @/a.key @/b.pem @/b.key @/none @/a.pem/x @ / /dev/zero /dev/tty /proc/self/mem \
                    /a\0b a b host.invalid [2001:db8::1]:5060 Europe/Berlin 0123456789abcdef0123456789abcdef";
-    match (key.name.starts_with("tls_"), values.is_empty()) {
+    match (names_a_file(key), values.is_empty()) {
         (true, _) | (_, true) => values.extend(strings.split(' ').map(Value::from)),
         (false, false) => values.extend([0, i64::MAX].map(Value::from)),
     }
@@ -195,8 +219,7 @@ fn set(table: &mut Table, path: &[&ConfigKey], value: Value) {
 #[tokio::test]
 async fn every_accepted_configuration_lets_a_node_start() {
     let (keys, mut accepted, mut degraded) = (leaves(SharedConfig::keys()), 0, 0);
-    let file_keys: Vec<_> =
-        keys.iter().filter(|it| it.last().unwrap().name.starts_with("tls_")).collect();
+    let file_keys: Vec<_> = keys.iter().filter(|it| names_a_file(it.last().unwrap())).collect();
     for (seed, path) in (0..).zip(&keys) {
         let (mut rng, mut node) = (SplitMix64::seed_from_u64(seed), Node::new());
         let mut document: Table = FULL.parse().unwrap();
@@ -216,7 +239,7 @@ async fn every_accepted_configuration_lets_a_node_start() {
             }
             if rng.random_ratio(1, 3) {
                 node.damage(
-                    ["a.pem", "a.key", "b.pem"].choose(&mut rng).unwrap(),
+                    ["a.pem", "a.key", "b.pem", "b.key", "secret"].choose(&mut rng).unwrap(),
                     rng.random_range(0..6),
                 );
             }
@@ -238,6 +261,27 @@ async fn every_accepted_configuration_lets_a_node_start() {
         accepted > keys.len() && degraded > keys.len(),
         "{accepted} accepted, {degraded} degraded"
     );
+}
+
+#[tokio::test]
+async fn a_fifo_in_place_of_any_file_is_rejected_and_blocks_no_start() {
+    let full: Table = FULL.parse().unwrap();
+    for list in SharedConfig::keys().iter().filter(|key| key.is_list) {
+        assert!(full.contains_key(list.name), "FULL has no {}", list.name);
+    }
+    let keys = leaves(SharedConfig::keys());
+    for path in keys.iter().filter(|it| names_a_file(it.last().unwrap())) {
+        let (mut node, mut document) = (Node::new(), full.clone());
+        node.change(FULL).unwrap();
+        let is_list = path.last().unwrap().is_list;
+        set(&mut document, path, if is_list { vec!["@/fifo"].into() } else { "@/fifo".into() });
+        let (text, names) = (document.to_string(), Vec::from_iter(path.iter().map(|it| it.name)));
+        let error = node.change(&text).expect_err(&names.join("."));
+        assert!(error.contains("not a regular file"), "{names:?}: {error}");
+        // A node that was down has not validated the change.
+        node.commit(node.plan(&text).unwrap());
+        assert_eq!(node.start().problems.len(), 1, "{names:?}");
+    }
 }
 
 #[test]

@@ -82,6 +82,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
             | Resource::Webhook(_)
             | Resource::Collector(_)
             | Resource::CallApi
+            | Resource::Push
             | Resource::Stir => false,
         };
         problems.iter().filter(|it| !is_disabled(it)).map(ToString::to_string).collect()

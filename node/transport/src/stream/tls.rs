@@ -3,7 +3,6 @@
 
 use std::fmt;
 use std::io::{self, Read as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -361,16 +360,10 @@ fn read_chain((certificate, key): (&PathBuf, &PathBuf)) -> Result<Chain, TlsErro
         .map_err(|source| TlsError::Unusable { path: certificate.clone(), source })
 }
 
-/// Reads a regular file of bounded size. The path may come from the cluster configuration, and a FIFO
-/// or a device would block or never end.
+/// Reads a regular file of bounded size.
 fn read_file(path: &Path, expected: &'static str) -> Result<Vec<u8>, TlsError> {
     let read = || {
-        // Opening a device can have side effects, so the type is checked first.
-        if !std::fs::metadata(path)?.is_file() {
-            return Err(io::Error::other("it is not a regular file"));
-        }
-        let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
-        let file = std::fs::File::options().read(true).custom_flags(nonblocking).open(path)?;
+        let file = crate::open_regular(path)?;
         let mut bytes = Vec::new();
         match file.take(u64::from(MAX_FILE_BYTES) + 1).read_to_end(&mut bytes)?.try_into() {
             Ok(0..=MAX_FILE_BYTES) => Ok(bytes),
