@@ -134,6 +134,12 @@ pub(super) fn read(table: &Table<'_>) -> Option<SinkConfig> {
     let filter = read_filter(table);
     table.unique("name", name.as_ref());
     let (destination, location) = destination?;
+    // An object's name consists only of the prefix, the date and a range of CDR IDs.
+    if matches!(destination, Destination::S3(_)) && !table.is_first("prefix", &location) {
+        let problem =
+            format!("another sink writes to {location}, so they would overwrite each other's CDRs");
+        table.error("bucket", invalid(problem, "give each sink its own prefix"));
+    }
     let (default_size, default_interval_s) = match destination {
         Destination::S3(_) => (10_000, 60),
         Destination::Https(_) => (100, 1),
@@ -403,6 +409,7 @@ mod tests {
             (S3.to_owned(), "needs \"secret\""),
             ("type = 'https'\nurl = 'https://h'\nsecret = 'hunter2'".to_owned(), "24 bytes"),
             ("type = 'kafka'\nbrokers = ['k']\ntopic = 't'".to_owned(), "a host and port"),
+            (format!("{S3}secret = 's'\n[[sink]]\nname = 'b'\n{S3}secret = 's'"), "its own prefix"),
             ("type = 'mysql'".to_owned(), "one of postgres"),
         ] {
             let error = sink(&keys).unwrap_err();
