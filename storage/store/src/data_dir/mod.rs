@@ -17,6 +17,7 @@
 //! | `RESERVE` | reserved space that is released when the disk is full |
 //! | `CORRUPT` | describes detected corruption; the store is quarantined before it is opened again |
 //! | `quarantine/` | a quarantined store |
+//! | `quarantine.oldest/` | the first quarantined store, if there was another since |
 //!
 //! Invariant: no stored data is touched before the identity has been verified and the lock
 //! acquired.

@@ -18,6 +18,8 @@ use crate::data_dir::{DataDir, DataDirError};
 const MARKER: &str = "CORRUPT";
 /// The directory to which a corrupt store is moved.
 const QUARANTINE: &str = "quarantine";
+/// Where the first quarantined store is kept once there is another.
+const OLDEST: &str = "quarantine.oldest";
 /// The files and directories that make up the store. The identity file is not one of them.
 const STORE: [&str; 4] = ["db", "snapshots", "HASH_KEY", "SYNCED"];
 
@@ -53,8 +55,11 @@ impl DataDir {
         }
     }
 
-    /// Moves the store and its corruption marker to the quarantine directory, replacing any earlier
-    /// quarantined store, and returns that directory. The store must be closed. Blocks on disk I/O.
+    /// Moves the store and its corruption marker to the quarantine directory, and returns that
+    /// directory. The store must be closed. Blocks on disk I/O.
+    ///
+    /// Of the earlier quarantined stores, the oldest is kept. It may hold the only copy of CDRs,
+    /// whereas later ones were rebuilt from the other nodes.
     ///
     /// # Errors
     /// Fails if a file cannot be moved. Calling this again resumes the move.
@@ -67,7 +72,13 @@ impl DataDir {
         // The marker is moved last, so its presence means that this is a complete, earlier
         // quarantine.
         if target.join(MARKER).exists() {
-            fs::remove_dir_all(&target).map_err(failed(&target))?;
+            let oldest = self.path().join(OLDEST);
+            let cleared = if oldest.exists() {
+                fs::remove_dir_all(&target)
+            } else {
+                fs::rename(&target, oldest)
+            };
+            cleared.map_err(failed(&target))?;
         }
         fs::create_dir_all(&target).map_err(failed(&target))?;
         let move_entry = |name: &str| {
@@ -129,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_quarantine_resumes_and_a_later_one_replaces_it() {
+    fn an_interrupted_quarantine_resumes_and_later_ones_keep_it() {
         let dir = tempfile::TempDir::new().unwrap();
         let data = opened(dir.path());
         mark_corrupt(dir.path(), "one").unwrap();
@@ -138,10 +149,14 @@ mod tests {
         fs::create_dir(dir.path().join("snapshots")).unwrap();
         let target = data.quarantine().unwrap();
         assert!(target.join("db").exists() && target.join("snapshots").exists());
-        mark_corrupt(dir.path(), "two").unwrap();
-        fs::create_dir(dir.path().join("db")).unwrap();
-        data.quarantine().unwrap();
-        assert!(target.join("db").exists() && !target.join("snapshots").exists());
-        assert_eq!(fs::read_to_string(target.join(MARKER)).unwrap(), "two\n");
+        for later in ["two\n", "three\n"] {
+            mark_corrupt(dir.path(), later.trim()).unwrap();
+            fs::create_dir(dir.path().join("db")).unwrap();
+            data.quarantine().unwrap();
+            assert!(target.join("db").exists() && !target.join("snapshots").exists());
+            assert_eq!(fs::read_to_string(target.join(MARKER)).unwrap(), later);
+            let oldest = dir.path().join("quarantine.oldest").join(MARKER);
+            assert_eq!(fs::read_to_string(oldest).unwrap(), "one\n");
+        }
     }
 }
