@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use holdline_config::{Destination, SinkConfig};
-use holdline_model::{CdrCursor, CdrId, CursorChange, CursorKind, Name, PlannedBatch, Rejection};
+use holdline_model::{
+    CdrCursor, CdrFilter, CdrId, CursorChange, CursorKind, Name, PlannedBatch, Rejection,
+};
 use holdline_sink::{Batch, Claim, Connection, Record};
 use holdline_storage::{CdrQuery, CdrReadError, StateReader};
 use holdline_switch::active_config::ActiveConfig;
@@ -81,7 +83,11 @@ impl Feed for SinkFeed {
         let fence = cursor.fence;
         let (config, limit, is_planned) =
             (Arc::clone(&self.config), self.limit, cursor.planned.is_some());
-        let found = self.api.read(move |state| collect(state, &config, &cursor, limit)).await?;
+        let filter = CursorApi(&self.api).follow_renames(&config.filter)?;
+        let collected = move |state: &StateReader| {
+            collect(state, (&config.destination, &filter), &cursor, limit)
+        };
+        let found = self.api.read(collected).await?;
         let is_named = matches!(self.config.destination, Destination::S3(_))
             && !holdline_model::mutant::is("batch-not-planned");
         if let Some((Batch { bounds, records }, _)) = &found
@@ -191,7 +197,7 @@ fn cursor(api: &NodeApi, name: &Name) -> Result<CdrCursor, ClusterApiError> {
 /// Reads the planned batch, or else up to `limit` matching CDRs. Also returns whether more follow.
 fn collect(
     state: &StateReader,
-    config: &SinkConfig,
+    (destination, filter): (&Destination, &CdrFilter),
     cursor: &CdrCursor,
     limit: usize,
 ) -> Result<Option<(Batch, bool)>, CdrReadError> {
@@ -212,8 +218,8 @@ fn collect(
                 let begun = bounds.filter(|_| !records.is_empty());
                 bounds = Some(PlannedBatch { last: cdr.id, ..begun.unwrap_or(alone) });
             }
-            if config.filter.matches(&cdr) {
-                records.push(Record::new(&config.destination, &cdr));
+            if filter.matches(&cdr) {
+                records.push(Record::new(destination, &cdr));
             }
         }
         query.after = page.next;

@@ -53,6 +53,17 @@ impl TrunkNames {
         self.former.iter().filter_map(|(old, it)| Some((old, it.renamed_to.as_ref()?)))
     }
 
+    /// Returns every name that the given trunks have had, before or after a rename.
+    #[must_use]
+    pub fn aliases(&self, names: &[Name]) -> Vec<Name> {
+        let latest = names.iter().map(|name| {
+            self.former.get(name).and_then(|it| it.renamed_to.as_ref()).unwrap_or(name)
+        });
+        let latest: BTreeSet<_> = latest.collect();
+        let former = self.renamed().filter(|(_, new)| latest.contains(new)).map(|(old, _)| old);
+        former.chain(latest.iter().copied()).cloned().collect()
+    }
+
     pub(crate) fn is_current(&self, trunks: &[TrunkIdentity]) -> bool {
         self.current == trunks
     }

@@ -56,6 +56,29 @@ async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
 }
 
 #[tokio::test]
+async fn a_consumer_gets_the_cdrs_of_its_trunk_under_any_name() {
+    let mut setup = Setup::default();
+    setup.cdrs[0].trunk_out = Some("renamed".into());
+    let cluster = setup.start();
+    let create = async |name: &str| {
+        let body = json!({"start": "oldest", "filter": {"trunks": [name]}}).to_string();
+        assert!(
+            put(&cluster, &format!("/v1/cdrs/consumers/{name}"), &body).await.status.is_success()
+        );
+    };
+    create("carrier-a").await;
+    let text = cluster.config().1.replace("\"carrier-a\"", "\"renamed\"");
+    let renamed =
+        put(&cluster, "/v1/config?yes=true&version=1", &json!({"text": text}).to_string()).await;
+    assert_eq!(renamed.status, 200, "{}", renamed.body);
+    create("renamed").await;
+    for name in ["carrier-a", "renamed"] {
+        let export = get(&cluster, &format!("/v1/cdrs/export?consumer={name}")).await;
+        assert_eq!(export.body.lines().count(), 3, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn consumers_are_created_committed_and_removed() {
     let cluster = TestCluster::of(1);
     let commit = async |name: &str, ids: &str| {

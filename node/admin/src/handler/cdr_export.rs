@@ -19,7 +19,7 @@ use futures::stream;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, NotFound, RecordsGone};
 use holdline_api::{CSV_HEADER, ExportFormat, ExportQuery, Problem, RESTORED_HEADER};
-use holdline_control::{CdrQuery, ClusterApiError, NodeApi, Page};
+use holdline_control::{CdrQuery, ClusterApiError, CursorApi, NodeApi, Page};
 use holdline_model::{Cdr, CdrCursor, CdrFilter, CdrId, CdrRange, CursorKind};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -186,7 +186,8 @@ impl CdrExport {
         let began = Instant::now();
         let Page { mut items, next } =
             self.api.cdrs(&CdrQuery { limit, ..self.pages.clone() }).await?;
-        items.retain(|cdr| self.filter.matches(cdr));
+        let filter = CursorApi(&self.api).follow_renames(&self.filter)?;
+        items.retain(|cdr| filter.matches(cdr));
         // The page may have skipped a range that the header does not name. The client resumes, and
         // gets a new header.
         if self.api.cdr_retention().lost_ranges().any(|it| !self.lost.contains(&it)) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdline_api::{CdrConsumerView, CdrFilterView, SinkState, SinkView, time};
 use holdline_config::SharedConfig;
 use holdline_model::{
-    Cdr, CdrCommand, CdrCursor, Command, CursorChange, CursorCommand, CursorKind, Name,
+    Cdr, CdrCommand, CdrCursor, CdrFilter, Command, CursorChange, CursorCommand, CursorKind, Name,
 };
 use holdline_storage::CdrQuery;
 
@@ -31,6 +31,16 @@ impl CursorApi<'_> {
     /// Returns the configured sinks, with the state that the leader reports.
     pub async fn sinks(self) -> Vec<SinkView> {
         sinks(self.0).await
+    }
+
+    /// Returns `filter` with all names that its trunks have had. A CDR keeps the name that its trunk
+    /// had when the call was admitted.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn follow_renames(self, filter: &CdrFilter) -> Result<CdrFilter, ClusterApiError> {
+        let trunks = self.0.state.limits(|table| table.trunks().aliases(&filter.trunks))?;
+        Ok(CdrFilter { trunks, ..filter.clone() })
     }
 
     /// Returns a consumer's cursor, filter and lag.
