@@ -6,7 +6,7 @@
 
 use holdline_leg::reply::status_of;
 use holdline_model::hash::fnv1a;
-use holdline_model::{CallRecord, LegId, Millis, Target, TrunkAttempt};
+use holdline_model::{CallRecord, LegId, Millis, Name, Target, TrunkAttempt};
 use holdline_routing::{CallOutcome, InviteOutcome};
 use holdline_sip::message::{HeaderName, Message};
 
@@ -94,11 +94,19 @@ impl TrunkReport {
         let Some(target) = cx.record.target(LegId::Outbound(attempt)) else { return };
         let tried_at = self.since.unwrap_or(cx.now);
         let (trunk, peer) = (target.trunk.clone(), target.flow.peer);
-        let admission = &cx.record.admission;
-        let is_users = admission.trunk.as_str() == Target::USERS;
-        let user = is_users.then(|| fnv1a(without_parameters(&cx.record.caller_uri()).as_bytes()));
-        cx.out.event(Event::Trunk(CallOutcome { trunk, tried_at, peer, user, result }));
+        let customer = customer(cx, &trunk);
+        cx.out.event(Event::Trunk(CallOutcome { trunk, tried_at, peer, customer, result }));
     }
+}
+
+/// Identifies the customer who placed a call to `trunk`: another tenant than the trunk's, or a user.
+fn customer(cx: &Scope<'_>, trunk: &Name) -> Option<u64> {
+    let admission = &cx.record.admission;
+    if cx.env.routing.trunk(trunk).is_some_and(|it| it.tenant != admission.tenant) {
+        return Some(fnv1a(admission.tenant.as_bytes()));
+    }
+    let is_user = admission.trunk.as_str() == Target::USERS;
+    is_user.then(|| fnv1a(without_parameters(&cx.record.caller_uri()).as_bytes()))
 }
 
 /// Records a target's response status, or `None` for a timeout.

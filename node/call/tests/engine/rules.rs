@@ -105,6 +105,23 @@ fn number_rules_keep_identities_without_a_number_well_formed() {
 }
 
 #[test]
+fn a_503_is_attributed_to_the_calling_tenant_unless_the_trunk_is_its_own() {
+    for (tenant, is_attributed) in [("acme", true), ("carriers", false)] {
+        let mut world = ruled(|trunks| {
+            trunks.iter_mut().for_each(|trunk| trunk.tenant = "carriers".into());
+            trunks[0].tenant = tenant.into();
+        });
+        let invite = calling(&mut world);
+        world.receive(target(0), response(&invite, 503, ""));
+        let reported = world.events.iter().rev().find_map(|event| match event {
+            holdline_call::Event::Trunk(outcome) => Some(outcome.customer.is_some()),
+            _ => None,
+        });
+        assert_eq!(reported, Some(is_attributed), "{tenant}");
+    }
+}
+
+#[test]
 fn per_trunk_invites_survive_takeover_by_a_node_without_those_trunks() {
     let mut world = ruled(|_| {});
     let first = calling(&mut world);

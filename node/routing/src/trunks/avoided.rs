@@ -69,7 +69,7 @@ mod tests {
             trunk: "a".into(),
             tried_at: Millis(0),
             peer,
-            user: None,
+            customer: None,
             result,
         };
         let mut avoided = AvoidedAddresses::default();

@@ -36,7 +36,7 @@ enum BreakerState {
     Closed {
         /// Consecutive failed calls.
         failures: u32,
-        /// The user who placed all of the failed calls, if there is just one. One user's failures
+        /// The customer who placed all of the failed calls, if there is just one. Its failures
         /// must not take the trunk down for all others.
         only: Option<u64>,
     },
@@ -68,7 +68,7 @@ impl Breaker {
         outcome: &CallOutcome,
         rng: &mut SplitMix64,
     ) -> bool {
-        let CallOutcome { tried_at, user, result, .. } = *outcome;
+        let CallOutcome { tried_at, customer, result, .. } = *outcome;
         match result {
             InviteOutcome::First { .. } | InviteOutcome::AddressFailed => false,
             InviteOutcome::Progress => self.worked(tried_at),
@@ -76,15 +76,15 @@ impl Breaker {
                 if options.statuses.contains(&status) =>
             {
                 match retry_after_s.filter(|seconds| *seconds > 0) {
-                    // A 503 that only one user receives may be about the number that this user
+                    // A 503 that only one customer receives may be about the number that it
                     // calls.
-                    Some(_) if self.is_single_user(options, user) => false,
+                    Some(_) if self.is_single_customer(options, customer) => false,
                     Some(seconds) => self.apply_retry_after(now, options, seconds),
-                    None => self.failed(now, options, (tried_at, user), rng),
+                    None => self.failed(now, options, (tried_at, customer), rng),
                 }
             }
-            // Like a 503, this may be about the number that one user calls.
-            InviteOutcome::Slow => self.failed(now, options, (tried_at, user), rng),
+            // Like a 503, this may be about the number that one customer calls.
+            InviteOutcome::Slow => self.failed(now, options, (tried_at, customer), rng),
             // The trunk works: the callee is busy, unavailable or unknown.
             InviteOutcome::Failed { .. } => self.worked(tried_at),
             InviteOutcome::TimedOut | InviteOutcome::Unreachable => {
@@ -93,18 +93,18 @@ impl Breaker {
         }
     }
 
-    /// Counts a failure. Returns true if one user placed all calls that failed since the last
+    /// Counts a failure. Returns true if one customer placed all calls that failed since the last
     /// success, and they are still too few to blame the trunk.
-    fn is_single_user(&mut self, options: &BreakerOptions, user: Option<u64>) -> bool {
+    fn is_single_customer(&mut self, options: &BreakerOptions, customer: Option<u64>) -> bool {
         let BreakerState::Closed { failures, only } = &mut self.state else { return false };
-        if only.is_some() && user != *only {
-            // Failures that only one user saw do not count towards the threshold for other users.
+        if only.is_some() && customer != *only {
+            // Failures that only one customer saw do not count towards the threshold for others.
             (*failures, *only) = (0, None);
         } else if *failures == 0 {
-            *only = user;
+            *only = customer;
         }
         *failures = failures.saturating_add(1);
-        only.is_some() && *failures < options.failures.get().saturating_mul(SINGLE_USER_FACTOR)
+        only.is_some() && *failures < options.failures.get().saturating_mul(SINGLE_CUSTOMER_FACTOR)
     }
 
     fn worked(&mut self, tried_at: Millis) -> bool {
@@ -129,16 +129,16 @@ impl Breaker {
         &mut self,
         now: Millis,
         options: &BreakerOptions,
-        (tried_at, user): (Millis, Option<u64>),
+        (tried_at, customer): (Millis, Option<u64>),
         rng: &mut SplitMix64,
     ) -> bool {
         if !options.is_on {
             return false;
         }
-        let is_single_user = self.is_single_user(options, user);
+        let is_single_customer = self.is_single_customer(options, customer);
         match &self.state {
             BreakerState::Closed { failures, .. } => {
-                if *failures < options.failures.get() || is_single_user {
+                if *failures < options.failures.get() || is_single_customer {
                     return false;
                 }
             }
@@ -237,8 +237,8 @@ impl Breaker {
 
 const MAX_DOUBLINGS: u32 = 16;
 
-/// Factor by which the failure threshold is raised when all failed calls come from one user.
-const SINGLE_USER_FACTOR: u32 = 10;
+/// Factor by which the failure threshold is raised when all failed calls come from one customer.
+const SINGLE_CUSTOMER_FACTOR: u32 = 10;
 
 #[cfg(test)]
 mod tests {
@@ -272,17 +272,17 @@ mod tests {
         }
 
         fn record_sent_at(&mut self, tried_at: Millis, result: InviteOutcome) -> bool {
-            self.record_for_user(None, tried_at, result)
+            self.record_for_customer(None, tried_at, result)
         }
 
-        fn record_for_user(
+        fn record_for_customer(
             &mut self,
-            user: Option<u64>,
+            customer: Option<u64>,
             tried_at: Millis,
             result: InviteOutcome,
         ) -> bool {
             let peer = ([192, 0, 2, 7], 5060).into();
-            let outcome = CallOutcome { trunk: "a".into(), tried_at, peer, user, result };
+            let outcome = CallOutcome { trunk: "a".into(), tried_at, peer, customer, result };
             self.breaker.record(self.now, &self.options, &outcome, &mut self.rng)
         }
 
@@ -318,20 +318,20 @@ mod tests {
     }
 
     #[test]
-    fn failures_of_one_user_do_not_take_the_trunk_down_for_others() {
+    fn failures_of_one_customer_do_not_take_the_trunk_down_for_others() {
         let retry_after = InviteOutcome::Failed { status: 503, retry_after_s: Some(60) };
         let mut bench = Bench::new();
         assert_eq!(
-            (0..50).filter(|_| bench.record_for_user(Some(1), bench.now, FAILED)).count(),
+            (0..50).filter(|_| bench.record_for_customer(Some(1), bench.now, FAILED)).count(),
             1
         );
         for (result, opens) in [(FAILED, FAILED), (retry_after, retry_after)] {
             let mut bench = Bench::new();
             for _ in 0..20 {
-                assert!(!bench.record_for_user(Some(1), bench.now, result));
+                assert!(!bench.record_for_customer(Some(1), bench.now, result));
             }
             let result =
-                (0..5).filter(|_| !bench.record_for_user(Some(2), bench.now, opens)).count();
+                (0..5).filter(|_| !bench.record_for_customer(Some(2), bench.now, opens)).count();
             assert_eq!(result, 4, "it opens once");
         }
     }

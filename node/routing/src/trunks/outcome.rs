@@ -12,8 +12,9 @@ pub struct CallOutcome {
     pub tried_at: Millis,
     /// Destination of the INVITE.
     pub peer: SocketAddr,
-    /// Hash of the user who placed the call. `None` if the call came from a trunk.
-    pub user: Option<u64>,
+    /// Hash of the calling tenant if the trunk belongs to another one, or else of the calling user.
+    /// `None` for a call between trunks of one tenant.
+    pub customer: Option<u64>,
     pub result: InviteOutcome,
 }
 

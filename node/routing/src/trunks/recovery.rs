@@ -140,7 +140,7 @@ impl World {
             let result = self.failing.get(&peer).copied().unwrap_or(InviteOutcome::Progress);
             self.feed(
                 node,
-                TrunkInput::Outcome(CallOutcome { trunk, tried_at, peer, user: None, result }),
+                TrunkInput::Outcome(CallOutcome { trunk, tried_at, peer, customer: None, result }),
             );
             if result == InviteOutcome::Progress {
                 return;

@@ -84,7 +84,7 @@ impl Bench {
             trunk,
             tried_at,
             peer: carrier(),
-            user: None,
+            customer: None,
             result,
         }));
     }
@@ -328,7 +328,7 @@ fn outcomes_for_unknown_trunks_are_ignored() {
         trunk: "gone".into(),
         tried_at,
         peer: carrier(),
-        user: None,
+        customer: None,
         result: InviteOutcome::TimedOut,
     };
     bench.feed(TrunkInput::Outcome(outcome));
