@@ -53,14 +53,14 @@ pub(crate) fn changed_sections(old: &str, new: &str) -> BTreeSet<String> {
 const EMERGENCY: &str = "emergency";
 
 /// Returns what defines emergency calls: the numbers, the emergency routes, and the routes that may
-/// rewrite an emergency number. The trunks that these routes lead to are left out.
+/// divert an emergency number. The trunks that these routes lead to are left out.
 fn emergency_calls(document: &Table) -> BTreeSet<String> {
-    let numbers = document.get(EMERGENCY).and_then(|section| section.get("numbers")?.as_array());
-    let numbers: Vec<_> = numbers.into_iter().flatten().filter_map(Value::as_str).collect();
-    let routes = document.get("route").and_then(Value::as_array).into_iter().flatten();
-    let routes = routes.filter(|route| {
-        route.get(EMERGENCY).and_then(Value::as_bool) == Some(true)
-            || numbers.iter().chain(&EMERGENCY_NUMBERS).any(|number| may_rewrite(route, number))
+    let numbers = emergency_numbers(document);
+    let emergency_routes: Vec<_> = routes(document).filter(is_emergency).map(prefix).collect();
+    let routes = routes(document).filter(|route| {
+        // A route that wins over an emergency route would make its calls ordinary ones.
+        emergency_routes.contains(&prefix(route))
+            || numbers.iter().chain(&EMERGENCY_NUMBERS).any(|number| may_divert(route, number))
     });
     let routes = routes.filter_map(Value::as_table).map(|route| {
         let keys = route.iter().filter(|(key, _)| !matches!(key.as_str(), "trunks" | "group"));
@@ -69,17 +69,38 @@ fn emergency_calls(document: &Table) -> BTreeSet<String> {
     numbers.iter().map(|number| (*number).to_owned()).chain(routes).collect()
 }
 
-/// Returns whether a route can take calls to `number`, which may end in a wildcard, and has a
-/// `strip` or a called number rule for them.
-fn may_rewrite(route: &Value, number: &str) -> bool {
+/// Returns the numbers in `[emergency]`, and the prefixes of the emergency routes.
+fn emergency_numbers(document: &Table) -> BTreeSet<&str> {
+    let listed = document.get(EMERGENCY).and_then(|section| section.get("numbers")?.as_array());
+    let listed = listed.into_iter().flatten().filter_map(Value::as_str);
+    let routed = routes(document).filter(is_emergency).map(prefix);
+    listed.chain(routed).filter(|number| !number.is_empty()).collect()
+}
+
+fn routes(document: &Table) -> impl Iterator<Item = &Value> {
+    document.get("route").and_then(Value::as_array).into_iter().flatten()
+}
+
+fn is_emergency(route: &&Value) -> bool {
+    route.get(EMERGENCY).and_then(Value::as_bool) == Some(true)
+}
+
+fn prefix(route_or_rule: &Value) -> &str {
+    route_or_rule.get("prefix").and_then(Value::as_str).unwrap_or_default()
+}
+
+/// Returns whether a route can take calls to `number`, which may end in a wildcard, and sends them to
+/// a user or has a `strip` or a called number rule for them.
+fn may_divert(route: &Value, number: &str) -> bool {
     let applies = |route_or_rule: &Value| {
-        let prefix = route_or_rule.get("prefix").and_then(Value::as_str).unwrap_or_default();
+        let prefix = prefix(route_or_rule);
         number.starts_with(prefix)
             || number.strip_suffix('*').is_some_and(|it| prefix.starts_with(it))
     };
     let strips = route.get("strip").and_then(Value::as_integer).is_some_and(|count| count > 0);
     let rules = route.get("rules").and_then(|rules| rules.get("callee")?.as_array());
-    applies(route) && (strips || rules.into_iter().flatten().any(applies))
+    applies(route)
+        && (strips || route.get("user").is_some() || rules.into_iter().flatten().any(applies))
 }
 
 /// Describes what `new` removes from `old`: one line for each kind of resource, and one for each
@@ -91,14 +112,13 @@ pub(crate) fn removals(old: &str, new: &str) -> Vec<String> {
             let is_set = |value: &Value| value.as_array().is_none_or(|list| !list.is_empty());
             if let Some((kind, name)) = title.split_once(' ') {
                 all.entry(kind.to_owned()).or_default().insert(name.to_owned());
-            } else if title == "[emergency]" {
-                let numbers = keys.values().filter_map(Value::as_array).flatten();
-                let numbers = numbers.filter_map(Value::as_str).map(|it| format!("\"{it}\""));
-                all.insert("emergency number".to_owned(), numbers.collect());
-            } else if keys.values().any(is_set) {
+            } else if title != "[emergency]" && keys.values().any(is_set) {
                 all.insert(title, BTreeSet::new());
             }
         }
+        let document = text.parse().unwrap_or_default();
+        let numbers = emergency_numbers(&document).into_iter().map(|it| format!("\"{it}\""));
+        all.insert("emergency number".to_owned(), numbers.collect());
         all
     });
     let line = |(kind, names): (&String, &BTreeSet<String>)| {

@@ -17,7 +17,7 @@ use holdline_config::{
     Config, ConfigError, ConfigHistory, ConfigPlan, NameKind, NewConfig, PlanError, SharedConfig,
 };
 use holdline_deck::RateTable;
-use holdline_model::access::{AccessRole, ApiToken};
+use holdline_model::access::{AccessRole, ApiToken, AuthToken};
 use holdline_model::deck::RatesId;
 use holdline_model::limits::RETENTION_GRACE_MS;
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget};
@@ -393,7 +393,14 @@ fn check_names(
             "removes tenant \"{name}\", which still has {users} users and {tokens} tokens"
         ))
     });
-    let effects = of_domains.chain(of_tenants).collect();
+    let mut effects: Vec<_> = of_domains.chain(of_tenants).collect();
+    for name in &tenants {
+        if context.state.keyed::<AuthToken>(name.as_bytes())?.is_some() {
+            effects.push(format!(
+                "deletes the auth token of tenant \"{name}\", which a rollback does not restore"
+            ));
+        }
+    }
     plan.warnings.extend(defined.describe(warned));
     Ok(effects)
 }
