@@ -149,6 +149,7 @@ async fn sleeper(victim: Victim) {
     let other = stage.cluster.admin(node % 3 + 1);
     let moved = async || other.slots().await.is_ok_and(|all| all.iter().all(|it| it.owner != node));
     until("its slots move", moved).await;
+    let earlier = stage.cluster.node(node).unwrap().log_tail(usize::MAX).len();
     stage.cluster.node(node).unwrap().resume().unwrap();
     stage.hang_up(&after).await.unwrap();
     stage.wait_over(&during).await.unwrap();
@@ -160,6 +161,15 @@ async fn sleeper(victim: Victim) {
     let cdrs = stage.cdrs().await.unwrap();
     assert!(cdrs.iter().all(|cdr| cdr.takeovers >= 1), "{cdrs:#?}");
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
+    let process = stage.cluster.node(node).unwrap();
+    until("it logs why it lost its lease, and that it regained it", async || {
+        let log = process.log_tail(usize::MAX);
+        let log = log.get(earlier..).unwrap_or_default();
+        let mut lines = log.lines();
+        lines.any(|it| it.contains("lease.lost") && it.contains("the renewal ran late"))
+            && lines.any(|it| it.contains("lease.regained") && it.contains("after_ms"))
+    })
+    .await;
     let again = stage.bring_up(10, node).await.unwrap();
     stage.hang_up(&again).await.unwrap();
     let verdict = stage.verify_answered(again).await.unwrap();

@@ -25,7 +25,7 @@ use holdline_cluster::ownership::SlotTable;
 use holdline_model::{
     Command, Epoch, Name, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
 };
-use holdline_raft::{Action, AppliedEffect, Lease, RaftHandle, Subscription};
+use holdline_raft::{Action, AppliedEffect, Impairment, Lease, RaftHandle, Subscription};
 use holdline_routing::Listeners;
 use holdline_storage::StateReader;
 use holdline_transport::virtual_ip::VirtualIps;
@@ -198,8 +198,12 @@ impl SlotReconciler {
         *checked_at = now;
         let unreadable = "this binary cannot parse the cluster configuration: upgrade it";
         let unreadable = self.config.borrow().is_unreadable().then(|| unreadable.to_owned());
-        let error = self.virtual_ips.check().err().map(|it| it.to_string()).or(unreadable);
-        if self.lease.decline(error.is_some()) == error.is_some() {
+        let (cause, error) = match (self.virtual_ips.check(), unreadable) {
+            (Err(error), _) => (Some(Impairment::InterfaceDown), Some(error.to_string())),
+            (Ok(_), Some(error)) => (Some(Impairment::ConfigUnreadable), Some(error)),
+            (Ok(_), None) => (None, None),
+        };
+        if self.lease.decline(cause) == cause {
             return;
         }
         match error {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use holdline_model::mutant;
+use parking_lot::Mutex;
 
 use crate::clock::{self, ClockOffsets};
 use crate::store::PendingSyncs;
@@ -33,8 +34,8 @@ struct Cell {
     wall_ahead: AtomicI64,
     /// The leader reported that calls may fail over to this node.
     safe: AtomicBool,
-    /// This node has declined to hold a lease.
-    declined: AtomicBool,
+    /// Why this node has declined to hold a lease, if it has.
+    declined: Mutex<Option<Impairment>>,
     /// Detects a stalled disk.
     pending: PendingSyncs,
 }
@@ -49,7 +50,7 @@ impl Lease {
                 boot_ahead: AtomicI64::new(0),
                 wall_ahead: AtomicI64::new(0),
                 safe: AtomicBool::new(false),
-                declined: AtomicBool::new(false),
+                declined: Mutex::new(None),
                 pending,
             }),
         }
@@ -96,10 +97,10 @@ impl Lease {
         self.cell.safe.load(Ordering::Acquire)
     }
 
-    /// Stops or resumes requesting leases, and returns the previous setting. A node declines when
-    /// it cannot reach its SIP peers; its slots then move as if it were dead.
-    pub fn decline(&self, declined: bool) -> bool {
-        self.cell.declined.swap(declined, Ordering::AcqRel)
+    /// Declines leases for `cause`, or accepts them again with `None`, and returns the previous
+    /// setting. A node declines when it cannot serve calls; its slots then move as if it were dead.
+    pub fn decline(&self, cause: Option<Impairment>) -> Option<Impairment> {
+        std::mem::replace(&mut *self.cell.declined.lock(), cause)
     }
 
     /// Returns whether this node must not hold a lease, because it has declined or its disk has
@@ -111,10 +112,8 @@ impl Lease {
 
     /// Returns the impairment that this node has detected by itself.
     pub(crate) fn declined(&self) -> Option<Impairment> {
-        if self.cell.declined.load(Ordering::Acquire) {
-            return Some(Impairment::InterfaceDown);
-        }
-        self.cell.pending.is_stalled().then_some(Impairment::DiskStalled)
+        let cause = *self.cell.declined.lock();
+        cause.or_else(|| self.cell.pending.is_stalled().then_some(Impairment::DiskStalled))
     }
 
     pub(crate) fn set_safe(&self, safe: bool) {

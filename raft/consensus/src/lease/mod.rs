@@ -64,6 +64,7 @@ mod exclusion;
 mod failure_detector;
 mod leader;
 mod liveness;
+mod loss_log;
 mod renewal;
 mod support;
 

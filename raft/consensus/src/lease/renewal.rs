@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::{self, ClockOffsets};
 use crate::leadership::{Leadership, RaftObserver, quorum_age};
+use crate::lease::loss_log::LossLog;
 use crate::lease::{FailureDetector, Lease};
 use crate::network::exchange::ExchangePool;
 use crate::network::peers::{Lane, Peers};
@@ -37,6 +38,7 @@ pub(crate) async fn renew(
     let tuning = peers.tuning().clone();
     let mut streams: HashMap<NodeAddress, LeaseStream> = HashMap::new();
     let mut known_term = None;
+    let mut losses = LossLog::new(lease.clone(), tuning.lease_renew);
     loop {
         let began = tokio::time::Instant::now();
         let mut pause = tuning.lease_renew;
@@ -51,14 +53,18 @@ pub(crate) async fn renew(
             settled = settle(&lease, &peers, &leader) => settled,
             () = cancel.cancelled() => return,
         };
-        if !settled {
+        let obstacle = if !settled {
             pause /= 4;
+            Some("this node does not know the cluster time")
         } else if leader.is_me {
             // A single node cannot decline, because no other node could take over its slots.
             if !lease.is_declined() || leader.members.len() == 1 {
-                own(&lease, &peers, &observer, &failure_detector, leader.term);
+                let limit = own(&lease, &peers, &observer, &failure_detector, leader.term);
                 let left = lease.valid_until().map(|end| end.duration_since(clock::now()));
                 pause = until_next_extension(pause, left.unwrap_or_default());
+                Some(limit)
+            } else {
+                Some("this node was impaired")
             }
         } else if let Some((node, address)) = leader.leader.filter(|(id, _)| *id != peers.node()) {
             let applied = observer.applied();
@@ -75,17 +81,27 @@ pub(crate) async fn renew(
             let to = (leader.term, node, address);
             let pending = request_lease(stream, &lease, &peers, &failure_detector, to, request);
             tokio::select! {
-                granted = pending => pause = until_next(pause, granted),
+                granted = pending => {
+                    pause = until_next(pause, granted.ok());
+                    granted.err()
+                }
                 // The lease would run out while a request to the former leader times out.
-                Ok(()) = new_term(leadership.clone(), leader.term) => continue,
+                Ok(()) = new_term(leadership.clone(), leader.term) => {
+                    losses.attempted(Some("a leader election interrupted the request"));
+                    continue;
+                }
                 () = cancel.cancelled() => return,
             }
-        }
+        } else {
+            Some("no leader is known")
+        };
+        losses.attempted(obstacle);
         tokio::select! {
             () = sleep_until(began + pause) => {}
             changed = leadership.changed() => if changed.is_err() { return },
             () = cancel.cancelled() => return,
         }
+        losses.check(pause);
     }
 }
 
@@ -137,14 +153,14 @@ async fn settle(lease: &Lease, peers: &Peers, leadership: &Leadership) -> bool {
 
 /// Extends the leader's own lease for as long as openraft lets it lead without a new quorum
 /// acknowledgement. Like a follower, the leader must have applied all slot moves and must keep up
-/// with the commit index.
+/// with the commit index. Returns the reason to log if the lease expires nevertheless.
 fn own(
     lease: &Lease,
     peers: &Peers,
     observer: &RaftObserver,
     failure_detector: &FailureDetector,
     term: u64,
-) {
+) -> &'static str {
     let awake = peers.time().awake_since();
     let ahead = ClockOffsets::read();
     let may = failure_detector.may_lead(peers.node(), observer.applied(), clock::now());
@@ -155,6 +171,11 @@ fn own(
         // No later leader acts before then, so the addresses stay through a leadership transfer.
         lease.hold_addresses(acked + full_lease, clock::now());
         peers.reachability().granted(Grant { term, requested: acked, full_lease });
+    }
+    if may {
+        "this leader has no recent quorum acknowledgement"
+    } else {
+        "this leader is newly elected, fenced, impaired or behind in applying the log"
     }
 }
 
@@ -174,6 +195,7 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
+/// Returns the duration of the granted lease, or the reason why there is none.
 async fn request_lease(
     stream: &mut LeaseStream,
     lease: &Lease,
@@ -181,9 +203,10 @@ async fn request_lease(
     failure_detector: &FailureDetector,
     (term, node, address): (u64, NodeId, NodeAddress),
     request: LeaseRenewal,
-) -> Option<Duration> {
+) -> Result<Duration, &'static str> {
+    const UNREACHABLE: &str = "the leader is unreachable";
     if peers.is_cut(node) {
-        return None;
+        return Err(UNREACHABLE);
     }
     let request = peers.envelope(node, request);
     let limit = peers.tuning().lease_renew * 2;
@@ -192,8 +215,7 @@ async fn request_lease(
     let open =
         |requests| async move { peers.client(&address, Lane::Control).leases(requests).await };
     let pending = stream.pool.call(request, open);
-    let mut granted = None;
-    let outcome = match timeout(limit, pending).await {
+    let (outcome, granted) = match timeout(limit, pending).await {
         Ok(Ok(RenewalResponse { lease: response, full_lease, impairments })) => {
             peers.reachability().leader_seen(sent);
             if impairments.contains_key(&peers.node()) {
@@ -206,14 +228,13 @@ async fn request_lease(
                     lease.extend(sent + time, ahead);
                     lease.set_safe(safe);
                     peers.reachability().granted(Grant { term, requested: sent, full_lease });
-                    granted = Some(time);
-                    "granted"
+                    ("granted", Ok(time))
                 }
-                LeaseResponse::Rejected => "rejected",
+                LeaseResponse::Rejected => ("rejected", Err("the leader rejected the request")),
             }
         }
-        Ok(Err(_)) => "unreachable",
-        Err(_) => "timeout",
+        Ok(Err(_)) => ("unreachable", Err(UNREACHABLE)),
+        Err(_) => ("timeout", Err("the request to the leader timed out")),
     };
     holdline_metrics::lease_requests_total(outcome).increment(1);
     granted

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::calls;
 use super::cluster::{Cluster, Kind, eventually, slow_tuning};
-use crate::{Liveness, clock};
+use crate::{Impairment, Liveness, clock};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_of_a_healthy_cluster_holds_its_lease() {
@@ -133,6 +133,25 @@ async fn a_node_that_does_not_apply_committed_entries_becomes_stuck() {
     })
     .await;
     assert!(handle.fence(follower).is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_reports_why_a_node_declines_its_lease() {
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let (handle, lease) = (cluster.handle(leader), cluster.handle(follower).lease());
+    let mut previous = None;
+    for cause in [Some(Impairment::ConfigUnreadable), Some(Impairment::InterfaceDown), None] {
+        assert_eq!(lease.decline(cause), previous);
+        eventually("the reported cause", || {
+            (handle.impairments().get(&follower).copied() == cause).then_some(())
+        })
+        .await;
+        previous = cause;
+    }
+    let unreadable = Impairment::ConfigUnreadable;
+    assert_eq!(unreadable.to_string(), "cannot parse the cluster configuration");
+    assert_eq!(unreadable.next_step(), "upgrade its binary");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,6 +18,8 @@ pub enum Impairment {
     ApplyStalled,
     /// Small messages pass between the node and `peer`, but large ones do not.
     LargePacketsLost { peer: NodeId },
+    /// The binary can parse no stored version of the cluster configuration.
+    ConfigUnreadable,
 }
 
 impl Impairment {
@@ -34,6 +36,7 @@ impl Impairment {
                 "check the path MTU between the two nodes in both directions \
                  (ping -M do -s 1472), and that ICMP is not filtered"
             }
+            Self::ConfigUnreadable => "upgrade its binary",
         }
     }
 }
@@ -43,6 +46,7 @@ impl fmt::Display for Impairment {
         match self {
             Self::DiskStalled => f.write_str("cannot sync its log because its disk has stalled"),
             Self::InterfaceDown => f.write_str("has a SIP interface that is down"),
+            Self::ConfigUnreadable => f.write_str("cannot parse the cluster configuration"),
             Self::ApplyStalled => f.write_str("is not keeping up with the replicated log"),
             Self::LargePacketsLost { peer } => {
                 write!(
