@@ -12,17 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use holdline_cluster::ownership::PlanOptions;
-use holdline_model::{CallRecord, NodeId, Phase, SlotId, SlotMove, TransferReason};
+use holdline_cluster::ownership::{NodeState, PlanOptions};
+use holdline_model::{CallRecord, NodeId, Phase, SlotId, SlotMove, SlotRecord, TransferReason};
 use holdline_storage::StateReader;
 use tracing::info;
 
 use super::LeaderLoop;
 
-/// For each preferred owner whose slots should move: when the move was first deferred, and when to
-/// check again.
+/// For each preferred owner whose slots should move, and the name of the reason: when the move was
+/// first deferred, and when to check again.
 #[derive(Debug, Default)]
-pub(crate) struct DeferredMoves(BTreeMap<NodeId, (Instant, Instant)>);
+pub(crate) struct DeferredMoves(BTreeMap<(NodeId, &'static str), (Instant, Instant)>);
 
 impl LeaderLoop {
     /// Returns the planned moves that need not be deferred any longer.
@@ -42,7 +42,7 @@ impl LeaderLoop {
         }
         let mut due = Vec::new();
         for (preferred_owner, group) in by_preferred_owner {
-            let is_deferred = match deferred.wait(preferred_owner, now, max_delay) {
+            let is_deferred = match deferred.wait(preferred_owner, reason, now, max_delay) {
                 None => false,
                 Some(Deferral::RecentlyChecked) => true,
                 Some(Deferral::Check) => {
@@ -85,26 +85,37 @@ enum Deferral {
 }
 
 impl DeferredMoves {
-    /// Forgets preferred owners whose slots no longer need to move.
+    /// Forgets the moves that are no longer needed.
+    ///
+    /// Slots on a draining node must move even if nothing is planned for them, which happens while
+    /// that node is suspect or no target has caught up. Their deferral must not restart then.
     pub(super) fn follow(
         &mut self,
-        preferred_owners: &BTreeMap<SlotId, NodeId>,
+        slots: &[SlotRecord],
+        nodes: &[NodeState],
         planned: &[(TransferReason, Vec<SlotMove>)],
     ) {
-        let moves = planned.iter().flat_map(|(_, moves)| moves);
-        let moving: BTreeSet<NodeId> =
-            moves.filter_map(|step| preferred_owners.get(&step.slot).copied()).collect();
-        self.0.retain(|preferred_owner, _| moving.contains(preferred_owner));
+        let is_draining =
+            |node: NodeId| nodes.iter().any(|it| it.node == node && (it.draining || !it.may_own));
+        self.0.retain(|&(preferred_owner, reason), _| {
+            let groups = planned.iter().filter(|(it, _)| it.as_str() == reason);
+            let moving: BTreeSet<SlotId> =
+                groups.flat_map(|(_, moves)| moves).map(|step| step.slot).collect();
+            let mut records = slots.iter().filter(|it| it.preferred_owner == preferred_owner);
+            records.any(|it| moving.contains(&it.slot) || is_draining(it.owner))
+        });
     }
 
     /// Returns `None` once the move has been deferred for `max_delay`.
     fn wait(
         &mut self,
         preferred_owner: NodeId,
+        reason: TransferReason,
         now: Instant,
         max_delay: Duration,
     ) -> Option<Deferral> {
-        let (since, check_at) = self.0.entry(preferred_owner).or_insert_with(|| {
+        let key = (preferred_owner, reason.as_str());
+        let (since, check_at) = self.0.entry(key).or_insert_with(|| {
             info!(
                 event = "slots.move_deferred", %preferred_owner,
                 "moving this node's slots is deferred until the calls that it would interrupt are set up"
@@ -160,7 +171,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::{Admit, CallId, Epoch, Flow, Millis, Name, Step, Target, Transport};
+    use holdline_cluster::ownership::{Presence, plan};
+    use holdline_model::{
+        AddressScope, Admit, CallId, Epoch, Flow, Millis, Name, Step, Target, Transport,
+    };
 
     use super::*;
 
@@ -169,12 +183,79 @@ mod tests {
         let begin = holdline_switch::clock::Clock::start().monotonic();
         let mut deferred = DeferredMoves::default();
         let max_delay = Duration::from_secs(1);
-        let mut at = |ms| deferred.wait(NodeId(1), begin + Duration::from_millis(ms), max_delay);
+        let mut at = |ms| {
+            deferred.wait(
+                NodeId(1),
+                TransferReason::Drain,
+                begin + Duration::from_millis(ms),
+                max_delay,
+            )
+        };
         assert_eq!(at(0), Some(Deferral::Check));
         assert_eq!(at(20), Some(Deferral::RecentlyChecked));
         assert_eq!(at(250), Some(Deferral::Check));
         assert_eq!(at(999), Some(Deferral::Check));
         assert_eq!(at(1_000), None);
+    }
+
+    #[test]
+    fn a_drain_keeps_its_start_time_while_its_node_is_suspect() {
+        let mut at = iterations();
+        assert_eq!(at(0, 1, Presence::Alive, true), [Some(Deferral::Check)]);
+        assert!(at(3_000, 1, Presence::Suspect, true).is_empty());
+        assert_eq!(at(4_000, 1, Presence::Alive, true), [Some(Deferral::Check)]);
+        assert_eq!(at(5_000, 1, Presence::Alive, true), [None]);
+    }
+
+    #[test]
+    fn a_later_move_does_not_inherit_the_start_time_of_a_drain() {
+        let mut at = iterations();
+        assert_eq!(at(0, 1, Presence::Alive, true), [Some(Deferral::Check)]);
+        assert!(at(1_000, 1, Presence::Alive, false).is_empty());
+        assert_eq!(at(20_000, 1, Presence::Alive, true), [Some(Deferral::Check)], "second drain");
+        assert_eq!(at(40_000, 2, Presence::Alive, false), [Some(Deferral::Check)], "failback");
+    }
+
+    /// Returns a function that runs one iteration for a slot whose preferred owner is node 1. It
+    /// takes the time in milliseconds, the slot's owner, and node 1's presence and drain flag.
+    fn iterations() -> impl FnMut(u64, u64, Presence, bool) -> Vec<Option<Deferral>> {
+        let begin = holdline_switch::clock::Clock::start().monotonic();
+        let mut deferred = DeferredMoves::default();
+        move |ms: u64, owner: u64, verdict: Presence, draining: bool| {
+            let slots = [SlotRecord {
+                slot: SlotId(1),
+                preferred_owner: NodeId(1),
+                owner: NodeId(owner),
+                epoch: Epoch(1),
+                history: Vec::new(),
+                origin: NodeId(1),
+            }];
+            let nodes = [NodeState { verdict, draining, ..settled(1) }, settled(2), settled(3)];
+            let (options, now) = (PlanOptions::default(), begin + Duration::from_millis(ms));
+            let planned = plan(&slots, &nodes, &options);
+            deferred.follow(&slots, &nodes, &planned);
+            let mut steps = Vec::new();
+            for (reason, _) in planned {
+                let limit = max_delay(reason, &options).unwrap();
+                steps.push(deferred.wait(NodeId(1), reason, now, limit));
+            }
+            steps
+        }
+    }
+
+    fn settled(id: u64) -> NodeState {
+        NodeState {
+            node: NodeId(id),
+            pop: Name::default(),
+            address_scope: AddressScope::default(),
+            verdict: Presence::Alive,
+            caught_up: true,
+            up_for_ms: 60_000,
+            draining: false,
+            is_leader: id == 2,
+            voter: true,
+            may_own: true,
+        }
     }
 
     #[test]

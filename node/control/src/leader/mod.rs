@@ -176,7 +176,7 @@ impl LeaderLoop {
         let planned = plan(&slots, &nodes, &self.plan);
         let preferred_owners =
             slots.iter().map(|record| (record.slot, record.preferred_owner)).collect();
-        deferred.follow(&preferred_owners, &planned);
+        deferred.follow(&slots, &nodes, &planned);
         for (reason, moves) in planned {
             let moves = self.due(deferred, &preferred_owners, (reason, moves)).await;
             if moves.is_empty() {
