@@ -199,6 +199,9 @@ pub struct Reason {
     pub alarm: Option<u64>,
     /// Whether the problem is gone, and is listed only until its alarm clears.
     pub resolved: bool,
+    /// Whether restarting a node could make this kind of problem worse. `holdline upgrade` waits
+    /// until such a problem is resolved.
+    pub blocks_restart: bool,
     /// What is wrong.
     pub detail: String,
     /// How to fix it.

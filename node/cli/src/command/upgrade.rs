@@ -292,7 +292,7 @@ fn obstacle(health: &ClusterHealthView, out: Option<&NodeView>) -> Option<String
         let is_expected = out.is_some_and(|node| {
             reason.node == Some(node.id) || (!node.alive && code == "quorum_at_risk")
         });
-        !(reason.resolved || is_expected || UNRELATED.contains(&code))
+        reason.blocks_restart && !reason.resolved && !is_expected
     });
     if let Some(reason) = blocking {
         return Some(reason.detail.clone());
@@ -301,24 +301,34 @@ fn obstacle(health: &ClusterHealthView, out: Option<&NodeView>) -> Option<String
     (needs_spare && health.failure_tolerance == 0).then(|| "failure tolerance is 0".to_owned())
 }
 
-/// The problems that a restart does not make worse. Any other problem stops the upgrade.
-const UNRELATED: &[&str] = &[
-    "version_mismatch",
-    "trunk_registration_failed",
-    "push_failing",
-    "application_failing",
-    "trunk_down",
-    "anomaly",
-    "calls_rejected",
-    "flood",
-    "receiver_failing",
-    "certificate_expiring",
-    "disk_space_low",
-    "retention_pending",
-    "retention_paused",
-    "quorum_in_one_pop",
-];
-
 /// A wait is explained after 2 s, and then every 30 s.
 const NOTE_AFTER: u32 = 8;
 const NOTE_EVERY: u32 = 120;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_an_unresolved_reason_that_blocks_a_restart_is_an_obstacle() {
+        let obstacle_with = |blocks_restart: bool, resolved: bool| {
+            let reason = json!({
+                "status": "yellow", "code": "any_kind", "subject": "acme", "detail": "cause",
+                "next_step": "step", "blocks_restart": blocks_restart, "resolved": resolved
+            });
+            let health = json!({
+                "status": "yellow", "reasons": [reason], "cluster": "test", "served_by": 1,
+                "term": 1, "format": 1, "quorum": 2, "voters_alive": 3, "failure_tolerance": 1,
+                "committed_index": 1, "applied_index": 1, "slots": 3, "calls": 0, "members": [],
+                "pop_losses": [], "layout_warnings": []
+            });
+            let health: ClusterHealthView = serde_json::from_value(health).unwrap();
+            obstacle(&health, None)
+        };
+        assert_eq!(obstacle_with(false, false), None);
+        assert_eq!(obstacle_with(true, false).as_deref(), Some("cause"));
+        assert_eq!(obstacle_with(true, true), None);
+    }
+}

@@ -3,7 +3,10 @@
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding, Severity};
 
 macro_rules! alarm_kinds {
-    ($($kind:ident $name:literal $severity:ident: $condition:literal => $remedy:literal;)+) => {
+    ($(
+        $kind:ident $name:literal $severity:ident, blocks_restart = $blocks_restart:literal:
+        $condition:literal => $remedy:literal;
+    )+) => {
         /// A condition that raises an alarm. If the health check reports the same condition, the
         /// name equals its reason code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +28,13 @@ macro_rules! alarm_kinds {
                 match self { $(Self::$kind => Severity::$severity,)+ }
             }
 
+            /// Returns whether a planned restart of a node must wait, because it could make the
+            /// problem worse. `holdline upgrade` does not continue during such a problem.
+            #[must_use]
+            pub const fn blocks_restart(self) -> bool {
+                match self { $(Self::$kind => $blocks_restart,)+ }
+            }
+
             /// Returns the condition that raises the alarm.
             #[must_use]
             pub const fn condition(self) -> &'static str {
@@ -41,207 +51,207 @@ macro_rules! alarm_kinds {
 }
 
 alarm_kinds! {
-    NoQuorum "no_quorum" Critical:
+    NoQuorum "no_quorum" Critical, blocks_restart = true:
         "The node sees no leader, or fewer voters than a quorum, so it serves no calls. This \
             alarm cannot be committed, so it is listed but never sent to receivers: alert on it \
             from outside, with the Prometheus rule `HoldlineNoQuorum` or a check of `/readyz`."
         => "Start the members that are down, and check the network between the members.";
-    QuorumAtRisk "quorum_at_risk" Critical:
+    QuorumAtRisk "quorum_at_risk" Critical, blocks_restart = true:
         "Failure tolerance is 0: the cluster loses quorum if one more voter fails. This is \
             always true with one or two voters."
         => "Restart or replace the failed member, or add members. Do not restart any other node \
             meanwhile.";
-    CdrsLost "cdrs_lost" Critical:
+    CdrsLost "cdrs_lost" Critical, blocks_restart = true:
         "No member has a copy of a range of CDRs. Calls, and all other CDRs, are not affected."
         => "Recover the CDRs from a backup or from your billing system. Then run `holdline cdr \
             accept-loss`, which clears the alarm.";
-    CdrsUnavailable "cdrs_unavailable" Critical:
+    CdrsUnavailable "cdrs_unavailable" Critical, blocks_restart = true:
         "No live member has a range of CDRs, but a member that is down may have it. Exports, \
             backups and purges wait for that range."
         => "Start that member with its data directory intact. If its data is gone, start it \
             empty or run `holdline member remove --force`: the range is then recorded as lost.";
-    TakeoverStalled "takeover_stalled" Critical:
+    TakeoverStalled "takeover_stalled" Critical, blocks_restart = true:
         "A node that is not renewing its lease still owns slots: they have not been taken over."
         => "Undrain a node, or start one that can serve calls.";
-    SlotsOrphaned "slots_orphaned" Critical:
+    SlotsOrphaned "slots_orphaned" Critical, blocks_restart = true:
         "Some slots are owned by a node that is not a member."
         => "Find the owner with `GET /v1/slots`, and bring that node back.";
-    SlotMovesRejected "slot_moves_rejected" Critical:
+    SlotMovesRejected "slot_moves_rejected" Critical, blocks_restart = true:
         "The leader's proposals to move slots are rejected."
         => "Compare `holdline member list` with the owners in `GET /v1/slots`, and check the \
             leader's log.";
-    VirtualIpUnavailable "virtual_ip_unavailable" Critical:
+    VirtualIpUnavailable "virtual_ip_unavailable" Critical, blocks_restart = true:
         "A node cannot bind one of its virtual IPs, or another host uses the same address."
         => "Find the address in the node's log. Grant the node `CAP_NET_ADMIN`, or remove the \
             address from the other host.";
-    MediaRelayFailing "media_relay_failing" Critical:
+    MediaRelayFailing "media_relay_failing" Critical, blocks_restart = true:
         "A node's media relay has failed four times in a row, or has been unable to bind some \
             ports for 5 s. The affected calls have no audio."
         => "Find the `media.` events in the node's log, and check that no other process uses \
             `media.ports`. Drain the node meanwhile.";
-    MediaPortsExhausted "media_ports_exhausted" Critical:
+    MediaPortsExhausted "media_ports_exhausted" Critical, blocks_restart = true:
         "In the last minute, a call was rejected or could not be moved because its slot had no free \
             media ports, or none within its tenant's quota."
         => "Widen `media.ports` in the node files, or add SIP addresses.";
-    TrunkDown "trunk_down" Critical:
+    TrunkDown "trunk_down" Critical, blocks_restart = false:
         "A node has marked a trunk as down because OPTIONS pings fail, calls \
             failed, it sent 503 with Retry-After, or the host name does not resolve."
         => "Run `holdline trunk show NAME`, and contact the trunk's operator. The alarm clears \
             when a ping or a call succeeds, or after `holdline trunk disable NAME`.";
-    TrunkRegistrationFailed "trunk_registration_failed" Critical:
+    TrunkRegistrationFailed "trunk_registration_failed" Critical, blocks_restart = false:
         "A carrier rejects or ignores the REGISTER of a trunk. The alarm states the response. Once \
             the binding has expired, the carrier delivers no calls."
         => "Run `holdline trunk show NAME`, and check `credentials` and `registration` with the \
             carrier. The cluster retries with backoff, and at once when the trunk is changed.";
-    ResourceUnusable "resource_unusable" Critical:
+    ResourceUnusable "resource_unusable" Critical, blocks_restart = true:
         "A node lacks a file, listener, name server or rate table that a trunk, sink, webhook, alarm \
             receiver or HEP collector needs, and sends nothing to it. Or it cannot load a file of `[stir]`, and \
             uses its earlier copy, or else does not sign or verify calls."
         => "Provide what the alarm names, or change the resource. The node finds a new file within \
             5 s; a change of the node file needs a restart.";
-    CertificateExpired "certificate_expired" Critical:
+    CertificateExpired "certificate_expired" Critical, blocks_restart = true:
         "A certificate for SIP, STIR/SHAKEN, the admin API or traffic between nodes has expired."
         => "Replace the certificate file. The node reloads it without a restart.";
-    DiskFull "disk_full" Critical:
+    DiskFull "disk_full" Critical, blocks_restart = true:
         "Disk usage has reached `storage.reject_percent`, so the node admits no new calls."
         => "Free disk space now, for example with `holdline cdr purge`. A node stops when its \
             disk is completely full.";
-    Overload "overload" Critical:
+    Overload "overload" Critical, blocks_restart = true:
         "A node is overloaded and limits the rate of new calls. Calls above the limit get 503."
         => "Run `holdline protection` to see what is slow and `holdline top tenants` to see \
             where the calls come from, then set a limit.";
-    NodeDown "node_down" Warning:
+    NodeDown "node_down" Warning, blocks_restart = true:
         "A member is not renewing its lease: it has stopped, or cannot reach the leader."
         => "Check the node's log. Start the node if it has stopped, or else check the network.";
-    NodeImpaired "node_impaired" Warning:
+    NodeImpaired "node_impaired" Warning, blocks_restart = true:
         "A node is running but cannot serve calls: large packets are lost between it and another \
             node, its disk has stalled, it is not keeping up with the log, or its SIP interface is \
             down. Other nodes take over its slots, and it does not count toward the failure \
             tolerance."
         => "Follow the next step that the alarm states. The node recovers by itself.";
-    CdrCopiesLow "cdr_copies_low" Warning:
+    CdrCopiesLow "cdr_copies_low" Warning, blocks_restart = true:
         "Fewer members than a quorum have a range of CDRs, because the others are new or were \
             rebuilt. This lowers the failure tolerance."
         => "Do not rebuild or remove another node until the CDRs are copied. `holdline status` \
             shows the remaining range.";
-    Anomaly "anomaly" Warning:
+    Anomaly "anomaly" Warning, blocks_restart = false:
         "The ASR, NER, PDD or MOS of a trunk or destination is much worse than its baseline."
         => "Run `holdline stats compare`. Route around the trunk, or contact the carrier.";
-    BalanceLow "balance_low" Warning:
+    BalanceLow "balance_low" Warning, blocks_restart = false:
         "The balance of a tenant plus its credit limit is below its `low_balance`, or no longer \
             covers its calls. A tenant without `low_balance` never raises this alarm."
         => "Run `holdline tenant top-up NAME AMOUNT` when the customer has paid, or raise its \
             `credit_limit`.";
-    DailyLimitReached "daily_limit_reached" Warning:
+    DailyLimitReached "daily_limit_reached" Warning, blocks_restart = false:
         "A call was rejected or ended because its tenant has reached its `daily_limit`."
         => "Check the tenant's CDRs for fraud, and raise the limit if the calls are genuine. The \
             alarm clears at midnight UTC, or when a call is admitted again.";
-    CallsRejected "calls_rejected" Warning:
+    CallsRejected "calls_rejected" Warning, blocks_restart = false:
         "In the last five minutes, Holdline rejected at least `alarms.rejected_calls` calls from one \
             inbound trunk, and at least `alarms.rejected_percent` of them. The subject is \
             `TENANT/TRUNK`. The condition ends within two minutes of the last rejection."
         => "Run `holdline stats --tenant NAME` to see the reasons. Raise the limit, add the route or \
             contact the customer.";
-    CertificateExpiring "certificate_expiring" Warning:
+    CertificateExpiring "certificate_expiring" Warning, blocks_restart = false:
         "A certificate expires in less than 14 days."
         => "Replace the certificate file. The node reloads it without a restart.";
-    CertificateUnreadable "certificate_unreadable" Warning:
+    CertificateUnreadable "certificate_unreadable" Warning, blocks_restart = true:
         "The files of a trunk's client certificate no longer load. The node uses its copy in \
             memory, so the trunk becomes unusable there at the next restart."
         => "Restore the certificate and key files.";
-    DiskSpaceLow "disk_space_low" Warning:
+    DiskSpaceLow "disk_space_low" Warning, blocks_restart = false:
         "Disk usage has reached `storage.warn_percent`."
         => "Free disk space, for example with `holdline cdr purge`, and check the CDR retention.";
-    SnapshotPostponed "snapshot_postponed" Warning:
+    SnapshotPostponed "snapshot_postponed" Warning, blocks_restart = true:
         "A node lacks the disk space for a snapshot, so its Raft log keeps growing."
         => "Free at least the amount of disk space that the alarm states.";
-    ClockSkew "clock_skew" Warning:
+    ClockSkew "clock_skew" Warning, blocks_restart = true:
         "A node's system clock differs from cluster time by more than 1 s. The alarm clears \
             at 0.5 s."
         => "Synchronize the clock with NTP. Calls use cluster time meanwhile.";
-    SinkFailing "sink_failing" Warning:
+    SinkFailing "sink_failing" Warning, blocks_restart = false:
         "CDRs cannot be delivered to a sink. They are kept, and calls are not affected."
         => "Run `holdline sink list` for the current error, and fix the destination or the \
             `[[sink]]`. If the destination rejects one CDR for good, skip it with `holdline sink seek`.";
-    SinkLagging "sink_lagging" Warning:
+    SinkLagging "sink_lagging" Warning, blocks_restart = false:
         "A CDR has been waiting for a sink for longer than its `interval_ms` plus `max_lag_s`."
         => "Run `holdline sink list`. If the sink works but is too slow, raise its `batch_size`.";
-    WebhookFailing "webhook_failing" Warning:
+    WebhookFailing "webhook_failing" Warning, blocks_restart = false:
         "An event has been waiting for a `[[webhook]]` for more than a minute. Calls are not \
             affected. The status callbacks of tenants never raise an alarm."
         => "Run `holdline webhook list` for the last error, and fix the endpoint or the \
             `[[webhook]]`. Events are retried for a day.";
-    WebhookDeadLetters "webhook_dead_letters" Warning:
+    WebhookDeadLetters "webhook_dead_letters" Warning, blocks_restart = false:
         "A `[[webhook]]` has events that are no longer retried, because they are a day old or its \
             queue was full. They are kept for seven days."
         => "Fix the endpoint and run `holdline webhook replay NAME`, or run `holdline webhook \
             discard NAME`.";
-    WebhookEventsLost "webhook_events_lost" Warning:
+    WebhookEventsLost "webhook_events_lost" Warning, blocks_restart = false:
         "In the last hour, dead letters of a `[[webhook]]` were removed because they were seven \
             days old or too many."
         => "Fix the endpoint and replay the remaining dead letters. The CDRs have the outcome of \
             the calls that it missed.";
-    ConsumerStalled "consumer_stalled" Warning:
+    ConsumerStalled "consumer_stalled" Warning, blocks_restart = false:
         "Expired CDRs are not purged, because a consumer has not committed them."
         => "Restart the consumer's export, or run `holdline cdr consumer remove NAME`.";
-    RetentionPending "retention_pending" Warning:
+    RetentionPending "retention_pending" Warning, blocks_restart = false:
         "A shorter CDR retention will purge existing CDRs when its grace period of 24 hours ends."
         => "Run `holdline cdr retention show`. If the change was a mistake, set the previous \
             period again.";
-    RetentionPaused "retention_paused" Warning:
+    RetentionPaused "retention_paused" Warning, blocks_restart = false:
         "The cluster was restored from a backup, so expired CDRs are not purged and keep using \
             disk space."
         => "Check the retention and the export, then run `holdline cdr retention resume`.";
-    ReplicationLag "replication_lag" Warning:
+    ReplicationLag "replication_lag" Warning, blocks_restart = true:
         "A member is more than 10,000 log entries behind the leader. The alarm clears at \
             5,000."
         => "Check the member's disk latency (`holdline_log_sync_duration_seconds`) and its \
             network.";
-    Flood "flood" Warning:
+    Flood "flood" Warning, blocks_restart = false:
         "A node drops at least 100 messages per second from banned or rate-limited sources. \
             The alarm clears at 50."
         => "Find the sources with `holdline top sources`. Block them upstream, or add them to \
             the allow list if they are customers.";
-    FraudSuspected "fraud_suspected" Warning:
+    FraudSuspected "fraud_suspected" Warning, blocks_restart = false:
         "The tenant or one of its users has exceeded a threshold of a fraud rule within the rule's \
             window, or is suspended by a fraud rule."
         => "Run `holdline fraud status`, and check the CDRs. Change stolen passwords. `holdline \
             tenant resume` or `holdline user resume` ends a suspension and clears the alarm.";
-    PasswordGuessing "password_guessing" Warning:
+    PasswordGuessing "password_guessing" Warning, blocks_restart = false:
         "A user or trunk has used up most of its wrong passwords. At the limit, only its registered \
             devices and known addresses can authenticate."
         => "Run `holdline fraud status` for the accounts and `holdline top sources` for the \
             addresses. Ban those, or fix the device that has an old password.";
-    VersionMismatch "version_mismatch" Warning:
+    VersionMismatch "version_mismatch" Warning, blocks_restart = false:
         "Members have been running different versions of Holdline for 60 times \
             `alarms.raise_after_ms` (10 minutes by default)."
         => "Finish the rolling upgrade.";
-    ConfigMismatch "config_mismatch" Warning:
+    ConfigMismatch "config_mismatch" Warning, blocks_restart = true:
         "A node has not activated the latest cluster configuration and is using an older version."
         => "Check the node's log for the reason. Upgrade the node, or run `holdline config \
             rollback`.";
-    QuorumInOnePop "quorum_in_one_pop" Warning:
+    QuorumInOnePop "quorum_in_one_pop" Warning, blocks_restart = false:
         "The cluster spans several PoPs, but would lose quorum if one of them failed."
         => "Add a witness in a third PoP.";
-    GossipUnreachable "gossip_unreachable" Warning:
+    GossipUnreachable "gossip_unreachable" Warning, blocks_restart = true:
         "A node is up, but its gossip (UDP) does not reach another node."
         => "Allow the UDP port that the alarm names between all nodes, in both directions.";
-    RpcUnreachable "rpc_unreachable" Warning:
+    RpcUnreachable "rpc_unreachable" Warning, blocks_restart = true:
         "A node is up, but its RPC traffic (TCP) does not reach another node."
         => "Allow the TCP port that the alarm names between all nodes, in both directions.";
-    ApplicationFailing "application_failing" Warning:
+    ApplicationFailing "application_failing" Warning, blocks_restart = false:
         "A node's last five requests to an endpoint of an `[[application]]` have failed, so its \
             calls use the fallback or are rejected. If the endpoint is unreachable or responds with \
             5xx, its circuit breaker is open."
         => "Run `holdline call trace` for one of the calls, and fix the application. The alarm \
             clears when the endpoint returns verbs to that node, or ten minutes after the last \
             failure.";
-    PushFailing "push_failing" Warning:
+    PushFailing "push_failing" Warning, blocks_restart = false:
         "A node's last three push notifications could not be posted to the webhook, so sleeping \
             mobile apps do not ring."
         => "Check the webhook, and the keys in `[push]`. The alarm clears when a notification \
             succeeds, or ten minutes after the last failure.";
-    ReceiverFailing "receiver_failing" Warning:
+    ReceiverFailing "receiver_failing" Warning, blocks_restart = false:
         "Notifications cannot be delivered to a receiver."
         => "Check the receiver's URL and credentials. Pending notifications are sent when it \
             works again.";

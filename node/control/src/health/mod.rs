@@ -267,8 +267,20 @@ fn is_draining(member: &MemberStatus) -> bool {
 }
 
 fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
+    // A code that is not an alarm kind, such as `draining`, is about the state of the members.
+    let blocks_restart = AlarmKind::from_name(code).is_none_or(AlarmKind::blocks_restart);
     let (code, subject, next_step) = (code.to_owned(), alarm_subject(None), next_step.to_owned());
-    Reason { status, code, node: None, subject, alarm: None, resolved: false, detail, next_step }
+    Reason {
+        status,
+        code,
+        node: None,
+        subject,
+        alarm: None,
+        resolved: false,
+        blocks_restart,
+        detail,
+        next_step,
+    }
 }
 
 /// Next steps that are shared with alarms.

@@ -224,6 +224,22 @@ mod tests {
     }
 
     #[test]
+    fn only_problems_that_a_restart_could_make_worse_block_it() {
+        let blocks = |kind: AlarmKind| {
+            let scene = Scene::new();
+            scene.raise(kind, "acme");
+            scene.verdict().reasons[0].blocks_restart
+        };
+        assert!(!blocks(AlarmKind::DailyLimitReached));
+        assert!(!blocks(AlarmKind::PasswordGuessing));
+        assert!(blocks(AlarmKind::CdrCopiesLow));
+
+        let mut scene = Scene::new();
+        scene.node(3).sip_open = false;
+        assert!(scene.verdict().reasons[0].blocks_restart, "not_ready is not an alarm kind");
+    }
+
+    #[test]
     fn a_problem_is_listed_once_before_during_and_after_its_alarm() {
         let mut scene = Scene::new();
         scene.node(2).disk_protected = true;
