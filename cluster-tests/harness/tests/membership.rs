@@ -168,7 +168,8 @@ async fn new_node_replaces_the_leader() {
     let joiner = by(&stage.cluster, old);
     stage.cluster.join(4, &joiner).unwrap();
     wait_members(&mut stage.cluster, 1, "node 4 votes", |members| is_full_member(members, 4)).await;
-    let request = api::replace_member(old, &ReplaceQuery { with: "4".into(), force: false });
+    let request =
+        api::replace_member(old, &ReplaceQuery { with: "4".into(), force: false, yes: true });
     let done = stage.cluster.admin(old).change_members(request).await.unwrap();
     assert_eq!((done.node, done.before.voters, done.after.voters), (4, 4, 3));
     let status = stage.cluster.node(old).unwrap().wait_exit(LIMIT).await.unwrap();

@@ -153,6 +153,17 @@ impl ClusterTarget {
         if self.is_json() { Ok(()) } else { Ok(output.line(done)?) }
     }
 
+    /// Like [`Self::perform`], for a request that needs confirmation.
+    pub(crate) fn perform_confirmed(
+        &self,
+        request: impl Fn(bool) -> Request<()>,
+        done: &str,
+        output: &mut Console,
+    ) -> Result<(), CliError> {
+        self.send_confirmed(&self.client()?, output, |yes, _| request(yes))?;
+        if self.is_json() { Ok(()) } else { Ok(output.line(done)?) }
+    }
+
     /// Asks the user to confirm a destructive action, unless `--yes` was given. Fails without a
     /// terminal.
     pub(crate) fn confirm(&self, question: &str, output: &mut Console) -> Result<(), CliError> {

@@ -78,7 +78,7 @@ impl ConsoleAction {
             Self::ResumeTenant(name) => api::resume_tenant(name).reading(),
             Self::ResumeUser(aor) => api::resume_user(aor).reading(),
             Self::RevokeToken { name, tenant } => {
-                api::revoke_token(name, &TokenQuery { tenant: tenant.clone() }).reading()
+                api::revoke_token(name, &TokenQuery { tenant: tenant.clone(), yes: true }).reading()
             }
             Self::Confirm(version) => {
                 api::confirm_config(&ConfirmQuery { version: *version }).reading()

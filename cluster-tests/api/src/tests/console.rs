@@ -211,7 +211,7 @@ async fn a_stream_sends_changes_and_ends_when_its_token_is_revoked() {
     expect("same", "").await;
     send(&console, TOKEN, "POST /v1/trunks/a/disable").await;
     expect("page", "disabled").await;
-    send(&console, TOKEN, "DELETE /v1/tokens/grafana").await;
+    send(&console, TOKEN, "DELETE /v1/tokens/grafana?yes=true").await;
     expect("signed-out", "").await;
     assert!(stream.next().await.is_none());
 }

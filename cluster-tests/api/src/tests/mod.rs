@@ -20,6 +20,7 @@ mod protection;
 mod quotas;
 mod reads;
 mod reference;
+mod removals;
 mod roles;
 mod slips;
 mod tenants;

@@ -139,6 +139,24 @@ async fn switching_a_trunk_to_a_smaller_deck_needs_confirmation() {
 }
 
 #[tokio::test]
+async fn a_change_to_one_key_that_removes_something_else_needs_confirmation() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, r#"PUT /v1/routes/110 {"trunks": ["a"], "emergency": true}"#).await;
+    let application =
+        r#"PUT /v1/applications/ivr {"url": "https://192.0.2.7/", "tenant": "globex"}"#;
+    accepted(&cluster, application).await;
+    accepted(&cluster, "GET /v1/tenants/globex/auth-token").await;
+    for (line, effect) in [
+        (r#"PATCH /v1/routes/110 {"emergency": false}"#, "1 of 1 emergency numbers: \"110\""),
+        (r#"PATCH /v1/applications/ivr {"tenant": "glbex"}"#, "auth token of tenant \"globex\""),
+    ] {
+        let response = run(&cluster, line).await;
+        assert_eq!(response.status, 409, "{line}: {}", response.body);
+        assert!(response.problem().detail.contains(effect), "{}", response.body);
+    }
+}
+
+#[tokio::test]
 async fn a_misspelled_tenant_of_a_user_or_token_is_rejected() {
     let cluster = TestCluster::of(1);
     let lines = |tenant: &str| {
@@ -205,7 +223,7 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
     let renamed = document(&text(&cluster).replace("name = \"carrier-a\"", "name = \"b\""));
     assert_eq!(run(&cluster, &with_query(&renamed, "yes=true&version=2")).await.status, 422);
     // A name that has disappeared since does not block other changes.
-    assert!(run(&cluster, "DELETE /v1/tokens/look").await.status.is_success());
+    assert!(run(&cluster, "DELETE /v1/tokens/look?yes=true").await.status.is_success());
     let changed = accepted(&cluster, r#"PATCH /v1/trunks/a {"probe": true}"#).await;
     assert!(changed["warnings"].to_string().contains("globex"), "{changed}");
 }
@@ -274,6 +292,9 @@ async fn only_an_admin_changes_what_counts_as_an_emergency_call() {
         (r#"PUT /v1/routes/+33 {"trunks": ["a"], "emergency": true}"#, 403),
         (r#"PUT /v1/routes/110 {"trunks": ["a"], "emergency": true}"#, 403),
         (r#"PATCH /v1/routes/any {"emergency": true}"#, 403),
+        (r#"PUT /v1/routes/112 {"user": "alice@example.com"}"#, 403),
+        (r#"PUT /v1/routes/x {"prefix": "110", "priority": 0, "trunks": ["a"]}"#, 403),
+        (r#"PUT /v1/routes/+331 {"user": "alice@example.com"}"#, 200),
         (r#"PATCH /v1/routes/110 {"trunks": ["carrier-a"]}"#, 200),
         (r#"PUT /v1/limits {"emergency": [], "concurrent": [{"name": "a", "calls": 9}]}"#, 200),
     ] {

@@ -73,7 +73,7 @@ async fn idle_connections_are_limited_per_token_and_closed_on_revocation() {
     assert_eq!(status(address, "", "GET /livez").await, 200);
     let mut kept = Connection::open(address, &other, "GET /v1/whoami", "").await;
     assert_eq!(kept.status().await, 200);
-    assert_eq!(status(address, TOKEN, "DELETE /v1/tokens/grafana").await, 204);
+    assert_eq!(status(address, TOKEN, "DELETE /v1/tokens/grafana?yes=true").await, 204);
     assert!(join_all(held.iter_mut().map(Connection::is_closed_soon)).await.iter().all(|it| *it));
     kept.send(&other, "GET /v1/whoami", "").await;
     assert_eq!(kept.status().await, 200, "the connections of other tokens stay open");
@@ -110,7 +110,7 @@ async fn bodies_that_never_arrive_block_no_other_tenant_and_no_admin() {
     for secret in [&*other, "hlt_grafana", TOKEN] {
         assert_eq!(status(address, secret, "GET /v1/trunks").await, 200);
     }
-    assert_eq!(status(address, TOKEN, "DELETE /v1/tokens/t0").await, 204);
+    assert_eq!(status(address, TOKEN, "DELETE /v1/tokens/t0?yes=true").await, 204);
 }
 
 #[tokio::test]
@@ -199,8 +199,10 @@ async fn a_tenant_cannot_fill_the_table_of_users() {
         (&secret, "PUT /v1/users/b", 200),
         (TOKEN, "PUT /v1/users/c", 200),
     ] {
-        let line =
-            format!(r#"{request}@example.com {{"password": "correct horse!", "replace": true}}"#);
+        let query = if request.starts_with("DELETE") { "?yes=true" } else { "" };
+        let line = format!(
+            r#"{request}@example.com{query} {{"password": "correct horse!", "replace": true}}"#
+        );
         assert_eq!(status_as(&cluster, secret, &line).await, expected, "{request}");
     }
 }

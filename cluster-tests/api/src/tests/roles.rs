@@ -176,7 +176,7 @@ async fn token_names_are_per_tenant() {
         (TOKEN, "?tenant=acme", 404, [false, false, true]),
         (TOKEN, "?tenant=default", 204, [false, false, false]),
     ] {
-        let line = format!("DELETE /v1/tokens/grafana{query}");
+        let line = plan::with_query(&format!("DELETE /v1/tokens/grafana{query}"), "yes=true");
         assert_eq!(status(&cluster, secret, &line).await, expected, "{line}");
         for (secret, is_valid) in secrets.iter().zip(valid) {
             assert_eq!(status(&cluster, secret, "GET /v1/whoami").await == 200, is_valid, "{line}");

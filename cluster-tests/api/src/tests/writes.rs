@@ -55,7 +55,7 @@ async fn without_a_quorum_changes_fail_and_stale_reads_work() {
     cluster.lose_quorum();
     // A route test reads only local state, but like every POST it catches up first.
     let route_test = r#"POST /v1/route-tests {"to": "+4969123", "trunk": "carrier-a"}"#;
-    let lines = ["POST /v1/nodes/2/drain", "DELETE /v1/members/2", &hang_up, route_test];
+    let lines = ["POST /v1/nodes/2/drain", "DELETE /v1/members/2?yes=true", &hang_up, route_test];
     for rejected in join_all(lines.map(|line| run(&cluster, line))).await {
         assert_eq!(rejected.status, 503, "{}", rejected.body);
         assert_eq!(rejected.headers["retry-after"], "1");
@@ -83,7 +83,7 @@ async fn a_user_is_created_replaced_and_removed_without_exposing_its_password() 
     assert_eq!(again.problem().status, 409);
     let replace = body.replace('}', r#", "replace": true}"#);
     assert_eq!(put(&cluster, path, &replace).await.status, StatusCode::OK);
-    assert_eq!(run(&cluster, &format!("DELETE {path}")).await.status, StatusCode::NO_CONTENT);
+    assert_eq!(run(&cluster, &format!("DELETE {path}?yes=true")).await.status, 204);
     assert_eq!(run(&cluster, &format!("DELETE {path}")).await.problem().status, 404);
 }
 

@@ -180,7 +180,8 @@ impl Admin {
 
     /// Removes a member.
     pub async fn remove_member(&self, id: u64) -> Result<MembershipChangeView, ClientError> {
-        self.change_members(api::remove_member(id, &Default::default())).await
+        let query = api::SuccessorQuery { yes: true, ..Default::default() };
+        self.change_members(api::remove_member(id, &query)).await
     }
 
     /// Returns the cluster's health as seen by this node.

@@ -46,7 +46,7 @@ async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_vi
         let offered = "document.querySelectorAll('[data-action], [href*=edit], [href$=calls], [href$=audit]').length";
         assert_eq!(tab.eval(offered).await, 0, "{page}");
     }
-    stage.cluster.admin(2).request("DELETE", "/v1/tokens/vic").await.unwrap();
+    stage.cluster.admin(2).request("DELETE", "/v1/tokens/vic?yes=true").await.unwrap();
     tab.wait_for("#sign-in-error", "revoked").await;
 
     let nodes = [1, 2, 3].map(|id| format!("{}/", stage.cluster.admin(id).url()));

@@ -5,13 +5,15 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use holdline_api as api;
-use holdline_api::kind::{BadRequest, MembershipChangeRejected, NotFound};
+use holdline_api::kind::{BadRequest, ConfirmationRequired, MembershipChangeRejected, NotFound};
 use holdline_api::{
     ExpectQuery, ExpectedRole, MemberChangeView, MemberView, MembersView, MembershipChangeView,
     PopsView, Problem, ReplaceQuery, SuccessorQuery, ToleranceView, TransferQuery, time,
 };
 use holdline_control::health::{cdr_copies, evaluate, placement, quorum_of};
-use holdline_control::{ChangedMembership, ClusterStatus, MemberChange, MemberStatus, Tolerance};
+use holdline_control::{
+    ChangedMembership, ClusterApiError, ClusterStatus, MemberChange, MemberStatus, Tolerance,
+};
 use holdline_model::{MemberState, Name, NodeAddress, NodeId, NodeRole, RosterEntry, limits};
 
 use crate::params::{self, NodePath, PathParams, QueryParams};
@@ -99,7 +101,7 @@ pub(crate) async fn demote(
     params(NodePath, SuccessorQuery),
     responses(
         (status = 200, description = "The change is committed", body = MembershipChangeView),
-        BadRequest, NotFound, MembershipChangeRejected,
+        BadRequest, NotFound, MembershipChangeRejected, ConfirmationRequired,
     ),
 )]
 pub(crate) async fn remove(
@@ -114,6 +116,10 @@ pub(crate) async fn remove(
         .as_deref()
         .map(|successor| self::node("successor", successor))
         .transpose()?;
+    if !query.yes {
+        let effect = format!("permanently removes node {} from the cluster", node.0);
+        return Err(unconfirmed(&options.api.cluster().await?, &[node], effect, query.force));
+    }
     change_members(&options, &caller, MemberChange::Remove { node, successor, force: query.force })
         .await
 }
@@ -124,7 +130,7 @@ pub(crate) async fn remove(
     params(NodePath, ReplaceQuery),
     responses(
         (status = 200, description = "The change is committed", body = MembershipChangeView),
-        BadRequest, NotFound, MembershipChangeRejected,
+        BadRequest, NotFound, MembershipChangeRejected, ConfirmationRequired,
     ),
 )]
 pub(crate) async fn replace(
@@ -134,7 +140,31 @@ pub(crate) async fn replace(
     QueryParams(query): QueryParams<ReplaceQuery>,
 ) -> MembersChanged {
     let (old, new) = (path.node()?, node("with", &query.with)?);
+    if !query.yes {
+        let effect =
+            format!("permanently removes node {} and replaces it with node {}", old.0, new.0);
+        return Err(unconfirmed(&options.api.cluster().await?, &[old, new], effect, query.force));
+    }
     change_members(&options, &caller, MemberChange::Replace { old, new, force: query.force }).await
+}
+
+/// Returns the rejection of an unconfirmed removal, which is 404 if one of `nodes` is unknown.
+fn unconfirmed(
+    cluster: &ClusterStatus,
+    nodes: &[NodeId],
+    mut effect: String,
+    force: bool,
+) -> Problem {
+    for &node in nodes {
+        if !cluster.members.iter().any(|it| it.node == node) && !cluster.roster.is_present(node) {
+            let detail = format!("node {} is not a member", node.0);
+            return NotFound::problem(detail, "GET /v1/members lists the members");
+        }
+    }
+    if force {
+        effect.push_str("; any CDRs that only the removed node has will be lost");
+    }
+    ClusterApiError::unconfirmed(effect).into()
 }
 
 /// Transfer leadership to another node

@@ -7,11 +7,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderName, StatusCode, header};
 use holdline_api as api;
-use holdline_api::kind::{BadRequest, ChangeRejected, NotFound, Unavailable};
+use holdline_api::kind::{BadRequest, ChangeRejected, ConfirmationRequired, NotFound, Unavailable};
 use holdline_api::{
     IdentityView, JoinTokenQuery, JoinTokenView, PageView, Problem, RenewQuery, TokenBody,
     TokenQuery, TokenView, time,
 };
+use holdline_control::ClusterApiError;
 use holdline_model::access::{AccessCommand, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
 use holdline_transport::CertificateInfo;
@@ -160,7 +161,10 @@ pub(crate) async fn renew(
 #[utoipa::path(
     delete, path = api::revoke_token::PATH, operation_id = "revokeToken", tag = "access",
     params(TokenPath, TokenQuery),
-    responses((status = 204, description = "The token is revoked"), NotFound, ChangeRejected),
+    responses(
+        (status = 204, description = "The token is revoked"),
+        NotFound, ChangeRejected, ConfirmationRequired,
+    ),
 )]
 pub(crate) async fn revoke(
     State(options): State<AdminOptions>,
@@ -169,6 +173,12 @@ pub(crate) async fn revoke(
     QueryParams(query): QueryParams<TokenQuery>,
 ) -> Result<StatusCode, Problem> {
     let token = find(&options, &caller, &path.name, query.tenant.as_deref()).await?;
+    if !query.yes {
+        let owner = token.tenant.as_ref().map(|it| format!(" of tenant \"{it}\""));
+        let effect =
+            format!("permanently revokes token \"{}\"{}", token.name, owner.unwrap_or_default());
+        return Err(ClusterApiError::unconfirmed(effect).into());
+    }
     options.api.change_access(AccessCommand::RevokeToken(token.digest)).await?;
     caller.changed("token", &IdentityView::from(Caller::from(token)), &());
     Ok(StatusCode::NO_CONTENT)

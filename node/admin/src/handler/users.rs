@@ -5,8 +5,10 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use hex::FromHex;
 use holdline_api as api;
-use holdline_api::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, InUse, NotFound};
-use holdline_api::{MIN_PASSWORD, PageView, PagingQuery, Problem, UserBody, UserView};
+use holdline_api::kind::{
+    AlreadyExists, BadRequest, ChangeRejected, ConfirmationRequired, Forbidden, InUse, NotFound,
+};
+use holdline_api::{MIN_PASSWORD, PageView, PagingQuery, Problem, UserBody, UserView, YesQuery};
 use holdline_control::{ClusterApiError, Page};
 use holdline_model::{Aor, Ha1, Millis, Name, UserCount, UserRecord};
 use holdline_sip::digest::{ha1, qualified_logins};
@@ -117,21 +119,29 @@ pub(crate) async fn put(
 
 /// Remove a user and its bindings
 #[utoipa::path(
-    delete, path = api::remove_user::PATH, operation_id = "removeUser", tag = "users", params(UserPath),
+    delete, path = api::remove_user::PATH, operation_id = "removeUser", tag = "users",
+    params(UserPath, YesQuery),
     responses(
         (status = 204, description = "The user is removed", headers(
             ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
-        BadRequest, NotFound, InUse,
+        BadRequest, NotFound, InUse, ConfirmationRequired,
     ),
 )]
 pub(crate) async fn remove(
     State(options): State<AdminOptions>,
     caller: Caller,
     PathParams(path): PathParams<UserPath>,
+    QueryParams(query): QueryParams<YesQuery>,
 ) -> Result<LoggedChange<()>, Problem> {
     let user = find(&options, &caller, path.aor()?).await?;
     check_unused(&options, &user.aor).await?;
+    if !query.yes {
+        let record = options.api.registration(user.aor.clone()).await?;
+        let count = record.map_or(0, |it| it.live(options.api.clock().now).count());
+        let effect = format!("removes user \"{}\" and its {count} registrations", user.aor);
+        return Err(ClusterApiError::unconfirmed(effect).into());
+    }
     let index = options.api.remove_user(user.aor.clone()).await?;
     caller.changed("user", &UserView::from(&user), &());
     tracing::info!(event = "user.removed", index, "user removed by an administrator");

@@ -63,6 +63,10 @@ pub struct SuccessorQuery {
     #[param(default = false)]
     #[serde(default)]
     pub force: bool,
+    /// Confirm the removal, which cannot be undone
+    #[param(default = false)]
+    #[serde(default)]
+    pub yes: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
@@ -76,6 +80,10 @@ pub struct ReplaceQuery {
     #[param(default = false)]
     #[serde(default)]
     pub force: bool,
+    /// Confirm the removal, which cannot be undone
+    #[param(default = false)]
+    #[serde(default)]
+    pub yes: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]

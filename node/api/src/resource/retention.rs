@@ -77,7 +77,7 @@ pub struct PurgeQuery {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct YesQuery {
-    /// Confirm that CDRs may be purged as a result
+    /// Confirm the request's destructive effect
     #[param(default = false)]
     #[serde(default)]
     pub yes: bool,

@@ -104,6 +104,10 @@ pub struct TokenBody {
 pub struct TokenQuery {
     /// The token's tenant; needed only if a token for all tenants, or of another tenant, has the same name
     pub tenant: Option<String>,
+    /// Confirm the revocation, which cannot be undone
+    #[param(default = false)]
+    #[serde(default)]
+    pub yes: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]

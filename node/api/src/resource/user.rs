@@ -4,6 +4,7 @@ use holdline_model::{Binding, ClockReading, LocationRecord, UserRecord, UtcOffse
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::YesQuery;
 use crate::endpoint::declare;
 use crate::enums;
 use crate::page::{PageView, PagingQuery};
@@ -19,7 +20,8 @@ declare! {
     list_users() ?PagingQuery -> PageView<UserView>: GET "/v1/users", OPERATOR, OwnTenant, Read;
     show_user(id: &str) -> UserView: GET "/v1/users/{id}", OPERATOR, OwnTenant, Read;
     put_user(id: &str) +UserBody -> UserView: PUT "/v1/users/{id}", OPERATOR, OwnTenant, Change;
-    remove_user(id: &str) -> (): DELETE "/v1/users/{id}", OPERATOR, OwnTenant, Change;
+    remove_user(id: &str) ?YesQuery -> ():
+        DELETE "/v1/users/{id}", OPERATOR, OwnTenant, Change;
 }
 
 /// A user of a local domain.

@@ -100,7 +100,7 @@ pub(crate) fn run(
     command: &MemberCommand,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let (request, outcome) = match *command {
+    let (response, outcome) = match *command {
         MemberCommand::List => return list(target, output),
         MemberCommand::JoinToken { ttl } => return join_token(target, ttl, output),
         MemberCommand::Prune { ref keep, wait } => {
@@ -109,30 +109,31 @@ pub(crate) fn run(
         MemberCommand::Add { ref rpc, ref pop, witness } => {
             let role = if witness { ExpectedRole::Witness } else { ExpectedRole::Full };
             let query = ExpectQuery { rpc: rpc.to_string(), pop: Some(pop.clone()), role };
-            (api::add_member(&query), None)
+            (target.client()?.send(api::add_member(&query))?, None)
         }
-        MemberCommand::Promote { id } => {
-            (api::promote_member(id), Some(format!("node {id} promoted to voter")))
-        }
+        MemberCommand::Promote { id } => (
+            target.client()?.send(api::promote_member(id))?,
+            Some(format!("node {id} promoted to voter")),
+        ),
         MemberCommand::Demote { id } => {
             let outcome = format!("node {id} demoted to learner; it owns no slots");
-            (api::demote_member(id), Some(outcome))
+            (target.client()?.send(api::demote_member(id))?, Some(outcome))
         }
         MemberCommand::Remove { id, successor, force } => {
-            let question = format!("Permanently remove node {id} from the cluster?");
-            target.confirm(&(question + warning(force)), output)?;
-            let query = SuccessorQuery { successor: successor.map(|id| id.to_string()), force };
-            (api::remove_member(id, &query), Some(format!("node {id} removed")))
+            let response = target.send_confirmed(&target.client()?, output, |yes, _| {
+                let successor = successor.map(|id| id.to_string());
+                api::remove_member(id, &SuccessorQuery { successor, force, yes })
+            })?;
+            (response, Some(format!("node {id} removed")))
         }
         MemberCommand::Replace { old, new, force } => {
-            let question =
-                format!("Replace node {old} with node {new}, and permanently remove node {old}?");
-            target.confirm(&(question + warning(force)), output)?;
-            let request = api::replace_member(old, &ReplaceQuery { with: new.to_string(), force });
-            (request, Some(format!("node {old} removed and replaced by node {new}")))
+            let response = target.send_confirmed(&target.client()?, output, |yes, _| {
+                api::replace_member(old, &ReplaceQuery { with: new.to_string(), force, yes })
+            })?;
+            (response, Some(format!("node {old} removed and replaced by node {new}")))
         }
     };
-    let Some(done) = target.fetch(request, output)? else { return Ok(()) };
+    let Some(done) = target.view(&response, output)? else { return Ok(()) };
     let start = "start the new node with: holdline node --config FILE --join ADDRESS";
     output.line(&outcome.unwrap_or_else(|| format!("reserved node ID {}; {start}", done.node)))?;
     output.line(&format!("before: {}", votes(&done.before)))?;
@@ -146,10 +147,6 @@ fn join_token(target: &ClusterTarget, ttl: u64, output: &mut Console) -> Result<
     output.note(&format!("Run this on the new host. Token {name} works once, until {until} UTC."));
     Ok(output
         .line(&format!("holdline init --join {} --join-token {}", view.address, view.token))?)
-}
-
-const fn warning(force: bool) -> &'static str {
-    if force { " Any CDRs that only it has will be lost." } else { "" }
 }
 
 pub(crate) fn leader(

@@ -44,7 +44,7 @@ pub(super) fn run(
         pause(LINGER);
     }
     for member in surplus {
-        let query = SuccessorQuery { successor: None, force: false };
+        let query = SuccessorQuery { successor: None, force: false, yes: true };
         if target.fetch(api::remove_member(member.id, &query), output)?.is_some() {
             output.line(&format!("node {} removed", member.id))?;
         }

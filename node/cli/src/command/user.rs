@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{MIN_PASSWORD, UserBody, UserView};
+use holdline_api::{MIN_PASSWORD, UserBody, UserView, YesQuery};
 use holdline_model::Aor;
 use holdline_sip::digest::{ha1, qualified_logins};
 
@@ -99,9 +99,12 @@ pub(crate) fn run(
         UserCommand::List(page) => list(target, page, output)?,
         UserCommand::Show { aor } => show(target, aor, output)?,
         UserCommand::Remove { aor } => {
-            target.confirm(&format!("Remove user {aor} and its registrations?"), output)?;
             let done = format!("user {aor} and its registrations removed");
-            target.perform(api::remove_user(aor), &done, output)?;
+            target.perform_confirmed(
+                |yes| api::remove_user(aor, &YesQuery { yes }),
+                &done,
+                output,
+            )?;
         }
         UserCommand::Suspend { aor, options } => {
             tenant::suspend(target, options, |body| api::suspend_user(aor, body), output)?;

@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdline_api as api;
-use holdline_api::{MIN_PASSWORD, Problem, RenewQuery, TokenBody, UserBody, time};
+use holdline_api::{MIN_PASSWORD, Problem, RenewQuery, TokenBody, UserBody, YesQuery, time};
 use holdline_model::access::AccessRole;
 use serde_json::json;
 
@@ -42,7 +42,7 @@ pub(super) async fn submit_user(user: &ConsoleUser, draft: &Draft) -> Result<Out
         outcome.effects.push(format!("removes user {aor} and its registrations"));
         outcome.command = format!("user remove {}", quoted(aor));
         if !draft.is_plan {
-            user.client.send(api::remove_user(aor)).await?;
+            user.client.send(api::remove_user(aor, &YesQuery { yes: true })).await?;
         }
         return Ok(outcome);
     }

@@ -74,9 +74,8 @@ pub(super) fn run(
             return paged::print(&page, (&header, &[]), |it| vec![row(it)], output);
         }
         TokenCommand::Revoke { name, tenant } => {
-            target.confirm(&format!("Permanently revoke token {name}?"), output)?;
-            return target.perform(
-                api::revoke_token(name, &TokenQuery { tenant: tenant.clone() }),
+            return target.perform_confirmed(
+                |yes| api::revoke_token(name, &TokenQuery { tenant: tenant.clone(), yes }),
                 &format!("token {name} revoked"),
                 output,
             );

@@ -1,0 +1,28 @@
+//! The confirmation that the removal of a user, a token or a member needs.
+
+use super::plan::with_query;
+use super::*;
+
+#[tokio::test]
+async fn removing_a_user_token_or_member_needs_confirmation() {
+    for (line, effect, unknown) in [
+        (
+            "DELETE /v1/users/alice@example.com",
+            "removes user \"alice@example.com\"",
+            "DELETE /v1/users/nobody@example.com",
+        ),
+        ("DELETE /v1/tokens/grafana", "revokes token \"grafana\"", "DELETE /v1/tokens/nobody"),
+        ("DELETE /v1/members/3", "removes node 3", "DELETE /v1/members/9"),
+        ("POST /v1/members/2/replace?with=3", "with node 3", "POST /v1/members/2/replace?with=9"),
+    ] {
+        let cluster = TestCluster::of(if line.contains("/members/") { 3 } else { 1 });
+        assert_eq!(run(&cluster, unknown).await.status, 404, "{unknown}");
+        let rejected = run(&cluster, line).await;
+        assert_eq!(rejected.status, 409, "{line}: {}", rejected.body);
+        let problem = rejected.problem();
+        assert!(problem.needs_confirmation() && problem.detail.contains(effect), "{problem:?}");
+        // This would get 404 if the rejected request had removed anything.
+        let confirmed = run(&cluster, &with_query(line, "yes=true")).await;
+        assert!(confirmed.status.is_success(), "{line}: {}", confirmed.body);
+    }
+}
