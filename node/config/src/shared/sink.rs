@@ -134,10 +134,13 @@ pub(super) fn read(table: &Table<'_>) -> Option<SinkConfig> {
     let filter = read_filter(table);
     table.unique("name", name.as_ref());
     let (destination, location) = destination?;
-    // An object's name consists only of the prefix, the date and a range of CDR IDs.
-    if matches!(destination, Destination::S3(_)) && !table.is_first("prefix", &location) {
+    // An object's name consists only of the prefix, the date and a range of CDR IDs. The URL is not
+    // compared, because one server has many.
+    if let Destination::S3(S3Sink { bucket, prefix, .. }) = &destination
+        && !table.is_first("prefix", format!("{bucket}/{prefix}"))
+    {
         let problem =
-            format!("another sink writes to {location}, so they would overwrite each other's CDRs");
+            "another sink has this bucket and prefix, and would overwrite this sink's CDRs";
         table.error("bucket", invalid(problem, "give each sink its own prefix"));
     }
     let (default_size, default_interval_s) = match destination {
@@ -259,6 +262,9 @@ fn read_s3(table: &Table<'_>) -> Option<S3Sink> {
         format: ty::choice([("jsonl", false), ("csv", true)]), or(false);
     }
     let parts = prefix.iter().flat_map(|it| it.split('/')).filter(|it| !it.is_empty());
+    if parts.clone().any(|part| matches!(part, "." | "..")) {
+        table.error("prefix", invalid("the prefix contains \".\" or \"..\"", "remove that part"));
+    }
     Some(S3Sink {
         endpoint: String::new(),
         region,
@@ -410,6 +416,7 @@ mod tests {
             ("type = 'https'\nurl = 'https://h'\nsecret = 'hunter2'".to_owned(), "24 bytes"),
             ("type = 'kafka'\nbrokers = ['k']\ntopic = 't'".to_owned(), "a host and port"),
             (format!("{S3}secret = 's'\n[[sink]]\nname = 'b'\n{S3}secret = 's'"), "its own prefix"),
+            (format!("{S3}secret = 's'\nprefix = 'a/../b'"), "remove that part"),
             ("type = 'mysql'".to_owned(), "one of postgres"),
         ] {
             let error = sink(&keys).unwrap_err();
