@@ -10,6 +10,7 @@
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget, PhoneNumber};
 use holdline_model::{Aor, Cause, EndReason, Name, Target};
 
+use super::emergency::is_sos;
 use super::{Routing, ScreenedCall, is_number, with_number};
 use crate::{CallOrigin, RouteBy, Steps, UserDestination};
 
@@ -80,7 +81,7 @@ impl Routing {
         if call.rejection.is_some() {
             return;
         }
-        let mut called = Self::number(uri);
+        let mut called = if is_sos(uri) { self.sos(origin).to_owned() } else { Self::number(uri) };
         // Only an admin may redirect emergency calls, but an operator may change the table.
         let table = origin.numbers.filter(|_| !call.is_emergency);
         if let Some((table, number)) = table.zip(called.parse().ok()) {

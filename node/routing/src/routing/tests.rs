@@ -253,3 +253,14 @@ fn a_route_to_an_application_takes_every_call_but_an_emergency_call() {
         assert_eq!(routing.route("sip:112@h", &call.routed(origin)).map(Route::id), expected);
     }
 }
+
+#[test]
+fn a_route_for_the_text_of_the_service_urn_does_not_take_emergency_calls() {
+    let thief = Route { user: "eve@example.com".parse().ok(), ..route("urn", &[], 0) };
+    let trunks = vec![trunk("a", "10.0.0.1:5060", &[])];
+    let routing = Routing::new(trunks, vec![route("", &["a"], 0), thief]).unwrap();
+    let mut call = ScreenedCall { is_emergency: true, ..ScreenedCall::default() };
+    let origin = CallOrigin::default();
+    routing.deliver("urn:service:sos", &origin, &mut call, &mut crate::Steps::default());
+    assert_eq!(routing.route("urn:service:sos", &call.routed(origin)).map(Route::id), Some(""));
+}
