@@ -88,6 +88,9 @@ pub enum ClusterApiError {
         /// Its author.
         author: String,
     },
+    /// The active version is the rollback of the one that awaited confirmation.
+    #[error("nothing to confirm: version {0} was not confirmed, and has been rolled back")]
+    RolledBack(u64),
     /// The change affects a section that the caller may not change.
     #[error("the role {} may not change the section `{section}` of the configuration", .role.as_str())]
     SectionForbidden {

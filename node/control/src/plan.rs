@@ -276,17 +276,20 @@ impl ConfigChange {
 /// version makes them permanent.
 ///
 /// # Errors
-/// Another version is active, or the role lacks a right.
+/// Another version is active, the change has been rolled back, or the role lacks a right.
 pub(crate) fn check_confirmation(
     history: &ConfigHistory,
     version: u64,
     role: AccessRole,
 ) -> Result<(), ClusterApiError> {
     check_version(history, version)?;
-    match history.unconfirmed() {
-        Some(_) if role != AccessRole::Admin => {
+    // A version keeps its deadline unless it is confirmed, and only a revert can follow it then.
+    let reverted = history.versions.iter().find(|it| it.version + 1 == version && it.version > 1);
+    match (history.unconfirmed(), reverted.filter(|it| it.confirm_by.is_some())) {
+        (Some(_), _) if role != AccessRole::Admin => {
             check_rights(role, &history.changed_sections(version - 1, version)?)
         }
+        (None, Some(reverted)) => Err(ClusterApiError::RolledBack(reverted.version)),
         _ => Ok(()),
     }
 }

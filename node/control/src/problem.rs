@@ -98,6 +98,7 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Config(_)
             | ClusterApiError::ConfirmationRequired { .. }
             | ClusterApiError::AwaitingConfirmation { .. }
+            | ClusterApiError::RolledBack(_)
             | ClusterApiError::SectionForbidden { .. }
             | ClusterApiError::ConfigChanged { .. }
             | ClusterApiError::Rejected(Rejection::ConfigVersion { .. }) => {

@@ -253,6 +253,8 @@ async fn a_timed_rollback_reverts_only_its_own_change() {
     assert_ne!(text(&cluster), before);
     advance(&cluster, 60_000);
     assert_eq!(text(&cluster), before);
+    let late = run(&cluster, "POST /v1/config/confirm?version=3").await;
+    assert!(late.status == 409 && late.body.contains("has been rolled back"), "{}", late.body);
     let again = run(&cluster, r#"PUT /v1/config {"rollback_to": 2}"#).await.problem();
     assert_eq!(again.detail, "makes version 2 permanent, which was never confirmed");
     // Reverting early needs no confirmation, although it removes the route.

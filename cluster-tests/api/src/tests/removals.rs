@@ -9,9 +9,9 @@ async fn removing_a_user_token_or_member_needs_confirmation() {
         (
             "DELETE /v1/users/alice@example.com",
             "removes user \"alice@example.com\"",
-            "DELETE /v1/users/nobody@example.com",
+            "DELETE /v1/users/unknown@example.com",
         ),
-        ("DELETE /v1/tokens/grafana", "revokes token \"grafana\"", "DELETE /v1/tokens/nobody"),
+        ("DELETE /v1/tokens/grafana", "revokes token \"grafana\"", "DELETE /v1/tokens/unknown"),
         ("DELETE /v1/members/3", "removes node 3", "DELETE /v1/members/9"),
         ("POST /v1/members/2/replace?with=3", "with node 3", "POST /v1/members/2/replace?with=9"),
     ] {

@@ -241,13 +241,15 @@ fn show(target: &ClusterTarget, number: Option<u64>, output: &mut Console) -> Re
 
 fn history(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     let Some(page) = target.fetch(api::list_config_versions(), output)? else { return Ok(()) };
-    for version in page.items {
+    for (newer, version) in page.items.into_iter().enumerate() {
         let ConfigView { version, at, author, comment, confirm_by, changes, .. } = version;
         let by = if author.is_empty() { String::new() } else { format!(" by {author}") };
         let why = if comment.is_empty() { String::new() } else { format!(": {comment}") };
         let at = human::dash(at.as_deref().map(human::time));
         output.line(&format!("version {version}, {at}{by}{why}"))?;
-        if let Some(until) = confirm_by {
+        if confirm_by.is_some() && newer > 0 {
+            output.line("  never confirmed, and rolled back")?;
+        } else if let Some(until) = confirm_by {
             output
                 .line(&format!("  rolls back at {} UTC unless confirmed", human::time(&until)))?;
         }
