@@ -149,6 +149,9 @@ pub(crate) enum BackupCommandError {
     /// The data directory cannot be created.
     #[error("{0}")]
     DataDir(#[from] holdline_storage::DataDirError),
+    /// The restore was rejected before it touched the data directory.
+    #[error("{0}; nothing was changed")]
+    Unsuitable(String),
     /// The state cannot be installed in the data directory.
     #[error("{0}; the data directory is incomplete, so run the restore again")]
     Restore(String),

@@ -35,7 +35,7 @@ impl SavedSecrets {
         };
         let key =
             read_secret(file).and_then(|text| ClusterKey::read(&text).map_err(|it| it.to_string()));
-        Ok(Self::OldKey(SecretCipher::new(&key.map_err(BackupCommandError::Restore)?)))
+        Ok(Self::OldKey(SecretCipher::new(&key.map_err(BackupCommandError::Unsuitable)?)))
     }
 
     fn reencrypt(
@@ -90,11 +90,11 @@ pub(super) fn run(
     let header = reader.header().clone();
     if header.group != GROUP {
         let cause = format!("the backup belongs to Raft group {}", header.group);
-        return Err(BackupCommandError::Restore(cause).into());
+        return Err(BackupCommandError::Unsuitable(cause).into());
     }
     if config.cluster.members.is_empty() {
         let cause = "the node file has no cluster.members: list the members of the new cluster";
-        return Err(BackupCommandError::Restore(cause.to_owned()).into());
+        return Err(BackupCommandError::Unsuitable(cause.to_owned()).into());
     }
     let format = Format(u8::try_from(header.format).unwrap_or(u8::MAX));
     let data_dir = NewDataDir::begin(&config.node.data_dir, &config.identity(), format);
