@@ -16,6 +16,8 @@ async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
     eventually("the horizon", || (horizon.get() > seen).then_some(())).await;
     cluster.handle(old).transfer_leader(leader).await.unwrap();
     assert_eq!(cluster.leader().await, leader);
+    // A new leader leaves proposals undecided until a quorum has acknowledged it.
+    cluster.handle(leader).propose(&calls::admit(3)).await.unwrap();
     let peers = &cluster.handle(old).shared.peers;
     let commands = vec![(1, holdline_codec::encode_command(&calls::admit(2)).unwrap().into())];
     let late = peers.envelope(leader, Proposal { budget_ms: 10_000, seen, commands });
