@@ -416,7 +416,7 @@ mod tests {
             ("type = 'https'\nurl = 'https://h'\nsecret = 'hunter2'".to_owned(), "24 bytes"),
             ("type = 'kafka'\nbrokers = ['k']\ntopic = 't'".to_owned(), "a host and port"),
             (format!("{S3}secret = 's'\n[[sink]]\nname = 'b'\n{S3}secret = 's'"), "its own prefix"),
-            (format!("{S3}secret = 's'\nprefix = 'a/../b'"), "remove that part"),
+            (format!("{S3}secret = 's'\nprefix = 'a/./b'"), "remove that part"),
             ("type = 'mysql'".to_owned(), "one of postgres"),
         ] {
             let error = sink(&keys).unwrap_err();
