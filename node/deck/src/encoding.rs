@@ -9,7 +9,7 @@ use holdline_model::deck::RatesId;
 use sha2::{Digest as _, Sha256};
 
 use crate::table::RateRow;
-use crate::{Currency, DialPrefix, Price, RateStatus, RateTable, Tariff};
+use crate::{Currency, DialPrefix, Price, RateStatus, RateTable, Tariff, yield_every};
 
 /// The bytes are not a valid encoding of a rate table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,7 +19,12 @@ pub struct CorruptRates;
 /// Returns the content ID of an encoded table: the first 16 bytes of its SHA-256 hash.
 #[must_use]
 pub fn rates_id(bytes: &[u8]) -> RatesId {
-    RatesId(Sha256::digest(bytes).first_chunk().copied().unwrap_or_default())
+    let mut hash = Sha256::new();
+    for (step, kib) in bytes.chunks(1 << 10).enumerate() {
+        hash.update(kib);
+        yield_every(128, step);
+    }
+    RatesId(hash.finalize().first_chunk().copied().unwrap_or_default())
 }
 
 impl RateTable {
@@ -41,7 +46,8 @@ impl RateTable {
             put(&mut out, [from.0, until.0.wrapping_add(1), status as u64]);
         }
         put(&mut out, [self.rows.len() as u64]);
-        for row in &self.rows {
+        for (step, row) in self.rows.iter().enumerate() {
+            yield_every(ROWS_PER_YIELD, step);
             put(&mut out, [row.prefix.0.swap_bytes(), row.tariff.into(), row.destination.into()]);
         }
         out
@@ -107,7 +113,8 @@ impl<'a> RatesDecoder<'a> {
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = self.number().filter(|count: &usize| *count <= self.0.len())?;
         let mut list = Vec::with_capacity(count);
-        for _ in 0..count {
+        for step in 0..count {
+            yield_every(ROWS_PER_YIELD, step);
             list.push(item(self)?);
         }
         Some(list)
@@ -132,3 +139,5 @@ impl<'a> RatesDecoder<'a> {
 }
 
 const VERSION: u64 = 1;
+
+const ROWS_PER_YIELD: usize = 8_192;

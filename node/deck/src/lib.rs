@@ -33,3 +33,12 @@ pub use prefix::DialPrefix;
 
 pub use table::{DeckRate, MAX_RATES, RateChanges, RateTable};
 pub use tariff::{RateStatus, Tariff};
+
+/// Yields the CPU at every `period`th step of a long loop, which should be about a millisecond of
+/// work. Linux lets even a low-priority thread finish its time slice, and a commit can wait for
+/// that at each thread that it passes through.
+fn yield_every(period: usize, step: usize) {
+    if step % period == period - 1 {
+        std::thread::yield_now();
+    }
+}

@@ -177,6 +177,9 @@ async fn change_request(options: &AdminOptions, parts: &Parts) -> Result<ChangeR
 /// The lowest average rate at which a file must arrive.
 const MIN_BYTES_PER_S: usize = 64 << 10;
 
+/// The highest rate at which a file is read. Calls share the threads that copy it.
+const MAX_BYTES_PER_S: f64 = (32 << 20) as f64;
+
 /// Reads the body into a single buffer, so that the file is never in memory twice.
 pub(super) async fn receive(
     body: Body,
@@ -187,6 +190,8 @@ pub(super) async fn receive(
     let (mut file, mut data) = (Vec::with_capacity(announced.min(limit)), body.into_data_stream());
     let began = tokio::time::Instant::now();
     loop {
+        let due = began + Duration::from_secs_f64(file.len() as f64 / MAX_BYTES_PER_S);
+        tokio::time::sleep_until(due).await;
         // Other imports wait for this one, so a client must not be able to trickle its file.
         let earned = Duration::from_secs((file.len() / MIN_BYTES_PER_S) as u64);
         let timeout = (idle_timeout + earned).saturating_sub(began.elapsed()).min(idle_timeout);

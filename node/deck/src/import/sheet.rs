@@ -66,6 +66,7 @@ impl<'a> SheetReader<'a> {
                 last = byte;
             }
             self.offset = start;
+            crate::yield_every(256, self.row.line as usize);
             // Reading valid UTF-8 from memory with flexible row widths cannot fail.
             self.reader.read_record(&mut self.row.record).ok().filter(|is_read| *is_read)?;
             self.row.is_unterminated = self.reader.position().byte() == self.text.len() as u64
