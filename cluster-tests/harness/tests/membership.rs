@@ -187,6 +187,19 @@ async fn new_node_replaces_the_leader() {
         let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
+    // A node that announces the replaced node's address is its only listed owner.
+    let cluster = &mut stage.cluster;
+    cluster.prepare_join(5, &by(cluster, other)).unwrap();
+    let (file, address) = (cluster.node(5).unwrap().config.clone(), cluster.sip(old));
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(file, text.replace(&cluster.sip(5).to_string(), &address.to_string())).unwrap();
+    cluster.restart(5).unwrap();
+    until("the address is listed once", async || {
+        let all = cluster.admin(other).fetch(api::list_listeners()).await.unwrap().items;
+        let rows = all.iter().filter(|it| it.address == address && it.transport == "udp");
+        rows.map(|it| it.preferred_owner).eq([5])
+    })
+    .await;
     stage.cluster.pass().unwrap();
 }
 

@@ -352,7 +352,11 @@ impl NodeApi {
         let table = self.table.load();
         let open = self.ports.streams().map(Streams::connections);
         let statuses = |(preferred_owner, listeners): (NodeId, &[Listener])| {
-            let status = listeners.iter().map(|listener| {
+            // A replaced node's record still lists the addresses that its replacement has taken.
+            let is_own = |it: &&Listener| {
+                table.preferred_owner_of(it.addr).is_none_or(|node| node == preferred_owner)
+            };
+            let status = listeners.iter().filter(is_own).map(|listener| {
                 let Listener { transport, addr, .. } = *listener;
                 let is_open_here = self.ports.is_open(transport, addr);
                 let count = Transport::ALL.iter().position(|each| *each == transport);
@@ -490,15 +494,24 @@ impl NodeApi {
     /// Commits a command and returns its log index. Waits up to a second for this node to apply it,
     /// so that a client reads its own writes.
     pub(crate) async fn committed(&self, command: &Command) -> Result<u64, ClusterApiError> {
-        let index =
-            self.raft.propose(command).await?.entry().ok_or(ClusterApiError::NoQuorum)??;
+        let index = self.commit(command).await?;
+        self.wait_for_apply(index).await;
+        Ok(index)
+    }
+
+    /// Commits a command and returns its log index. This node may not have applied it yet.
+    pub(super) async fn commit(&self, command: &Command) -> Result<u64, ClusterApiError> {
+        Ok(self.raft.propose(command).await?.entry().ok_or(ClusterApiError::NoQuorum)??)
+    }
+
+    /// Waits up to a second for this node to apply the entry at `index`.
+    pub(super) async fn wait_for_apply(&self, index: u64) {
         for _ in 0..APPLY_POLLS {
             if self.raft.applied_index().is_some_and(|applied| applied >= index) {
                 break;
             }
             tokio::time::sleep(APPLY_POLL_INTERVAL).await;
         }
-        Ok(index)
     }
 
     pub(crate) async fn read<T: Send + 'static, E: Into<ClusterApiError> + Send + 'static>(

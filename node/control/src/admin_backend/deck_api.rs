@@ -214,18 +214,8 @@ impl NodeApi {
         let stored = self.read(move |state| state.keyed::<StoredRates>(&id.0)).await?;
         for (index, part) in (0..chunks).zip(parts).skip(stored.map_or(0, |it| it.staged.into())) {
             let (chunk, at) = (RatesChunk(rates.bytes.slice_ref(part)), self.clock.now());
-            let began = self.clock.monotonic();
-            self.commit_rates(DeckCommand::Stage {
-                id,
-                deck: deck.clone(),
-                chunks,
-                index,
-                chunk,
-                at,
-            })
-            .await?;
-            let took = self.clock.monotonic().saturating_duration_since(began);
-            tokio::time::sleep((took * PAUSE_PER_COMMIT).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+            let stage = DeckCommand::Stage { id, deck: deck.clone(), chunks, index, chunk, at };
+            tokio::time::sleep(stage_chunk(self, &Command::Deck(Box::new(stage))).await?).await;
         }
         self.pin_rates([id], self.newest_version() + 1).await?;
         tokio::time::sleep(LOAD_PER_CHUNK * u32::from(chunks)).await;
@@ -253,13 +243,11 @@ impl NodeApi {
         version: u64,
     ) -> Result<(), ClusterApiError> {
         for id in ids {
-            self.commit_rates(DeckCommand::Pin { id, version, at: self.clock.now() }).await?;
+            let pin = DeckCommand::Pin { id, version, at: self.clock.now() };
+            let index = commit_idempotent(self, &Command::Deck(Box::new(pin))).await?;
+            self.wait_for_apply(index).await;
         }
         Ok(())
-    }
-
-    async fn commit_rates(&self, command: DeckCommand) -> Result<(), ClusterApiError> {
-        commit_idempotent(self, &Command::Deck(Box::new(command))).await
     }
 
     fn newest_version(&self) -> u64 {
@@ -267,21 +255,35 @@ impl NodeApi {
     }
 }
 
-/// Commits an idempotent command, and retries once if the outcome is unknown, so that staging
-/// survives a leader change.
+/// Commits an idempotent command and returns its log index. Retries once if the outcome is unknown,
+/// so that staging survives a leader change.
 pub(super) async fn commit_idempotent(
     api: &NodeApi,
     command: &Command,
-) -> Result<(), ClusterApiError> {
-    match api.committed(command).await {
-        Err(ClusterApiError::Undecided) => api.committed(command).await.map(drop),
-        outcome => outcome.map(drop),
+) -> Result<u64, ClusterApiError> {
+    match api.commit(command).await {
+        Err(ClusterApiError::Undecided) => api.commit(command).await,
+        outcome => outcome,
     }
 }
 
+/// Commits one chunk of a large change, and returns how long to pause before the next one.
+///
+/// It does not wait for this node to apply the chunk. A follower outside the quorum receives entries
+/// late on purpose, so that wait says nothing about the cluster's load.
+pub(super) async fn stage_chunk(
+    api: &NodeApi,
+    command: &Command,
+) -> Result<Duration, ClusterApiError> {
+    let began = api.clock.monotonic();
+    commit_idempotent(api, command).await?;
+    let took = api.clock.monotonic().saturating_duration_since(began);
+    Ok((took * PAUSE_PER_COMMIT).clamp(MIN_PAUSE, MAX_PAUSE))
+}
+
 /// The pause after each chunk, as a multiple of the time that its commit took.
-const PAUSE_PER_COMMIT: u32 = 4;
-const MIN_PAUSE: Duration = Duration::from_millis(20);
+const PAUSE_PER_COMMIT: u32 = 3;
+const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// The time allowed per chunk for other nodes to load pinned rates: one second per million rates,

@@ -16,7 +16,7 @@ use holdline_switch::active_config::ActiveConfig;
 use parking_lot::Mutex;
 
 use super::api::NodeApi;
-use super::deck_api::commit_idempotent;
+use super::deck_api::{commit_idempotent, stage_chunk};
 use crate::error::ClusterApiError;
 
 /// Reads and changes the number table through a node.
@@ -149,17 +149,17 @@ impl NumberUpdate<'_> {
         for (index, page) in (0..).zip(&all.pages).skip(self.staged.pages.len()) {
             tokio::time::sleep(pause).await;
             let (id, at) = (PageId { change: self.id, index }, self.api.clock.now());
-            let began = self.api.clock.monotonic();
-            self.commit(NumberCommand::Stage { id, page: NumberPage::clone(page), at }).await?;
-            let took = self.api.clock.monotonic().saturating_duration_since(began);
-            pause = (took * PAUSE_PER_COMMIT).clamp(MIN_PAUSE, MAX_PAUSE);
+            let stage = NumberCommand::Stage { id, page: NumberPage::clone(page), at };
+            pause = stage_chunk(self.api, &Command::Numbers(Box::new(stage))).await?;
         }
         self.staged = all;
         Ok(())
     }
 
     async fn commit(&self, command: NumberCommand) -> Result<(), ClusterApiError> {
-        commit_idempotent(self.api, &Command::Numbers(Box::new(command))).await
+        let index = commit_idempotent(self.api, &Command::Numbers(Box::new(command))).await?;
+        self.api.wait_for_apply(index).await;
+        Ok(())
     }
 }
 
@@ -231,10 +231,5 @@ impl NumberContext for Resources {
 
 /// The maximum number of attempts to commit a change that conflicts with concurrent ones.
 const MAX_ATTEMPTS: usize = 8;
-
-/// The pause after each page, as a multiple of the time that its commit took.
-const PAUSE_PER_COMMIT: u32 = 3;
-const MIN_PAUSE: Duration = Duration::from_millis(10);
-const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 const USERS_PER_READ: usize = 1_000;
