@@ -40,6 +40,12 @@ impl Problem {
         self.kind.ends_with(kind::ConfirmationRequired::SLUG)
     }
 
+    /// Returns whether the request failed because the configuration has changed meanwhile.
+    #[must_use]
+    pub fn is_version_conflict(&self) -> bool {
+        self.kind.ends_with(kind::ConfigChanged::SLUG)
+    }
+
     /// Returns whether the problem means that a CDR consumer has missed records.
     #[must_use]
     pub fn is_of_missed_records(&self) -> bool {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    DeckFileView, DeckQuery, DeckRateView, DeckView, PageView, RateQuery, RatedCall,
+    ClientError, DeckFileView, DeckQuery, DeckRateView, DeckView, PageView, RateQuery, RatedCall,
 };
 use holdline_deck::{
     Column, Currency, DateOrder, DeckImport, DeckLayout, DialPrefix, Headings, Jurisdiction,
@@ -240,7 +240,8 @@ fn upload(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let file = read(&deck.file, MAX_FILE_BYTES)?;
-    if file.len() > LARGE_BYTES {
+    let is_large = file.len() > LARGE_BYTES;
+    if is_large {
         output.note(&format!(
             "uploading {} MiB; the rates change only when the upload is complete",
             file.len() >> 20
@@ -256,7 +257,15 @@ fn upload(
     let request = request.query(&keys(&deck.layout.layout())).csv(file);
     let client = target.client()?.with_timeout(UPLOAD_TIMEOUT);
     let request = |yes, version| request.clone().query(&options.query(yes, version));
-    let response = target.send_confirmed(&client, output, request)?;
+    // A confirmation must name a version. Naming the active one in advance saves a second upload.
+    let is_confirmed = is_large && target.yes && options.if_version.is_none();
+    let active = is_confirmed.then(|| client.fetch(api::get_config())).transpose()?;
+    let sent = active.map(|active| client.send(request(true, Some(active.version))));
+    let is_outdated = |it: &Result<_, _>| matches!(it, Err(ClientError::Rejected(it)) if it.is_version_conflict());
+    let response = match sent.filter(|it| !is_outdated(it)) {
+        Some(response) => response?,
+        None => target.send_confirmed(&client, output, request)?,
+    };
     let Some(changed) = target.view(&response, output)? else { return Ok(()) };
     show_file(&changed.file, output)?;
     print_change(changed.config, options.dry_run, output)
@@ -389,9 +398,11 @@ pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, CliError> {
     let (mut bytes, limit) = (Vec::new(), max_bytes as u64 + 1);
     let read = match path == Path::new("-") {
         true => std::io::stdin().take(limit).read_to_end(&mut bytes),
-        false => {
-            std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
-        }
+        false => std::fs::File::open(path).and_then(|file| {
+            // Growing by doubling would copy the file, and touch several times its size in memory.
+            bytes.reserve_exact(usize::try_from(file.metadata()?.len().min(limit)).unwrap_or(0));
+            file.take(limit).read_to_end(&mut bytes)
+        }),
     };
     let error = match read {
         Ok(length) if length <= max_bytes => return Ok(bytes),

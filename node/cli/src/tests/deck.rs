@@ -105,3 +105,16 @@ fn changes_are_merged_and_each_version_can_be_looked_up() {
         ["deck", "lookup", "+49", "--deck-version", &"0".repeat(32), "--url", &cluster.url];
     has(&holdline(&unknown).error().1, &["is not stored"]);
 }
+
+#[test]
+fn a_large_file_that_is_confirmed_in_advance_is_uploaded_once() {
+    // The first deck of a trunk needs confirmation.
+    let audited_uploads = |padding: usize| {
+        let cluster = TestCluster::of(1);
+        let file = written(&format!("prefix,rate\n49,0.1\n{}", "\n".repeat(padding)));
+        shown(&cluster, &["deck", "apply", "a", "--yes", file.path().to_str().unwrap()]);
+        shown(&cluster, &["audit", "export"]).matches("/v1/decks/a").count()
+    };
+    let (small, large) = (audited_uploads(0), audited_uploads(5 << 20));
+    assert!(large > 0 && small == 2 * large, "{small} and {large} audit entries");
+}
