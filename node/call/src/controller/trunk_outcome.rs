@@ -94,7 +94,8 @@ impl TrunkReport {
         let Some(target) = cx.record.target(LegId::Outbound(attempt)) else { return };
         let tried_at = self.since.unwrap_or(cx.now);
         let (trunk, peer) = (target.trunk.clone(), target.flow.peer);
-        let customer = customer(cx, &trunk);
+        let is_failure = matches!(result, InviteOutcome::Failed { .. } | InviteOutcome::Slow);
+        let customer = is_failure.then(|| customer(cx, &trunk)).flatten();
         cx.out.event(Event::Trunk(CallOutcome { trunk, tried_at, peer, customer, result }));
     }
 }
