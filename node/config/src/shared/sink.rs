@@ -251,7 +251,7 @@ fn read_s3(table: &Table<'_>) -> Option<S3Sink> {
         /// For `s3`, the bucket, which must exist.
         bucket: ty::text("name", |text| parse_word(text, "._-"));
         /// For `s3`, the directory of the objects. Give each sink and each cluster its own.
-        prefix: ty::text("string", |text| parse_word(text, "._-=/")), defaults_to("the top of the bucket");
+        prefix: ty::text("string", parse_prefix), defaults_to("the top of the bucket");
         /// For `s3`, the region in the signature.
         region: ty::text("name", |text| parse_word(text, "._-")), or("us-east-1".to_owned());
         /// For `s3`, the access key ID. Its secret is `secret`.
@@ -262,9 +262,6 @@ fn read_s3(table: &Table<'_>) -> Option<S3Sink> {
         format: ty::choice([("jsonl", false), ("csv", true)]), or(false);
     }
     let parts = prefix.iter().flat_map(|it| it.split('/')).filter(|it| !it.is_empty());
-    if parts.clone().any(|part| matches!(part, "." | "..")) {
-        table.error("prefix", invalid("the prefix contains \".\" or \"..\"", "remove that part"));
-    }
     Some(S3Sink {
         endpoint: String::new(),
         region,
@@ -349,6 +346,13 @@ fn parse_word(text: &str, punctuation: &str) -> Result<String, InvalidValue> {
     is_valid.then(|| text.to_owned()).ok_or_else(|| is_not(text, "a valid name", fix))
 }
 
+fn parse_prefix(text: &str) -> Result<String, InvalidValue> {
+    if text.split('/').any(|part| matches!(part, "." | "..")) {
+        return Err(invalid("the prefix contains \".\" or \"..\"", "remove that part"));
+    }
+    parse_word(text, "._-=/")
+}
+
 fn parse_broker(text: &str) -> Result<String, InvalidValue> {
     let authority = text.parse::<http::uri::Authority>().ok();
     let is_valid = authority.is_some_and(|it| it.port_u16().is_some()) && !text.contains('@');
@@ -417,6 +421,7 @@ mod tests {
             ("type = 'kafka'\nbrokers = ['k']\ntopic = 't'".to_owned(), "a host and port"),
             (format!("{S3}secret = 's'\n[[sink]]\nname = 'b'\n{S3}secret = 's'"), "its own prefix"),
             (format!("{S3}secret = 's'\nprefix = 'a/./b'"), "remove that part"),
+            (format!("{S3}secret = 's'\nprefix = 'a/../b'"), "remove that part"),
             ("type = 'mysql'".to_owned(), "one of postgres"),
         ] {
             let error = sink(&keys).unwrap_err();
