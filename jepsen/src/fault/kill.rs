@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
-use crate::world::{Lan, Needs, Rule, World};
+use crate::world::{INTERFACE, Lan, Needs, Rule, World};
 
 /// Downtime that exceeds the SIP transaction timeout of 64 × T1.
 const LONG_DEAD_MS: u64 = 38_000;
@@ -57,7 +57,10 @@ struct Kill {
 impl Kill {
     fn delay_arp_probes(&self, world: &World, ms: u64) -> anyhow::Result<()> {
         if let Some(lan) = world.lan().filter(|_| self.holds_arp) {
-            lan.ip("client", &format!("ntable change name arp_cache dev eth0 delay_probe {ms}"))?;
+            lan.ip(
+                "client",
+                &format!("ntable change name arp_cache dev {INTERFACE} delay_probe {ms}"),
+            )?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 
 use super::kill::MOVE_LIMIT;
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
-use crate::world::{Lan, Needs, World};
+use crate::world::{INTERFACE, Lan, Needs, World};
 
 pub(super) const SPECS: [FaultSpec; 2] = [
     spec(
@@ -51,7 +51,8 @@ impl Fault for Unplugged {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let links = world.hosts()?.ip(&Lan::host_name(target.node), "link show eth0")?;
+        let links =
+            world.hosts()?.ip(&Lan::host_name(target.node), &format!("link show {INTERFACE}"))?;
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
         let is_down = links.contains("NO-CARRIER");
         let detail = format!("no carrier: {is_down}; {}", moved.detail);

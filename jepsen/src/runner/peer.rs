@@ -25,7 +25,7 @@ use super::{END_LIMIT, FRESH, Progress, WARM_UP, background};
 use crate::fact::{Effect, Heal, Inject, Run};
 use crate::history::{History, Recorder};
 use crate::workload::{Calls, Kind};
-use crate::world::{Agents, Lan, NODES, Network, has};
+use crate::world::{Agents, INTERFACE, Lan, NODES, Network, has};
 
 /// The delay between a kill and the move of the virtual IP.
 const MOVE_AFTER: Duration = Duration::from_millis(300);
@@ -142,7 +142,7 @@ impl Nodes {
     }
 
     fn address(&self, action: &str, id: u64) -> String {
-        format!("address {action} {}/32 dev eth0", self.site.node(id, SIP_PORT).ip())
+        format!("address {action} {}/32 dev {INTERFACE}", self.site.node(id, SIP_PORT).ip())
     }
 
     fn config(&self, id: u64) -> anyhow::Result<PathBuf> {

@@ -24,7 +24,7 @@ pub(super) const NETWORK: [u8; 3] = [10, 77, 0];
 /// The control network of the admin API.
 pub(super) const CONTROL: [u8; 3] = [10, 78, 0];
 /// The interface of each host in [`NETWORK`].
-pub(super) const INTERFACE: &str = "eth0";
+pub(crate) const INTERFACE: &str = "eth0";
 /// The round-trip time in milliseconds between each site and the sites before it.
 const ROUND_TRIPS_MS: [&[u64]; 5] = [&[], &[70], &[90, 150], &[80, 100, 130], &[110, 120, 70, 90]];
 /// The round-trip time between the user agents and any site.

@@ -10,6 +10,7 @@ mod tools;
 
 pub use command::{CommandError, has, run};
 pub use disk::Disk;
+pub(crate) use lan::INTERFACE;
 pub use lan::{Lan, Rule};
 pub use network::{FAKETIME, Needs, Network};
 pub use nodes::{Agents, Converge, DRAINED, NODES, SHORT_CALLS_MS, Stuck, World};
