@@ -154,6 +154,11 @@ fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, ot
         assert!(text.contains(what), "{what}: {text}");
         assert!(!dir.join("node-1").exists(), "{what}: no data directory may be created");
     }
+    let (file, config) = (file.display(), config.display());
+    let line = format!("snapshot restore {file} --config {config} --key-file {key}");
+    let line = format!("{line} --old-cluster-key-file missing");
+    let text = stderr(&holdline(cluster, &line.split(' ').collect::<Vec<_>>()));
+    assert!(text.contains("nothing was changed") && !dir.join("node-1").exists(), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -173,6 +173,8 @@ async fn unconfirmed_change_is_rolled_back_even_if_the_leader_dies() {
     assert_eq!(kept.pending.map(|it| it.retention_s), Some(200 * 86_400));
     cluster.restart(leader).unwrap();
     wait_active(&cluster, 4).await;
+    let history = cli(&cluster, "config history");
+    assert_eq!(history.matches("never confirmed, and rolled back").count(), 1, "{history}");
     cluster.pass().unwrap();
 }
 
