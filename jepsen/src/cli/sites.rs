@@ -16,6 +16,9 @@ pub(super) struct SitesArgs {
     /// Faults to inject (comma-separated), each into a new cluster; `all` for each in turn.
     #[arg(long, default_value = "power", value_delimiter = ',')]
     fault: Vec<String>,
+    /// Faults to leave out (comma-separated).
+    #[arg(long, value_delimiter = ',')]
+    except: Vec<String>,
     /// Number of established calls at the targeted site.
     #[arg(long, default_value_t = 100)]
     calls: usize,
@@ -41,8 +44,9 @@ pub(super) fn execute(args: &SitesArgs) -> anyhow::Result<bool> {
             !named.is_empty(),
             "unknown fault \"{name}\": run `jepsen list` to see all faults"
         );
-        faults.extend(named);
+        faults.extend(named.into_iter().filter(|it| args.except.iter().all(|not| not != it.name)));
     }
+    anyhow::ensure!(!faults.is_empty(), "--except leaves no fault to run");
     let SitesArgs { calls, follower, transport, seed, .. } = *args;
     let dir = args.out.clone().unwrap_or_else(out_dir);
     let mut passed = true;
