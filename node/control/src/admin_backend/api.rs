@@ -353,10 +353,8 @@ impl NodeApi {
         let open = self.ports.streams().map(Streams::connections);
         let statuses = |(preferred_owner, listeners): (NodeId, &[Listener])| {
             // A replaced node's record still lists the addresses that its replacement has taken.
-            let is_own = |it: &&Listener| {
-                table.preferred_owner_of(it.addr).is_none_or(|node| node == preferred_owner)
-            };
-            let status = listeners.iter().filter(is_own).map(|listener| {
+            let is_own = |at| table.preferred_owner_of(at).is_none_or(|it| it == preferred_owner);
+            let status = listeners.iter().filter(|it| is_own(it.addr)).map(|listener| {
                 let Listener { transport, addr, .. } = *listener;
                 let is_open_here = self.ports.is_open(transport, addr);
                 let count = Transport::ALL.iter().position(|each| *each == transport);
