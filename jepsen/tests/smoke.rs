@@ -26,6 +26,14 @@ fn dir(name: &str) -> String {
 }
 
 #[test]
+fn a_misspelled_fault_is_rejected_before_anything_runs() {
+    let mut sites = Command::new(env!("CARGO_BIN_EXE_jepsen"));
+    let output = sites.args(["sites", "--except", "power,powr"]).output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && errors.contains("unknown fault \"powr\""), "{errors}");
+}
+
+#[test]
 #[ignore = "needs an idle machine; run by make chaos (`limits::` covers leader kills under load)"]
 fn a_rate_limit_holds_in_every_window_when_a_follower_is_killed() {
     let out = dir("limits");

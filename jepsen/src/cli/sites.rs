@@ -37,15 +37,17 @@ pub(super) struct SitesArgs {
 }
 
 pub(super) fn execute(args: &SitesArgs) -> anyhow::Result<bool> {
-    let mut faults = Vec::new();
-    for name in &args.fault {
-        let named: Vec<_> = SPECS.iter().filter(|it| name == "all" || name == it.name).collect();
+    for name in args.fault.iter().filter(|name| *name != "all").chain(&args.except) {
         anyhow::ensure!(
-            !named.is_empty(),
+            SPECS.iter().any(|it| it.name == name),
             "unknown fault \"{name}\": run `jepsen list` to see all faults"
         );
-        faults.extend(named.into_iter().filter(|it| args.except.iter().all(|not| not != it.name)));
     }
+    let named = args
+        .fault
+        .iter()
+        .flat_map(|name| SPECS.iter().filter(move |it| name == "all" || name == it.name));
+    let faults: Vec<_> = named.filter(|it| args.except.iter().all(|not| not != it.name)).collect();
     anyhow::ensure!(!faults.is_empty(), "--except leaves no fault to run");
     let SitesArgs { calls, follower, transport, seed, .. } = *args;
     let dir = args.out.clone().unwrap_or_else(out_dir);
