@@ -9,7 +9,7 @@ use holdline_model::deck::RatesId;
 use sha2::{Digest as _, Sha256};
 
 use crate::table::RateRow;
-use crate::{Currency, DialPrefix, Price, RateStatus, RateTable, Tariff, yield_every};
+use crate::{Currency, DialPrefix, Price, RateStatus, RateTable, Tariff, yield_every, yielding};
 
 /// The bytes are not a valid encoding of a rate table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,8 +46,7 @@ impl RateTable {
             put(&mut out, [from.0, until.0.wrapping_add(1), status as u64]);
         }
         put(&mut out, [self.rows.len() as u64]);
-        for (step, row) in self.rows.iter().enumerate() {
-            yield_every(ROWS_PER_YIELD, step);
+        for row in yielding(&self.rows) {
             put(&mut out, [row.prefix.0.swap_bytes(), row.tariff.into(), row.destination.into()]);
         }
         out
@@ -87,7 +86,7 @@ impl<'a> RatesDecoder<'a> {
             ..RateTable::default()
         };
         let is_complete =
-            self.0.is_empty() && table.rows.iter().all(|row| table.rate(row).is_some());
+            self.0.is_empty() && yielding(&table.rows).all(|row| table.rate(row).is_some());
         (is_complete && table.rows.is_sorted_by_key(|row| row.prefix)).then_some(table)
     }
 
@@ -113,8 +112,7 @@ impl<'a> RatesDecoder<'a> {
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = self.number().filter(|count: &usize| *count <= self.0.len())?;
         let mut list = Vec::with_capacity(count);
-        for step in 0..count {
-            yield_every(ROWS_PER_YIELD, step);
+        for _ in yielding(0..count) {
             list.push(item(self)?);
         }
         Some(list)
@@ -139,5 +137,3 @@ impl<'a> RatesDecoder<'a> {
 }
 
 const VERSION: u64 = 1;
-
-const ROWS_PER_YIELD: usize = 8_192;

@@ -42,3 +42,11 @@ fn yield_every(period: usize, step: usize) {
         std::thread::yield_now();
     }
 }
+
+/// Iterates over the rows of a table, and yields the CPU as [`yield_every`] does.
+fn yielding<T>(rows: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    rows.into_iter().enumerate().map(|(step, row)| {
+        yield_every(8_192, step);
+        row
+    })
+}

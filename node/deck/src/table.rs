@@ -10,7 +10,7 @@ use std::fmt;
 
 use holdline_model::Millis;
 
-use crate::{Currency, DialPrefix, Jurisdiction, RateStatus, Tariff};
+use crate::{Currency, DialPrefix, Jurisdiction, RateStatus, Tariff, yielding};
 
 /// The rates of one deck.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -178,7 +178,7 @@ impl RateTable {
     }
 
     pub(crate) fn by_prefix(&self) -> impl Iterator<Item = &[RateRow]> {
-        self.rows.chunk_by(|a, b| a.prefix == b.prefix)
+        yielding(self.rows.chunk_by(|a, b| a.prefix == b.prefix))
     }
 
     /// Returns the rates of exactly this prefix, oldest first.
@@ -195,7 +195,7 @@ impl RateTable {
     /// Computes the links and the index. The rows must be sorted.
     pub(crate) fn linked(mut self) -> Self {
         let mut open: Vec<(DialPrefix, u32)> = Vec::new();
-        for (row, index) in self.rows.iter_mut().zip(0..) {
+        for (row, index) in yielding(&mut self.rows).zip(0..) {
             while open.pop_if(|(prefix, _)| !prefix.is_prefix_of(row.prefix)).is_some() {}
             (row.parent, row.line) = (open.last().map_or(u32::MAX, |(_, index)| *index), 0);
             open.push((row.prefix, index));

@@ -26,9 +26,10 @@ impl TableBuilder {
             table.tariffs.push(tariff);
             index(table.tariffs.len() - 1)
         });
-        let destination = *self.destinations.entry(name.to_owned()).or_insert_with(|| {
+        let destination = self.destinations.get(name).copied().unwrap_or_else(|| {
             let offset = index(table.destinations.len());
             table.destinations.extend([&shortened(name), "\n"]);
+            self.destinations.insert(name.to_owned(), offset);
             offset
         });
         let row = |&prefix| RateRow { prefix, tariff, destination, parent: 0, line };

@@ -20,6 +20,9 @@ pub(super) struct SheetHeader {
     pub(super) headings: Vec<String>,
     /// The indexes of the cells that make up each column. No list is empty.
     pub(super) columns: BTreeMap<Column, Vec<usize>>,
+    /// The first cell of each column, indexed by the column's discriminant. A row takes dozens of
+    /// lookups, for which `columns` is too slow.
+    first_cells: Vec<Option<usize>>,
     /// The rows above the header.
     pub(super) preamble: Vec<SheetRow>,
 }
@@ -80,7 +83,12 @@ impl SheetHeader {
         if !layout.columns.contains_key(&Column::Status) && header.missing_column().is_none() {
             header.find_statuses(rows.get(at + 1..)?);
         }
-        Some(Self { preamble: rows.get(..at)?.to_vec(), ..header })
+        let mut first_cells = Vec::new();
+        for (column, indexes) in &header.columns {
+            first_cells.resize(*column as usize, None);
+            first_cells.push(indexes.first().copied());
+        }
+        Some(Self { first_cells, preamble: rows.get(..at)?.to_vec(), ..header })
     }
 
     fn score(&self) -> (bool, bool, usize, usize) {
@@ -230,7 +238,7 @@ impl SheetHeader {
 
     /// Returns the row's cell in `column`, or an empty string if the file has no such column.
     pub(super) fn cell<'a>(&self, row: &'a SheetRow, column: Column) -> &'a str {
-        self.indexes(column).first().map_or("", |index| row.cell(*index))
+        self.first_cells.get(column as usize).copied().flatten().map_or("", |index| row.cell(index))
     }
 
     /// Returns the heading of `column`, or an empty string if the file has no such column.

@@ -23,7 +23,7 @@ use holdline_model::Millis;
 
 pub use error::{ImportError, RowError, RowProblem};
 
-use crate::{Column, DeckLayout, DialPrefix, MAX_RATES, RateStatus, RateTable, Tariff};
+use crate::{Column, DeckLayout, DialPrefix, MAX_RATES, RateStatus, RateTable, Tariff, yielding};
 use builder::TableBuilder;
 use conventions::{Conventions, DEFAULT_STEPS};
 use header::{DELIMITERS, SheetHeader};
@@ -154,7 +154,7 @@ impl Importer<'_> {
         builder.table.has_jurisdictions =
             header.has(Column::Interstate) || header.has(Column::Intrastate);
         // Reserve up front: growing by doubling could need twice the memory.
-        builder.table.rows.reserve(text.lines().count().min(MAX_RATES));
+        builder.table.rows.reserve(yielding(text.lines()).count().min(MAX_RATES));
         let (mut reader, mut skipped) = (SheetReader::new(text, header.delimiter), 0);
         while let Some(row) = reader.next_after(header.line) {
             self.proceed()?;

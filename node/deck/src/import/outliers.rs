@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use holdline_model::Millis;
 
 use super::ImportReport;
-use crate::{DeckRate, DialPrefix, Price, RateStatus, RateTable, Tariff};
+use crate::{DeckRate, DialPrefix, Price, RateStatus, RateTable, Tariff, yielding};
 
 /// The outliers of one kind: their number, and the most extreme ones with their factors.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Outliers {
 /// yet, so that its rows still have their lines.
 pub(super) fn within(table: &RateTable, report: &mut ImportReport) {
     let priced = || {
-        let rates = table.rows.iter().filter_map(|row| Some((row, table.rate(row)?.tariff)));
+        let rates = yielding(&table.rows).filter_map(|row| Some((row, table.rate(row)?.tariff)));
         rates.filter_map(|(row, tariff)| Some((row, highest(tariff).filter(|it| it.0 > 0)?)))
     };
     let mut prices: Vec<_> = priced().map(|(_, price)| price).collect();

@@ -1,5 +1,6 @@
 //! Parsing of one row into its prefixes and their tariff.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use holdline_model::Millis;
@@ -257,11 +258,11 @@ impl<'a> RowParser<'a> {
 
     fn date(&mut self, row: &SheetRow, column: Column) -> Result<Option<Millis>, RowError> {
         let (conventions, is_end) = (self.conventions, column == Column::Expires);
-        let parts: Vec<_> = self.header.indexes(column).iter().map(|at| row.cell(*at)).collect();
-        let cell = if parts.iter().all(|part| is_blank(part)) && !is_end {
-            conventions.effective.clone()
+        let parts = self.header.indexes(column).iter().map(|at| row.cell(*at));
+        let cell: Cow<'_, str> = if !is_end && parts.clone().all(is_blank) {
+            conventions.effective.as_str().into()
         } else {
-            parts.join(" ")
+            parts.map(Cow::from).reduce(|date, time| date + " " + time).unwrap_or_default()
         };
         let cell = cell.trim();
         if is_blank(cell) || UNDATED.iter().any(|word| cell.eq_ignore_ascii_case(word)) {

@@ -99,5 +99,10 @@ impl SheetRow {
 
 /// Strips the markers that make a spreadsheet treat a number as text, as in `="0049"` and `'0049`.
 fn strip_text_markers(cell: &str) -> &str {
+    // Few cells have any, and this runs dozens of times per row.
+    let ends = [cell.as_bytes().first(), cell.as_bytes().last()];
+    if ends.into_iter().flatten().all(u8::is_ascii_alphanumeric) {
+        return cell;
+    }
     cell.trim_matches(|c: char| c.is_whitespace() || matches!(c, '=' | '"' | '\'' | '\u{feff}'))
 }
