@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
-use holdline_control::{ConfigChange, DeckUpload, NodeApi};
+use holdline_control::{ConfigChange, DeckApi, DeckUpload, NodeApi};
 use holdline_model::Millis;
 use holdline_model::deck::{RatesId, StoredRates};
 
@@ -32,10 +32,10 @@ async fn put(api: Arc<NodeApi>, cents: usize) -> anyhow::Result<()> {
          3000000-3006998,0.1,1,1"
     );
     let (file, (layout, before)) = (file.into_bytes(), Default::default());
-    let rates = api
+    let rates = DeckApi(&api)
         .import_rates(DeckUpload { file, layout, before, is_merge: false, now: Millis(0) })
         .await??;
-    api.stage_rates("callee".into(), &rates).await?;
+    DeckApi(&api).stage_rates("callee".into(), &rates).await?;
     let change =
         ResourceChange::Put([("rates".to_owned(), Some(rates.id.to_string().into()))].into());
     let edit = ConfigEdit { section: ConfigSection::Deck, name: "callee".to_owned(), change };
@@ -59,7 +59,7 @@ pub(crate) fn missing(host: &Host) -> Option<String> {
     let id = RatesId::named_in(&state.config()?.text).next()?;
     let is_stored =
         state.keyed::<StoredRates>(&id.0).ok().flatten().is_some_and(|it| it.is_whole());
-    let active = host.within(|started, _| started.api.decks().now_or_never()?.ok())?;
+    let active = host.within(|started, _| DeckApi(&started.api).decks().now_or_never()?.ok())?;
     let mut decks = active.iter().flat_map(|active| &active.decks);
     let is_active =
         decks.any(|deck| deck.config.rates == Some(id) && deck.table.prefixes() == 7_002);

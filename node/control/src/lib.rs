@@ -51,7 +51,7 @@ mod webhooks;
 
 pub use admin_backend::{
     ActiveDeck, ApplicationApi, BalanceApi, CallFilter, CallQuery, CdrSearchApi, CursorApi,
-    DeckUpload, DeckVersionApi, ImportedRates, KeyGrant, KeyRequest, NodeApi, NumberApi, Page,
+    DeckApi, DeckUpload, ImportedRates, KeyGrant, KeyRequest, NodeApi, NumberApi, Page,
     PersonalData, PrivacyApi, PrivacyCursor, ProtectionApi, SummaryApi, TenantApi, WebhookApi,
     is_join_token,
 };

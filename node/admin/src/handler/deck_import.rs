@@ -17,7 +17,7 @@ use holdline_api::kind::{
 };
 use holdline_api::{ConfigChangedView, ConfigQuery, DeckChangedView, DeckQuery, Problem};
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
-use holdline_control::{ClusterApiError, DeckUpload, ImportedRates};
+use holdline_control::{ClusterApiError, DeckApi, DeckUpload, ImportedRates};
 use holdline_deck::{DeckLayout, MAX_FILE_BYTES, RateChanges};
 use holdline_model::deck::RatesId;
 use tokio::sync::Mutex;
@@ -55,7 +55,7 @@ pub(crate) async fn put(
     let (layout, mut request) = (layout(&query)?, change_request(&options, &parts).await?);
     let _alone = imports.0.lock().await;
     let file = receive(body, options.limits.head_timeout, MAX_FILE_BYTES).await?;
-    let all = options.api.decks().await?;
+    let all = DeckApi(&options.api).decks().await?;
     let known = all.decks.into_iter().find(|deck| *deck.config.name == *name);
     let is_new = known.is_none() || request.only_adds();
     let (is_merge, base) =
@@ -66,7 +66,7 @@ pub(crate) async fn put(
     }
     let (stored, before) = known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
     let upload = DeckUpload { file, layout: layout.or(stored), before, is_merge, now: all.now };
-    let rates = options.api.import_rates(upload).await?.map_err(|error| {
+    let rates = DeckApi(&options.api).import_rates(upload).await?.map_err(|error| {
         holdline_metrics::deck_imports_rejected_total().increment(1);
         InvalidDeck::problem(
             error.to_string(),
@@ -86,7 +86,7 @@ pub(crate) async fn put(
             let version = Some(version);
             return Err(ClusterApiError::ConfirmationRequired { effects, version }.into());
         }
-        options.api.stage_rates(name.as_str().into(), &rates).await?;
+        DeckApi(&options.api).stage_rates(name.as_str().into(), &rates).await?;
         require_rates(&options, &mut request, &name, base).await?;
     }
     let (tag, Json(mut config)) = request.make(to).await?;
@@ -110,7 +110,7 @@ async fn require_rates(
     name: &str,
     base: Option<RatesId>,
 ) -> Result<(), Problem> {
-    let all = options.api.decks().await?;
+    let all = DeckApi(&options.api).decks().await?;
     if all.decks.iter().find(|it| *it.config.name == *name).and_then(|it| it.config.rates) != base {
         let detail = format!("deck \"{name}\" was changed during this import");
         return Err(ConfigChanged::problem(detail, "import the file again"));

@@ -19,7 +19,7 @@ use holdline_api::{
     PageView, Problem, RateQuery, RatedCall,
 };
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
-use holdline_control::{ActiveDeck, DeckVersionApi};
+use holdline_control::{ActiveDeck, DeckApi};
 use holdline_deck::{DialPrefix, Jurisdiction, RateTable};
 use holdline_model::Name;
 use holdline_model::deck::KEPT_RATES;
@@ -46,7 +46,7 @@ pub(crate) struct DeckPath {
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
 ) -> Result<Tagged<PageView<DeckView>>, Problem> {
-    let all = options.api.decks().await?;
+    let all = DeckApi(&options.api).decks().await?;
     let items = all.decks.into_iter().map(DeckView::from).collect();
     Ok(tagged(all.version, PageView { items, next: None }))
 }
@@ -60,7 +60,7 @@ pub(crate) async fn show(
     State(options): State<AdminOptions>,
     PathParams(path): PathParams<DeckPath>,
 ) -> Result<Tagged<DeckView>, Problem> {
-    let all = options.api.decks().await?;
+    let all = DeckApi(&options.api).decks().await?;
     Ok(tagged(all.version, find(all.decks, &path.name)?.into()))
 }
 
@@ -74,9 +74,9 @@ pub(crate) async fn versions(
     State(options): State<AdminOptions>,
     PathParams(DeckPath { name }): PathParams<DeckPath>,
 ) -> Result<Json<PageView<DeckVersionView>>, Problem> {
-    let items = DeckVersionApi(&options.api).deck_versions(name.clone()).await?;
+    let items = DeckApi(&options.api).deck_versions(name.clone()).await?;
     if items.is_empty() {
-        find(options.api.decks().await?.decks, &name)?;
+        find(DeckApi(&options.api).decks().await?.decks, &name)?;
     }
     Ok(Json(PageView { items, next: None }))
 }
@@ -94,7 +94,7 @@ pub(crate) async fn export(
 ) -> Result<Response, Problem> {
     let table = match &query.version {
         Some(version) => stored(&options, version).await?.1,
-        None => find(options.api.decks().await?.decks, &name)?.table,
+        None => find(DeckApi(&options.api).decks().await?.decks, &name)?.table,
     };
     let head = stream::iter([table.csv_header()]);
     let parts = stream::unfold((table, 0), |(table, first)| async move {
@@ -143,7 +143,7 @@ pub(crate) async fn rates(
         let detail = format!("callee \"{}\" is not a number", params::shortened(number));
         BadRequest::problem(detail, "include the country code, as in callee=4915112345678")
     })?;
-    let all = options.api.decks().await?;
+    let all = DeckApi(&options.api).decks().await?;
     let at = query.at.map_or(Ok(all.now), |at| params::time("at", &at))?;
     let (jurisdiction, seconds) = (Jurisdiction::of(from, number), query.duration_s.unwrap_or(60));
     let named = |deck: ActiveDeck| (deck.config.name, deck.table);
@@ -166,7 +166,7 @@ fn find(decks: Vec<ActiveDeck>, name: &str) -> Result<ActiveDeck, Problem> {
 
 async fn stored(options: &AdminOptions, version: &str) -> Result<(Name, Arc<RateTable>), Problem> {
     let id = params::parse("version", version, "0123456789abcdef0123456789abcdef")?;
-    DeckVersionApi(&options.api).stored_rates(id).await?.ok_or_else(|| {
+    DeckApi(&options.api).stored_rates(id).await?.ok_or_else(|| {
         NotFound::problem(
             format!("version {id} is not stored: only the last {KEPT_RATES} of each deck are"),
             "see holdline deck history; a CDR also contains its own rate and increments",

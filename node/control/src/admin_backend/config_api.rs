@@ -14,6 +14,7 @@ use holdline_switch::active_config::wait_for_version;
 use tokio::time::sleep;
 
 use super::api::NodeApi;
+use super::deck_api::DeckApi;
 use crate::error::ClusterApiError;
 use crate::plan::{ConfigChange, ConfigOutcome, PlanContext, check_confirmation};
 use crate::queries::AwaitConfig;
@@ -149,13 +150,13 @@ impl NodeApi {
             .await?;
         self.validate_on_nodes(&plan, &mut outcome).await?;
         if dry_run {
-            let routing = self.planned_routing(plan.shared.clone()).await?;
+            let routing = DeckApi(self).planned_routing(plan.shared.clone()).await?;
             self.count_rerouted(routing, &mut outcome).await;
         }
         if outcome.version > current {
             let named = plan.shared.decks.iter().filter_map(|deck| deck.rates);
             let new: Vec<_> = named.filter(|id| !kept.contains(id)).collect();
-            self.pin_rates(new, outcome.version).await?;
+            DeckApi(self).pin_rates(new, outcome.version).await?;
             let Some(index) = self.commit_config(plan.command).await? else { return Ok(None) };
             outcome.index = Some(index);
         }

@@ -17,6 +17,7 @@ use holdline_routing::Routing;
 use holdline_switch::rate_cache::rated_routing;
 
 use super::api::NodeApi;
+use super::staging::{commit_idempotent, stage_chunk};
 use crate::error::ClusterApiError;
 
 /// The active rate decks.
@@ -108,11 +109,11 @@ impl From<ActiveDeck> for DeckView {
     }
 }
 
-/// The past versions of rate decks.
+/// Reads and imports rate decks through a node.
 #[derive(Clone, Copy, Debug)]
-pub struct DeckVersionApi<'a>(pub &'a NodeApi);
+pub struct DeckApi<'a>(pub &'a NodeApi);
 
-impl DeckVersionApi<'_> {
+impl DeckApi<'_> {
     /// Returns the versions of a deck that the retained configuration versions had, newest first.
     pub async fn deck_versions(
         self,
@@ -167,12 +168,10 @@ impl DeckVersionApi<'_> {
             })
             .await
     }
-}
 
-impl NodeApi {
     /// Returns the active decks.
-    pub async fn decks(&self) -> Result<ActiveDecks, ClusterApiError> {
-        let (mut active, newest) = (self.config.clone(), self.newest_version());
+    pub async fn decks(self) -> Result<ActiveDecks, ClusterApiError> {
+        let (mut active, newest) = (self.0.config.clone(), self.newest_version());
         let active = active.wait_for(|active| active.newest >= newest).await;
         let active = active.map_err(|_| ClusterApiError::Stopping)?;
         let to_active_deck = |config: &DeckConfig| {
@@ -180,42 +179,42 @@ impl NodeApi {
             ActiveDeck { config: config.clone(), table }
         };
         let decks = active.shared.decks.iter().map(to_active_deck).collect();
-        Ok(ActiveDecks { version: active.version, now: self.clock.utc(), decks })
+        Ok(ActiveDecks { version: active.version, now: self.0.clock.utc(), decks })
     }
 
     /// Parses a rate file off the async threads. A dry run of the configuration may refer
     /// to the rates for as long as the result is held. Dropping the future stops the work.
     pub async fn import_rates(
-        &self,
+        self,
         upload: DeckUpload,
     ) -> Result<Result<ImportedRates, ImportError>, ClusterApiError> {
-        let cache = Arc::clone(&self.config.borrow().rates);
+        let cache = Arc::clone(&self.0.config.borrow().rates);
         let shared =
             move |it: ImportedRates| ImportedRates { table: cache.share(it.id, it.table), ..it };
         let guard = CancelOnDrop::default();
         let canceled = Arc::clone(&guard.0);
         let import = move || upload.import(&canceled).map(shared);
-        let imported = holdline_raft::low_priority(&self.tasks, import);
+        let imported = holdline_raft::low_priority(&self.0.tasks, import);
         imported.await.map_err(|_| ClusterApiError::Stopping)
     }
 
     /// Commits rates in chunks, slowly enough not to delay calls. A retry resumes after the last
     /// committed chunk.
     pub async fn stage_rates(
-        &self,
+        self,
         deck: Name,
         rates: &ImportedRates,
     ) -> Result<(), ClusterApiError> {
-        if self.config.borrow().shared.decks.iter().any(|deck| deck.rates == Some(rates.id)) {
+        if self.0.config.borrow().shared.decks.iter().any(|deck| deck.rates == Some(rates.id)) {
             return Ok(());
         }
         let (id, parts) = (rates.id, rates.bytes.chunks(CHUNK_BYTES));
         let chunks = u16::try_from(parts.len()).unwrap_or(u16::MAX);
-        let stored = self.read(move |state| state.keyed::<StoredRates>(&id.0)).await?;
+        let stored = self.0.read(move |state| state.keyed::<StoredRates>(&id.0)).await?;
         for (index, part) in (0..chunks).zip(parts).skip(stored.map_or(0, |it| it.staged.into())) {
-            let (chunk, at) = (RatesChunk(rates.bytes.slice_ref(part)), self.clock.now());
+            let (chunk, at) = (RatesChunk(rates.bytes.slice_ref(part)), self.0.clock.now());
             let stage = DeckCommand::Stage { id, deck: deck.clone(), chunks, index, chunk, at };
-            tokio::time::sleep(stage_chunk(self, &Command::Deck(Box::new(stage))).await?).await;
+            tokio::time::sleep(stage_chunk(self.0, &Command::Deck(Box::new(stage))).await?).await;
         }
         self.pin_rates([id], self.newest_version() + 1).await?;
         tokio::time::sleep(LOAD_PER_CHUNK * u32::from(chunks)).await;
@@ -224,67 +223,36 @@ impl NodeApi {
 
     /// Builds the routing of a planned version. Fails if one of its rate tables is not stored.
     pub(super) async fn planned_routing(
-        &self,
+        self,
         shared: SharedConfig,
     ) -> Result<Routing, ClusterApiError> {
-        let cache = Arc::clone(&self.config.borrow().rates);
-        self.read(move |_| {
-            let tables = cache.of_decks(&shared.decks)?;
-            Ok::<_, ClusterApiError>(rated_routing(&shared, &tables))
-        })
-        .await
+        let cache = Arc::clone(&self.0.config.borrow().rates);
+        self.0
+            .read(move |_| {
+                let tables = cache.of_decks(&shared.decks)?;
+                Ok::<_, ClusterApiError>(rated_routing(&shared, &tables))
+            })
+            .await
     }
 
     /// Pins the rate tables that `version` adds, so that they are not deleted before it is
     /// committed. Fails if one is missing.
     pub(super) async fn pin_rates(
-        &self,
+        self,
         ids: impl IntoIterator<Item = RatesId>,
         version: u64,
     ) -> Result<(), ClusterApiError> {
         for id in ids {
-            let pin = DeckCommand::Pin { id, version, at: self.clock.now() };
-            let index = commit_idempotent(self, &Command::Deck(Box::new(pin))).await?;
-            self.wait_for_apply(index).await;
+            let pin = DeckCommand::Pin { id, version, at: self.0.clock.now() };
+            commit_idempotent(self.0, &Command::Deck(Box::new(pin))).await?;
         }
         Ok(())
     }
 
-    fn newest_version(&self) -> u64 {
-        self.state.config().map_or(0, |config| config.version)
+    fn newest_version(self) -> u64 {
+        self.0.state.config().map_or(0, |config| config.version)
     }
 }
-
-/// Commits an idempotent command and returns its log index. Retries once if the outcome is unknown,
-/// so that staging survives a leader change.
-pub(super) async fn commit_idempotent(
-    api: &NodeApi,
-    command: &Command,
-) -> Result<u64, ClusterApiError> {
-    match api.commit(command).await {
-        Err(ClusterApiError::Undecided) => api.commit(command).await,
-        outcome => outcome,
-    }
-}
-
-/// Commits one chunk of a large change, and returns how long to pause before the next one.
-///
-/// It does not wait for this node to apply the chunk. A follower outside the quorum receives entries
-/// late on purpose, so that wait says nothing about the cluster's load.
-pub(super) async fn stage_chunk(
-    api: &NodeApi,
-    command: &Command,
-) -> Result<Duration, ClusterApiError> {
-    let began = api.clock.monotonic();
-    commit_idempotent(api, command).await?;
-    let took = api.clock.monotonic().saturating_duration_since(began);
-    Ok((took * PAUSE_PER_COMMIT).clamp(MIN_PAUSE, MAX_PAUSE))
-}
-
-/// The pause after each chunk, as a multiple of the time that its commit took.
-const PAUSE_PER_COMMIT: u32 = 3;
-const MIN_PAUSE: Duration = Duration::from_millis(10);
-const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// The time allowed per chunk for other nodes to load pinned rates: one second per million rates,
 /// about ten times what they need.

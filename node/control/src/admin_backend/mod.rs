@@ -27,6 +27,7 @@
 //! | `route_api` | route tests and replay of recent calls |
 //! | `sink_api` | sinks and consumers of CDRs |
 //! | `webhook_api` | the queues of webhooks and status callbacks, and their dead letters |
+//! | `staging` | commits large changes in throttled chunks |
 //! | `stats_api` | call statistics |
 //! | `tenant_api` | tenants, suspensions and fraud counters |
 //! | `trace_api` | call traces from all nodes |
@@ -57,6 +58,7 @@ mod privacy_api;
 mod registrar_api;
 mod route_api;
 pub(crate) mod sink_api;
+mod staging;
 mod stats_api;
 mod tenant_api;
 mod trace_api;
@@ -68,7 +70,7 @@ pub use api_protection::ProtectionApi;
 pub use balance_api::BalanceApi;
 pub use call_lookup::ApplicationApi;
 pub use cdr_api::CdrSearchApi;
-pub use deck_api::{ActiveDeck, DeckUpload, DeckVersionApi, ImportedRates};
+pub use deck_api::{ActiveDeck, DeckApi, DeckUpload, ImportedRates};
 pub use event_api::{EventBatch, EventReader, StreamStart};
 pub use join_tokens::{KeyGrant, KeyRequest, is_join_token};
 pub use number_api::NumberApi;

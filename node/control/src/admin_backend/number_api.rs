@@ -16,7 +16,7 @@ use holdline_switch::active_config::ActiveConfig;
 use parking_lot::Mutex;
 
 use super::api::NodeApi;
-use super::deck_api::{commit_idempotent, stage_chunk};
+use super::staging::{commit_idempotent, stage_chunk};
 use crate::error::ClusterApiError;
 
 /// Reads and changes the number table through a node.
@@ -157,9 +157,7 @@ impl NumberUpdate<'_> {
     }
 
     async fn commit(&self, command: NumberCommand) -> Result<(), ClusterApiError> {
-        let index = commit_idempotent(self.api, &Command::Numbers(Box::new(command))).await?;
-        self.api.wait_for_apply(index).await;
-        Ok(())
+        commit_idempotent(self.api, &Command::Numbers(Box::new(command))).await
     }
 }
 
