@@ -323,7 +323,8 @@ impl Run {
         let records = ledgers::records(&state)?;
         if violations.is_empty() {
             violations.extend(ledgers::violations(&world.caller.ledger, &state, &records)?);
-            violations.extend(invariants::balance::violations(&state, &records)?);
+            let charges = world.checker.charges();
+            violations.extend(invariants::balance::violations(&state, &records, charges)?);
             if plan.sites.is_some() {
                 let World { layout, caller, callees, unready, .. } = &world;
                 let seen = invariants::sites::Observed { caller, callees, unready };
@@ -333,7 +334,10 @@ impl Run {
                 let had_faults = plan.faults || plan.scenario == Some(Scenario::EmptyMajority);
                 let user_agents = std::iter::once(&world.caller).chain(&world.callees);
                 for entry in user_agents.flat_map(|it| it.ledger.entries()) {
-                    let is_excused = |it: &_| had_faults && ledgers::is_timeout(it);
+                    let is_excused = |it: &_| {
+                        had_faults
+                            && (ledgers::is_timeout(it) || ledgers::is_rejected_duplicate(it))
+                    };
                     violations.extend(ledgers::ended(entry, is_excused));
                 }
             }

@@ -3,6 +3,7 @@
 //!
 //! Invariant: at the end, its balance is its top-ups, each counted once, minus the prices of its CDRs.
 //! Nothing is left reserved, and whatever exceeds the highest credit limit is flagged as overrun.
+//! The exception is what its active calls cost after the administrator has removed the limit.
 
 use std::collections::BTreeSet;
 
@@ -34,8 +35,36 @@ pub(crate) fn pay(hosts: &[Host], now_ms: u64) {
     }
 }
 
+/// What the tenant has been charged, as of the last entry that was replayed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Charges {
+    total: Money,
+    /// The part that was charged while the configuration had no credit limit.
+    unlimited: Money,
+    had_limit: bool,
+}
+
+impl Charges {
+    /// Reads the state after an entry. The limit is taken from the configuration and not from the
+    /// account, so that a limit that never takes effect is still detected.
+    pub(crate) fn follow(&mut self, state: &StateReader) -> anyhow::Result<()> {
+        let total = state.limits(|it| it.accounts().get(&TENANT.into()).map(|it| it.charged))?;
+        let total = total.unwrap_or_default();
+        let has_limit = state.config().is_some_and(|it| it.text.contains("credit_limit"));
+        if !(self.had_limit && has_limit) {
+            self.unlimited += total - self.total;
+        }
+        (self.total, self.had_limit) = (total, has_limit);
+        Ok(())
+    }
+}
+
 /// Returns the violations in the state after all calls have ended.
-pub(crate) fn violations(state: &StateReader, records: &Records) -> anyhow::Result<Vec<String>> {
+pub(crate) fn violations(
+    state: &StateReader,
+    records: &Records,
+    charges: Charges,
+) -> anyhow::Result<Vec<String>> {
     let account = state.limits(|table| table.accounts().get(&TENANT.into()).cloned())?;
     let (account, ledger) = (account.unwrap_or_default(), state.scan_keyed(&[], usize::MAX)?);
     let keys = ledger.into_iter().map(|(_, entry): (_, LedgerEntry)| entry.top_up.key);
@@ -50,10 +79,9 @@ pub(crate) fn violations(state: &StateReader, records: &Records) -> anyhow::Resu
     if account.reserved != Money::ZERO || account.reservations != 0 {
         violations.push(format!("balance: no call is active, but {account:?}"));
     }
-    // Only a tenant with a sell deck is charged, and the same change gives it a limit.
     let highest_limit = Money::ONE.scaled(9, 100);
-    if account.balance() + overrun + highest_limit < Money::ZERO {
-        violations.push(format!("balance: overspent without a flag: {account:?}"));
+    if account.balance() + overrun + charges.unlimited + highest_limit < Money::ZERO {
+        violations.push(format!("balance: overspent without a flag: {account:?}, {charges:?}"));
     }
     Ok(violations)
 }

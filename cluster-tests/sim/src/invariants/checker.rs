@@ -71,6 +71,12 @@ impl Checker {
         self.0.lock().committed.reader()
     }
 
+    /// Returns the charges of the tenant that pays for its calls.
+    #[must_use]
+    pub fn charges(&self) -> super::balance::Charges {
+        self.0.lock().committed.charges
+    }
+
     /// Returns the number of admissions that reached the log after they had expired.
     #[must_use]
     pub fn expired_admissions(&self) -> usize {

@@ -14,6 +14,7 @@ use holdline_raft::{Replay, applied_index};
 use holdline_storage::{SnapshotStore, StateReader, StateStore};
 use tempfile::TempDir;
 
+use super::balance::Charges;
 use crate::disk::{Disk, DiskObserver, StateHash};
 use crate::net::HostId;
 
@@ -33,6 +34,8 @@ pub struct Committed {
     hashes: BTreeMap<u64, StateHash>,
     /// The number of admissions that reached the log after they had expired.
     pub expired_admissions: usize,
+    /// The charges of the tenant that pays for its calls.
+    pub charges: Charges,
     /// The snapshot directory that the state store requires.
     _dir: TempDir,
 }
@@ -70,6 +73,7 @@ impl Committed {
             replayed: BTreeMap::new(),
             hashes: BTreeMap::new(),
             expired_admissions: 0,
+            charges: Charges::default(),
             _dir: dir,
         })
     }
@@ -132,6 +136,8 @@ impl Committed {
             let replayed = replayed.map_err(|error| format!("committed: entry {next}: {error}"))?;
             self.expired_admissions +=
                 replayed.expired.iter().filter(|it| is_admission(it)).count();
+            let followed = self.charges.follow(&self.reader());
+            followed.map_err(|error| format!("committed: entry {next}: {error}"))?;
             accepted.extend(replayed.accepted().cloned());
             self.index = Some(replayed.index);
             self.hashes.insert(replayed.index, self.disk.state_hash());

@@ -97,6 +97,13 @@ pub const fn is_timeout(anomaly: &Anomaly) -> bool {
     matches!(anomaly, Anomaly::Unanswered(_) | Anomaly::NoAck | Anomaly::FailureNotAcked)
 }
 
+/// Returns whether a duplicate INVITE got 503 instead of 482. An overloaded node rejects an INVITE
+/// before it could know that it is a duplicate. A second call would still show as a second CDR.
+#[must_use]
+pub const fn is_rejected_duplicate(anomaly: &Anomaly) -> bool {
+    matches!(anomaly, Anomaly::Unexpected(Kind::Response(503, UaMethod::Other)))
+}
+
 /// Returns the violations in one party's view of a call.
 pub fn ended(entry: &Entry, is_excused: impl Fn(&Anomaly) -> bool) -> Vec<String> {
     let mut violations = Vec::new();
