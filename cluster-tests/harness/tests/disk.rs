@@ -2,14 +2,13 @@
 //! all calls are billed. If all disks are full, new calls are rejected. A node whose `fsync` fails
 //! exits without retrying, and one whose disk hangs loses its slots.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
 use holdline_api::HealthStatus;
-use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, Site, Volume, faulty_sync};
+use holdline_cluster_tests::cluster::{Admin, ClusterOptions, Site, Volume, faulty_sync};
 use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
@@ -386,20 +385,4 @@ async fn node_stops_when_its_data_directory_is_emptied_and_rejoins_after_a_resta
     stage.cluster.restart(1).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     stage.cluster.pass().unwrap();
-}
-
-#[tokio::test]
-async fn flushes_and_compactions_have_a_lower_priority_than_calls() {
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let pid = cluster.node(1).unwrap().pid().unwrap();
-    let niceness = |prefix: &str| -> BTreeSet<i32> {
-        let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
-        let stats = threads.filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
-        // See proc_pid_stat(5): the name is field 2, and the niceness is field 19.
-        let nice = |stat: String| stat.rsplit_once(") ")?.1.split(' ').nth(16)?.parse().ok();
-        stats.filter(|stat| stat.contains(&format!(" ({prefix}"))).filter_map(nice).collect()
-    };
-    let normal = niceness("log-flush").pop_first().unwrap();
-    assert_eq!(niceness("rocksdb:"), [normal.max(10)].into());
-    cluster.pass().unwrap();
 }

@@ -1,6 +1,5 @@
 //! `holdline node`: sets up the process and runs the node until it receives a signal.
 
-mod priority;
 mod service;
 
 use std::num::NonZeroU64;
@@ -106,7 +105,6 @@ fn run_configured(
         let signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
         tasks.spawn(stop_on_signal(signals, stop.clone(), ended.clone()));
         let (phase, progress) = watch::channel(NodePhase::default());
-        tasks.spawn(priority::lower_when_running(progress.clone()));
         let service = Service::new(source, log, progress);
         tasks.spawn(service.run(signal(SignalKind::hangup())?, stop.clone()));
         tasks.spawn(telemetry::upkeep(metrics.clone(), stop.clone()));
