@@ -44,7 +44,8 @@ pub const ALL: [Mutant; 14] = [
         "no-epoch-check",
         "commands from an earlier epoch are applied",
         "--fault drain,drain,drain,drain --rate 80",
-        "ledgers",
+        // A stale admission can create a call that no node serves and no user agent sees.
+        "ledgers|call-leak",
     ),
     mutant("no-lease", "leases never expire", "--fault partition-leader", "fencing"),
     mutant(
