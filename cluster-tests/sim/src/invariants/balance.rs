@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use futures::FutureExt as _;
 use holdline_model::Money;
-use holdline_model::balance::{LedgerEntry, TopUp};
+use holdline_model::balance::{Account, LedgerEntry, TopUp};
 use holdline_storage::StateReader;
 
 use super::ledgers::Records;
@@ -39,7 +39,7 @@ pub(crate) fn pay(hosts: &[Host], now_ms: u64) {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Charges {
     total: Money,
-    /// The part that was charged while the configuration had no credit limit.
+    /// The part that was charged while the configuration had no credit limit, and has not been repaid.
     unlimited: Money,
     had_limit: bool,
 }
@@ -48,15 +48,32 @@ impl Charges {
     /// Reads the state after an entry. The limit is taken from the configuration and not from the
     /// account, so that a limit that never takes effect is still detected.
     pub(crate) fn follow(&mut self, state: &StateReader) -> anyhow::Result<()> {
-        let total = state.limits(|it| it.accounts().get(&TENANT.into()).map(|it| it.charged))?;
-        let total = total.unwrap_or_default();
         let has_limit = state.config().is_some_and(|it| it.text.contains("credit_limit"));
-        if !(self.had_limit && has_limit) {
-            self.unlimited += total - self.total;
-        }
-        (self.total, self.had_limit) = (total, has_limit);
+        self.record(&account(state)?, has_limit);
         Ok(())
     }
+
+    fn record(&mut self, account: &Account, has_limit: bool) {
+        if !(self.had_limit && has_limit) {
+            self.unlimited += account.charged - self.total;
+        }
+        self.unlimited = self.unlimited.min(excess(account));
+        (self.total, self.had_limit) = (account.charged, has_limit);
+    }
+
+    fn is_overspent(self, account: &Account) -> bool {
+        excess(account) > self.unlimited
+    }
+}
+
+fn account(state: &StateReader) -> anyhow::Result<Account> {
+    Ok(state.limits(|table| table.accounts().get(&TENANT.into()).cloned())?.unwrap_or_default())
+}
+
+/// Returns the amount that is spent or reserved beyond the highest credit limit, and not flagged.
+fn excess(account: &Account) -> Money {
+    let highest_limit = Money::ONE.scaled(9, 100);
+    (account.reserved - account.balance() - account.overrun - highest_limit).max(Money::ZERO)
 }
 
 /// Returns the violations in the state after all calls have ended.
@@ -65,8 +82,7 @@ pub(crate) fn violations(
     records: &Records,
     charges: Charges,
 ) -> anyhow::Result<Vec<String>> {
-    let account = state.limits(|table| table.accounts().get(&TENANT.into()).cloned())?;
-    let (account, ledger) = (account.unwrap_or_default(), state.scan_keyed(&[], usize::MAX)?);
+    let (account, ledger) = (account(state)?, state.scan_keyed(&[], usize::MAX)?);
     let keys = ledger.into_iter().map(|(_, entry): (_, LedgerEntry)| entry.top_up.key);
     let paid = AMOUNT.scaled(keys.collect::<BTreeSet<_>>().len() as u64, 1);
     let ratings = || records.values().flatten().map(|cdr| &cdr.rating);
@@ -79,9 +95,31 @@ pub(crate) fn violations(
     if account.reserved != Money::ZERO || account.reservations != 0 {
         violations.push(format!("balance: no call is active, but {account:?}"));
     }
-    let highest_limit = Money::ONE.scaled(9, 100);
-    if account.balance() + overrun + charges.unlimited + highest_limit < Money::ZERO {
+    if charges.is_overspent(&account) {
         violations.push(format!("balance: overspent without a flag: {account:?}, {charges:?}"));
     }
     Ok(violations)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_charge_without_a_limit_is_exempt_only_until_it_is_repaid() {
+        let mut charges = Charges::default();
+        // Totals in cents. The highest limit is 9.
+        for (paid, charged, has_limit, is_overspent) in [
+            (0, 14, false, false),
+            (0, 14, true, false),
+            (14, 14, true, false),
+            (14, 23, true, false),
+            (14, 24, true, true),
+        ] {
+            let [topped_up, charged] = [paid, charged].map(|cents| Money::ONE.scaled(cents, 100));
+            let account = Account { topped_up, charged, ..Account::default() };
+            charges.record(&account, has_limit);
+            assert_eq!(charges.is_overspent(&account), is_overspent, "{account:?}");
+        }
+    }
 }
