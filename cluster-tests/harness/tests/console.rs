@@ -13,7 +13,7 @@ use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use provider::Provider;
 
@@ -26,6 +26,19 @@ pub(crate) async fn exchange(
 ) -> std::io::Result<String> {
     let mut response = String::new();
     send(admin, line, fields, body).await?.read_to_string(&mut response).await.map(|_| response)
+}
+
+/// Opens the live stream of a console page, and waits until it shows `expected`.
+pub(crate) async fn wait_for_text(admin: &Admin, page: &str, expected: &str) {
+    let stream = send(admin, &format!("GET /console/live/{page}"), "", "").await.unwrap();
+    let (mut lines, mut text) = (BufReader::new(stream).lines(), String::new());
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !text.contains(expected) {
+        match timeout_at(deadline, lines.next_line()).await {
+            Ok(Ok(Some(line))) => text.push_str(&line),
+            end => panic!("page {page} does not show {expected:?} ({end:?}): {text}"),
+        }
+    }
 }
 
 async fn send(admin: &Admin, line: &str, fields: &str, body: &str) -> std::io::Result<TcpStream> {
@@ -169,12 +182,7 @@ async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
     };
     let (after, seconds) = (cluster.node(1).unwrap().usage(), began.elapsed().as_secs_f64());
     // An admin still gets a stream, so the response does not end.
-    let clicked = send(&admin, "GET /console/live/nodes", "", "").await.unwrap();
-    let (mut lines, mut text) = (BufReader::new(clicked).lines(), String::new());
-    while !text.contains("Round-trip times") {
-        let line = lines.next_line().await.unwrap().expect(&text);
-        text.push_str(&line);
-    }
+    wait_for_text(&admin, "nodes", "Round-trip times").await;
     let pages = metrics.sum("holdline_console_renders_total", &[]) / seconds;
     let grown = after.rss_bytes.saturating_sub(before.rss_bytes) >> 20;
     let reads = run(&cluster, "audit export --kind read").matches("\"wall").count();

@@ -6,6 +6,7 @@ use holdline_api::HealthStatus;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use tokio::time::Instant;
 
+use crate::console::wait_for_text;
 use crate::manual::Phone;
 use crate::until;
 
@@ -22,12 +23,14 @@ async fn all_show(cluster: &mut Cluster, status: &str, level: f64) {
         .wait(limit, status, |all| all.iter().all(|it| it.status.as_str() == status))
         .await
         .unwrap();
+    let heading = format!(">{}{}: ", status[..1].to_uppercase(), &status[1..]);
     for id in cluster.running().collect::<Vec<_>>() {
         until("the metric agrees", async || {
             let metrics = cluster.admin(id).metrics().await.unwrap();
             (metrics.sum("holdline_health_status", &[]) - level).abs() < 0.5
         })
         .await;
+        wait_for_text(&cluster.admin(id), "overview", &heading).await;
     }
     for (command, fails) in [("status", status == "red"), ("doctor", status != "green")] {
         // On a busy machine a lease can lapse for a moment, which the verdict rightly shows.

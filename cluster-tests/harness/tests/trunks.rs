@@ -6,6 +6,8 @@ use holdline_api as api;
 use holdline_api::TrunkView;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
+use holdline_cluster_tests::stage::Stage;
+use holdline_cluster_tests::ua::{Agent, CalleeScript, CallerPlan, Order};
 use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -171,4 +173,42 @@ async fn a_registration_with_a_carrier_moves_to_a_surviving_address() {
     assert_ne!(line(0, "CSeq"), line(last, "CSeq"));
     assert!(line(last, ">;expires=0").is_some_and(|it| it.contains(&first)), "{requests:?}");
     cluster.pass().unwrap();
+}
+
+/// Numbers that start with 2 are routed to the trunk `callee`, and then to `backup`.
+#[tokio::test]
+async fn a_backup_trunk_gets_calls_again_after_both_trunks_responded_with_503() {
+    let more = "[circuit_breaker]\nfailures = 1\nopen_ms = 1000\nopen_max_ms = 1000\n".to_owned();
+    let options = ClusterOptions { nodes: 1, more, ..ClusterOptions::default() };
+    let stage = Stage::open(&options, 1).await.unwrap();
+    let (cluster, mut placed) = (&stage.cluster, 0);
+    let backup = Agent::start(cluster.site().backup(), 9).unwrap();
+    // Places a call that the two trunks handle as given, and returns the trunk that answered it.
+    let mut call = async |first: CalleeScript, second: CalleeScript| {
+        placed += 1;
+        let number = format!("2{placed:04}");
+        for (agent, script) in [(&stage.callee, first), (&backup, second)] {
+            agent.order(vec![Order::Script(number.clone(), script)]).await.unwrap();
+        }
+        let plan = CallerPlan::hold(number.clone(), cluster.sip(1)).hang_up_after_ms(10);
+        stage.place(vec![plan]).await.unwrap();
+        let cdrs = stage.cdrs_of(std::slice::from_ref(&number)).await.unwrap();
+        let cdr = cdrs.into_iter().find(|cdr| cdr.number() == number)?;
+        cdr.trunk_out.filter(|_| cdr.disposition == "ANSWERED")
+    };
+    let (fails, answers) = (|| CalleeScript::reject(503), || CalleeScript::answer_after_ms(10));
+    crate::until("both circuit breakers open", async || {
+        assert_eq!(call(fails(), fails()).await, None);
+        trunk(cluster, 1, "callee").await.state != "up"
+            && trunk(cluster, 1, "backup").await.state != "up"
+    })
+    .await;
+    for name in ["callee", "backup"] {
+        wait(cluster, &[1], name, "recovering", |is| is.state == "recovering").await;
+    }
+    assert_eq!(call(answers(), answers()).await.as_deref(), Some("callee"));
+    wait(cluster, &[1], "callee", "up", |is| is.state == "up").await;
+    assert_eq!(call(fails(), answers()).await.as_deref(), Some("backup"));
+    wait(cluster, &[1], "backup", "up", |is| is.state == "up").await;
+    stage.cluster.pass().unwrap();
 }
