@@ -117,7 +117,9 @@ const NONCE_DRAWS: usize = 8;
 /// Work deferred until the engine resumes.
 #[derive(Debug)]
 struct Suspension {
-    since: Millis,
+    /// When the engine stopped serving its slots, or `None` if it had none. A node that has just
+    /// started has none, and its clock still shows the time at which it last ran.
+    since: Option<Millis>,
     /// Slots that were gained, or whose addresses may have changed, while suspended.
     to_run: Vec<SlotId>,
     /// The results of requests to applications. No further ones are sent while suspended.
@@ -445,7 +447,8 @@ impl CallEngine {
 
     fn suspend(&mut self, now: Millis, suspended: bool) {
         if suspended {
-            let suspension = Suspension { since: now, to_run: Vec::new(), fetched: Vec::new() };
+            let since = (!self.slots.is_empty()).then_some(now);
+            let suspension = Suspension { since, to_run: Vec::new(), fetched: Vec::new() };
             self.suspension.get_or_insert(suspension);
             let ordered: Vec<CallId> = self.out.orders.keys().copied().collect();
             ordered.into_iter().for_each(|call| self.out.abandon_orders(call));
@@ -468,7 +471,9 @@ impl CallEngine {
         for slot in to_run {
             self.run_slot(now, slot);
         }
-        self.lease_gaps.add(since, now, self.slots.keys().copied());
+        if let Some(since) = since {
+            self.lease_gaps.add(since, now, self.slots.keys().copied());
+        }
         self.verify_all(now);
         self.tick(now);
     }

@@ -103,6 +103,24 @@ fn a_lease_that_is_lost_again_and_again_causes_probes() {
 }
 
 #[test]
+fn an_election_soon_after_a_restart_causes_no_probes() {
+    let mut world = World::new();
+    world.up();
+    let saved = world.now;
+    serve(&mut world, 7_000);
+    // A node starts with the time that it last saved, and gets its slots back after its lease.
+    let now = world.now;
+    world.replace_engine(|engine| {
+        engine.handle(saved, Input::Suspended(true));
+        engine.handle(now, Input::Suspended(false));
+    });
+    outage(&mut world, 1_000);
+    serve(&mut world, 1_000);
+    let sent = world.summaries();
+    assert!(!sent.iter().any(|it| it.starts_with("OPTIONS")), "{sent:?}");
+}
+
+#[test]
 fn a_call_that_survives_is_not_probed_again_and_is_billed_in_full() {
     for caller in [Some(200), Some(405), Some(408), None] {
         let mut world = after_outage(routing());
