@@ -16,14 +16,15 @@ fn four_seeds_violate_no_invariant() {
 #[ignore = "takes two minutes; run by make chaos (`clocks::` covers wrong clocks on real processes)"]
 fn wall_clock_steps_of_a_minute_lose_no_call() {
     for seed in ["90034", "90051"] {
-        let args = ["--seed", seed, "--work-ms", "30000", "--wild-clocks"];
-        let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+        passes(&["--seed", seed, "--work-ms", "30000", "--wild-clocks"]);
     }
 }
 
 fn play(scenario: &str) {
-    let args = ["--scenario", scenario, "--nodes", "3", "--work-ms", "1000"];
+    passes(&["--scenario", scenario, "--nodes", "3", "--work-ms", "1000"]);
+}
+
+fn passes(args: &[&str]) {
     let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
@@ -53,4 +54,10 @@ fn a_late_proposal_revives_no_call() {
 #[test]
 fn an_empty_majority_starts_no_second_history() {
     play("empty-majority");
+}
+
+/// With this seed, a ping arrives just before failback, while the path to the slots' owner is down.
+#[test]
+fn a_node_responds_to_pings_before_its_slots_return() {
+    passes(&["--seed", "755946862", "--sites", "any"]);
 }

@@ -2,8 +2,9 @@
 //! shard or node that owns its slot.
 //!
 //! The dispatcher keeps no call state, and responds only for a node that cannot serve: with 503 (see
-//! `cut_off`), or to a trunk's OPTIONS ping while it has no lease. A datagram is dropped and
-//! counted if its slot's owner is unreachable or its shard's queue is full, and the peer retransmits it.
+//! `cut_off`), or to a trunk's OPTIONS ping while it has no lease or slots. A datagram is dropped
+//! and counted if its slot's owner is unreachable or its shard's queue is full, and the peer
+//! retransmits it.
 //!
 //! A message from a connection is not retransmitted, so it waits here if its shard's queue is full.
 //! Until it is delivered, nothing more is read from connections or other nodes, and TCP flow
@@ -265,8 +266,8 @@ impl Dispatcher {
                     self.reject(flow, message, "no_quorum");
                 } else if is_ping && table.rejects_new_calls(flow.local) {
                     self.reject(flow, message, "out_of_service");
-                } else if is_ping && self.is_suspended(table, flow) && self.is_from_trunk(flow) {
-                    self.ping_while_suspended(flow, message);
+                } else if is_ping && self.lacks_shard(table, flow) && self.is_from_trunk(flow) {
+                    self.respond_to_ping(flow, message);
                 } else {
                     self.stateless(table, flow, message, hops);
                 }
@@ -340,16 +341,22 @@ impl Dispatcher {
     }
 
     /// Returns whether this node still holds a flow's address, but its shards cannot respond.
-    fn is_suspended(&self, table: &SlotTable, flow: Flow) -> bool {
+    fn lacks_shard(&self, table: &SlotTable, flow: Flow) -> bool {
+        if table.owned_by(self.me).next().is_none() {
+            // A fixed address is back in service before its slots return, and their current owner
+            // may be unreachable from here. Before its first lease, a node could only respond with 503.
+            return self.lease.valid_until().is_some()
+                && table.is_fixed(flow.local)
+                && table.slot_for(flow.local, &[]).is_some();
+        }
         let now = self.protection.clock.monotonic();
         !self.lease.is_valid(now)
             && (table.is_fixed(flow.local) || self.lease.may_hold_addresses(now))
-            && table.owned_by(self.me).next().is_some()
     }
 
-    /// Responds to a ping in place of a suspended shard, because a trunk takes silence for a dead
+    /// Responds to a ping in place of a shard, because a trunk takes silence for a dead
     /// host. An election or a brief lapse of the lease is no reason to avoid this node.
-    fn ping_while_suspended(&self, flow: Flow, message: Message) {
+    fn respond_to_ping(&self, flow: Flow, message: Message) {
         let now = self.protection.clock.monotonic();
         let is_brief = self.lease.valid_until().is_some_and(|end| now < end + BRIEF_LAPSE);
         if is_brief || self.lease.may_hold_addresses(now) {
