@@ -12,6 +12,9 @@ use crate::status::LocalStatus;
 const FAILOVER_CHECKS: [&str; 5] = ["leader", "lease", "failover", "slots", "sip"];
 /// How long a node that was ready stays so while only those checks fail.
 const FAILOVER_GRACE: Duration = Duration::from_secs(5);
+/// How long the election of a leader counts as evidence of a quorum. Between distant sites, the old
+/// lease can expire before the new leader grants one.
+const FIRST_LEASE_WAIT: Duration = Duration::from_millis(1_500);
 
 /// Keeps a node ready while it deals with another node's failure. Otherwise a load balancer would
 /// drop all survivors at once, although they accept each call on its retransmission.
@@ -19,6 +22,8 @@ const FAILOVER_GRACE: Duration = Duration::from_secs(5);
 pub(crate) struct Readiness {
     /// When all checks last passed, unless the node has been unready since.
     passed_at: Mutex<Option<Instant>>,
+    /// The latest term with a known leader, and when it was first seen.
+    elected: Mutex<Option<(u64, Instant)>>,
 }
 
 impl Readiness {
@@ -26,7 +31,8 @@ impl Readiness {
     /// confirms that there is no leader to grant one.
     pub(crate) fn update(&self, now: Instant, status: &LocalStatus, has_quorum: bool) -> bool {
         let failed: Vec<_> = checks(status).into_iter().filter(|it| it.failure.is_some()).collect();
-        let is_failover = has_quorum
+        let has_new_leader = self.observe_leader(now, status);
+        let is_failover = (has_quorum || has_new_leader)
             && status.votes
             && status.impairment.is_none()
             && failed.iter().all(|check| FAILOVER_CHECKS.contains(&check.name));
@@ -37,6 +43,15 @@ impl Readiness {
             passed_at.filter(|at| is_failover && now < *at + FAILOVER_GRACE)
         };
         passed_at.is_some()
+    }
+
+    /// Records the leader's term, and returns whether it appeared within [`FIRST_LEASE_WAIT`].
+    fn observe_leader(&self, now: Instant, status: &LocalStatus) -> bool {
+        let mut elected = self.elected.lock();
+        if status.leader.is_some() && elected.is_none_or(|(term, _)| term < status.term) {
+            *elected = Some((status.term, now));
+        }
+        elected.is_some_and(|(_, at)| now < at + FIRST_LEASE_WAIT)
     }
 }
 
@@ -162,6 +177,25 @@ mod tests {
         ] {
             let now = start + Duration::from_secs(second);
             assert_eq!(readiness.update(now, status, has_quorum), expected, "second {second}");
+        }
+    }
+
+    #[test]
+    fn a_ready_node_stays_ready_briefly_while_it_waits_for_a_lease_from_a_new_leader() {
+        let (start, well) = (tokio::time::Instant::now().into_std(), samples::local_status());
+        let readiness = Readiness::default();
+        for (second, term, lease_held, expected) in [
+            (0, 3, false, false),
+            (3, 3, true, true),
+            (4, 4, true, true),
+            (5, 4, false, true),
+            (6, 4, false, false),
+            (7, 4, true, true),
+            (8, 4, false, false),
+        ] {
+            let now = start + Duration::from_secs(second);
+            let status = LocalStatus { term, lease_held, ..well.clone() };
+            assert_eq!(readiness.update(now, &status, lease_held), expected, "second {second}");
         }
     }
 
