@@ -17,6 +17,9 @@ use crate::world::World;
 const PAUSE: Duration = Duration::from_millis(120);
 /// Slot ownership is included in one of this many samples.
 const SLOTS_EVERY: u64 = 3;
+/// The timeout for reading the final state. No node is paused by then, and an unoptimized node on a
+/// busy host can take seconds to list its records.
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Samples one node.
 #[derive(Debug)]
@@ -110,7 +113,7 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
         let mut finals = Vec::new();
         let mut records = Vec::new();
         for (count, (_, admin)) in counts.into_iter().zip(world.admins()) {
-            let (fact, cdrs) = read_state(count, &admin).await?;
+            let (fact, cdrs) = read_state(count, &admin.with_timeout(FINAL_READ_TIMEOUT)).await?;
             finals.push(fact);
             if records.is_empty() {
                 records = cdrs;
@@ -149,6 +152,7 @@ struct CallCount {
 /// Counts the calls on all nodes at the same time.
 async fn count_calls(world: &World) -> anyhow::Result<Vec<CallCount>> {
     let reads = world.admins().into_iter().map(|(node, admin)| async move {
+        let admin = admin.with_timeout(FINAL_READ_TIMEOUT);
         let applied_before = admin.health().await?.applied_index;
         let records = admin.calls_in(CallState::Any).await?.len() as u64;
         anyhow::Ok(CallCount { node, records, applied_before, health: admin.health().await? })

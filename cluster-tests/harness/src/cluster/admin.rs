@@ -63,6 +63,12 @@ impl Admin {
         Self { base: format!("https://{address}"), ca_file: Some(ca_file), ..Self::new(address) }
     }
 
+    /// Returns a copy with another request timeout.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
+    }
+
     /// Sets the bearer token.
     #[must_use]
     pub fn with_token(mut self, token: &str) -> Self {
@@ -139,7 +145,7 @@ impl Admin {
     ) -> Result<ApiResponse, ClientError> {
         let head = http::Request::post(path).header("content-type", "application/json");
         let head = key.into_iter().fold(head, |head, key| head.header("idempotency-key", key));
-        Self { timeout: MEMBERSHIP_TIMEOUT, ..self.clone() }.exchange(head, body.to_string()).await
+        self.with_timeout(MEMBERSHIP_TIMEOUT).exchange(head, body.to_string()).await
     }
 
     /// Replaces the configuration, if `version` is active or `None`. Confirms the destructive effects
@@ -175,7 +181,7 @@ impl Admin {
         &self,
         request: Request<MembershipChangeView>,
     ) -> Result<MembershipChangeView, ClientError> {
-        Self { timeout: MEMBERSHIP_TIMEOUT, ..self.clone() }.fetch(request).await
+        self.with_timeout(MEMBERSHIP_TIMEOUT).fetch(request).await
     }
 
     /// Removes a member.
