@@ -4,6 +4,7 @@ Expected: Each receives the other's text, and baresip shows the voicemail server
 """
 import json
 import re
+import time
 from pathlib import Path
 
 from sip import callee_leg
@@ -25,11 +26,11 @@ def run(t):
     assert result.returncode == 0, result.stderr
 
     class Bare(Baresip):
-        COMMANDS = {"write": "message"}
+        COMMANDS = {"write": "message", "register": "uanew"}
 
         def write(self, name, text):
             if name == "accounts":
-                text = f"<sip:bare@{t.node}>;auth_pass={PASSWORD}\n"
+                text = ""
                 super().write("contacts", f"<sip:lin@{t.node}>\n")
             super().write(name, text + ("module_app contact.so\nmodule_app mwi.so\n" if name == "config" else ""))
 
@@ -37,10 +38,13 @@ def run(t):
         COMMANDS = {"write": "chat", "register": "register"}
 
     bare, lin = Bare(t, "baresip", 17600, "udp"), Lin(t, "linphone", 17604, "udp")
+    assert wait(bare.is_listening, 10), "baresip does not start"
+    # baresip 1.0 subscribes in an endless loop if it registers before the 1 ms startup timer of its mwi module fires.
+    time.sleep(0.2)
+    bare.do("register", f"<sip:bare@{t.node}>;auth_pass={PASSWORD}")
     lin.do("register", f"sip:lin@{t.node} sip:{t.node} {PASSWORD}")
     subscribe = server.expect("SUBSCRIBE", 20)
     server.reply(subscribe, 200, tag="vm", headers=["Expires: 600"])
-    assert wait(bare.is_listening, 10), "baresip does not start"
     notify = callee_leg(server, subscribe, "vm").make(
         "NOTIFY", ["Event: message-summary", "Subscription-State: active;expires=600", f"Contact: {server.own_contact()}"],
         "Messages-Waiting: yes\r\nVoice-Message: 2/7\r\n", "application/simple-message-summary")
