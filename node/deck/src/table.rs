@@ -22,8 +22,9 @@ pub struct RateTable {
     pub(crate) tariffs: Vec<Tariff>,
     /// The destination names, deduplicated, each terminated by a line feed.
     pub(crate) destinations: String,
-    /// The prefix of every [`STRIDE`]th row. This index is small enough to stay in the CPU cache.
-    pub(crate) index: Vec<DialPrefix>,
+    /// The levels of a static B-tree, root last. The first level has the prefix of every
+    /// [`STRIDE`]th row, and each further level has every [`STRIDE`]th entry of the previous one.
+    pub(crate) index: Vec<Vec<DialPrefix>>,
     pub(crate) prefixes: usize,
 }
 
@@ -78,12 +79,12 @@ impl RateTable {
     /// Returns the rate with the longest matching prefix that is effective at the time `at`.
     #[must_use]
     pub fn lookup(&self, number: DialPrefix, at: Millis) -> Option<DeckRate<'_>> {
-        let block = self.index.partition_point(|prefix| *prefix <= number).checked_sub(1)?;
-        let rows = self.rows.chunks(STRIDE).nth(block)?;
-        // A linear count is faster than a binary search here, because the CPU can prefetch the
-        // whole block.
-        let before = rows.iter().filter(|row| row.prefix <= number).count();
-        let mut row = rows.get(before.checked_sub(1)?)?;
+        let mut block = 0;
+        for level in self.index.iter().rev() {
+            block = last_in_block(level, block, |prefix| *prefix <= number)?;
+        }
+        let last = last_in_block(&self.rows, block, |row| row.prefix <= number)?;
+        let mut row = self.rows.get(last)?;
         let mut deleted = None;
         loop {
             if row.prefix.is_prefix_of(number) && deleted != Some(row.prefix) {
@@ -121,7 +122,8 @@ impl RateTable {
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         let lists = size_of_val(&*self.rows) + size_of_val(&*self.tariffs);
-        lists + size_of_val(&*self.index) + self.destinations.len()
+        let index: usize = self.index.iter().map(|level| size_of_val(&**level)).sum();
+        lists + index + self.destinations.len()
     }
 
     /// Returns the number of prefixes that have a price at the time `at` or later.
@@ -201,7 +203,10 @@ impl RateTable {
             open.push((row.prefix, index));
         }
         self.prefixes = self.by_prefix().count();
-        self.index = self.rows.iter().step_by(STRIDE).map(|row| row.prefix).collect();
+        self.index = vec![self.rows.iter().step_by(STRIDE).map(|row| row.prefix).collect()];
+        while let Some(level) = self.index.last().filter(|level| level.len() > STRIDE) {
+            self.index.push(level.iter().copied().step_by(STRIDE).collect());
+        }
         self
     }
 }
@@ -219,6 +224,14 @@ impl fmt::Debug for RateTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RateTable").field("rates", &self.rows.len()).finish_non_exhaustive()
     }
+}
+
+/// Returns the index of the last item that passes `is_before` in a block of [`STRIDE`] sorted items.
+///
+/// Counting is faster than a binary search, because the CPU loads the whole block at once.
+fn last_in_block<T>(items: &[T], block: usize, is_before: impl Fn(&T) -> bool) -> Option<usize> {
+    let before = items.chunks(STRIDE).nth(block)?.iter().filter(|item| is_before(item)).count();
+    Some(block * STRIDE + before.checked_sub(1)?)
 }
 
 /// The maximum number of rates per deck. Each effective date of a prefix counts as one rate.
