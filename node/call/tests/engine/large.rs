@@ -41,6 +41,20 @@ fn a_large_invite_uses_tcp_with_a_matching_via() {
 }
 
 #[test]
+fn a_failover_target_uses_tcp_only_above_1300_bytes() {
+    let mut sizes = Vec::new();
+    for padding in 400..900 {
+        let mut world = world();
+        world.receive(caller(), invite_to("1", "+49", &format!("{SDP}a={:0padding$}\r\n", 0)));
+        let first = world.expect_sent("INVITE > target0");
+        world.receive_over(first.flow, response(&first.message(), 503, ""));
+        let second = world.expect_sent("INVITE > target1");
+        sizes.extend((over(&second) == Transport::Udp).then(|| second.message().bytes().len()));
+    }
+    assert_eq!(sizes.last(), Some(&1_300));
+}
+
+#[test]
 fn a_small_invite_uses_udp() {
     let mut world = world();
     world.receive(caller(), invite_to("1", "+1", SDP));
