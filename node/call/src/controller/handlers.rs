@@ -42,6 +42,8 @@ pub(super) struct Handlers {
     transfers: Transfers,
     script: Interpreter,
     orders: Orders,
+    /// The call came from another owner before it was confirmed.
+    has_moved_in_setup: bool,
 }
 
 /// The circumstances of a commit that the changed record no longer shows.
@@ -143,6 +145,7 @@ impl Handlers {
         resend_at: Millis,
     ) -> Result<(), ParseError> {
         let record = cx.record;
+        self.has_moved_in_setup = matches!(record.phase, Phase::Inviting | Phase::Answered);
         self.relay.taken_over(cx);
         if !record.invite.is_empty() {
             let message = Message::parse(record.invite.clone())?;
@@ -901,12 +904,18 @@ impl Handlers {
     /// Sends the BYEs that a commit has made due. An ACK that is still missing goes first.
     fn release_legs(&mut self, cx: &mut Scope<'_>, commit: &Commit) {
         let record = cx.record;
+        // Around a takeover, the ACK may be waiting for its paced resend, or be lost as the address
+        // moves. The callee's next retransmission of its 2xx would come too late for a short call.
+        let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
+        let is_ack_in_doubt = self.has_moved_in_setup
+            && record.answer.as_ref().is_some_and(|it| cx.now.since(it.at) < timeout_ms);
         for leg in record.legs.iter().rev().filter(|leg| leg.is_leaving()) {
             if commit.released.contains(&leg.id) {
                 continue;
             }
             let is_acked = commit.acked.contains(&Some(leg.id)) || commit.notified == Some(leg.id);
-            if leg.id != LegId::Inbound && !is_acked {
+            let is_repeated = is_ack_in_doubt && leg.state == LegState::Releasing;
+            if leg.id != LegId::Inbound && (!is_acked || is_repeated) {
                 dialer::ack(cx, leg.id, None);
             }
             if leg.state == LegState::Releasing {

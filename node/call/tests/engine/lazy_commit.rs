@@ -117,7 +117,8 @@ fn a_reinvite_response_is_not_retransmitted_after_its_sender_hangs_up() {
     world.pass(100);
     world.sent();
     world.receive(caller(), request_from_caller("BYE", 3, &ok, ""));
-    assert_eq!(world.summaries(), ["200 BYE > caller", "BYE > target0"]);
+    // The first ACK is repeated, because the call was not yet confirmed in the log when it moved.
+    assert_eq!(world.summaries(), ["200 BYE > caller", "ACK > target0", "BYE > target0"]);
     world.receive(target(0), response(&passed, 200, SDP));
     world.sent();
     world.pass(2_000);

@@ -46,6 +46,34 @@ fn a_ringing_call_continues_after_takeover() {
 }
 
 #[test]
+fn a_bye_does_not_overtake_the_paced_ack_of_a_new_owner() {
+    let mut world = World::new();
+    let (_, ok) = world.answered();
+    world.take_over();
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    let mut sent = world.summaries();
+    sent.retain(|line| line.ends_with("target0"));
+    assert_eq!(sent, ["ACK > target0", "BYE > target0"]);
+}
+
+#[test]
+fn a_call_that_moved_during_setup_repeats_its_ack_while_the_callee_may_be_waiting() {
+    for (duration_ms, is_repeated) in [(700, true), (32_000, false)] {
+        let mut world = World::new();
+        let invite = world.ringing();
+        world.take_over();
+        world.receive(target(0), response(&invite, 200, SDP));
+        let [ok, lost_ack]: [Sent; 2] = world.sent().try_into().unwrap();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok.message(), ""));
+        world.pass(duration_ms);
+        world.receive(caller(), request_from_caller("BYE", 2, &ok.message(), ""));
+        let sent = world.sent();
+        assert_eq!(sent.contains(&lost_ack), is_repeated, "after {duration_ms} ms");
+        assert_eq!(sent.last().unwrap().summary(), "BYE > target0");
+    }
+}
+
+#[test]
 fn deadlines_survive_takeover() {
     let mut world = World::with(|options| {
         options.answer_timeout = std::time::Duration::from_secs(60);
