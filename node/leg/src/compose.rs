@@ -118,20 +118,6 @@ impl LegView<'_> {
         Some(builder.body(&self.body_of(content, Role::Offer, false)))
     }
 
-    /// Returns whether the INVITEs of two legs are known to be equally long, apart from their
-    /// Request-URIs.
-    #[must_use]
-    pub fn has_invite_size_of(&self, other: &Self) -> bool {
-        let parts = |leg: &Self| {
-            // The relay rewrites the SDP for each leg, and a longer CSeq number adds bytes.
-            let it = leg.target.filter(|_| leg.call.media.is_none() && leg.invite_cseq() < 10)?;
-            let ours = [leg.advertised(it.flow, false), leg.contact_on(it.flow, is_sips(&it.uri))]
-                .map(|it| (it.flow.transport, it.flow.local, it.host, it.via_host, it.secure));
-            Some((ours, it.party, [&it.from, &it.to], [&it.routes, &it.fields, &it.removed_fields]))
-        };
-        parts(self).is_some_and(|ours| Some(ours) == parts(other))
-    }
-
     /// Composes the CANCEL of an INVITE that was sent on `flow` (RFC 3261 section 9.1).
     pub(crate) fn cancel(
         &self,
