@@ -12,7 +12,7 @@
 //! same headers.
 
 use holdline_leg::header_policy::TimerRewrite;
-use holdline_model::{CallRecord, Millis, SessionTimer, Target};
+use holdline_model::{AddedFields, CallRecord, Millis, SessionTimer, Target};
 use holdline_sip::message::{HeaderName, Message};
 
 use crate::CallOptions;
@@ -48,7 +48,7 @@ pub(crate) fn too_small(options: &CallOptions, invite: &Message) -> Option<u32> 
 
 /// Returns a target's headers with the interval raised to the Min-SE of its 422. Returns `None` if
 /// the timer was not ours, or the new interval is no longer or exceeds [`MAX_EXPIRES_S`].
-pub(crate) fn longer(target: &Target, rejection: &Message) -> Option<Vec<String>> {
+pub(crate) fn longer(target: &Target, rejection: &Message) -> Option<AddedFields> {
     let ours = field(target, SESSION_EXPIRES)?;
     let (before, rest) = ours.split_once(';').unwrap_or((ours, ""));
     let min_se = seconds(rejection.header(HeaderName::MinSe)?)?;
@@ -57,7 +57,7 @@ pub(crate) fn longer(target: &Target, rejection: &Message) -> Option<Vec<String>
     }
     let rest = if rest.is_empty() { String::new() } else { format!(";{rest}") };
     let mut fields = target.fields.clone();
-    for field in &mut fields {
+    for field in fields.iter_mut() {
         if field.starts_with(SESSION_EXPIRES) {
             *field = format!("{SESSION_EXPIRES}: {min_se}{rest}");
         } else if field.starts_with(MIN_SE) {

@@ -108,7 +108,7 @@ impl LegView<'_> {
             builder = with_field(builder, Some(mark));
         }
         builder = with_allow(builder, content);
-        for field in &target.fields {
+        for field in target.fields.iter() {
             builder = with_field(builder, Some(field));
         }
         let kind = if is_parallel { MessageKind::Parallel } else { MessageKind::Initial };
@@ -116,6 +116,20 @@ impl LegView<'_> {
         let builder =
             header_policy::copy_headers_except(builder, content, kind, self.timer(), is_removed);
         Some(builder.body(&self.body_of(content, Role::Offer, false)))
+    }
+
+    /// Returns whether the INVITEs of two legs are known to be equally long, apart from their
+    /// Request-URIs.
+    #[must_use]
+    pub fn has_invite_size_of(&self, other: &Self) -> bool {
+        let parts = |leg: &Self| {
+            // The relay rewrites the SDP for each leg, and a longer CSeq number adds bytes.
+            let it = leg.target.filter(|_| leg.call.media.is_none() && leg.invite_cseq() < 10)?;
+            let ours = [leg.advertised(it.flow, false), leg.contact_on(it.flow, is_sips(&it.uri))]
+                .map(|it| (it.flow.transport, it.flow.local, it.host, it.via_host, it.secure));
+            Some((ours, it.party, [&it.from, &it.to], &it.fields, [&it.routes, &it.removed_fields]))
+        };
+        parts(self).is_some_and(|ours| Some(ours) == parts(other))
     }
 
     /// Composes the CANCEL of an INVITE that was sent on `flow` (RFC 3261 section 9.1).

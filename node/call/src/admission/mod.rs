@@ -545,13 +545,21 @@ impl<'r> Router<'r> {
         invite: &Message,
     ) -> Vec<Target> {
         let mut targets = Vec::new();
+        // Failover targets usually differ only in their URI, so one INVITE gives the size of all.
+        let mut measured: Option<(LegView<'_>, usize)> = None;
+        let mut size_of = |target: &Target, index| {
+            let leg = LegView::of(record, LegId::Outbound(index));
+            let measure = || leg.invite(invite, false)?.len().checked_sub(target.uri.len());
+            let known = measured.filter(|(other, _)| leg.has_invite_size_of(other));
+            let without_uri = known.map(|(_, size)| size).or_else(measure)?;
+            debug_assert_eq!(Some(without_uri), measure());
+            measured = Some((leg, without_uri));
+            Some(without_uri + target.uri.len())
+        };
         for (target, index) in record.targets.iter().zip(0_u16..).skip(first) {
             let is_alone = !record.is_branch(index) && target.asleep.is_none();
-            let ours =
-                is_alone.then(|| LegView::of(record, LegId::Outbound(index)).invite(invite, false));
-            let tcp = ours
-                .flatten()
-                .and_then(|ours| self.env.large().instead(now, target.flow, ours.len()));
+            let size = is_alone.then(|| size_of(target, index)).flatten();
+            let tcp = size.and_then(|size| self.env.large().instead(now, target.flow, size));
             targets.extend(tcp.map(|flow| Target { flow, ..target.clone() }));
             targets.push(target.clone());
         }

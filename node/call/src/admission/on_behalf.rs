@@ -11,8 +11,8 @@ use holdline_leg::header_policy::{
     TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
 };
 use holdline_model::{
-    CallRecord, Cause, Charge, ChargedParty, Controller, Dial, Flow, LegId, Millis, Phase, Pricing,
-    Refer, RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
+    AddedFields, CallRecord, Cause, Charge, ChargedParty, Controller, Dial, Flow, LegId, Millis,
+    Phase, Pricing, Refer, RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
 };
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust};
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest, Uri};
@@ -28,7 +28,7 @@ use crate::replaces::{self, DialogName};
 use crate::{USERS, caller_id, link};
 
 /// The headers to add to the INVITE to one target, and the names of those to remove.
-pub(super) type HeaderEdits = (Vec<String>, Vec<String>);
+pub(super) type HeaderEdits = (AddedFields, Vec<String>);
 
 /// The party that asks for another.
 #[derive(Debug)]
@@ -137,7 +137,7 @@ impl OnBehalf<'_, '_> {
         };
         // A carrier accepts a foreign caller ID on the strength of the Diversion. At a phone, it would
         // select the transferor's mailbox.
-        let diversion = |target: &Target| -> (Vec<String>, Vec<String>) {
+        let diversion = |target: &Target| -> HeaderEdits {
             let is_wanted = !is_attended && target.trunk.as_str() != USERS;
             (
                 is_wanted.then(|| format!("{DIVERSION}: {}", hop.value())).into_iter().collect(),
@@ -242,7 +242,7 @@ impl OnBehalf<'_, '_> {
             .fields
             .iter()
             .filter(|it| it.split_once(": ").is_some_and(|it| is_inherited(it.0)));
-        let fields: Vec<_> = [format!("{DIVERSION}: {}", hop.value())]
+        let fields: AddedFields = [format!("{DIVERSION}: {}", hop.value())]
             .into_iter()
             .chain(inherited.cloned())
             .collect();
@@ -370,13 +370,13 @@ impl OnBehalf<'_, '_> {
         for target in &mut destinations.targets {
             let (to, is_withheld) = (self.0.env.routing.trust(&target.trunk), is_withheld(invite));
             let between = TrustBoundary { from: Trust::Trusted, to, is_withheld };
-            let is_allowed = |field: &String| {
+            let is_allowed = |field: &&String| {
                 field
                     .split_once(": ")
                     .is_some_and(|(name, value)| may_disclose(name, value, between))
             };
             let (added, removed) = edits(target);
-            target.fields.extend(added.into_iter().filter(is_allowed));
+            target.fields.extend(added.iter().filter(is_allowed).cloned());
             target.removed_fields.extend(removed);
         }
         let message = with_from(invite, from).ok_or(denied("the INVITE cannot be composed"))?;

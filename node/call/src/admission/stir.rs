@@ -15,6 +15,7 @@ use holdline_routing::{Routing, ScreenedCall, Steps, Trunk, VerifyPolicy};
 use holdline_sip::message::{Message, Method};
 
 use super::Router;
+use super::on_behalf::HeaderEdits;
 use super::rewrite::{DraftInvite, items};
 use super::transfer::uri_of;
 use crate::Event;
@@ -51,7 +52,7 @@ pub(super) struct StirCall<'a> {
     /// Targets with the same claims share a signature, so failover targets cost no more CPU.
     signed: Vec<(Claims, Option<String>)>,
     /// The previous signed target, before and after. The next one usually needs the same edits.
-    previous: Option<(SigningInput, [Vec<String>; 2])>,
+    previous: Option<(SigningInput, HeaderEdits)>,
 }
 
 /// Everything about a target that its signature depends on.
@@ -59,8 +60,7 @@ pub(super) struct StirCall<'a> {
 struct SigningInput {
     /// From, To, the called number, and the trunk's default caller ID.
     numbers: [String; 4],
-    /// The added and the removed header fields.
-    edits: [Vec<String>; 2],
+    edits: HeaderEdits,
 }
 
 /// The party of an existing call that is presented to a further destination.
@@ -267,7 +267,7 @@ impl StirEditor<'_> {
         call: &mut StirCall<'_>,
         draft: &mut DraftInvite<'_>,
     ) {
-        let edits = |it: &Target| [it.fields.clone(), it.removed_fields.clone()];
+        let edits = |it: &Target| (it.fields.clone(), it.removed_fields.clone());
         let trunk = self.env.routing.trunk(&draft.target.trunk);
         let default = trunk.and_then(|it| it.policy.outbound.default_caller_id.clone());
         let called = Routing::number(&draft.target.uri);
@@ -275,7 +275,7 @@ impl StirEditor<'_> {
         let input = SigningInput { numbers, edits: edits(&draft.target) };
         match &call.previous {
             Some((previous, result)) if *previous == input && !self.steps.is_recording() => {
-                [draft.target.fields, draft.target.removed_fields] = result.clone();
+                (draft.target.fields, draft.target.removed_fields) = result.clone();
             }
             Some(_) | None => {
                 self.sign(now, call, draft);

@@ -111,7 +111,7 @@ pub(super) fn replaced(
     let routes = dialog.route_set.clone();
     let target = Target::new(trunk, dialog.flow, dialog.remote_target.clone());
     let user = record.end_leg(side).and_then(|leg| record.user_of(leg));
-    let target = Target { routes, fields, user, ..target };
+    let target = Target { routes, fields: fields.into(), user, ..target };
     Some((target, number.to_owned()))
 }
 

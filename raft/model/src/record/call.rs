@@ -13,7 +13,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::limit::{Demand, LimitPermit};
 use crate::record::{
-    BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Relocation, Side, Transfers,
+    AddedFields, BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Relocation,
+    Side, Transfers,
 };
 use crate::{
     CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Epoch, Flow, Listener, Millis, Name, Step,
@@ -46,6 +47,7 @@ pub struct CallRecord {
     /// composed to dial a party. It is emptied when it is no longer needed.
     pub invite: Bytes,
     /// The targets of all parties that were dialed, each party's in order of preference.
+    #[serde(with = "crate::record::added_fields::shared")]
     pub targets: Vec<Target>,
     /// The index of the first target of the current round, or of the target that answered.
     pub attempt: u16,
@@ -373,8 +375,8 @@ pub struct Target {
     pub user: Option<crate::Aor>,
     /// The Route values in order, each a name-addr. For a registered contact this is its Path.
     pub routes: Vec<String>,
-    /// Header fields added to the INVITE, each as `Name: value`.
-    pub fields: Vec<String>,
+    /// Header fields added to the INVITE.
+    pub fields: AddedFields,
     /// Header fields of the caller's INVITE that are not relayed: a name, or a prefix ending in `*`.
     pub removed_fields: Vec<String>,
     /// The value of From, without a tag, if header manipulation replaces it.
@@ -401,7 +403,7 @@ impl Target {
 
     /// Returns a target that is tried on its own, with no Route values and no header changes.
     #[must_use]
-    pub const fn new(trunk: Name, flow: Flow, uri: String) -> Self {
+    pub fn new(trunk: Name, flow: Flow, uri: String) -> Self {
         Self {
             trunk,
             flow,
@@ -409,7 +411,7 @@ impl Target {
             parallel: false,
             is_lookup: false,
             routes: Vec::new(),
-            fields: Vec::new(),
+            fields: AddedFields::default(),
             removed_fields: Vec::new(),
             device: None,
             user: None,

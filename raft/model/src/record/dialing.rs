@@ -23,6 +23,7 @@ pub struct Dial {
     /// An INVITE with the headers and the body that the targets receive.
     pub invite: Bytes,
     /// The targets in order of preference. There is at least one.
+    #[serde(with = "crate::record::added_fields::shared")]
     pub targets: Vec<Target>,
     /// The time at which the party is given up if it is not yet connected.
     pub answer_by: Millis,

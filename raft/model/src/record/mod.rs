@@ -1,5 +1,6 @@
 //! The stored records, one per file. `storage` defines their keys and encoding.
 
+pub(crate) mod added_fields;
 mod attempt;
 pub mod balance;
 mod call;
@@ -33,6 +34,7 @@ mod trunk;
 mod trunk_registration;
 mod user;
 
+pub use added_fields::AddedFields;
 pub use attempt::{TrunkAttempt, TrunkAttempts};
 pub use call::{
     Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,

@@ -47,6 +47,25 @@ fn records_round_trip() {
 }
 
 #[test]
+fn header_fields_that_consecutive_targets_share_are_stored_once() {
+    let identity = format!("Identity: {}", "x".repeat(500));
+    let with = |fields: &[&str]| Target {
+        fields: fields.iter().map(|field| (*field).to_owned()).collect(),
+        ..target()
+    };
+    let (signed, plain, other) = (with(&[&identity]), with(&[]), with(&["X-A: b"]));
+    let record = |targets| CallRecord { targets, ..call(call_id(7, 0xfeed), Phase::Inviting) };
+    check(&record([&signed, &signed, &plain, &plain, &other, &signed].map(Target::clone).into()));
+
+    let [encoded, unsigned] = [signed, plain].map(|it| encode(&record(vec![it; 8])).unwrap());
+    assert!(encoded.len() - unsigned.len() < 2 * identity.len());
+    let mut targets = decode::<CallRecord>(&encoded).unwrap().targets;
+    assert_eq!(targets[0].fields.as_ptr(), targets[7].fields.as_ptr(), "they share memory too");
+    targets[0].fields.clear();
+    assert_eq!(*targets[7].fields, [identity]);
+}
+
+#[test]
 fn limit_records_round_trip() {
     limit_changes().iter().for_each(|(_, change)| check(change));
 }

@@ -234,7 +234,7 @@ pub(crate) fn target() -> Target {
         uri: "sip:b@t2".to_owned(),
         parallel: true,
         routes: vec!["<sip:p;lr>".to_owned()],
-        fields: vec!["X-A: b".to_owned()],
+        fields: vec!["X-A: b".to_owned()].into(),
         removed_fields: vec!["X-B*".to_owned()],
         device: Some(3),
         user: Some(aor()),
