@@ -61,10 +61,11 @@ async fn calls_deadlines_and_cdrs_survive_a_full_restart() {
 async fn check_deadlines(stage: &Stage, numbers: &[String]) {
     let cdrs = stage.cdrs_of(numbers).await.unwrap();
     for number in numbers {
-        let ledger = stage.caller.ledger();
-        let call = ledger.call(number).unwrap();
-        let answered = call.received(Kind::Response(200, UaMethod::Invite)).unwrap();
-        let lasted = call.received(Kind::Request(UaMethod::Bye)).unwrap() - answered;
+        // The duration starts when the switch receives the 200. The caller gets it a commit later.
+        let answer = Kind::Response(200, UaMethod::Invite);
+        let answered = stage.callee.ledger().call(number).unwrap().sent(answer).unwrap();
+        let bye = Kind::Request(UaMethod::Bye);
+        let lasted = stage.caller.ledger().call(number).unwrap().received(bye).unwrap() - answered;
         let early = MAX_CALL.saturating_sub(Duration::from_millis(200));
         let late = MAX_CALL + Duration::from_secs(2);
         assert!(lasted >= early && lasted <= late, "{number} lasted {lasted:?}");
