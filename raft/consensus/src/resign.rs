@@ -2,8 +2,9 @@
 //!
 //! A leader whose disk has stalled still sends heartbeats, so
 //! no other node would start an election. The leader therefore transfers leadership if its log is
-//! not being synced and applied, or if it is impaired. A transfer also stops the heartbeats, so the
-//! others hold an election even if the request for the transfer cannot reach them.
+//! not being synced and applied, or if it is impaired. A transfer also stops the heartbeats and
+//! pauses replication (`network/transfer_pause.rs`), so the others hold an election even if the
+//! request for the transfer cannot reach them.
 
 use std::time::Duration;
 

@@ -138,6 +138,10 @@ where
         let (state, peers, delay, pending) = &mut *all;
         state.wait_for_batch(delay).await;
         let request = state.next().await?;
+        let (term, election_max) = (request.vote.leader_id.term, peers.tuning().election_max);
+        if let Some(left) = peers.transfer_pause().left(term, clock::now(), election_max) {
+            sleep(left).await;
+        }
         let (now, count) = (clock::now(), request.entries.len());
         pending.push(now, count > 0);
         #[cfg(test)]
@@ -256,6 +260,10 @@ async fn next_response(
         let waited = timeout(limit, responses.message()).await;
         if link.peers.is_cut(link.target) {
             return Err(RPCError::Unreachable(Unreachable::from_string("the link is cut")));
+        }
+        #[cfg(test)]
+        if waited.is_ok() && link.peers.is_lossy().load(std::sync::atomic::Ordering::Relaxed) {
+            return Err(RPCError::Unreachable(Unreachable::from_string("the response is lost")));
         }
         match waited {
             Ok(Ok(response)) => {

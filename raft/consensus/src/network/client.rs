@@ -236,6 +236,11 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         rpc: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.peers.transfer_pause().begin(rpc.from_leader().leader_id.term, clock::now());
+        #[cfg(test)]
+        if self.peers.is_lossy().load(std::sync::atomic::Ordering::Relaxed) {
+            return Err(RPCError::Unreachable(Unreachable::from_string("the request is lost")));
+        }
         let message = self.peers.envelope(self.target, rpc);
         let mut client = self.client();
         self.within(RPCTypes::TransferLeader, option.soft_ttl(), client.transfer_leader(message))

@@ -12,6 +12,7 @@
 //! | `log_search` | a new leader's search for the end of each follower's log |
 //! | `exchange` | requests and responses on a long-lived stream |
 //! | `snapshot_stream` | chunked snapshot transfer |
+//! | `transfer_pause` | pauses in replication during an overdue leadership transfer |
 
 pub(crate) mod append_stream;
 pub(crate) mod client;
@@ -22,3 +23,4 @@ mod log_search;
 pub(crate) mod paths;
 pub(crate) mod peers;
 pub(crate) mod snapshot_stream;
+mod transfer_pause;

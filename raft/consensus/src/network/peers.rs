@@ -23,6 +23,7 @@ use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
 use crate::network::log_search::LogSearches;
 use crate::network::paths::Paths;
+use crate::network::transfer_pause::TransferPause;
 use crate::options::{RaftOptions, RaftTuning};
 use crate::reachability::Reachability;
 use crate::time::{ClusterTime, TimeReport};
@@ -79,11 +80,14 @@ struct PeersShared {
     log_searches: LogSearches,
     horizon: LocalHorizon,
     paths: Paths,
+    transfer_pause: TransferPause,
     reachability: Mutex<Reachability>,
     /// One pool for each member.
     proposals: Mutex<HashMap<NodeAddress, ExchangePool<Propose, ProposeResponse>>>,
     #[cfg(test)]
     cut: Mutex<std::collections::HashSet<NodeId>>,
+    #[cfg(test)]
+    is_lossy: std::sync::atomic::AtomicBool,
     #[cfg(test)]
     entries_sent: std::sync::atomic::AtomicUsize,
 }
@@ -113,6 +117,7 @@ impl Peers {
             log_searches: LogSearches::default(),
             horizon: LocalHorizon::default(),
             paths: Paths::new(options.tuning.lease_request_timeout / 2),
+            transfer_pause: TransferPause::default(),
             reachability: Mutex::new(Reachability::new(
                 options.node,
                 &options.tuning,
@@ -121,6 +126,8 @@ impl Peers {
             proposals: Mutex::default(),
             #[cfg(test)]
             cut: Mutex::default(),
+            #[cfg(test)]
+            is_lossy: false.into(),
             #[cfg(test)]
             entries_sent: 0.into(),
         };
@@ -164,6 +171,10 @@ impl Peers {
 
     pub(crate) fn paths(&self) -> &Paths {
         &self.shared.paths
+    }
+
+    pub(crate) fn transfer_pause(&self) -> &TransferPause {
+        &self.shared.transfer_pause
     }
 
     /// Do not hold the guard across an await.
@@ -244,6 +255,12 @@ impl Peers {
     #[cfg(test)]
     pub(crate) fn is_cut(&self, node: NodeId) -> bool {
         self.shared.cut.lock().contains(&node)
+    }
+
+    /// If a test sets this, appends arrive, but their responses and transfer requests are lost.
+    #[cfg(test)]
+    pub(crate) fn is_lossy(&self) -> &std::sync::atomic::AtomicBool {
+        &self.shared.is_lossy
     }
 
     /// Cuts or restores the link to `node`, in both directions.

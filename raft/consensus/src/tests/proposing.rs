@@ -159,3 +159,15 @@ async fn leadership_is_transferred_when_the_leader_stops() {
     let next = cluster.leader().await;
     assert_eq!(cluster.handle(next).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retried_appends_do_not_prevent_an_election_after_a_failed_transfer() {
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let old = cluster.handle(leader);
+    old.shared.peers.is_lossy().store(true, std::sync::atomic::Ordering::Relaxed);
+    // The result depends on which follower wins the election.
+    old.transfer_leader(follower).await.ok();
+    let next = cluster.leader_of_the_others(leader).await;
+    assert_eq!(cluster.handle(next).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
+}
