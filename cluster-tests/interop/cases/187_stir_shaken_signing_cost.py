@@ -12,7 +12,8 @@ from stir import Repository
 SOURCE = "issue 40"
 RFC = "8224 6.1"
 SEVERITY = 2
-ROUNDS, CALLS, TARGETS = 7, 150, 8
+# The speed of a shared host drifts, so that one round has a standard deviation about as large as the limit.
+ROUNDS, CALLS, TARGETS = 61, 150, 8
 
 
 def run(t):
