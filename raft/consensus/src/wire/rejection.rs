@@ -72,8 +72,9 @@ pub enum JoinRejection {
     Full { limit: u32 },
     /// The member lost its data, and demoting it would lose the quorum.
     #[error(
-        "its data is lost, and there is no quorum without its vote ({} voters, {} alive, {} \
-         needed): start the other nodes first",
+        "this node has no data, and there is no quorum without its vote ({} voters, {} alive, {} \
+         needed): mount its volume or start the other nodes; if a majority has lost its data, see \
+         docs/how-to/recover-from-data-loss.md",
         after.voters, after.alive, after.needed
     )]
     Needed {
