@@ -177,7 +177,7 @@ async fn change_request(options: &AdminOptions, parts: &Parts) -> Result<ChangeR
 /// The lowest average rate at which a file must arrive.
 const MIN_BYTES_PER_S: usize = 64 << 10;
 
-/// The highest rate at which a file is read. Calls share the threads that copy it.
+/// The highest rate at which a file is read. Calls share the threads that read it.
 const MAX_BYTES_PER_S: f64 = (32 << 20) as f64;
 
 /// Reads the body into a single buffer, so that the file is never in memory twice.
@@ -197,7 +197,15 @@ pub(super) async fn receive(
         let timeout = (idle_timeout + earned).saturating_sub(began.elapsed()).min(idle_timeout);
         match tokio::time::timeout(timeout, data.next()).await {
             Ok(None) => return Ok(file),
-            Ok(Some(Ok(part))) if file.len() + part.len() <= limit => file.extend_from_slice(&part),
+            Ok(Some(Ok(part))) if file.len() + part.len() <= limit => {
+                // The copy faults in new pages. In a virtual machine that takes milliseconds per
+                // part, for which every commit on this worker thread would wait.
+                let appended = tokio::task::spawn_blocking(move || {
+                    file.extend_from_slice(&part);
+                    file
+                });
+                file = appended.await.map_err(|_| ClusterApiError::Stopping)?;
+            }
             Ok(Some(Ok(_))) => return Err(guard::too_large(limit)),
             Err(_) => return Err(guard::body_timeout()),
             Ok(Some(Err(_))) => {
