@@ -1,5 +1,7 @@
 //! Drains a node through the admin API, then undrains it.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use holdline_api as api;
 
@@ -14,13 +16,17 @@ pub(super) const SPEC: FaultSpec = FaultSpec::new(
     || Box::new(Drain),
 );
 
+/// No node is paused during this fault, and an unoptimized node under load can take seconds to respond.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
 #[derive(Debug)]
 struct Drain;
 
 #[async_trait]
 impl Fault for Drain {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        world.cluster.admin(target.leader).send(api::drain_node(target.node)).await?;
+        let admin = world.cluster.admin(target.leader).with_timeout(REQUEST_TIMEOUT);
+        admin.send(api::drain_node(target.node)).await?;
         Ok(())
     }
 
@@ -30,7 +36,7 @@ impl Fault for Drain {
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
         // A drain waits up to five seconds for ringing calls over TCP or TLS.
-        let limit = super::kill::MOVE_LIMIT + std::time::Duration::from_secs(5);
+        let limit = super::kill::MOVE_LIMIT + Duration::from_secs(5);
         Ok(super::slots_moved(world, target.node, limit).await)
     }
 
@@ -38,6 +44,7 @@ impl Fault for Drain {
         // Any reachable node can accept the request.
         let mut last = Ok(());
         for (_, admin) in world.admins() {
+            let admin = admin.with_timeout(REQUEST_TIMEOUT);
             last = admin.send(api::undrain_node(target.node)).await.map(drop);
             if last.is_ok() {
                 break;
