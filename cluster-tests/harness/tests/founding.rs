@@ -137,9 +137,9 @@ async fn a_cluster_is_rebuilt_from_its_last_node_and_rejects_that_nodes_old_data
     .await;
 
     mount(cluster, 3, &old);
-    let mismatch = format!("node 3 holds the data of another cluster: its cluster ID is {old_id}");
+    let mismatch = format!("different clusters: node 3 has cluster ID {old_id}");
     status_shows(cluster, 1, &mismatch).await;
-    status_shows(cluster, 3, "node 1 holds the data of another cluster").await;
+    status_shows(cluster, 3, "different clusters: node 1 has cluster ID").await;
     assert_eq!(cluster.admin(3).health().await.unwrap().status, HealthStatus::Red);
     let metrics = cluster.admin(1).metrics().await.unwrap();
     assert!(metrics.sum("holdline_rpc_rejected_total", &["reason=\"cluster\""]) > 0.0);

@@ -27,9 +27,10 @@ pub enum FoundingProblem {
         nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ")
     )]
     MembersEmpty { nodes: Vec<NodeId> },
+    /// Both nodes report this, and neither can know whose data the operator wants to keep.
     #[error(
-        "node {node} holds the data of another cluster: its cluster ID is {theirs}, and that of \
-         node {seen_by} is {ours}"
+        "two members hold the data of different clusters: node {node} has cluster ID {theirs}, and \
+         node {seen_by} has {ours}"
     )]
     OtherCluster { node: NodeId, theirs: ClusterId, seen_by: NodeId, ours: ClusterId },
 }
@@ -92,8 +93,9 @@ impl FoundingProblem {
                  if the data of a majority is lost, see docs/how-to/recover-from-data-loss.md"
             }
             Self::OtherCluster { .. } => {
-                "stop the node that has the wrong data, and start it with its own volume or with \
-                 an empty data directory (docs/how-to/recover-from-data-loss.md)"
+                "run holdline status on both hosts: the right cluster normally has a quorum; stop \
+                 the other node, and mount its own volume or move its data directory away \
+                 (docs/how-to/recover-from-data-loss.md)"
             }
         }
     }
