@@ -104,7 +104,8 @@ async fn tokens_and_certificates_work_on_every_node_until_expired_or_revoked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
     let secret = root(&cluster, "token create ops --role operator");
     let (one, three) = (cluster.admin(1).with_token(&secret), cluster.admin(3).with_token(&secret));
     let outsider = cluster.admin(1).with_token("hlt_guess");
@@ -160,7 +161,9 @@ async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
 async fn schemathesis_finds_no_5xx_and_no_data_leak_between_roles() {
     // A single node cannot lose its quorum to CPU load or an admin request, so any 5xx is a bug.
     let mut stage =
-        Stage::open(&ClusterOptions { nodes: 1, ..ClusterOptions::default() }, 1).await.unwrap();
+        Stage::open(&ClusterOptions { nodes: 1, registrar: true, ..ClusterOptions::default() }, 1)
+            .await
+            .unwrap();
     let numbers = stage.bring_up(4, 1).await.unwrap();
     stage.hang_up(&numbers[..2]).await.unwrap();
     let (cluster, text) = (&stage.cluster, stage.cluster.initial_config());

@@ -5,6 +5,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use holdline_config::{ClusterKey, read_secret};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -22,9 +23,12 @@ impl fmt::Debug for TokenFile {
     }
 }
 
-/// Value parser of `--token-file`: reads the token.
-pub(super) fn read(path: &str) -> Result<TokenFile, String> {
-    read_secret(Path::new(path)).map(TokenFile)
+/// Value parser of `--token-file`: reads the token once, because the file may be a pipe.
+///
+/// Only a command that needs the token reports a failure. `HOLDLINE_TOKEN_FILE` may name a file in a
+/// lost data directory, and that must not prevent a restore or a start.
+pub(super) fn token_file() -> impl TypedValueParser<Value = Result<TokenFile, String>> {
+    PathBufValueParser::new().map(|path| read_secret(&path).map(TokenFile))
 }
 
 /// Value parser of `--token`: always fails.
@@ -38,6 +42,9 @@ pub(crate) enum CredentialsError {
     /// A file is unreadable or malformed.
     #[error("{}: {cause}", .path.display())]
     File { path: PathBuf, cause: String },
+    /// The token file is unreadable or insecure.
+    #[error("cannot use --token-file or HOLDLINE_TOKEN_FILE: {0}")]
+    TokenFile(String),
     /// The contexts file is accessible to other users.
     #[error("{} contains tokens but is accessible to other users; restrict it with chmod 600", .0.display())]
     OpenToOthers(PathBuf),

@@ -28,8 +28,8 @@ pub(crate) struct ClusterTarget {
     pub(crate) url: Vec<String>,
     /// File that contains the API token. Alternatively, set HOLDLINE_TOKEN. Not needed on a node's
     /// own host
-    #[arg(long, value_name = "FILE", env = "HOLDLINE_TOKEN_FILE", value_parser = credentials::read, global = true)]
-    pub(crate) token_file: Option<TokenFile>,
+    #[arg(long, value_name = "FILE", env = "HOLDLINE_TOKEN_FILE", value_parser = credentials::token_file(), global = true)]
+    token_file: Option<Result<TokenFile, String>>,
     /// Always rejected, because other users could read the token in the process list
     #[arg(long, hide = true, value_parser = credentials::reject, global = true)]
     token: Option<String>,
@@ -126,6 +126,16 @@ impl ClusterTarget {
         output: &mut Console,
     ) -> Result<Option<T>, CliError> {
         self.view(&self.client()?.send(request)?, output)
+    }
+
+    /// Like [`Self::fetch`], for a request that may need confirmation.
+    pub(crate) fn fetch_confirmed<T: DeserializeOwned>(
+        &self,
+        request: impl Fn(bool) -> Request<T>,
+        output: &mut Console,
+    ) -> Result<Option<T>, CliError> {
+        let response = self.send_confirmed(&self.client()?, output, |yes, _| request(yes))?;
+        self.view(&response, output)
     }
 
     /// Returns a response for the command to print as text. With `-o json`, prints the response
@@ -230,7 +240,8 @@ impl ClusterContext {
             self.token = None;
         }
         let set = || std::env::var("HOLDLINE_TOKEN").ok().map(TokenFile);
-        self.token = target.token_file.clone().or_else(set).or(self.token);
+        let read = target.token_file.clone().transpose().map_err(CredentialsError::TokenFile)?;
+        self.token = read.or_else(set).or(self.token);
         Ok(self)
     }
 }

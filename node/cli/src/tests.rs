@@ -441,6 +441,14 @@ fn the_token_is_sent_but_never_accepted_as_an_argument() {
 }
 
 #[test]
+fn a_missing_token_file_fails_only_the_commands_that_need_a_token() {
+    let run = |command: &[&str]| holdline(&[command, &["--token-file", "/lost/token"]].concat());
+    run(&["completion", "bash"]).result.unwrap();
+    let (_, text) = run(&["call", "list"]).error();
+    has(&text, &["HOLDLINE_TOKEN_FILE: /lost/token: No such file"]);
+}
+
+#[test]
 fn the_node_command_takes_a_configuration_or_a_subcommand() {
     use clap::CommandFactory;
     Args::command().debug_assert();

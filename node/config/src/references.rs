@@ -14,6 +14,9 @@ use crate::error::{nearest, suggest};
 use crate::shared::SharedConfig;
 use crate::shared::route::ANY;
 
+/// The tenant of test calls in CDRs and statistics. It needs no definition.
+pub const SELFTEST_TENANT: &str = "selftest";
+
 /// The kind of resource that a name refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NameKind {
@@ -107,6 +110,18 @@ impl SharedConfig {
         (similar != tenant.as_str()).then(|| similar.into())
     }
 
+    /// If `domain` is not configured, returns the most similar one or how to add it.
+    #[must_use]
+    pub fn missing_domain(&self, domain: &str) -> Option<String> {
+        let names = self.domains.iter().map(|it| it.name.as_str());
+        let add = format!("add it first with holdline domain add {domain}");
+        match nearest(domain, names) {
+            Some(similar) if similar == domain => None,
+            Some(similar) => Some(format!("did you mean {similar:?}? Otherwise, {add}")),
+            None => Some(add),
+        }
+    }
+
     /// Returns the references to names that are not in `defined`.
     #[must_use]
     pub fn unknown_names(&self, defined: &DefinedNames) -> BTreeSet<Reference> {
@@ -154,6 +169,9 @@ impl SharedConfig {
         for sink in &self.sinks {
             let owner = format!("sink \"{}\"", sink.name);
             check(&owner, NameKind::Tenant, &sink.filter.tenants);
+            let mut excluded = sink.filter.exclude_tenants.clone();
+            excluded.retain(|tenant| tenant.as_str() != SELFTEST_TENANT);
+            check(&owner, NameKind::Tenant, &excluded);
             check(&owner, NameKind::Trunk, &sink.filter.trunks);
         }
         for filter in self.webhooks.iter().map(|it| &it.filter) {

@@ -197,11 +197,37 @@ async fn deleting_records_needs_confirmation() {
 }
 
 #[tokio::test]
+async fn resuming_purges_names_the_active_and_the_pending_retention() {
+    let mut setup = Setup::default();
+    setup.retention.is_paused = true;
+    let cluster = setup.start();
+    accepted(&cluster, r#"PUT /v1/cdrs/retention?yes=true&version=1 {"cdrs": "30d"}"#).await;
+    let detail = run(&cluster, "POST /v1/cdrs/retention/resume").await.problem().detail;
+    assert!(detail.contains("older than 90d now, and CDRs older than 30d from "), "{detail}");
+}
+
+#[tokio::test]
+async fn a_plan_does_not_count_test_calls() {
+    let cdr = |n, tenant: &str| holdline_model::Cdr {
+        tenant: tenant.into(),
+        ..records::cdr_at(n, records::ago(2 * MINUTE_MS))
+    };
+    let cdrs = vec![cdr(0, "default"), cdr(3, "selftest")];
+    let cluster = Setup { cdrs, ..Setup::default() }.start();
+    let line = r#"PUT /v1/barrings/germany?dry_run=true {"prefixes": ["49"]}"#;
+    assert_eq!(accepted(&cluster, line).await["rerouted"]["calls"], 1);
+}
+
+#[tokio::test]
 async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
     let cluster = TestCluster::of(1);
     let limit =
         |matches| format!(r#"PUT /v1/limits/concurrent/x {{"calls": 1, "match": {matches}}}"#);
     let traced = text(&cluster) + "[trace]\ntrunks = ['carier-a']";
+    let excluding = |tenant: &str| {
+        let sink = "[[sink]]\nname = 's'\ntype = 'https'\nurl = 'https://127.0.0.1:9/'\n";
+        format!("{}{sink}exclude_tenants = ['{tenant}']", text(&cluster))
+    };
     for (line, expected) in [
         (limit(r#"{"trunk": ["carier-a"]}"#), "did you mean \"carrier-a\"?"),
         (limit(r#"{"trunk_out": ["carier-a"]}"#), "did you mean \"carrier-a\"?"),
@@ -210,12 +236,15 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
         (limit(r#"{"operation": ["register"]}"#), "applies only to calls"),
         (r#"PATCH /v1/barrings/premium {"tenants": ["acne"]}"#.into(), "did you mean \"acme\"?"),
         (r#"PATCH /v1/routes/any {"pops": ["paris"]}"#.into(), "PoP \"paris\""),
+        (document(&excluding("acne")), "did you mean \"acme\"?"),
         (document(&traced), "did you mean \"carrier-a\"?"),
         (document("# nothing\n"), "the document is empty"),
     ] {
         let problem = run(&cluster, &with_query(&line, "yes=true&version=1")).await.problem();
         assert!(problem.status == 422 && problem.detail.contains(expected), "{problem:?}");
     }
+    accepted(&cluster, &with_query(&document(&excluding("selftest")), "dry_run=true&version=1"))
+        .await;
     // A user or a token is enough to define a tenant.
     cluster.grant("look", Viewer, Some("globex"));
     accepted(&cluster, &limit(r#"{"tenant": ["globex"], "trunk": ["carrier-a"]}"#)).await;

@@ -1,4 +1,6 @@
-//! The confirmation that the removal of a user, a token or a member needs.
+//! The confirmation that the removal of a user, a token, a secret or a member needs.
+
+use holdline_model::access::AccessRole::Operator;
 
 use super::plan::with_query;
 use super::*;
@@ -25,4 +27,25 @@ async fn removing_a_user_token_or_member_needs_confirmation() {
         let confirmed = run(&cluster, &with_query(line, "yes=true")).await;
         assert!(confirmed.status.is_success(), "{line}: {}", confirmed.body);
     }
+}
+
+#[tokio::test]
+async fn replacing_a_secret_needs_confirmation() {
+    let cluster = TestCluster::of(1);
+    let secret = cluster.grant("ops", Operator, None);
+    let auth_token = async || get(&cluster, "/v1/tenants/acme/auth-token").await.body;
+    let first = auth_token().await;
+    let lines = ["POST /v1/tokens/ops/renew?rotate=true", "POST /v1/tenants/acme/auth-token"];
+    for line in lines {
+        assert_eq!(run(&cluster, line).await.status, 409, "{line}");
+        assert!(run(&cluster, line).await.problem().needs_confirmation(), "{line}");
+    }
+    assert_eq!(run(&cluster, "POST /v1/tokens/ops/renew").await.status, 200);
+    assert_eq!(send_as(&cluster, &secret, request("GET /v1/whoami")).await.status, 200);
+    assert_eq!(auth_token().await, first);
+    for line in lines {
+        assert_eq!(run(&cluster, &with_query(line, "yes=true")).await.status, 200, "{line}");
+    }
+    assert_eq!(send_as(&cluster, &secret, request("GET /v1/whoami")).await.status, 401);
+    assert_ne!(auth_token().await, first);
 }

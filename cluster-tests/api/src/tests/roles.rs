@@ -111,7 +111,9 @@ async fn a_tenant_admin_cannot_escalate_and_no_secret_is_audited() {
     assert_eq!(status(&cluster, old, user).await, 200);
     assert_eq!(status(&cluster, old, &user.replace("example.com", "other.test")).await, 403);
     assert_eq!(status(&cluster, old, &format!("DELETE /v1/tokens/{old}")).await, 404);
-    let new = send_as(&cluster, old, request("POST /v1/tokens/x/renew?rotate=true")).await.json();
+    let new = send_as(&cluster, old, request("POST /v1/tokens/x/renew?rotate=true&yes=true"))
+        .await
+        .json();
     let new = new["secret"].as_str().unwrap();
     assert_eq!(status(&cluster, old, "GET /v1/whoami").await, 401);
     assert_eq!(status(&cluster, new, "GET /v1/whoami").await, 200);

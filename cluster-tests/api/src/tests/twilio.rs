@@ -22,7 +22,9 @@ struct Account {
 impl Account {
     /// `method` is GET to read the token, and POST to rotate it.
     async fn of(cluster: &TestCluster, method: &str, tenant: &str) -> Self {
-        let view = run(cluster, &format!("{method} /v1/tenants/{tenant}/auth-token")).await.json();
+        let query = if method == "POST" { "?yes=true" } else { "" };
+        let line = format!("{method} /v1/tenants/{tenant}/auth-token{query}");
+        let view = run(cluster, &line).await.json();
         let [sid, token] =
             ["account_sid", "auth_token"].map(|it| view[it].as_str().unwrap().into());
         Self { sid, token }
@@ -74,7 +76,7 @@ async fn an_auth_token_is_created_once_stored_encrypted_and_never_recorded() {
     assert!(!String::from_utf8_lossy(&stored.encrypted).contains(&first.token[..8]));
 
     let boss = cluster.grant("boss", Admin, Some("acme"));
-    let rotate = || request("POST /v1/tenants/acme/auth-token");
+    let rotate = || request("POST /v1/tenants/acme/auth-token?yes=true");
     let with_key = || with_headers(rotate(), &[("idempotency-key", "k")]);
     let rotated = send_as(&cluster, &boss, with_key()).await.json();
     let token = rotated["auth_token"].as_str().unwrap();
@@ -278,7 +280,7 @@ async fn a_tenant_has_one_request_rate_across_nodes_and_dialects() {
     assert!(passed >= 6, "each node may hold one token, but only {passed} requests have passed");
     let other = Account::of(&cluster, "GET", "default").await;
     assert_eq!(other.run(&cluster, "GET ~.json").await.status, 200);
-    let rotate = request("POST /v1/tenants/acme/auth-token");
+    let rotate = request("POST /v1/tenants/acme/auth-token?yes=true");
     let rotate = with_headers(rotate, &[("authorization", &format!("Bearer {boss}"))]);
     assert_eq!(exchange(for_customers(&cluster), rotate).await.status, 200);
     eventually(

@@ -88,6 +88,35 @@ async fn a_user_is_created_replaced_and_removed_without_exposing_its_password() 
 }
 
 #[tokio::test]
+async fn a_password_change_keeps_the_tenant_and_the_device_limit() {
+    let cluster = TestCluster::of(1);
+    for (settings, tenant, limit) in [
+        (r#", "tenant": "acme", "max_bindings": 1"#, "acme", Some(1)),
+        ("", "acme", Some(1)),
+        (r#", "max_bindings": 0"#, "acme", None),
+        (r#", "tenant": "default""#, "default", None),
+    ] {
+        let body = format!(r#"{{"password": "correct horse", "replace": true{settings}}}"#);
+        let user = put(&cluster, "/v1/users/bob@example.com", &body).await.json();
+        assert_eq!((user["tenant"].as_str(), user["max_bindings"].as_u64()), (Some(tenant), limit));
+    }
+}
+
+#[tokio::test]
+async fn a_user_in_a_domain_that_is_not_configured_is_rejected() {
+    let cluster = TestCluster::of(1);
+    for (domain, advice) in [
+        ("exmaple.com", "did you mean \\\"example.com"),
+        ("pbx.test", "holdline domain add pbx.test"),
+    ] {
+        let path = format!("/v1/users/bob@{domain}");
+        let response = put(&cluster, &path, r#"{"password": "correct horse"}"#).await;
+        assert!(response.status == 400 && response.body.contains(advice), "{}", response.body);
+        assert_eq!(get(&cluster, &path).await.status, 404);
+    }
+}
+
+#[tokio::test]
 async fn an_invalid_user_is_rejected_without_echoing_the_password() {
     let cluster = TestCluster::of(1);
     for body in [

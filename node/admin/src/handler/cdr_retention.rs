@@ -104,8 +104,14 @@ pub(crate) async fn resume(
 ) -> Result<Json<CdrRetentionView>, Problem> {
     let retention = options.api.cdr_retention();
     if retention.is_paused && retention.configured_ms() > 0 && !query.yes {
-        let kept = holdline_config::format_retention(retention.configured_ms());
-        let effect = format!("resumes purging: CDRs older than {kept} are deleted permanently");
+        let older = |ms| format!("CDRs older than {}", holdline_config::format_retention(ms));
+        let now = (retention.keep_ms > 0).then(|| format!("{} now", older(retention.keep_ms)));
+        let later = retention.pending.map(|pending| {
+            let due = time::format(options.api.clock().offset.to_utc(pending.due));
+            format!("{} from {due}", older(pending.keep_ms))
+        });
+        let deleted = now.into_iter().chain(later).collect::<Vec<_>>().join(", and ");
+        let effect = format!("resumes purging, which permanently deletes {deleted}");
         return Err(ClusterApiError::unconfirmed(effect).into());
     }
     options.api.resume_cdr_retention().await?;

@@ -235,7 +235,7 @@ fn check(api: &NodeApi, name: &str, filter: &CdrFilter) -> Result<(), Problem> {
         let detail = format!("trunk \"{name}\" does not exist");
         return Err(BadRequest::problem(detail, "see holdline trunk list"));
     }
-    for tenant in &filter.tenants {
+    for tenant in filter.tenants.iter().chain(&filter.exclude_tenants) {
         if let Some(intended) = api.misspelled_tenant(tenant) {
             let detail =
                 format!("tenant \"{tenant}\" does not exist; did you mean \"{intended}\"?");

@@ -9,12 +9,13 @@ use axum::http::{StatusCode, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdline_api as api;
-use holdline_api::kind::{BadRequest, ChangeRejected, NotFound};
+use holdline_api::kind::{BadRequest, ChangeRejected, ConfirmationRequired, NotFound};
 use holdline_api::{
     AuthTokenView, FraudStatusView, PageView, Problem, Right, SuspendBody, SuspensionView,
-    TenantDetailView, TenantView,
+    TenantDetailView, TenantView, YesQuery,
 };
 use holdline_config::ConfigSection;
+use holdline_control::ClusterApiError;
 use holdline_model::Name;
 use holdline_model::limit::Customer;
 use holdline_model::limits::MAX_SUSPENSION_REASON_BYTES;
@@ -24,7 +25,7 @@ use utoipa::IntoParams;
 use super::config_change::{Tagged, tagged};
 use super::tokens::Uncached;
 use super::{LOG_INDEX, LoggedChange, users};
-use crate::params::{PathParams, RequestBody, UserPath, shortened};
+use crate::params::{PathParams, QueryParams, RequestBody, UserPath, shortened};
 use crate::{AdminOptions, Caller};
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -104,45 +105,60 @@ pub(crate) async fn auth_token(
     caller: Caller,
     PathParams(TenantPath { name }): PathParams<TenantPath>,
 ) -> Result<Uncached<AuthTokenView>, Problem> {
-    credentials(&options, &caller, &name, false).await
+    credentials(&options, &defined(&options, &caller, &name).await?, false).await
 }
 
 /// Replace a tenant's auth token; the previous one stops working at once
 #[utoipa::path(
     post, path = api::rotate_auth_token::PATH, operation_id = "rotateAuthToken", tag = "tenants",
-    params(TenantPath),
-    responses((status = 200, description = "The new credentials", body = AuthTokenView), NotFound),
+    params(TenantPath, YesQuery),
+    responses(
+        (status = 200, description = "The new credentials", body = AuthTokenView),
+        BadRequest, NotFound, ConfirmationRequired,
+    ),
 )]
 pub(crate) async fn rotate_auth_token(
     State(options): State<AdminOptions>,
     caller: Caller,
     PathParams(TenantPath { name }): PathParams<TenantPath>,
+    QueryParams(query): QueryParams<YesQuery>,
 ) -> Result<Uncached<AuthTokenView>, Problem> {
-    let rotated = credentials(&options, &caller, &name, true).await?;
+    let tenant = defined(&options, &caller, &name).await?;
+    if !query.yes {
+        let effect = format!(
+            "permanently invalidates the current auth token and webhook secret of tenant \"{name}\""
+        );
+        return Err(ClusterApiError::unconfirmed(effect).into());
+    }
+    let rotated = credentials(&options, &tenant, true).await?;
     caller.audit([format!("new auth token issued for tenant {name}")]);
     Ok(rotated)
 }
 
-async fn credentials(
-    options: &AdminOptions,
-    caller: &Caller,
-    name: &str,
-    is_rotation: bool,
-) -> Result<Uncached<AuthTokenView>, Problem> {
-    let (tenants, tenant) = (options.api.tenants(), Name::from(name));
+/// Returns a tenant that the caller may see and that the configuration defines.
+async fn defined(options: &AdminOptions, caller: &Caller, name: &str) -> Result<Name, Problem> {
+    let tenant = Name::from(name);
     if !caller.can_see(name) {
         return Err(unknown(name));
     }
     // Only the removal of such a tenant is an event, at which its token can be dropped.
-    if !tenants.defined().await?.contains(&tenant) {
+    if !options.api.tenants().defined().await?.contains(&tenant) {
         return Err(NotFound::problem(
             format!("tenant \"{}\" is not in the configuration", shortened(name)),
             "add it with holdline tenant add NAME",
         ));
     }
-    let auth_token = tenants.auth_token(&tenant, is_rotation).await?;
+    Ok(tenant)
+}
+
+async fn credentials(
+    options: &AdminOptions,
+    tenant: &Name,
+    is_rotation: bool,
+) -> Result<Uncached<AuthTokenView>, Problem> {
+    let auth_token = options.api.tenants().auth_token(tenant, is_rotation).await?;
     let view = AuthTokenView {
-        account_sid: holdline_twiml::twilio::account_sid(&tenant),
+        account_sid: holdline_twiml::twilio::account_sid(tenant),
         webhook_secret: format!("whsec_{}", BASE64.encode(&auth_token)),
         auth_token,
     };

@@ -126,7 +126,10 @@ pub(crate) async fn create_for_join(
 #[utoipa::path(
     post, path = api::renew_token::PATH, operation_id = "renewToken", tag = "access",
     params(TokenPath, RenewQuery),
-    responses((status = 200, description = "Renewed", body = TokenView), BadRequest, NotFound, ChangeRejected),
+    responses(
+        (status = 200, description = "Renewed", body = TokenView),
+        BadRequest, NotFound, ChangeRejected, ConfirmationRequired,
+    ),
 )]
 pub(crate) async fn renew(
     State(options): State<AdminOptions>,
@@ -152,6 +155,10 @@ pub(crate) async fn renew(
             "revoke it, and create it again with the new certificate",
         ));
     }
+    if query.rotate && !query.yes {
+        let effect = format!("permanently invalidates the current secret of {}", label(&old));
+        return Err(ClusterApiError::unconfirmed(effect).into());
+    }
     let (digest, secret) = if query.rotate { new_secret()? } else { (old.digest, None) };
     let token = ApiToken { digest, expires_at, ..old.clone() };
     put(&options, &caller, Some(old), token, secret).await
@@ -174,14 +181,18 @@ pub(crate) async fn revoke(
 ) -> Result<StatusCode, Problem> {
     let token = find(&options, &caller, &path.name, query.tenant.as_deref()).await?;
     if !query.yes {
-        let owner = token.tenant.as_ref().map(|it| format!(" of tenant \"{it}\""));
-        let effect =
-            format!("permanently revokes token \"{}\"{}", token.name, owner.unwrap_or_default());
+        let effect = format!("permanently revokes {}", label(&token));
         return Err(ClusterApiError::unconfirmed(effect).into());
     }
     options.api.change_access(AccessCommand::RevokeToken(token.digest)).await?;
     caller.changed("token", &IdentityView::from(Caller::from(token)), &());
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Names a token, with its tenant if it has one.
+fn label(token: &ApiToken) -> String {
+    let owner = token.tenant.as_ref().map(|it| format!(" of tenant \"{it}\""));
+    format!("token \"{}\"{}", token.name, owner.unwrap_or_default())
 }
 
 async fn put(

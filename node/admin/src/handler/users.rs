@@ -89,8 +89,15 @@ pub(crate) async fn put(
             "use one of your tenant's domains; an admin for all tenants assigns them with holdline domain",
         ));
     }
-    written.tenant = written.tenant.or_else(|| owner.map(|it| it.to_string()));
     let before = options.api.user(aor.clone()).await?.filter(|user| caller.can_see(&user.tenant));
+    if let Some(fix) = options.api.missing_domain(aor.domain()).filter(|_| before.is_none()) {
+        let detail = format!("domain \"{}\" is not in the configuration", aor.domain());
+        return Err(BadRequest::problem(detail, fix));
+    }
+    // A password change must not move the user out of its tenant's prices and limits.
+    let usual_tenant = before.as_ref().map(|user| &user.tenant).or(owner.as_ref());
+    written.tenant = written.tenant.or_else(|| usual_tenant.map(Name::to_string));
+    written.max_bindings = written.max_bindings.or_else(|| before.as_ref()?.max_bindings);
     if let Some(tenant) = caller.tenant.clone().filter(|_| before.is_none())
         && options.api.user_count(tenant).await? >= UserCount::SELF_SERVICE
     {
@@ -175,7 +182,7 @@ fn record(body: UserBody, aor: Aor, caller: &Caller) -> Result<UserRecord, Probl
     let tenant = caller
         .resolve_tenant(body.tenant.map(Into::into))?
         .unwrap_or_else(|| DEFAULT_TENANT.into());
-    let (max_bindings, changed_at) = (body.max_bindings, Millis(0));
+    let (max_bindings, changed_at) = (body.max_bindings.filter(|most| *most > 0), Millis(0));
     Ok(UserRecord { aor, tenant, ha1, login_ha1, max_bindings, changed_at })
 }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::YesQuery;
 use crate::endpoint::declare;
 use crate::page::PageView;
 use crate::time::Timestamp;
@@ -15,7 +16,7 @@ declare! {
     resume_tenant(name: &str) -> (): POST "/v1/tenants/{name}/resume", OPERATOR, AllTenants, Change;
     get_auth_token(name: &str) -> AuthTokenView:
         GET "/v1/tenants/{name}/auth-token", ADMIN, OwnTenant, Read;
-    rotate_auth_token(name: &str) -> AuthTokenView:
+    rotate_auth_token(name: &str) ?YesQuery -> AuthTokenView:
         POST "/v1/tenants/{name}/auth-token", ADMIN, OwnTenant, Change;
     suspend_user(id: &str) +SuspendBody -> SuspensionView:
         POST "/v1/users/{id}/suspend", OPERATOR, AllTenants, Change;

@@ -122,6 +122,10 @@ pub struct RenewQuery {
     /// Issue a new secret; the old one stops working immediately
     #[serde(default)]
     pub rotate: bool,
+    /// Confirm the rotation, which cannot be undone
+    #[param(default = false)]
+    #[serde(default)]
+    pub yes: bool,
 }
 
 impl IdentityView {

@@ -150,8 +150,8 @@ impl std::fmt::Debug for LoginHashes {
 #[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserBody {
-    /// The tenant of the user's calls; defaults to the token's tenant, then the domain's, then
-    /// `default`.
+    /// The tenant of the user's calls; defaults to that of the replaced user, then the domain's,
+    /// then `default`.
     pub tenant: Option<String>,
     /// The plaintext password. Only its HA1 hashes are stored.
     #[schema(min_length = 12)]
@@ -167,8 +167,9 @@ pub struct UserBody {
     #[schema(max_items = 2)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub login_hashes: Vec<LoginHashes>,
-    /// The maximum number of bindings; defaults to the registrar's setting.
-    #[schema(minimum = 1, maximum = 32)]
+    /// The maximum number of bindings, or 0 for the registrar's setting; defaults to that of the
+    /// replaced user, then 0.
+    #[schema(minimum = 0, maximum = 32)]
     pub max_bindings: Option<u16>,
     /// Whether to replace an existing user.
     #[schema(default = false)]

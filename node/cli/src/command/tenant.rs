@@ -116,8 +116,11 @@ fn auth_token(
     rotate: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let request = if rotate { api::rotate_auth_token(name) } else { api::get_auth_token(name) };
-    let Some(it) = target.fetch(request, output)? else { return Ok(()) };
+    let request = |yes| match rotate {
+        true => api::rotate_auth_token(name, &api::YesQuery { yes }),
+        false => api::get_auth_token(name),
+    };
+    let Some(it) = target.fetch_confirmed(request, output)? else { return Ok(()) };
     for (label, value) in [
         ("account SID", it.account_sid),
         ("auth token", it.auth_token),

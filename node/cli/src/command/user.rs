@@ -69,10 +69,10 @@ pub(crate) struct UserAddArgs {
     /// Tenant that the user's calls belong to. Defaults to the domain's tenant
     #[arg(long, value_name = "NAME")]
     tenant: Option<String>,
-    /// Maximum number of devices registered at the same time, 1 to 32
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=32))]
+    /// Maximum number of devices registered at the same time, up to 32. 0 selects the registrar's limit
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=32))]
     max_bindings: Option<u16>,
-    /// Replace the user if it exists
+    /// Replace the user if it exists. It keeps its tenant and device limit unless you give new ones
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -251,8 +251,7 @@ fn import(
             }
         }
         if existing > 0 {
-            let question =
-                format!("Replace the passwords and settings of {existing} existing users?");
+            let question = format!("Replace the passwords of {existing} existing users?");
             target.confirm(&question, output)?;
         }
     }

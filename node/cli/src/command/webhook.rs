@@ -78,10 +78,8 @@ pub(crate) fn run(
             ("replayed", target.fetch(api::replay_dead_letters(&args.query(false)), output)?)
         }
         WebhookCommand::Discard(args) => {
-            let response = target.send_confirmed(&target.client()?, output, |yes, _| {
-                api::delete_dead_letters(&args.query(yes))
-            })?;
-            ("deleted", target.view(&response, output)?)
+            let request = |yes| api::delete_dead_letters(&args.query(yes));
+            ("deleted", target.fetch_confirmed(request, output)?)
         }
     };
     let Some(changed) = changed else { return Ok(()) };

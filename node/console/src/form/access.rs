@@ -50,13 +50,16 @@ pub(super) async fn submit_user(user: &ConsoleUser, draft: &Draft) -> Result<Out
     if entered.is_some_and(|it| it.chars().count() < MIN_PASSWORD) {
         return Err(invalid(format!("the password is shorter than {MIN_PASSWORD} characters")));
     }
-    let (tenant, max_bindings) = (draft.optional("tenant"), draft.number("max_bindings")?);
+    let tenant = draft.optional("tenant").or_else(|| Some(known.as_ref()?.tenant.clone()));
+    let limit: Option<u16> = draft.number("max_bindings")?;
+    // The API keeps a limit that the request omits, so an emptied field is sent as 0.
+    let max_bindings = limit.or_else(|| known.as_ref()?.max_bindings.and(Some(0)));
     outcome.changes = vec![
         format!("{} user {aor}", if known.is_some() { "replace" } else { "add" }),
         format!("tenant: {}", tenant.as_deref().unwrap_or("that of the domain")),
         format!("password: {}", if entered.is_some() { "as entered" } else { "generated" }),
     ];
-    outcome.changes.extend(max_bindings.map(|most: u16| format!("devices: at most {most}")));
+    outcome.changes.extend(limit.map(|most| format!("devices: at most {most}")));
     let mut command = format!("user add {}", quoted(aor));
     if known.is_some() {
         outcome
@@ -65,7 +68,8 @@ pub(super) async fn submit_user(user: &ConsoleUser, draft: &Draft) -> Result<Out
         command.push_str(" --replace");
     }
     command.push_str(if entered.is_some() { "" } else { " --generate" });
-    let options = [("tenant", draft.text("tenant")), ("max-bindings", draft.text("max_bindings"))];
+    let most = max_bindings.map(|most| most.to_string()).unwrap_or_default();
+    let options = [("tenant", draft.text("tenant")), ("max-bindings", most.as_str())];
     outcome.command = with_options(&command, &options);
     if !draft.is_plan {
         let password = entered.cloned().map_or_else(random_text, Ok)?;
@@ -145,8 +149,8 @@ pub(super) async fn renew_token(user: &ConsoleUser, draft: &Draft) -> Result<Out
     };
     outcome.effects.extend(rotate.then(|| "makes the present secret invalid at once".to_owned()));
     if !draft.is_plan {
-        let query =
-            RenewQuery { ttl_s: Some(ttl_s(draft)?), rotate, tenant: draft.optional("tenant") };
+        let (ttl_s, tenant) = (Some(ttl_s(draft)?), draft.optional("tenant"));
+        let query = RenewQuery { tenant, ttl_s, rotate, yes: true };
         let token = user.client.fetch(api::renew_token(name, &query)).await?;
         outcome.secret = token.secret.map(|secret| ("token", secret));
     }

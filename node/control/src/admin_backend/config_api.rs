@@ -71,6 +71,11 @@ impl NodeApi {
         active.shared.domains.iter().find(|it| it.name == domain)?.tenant.clone()
     }
 
+    /// If `domain` is not configured, returns what to do about it.
+    pub fn missing_domain(&self, domain: &str) -> Option<String> {
+        self.config.borrow().shared.missing_domain(domain)
+    }
+
     /// Returns the names of a tenant's trunks.
     pub fn trunks_of(&self, tenant: &Name) -> std::collections::BTreeSet<Name> {
         let active = self.config.borrow();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use holdline_api::{CallMoveView, ReroutedView};
 use holdline_call::{CallEngine, CallOptions, RouteExplanation, TestedCall, USERS};
+use holdline_config::SELFTEST_TENANT;
 use holdline_model::{Cdr, Cidr, ClockReading, Flow, Millis};
 use holdline_routing::{Destination, Routing};
 use holdline_sip::digest::NonceKey;
@@ -105,7 +106,8 @@ fn rerouted(
             ..CdrQuery::default()
         })?;
         found.sampled |= page.next.is_some();
-        for [from, to] in page.cdrs.iter().map(&destinations) {
+        let real = page.cdrs.iter().filter(|cdr| cdr.tenant.as_str() != SELFTEST_TENANT);
+        for [from, to] in real.map(&destinations) {
             found.calls += 1;
             if from != to {
                 found.changed += 1;

@@ -66,7 +66,7 @@ pub(super) fn run(
     command: &TokenCommand,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let request = match command {
+    let token = match command {
         TokenCommand::List => {
             let header =
                 ["NAME", "ROLE", "TENANT", "CREDENTIAL", "EXPIRES", "CREATED", "CREATED BY"];
@@ -83,20 +83,16 @@ pub(super) fn run(
         TokenCommand::Create { name, role, tenant, ttl, certificate } => {
             let certificate = certificate.as_deref().map(first_certificate).transpose()?;
             let (name, tenant) = (name.clone(), tenant.clone());
-            api::create_token(&TokenBody {
-                name,
-                role: *role,
-                tenant,
-                ttl_s: Some(*ttl),
-                certificate,
-            })
+            let body = TokenBody { name, role: *role, tenant, ttl_s: Some(*ttl), certificate };
+            target.fetch(api::create_token(&body), output)?
         }
-        TokenCommand::Renew { name, tenant, ttl, rotate } => api::renew_token(
-            name,
-            &RenewQuery { tenant: tenant.clone(), ttl_s: Some(*ttl), rotate: *rotate },
-        ),
+        TokenCommand::Renew { name, tenant, ttl, rotate } => {
+            let (ttl_s, rotate) = (Some(*ttl), *rotate);
+            let query = |yes| RenewQuery { tenant: tenant.clone(), ttl_s, rotate, yes };
+            target.fetch_confirmed(|yes| api::renew_token(name, &query(yes)), output)?
+        }
     };
-    let Some(token) = target.fetch(request, output)? else { return Ok(()) };
+    let Some(token) = token else { return Ok(()) };
     let identity = describe(&token.identity);
     if token.secret.is_some() {
         output.note(&format!("{identity}; save the secret now, it cannot be shown again"));

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use holdline_api::{TestCallBody, TestCallView};
 use holdline_call::{Originate, USERS};
+use holdline_config::SELFTEST_TENANT;
 use holdline_model::program::CallError;
 use holdline_model::{CallId, Cause, Cdr, Disposition, HangupBy, Transport};
 use holdline_routing::Routing;
@@ -100,8 +101,8 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<Admitted, DiagnosticsError
     let order = Originate {
         slot,
         local,
-        tenant: TENANT.into(),
-        from: call.from.unwrap_or_else(|| TENANT.to_owned()),
+        tenant: SELFTEST_TENANT.into(),
+        from: call.from.unwrap_or_else(|| SELFTEST_TENANT.to_owned()),
         to: call.to,
         answer_timeout: ANSWER_TIMEOUT,
         routing: Some(Arc::new(routing)),
@@ -171,8 +172,6 @@ fn verdict(cdr: Cdr) -> TestCallView {
     }
 }
 
-/// The tenant of test calls in CDRs and statistics.
-const TENANT: &str = "selftest";
 /// How long the callee may ring.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time allowed for the admission, and again for the CDR to appear.
