@@ -13,6 +13,7 @@ mod reference;
 mod repeat;
 mod stats;
 mod status;
+mod users;
 
 use std::io::Write;
 use std::sync::{Arc, LazyLock};
@@ -444,6 +445,7 @@ fn the_token_is_sent_but_never_accepted_as_an_argument() {
 fn a_missing_token_file_fails_only_the_commands_that_need_a_token() {
     let run = |command: &[&str]| holdline(&[command, &["--token-file", "/lost/token"]].concat());
     run(&["completion", "bash"]).result.unwrap();
+    holdline(&["completion", "bash", "--token-file", ""]).result.unwrap();
     let (_, text) = run(&["call", "list"]).error();
     has(&text, &["HOLDLINE_TOKEN_FILE: /lost/token: No such file"]);
 }

@@ -303,6 +303,21 @@ async fn a_form_needs_its_right_repeats_no_password_and_adds_a_top_up_once() {
     assert_eq!(get(&cluster, "/v1/users/bob@example.com").await.status, 200);
 }
 
+#[tokio::test]
+async fn a_destructive_form_needs_the_confirmation_of_its_plan() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    for (form, entries) in [
+        ("tokens/renew", "name=grafana&ttl=30d&rotate=on"),
+        ("users/edit", "name=alice@example.com&remove=true"),
+    ] {
+        let unconfirmed = format!("POST /console/apply/{form} {entries}");
+        assert_eq!(send(&console, TOKEN, &unconfirmed).await.status(), 409, "{form}");
+        let confirmed = plan(&console, form, entries).await.1;
+        assert_eq!(send(&console, TOKEN, &confirmed).await.status(), 200, "{form}");
+    }
+}
+
 /// Sends an INVITE from trunk `carrier-a` that is rejected with 483 before admission.
 fn reject(cluster: &TestCluster, number: &str, call_id: &str) {
     let socket = std::net::UdpSocket::bind(cluster.fill_in("NET.32:0")).unwrap();

@@ -90,3 +90,16 @@ fn a_misspelled_name_is_an_error_and_creates_nothing() {
     shown(&cluster, &["cdr", "consumer", "remove", "billing", "--yes"]);
     assert_eq!(export(&cluster, "billing", &file).error().0, NOT_FOUND);
 }
+
+#[test]
+fn a_filter_names_only_tenants_that_exist() {
+    let cluster = TestCluster::of(1);
+    for (name, option) in [("only", "--tenant"), ("without", "--exclude-tenant")] {
+        let create = ["cdr", "consumer", "create", name, "--url", &cluster.url, option];
+        for tenant in ["acne", "ACME", "selftst"] {
+            let error = holdline(&[&create[..], &[tenant]].concat()).error().1;
+            has(&error, &[&format!("tenant \"{tenant}\" does not exist")]);
+        }
+        holdline(&[&create[..], &["selftest"]].concat()).result.unwrap();
+    }
+}
