@@ -5,7 +5,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use clap::builder::{PathBufValueParser, TypedValueParser};
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use holdline_config::{ClusterKey, read_secret};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -28,7 +28,7 @@ impl fmt::Debug for TokenFile {
 /// Only a command that needs the token reports a failure. `HOLDLINE_TOKEN_FILE` may name a file in a
 /// lost data directory, and that must not prevent a restore or a start.
 pub(super) fn token_file() -> impl TypedValueParser<Value = Result<TokenFile, String>> {
-    PathBufValueParser::new().map(|path| read_secret(&path).map(TokenFile))
+    OsStringValueParser::new().map(|path| read_secret(Path::new(&path)).map(TokenFile))
 }
 
 /// Value parser of `--token`: always fails.

@@ -106,6 +106,11 @@ pub(crate) enum CliError {
         /// Line number, starting at 1.
         line: usize,
     },
+    /// A user import lists a user twice.
+    #[error(
+        "{}, line {line}: {aor} is already on line {first}; remove one of them. No users were imported", .path.display()
+    )]
+    DuplicateUser { path: std::path::PathBuf, aor: String, line: usize, first: usize },
     /// No active alarm has this ID.
     #[error("alarm {0} is not active; see: holdline alarm list")]
     NoAlarm(u64),
@@ -155,6 +160,7 @@ impl CliError {
             | Self::Password { .. }
             | Self::NotWatchable
             | Self::NoTerminal
+            | Self::DuplicateUser { .. }
             | Self::Line { .. } => USAGE,
             Self::WaitTimeout { .. } => WAIT_TIMEOUT,
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,

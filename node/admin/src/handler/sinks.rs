@@ -9,6 +9,7 @@ use holdline_api::{
     CdrConsumerBody, CdrConsumerView, CdrConsumersView, CommitQuery, Problem, SeekQuery, SinkView,
     SinksView, YesQuery,
 };
+use holdline_config::SELFTEST_TENANT;
 use holdline_control::{ClusterApiError, CursorApi, NodeApi};
 use holdline_model::{
     CdrCursor, CdrFilter, CdrId, CursorChange, CursorKind, CursorStart, Name, Rejection, Target,
@@ -153,7 +154,7 @@ pub(crate) async fn create(
     let body: &[u8] = if body.is_empty() { b"{}" } else { &body };
     let body: CdrConsumerBody = serde_json::from_slice(body).map_err(|error| invalid(&error))?;
     let filter = body.filter.parse().map_err(|error| invalid(&error))?;
-    check(&options.api, &name, &filter)?;
+    check(&options.api, &name, &filter).await?;
     let start = start("start", body.start.as_deref().unwrap_or("oldest"))?;
     let change = CursorChange::Create { filter, start };
     CursorApi(&options.api).change(name.as_str().into(), change).await.map_err(to_problem)?;
@@ -213,7 +214,7 @@ pub(super) fn find(api: &NodeApi, kind: CursorKind, name: &str) -> Result<CdrCur
 
 /// Rejects a filter that a slip would leave matching nothing, because the cursor would then pass
 /// the CDRs that were meant.
-fn check(api: &NodeApi, name: &str, filter: &CdrFilter) -> Result<(), Problem> {
+async fn check(api: &NodeApi, name: &str, filter: &CdrFilter) -> Result<(), Problem> {
     let is_name = |name: &str| {
         name.starts_with(|it: char| it.is_ascii_alphanumeric())
             && name.len() <= limits::MAX_NAME_BYTES
@@ -236,9 +237,9 @@ fn check(api: &NodeApi, name: &str, filter: &CdrFilter) -> Result<(), Problem> {
         return Err(BadRequest::problem(detail, "see holdline trunk list"));
     }
     for tenant in filter.tenants.iter().chain(&filter.exclude_tenants) {
-        if let Some(intended) = api.misspelled_tenant(tenant) {
-            let detail =
-                format!("tenant \"{tenant}\" does not exist; did you mean \"{intended}\"?");
+        if tenant.as_str() != SELFTEST_TENANT && !api.tenants().exists(tenant).await? {
+            let hint = api.misspelled_tenant(tenant).map(|it| format!("; did you mean \"{it}\"?"));
+            let detail = format!("tenant \"{tenant}\" does not exist{}", hint.unwrap_or_default());
             return Err(BadRequest::problem(
                 detail,
                 "correct the name, or add a [[tenant]] for it",

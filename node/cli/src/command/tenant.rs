@@ -41,7 +41,7 @@ pub(crate) enum TenantCommand {
     AuthToken {
         /// Tenant name
         name: String,
-        /// Replace the token; the previous one stops working at once
+        /// Replace the auth token and the webhook secret; the previous ones stop working at once
         #[arg(long)]
         rotate: bool,
     },

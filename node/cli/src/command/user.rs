@@ -4,6 +4,7 @@
 //! which other users could see in the process list. Only its digest hashes (HA1) are sent to the
 //! cluster.
 
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -69,7 +70,8 @@ pub(crate) struct UserAddArgs {
     /// Tenant that the user's calls belong to. Defaults to the domain's tenant
     #[arg(long, value_name = "NAME")]
     tenant: Option<String>,
-    /// Maximum number of devices registered at the same time, up to 32. 0 selects the registrar's limit
+    /// Maximum number of devices registered at the same time, up to 32. 0, the default for a new user,
+    /// selects registrar.max_bindings_per_user
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=32))]
     max_bindings: Option<u16>,
     /// Replace the user if it exists. It keeps its tenant and device limit unless you give new ones
@@ -207,10 +209,10 @@ fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), C
     for (name, value) in [
         ("user", user.aor),
         ("tenant", user.tenant),
-        ("bindings", user.max_bindings.map_or("default".to_owned(), |max| max.to_string())),
+        ("max bindings", user.max_bindings.map_or("default".to_owned(), |max| max.to_string())),
         ("updated", human::time(&user.changed_at)),
     ] {
-        output.line(&format!("{name:<10} {value}"))?;
+        output.line(&format!("{name:<13} {value}"))?;
     }
     Ok(())
 }
@@ -224,8 +226,8 @@ fn import(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let text = read_file(file)?;
-    let mut users = Vec::new();
-    for (number, line) in (1..).zip(text.lines()) {
+    let (mut users, mut lines) = (Vec::new(), BTreeMap::new());
+    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
         let line = line.trim_end_matches('\r');
         if line.is_empty() || line.starts_with('#') || (number == 1 && line.starts_with("aor,")) {
             continue;
@@ -237,26 +239,40 @@ fn import(
             return Err(CliError::Line { path: file.to_owned(), line: number });
         };
         let (aor, tenant) = (read_aor(aor)?, tenant.filter(|it| !it.is_empty()).map(str::to_owned));
+        if let Some(first) = lines.insert(aor.clone(), number) {
+            let (path, aor) = (file.to_owned(), aor.to_string());
+            return Err(CliError::DuplicateUser { path, aor, line: number, first });
+        }
         let user = UserBody { tenant, replace, ..hashed(&aor, password)? };
         users.push((aor, user));
     }
     let client = target.client()?;
     if replace && !target.yes {
-        let mut existing = 0;
-        for (aor, ..) in &users {
-            match client.send(api::show_user(aor.as_str())) {
-                Ok(_) => existing += 1,
+        let (mut existing, mut moved) = (0, 0);
+        for (aor, user) in &users {
+            match client.fetch(api::show_user(aor.as_str())) {
+                Ok(old) => {
+                    existing += 1;
+                    moved += usize::from(user.tenant.as_ref().is_some_and(|it| *it != old.tenant));
+                }
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error.into()),
             }
         }
         if existing > 0 {
-            let question = format!("Replace the passwords of {existing} existing users?");
+            let moves = (moved > 0).then(|| format!(", and move {moved} to another tenant"));
+            let moves = moves.unwrap_or_default();
+            let question = format!("Replace the passwords of {existing} existing users{moves}?");
             target.confirm(&question, output)?;
         }
     }
-    for (aor, user) in &users {
-        client.send(api::put_user(aor.as_str(), user))?;
+    for (saved, (aor, user)) in users.iter().enumerate() {
+        client.send(api::put_user(aor.as_str(), user)).inspect_err(|_| {
+            let (line, total) = (lines[aor], users.len());
+            output.note(&format!(
+                "the import stopped at line {line} ({aor}), after saving {saved} of {total} users"
+            ));
+        })?;
     }
     output.line(&format!("{} users imported", users.len()))?;
     Ok(())

@@ -42,7 +42,7 @@ pub(super) async fn submit_user(user: &ConsoleUser, draft: &Draft) -> Result<Out
         outcome.effects.push(format!("removes user {aor} and its registrations"));
         outcome.command = format!("user remove {}", quoted(aor));
         if !draft.is_plan {
-            user.client.send(api::remove_user(aor, &YesQuery { yes: true })).await?;
+            user.client.send(api::remove_user(aor, &YesQuery { yes: draft.is_set("yes") })).await?;
         }
         return Ok(outcome);
     }
@@ -150,7 +150,7 @@ pub(super) async fn renew_token(user: &ConsoleUser, draft: &Draft) -> Result<Out
     outcome.effects.extend(rotate.then(|| "makes the present secret invalid at once".to_owned()));
     if !draft.is_plan {
         let (ttl_s, tenant) = (Some(ttl_s(draft)?), draft.optional("tenant"));
-        let query = RenewQuery { tenant, ttl_s, rotate, yes: true };
+        let query = RenewQuery { tenant, ttl_s, rotate, yes: draft.is_set("yes") };
         let token = user.client.fetch(api::renew_token(name, &query)).await?;
         outcome.secret = token.secret.map(|secret| ("token", secret));
     }

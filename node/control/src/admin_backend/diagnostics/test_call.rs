@@ -125,7 +125,10 @@ async fn evaluate(
             let Cause { status, text } = cause;
             return TestCallView { status: Some(status), ..failed(format!("{status}: {text}")) };
         }
-        _ => return failed("not admitted: check that the cluster has a quorum".to_owned()),
+        _ => {
+            let detail = "not admitted: check that the cluster has a quorum and a configuration";
+            return failed(detail.to_owned());
+        }
     };
     publish.send_modify(|view| view.call = Some(call.to_string()));
     let ended = async {
