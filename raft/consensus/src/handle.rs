@@ -122,6 +122,17 @@ impl RaftHandle {
         self.shared.proposals.propose(command).await
     }
 
+    /// Like [`Self::propose`], for a decision that is valid only while this node leads in its
+    /// current term. Another leader does not know this one's [`Fence`]s, and grants leases despite them.
+    ///
+    /// # Errors
+    /// Also [`UnknownOutcome::Deposed`](crate::UnknownOutcome::Deposed) if this node is not the
+    /// leader, or loses its leadership first.
+    pub async fn propose_as_leader(&self, command: &Command) -> Result<Reply, ProposeError> {
+        let term = self.leadership().borrow().term;
+        self.shared.proposals.propose_in(Some(term), command).await
+    }
+
     /// Returns the lease that this node must hold to act as the owner of its slots.
     #[must_use]
     pub fn lease(&self) -> Lease {

@@ -318,7 +318,12 @@ impl LeaderLoop {
 
     /// Proposes a command. Returns the rejection if the state machine rejected it.
     async fn propose(&self, command: Command, what: &'static str) -> Option<Rejection> {
-        match self.raft.propose(&command).await {
+        let outcome = match command {
+            // The fences of a move exist only on this leader.
+            Command::TransferSlots(_) => self.raft.propose_as_leader(&command).await,
+            _ => self.raft.propose(&command).await,
+        };
+        match outcome {
             Ok(holdline_model::Reply::Rejected(rejection)) => {
                 holdline_metrics::leader_proposals_rejected_total().increment(1);
                 warn!(event = "leader.task_failed", %rejection, "the leader could not {what}");

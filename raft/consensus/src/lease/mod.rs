@@ -24,6 +24,9 @@
 //! applied everything that the leader's log then held, including the moves. Planned moves fence a
 //! live node in the same way. The same rules apply to the leader itself.
 //!
+//! A move is appended only by the leader that holds the fences. If that leader is deposed, the move
+//! is either in its successor's log from the start, or it never takes effect.
+//!
 //! # Addresses outlast the lease during an election
 //!
 //! A node keeps its addresses until `s + lease` if a quorum of voters, probed at `s` or later, has

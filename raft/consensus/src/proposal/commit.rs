@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdline_model::Reply;
+use holdline_model::{NodeAddress, NodeId, Reply};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +22,13 @@ pub(super) struct Decider {
     observer: RaftObserver,
     peers: Peers,
     leadership: watch::Receiver<Leadership>,
+}
+
+/// The leader that one attempt is sent to.
+struct Destination {
+    term: u64,
+    leader: Option<(NodeId, NodeAddress)>,
+    is_me: bool,
 }
 
 /// The result of one attempt to commit a batch.
@@ -63,12 +70,17 @@ impl Decider {
         // attempt may have taken effect.
         let (mut seen, mut in_doubt) = (0, false);
         while !batch.is_empty() {
+            let to = self.destination();
+            batch = drop_deposed(batch, to.is_me.then_some(to.term)).await;
+            if batch.is_empty() {
+                return;
+            }
             if !in_doubt {
                 seen = self.observer.committed().unwrap_or(0).max(seen);
             }
             let attempt = tokio::select! {
                 biased;
-                attempt = self.attempt(seen, &batch) => attempt,
+                attempt = self.attempt(to, seen, &batch) => attempt,
                 () = cancel.cancelled() => CommitAttempt::Stopped,
             };
             in_doubt |= matches!(attempt, CommitAttempt::Decided(_) | CommitAttempt::Unknown);
@@ -95,14 +107,20 @@ impl Decider {
         }
     }
 
-    async fn attempt(&mut self, seen: u64, batch: &[PendingProposal]) -> CommitAttempt {
+    fn destination(&mut self) -> Destination {
+        let seen = self.leadership.borrow_and_update();
+        Destination { term: seen.term, leader: seen.leader.clone(), is_me: seen.is_me }
+    }
+
+    async fn attempt(
+        &mut self,
+        Destination { term, leader, is_me }: Destination,
+        seen: u64,
+        batch: &[PendingProposal],
+    ) -> CommitAttempt {
         let now = clock::now();
         let limit = batch.iter().map(|pending| pending.deadline).max();
         let limit = limit.map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
-        let (term, leader, is_me) = {
-            let seen = self.leadership.borrow_and_update();
-            (seen.term, seen.leader.clone(), seen.is_me)
-        };
         let commands = batch.iter().map(|it| (it.id, it.command.clone())).collect();
         let batch = CommandBatch { seen, horizon: 0, commands };
         let mut watch = self.leadership.clone();
@@ -142,6 +160,15 @@ async fn drop_overdue(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
         (pending.deadline <= now).then_some(UnknownOutcome::TimedOut { after })
     })
     .await
+}
+
+/// Fails the proposals that are bound to a term other than `led`, in which this node is the leader.
+async fn drop_deposed(batch: Vec<PendingProposal>, led: Option<u64>) -> Vec<PendingProposal> {
+    let is_deposed = |pending: &PendingProposal| pending.term.is_some() && pending.term != led;
+    if !batch.iter().any(is_deposed) {
+        return batch;
+    }
+    give_up(batch, |pending| is_deposed(pending).then_some(UnknownOutcome::Deposed)).await
 }
 
 /// Delivers the available replies, and returns the remaining proposals in order.

@@ -13,6 +13,9 @@
 //! because apply returns the original reply for a duplicate command, and rejects a copy that
 //! arrives too late to be recognized ([`horizon`]).
 //!
+//! A decision that rests on one leader's leases and fences is bound to that leader's term, and is
+//! never retried at another leader.
+//!
 //! On the leader, batches forwarded by followers bypass the queue (`from_peer`).
 
 mod commit;

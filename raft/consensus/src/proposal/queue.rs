@@ -37,6 +37,8 @@ pub(super) struct PendingProposal {
     pub(super) id: u64,
     /// The encoded command.
     pub(super) command: Bytes,
+    /// If set, the command is appended only by this node, while it leads in this term.
+    pub(super) term: Option<u64>,
     pub(super) reply_to: ReplyTo,
     pub(super) submitted: Instant,
     pub(super) deadline: Instant,
@@ -69,11 +71,21 @@ impl Proposals {
     /// # Errors
     /// See [`SubmitError`]. Nothing is sent to `reply_to` in that case.
     pub(crate) fn submit(&self, command: &Command, reply_to: ReplyTo) -> Result<(), SubmitError> {
+        self.submit_in(None, command, reply_to)
+    }
+
+    fn submit_in(
+        &self,
+        term: Option<u64>,
+        command: &Command,
+        reply_to: ReplyTo,
+    ) -> Result<(), SubmitError> {
         let encoded = codec::encode_command(command)?.into();
         let submitted = clock::now();
         self.push(PendingProposal {
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             command: encoded,
+            term,
             reply_to,
             submitted,
             deadline: submitted + self.timeout,
@@ -85,8 +97,17 @@ impl Proposals {
     /// Proposes a command and waits for its reply. Dropping the future does not withdraw the
     /// command.
     pub(crate) async fn propose(&self, command: &Command) -> Result<Reply, ProposeError> {
+        self.propose_in(None, command).await
+    }
+
+    /// Like [`Self::propose`]. With a `term`, the command is never forwarded to another leader.
+    pub(crate) async fn propose_in(
+        &self,
+        term: Option<u64>,
+        command: &Command,
+    ) -> Result<Reply, ProposeError> {
         let (to, mut decided) = mpsc::channel(1);
-        self.submit(command, ReplyTo { token: 0, to })?;
+        self.submit_in(term, command, ReplyTo { token: 0, to })?;
         match decided.recv().await {
             Some(DecidedProposal { outcome, .. }) => Ok(outcome?),
             None => Err(UnknownOutcome::Stopped.into()),

@@ -36,6 +36,11 @@ pub enum UnknownOutcome {
     /// A retry was too old to be applied, and an earlier attempt has no known outcome.
     #[error("the command expired while it was being retried; it may have taken effect before")]
     Expired,
+    /// The command was bound to a term, and this node no longer leads in that term.
+    #[error(
+        "this node is no longer the leader; the command takes effect only if it was replicated"
+    )]
+    Deposed,
     /// This node is stopping.
     #[error("the node is stopping; the command may still take effect")]
     Stopped,

@@ -123,7 +123,8 @@ mod tests {
                 sleep_until(start + Duration::from_millis(id)).await;
                 let reply_to = ReplyTo { token: id, to: mpsc::channel(1).0 };
                 let (command, submitted) = (bytes::Bytes::new(), clock::now());
-                let it = PendingProposal { id, command, reply_to, submitted, deadline: submitted };
+                let (term, deadline) = (None, submitted);
+                let it = PendingProposal { id, command, term, reply_to, submitted, deadline };
                 queue.try_send(it).unwrap();
             }
         };

@@ -5,6 +5,7 @@ use holdline_model::Reply;
 use super::calls;
 use super::cluster::{Cluster, Kind, eventually, slow_tuning};
 use crate::wire::{Proposal, ProposeResponse};
+use crate::{ProposeError, UnknownOutcome};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
@@ -35,4 +36,29 @@ async fn a_proposal_that_expires_at_its_first_attempt_is_renewed() {
     cluster.handle(leader).shared.peers.horizon().advance(next);
     assert_eq!(cluster.handle(follower).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
     assert_eq!(cluster.handle(leader).applied_index(), Some(next + 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deposed_leader_forwards_its_proposals_but_not_its_decisions() {
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let old = cluster.leader().await;
+    let handle = cluster.handle(old);
+    assert_eq!(handle.propose_as_leader(&calls::admit(1)).await.unwrap(), Reply::Done);
+    cluster.isolate(old, true);
+    let heal = async {
+        let new = cluster.leader_of_the_others(old).await;
+        cluster.handle(new).propose(&calls::admit(2)).await.unwrap();
+        cluster.isolate(old, false);
+        new
+    };
+    let (decision, proposal) = (calls::admit(3), calls::admit(4));
+    let (decided, proposed, new) =
+        tokio::join!(handle.propose_as_leader(&decision), handle.propose(&proposal), heal);
+    assert_eq!(proposed.unwrap(), Reply::Done);
+    assert!(
+        matches!(decided, Err(ProposeError::Undecided(UnknownOutcome::Deposed))),
+        "{decided:?}"
+    );
+    cluster.has_call(new, 4).await;
+    assert!(cluster.handle(new).state().call(calls::call(3)).unwrap().is_none());
 }
