@@ -63,6 +63,8 @@ pub(crate) struct RaftShared {
 pub struct Fence {
     shared: Arc<RaftShared>,
     node: NodeId,
+    /// The term in which this node, as the leader, set the fence.
+    term: u64,
 }
 
 impl Drop for Fence {
@@ -122,14 +124,19 @@ impl RaftHandle {
         self.shared.proposals.propose(command).await
     }
 
-    /// Like [`Self::propose`], for a decision that is valid only while this node leads in its
-    /// current term. Another leader does not know this one's [`Fence`]s, and grants leases despite them.
+    /// Like [`Self::propose`], for a decision that rests on `fences`. It is valid only in the term
+    /// in which they were set, because another leader grants leases despite them. Without fences,
+    /// it is bound to the current term.
     ///
     /// # Errors
-    /// Also [`UnknownOutcome::Deposed`](crate::UnknownOutcome::Deposed) if this node is not the
-    /// leader, or loses its leadership first.
-    pub async fn propose_as_leader(&self, command: &Command) -> Result<Reply, ProposeError> {
-        let term = self.leadership().borrow().term;
+    /// Also [`UnknownOutcome::Deposed`](crate::UnknownOutcome::Deposed) if that term ends first.
+    pub async fn propose_fenced(
+        &self,
+        command: &Command,
+        fences: &[Fence],
+    ) -> Result<Reply, ProposeError> {
+        let term = fences.iter().map(|fence| fence.term).min();
+        let term = term.unwrap_or_else(|| self.leadership().borrow().term);
         self.shared.proposals.propose_in(Some(term), command).await
     }
 
@@ -186,21 +193,20 @@ impl RaftHandle {
     /// Returns `None` unless this node is a leader with a quorum and considers `node` dead or
     /// stuck.
     pub fn fence(&self, node: NodeId) -> Option<Fence> {
-        let verdict = self.contacts().nodes.get(&node).map(|it| it.verdict);
-        let dead = verdict.is_some_and(Liveness::lease_expired);
-        self.put_up_fence(node, dead, false)
+        let verdict = self.contacts().nodes.get(&node)?.verdict;
+        verdict.lease_expired().then(|| self.set_fence(node, false))?
     }
 
     /// Fences a live node, possibly this one, during a planned slot move. Its current lease runs
     /// out normally, and it gets the next one after it has applied the move. Returns `None` if this
     /// node is not the leader.
     pub fn fence_alive(&self, node: NodeId) -> Option<Fence> {
-        self.put_up_fence(node, true, true)
+        self.set_fence(node, true)
     }
 
-    fn put_up_fence(&self, node: NodeId, may: bool, is_alive: bool) -> Option<Fence> {
-        let fenced = may && self.shared.failure_detector.fence(node, is_alive, clock::now());
-        fenced.then(|| Fence { shared: Arc::clone(&self.shared), node })
+    fn set_fence(&self, node: NodeId, is_alive: bool) -> Option<Fence> {
+        let term = self.shared.failure_detector.fence(node, is_alive, clock::now())?;
+        Some(Fence { shared: Arc::clone(&self.shared), node, term })
     }
 
     /// Returns whether this node is synchronised with the cluster time. Until it is, its clock must

@@ -13,7 +13,7 @@ impl LeaderLoop {
     pub(super) async fn reconcile_members(&self, up: &mut UpSince, logged: &mut Option<NodeId>) {
         let status = self.raft.status();
         let nodes = self.nodes(up);
-        if self.finish_removal(&status, &nodes).await {
+        if nodes.is_empty() || self.finish_removal(&status, &nodes).await {
             return;
         }
         self.rebalance(&nodes).await;

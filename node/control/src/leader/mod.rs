@@ -3,7 +3,8 @@
 //!
 //! The task runs on every node and is idle unless the node leads. Every command states its
 //! preconditions, such as slot epochs, so one that is late, duplicated or proposed by a former
-//! leader has no effect.
+//! leader has no effect. A slot move also rests on leases, which the state machine cannot see, so it
+//! is bound to the term of its fences.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -35,10 +36,10 @@ use holdline_cluster::gossip::ClusterView;
 use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, has_quorum, plan};
 use holdline_config::Config;
 use holdline_model::{
-    Command, FormCluster, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection, SetDraining,
-    SetFailed, SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
+    Command, FormCluster, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection, Reply,
+    SetDraining, SetFailed, SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
 };
-use holdline_raft::{Fence, Liveness, NodeContact, RaftHandle, RaftStatus};
+use holdline_raft::{Fence, Liveness, NodeContact, ProposeError, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
 use holdline_switch::clock::Clock;
 use tokio::sync::watch;
@@ -192,10 +193,11 @@ impl LeaderLoop {
             );
             // Hold the fences until the move is decided, so that no owner, alive or returning, gets
             // a new lease before it knows which slots it has lost.
-            let Some(_fences) = self.fence_owners(&slots, &moves, &nodes) else { continue };
+            let Some(fences) = self.fence_owners(&slots, &moves, &nodes) else { continue };
             let transfer = TransferSlots { moves, reason, at: self.clock.now() };
-            rejection =
-                self.propose(Command::TransferSlots(transfer), "move slots").await.or(rejection);
+            let outcome =
+                self.raft.propose_fenced(&Command::TransferSlots(transfer), &fences).await;
+            rejection = Self::report(outcome, "move slots").or(rejection);
         }
         rejection
     }
@@ -220,8 +222,12 @@ impl LeaderLoop {
     }
 
     /// Returns the state of each member, from Raft contacts, the replicated state and gossip.
+    /// Empty if this node has just stopped leading: it would otherwise see itself as the only voter.
     fn nodes(&self, up: &mut UpSince) -> Vec<NodeState> {
         let contacts = self.raft.contacts();
+        if contacts.leader_since.is_none() {
+            return Vec::new();
+        }
         let status = self.raft.status();
         let now = self.clock.monotonic();
         let records: BTreeMap<NodeId, NodeRecord> =
@@ -318,13 +324,13 @@ impl LeaderLoop {
 
     /// Proposes a command. Returns the rejection if the state machine rejected it.
     async fn propose(&self, command: Command, what: &'static str) -> Option<Rejection> {
-        let outcome = match command {
-            // The fences of a move exist only on this leader.
-            Command::TransferSlots(_) => self.raft.propose_as_leader(&command).await,
-            _ => self.raft.propose(&command).await,
-        };
+        Self::report(self.raft.propose(&command).await, what)
+    }
+
+    /// Logs a proposal that failed. Returns the rejection if the state machine rejected it.
+    fn report(outcome: Result<Reply, ProposeError>, what: &'static str) -> Option<Rejection> {
         match outcome {
-            Ok(holdline_model::Reply::Rejected(rejection)) => {
+            Ok(Reply::Rejected(rejection)) => {
                 holdline_metrics::leader_proposals_rejected_total().increment(1);
                 warn!(event = "leader.task_failed", %rejection, "the leader could not {what}");
                 return Some(rejection);

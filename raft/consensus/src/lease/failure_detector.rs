@@ -296,19 +296,19 @@ impl FailureDetector {
         state.leading.is_some() && state.may_hold(node, applied) && is_fit
     }
 
-    /// Fences `node`, so that it gets no lease until the fence is lifted, and returns whether it
-    /// did. Unless `is_alive` marks a planned move, only a dead or stuck node is fenced.
-    pub(crate) fn fence(&self, node: NodeId, is_alive: bool, now: Instant) -> bool {
+    /// Fences `node`, so that it gets no lease until the fence is lifted, and returns the term in
+    /// which it did. Unless `is_alive` marks a planned move, only a dead or stuck node is fenced.
+    pub(crate) fn fence(&self, node: NodeId, is_alive: bool, now: Instant) -> Option<u64> {
         let mut state = self.state.lock();
-        let Some((_, since)) = state.leading else { return false };
+        let (term, since) = state.leading?;
         let contact = state.nodes.get(&node);
         let verdict = contact.map(|it| verdict(&self.rules, since, it, now));
         if !is_alive && !verdict.is_some_and(Liveness::lease_expired) {
-            return false;
+            return None;
         }
         let fence = state.fences.entry(node).or_default();
         fence.active = fence.active.saturating_add(1);
-        true
+        Some(term)
     }
 
     /// Lifts a fence. The node gets a lease once it has applied the entries up to `last_log`.

@@ -43,7 +43,8 @@ async fn a_deposed_leader_forwards_its_proposals_but_not_its_decisions() {
     let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let old = cluster.leader().await;
     let handle = cluster.handle(old);
-    assert_eq!(handle.propose_as_leader(&calls::admit(1)).await.unwrap(), Reply::Done);
+    let fences = [eventually("a fence", || handle.fence_alive(old)).await];
+    assert_eq!(handle.propose_fenced(&calls::admit(1), &fences).await.unwrap(), Reply::Done);
     cluster.isolate(old, true);
     let heal = async {
         let new = cluster.leader_of_the_others(old).await;
@@ -53,12 +54,14 @@ async fn a_deposed_leader_forwards_its_proposals_but_not_its_decisions() {
     };
     let (decision, proposal) = (calls::admit(3), calls::admit(4));
     let (decided, proposed, new) =
-        tokio::join!(handle.propose_as_leader(&decision), handle.propose(&proposal), heal);
+        tokio::join!(handle.propose_fenced(&decision, &fences), handle.propose(&proposal), heal);
     assert_eq!(proposed.unwrap(), Reply::Done);
     assert!(
         matches!(decided, Err(ProposeError::Undecided(UnknownOutcome::Deposed))),
         "{decided:?}"
     );
+    let unfenced = handle.propose_fenced(&decision, &[]).await;
+    assert!(matches!(unfenced, Err(ProposeError::Undecided(UnknownOutcome::Deposed))));
     cluster.has_call(new, 4).await;
     assert!(cluster.handle(new).state().call(calls::call(3)).unwrap().is_none());
 }

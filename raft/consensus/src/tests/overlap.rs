@@ -179,7 +179,7 @@ proptest! {
         prop_assert_eq!(failure_detector.nodes_to_probe(at(probed_at)), vec![NODE]);
         failure_detector.probed(NODE, at(probed_at), ProbeOutcome::Failed);
         let now = at(2 + silent);
-        let fenced = failure_detector.fence(NODE, false, now);
+        let fenced = failure_detector.fence(NODE, false, now).is_some();
         prop_assert_eq!(fenced, silent >= 350, "silent for {} ms", silent);
         if fenced {
             prop_assert!(!failure_detector.on_lease_request(NODE, Some(1_000), SelfReport::default(), now), "the fence is active");
