@@ -114,9 +114,11 @@ impl SharedConfig {
     #[must_use]
     pub fn missing_domain(&self, domain: &str) -> Option<String> {
         let names = self.domains.iter().map(|it| it.name.as_str());
+        if names.clone().any(|name| name == domain) {
+            return None;
+        }
         let add = format!("add it first with holdline domain add {domain}");
         match nearest(domain, names) {
-            Some(similar) if similar == domain => None,
             Some(similar) => Some(format!("did you mean {similar:?}? Otherwise, {add}")),
             None => Some(add),
         }
@@ -168,10 +170,9 @@ impl SharedConfig {
         }
         for sink in &self.sinks {
             let owner = format!("sink \"{}\"", sink.name);
-            check(&owner, NameKind::Tenant, &sink.filter.tenants);
-            let mut excluded = sink.filter.exclude_tenants.clone();
-            excluded.retain(|tenant| tenant.as_str() != SELFTEST_TENANT);
-            check(&owner, NameKind::Tenant, &excluded);
+            let mut tenants = [&sink.filter.tenants[..], &sink.filter.exclude_tenants].concat();
+            tenants.retain(|tenant| tenant.as_str() != SELFTEST_TENANT);
+            check(&owner, NameKind::Tenant, &tenants);
             check(&owner, NameKind::Trunk, &sink.filter.trunks);
         }
         for filter in self.webhooks.iter().map(|it| &it.filter) {

@@ -19,10 +19,11 @@ pub(super) async fn user_layout(user: &ConsoleUser, aor: &str) -> Result<Layout,
     let known = if aor.is_empty() { None } else { Some(user.read(api::show_user(aor)).await?) };
     let (tenant, devices) = known.map(|it| (it.tenant, it.max_bindings)).unwrap_or_default();
     let hint = format!("At least {MIN_PASSWORD} characters. Leave it empty to generate a new one.");
+    let default_tenant = if aor.is_empty() { "that of the domain" } else { "unchanged" };
     let fields = vec![
         Field::subject("Address", aor).placeholder("alice@example.com"),
         Field::new("password", "Password").input(Input::Password).hint(&hint),
-        Field::new("tenant", "Tenant").value(&tenant).placeholder("that of the domain"),
+        Field::new("tenant", "Tenant").value(&tenant).placeholder(default_tenant),
         Field::new("max_bindings", "Devices")
             .value(&devices.map(|it| it.to_string()).unwrap_or_default())
             .hint("How many may be registered at the same time, 1 to 32."),
@@ -59,7 +60,10 @@ pub(super) async fn submit_user(user: &ConsoleUser, draft: &Draft) -> Result<Out
         format!("tenant: {}", tenant.as_deref().unwrap_or("that of the domain")),
         format!("password: {}", if entered.is_some() { "as entered" } else { "generated" }),
     ];
-    outcome.changes.extend(limit.map(|most| format!("devices: at most {most}")));
+    outcome.changes.extend(max_bindings.map(|most| match most {
+        0 => "devices: the default limit".to_owned(),
+        _ => format!("devices: at most {most}"),
+    }));
     let mut command = format!("user add {}", quoted(aor));
     if known.is_some() {
         outcome
