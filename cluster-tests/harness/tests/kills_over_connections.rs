@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::{Scene, Stage, StagePhase, Victim};
-use holdline_cluster_tests::ua::CalleeScript;
+use holdline_cluster_tests::ua::{CalleeScript, Entry, Trigger};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+const LIMIT: Duration = Duration::from_secs(15);
 
 const PHASES: [StagePhase; 7] = [
     StagePhase::Received,
@@ -75,8 +77,8 @@ async fn connect(stage: &Stage, node: u64) -> TcpStream {
     }
 }
 
-/// Sends `text`, then reads until a line starts with `until`.
-async fn send_until(connection: &mut TcpStream, text: &str, until: &str) {
+/// Sends `text`, then reads until a line starts with `until`. Returns what it has read.
+async fn send_until(connection: &mut TcpStream, text: &str, until: &str) -> String {
     connection.write_all(text.as_bytes()).await.unwrap();
     let mut received = String::new();
     while !received.lines().any(|line| line.starts_with(until)) {
@@ -86,6 +88,7 @@ async fn send_until(connection: &mut TcpStream, text: &str, until: &str) {
         assert!(length > 0, "closed before {until}: {received}");
         received.push_str(&String::from_utf8_lossy(&buffer[..length]));
     }
+    received
 }
 
 /// After reconnecting, most stacks start a new transaction and ignore responses to the first.
@@ -118,6 +121,54 @@ async fn caller_can_restart_its_invite_after_its_connection_dies_with_the_owner(
         1,
         "the callee must be called once"
     );
+    stage.cluster.set_quiet(true);
+}
+
+/// Establishes a call from an agent at `contact`, and closes its connection. Returns the number.
+async fn call_and_disconnect(stage: &mut Stage, contact: SocketAddr) -> Vec<String> {
+    let numbers = stage.numbers(1, CalleeScript::answer_after_ms(20)).await.unwrap();
+    let uri = format!("sip:{}@{}", numbers[0], stage.cluster.sip(1));
+    let request = |method: &str, uri: &str, to: &str| {
+        format!(
+            "{method} {uri} SIP/2.0\r\nVia: SIP/2.0/TCP {contact};branch=z9hG4bK{method}{id}\r\n\
+             From: <sip:a@{contact}>;tag=a\r\nTo: {to}\r\nCall-ID: {id}\r\nCSeq: 1 {method}\r\n\
+             Contact: <sip:a@{contact};transport=tcp>\r\nMax-Forwards: 70\r\nl: 0\r\n\r\n",
+            id = numbers[0],
+        )
+    };
+    let mut connection = connect(stage, 1).await;
+    let invite = request("INVITE", &uri, &format!("<{uri}>"));
+    let responses = send_until(&mut connection, &invite, "SIP/2.0 200").await;
+    let last = |name| responses.lines().rev().find_map(|line| line.strip_prefix(name)).unwrap();
+    let target = last("Contact: <").split('>').next().unwrap();
+    connection.write_all(request("ACK", target, last("To: ")).as_bytes()).await.unwrap();
+    connection.shutdown().await.unwrap();
+    connection.read_to_end(&mut Vec::new()).await.unwrap();
+    Stage::all(&stage.callee, &numbers, LIMIT, "the call established", Entry::up).await.unwrap();
+    numbers
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bye_uses_another_connection_from_the_host_only_if_the_contact_is_unreachable() {
+    let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let listener = TcpListener::bind((stage.cluster.site().caller().ip(), 0)).await.unwrap();
+    let contact = listener.local_addr().unwrap();
+    let mut other = connect(&stage, 1).await;
+    let from = other.local_addr().unwrap();
+    assert!(ping(&mut other, from, 1).await.unwrap().starts_with("SIP/2.0 "));
+
+    let call = call_and_disconnect(&mut stage, contact).await;
+    Stage::trigger_each(&stage.callee, &call, Trigger::HangUp, Duration::ZERO).await.unwrap();
+    let accepted = tokio::time::timeout(LIMIT, listener.accept()).await;
+    let (mut opened, _) = accepted.expect("the BYE must go to the Contact").unwrap();
+    send_until(&mut opened, "", "BYE ").await;
+
+    drop((opened, listener));
+    let call = call_and_disconnect(&mut stage, contact).await;
+    Stage::trigger_each(&stage.callee, &call, Trigger::HangUp, Duration::ZERO).await.unwrap();
+    let bye = send_until(&mut other, "", "BYE ").await;
+    assert!(bye.contains(&format!("Call-ID: {}", call[0])), "{bye}");
     stage.cluster.set_quiet(true);
 }
 

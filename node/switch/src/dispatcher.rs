@@ -186,13 +186,17 @@ impl Dispatcher {
                     self.arrived(&table, flow, bytes, 0);
                 }
             }
-            FromStream::Unsent(unsent) => self.unsent(&table, unsent, 0),
+            FromStream::Unsent(UnsentMessage { flow, bytes, is_unreachable }) => {
+                if !(is_unreachable && self.egress.send_to_same_host(flow, &bytes)) {
+                    self.unsent(&table, flow, bytes, 0);
+                }
+            }
         }
     }
 
     /// Notifies a call that its request could not be sent. The call may belong to another node: a
     /// request to a phone leaves from the node that has the phone's connection.
-    fn unsent(&self, table: &SlotTable, UnsentMessage { flow, bytes }: UnsentMessage, hops: u8) {
+    fn unsent(&self, table: &SlotTable, flow: Flow, bytes: Bytes, hops: u8) {
         let Ok(message) = Message::parse(bytes.clone()) else { return };
         if let Some(slot) = registration_slot(&message).filter(|_| message.is_request()) {
             return self.to_registration(table, slot, (flow, message), hops);
@@ -237,7 +241,7 @@ impl Dispatcher {
             match direction {
                 Direction::Ingress => self.arrived(&table, flow, bytes, hops),
                 Direction::Egress => self.egress.send(flow, bytes, hops),
-                Direction::Unsent => self.unsent(&table, UnsentMessage { flow, bytes }, hops),
+                Direction::Unsent => self.unsent(&table, flow, bytes, hops),
             }
         }
     }

@@ -134,16 +134,27 @@ impl Egress {
         if found != KnownFlow::NoDevice && !is_current && self.deferred.defer(flow, message, hops) {
             return;
         }
-        let next = next_hop::find(message, flow);
-        let is_host = message.to().tag.is_some() && next_hop::is_host(message, flow);
-        if let Some(known) = streams.only_one_from(flow).filter(|_| is_host)
+        if let Some(port) = next_hop::port_on_host(message, flow)
+            && let Some(known) = streams.only_one_from(flow, Some(port))
             && streams.send(known, bytes.clone()) != StreamOutcome::NoConnection
         {
             return;
         }
+        let next = flow.to(next_hop::find(message, flow));
+        let host = next_hop::target(message).map(|(host, _)| host);
         // The transport counts the outcome.
-        let _outcome =
-            streams.dial(flow.to(next), next_hop::host(message).as_deref(), bytes.clone());
+        let _outcome = streams.dial(next, host.as_deref(), bytes.clone());
+    }
+
+    /// Sends an in-dialog request whose target is unreachable over the only connection from that
+    /// host, and returns whether there is one. A client that does not listen has a new port after it
+    /// reconnects. This comes last, because the connection may be another SIP agent's.
+    pub(crate) fn send_to_same_host(&self, dialed: Flow, bytes: &Bytes) -> bool {
+        let Some(streams) = self.ports.streams() else { return false };
+        let Ok(message) = Message::parse(bytes.clone()) else { return false };
+        next_hop::port_on_host(&message, dialed)
+            .and_then(|_| streams.only_one_from(dialed, None))
+            .is_some_and(|other| streams.send(other, bytes.clone()) != StreamOutcome::NoConnection)
     }
 
     fn forward(&self, flow: Flow, bytes: Bytes, hops: u8) {

@@ -22,24 +22,16 @@ pub(crate) fn find(message: &Message, flow: Flow) -> SocketAddr {
     if message.to().tag.is_none() || *message.method() == Method::Cancel {
         return flow.peer;
     }
-    let route = message.routes().into_iter().next();
-    let uri = match &route {
-        Some(route) => Address::parse(route.as_bytes()).ok().map(|address| address.uri),
-        None => message.request_uri(),
-    };
-    let uri = uri.and_then(|uri| Uri::parse(uri).ok());
-    let is_there = |uri: &Uri<'_>| {
-        uri.host_ip().is_some_and(|named| named.to_canonical() == ip.to_canonical())
-    };
-    match uri.filter(is_there) {
-        Some(uri) => SocketAddr::new(ip, uri.port.unwrap_or(default)),
+    let is_there = |host: &str| host.parse().is_ok_and(|named| is_same(named, ip));
+    match target(message).filter(|(host, _)| is_there(host)) {
+        Some((_, port)) => SocketAddr::new(ip, port.unwrap_or(default)),
         None => flow.peer,
     }
 }
 
-/// Returns the host in a request's first Route or its Request-URI, without brackets. Returns `None`
-/// for a response.
-pub(crate) fn host(message: &Message) -> Option<String> {
+/// Returns the host, without brackets, and the port in a request's first Route or its Request-URI.
+/// Returns `None` for a response.
+pub(crate) fn target(message: &Message) -> Option<(String, Option<u16>)> {
     if !message.is_request() {
         return None;
     }
@@ -49,18 +41,24 @@ pub(crate) fn host(message: &Message) -> Option<String> {
         None => message.request_uri()?,
     };
     let uri = Uri::parse(uri).ok().filter(Uri::is_sip)?;
-    Some(uri.host.trim_matches(['[', ']']).to_owned())
+    Some((uri.host.trim_matches(['[', ']']).to_owned(), uri.port))
 }
 
-/// Returns whether a request's target is the connection's remote host itself. Otherwise the peer
-/// may be one of many behind a NAT, and another connection from that address may belong to a
-/// different device. A WebSocket client's host name is a placeholder, so it never matches.
-pub(crate) fn is_host(request: &Message, flow: Flow) -> bool {
-    let Some(host) = host(request) else { return false };
-    match host.parse::<IpAddr>() {
-        Ok(named) => named.to_canonical() == flow.peer.ip().to_canonical(),
+/// Returns the target's port, if this is an in-dialog request for the connection's remote host
+/// itself. Otherwise the peer may be one of many behind a NAT, and another connection from that
+/// address may belong to a different device. A WebSocket client's host name is a placeholder, so it
+/// never matches.
+pub(crate) fn port_on_host(message: &Message, flow: Flow) -> Option<u16> {
+    let (host, port) = target(message).filter(|_| message.to().tag.is_some())?;
+    let is_host = match host.parse() {
+        Ok(named) => is_same(named, flow.peer.ip()),
         Err(_) => !matches!(flow.transport, Transport::Ws | Transport::Wss),
-    }
+    };
+    is_host.then(|| port.unwrap_or(flow.transport.default_port()))
+}
+
+fn is_same(one: IpAddr, other: IpAddr) -> bool {
+    one.to_canonical() == other.to_canonical()
 }
 
 #[cfg(test)]
@@ -82,7 +80,7 @@ mod tests {
 
     #[test]
     fn reuses_another_connection_only_if_the_peer_is_the_remote_host() {
-        let is_host = |transport, uri: &str| {
+        let port = |transport, uri: &str| {
             let flow = Flow::new(
                 transport,
                 "192.0.2.1:5060".parse().unwrap(),
@@ -92,12 +90,12 @@ mod tests {
                 "BYE {uri} SIP/2.0\r\nVia: SIP/2.0/TCP h;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
                  To: <sip:b@h>;tag=2\r\nCall-ID: c\r\nCSeq: 1 BYE\r\nl: 0\r\n\r\n"
             );
-            super::is_host(&Message::parse(text.into_bytes().into()).unwrap(), flow)
+            port_on_host(&Message::parse(text.into_bytes().into()).unwrap(), flow)
         };
-        assert!(is_host(Transport::Tcp, "sip:b@192.0.2.7:5070"));
-        assert!(is_host(Transport::Tls, "sips:pbx.example.com"));
-        assert!(!is_host(Transport::Tls, "sip:b@10.0.0.7:5070"), "behind a NAT");
-        assert!(!is_host(Transport::Wss, "sip:b@df7jal23ls0d.invalid"));
+        assert_eq!(port(Transport::Tcp, "sip:b@192.0.2.7:5070"), Some(5070));
+        assert_eq!(port(Transport::Tls, "sips:pbx.example.com"), Some(5061));
+        assert_eq!(port(Transport::Tls, "sip:b@10.0.0.7:5070"), None, "behind a NAT");
+        assert_eq!(port(Transport::Wss, "sip:b@df7jal23ls0d.invalid"), None);
     }
 
     #[test]

@@ -558,14 +558,37 @@ async fn a_connection_is_found_by_peer_ip_only_if_it_is_unique() {
     let other_agent = tokio::net::TcpListener::bind(HERE).await.unwrap();
     let dialed = gone.to(other_agent.local_addr().unwrap());
     bench.streams.dial(dialed, None, Bytes::from_static(OPTIONS.as_bytes()));
-    assert_eq!(bench.streams.only_one_from(gone), None);
+    assert_eq!(bench.streams.only_one_from(gone, None), None);
     let mut one = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     one.send(OPTIONS).await;
     let (flow, _) = bench.packet().await;
-    assert_eq!(bench.streams.only_one_from(gone), Some(flow));
+    assert_eq!(bench.streams.only_one_from(gone, None), Some(flow));
     let _two = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     bench.until_connections(3).await;
-    assert_eq!(bench.streams.only_one_from(gone), None);
+    assert_eq!(bench.streams.only_one_from(gone, None), None);
+}
+
+#[tokio::test]
+async fn agents_on_one_host_are_told_apart_by_the_via_port_of_their_first_request() {
+    let mut bench = Bench::new(StreamOptions::default());
+    let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
+    let gone = Flow::new(Transport::Tcp, local, "127.0.0.1:1".parse().unwrap());
+    let mut agents = Vec::new();
+    for (first_line, sent_by) in [
+        ("OPTIONS sip:a@h SIP/2.0", "h"),
+        ("OPTIONS sip:a@h SIP/2.0", "h:5072"),
+        ("SIP/2.0 200 OK", "h:5074"),
+    ] {
+        let mut client = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
+        let message = format!(
+            "{first_line}\r\nVia: SIP/2.0/TCP {sent_by};branch=z9hG4bK1\r\nFrom: <sip:b@h>;tag=1\r\n\
+             To: <sip:a@h>\r\nCall-ID: 1\r\nCSeq: 1 OPTIONS\r\nMax-Forwards: 70\r\nl: 0\r\n\r\n"
+        );
+        client.send(&message).await;
+        agents.push((bench.packet().await.0, client));
+    }
+    let found = [5060, 5072, 5074].map(|port| bench.streams.only_one_from(gone, Some(port)));
+    assert_eq!(found, [Some(agents[0].0), Some(agents[1].0), None]);
 }
 
 #[tokio::test]

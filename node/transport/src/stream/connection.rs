@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::{Sink, SinkExt, Stream, StreamExt};
 use holdline_model::{Flow, Millis};
 use holdline_sip::framing::{Framer, FramingError, StreamFrame};
+use holdline_sip::message::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -176,6 +177,10 @@ impl Connection {
     /// Passes a message to the consumer, waiting if its queue is full. A dropped message would not
     /// be retransmitted, so this relies on TCP flow control instead.
     async fn deliver(&self, bytes: Bytes) -> bool {
+        self.handle.via_port.get_or_init(|| {
+            let request = Message::parse(bytes.clone()).ok().filter(Message::is_request)?;
+            Some(request.top_via().port.unwrap_or(self.flow.transport.default_port()))
+        });
         self.counters.received.increment(1);
         self.counters.received_bytes.increment(bytes.len() as u64);
         self.packets.send(Packet { flow: self.flow, bytes }).await.is_ok()

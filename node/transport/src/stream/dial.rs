@@ -15,7 +15,7 @@ use tracing::{debug, warn};
 use super::accept::tune;
 use super::connection::{Connection, ConnectionEnd};
 use super::counters::StreamCounters;
-use super::{StreamOutcome, StreamsShared, Tls};
+use super::{StreamOutcome, StreamsShared, Tls, UnsentMessage};
 
 /// Starts opening a connection and queues `first` on it. If none can be opened, `first` is reported
 /// as unsent, unless the listener has closed: then the address's next holder resends it.
@@ -25,18 +25,16 @@ pub(super) fn start(
     host: Option<&str>,
     first: Bytes,
 ) -> StreamOutcome {
+    let reject = |bytes| {
+        inner.report_unsent("no_connection", UnsentMessage { flow, bytes, is_unreachable: true });
+        StreamOutcome::Rejected
+    };
     let identity = match flow.transport {
         Transport::Tcp => None,
         Transport::Tls => Some(identity(inner, flow, host)),
-        Transport::Udp | Transport::Ws | Transport::Wss => {
-            inner.report_unsent("no_connection", flow, first);
-            return StreamOutcome::Rejected;
-        }
+        Transport::Udp | Transport::Ws | Transport::Wss => return reject(first),
     };
-    let Ok(permit) = inner.quota.acquire_outbound(flow.peer.ip()) else {
-        inner.report_unsent("no_connection", flow, first);
-        return StreamOutcome::Rejected;
-    };
+    let Ok(permit) = inner.quota.acquire_outbound(flow.peer.ip()) else { return reject(first) };
     let Some(listener) = inner.read().listeners.get(&(flow.transport, flow.local)).cloned() else {
         StreamCounters::rejected("no_listener");
         return StreamOutcome::Rejected;

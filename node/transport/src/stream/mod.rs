@@ -76,6 +76,8 @@ pub struct Packet {
 pub struct UnsentMessage {
     pub flow: Flow,
     pub bytes: Bytes,
+    /// Whether no connection to the peer could be opened.
+    pub is_unreachable: bool,
 }
 
 /// The result of sending a message on a connection.
@@ -261,9 +263,11 @@ impl Streams {
     /// the peer's port. Returns `None` unless there is exactly one. A connection that we opened to
     /// another port leads to another SIP agent on that host, which would respond with 481. If the
     /// flow's trunk is authenticated by its certificate, the connection must have presented that.
+    ///
+    /// With `via_port`, a connection counts only if it began with a request whose Via named that port.
     #[must_use]
-    pub fn only_one_from(&self, flow: Flow) -> Option<Flow> {
-        let found = self.inner.read().only_one_from(flow)?;
+    pub fn only_one_from(&self, flow: Flow, via_port: Option<u16>) -> Option<Flow> {
+        let found = self.inner.read().only_one_from(flow, via_port)?;
         let trunks = self.inner.trunks.load();
         let policy = flow.trunk.and_then(|key| trunks.get(&key)?.client.as_ref());
         let shown = self.certificate(&found);
@@ -351,14 +355,14 @@ impl StreamsShared {
         if handle.enqueue(bytes.clone(), self.options.write_queue_bytes) {
             return StreamOutcome::Queued;
         }
-        self.report_unsent("slow", flow, bytes);
+        self.report_unsent("slow", UnsentMessage { flow, bytes, is_unreachable: false });
         StreamOutcome::Slow
     }
 
-    fn report_unsent(&self, reason: &'static str, flow: Flow, bytes: Bytes) {
+    fn report_unsent(&self, reason: &'static str, message: UnsentMessage) {
         StreamCounters::unsent(reason);
         // If this queue is also full, the sender's transaction times out instead.
-        let _full = self.unsent.try_send(UnsentMessage { flow, bytes });
+        let _full = self.unsent.try_send(message);
     }
 
     /// Registers a connection. It is cancelled together with its listener, which may already be
@@ -400,10 +404,11 @@ impl StreamsShared {
         StreamCounters::closed(end.as_str());
         debug!(%flow, reason = end.as_str(), "connection closed");
         queue.close();
+        let is_unreachable = matches!(end, ConnectionEnd::Unreachable | ConnectionEnd::Handshake);
         while end != ConnectionEnd::Unbound
             && let Ok(bytes) = queue.try_recv()
         {
-            self.report_unsent(end.as_str(), flow, bytes);
+            self.report_unsent(end.as_str(), UnsentMessage { flow, bytes, is_unreachable });
         }
     }
 }

@@ -47,6 +47,9 @@ pub(super) struct ConnectionHandle {
     is_inbound: bool,
     /// The peer's certificate. Set when the handshake completes.
     pub(super) certificate: Arc<OnceLock<Arc<PeerCertificate>>>,
+    /// The port in the top Via of the first message, if that was a request. It tells the SIP agents
+    /// on one host apart (RFC 5923 section 5).
+    pub(super) via_port: Arc<OnceLock<Option<u16>>>,
 }
 
 impl ConnectionTable {
@@ -59,13 +62,15 @@ impl ConnectionTable {
         self.listeners.contains_key(&(flow.transport, flow.local)).then_some(handle)
     }
 
-    pub(super) fn only_one_from(&self, flow: Flow) -> Option<Flow> {
+    pub(super) fn only_one_from(&self, flow: Flow, via_port: Option<u16>) -> Option<Flow> {
         let is_alike = |known: &&Flow| {
             known.transport == flow.transport
                 && known.local == flow.local
                 && known.peer.ip() == flow.peer.ip()
         };
-        let inbound = self.connections.iter().filter(|(_, handle)| handle.is_inbound);
+        let inbound = self.connections.iter().filter(|(_, handle)| {
+            handle.is_inbound && (via_port.is_none() || handle.via_port.get() == Some(&via_port))
+        });
         let mut alike = inbound.map(|(known, _)| known).filter(is_alike);
         alike.next().copied().filter(|_| alike.next().is_none())
     }
@@ -105,6 +110,7 @@ impl ConnectionTable {
             permit,
             is_inbound,
             certificate: Arc::default(),
+            via_port: Arc::default(),
         };
         if let Some(old) = self.connections.insert(flow, handle.clone()) {
             old.stop.cancel();
