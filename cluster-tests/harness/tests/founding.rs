@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdline_api::HealthStatus;
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::stage::Stage;
 
 use crate::until;
@@ -46,7 +46,10 @@ fn unmount(cluster: &mut Cluster, node: u64) -> PathBuf {
 fn mount(cluster: &mut Cluster, node: u64, volume: &Path) {
     cluster.kill(node).unwrap();
     let data = cluster.node(node).unwrap().data_dir.clone();
-    fs::remove_dir_all(&data).unwrap();
+    // A node that is waiting to join has not created its directory yet.
+    if data.exists() {
+        fs::remove_dir_all(&data).unwrap();
+    }
     fs::rename(volume, data).unwrap();
     cluster.restart(node).unwrap();
 }
@@ -100,6 +103,30 @@ async fn an_empty_majority_stays_down_until_its_volumes_are_mounted() {
     let verdict = stage.verify_answered(calls).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_that_joined_and_lost_their_volumes_are_reported_as_empty() {
+    let options = ClusterOptions { nodes: 1, ..ClusterOptions::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    for node in [2, 3] {
+        cluster.join(node, &Joiner::by(cluster.site().node(1, RPC_PORT))).unwrap();
+        until("the node is ready", async || cluster.admin(node).ready().await).await;
+    }
+    let admin = cluster.admin(1);
+    let is_redundant = async || admin.health().await.is_ok_and(|it| it.failure_tolerance == 1);
+    until("all three nodes vote", is_redundant).await;
+
+    let volumes = [2, 3].map(|node| (node, unmount(&mut cluster, node)));
+    cluster.kill(1).unwrap();
+    (1..=3).for_each(|node| cluster.restart(node).unwrap());
+    status_shows(&cluster, 1, "these members have no data: node 2, node 3").await;
+    let reasons = admin.health().await.unwrap().reasons;
+    assert!(reasons.iter().all(|it| it.code != "node_down"), "{reasons:?}");
+
+    volumes.iter().for_each(|(node, volume)| mount(&mut cluster, *node, volume));
+    until("the cluster has recovered", is_redundant).await;
+    cluster.pass().unwrap();
 }
 
 /// The procedure of docs/how-to/recover-from-data-loss.md. Afterwards, the survivor's old data

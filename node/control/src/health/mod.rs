@@ -178,7 +178,13 @@ fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
 }
 
 fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
-    for member in &cluster.members {
+    // These members are running, and `founding` has already reported them.
+    let empty = cluster.founding_problems.iter().find_map(|problem| match problem {
+        FoundingProblem::MembersEmpty { nodes } => Some(nodes.as_slice()),
+        _ => None,
+    });
+    for member in cluster.members.iter().filter(|it| !empty.unwrap_or_default().contains(&it.node))
+    {
         let node = member.node;
         if let Some(why) = member.impairment {
             let (detail, next_step) = (format!("node {node} {why}"), why.next_step());

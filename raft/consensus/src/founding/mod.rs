@@ -69,6 +69,8 @@ pub(crate) struct Founding {
     initializing: Mutex<()>,
     /// What the nodes that responded to the latest greetings hold.
     peers: parking_lot::Mutex<BTreeMap<NodeId, Holding>>,
+    /// When each member last requested to join, which it does only without data.
+    joining: parking_lot::Mutex<BTreeMap<NodeId, Instant>>,
     /// The latest greeting from a cluster's member that is not among `members`, and when it arrived.
     unlisted: parking_lot::Mutex<Option<(NodeId, ClusterId, Instant)>>,
 }
@@ -108,6 +110,7 @@ impl Founding {
             invited: Notify::new(),
             initializing: Mutex::default(),
             peers: parking_lot::Mutex::default(),
+            joining: parking_lot::Mutex::default(),
             unlisted: parking_lot::Mutex::default(),
         })
     }
@@ -138,9 +141,19 @@ impl Founding {
         is_current.then_some((node, cluster))
     }
 
+    /// Records a join request that came from a member's address while this node had no lease. An
+    /// empty node with `cluster.join` responds to no greeting, so it would otherwise appear to be down.
+    pub(crate) fn join_requested(&self, member: NodeId) {
+        self.joining.lock().insert(member, clock::now());
+    }
+
     /// Records the responses to a round of greetings, for [`Self::problems`].
     pub(crate) fn observe(&self, responses: &[GreetingResponse]) {
-        *self.peers.lock() = responses.iter().map(|it| (it.node, it.holding)).collect();
+        let mut peers: BTreeMap<_, _> = responses.iter().map(|it| (it.node, it.holding)).collect();
+        let mut joining = self.joining.lock();
+        joining.retain(|node, at| !peers.contains_key(node) && clock::now() < *at + GREETED_FOR);
+        peers.extend(joining.keys().map(|node| (*node, Holding::Nothing)));
+        *self.peers.lock() = peers;
     }
 
     /// Returns the cluster to which this node was last invited, and how long ago.
@@ -350,5 +363,5 @@ fn storage(error: impl std::fmt::Display) -> InitError {
 pub(crate) const RESERVED_FOR: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a greeting counts. Members greet a silent member every second.
+/// How long a greeting or join request counts. Members greet a silent member every second.
 const GREETED_FOR: Duration = Duration::from_secs(5);

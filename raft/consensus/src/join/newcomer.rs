@@ -92,10 +92,11 @@ pub(super) async fn try_join(
                 tracing::info!(event = "join.accepted", %node, %cluster, "this node was admitted to the cluster");
                 return Ok(Some(Joined { cluster, id, node, gossip }));
             }
-            Ok(JoinResponse::Redirect(leader)) => {
+            Ok(JoinResponse::Redirect(Some(leader))) => {
                 why = format!("{seed} is not the leader");
-                next.extend(leader);
+                next.push(leader);
             }
+            Ok(JoinResponse::Redirect(None)) => why = format!("{seed} has no leader"),
             Ok(JoinResponse::Retry(text)) => member_reason = Some(format!("{seed}: {text}")),
             Ok(JoinResponse::Rejected(rejection)) => return Err(rejected_by(rejection)),
             Err(status) => match rejection(&status) {
@@ -106,7 +107,10 @@ pub(super) async fn try_join(
     }
     if attempts.is_multiple_of(LOG_EVERY) {
         let why = member_reason.unwrap_or(why);
-        tracing::warn!(event = "join.waiting", %why, "waiting to be admitted to the cluster; retrying");
+        tracing::warn!(
+            event = "join.waiting", %why,
+            "waiting to be admitted to the cluster; if this node had data, check that its volume is mounted"
+        );
     }
     *attempts = attempts.wrapping_add(1);
     Ok(None)

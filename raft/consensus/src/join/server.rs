@@ -4,6 +4,7 @@ use holdline_model::{AdmitNode, CertifiedNode, ClusterId, Millis, NodeId, Reject
 use holdline_rpc::certified;
 use tonic::{Request, Response, Status};
 
+use crate::clock;
 use crate::handle::RaftHandle;
 use crate::leadership::Participation;
 use crate::lease::Liveness;
@@ -44,10 +45,14 @@ impl JoinService {
         let Some(id) = self.handle.cluster_id().get() else {
             return JoinResponse::Retry("it does not belong to a cluster yet".to_owned());
         };
+        let status = self.handle.status();
+        let member = status.members.iter().find(|(_, it)| it.rpc == request.rpc).map(|it| *it.0);
+        if let Some(member) = member.filter(|_| !self.handle.lease().is_valid(clock::now())) {
+            self.handle.shared.founding.join_requested(member);
+        }
         if !self.participation.is_open() {
             return JoinResponse::Retry("it is waiting for a quorum itself".to_owned());
         }
-        let status = self.handle.status();
         if status.role != Role::Leader {
             let leader = self.handle.shared.leadership.borrow().leader.clone().map(|(_, at)| at);
             return JoinResponse::Redirect(leader);
