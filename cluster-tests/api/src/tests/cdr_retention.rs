@@ -123,8 +123,10 @@ async fn reads_name_the_lost_ranges_that_they_skip_even_after_the_loss_is_accept
     let retention = CdrRetention { lost: vec![lost], ..CdrRetention::default() };
     let cdrs = [0, 1, 5, 6].map(records::cdr).into();
     let cluster = Setup { cdrs, retention, ..Setup::default() }.start();
+    let request = |to| format!("POST /v1/cdrs/accept-loss?from={}&to={}", id(2), id(to));
+    assert!(run(&cluster, &request(5)).await.problem().needs_confirmation());
     let accept = async |to| {
-        let line = format!("POST /v1/cdrs/accept-loss?from={}&to={}", id(2), id(to));
+        let line = request(to) + "&yes=true";
         run(&cluster, &line).await.json()["accepted"].as_array().unwrap().len()
     };
     assert_eq!([accept(4).await, accept(5).await, accept(5).await], [0, 1, 0]);

@@ -6,8 +6,9 @@
 use axum::Json;
 use axum::extract::State;
 use holdline_api as api;
-use holdline_api::kind::BadRequest;
+use holdline_api::kind::{BadRequest, ConfirmationRequired};
 use holdline_api::{AcceptedLossView, LOST_HEADER, LossQuery, LostCdrsView, Problem};
+use holdline_control::ClusterApiError;
 use holdline_model::{CdrId, CdrRange, CdrRetention, LostCdrs, Millis};
 
 use crate::params::{self, QueryParams};
@@ -19,7 +20,7 @@ use crate::{AdminOptions, Caller};
 #[utoipa::path(
     post, path = api::accept_cdr_loss::PATH, operation_id = "acceptCdrLoss", tag = "cdrs",
     params(LossQuery),
-    responses((status = 200, description = "The accepted ranges", body = AcceptedLossView), BadRequest),
+    responses((status = 200, description = "The accepted ranges", body = AcceptedLossView), BadRequest, ConfirmationRequired),
 )]
 pub(crate) async fn accept(
     State(options): State<AdminOptions>,
@@ -31,6 +32,12 @@ pub(crate) async fn accept(
     options.api.linearize().await?;
     let mut lost = options.api.cdr_retention().lost;
     lost.retain(|it| !it.accepted && bounds.intersection(it.range) == Some(it.range));
+    if !lost.is_empty() && !query.yes {
+        let ranges: Vec<_> = lost.iter().map(|it| it.range.to_string()).collect();
+        let effect =
+            format!("permanently clears the alarm for the lost CDRs {}", ranges.join(", "));
+        return Err(ClusterApiError::unconfirmed(effect).into());
+    }
     for it in &mut lost {
         options.api.accept_cdr_loss(it.range).await?;
         it.accepted = true;

@@ -50,6 +50,10 @@ pub struct LossQuery {
     /// The first id after the range
     #[param(example = "4701.1")]
     pub to: String,
+    /// Confirm that the alarm for these CDRs is cleared permanently
+    #[param(default = false)]
+    #[serde(default)]
+    pub yes: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]

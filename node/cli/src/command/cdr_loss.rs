@@ -20,7 +20,7 @@ pub(super) fn accept(target: &ClusterTarget, output: &mut Console) -> Result<(),
     };
     lost.iter().for_each(|it| output.note(&notice(&it.from, &it.to)));
     target.confirm("Accept this loss and clear its alarm?", output)?;
-    let query = LossQuery { from: first.from.clone(), to: last.to.clone() };
+    let query = LossQuery { from: first.from.clone(), to: last.to.clone(), yes: true };
     let Some(view) = target.fetch(api::accept_cdr_loss(&query), output)? else { return Ok(()) };
     for it in view.accepted {
         let (from, to) = (it.from, it.to);
