@@ -2,9 +2,9 @@
 //! the clock of the rate limits, records that the cluster is in service, and upgrades the format.
 //!
 //! The task runs on every node and is idle unless the node leads. Every command states its
-//! preconditions, such as slot epochs, so one that is late, duplicated or proposed by a former
-//! leader has no effect. A slot move also rests on leases, which the state machine cannot see, so it
-//! is bound to the term of its fences.
+//! preconditions, such as slot epochs, so one that is late or duplicated has no effect. Decisions
+//! also rest on this leader's leases and contacts, which the state machine cannot see, so they are
+//! bound to its term.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -322,9 +322,9 @@ impl LeaderLoop {
         }
     }
 
-    /// Proposes a command. Returns the rejection if the state machine rejected it.
+    /// Proposes a command in this leader's term. Returns the rejection if the state machine rejected it.
     async fn propose(&self, command: Command, what: &'static str) -> Option<Rejection> {
-        Self::report(self.raft.propose(&command).await, what)
+        Self::report(self.raft.propose_fenced(&command, &[]).await, what)
     }
 
     /// Logs a proposal that failed. Returns the rejection if the state machine rejected it.
