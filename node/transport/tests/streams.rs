@@ -304,6 +304,7 @@ async fn a_message_is_reported_as_unsent_if_the_connection_cannot_be_opened() {
     bench.streams.dial(flow, None, Bytes::from_static(b"lost"));
     let unsent = timeout(LIMIT, bench.events.unsent.recv()).await.unwrap().unwrap();
     assert_eq!((unsent.flow, unsent.bytes.as_ref()), (flow, b"lost".as_slice()));
+    assert!(unsent.is_unreachable);
     bench.until_connections(0).await;
     let web_socket = Flow { transport: Transport::Ws, ..flow };
     let outcome = bench.streams.dial(web_socket, None, Bytes::new());
@@ -409,6 +410,7 @@ async fn nothing_is_sent_to_a_peer_with_an_untrusted_certificate() {
     near.streams.dial(flow, None, Bytes::from_static(b"secret"));
     let unsent = timeout(LIMIT, near.events.unsent.recv()).await.unwrap().unwrap();
     assert_eq!(unsent.bytes.as_ref(), b"secret");
+    assert!(!unsent.is_unreachable, "it would be sent on an unverified connection from that host");
 }
 
 #[tokio::test]

@@ -25,16 +25,18 @@ pub(super) fn start(
     host: Option<&str>,
     first: Bytes,
 ) -> StreamOutcome {
-    let reject = |bytes| {
-        inner.report_unsent("no_connection", UnsentMessage { flow, bytes, is_unreachable: true });
+    let reject = |bytes, is_unreachable| {
+        inner.report_unsent("no_connection", UnsentMessage { flow, bytes, is_unreachable });
         StreamOutcome::Rejected
     };
     let identity = match flow.transport {
         Transport::Tcp => None,
         Transport::Tls => Some(identity(inner, flow, host)),
-        Transport::Udp | Transport::Ws | Transport::Wss => return reject(first),
+        Transport::Udp | Transport::Ws | Transport::Wss => return reject(first, true),
     };
-    let Ok(permit) = inner.quota.acquire_outbound(flow.peer.ip()) else { return reject(first) };
+    let Ok(permit) = inner.quota.acquire_outbound(flow.peer.ip()) else {
+        return reject(first, false);
+    };
     let Some(listener) = inner.read().listeners.get(&(flow.transport, flow.local)).cloned() else {
         StreamCounters::rejected("no_listener");
         return StreamOutcome::Rejected;

@@ -76,7 +76,7 @@ pub struct Packet {
 pub struct UnsentMessage {
     pub flow: Flow,
     pub bytes: Bytes,
-    /// Whether no connection to the peer could be opened.
+    /// Whether the peer accepts no connection. False after a failed handshake or a local limit.
     pub is_unreachable: bool,
 }
 
@@ -404,7 +404,7 @@ impl StreamsShared {
         StreamCounters::closed(end.as_str());
         debug!(%flow, reason = end.as_str(), "connection closed");
         queue.close();
-        let is_unreachable = matches!(end, ConnectionEnd::Unreachable | ConnectionEnd::Handshake);
+        let is_unreachable = end == ConnectionEnd::Unreachable;
         while end != ConnectionEnd::Unbound
             && let Ok(bytes) = queue.try_recv()
         {
