@@ -105,27 +105,54 @@ async fn an_empty_majority_stays_down_until_its_volumes_are_mounted() {
     stage.cluster.pass().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_joined_and_lost_their_volumes_are_reported_as_empty() {
+async fn until_redundant(cluster: &Cluster) {
+    let admin = cluster.admin(1);
+    let is_redundant = async || admin.health().await.is_ok_and(|it| it.failure_tolerance == 1);
+    until("the failure tolerance is 1", is_redundant).await;
+}
+
+/// Starts a cluster as `holdline init` does: node 1 lists only itself, and the others join it.
+async fn joined_cluster() -> Cluster {
     let options = ClusterOptions { nodes: 1, ..ClusterOptions::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     for node in [2, 3] {
         cluster.join(node, &Joiner::by(cluster.site().node(1, RPC_PORT))).unwrap();
         until("the node is ready", async || cluster.admin(node).ready().await).await;
     }
-    let admin = cluster.admin(1);
-    let is_redundant = async || admin.health().await.is_ok_and(|it| it.failure_tolerance == 1);
-    until("all three nodes vote", is_redundant).await;
+    until_redundant(&cluster).await;
+    cluster
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_first_node_that_was_initialized_again_reports_its_old_cluster() {
+    let mut cluster = joined_cluster().await;
+    let old_id = cluster_id(&cluster, 1).await;
+    for node in [2, 3] {
+        cluster.kill(node).unwrap();
+    }
+    unmount(&mut cluster, 1);
+    cluster.restart(1).unwrap();
+    status_shows(&cluster, 1, "check that its volume is mounted").await;
+    assert_cli(&cluster, 1, "cluster init", true, "");
+    cluster.restart(3).unwrap();
+    status_shows(&cluster, 1, &format!("different clusters: node 3 has cluster ID {old_id}")).await;
+    status_shows(&cluster, 3, "cdr list --stale").await;
+    assert_cli(&cluster, 3, "cdr list --stale", true, "");
+    cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_that_joined_and_lost_their_volumes_are_reported_as_empty() {
+    let mut cluster = joined_cluster().await;
     let volumes = [2, 3].map(|node| (node, unmount(&mut cluster, node)));
     cluster.kill(1).unwrap();
     (1..=3).for_each(|node| cluster.restart(node).unwrap());
     status_shows(&cluster, 1, "these members have no data: node 2, node 3").await;
-    let reasons = admin.health().await.unwrap().reasons;
+    let reasons = cluster.admin(1).health().await.unwrap().reasons;
     assert!(reasons.iter().all(|it| it.code != "node_down"), "{reasons:?}");
 
     volumes.iter().for_each(|(node, volume)| mount(&mut cluster, *node, volume));
-    until("the cluster has recovered", is_redundant).await;
+    until_redundant(&cluster).await;
     cluster.pass().unwrap();
 }
 

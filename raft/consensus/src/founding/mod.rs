@@ -134,10 +134,10 @@ impl Founding {
         }
     }
 
-    /// Returns a member of an existing cluster that is looking for this empty node.
+    /// Returns a node that is looking for this one, from a cluster whose data this one does not hold.
     fn unlisted_member(&self) -> Option<(NodeId, ClusterId)> {
         let (node, cluster, at) = (*self.unlisted.lock())?;
-        let is_current = self.cluster.get().is_none() && clock::now() < at + GREETED_FOR;
+        let is_current = self.cluster.get() != Some(cluster) && clock::now() < at + GREETED_FOR;
         is_current.then_some((node, cluster))
     }
 
@@ -255,9 +255,14 @@ impl Founding {
         voters: &BTreeSet<NodeId>,
         has_lease: bool,
     ) -> Vec<FoundingProblem> {
-        let (me, holding, peers) = (self.me, self.holding(), self.peers.lock().clone());
-        if let Some((holder, _)) = self.unlisted_member().filter(|_| peers.is_empty()) {
-            return vec![FoundingProblem::Unlisted { node: me, holder }];
+        let (me, holding, mut peers) = (self.me, self.holding(), self.peers.lock().clone());
+        if let Some((holder, theirs)) = self.unlisted_member() {
+            if matches!(holding, Holding::Cluster(_)) {
+                // This node was initialized again while the rest of its old cluster was down.
+                peers.entry(holder).or_insert(Holding::Cluster(theirs));
+            } else if peers.is_empty() {
+                return vec![FoundingProblem::Unlisted { node: me, holder }];
+            }
         }
         let present = voters.iter().filter(|it| **it == me || peers.get(*it) == Some(&holding));
         problems(me, holding, &peers, present.count() * 2 > voters.len() || has_lease)

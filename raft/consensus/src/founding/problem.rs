@@ -29,7 +29,7 @@ pub enum FoundingProblem {
     MembersEmpty { nodes: Vec<NodeId> },
     /// Both nodes report this, and neither can know whose data the operator wants to keep.
     #[error(
-        "two members hold the data of different clusters: node {node} has cluster ID {theirs}, and \
+        "two nodes hold the data of different clusters: node {node} has cluster ID {theirs}, and \
          node {seen_by} has {ours}"
     )]
     OtherCluster { node: NodeId, theirs: ClusterId, seen_by: NodeId, ours: ClusterId },
@@ -68,9 +68,9 @@ impl FoundingProblem {
     pub const fn next_step(&self) -> &'static str {
         match self {
             Self::NotInitialized { .. } => {
-                "for a new cluster, run holdline cluster init; if this node had data, check that \
-                 its volume is mounted and start the other members; if the data is lost, restore a \
-                 backup first (docs/how-to/backup-and-restore.md)"
+                "if this node had data, check that its volume is mounted and start the other \
+                 members (docs/how-to/recover-from-data-loss.md); only for a new cluster, run \
+                 holdline cluster init"
             }
             Self::Quarantined { .. } => {
                 "start the other members; if none has data, restore a backup \
@@ -86,16 +86,16 @@ impl FoundingProblem {
             }
             Self::Unlisted { .. } => {
                 "check that its volume is mounted; if the data is lost, rebuild it with holdline \
-                 init --join (docs/how-to/replace-a-node.md)"
+                 init --join once the others have a quorum (docs/how-to/recover-from-data-loss.md)"
             }
             Self::MembersEmpty { .. } => {
                 "mount their data volumes and restart them, and start any member that is down; \
                  if the data of a majority is lost, see docs/how-to/recover-from-data-loss.md"
             }
             Self::OtherCluster { .. } => {
-                "run holdline status on both hosts: the right cluster normally has a quorum; stop \
-                 the other node, and mount its own volume or move its data directory away \
-                 (docs/how-to/recover-from-data-loss.md)"
+                "run holdline cdr list --stale on both hosts to see which has your records, even if \
+                 it has no quorum; stop the other node, and mount its own volume or move its data \
+                 directory away (docs/how-to/recover-from-data-loss.md)"
             }
         }
     }
