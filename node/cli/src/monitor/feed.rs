@@ -2,7 +2,7 @@
 //! quorum, then moves to the next.
 
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdline_api as api;
 use holdline_api::{Client, ClientError, ClusterHealthView, StatsParams, StatsView, TrunkView};
@@ -21,6 +21,15 @@ pub(crate) struct MonitorState {
     pub(super) rates: VecDeque<Option<u64>>,
     /// The error of the last poll, if no node responded.
     pub(super) error: Option<String>,
+    /// When the last poll ended.
+    pub(crate) polled_at: Instant,
+}
+
+impl MonitorState {
+    /// Returns the age of the data if the next poll is overdue. Each silent node delays it by seconds.
+    pub(super) fn overdue(&self) -> Option<Duration> {
+        Some(self.polled_at.elapsed()).filter(|age| *age > TIMEOUT)
+    }
 }
 
 pub(crate) struct MonitorFeed {
@@ -33,6 +42,7 @@ pub(crate) struct MonitorFeed {
     state: MonitorState,
 }
 
+#[expect(clippy::disallowed_methods, reason = "a CLI command has no node clock")]
 impl MonitorFeed {
     /// Connects to the cluster. This runs before the terminal is taken over, so errors are printed
     /// normally.
@@ -50,6 +60,7 @@ impl MonitorFeed {
             stats,
             rates,
             error,
+            polled_at: Instant::now(),
         };
         Ok(Self {
             urls: client.per_node().map(|(url, _)| url).collect(),
@@ -75,6 +86,7 @@ impl MonitorFeed {
         let rate = stats.and_then(|it| it.total.current_cps).map(|cps| (cps * 10.0).round() as u64);
         self.state.rates.push_front(rate);
         self.state.rates.truncate(MAX_RATES);
+        self.state.polled_at = Instant::now();
         self.state.clone()
     }
 

@@ -31,7 +31,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, state: &MonitorState, scroll: &mut usi
     frame.render_widget(trunks(state, bottom, scroll), bottom);
     let help = format!("q quit   ↑↓ scroll   data from node {}", state.health.served_by);
     frame.render_widget(Line::from(help).dim(), keys);
-    if state.error.is_some() {
+    if state.error.is_some() || state.overdue().is_some() {
         frame.buffer_mut().set_style(middle.union(bottom), Style::new().dim());
     }
 }
@@ -44,6 +44,11 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
             health.cluster
         );
         return vec![line(&old).red().bold(), line(error)];
+    }
+    if let Some(age) = state.overdue() {
+        let (cluster, age) = (&health.cluster, age.as_secs());
+        let old = format!("cluster {cluster}: no response for {age} s. The data below is stale.");
+        return vec![line(&old).yellow().bold()];
     }
     let (word, leader) = (health.status.as_str(), human::dash(health.leader));
     let first = format!(

@@ -76,6 +76,10 @@ fn the_monitor_fails_over_and_reports_when_no_node_responds() {
         &screen(&feed.poll(), 90, 24),
         &["is green", "CPS: 0, peak 1", "carrier-a up 0 5 0.0%", "5×503"],
     );
+    let mut overdue = feed.poll();
+    overdue.polled_at -= std::time::Duration::from_secs(5);
+    let shown = screen(&overdue, 80, 24);
+    assert!(shown.contains("no response for") && !shown.contains("green"), "{shown}");
     drop(first);
     has(&screen(&feed.poll(), 80, 24), &["is red", " down ", r"x\u001b[2J"]);
     drop(second);
