@@ -18,6 +18,7 @@ use holdline_config::{
 };
 use holdline_deck::RateTable;
 use holdline_model::access::{AccessRole, ApiToken, AuthToken};
+use holdline_model::balance::SpendLimits;
 use holdline_model::deck::RatesId;
 use holdline_model::limits::RETENTION_GRACE_MS;
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget};
@@ -248,6 +249,9 @@ impl ConfigChange {
             effects.extend(unrated_trunks(active, &plan.shared));
             effects.extend(restricted_trunks(active, &plan.shared, context)?);
             effects.extend(repriced_tenants(active, &plan.shared, context)?);
+            effects.extend(lifted_limits(active, &plan.shared));
+            effects.extend(narrowed_sinks(active, &plan.shared));
+            effects.extend(shorter_trace_retention(active, &plan.shared));
         }
         if history.current() > 0 {
             effects.extend(shorter_retention(plan, context)?);
@@ -527,6 +531,67 @@ fn repriced_tenants(
     Ok(effects)
 }
 
+/// Describes the tenants and trunks that stay, but lose a limit on their calls or spending.
+fn lifted_limits(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
+    const LIMITS: [&str; 4] = ["CPS", "concurrent call", "credit", "daily spend"];
+    let [old, new] = [old, new].map(|config| {
+        let tenants = config.tenants.iter().map(|it| (("tenant", &it.name), it.capacity, it.spend));
+        let trunks = config.trunks.iter();
+        let trunks = trunks.map(|it| (("trunk", &it.name), it.capacity, SpendLimits::default()));
+        let are_set = tenants.chain(trunks).map(|(owner, calls, spend)| {
+            let (cps, channels) = (calls.cps.is_some(), calls.channels.is_some());
+            (owner, [cps, channels, spend.credit.is_some(), spend.daily.is_some()])
+        });
+        are_set.collect::<BTreeMap<_, _>>()
+    });
+    let mut effects = Vec::new();
+    for ((kind, name), before) in old {
+        let Some(&after) = new.get(&(kind, name)) else { continue };
+        for ((limit, was_set), is_set) in LIMITS.into_iter().zip(before).zip(after) {
+            if was_set && !is_set {
+                effects.push(format!("removes the {limit} limit of {kind} \"{name}\""));
+            }
+        }
+    }
+    effects
+}
+
+/// Describes the sinks whose new filter may reject a CDR that the old one accepts. The cursor then
+/// passes that CDR, and a rollback does not move it back.
+fn narrowed_sinks(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
+    /// An empty list allows everything.
+    fn narrows<T: PartialEq>(old: &[T], new: &[T]) -> bool {
+        !new.is_empty() && (old.is_empty() || old.iter().any(|it| !new.contains(it)))
+    }
+    let narrowed = new.sinks.iter().filter_map(|sink| {
+        let (name, is) = (&sink.name, &sink.filter);
+        let was = &old.sinks.iter().find(|it| it.name == *name)?.filter;
+        let is_narrower = narrows(&was.tenants, &is.tenants)
+            || narrows(&was.trunks, &is.trunks)
+            || narrows(&was.callers, &is.callers)
+            || narrows(&was.callees, &is.callees)
+            || is.exclude_tenants.iter().any(|it| !was.exclude_tenants.contains(it))
+            || (is.answered_only && !was.answered_only);
+        is_narrower.then(|| {
+            format!(
+                "makes sink \"{name}\" skip the CDRs that its new filter excludes, including \
+                 undelivered ones"
+            )
+        })
+    });
+    narrowed.collect()
+}
+
+fn shorter_trace_retention(old: &SharedConfig, new: &SharedConfig) -> Option<String> {
+    (new.trace.keep < old.trace.keep).then(|| {
+        let [old, new] =
+            [old, new].map(|it| holdline_config::format_retention(Millis::from(it.trace.keep).0));
+        format!(
+            "shortens the trace retention from {old} to {new}, and deletes older traces at once"
+        )
+    })
+}
+
 fn is_routed(config: &SharedConfig, trunk: &Name) -> bool {
     let groups = config.groups.iter().filter(|it| it.members.iter().any(|it| it.trunk == *trunk));
     let groups: BTreeSet<&Name> = groups.map(|group| &group.name).collect();
@@ -545,10 +610,12 @@ fn lost_prefixes(
     let before = old.filter(|_| old != new).and_then(|id| context.rates(id).ok());
     let Some(before) = before else { return Ok(None) };
     let after = new.map(|id| context.rates(id)).transpose()?.unwrap_or_default();
-    let now = context.utc;
-    let (removed, all) = (before.changes(&after, now).removed, before.priced_prefixes(now));
-    let is_routine = removed * 100 <= all * ROUTINE_REMOVAL_PERCENT;
-    Ok((!is_routine).then(|| format!("{removed} of {all} prefixes")))
+    let all = before.priced_prefixes(context.utc);
+    Ok([context.utc, context.utc + EXPIRES_SOON].into_iter().find_map(|at| {
+        let removed = before.changes(&after, at).removed;
+        let is_routine = removed * 100 <= all * ROUTINE_REMOVAL_PERCENT;
+        (!is_routine).then(|| format!("{removed} of {all} prefixes"))
+    }))
 }
 
 fn shorter_retention(
@@ -578,6 +645,9 @@ fn shorter_retention(
 /// The share of a deck's prefixes that an update may remove without confirmation. Carriers retire a
 /// few with most updates, and a confirmation that every import needs protects nothing.
 const ROUTINE_REMOVAL_PERCENT: usize = 5;
+
+/// A rate that an update lets expire within this time counts as removed.
+const EXPIRES_SOON: Duration = Duration::from_secs(24 * 3_600);
 
 /// Counting reads each CDR, so it stops here to keep a plan fast.
 const MAX_COUNTED_CDRS: usize = 250_000;

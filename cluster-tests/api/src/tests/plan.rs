@@ -109,6 +109,48 @@ async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
 }
 
 #[tokio::test]
+async fn a_setting_that_lifts_a_limit_or_drops_records_needs_confirmation() {
+    let cluster = TestCluster::of(1);
+    let original = text(&cluster);
+    let tenant = "[[tenant]]\nname = 'globex'";
+    let trunk = "[[trunk]]\nname = 'pbx'\naddress = '127.0.9.9'";
+    let sink = "[[sink]]\nname = 'bill'\ntype = 'https'\nurl = 'https://127.0.0.1:1/'";
+    let skips = "makes sink \"bill\" skip";
+    for (table, safe, harmful, effect) in [
+        (tenant, "prepaid = true", "prepaid = false", "the credit limit of tenant \"globex\""),
+        (tenant, "daily_limit = 10", "", "the daily spend limit of tenant"),
+        (tenant, "cps = 5", "", "the CPS limit of tenant"),
+        (trunk, "channels = 5", "", "the concurrent call limit of trunk \"pbx\""),
+        (sink, "", "callees = ['999']", skips),
+        (sink, "trunks = ['a', 'carrier-a']", "trunks = ['a']", skips),
+        (sink, "", "exclude_tenants = ['acme']", skips),
+        (sink, "", "answered_only = true", skips),
+        ("[trace]", "retention = '7d'", "retention = '1min'", "trace retention from 7d to 1min"),
+    ] {
+        let [safe, harmful] =
+            [safe, harmful].map(|keys| document(&format!("{original}\n{table}\n{keys}")));
+        let confirmation = format!("yes=true&version={}", cluster.config().0);
+        accepted(&cluster, &with_query(&harmful, &confirmation)).await;
+        accepted(&cluster, &safe).await;
+        let problem = run(&cluster, &harmful).await.problem();
+        assert!(problem.needs_confirmation() && problem.detail.contains(effect), "{problem:?}");
+    }
+}
+
+#[tokio::test]
+async fn rates_that_expire_within_a_day_count_as_removed() {
+    let cluster = configured().await;
+    let expiring_in = |hours: u64| {
+        let at = cluster.api.now().plus_ms(hours * 3_600_000);
+        let second = holdline_api::time::format(at)[..19].replace('T', " ");
+        expired_deck().replace("2020-01-01", &second)
+    };
+    let problem = run(&cluster, &expiring_in(1)).await.problem();
+    assert!(problem.detail.contains("removes 98 of 100 prefixes"), "{problem:?}");
+    accepted(&cluster, &expiring_in(25)).await;
+}
+
+#[tokio::test]
 async fn an_ordinary_change_needs_no_confirmation() {
     let cluster = configured().await;
     for line in [
