@@ -5,6 +5,9 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 
 /// The faults to inject, in order.
@@ -49,6 +52,19 @@ fn a_rollback_composes_with_a_disk_fault() {
     let run = ["run", "--fault", "power-cut,rollback-to-snapshot-leader", "--minutes", "0.1"];
     let (passed, text) = jepsen(&[&run[..], &["--seed", "77", "--out", &out]].concat());
     assert!(passed, "{text}");
+}
+
+#[test]
+fn a_rolling_restart_waits_for_a_node_that_starts_slowly() {
+    let (jepsen, out) = (Path::new(env!("CARGO_BIN_EXE_jepsen")), dir("slow-start"));
+    let (real, slow) = (jepsen.with_file_name("holdline"), format!("{out}.sh"));
+    let script = format!("#!/bin/sh\n[ \"$1\" != node ] || sleep 3\nexec {real:?} \"$@\"\n");
+    fs::write(&slow, script).unwrap();
+    fs::set_permissions(&slow, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut run = Command::new(jepsen);
+    run.args(["run", "--fault", "rolling-restart", "--minutes", "0.1", "--rate", "2"]);
+    run.args(["--seed", "1", "--out", &out]).env("HOLDLINE_BIN", slow);
+    assert!(run.status().unwrap().success());
 }
 
 #[test]

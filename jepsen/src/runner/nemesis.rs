@@ -62,9 +62,15 @@ impl Run<'_> {
         let (name, targets) = (spec.name.to_owned(), vec![target.node]);
         let inject = Inject { id, fault: name, targets, leader: Some(target.leader) };
         recorder.fact("nemesis", "inject", &inject);
-        fault.inject(&mut self.world, target).await.context("cannot inject the fault")?;
+        let injected = fault.inject(&mut self.world, target).await;
         self.stores.iter().for_each(Stores::release);
         target_calls.send_racing(Half::After).await?;
+        if let Err(error) = injected {
+            // These calls wait for the harness. Abandoned, they would count as lost by the switch.
+            target_calls.proceed().await?;
+            target_calls.finish().await?;
+            return Err(error.context("cannot inject the fault"));
+        }
         fault.proceed(&mut self.world, target).await.context("the fault's second step failed")?;
         let since = Instant::now();
         let seen = evidence(&mut self.world, fault.as_mut(), target).await;

@@ -294,7 +294,12 @@ impl World {
     /// [`Stuck`] if it does not converge within `limit`.
     pub async fn recover(&mut self, id: u64, limit: Duration) -> anyhow::Result<()> {
         self.cluster.restart(id)?;
-        let back = self.converge(limit).await;
+        let start = Instant::now();
+        let mut back = self.converge(limit).await;
+        // SIGTERM sets the drain flag, and the node clears it only after it has caught up.
+        while back.missing.ends_with(DRAINED) && start.elapsed() < limit {
+            back = self.converge(limit.saturating_sub(start.elapsed())).await;
+        }
         anyhow::ensure!(back.ok, Stuck(format!("node {id} did not recover: {}", back.missing)));
         Ok(())
     }
