@@ -45,12 +45,6 @@ pub fn accepts_moves(number: &str, role: UaRole) -> bool {
     !number.starts_with(if role == UaRole::Caller { "18" } else { IGNORES_MOVES })
 }
 
-/// Returns whether the caller's SDP is in its ACK.
-#[must_use]
-pub fn is_late_offer(number: &str) -> bool {
-    number.starts_with("17")
-}
-
 /// Generates calls.
 #[derive(Debug)]
 pub struct Workload {

@@ -61,3 +61,9 @@ fn an_empty_majority_starts_no_second_history() {
 fn a_node_responds_to_pings_before_its_slots_return() {
     passes(&["--seed", "755946862", "--sites", "any"]);
 }
+
+/// With this seed, the ACK and the BYE of a late-offer call go to a lost site, which later returns.
+#[test]
+fn a_late_offer_call_is_not_billed_for_the_loss_of_its_site() {
+    passes(&["--seed", "779617531", "--sites", "any"]);
+}

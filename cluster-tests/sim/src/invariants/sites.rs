@@ -309,12 +309,6 @@ impl Checks<'_> {
         (has_settled && !is_right).then(|| format!("the CDR shows {:?}", cdr.relocation))
     }
 
-    /// Returns whether the caller's SDP answer was in an ACK that an incident hit.
-    fn lacks_sdp_answer(&self, call: &Call<'_>) -> bool {
-        workload::is_late_offer(&call.caller.entry.number)
-            && call.caller.first(Way::Sent, ACK).is_some_and(|ack| self.hit(ack).is_some())
-    }
-
     /// Returns the time within which the switch must learn of a BYE. A drain excuses no delay.
     fn bye_limit(&self, bye: Seen, sender: &Party<'_>) -> u64 {
         match self.hit(bye).map(|it| it.condition) {
@@ -332,7 +326,7 @@ impl Checks<'_> {
 
     /// An answered call lasts until one end hangs up, and the other end then gets a BYE.
     fn kept(&self, call: &Call<'_>) -> Option<String> {
-        let ends = call.ends().filter(|_| !self.lacks_sdp_answer(call))?;
+        let ends = call.ends()?;
         let ended_at = ends.map(|end| end.ended_at().unwrap_or(u64::MAX));
         let Some((bye, sender)) =
             call.hang_up().filter(|it| ended_at.iter().all(|at| it.0.at_ms <= *at))
@@ -354,7 +348,7 @@ impl Checks<'_> {
     fn billed(&self, call: &Call<'_>) -> Option<String> {
         let billed = call.cdr?.duration_ms;
         let Some(([caller, callee], (bye, sender))) = call.ends().zip(call.hang_up()) else {
-            let is_wrong = billed > 0 && (call.ends().is_none() || self.lacks_sdp_answer(call));
+            let is_wrong = billed > 0 && call.ends().is_none();
             return is_wrong.then(|| format!("{billed} ms, although it never connected"));
         };
         let (from, to) = (callee.at(Way::Sent, ANSWER)?, caller.at(Way::Received, ANSWER)?);
@@ -366,7 +360,7 @@ impl Checks<'_> {
             // The call is billed until the BYE is retransmitted, or a probe fails.
             (Some(_), limit) => (self.incidents[0].from_ms, limit),
         };
-        let earliest = if self.lacks_sdp_answer(call) { 0 } else { earliest.min(bye.at_ms) };
+        let earliest = earliest.min(bye.at_ms);
         let allowed = earliest.saturating_sub(to + BILL_MS)..=bye.at_ms - from + excess;
         (!allowed.contains(&billed)).then(|| format!("{billed} ms instead of {allowed:?}"))
     }
@@ -380,7 +374,7 @@ impl Checks<'_> {
         let is_interrupted = self.was_hit(call, placed_at, call.set_up_at())
             || call.legs.iter().chain([&call.caller]).any(is_bye_hit);
         let is_hit = self.was_hit(call, placed_at, u64::MAX);
-        let is_unacked = self.is_unknown(party) || self.lacks_sdp_answer(call);
+        let is_unacked = self.is_unknown(party);
         match anomaly {
             _ if self.layout.is_one_scope() => false,
             // An ACK for a failure is not committed, so a successor repeats the failure, from its own

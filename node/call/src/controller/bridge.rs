@@ -210,13 +210,17 @@ impl Bridge {
         }
     }
 
+    /// Returns whether the caller is assumed to have the 2xx even if no ACK arrives. The ACK for a 2xx
+    /// from a lost address goes to that address, however often it is repeated.
+    pub(super) fn is_ack_lost(&self, record: &CallRecord) -> bool {
+        self.has_used_dialog
+            || (self.is_resumed && record.relocation_of(CALLER) != Relocation::None)
+    }
+
     /// Handles the timeout of the caller's ACK. Returns whether the call must end (section
     /// 13.3.1.4).
     pub(super) fn on_ack_missing(&mut self, cx: &mut Scope<'_>) -> bool {
-        // The ACK for a 2xx from a lost address goes to that address, however often it is repeated.
-        let is_ack_lost = self.is_resumed && cx.record.relocation_of(CALLER) != Relocation::None;
-        if self.has_used_dialog || is_ack_lost {
-            // The caller has the 2xx. Its ACKs were lost, or reached only a previous owner.
+        if self.is_ack_lost(cx.record) {
             self.mark_acked(cx);
         }
         self.is_unacked(cx.record)

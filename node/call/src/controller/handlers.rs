@@ -683,12 +683,7 @@ impl Handlers {
                 }
                 self.dialer.stop(cx);
             }
-            (CallChange::AckSeen(_), _) => {
-                if commit.was_late_offer {
-                    dialer::ack(cx, LegId::Outbound(record.attempt), None);
-                }
-                cx.leg(LegId::Inbound).leg.forget(Served::Invite);
-            }
+            (CallChange::AckSeen(_), _) => on_confirmed(cx, commit),
             (CallChange::Fail(_) | CallChange::DialFailed(_) | CallChange::End(_), trigger) => {
                 self.on_ending(cx, change, trigger, commit);
             }
@@ -753,8 +748,7 @@ impl Handlers {
                 if let Some((leg, kind, message)) = challenge {
                     join::finish_offer(cx, (leg, kind), &message);
                 }
-                cx.leg(it.request.to).leg.cseq_committed();
-                join::send_offer(cx, it.request.to, None);
+                self.on_offer(cx, it.request.to);
             }
             (CallChange::OfferAnswered(it), _, response) => {
                 if let Some((leg, kind, message)) = response {
@@ -804,14 +798,20 @@ impl Handlers {
             }
             (true, 300..=480 | 482..) => self.relocator.on_failure(cx, leg, status),
             // The caller gave up before the answer, and its CANCEL went to the lost address.
-            (true, _) if leg == LegId::Inbound && self.bridge.on_ack_missing(cx) => {
+            (true, _)
+                if leg == LegId::Inbound
+                    && self.bridge.on_ack_missing(cx)
+                    && !self.bridge.is_ack_lost(record) =>
+            {
                 cx.push(CallEvent::AckMissing(leg, Served::Invite));
             }
             _ => self.join.on_failure(cx, leg, status),
         }
         let is_joined = |id: &LegId| !commit.acked.contains(&Some(*id)) && status < 300;
         let mut ends = record.ends.into_iter().flatten().filter(|_| record.vacant_end().is_none());
-        if let Some(new) = ends.find(is_joined) {
+        if commit.was_late_offer && record.phase == Phase::Confirmed {
+            on_confirmed(cx, commit);
+        } else if let Some(new) = ends.find(is_joined).filter(|_| !commit.was_late_offer) {
             self.liveness = Liveness::default();
             if record.leg(new).is_some_and(|leg| leg.ack.is_some()) {
                 dialer::ack(cx, new, None);
@@ -901,14 +901,29 @@ impl Handlers {
         }
     }
 
+    /// Returns whether the callee may lack our ACK. Around a takeover, it may be waiting for its paced
+    /// resend, or be lost as the address moves.
+    fn is_ack_in_doubt(&self, cx: &Scope<'_>) -> bool {
+        let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
+        self.has_moved_in_setup
+            && cx.record.answer.as_ref().is_some_and(|it| cx.now.since(it.at) < timeout_ms)
+    }
+
+    /// Sends our committed re-INVITE. A callee that is being moved retransmits its 2xx to the lost
+    /// address, so an ACK that it may lack is repeated first.
+    fn on_offer(&self, cx: &mut Scope<'_>, to: LegId) {
+        if relocation::is_moving(cx, to) && self.is_ack_in_doubt(cx) && self.may_ack(cx, to) {
+            dialer::ack(cx, to, None);
+        }
+        cx.leg(to).leg.cseq_committed();
+        join::send_offer(cx, to, None);
+    }
+
     /// Sends the BYEs that a commit has made due. An ACK that is still missing goes first.
     fn release_legs(&mut self, cx: &mut Scope<'_>, commit: &Commit) {
         let record = cx.record;
-        // Around a takeover, the ACK may be waiting for its paced resend, or be lost as the address
-        // moves. The callee's next retransmission of its 2xx would come too late for a short call.
-        let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
-        let is_ack_in_doubt = self.has_moved_in_setup
-            && record.answer.as_ref().is_some_and(|it| cx.now.since(it.at) < timeout_ms);
+        // The callee's next retransmission of its 2xx would come too late for a short call.
+        let is_ack_in_doubt = self.is_ack_in_doubt(cx);
         for leg in record.legs.iter().rev().filter(|leg| leg.is_leaving()) {
             if commit.released.contains(&leg.id) {
                 continue;
@@ -1019,6 +1034,14 @@ impl Handlers {
         }
         is_due
     }
+}
+
+/// Stops retransmitting the 2xx, and sends the callee an ACK that has waited for the SDP answer.
+fn on_confirmed(cx: &mut Scope<'_>, commit: &Commit) {
+    if commit.was_late_offer {
+        dialer::ack(cx, LegId::Outbound(cx.record.attempt), None);
+    }
+    cx.leg(LegId::Inbound).leg.forget(Served::Invite);
 }
 
 /// Ends the re-INVITEs of a call that a party has left. They would hold up the one that connects the

@@ -179,7 +179,9 @@ impl Move {
             propose(cx, leg.id, dialog.flow, state);
             return true;
         }
-        let lacks_answer = bridge.is_late_offer(record) || reinvite::has_late_offer(cx);
+        // The caller's 2xx supplies the SDP answer that the callee is waiting for.
+        let lacks_answer = (leg.id != LegId::Inbound && bridge.is_late_offer(record))
+            || reinvite::has_late_offer(cx);
         if leg.offer().is_some()
             || lacks_answer
             || self.retry_at.is_some_and(|at| !self.has_come(cx, at))

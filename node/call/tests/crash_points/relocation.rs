@@ -99,16 +99,13 @@ pub(crate) fn violations(world: &World) -> Vec<String> {
     found
 }
 
-/// Returns whether the call has failed because an SDP answer was in an ACK to the lost address.
+/// Returns whether the call has failed because the ACK of a re-INVITE carried an SDP answer to the
+/// lost address.
 fn lacks_sdp_answer(world: &World) -> bool {
-    let Some(((_, plan), cdr)) = world.script().callers.first().zip(world.consensus.cdrs.first())
-    else {
-        return false;
-    };
-    let has_cause = |reason: EndReason| cdr.cause.text.contains(reason.text());
+    let has_timed_out = |cdr: &Cdr| cdr.cause.text.contains(EndReason::ReinviteAckTimeout.text());
     !world.losses.is_empty()
-        && ((plan.late_offer && has_cause(EndReason::AckTimeout))
-            || (has_late_reinvite(world) && has_cause(EndReason::ReinviteAckTimeout)))
+        && has_late_reinvite(world)
+        && world.consensus.cdrs.first().is_some_and(has_timed_out)
 }
 
 fn has_late_reinvite(world: &World) -> bool {

@@ -502,3 +502,78 @@ fn the_bye_to_a_caller_does_not_wait_for_an_ack_that_went_to_the_lost_address() 
     let sent = world.summaries();
     assert!(sent.contains(&"BYE > caller".to_owned()), "{sent:?}");
 }
+
+/// Returns our 200 and our re-INVITE to a caller whose SDP answer went to the lost address in an ACK.
+fn late_offer_without_ack(world: &mut World) -> [Message; 2] {
+    world.receive(caller(), invite_to("1", "+1555", ""));
+    let invite = world.expect_sent("INVITE > target0").message();
+    world.receive(target(0), response(&invite, 200, SDP));
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.skip(20_000);
+    world.take_over();
+    world.in_service();
+    lose_address(world, false);
+    world.pass(1_000);
+    let mut sent = world.sent();
+    sent.retain(|it| it.summary() != "200 INVITE > caller");
+    assert_eq!(sent.iter().map(Sent::summary).collect::<Vec<_>>(), ["INVITE > caller"]);
+    assert_eq!(sent[0].message().body(), ok.body());
+    [ok, sent[0].message()]
+}
+
+#[test]
+fn the_callers_2xx_replaces_the_sdp_answer_in_a_lost_ack() {
+    let mut world = World::new();
+    let [_, reinvite] = late_offer_without_ack(&mut world);
+    let answer = format!("{SDP}a=ptime:30\r\n");
+    respond(&mut world, 0, &reinvite, 200, &answer);
+    let mut sent = world.sent();
+    sent.dedup();
+    let summaries: Vec<_> = sent.iter().map(Sent::summary).collect();
+    assert_eq!(summaries[..3], ["ACK > caller", "ACK > target0", "INVITE > target0"]);
+    assert_eq!(sent[1].message().body(), answer.as_bytes());
+    // A callee that has missed the ACK cannot accept a re-INVITE yet.
+    respond(&mut world, 1, &sent[2].message(), 500, "");
+    world.sent();
+    world.pass(4_000);
+    let again: Vec<_> = world.sent().into_iter().filter(|it| it.to == target(0)).collect();
+    assert_eq!(again[0], sent[1]);
+    respond(&mut world, 1, &again[1].message(), 200, SDP);
+    world.pass(60_000);
+    assert_eq!(states(&world), [Relocation::Moved; 2]);
+    assert!(world.record().end.is_none());
+    let is_verified = world.record().answer.as_ref().is_some_and(|it| it.verified_at > it.at);
+    assert!(is_verified, "a later timeout must not date the end back to the outage");
+}
+
+#[test]
+fn a_late_offer_caller_that_hung_up_is_not_billed_for_the_outage() {
+    let mut world = World::new();
+    let [_, reinvite] = late_offer_without_ack(&mut world);
+    respond(&mut world, 0, &reinvite, 481, "");
+    assert_eq!(world.summaries(), ["ACK > caller", "ACK > target0", "BYE > target0"]);
+    assert_eq!(world.cdr().duration_ms, 0);
+}
+
+#[test]
+fn an_ack_that_overtakes_the_move_supplies_the_sdp_answer() {
+    let mut world = World::new();
+    let [ok, reinvite] = late_offer_without_ack(&mut world);
+    let flow = Flow::udp(second_address(), caller());
+    world.receive_over(flow, request_from_caller("ACK", 1, &ok, SDP));
+    assert_eq!(world.summaries(), ["ACK > target0", "ACK > target0", "INVITE > target0"]);
+    respond(&mut world, 0, &reinvite, 200, SDP);
+    assert_eq!(world.summaries(), ["ACK > caller"]);
+}
+
+#[test]
+fn a_late_offer_call_ends_if_its_move_brings_no_sdp_answer() {
+    for status in [488, 200] {
+        let mut world = World::new();
+        let [_, reinvite] = late_offer_without_ack(&mut world);
+        respond(&mut world, 0, &reinvite, status, "");
+        assert_eq!(world.summaries(), ["ACK > caller"]);
+        world.pass(32_000);
+        assert!(world.cdr().rating.is_ack_missing);
+    }
+}

@@ -270,10 +270,7 @@ impl CallRecord {
         }
         self.update_leg(new, |leg| {
             leg.state = LegState::Connected;
-            if leg.sdp.local.is_empty() {
-                leg.sdp.local = answer.clone();
-                leg.ack = Some(Box::new(AckBody::Sdp(answer.clone())));
-            }
+            leg.answer_in_ack(answer);
         });
         for (from, to) in [(new, other), (other, new)] {
             let seen = self.dialog(from).map_or(0, |dialog| dialog.remote_cseq);
@@ -333,6 +330,14 @@ impl BranchFailed {
 }
 
 impl LegRecord {
+    /// Records the SDP answer for our ACK, if the offer in the peer's 2xx has none yet.
+    pub(crate) fn answer_in_ack(&mut self, answer: &Bytes) {
+        if self.sdp.local.is_empty() {
+            self.sdp.local = answer.clone();
+            self.ack = Some(Box::new(AckBody::Sdp(answer.clone())));
+        }
+    }
+
     /// Gives up a leg that was never connected. An offer in its 2xx still needs an answer (RFC 3261
     /// section 13.2.2.4).
     pub(crate) fn abandon(&mut self, has_hung_up: bool) {
