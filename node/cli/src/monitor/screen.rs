@@ -48,7 +48,7 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     if let Some(age) = state.overdue() {
         let (cluster, age) = (&health.cluster, age.as_secs());
         let old = format!("cluster {cluster}: no response for {age} s. The data below is stale.");
-        return vec![line(&old).yellow().bold()];
+        return vec![line(&old).fg(colour(health.status.max(HealthStatus::Yellow))).bold()];
     }
     let (word, leader) = (health.status.as_str(), human::dash(health.leader));
     let first = format!(
