@@ -67,3 +67,9 @@ fn a_node_responds_to_pings_before_its_slots_return() {
 fn a_late_offer_call_is_not_billed_for_the_loss_of_its_site() {
     passes(&["--seed", "779617531", "--sites", "any"]);
 }
+
+/// With this seed, a ping reaches a successor just as its lowest slot fails back.
+#[test]
+fn a_successor_responds_to_pings_during_failback() {
+    passes(&["--seed", "5100", "--sites", "any"]);
+}

@@ -393,7 +393,10 @@ impl Dispatcher {
     /// Delivers a message that belongs to no call. Any slot will do, preferably a local one. A node
     /// without slots forwards it, unless that would make a draining address look healthy.
     fn stateless(&self, table: &SlotTable, flow: Flow, message: Message, hops: u8) {
-        if let Some((slot, _)) = table.owned_by(self.me).next() {
+        // A slot that was taken over can fail back at any time. Its shard may learn that from a
+        // rejected proposal before the table shows it, and would drop the message.
+        let owned = table.iter().filter(|(_, it)| it.owner == self.me);
+        if let Some((slot, _)) = owned.min_by_key(|(_, it)| it.preferred_owner != self.me) {
             self.to_shard(shard_of(slot, self.shards.len()), Input::Sip { flow, message, slot });
             return;
         }
