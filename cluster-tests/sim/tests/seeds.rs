@@ -73,3 +73,9 @@ fn a_late_offer_call_is_not_billed_for_the_loss_of_its_site() {
 fn a_successor_responds_to_pings_during_failback() {
     passes(&["--seed", "5100", "--sites", "any"]);
 }
+
+#[test]
+#[ignore = "takes a minute; run by make chaos"]
+fn a_follower_that_is_isolated_with_its_leader_rejects_new_calls() {
+    passes(&["--seed", "5204", "--sites", "any"]);
+}

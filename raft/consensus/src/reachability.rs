@@ -131,10 +131,15 @@ impl Reachability {
     /// Returns whether this node cannot expect to commit soon. An election among reachable voters
     /// does not count, because it ends long before a caller would give up.
     pub(crate) fn is_cut_off(&self, now: Instant) -> bool {
-        let reached = self.voters.len().saturating_sub(self.missed_voters(now));
-        let has_quorum = reached * 2 > self.voters.len();
-        let limit = if has_quorum { self.election_limit } else { UNREACHABLE_AFTER };
-        now >= self.leader_contact + limit
+        let has_quorum = |missed: usize| missed * 2 < self.voters.len();
+        if has_quorum(self.missed_voters(now)) {
+            return now >= self.leader_contact + self.election_limit;
+        }
+        // A leader that is cut off together with this node still responds to it.
+        let missed_by_neighbors =
+            self.neighbors(now).map(|(_, it)| it.unreachable.intersection(&self.voters).count());
+        now >= self.leader_contact + UNREACHABLE_AFTER
+            || missed_by_neighbors.min().is_some_and(|missed| !has_quorum(missed))
     }
 
     /// Returns the eligible voter that reaches the most voters, if it reaches more than this node.
@@ -310,6 +315,16 @@ mod tests {
         assert!(electing.is_cut_off(now + 1_100 * MS), "no leader has been reached for too long");
         electing.leader_seen(now);
         assert!(!electing.is_cut_off(now + 1_100 * MS));
+    }
+
+    #[test]
+    fn contact_with_a_leader_counts_only_if_a_neighbor_reaches_a_quorum() {
+        let broken = [(1, 3), (1, 4), (1, 5), (2, 3), (2, 4), (2, 5)];
+        for (paths, expected) in [(5, false), (6, true)] {
+            let (mut follower, now) = view(1, 5, &broken[..paths]);
+            follower.leader_seen(now);
+            assert_eq!(follower.is_cut_off(now), expected, "{paths} broken paths");
+        }
     }
 
     /// Node 1 was last granted a lease at 0 ms and has had no leader since. Returns until when it
