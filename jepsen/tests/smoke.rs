@@ -14,7 +14,11 @@ use std::process::Command;
 const FAULTS: &str = "kill-leader,pause-follower,quorum-loss,partition-leader,drop-then-kill";
 
 fn jepsen(args: &[&str]) -> (bool, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_jepsen")).args(args).output().unwrap();
+    outcome(Command::new(env!("CARGO_BIN_EXE_jepsen")).args(args))
+}
+
+fn outcome(command: &mut Command) -> (bool, String) {
+    let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     eprintln!("{text}{errors}");
@@ -54,17 +58,34 @@ fn a_rollback_composes_with_a_disk_fault() {
     assert!(passed, "{text}");
 }
 
+/// Runs a fault with a shell command before each start of a node. `$n` is the number of that start.
+fn with_start_hook(fault: &str, hook: &str) -> (bool, String) {
+    let (jepsen, out) = (Path::new(env!("CARGO_BIN_EXE_jepsen")), dir(fault));
+    let (real, wrapper) = (jepsen.with_file_name("holdline"), format!("{out}.sh"));
+    let count = r#"echo >>"$0.starts"; n=$(wc -l <"$0.starts")"#;
+    let script = format!(
+        "#!/bin/sh\nif [ \"$1\" = node ]; then {count}; {hook}; fi\nexec {real:?} \"$@\"\n"
+    );
+    fs::write(format!("{wrapper}.starts"), "").unwrap();
+    fs::write(&wrapper, script).unwrap();
+    fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut run = Command::new(jepsen);
+    run.args(["run", "--fault", fault, "--minutes", "0.1", "--rate", "2"]);
+    outcome(run.args(["--seed", "1", "--out", &out]).env("HOLDLINE_BIN", wrapper))
+}
+
 #[test]
 fn a_rolling_restart_waits_for_a_node_that_starts_slowly() {
-    let (jepsen, out) = (Path::new(env!("CARGO_BIN_EXE_jepsen")), dir("slow-start"));
-    let (real, slow) = (jepsen.with_file_name("holdline"), format!("{out}.sh"));
-    let script = format!("#!/bin/sh\n[ \"$1\" != node ] || sleep 3\nexec {real:?} \"$@\"\n");
-    fs::write(&slow, script).unwrap();
-    fs::set_permissions(&slow, fs::Permissions::from_mode(0o755)).unwrap();
-    let mut run = Command::new(jepsen);
-    run.args(["run", "--fault", "rolling-restart", "--minutes", "0.1", "--rate", "2"]);
-    run.args(["--seed", "1", "--out", &out]).env("HOLDLINE_BIN", slow);
-    assert!(run.status().unwrap().success());
+    let (passed, text) = with_start_hook("rolling-restart", "sleep 3");
+    assert!(passed, "{text}");
+}
+
+#[test]
+#[ignore = "takes a minute; run by make chaos"]
+fn a_node_that_does_not_recover_fails_the_run_without_false_losses() {
+    // The first restart fails more often than the harness retries it.
+    let (passed, text) = with_start_hook("wipe-in-turn", "[ $n -lt 4 -o $n -gt 17 ] || exit 1");
+    assert!(!passed && text.contains("did not recover") && text.contains(" 0 lost"), "{text}");
 }
 
 #[test]

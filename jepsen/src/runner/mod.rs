@@ -37,6 +37,8 @@ use crate::world::{Agents, DRAINED, Needs, Network, Stuck, World};
 
 /// Time limit for the cluster to recover fully.
 const CONVERGE_LIMIT: Duration = Duration::from_secs(60);
+/// How long to wait for a drain flag to clear without intervention.
+const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 /// Time limit for undraining all nodes.
 const CLEAR_LIMIT: Duration = Duration::from_secs(30);
 /// Time limit for calls to end after the last fault. It exceeds the SIP transaction timeout.
@@ -253,13 +255,13 @@ impl Run<'_> {
 
     async fn converged(&mut self, after: Option<u64>) {
         let start = Instant::now();
-        let mut back = self.world.converge(CONVERGE_LIMIT).await;
+        let mut back = self.world.converge_unless_drained(CONVERGE_LIMIT, DRAIN_LIMIT).await;
         // A drain that timed out may have taken effect late.
         while back.missing.ends_with(DRAINED) && start.elapsed() < CONVERGE_LIMIT {
             if let Err(error) = self.registers.clear(CLEAR_LIMIT).await {
                 (self.progress)(&error);
             }
-            back = self.world.converge(CONVERGE_LIMIT).await;
+            back = self.world.converge_unless_drained(CONVERGE_LIMIT, DRAIN_LIMIT).await;
         }
         let ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
         if !back.ok {

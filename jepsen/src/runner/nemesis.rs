@@ -65,13 +65,19 @@ impl Run<'_> {
         let injected = fault.inject(&mut self.world, target).await;
         self.stores.iter().for_each(Stores::release);
         target_calls.send_racing(Half::After).await?;
+        let injected = match injected.context("cannot inject the fault") {
+            Ok(()) => fault
+                .proceed(&mut self.world, target)
+                .await
+                .context("the fault's second step failed"),
+            failed => failed,
+        };
         if let Err(error) = injected {
             // These calls wait for the harness. Abandoned, they would count as lost by the switch.
             target_calls.proceed().await?;
             target_calls.finish().await?;
-            return Err(error.context("cannot inject the fault"));
+            return Err(error);
         }
-        fault.proceed(&mut self.world, target).await.context("the fault's second step failed")?;
         let since = Instant::now();
         let seen = evidence(&mut self.world, fault.as_mut(), target).await;
         let seen = seen.context("cannot verify the fault's effect")?;

@@ -31,8 +31,6 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 pub const DRAINED: &str = "is drained";
 /// The suffix of [`Converge::missing`] for a node that had to be started.
 const STARTED: &str = "was started";
-/// How long to wait for a drain flag to clear without intervention.
-const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 /// Maximum restarts while waiting for convergence.
 const STARTS: u32 = 12;
 /// The admin API token. It is not a secret: the nodes are reachable only inside the test's
@@ -269,6 +267,15 @@ impl World {
     /// Restarts stopped nodes, and waits until all nodes are healthy and ready and own their
     /// preferred slots.
     pub async fn converge(&mut self, limit: Duration) -> Converge {
+        self.converge_unless_drained(limit, limit).await
+    }
+
+    /// Like [`Self::converge`], but returns after `drain_limit` if a node is drained.
+    pub async fn converge_unless_drained(
+        &mut self,
+        limit: Duration,
+        drain_limit: Duration,
+    ) -> Converge {
         let start = Instant::now();
         let mut starts = 0;
         loop {
@@ -280,7 +287,7 @@ impl World {
             starts += u32::from(missing.ends_with(STARTED));
             // Stop early if a node is crash-looping, or is drained and needs the caller to undrain
             // it.
-            let drained = missing.ends_with(DRAINED) && took >= DRAIN_LIMIT;
+            let drained = missing.ends_with(DRAINED) && took >= drain_limit;
             if missing.is_empty() || took >= limit || starts > STARTS || drained {
                 return Converge { ok: missing.is_empty(), took, missing };
             }
@@ -294,12 +301,7 @@ impl World {
     /// [`Stuck`] if it does not converge within `limit`.
     pub async fn recover(&mut self, id: u64, limit: Duration) -> anyhow::Result<()> {
         self.cluster.restart(id)?;
-        let start = Instant::now();
-        let mut back = self.converge(limit).await;
-        // SIGTERM sets the drain flag, and the node clears it only after it has caught up.
-        while back.missing.ends_with(DRAINED) && start.elapsed() < limit {
-            back = self.converge(limit.saturating_sub(start.elapsed())).await;
-        }
+        let back = self.converge(limit).await;
         anyhow::ensure!(back.ok, Stuck(format!("node {id} did not recover: {}", back.missing)));
         Ok(())
     }
