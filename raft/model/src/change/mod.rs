@@ -116,14 +116,6 @@ impl CallRecord {
         }
     }
 
-    /// Confirms a late-offer call whose caller has accepted our re-INVITE. The SDP answer replaces the
-    /// one in its lost ACK, unless the callee already has one from a PRACK.
-    fn confirm_late_offer(&mut self, answer: &Bytes) {
-        let (callee, answer) = (LegId::Outbound(self.attempt), self.sdp_to_send(answer));
-        self.acked(&Bytes::new());
-        self.update_leg(callee, |leg| leg.answer_in_ack(&answer));
-    }
-
     fn discard_setup(&mut self) {
         self.invite = Bytes::new();
         if let Some(answer) = &mut self.answer {
@@ -136,11 +128,8 @@ impl CallRecord {
     fn offer_answered(&mut self, change: &OfferAnswered, at: Millis) {
         let accepted = self.leg_mut(change.leg).and_then(|leg| leg.offer_answered(change));
         accepted.iter().for_each(|offer| self.hold_state_accepted(offer));
-        let is_late_offer =
-            self.phase == Phase::Answered && Sdp::in_message(&self.invite).is_empty();
-        let has_answer = accepted.is_some() && !change.sdp.is_empty();
-        if is_late_offer && has_answer && change.leg == LegId::Inbound {
-            self.confirm_late_offer(&change.sdp);
+        if accepted.is_some() {
+            session::confirm_late_offer(self, change);
         }
         let other = self.opposite(change.leg).map(|leg| self.relocation_of(leg));
         if let Some(answer) = &mut self.answer

@@ -7,7 +7,7 @@ use crate::record::{
     CallRecord, CseqShift, Exchange, LegId, LegRecord, LocalRequest, NewTarget, Offer, Reinvite,
     Relocation, Sdp,
 };
-use crate::{Millis, limits};
+use crate::{Millis, Phase, limits};
 
 impl LegRecord {
     /// Updates the remote target (RFC 3261 section 12.2.1.2).
@@ -194,5 +194,17 @@ impl CallRecord {
                 session.offers = 0;
             }
         });
+    }
+}
+
+/// Confirms a late-offer call if it is its caller that has accepted our re-INVITE. The SDP answer
+/// replaces the one in the lost ACK, unless the callee already has one from a PRACK.
+pub(super) fn confirm_late_offer(record: &mut CallRecord, accepted: &OfferAnswered) {
+    let is_late_offer =
+        record.phase == Phase::Answered && Sdp::in_message(&record.invite).is_empty();
+    if is_late_offer && accepted.leg == LegId::Inbound && !accepted.sdp.is_empty() {
+        let answer = record.sdp_to_send(&accepted.sdp);
+        record.acked(&Bytes::new());
+        record.update_leg(LegId::Outbound(record.attempt), |leg| leg.answer_in_ack(&answer));
     }
 }
