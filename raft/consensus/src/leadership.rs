@@ -37,7 +37,7 @@ pub(crate) struct RaftObserver {
     node: NodeId,
     /// Changes with every entry.
     metrics: openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
-    /// Changes only with the leader, term or membership.
+    /// Changes with the leader, term or membership, and on a follower with every append.
     server: openraft::alias::WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
 }
 
@@ -104,7 +104,8 @@ impl RaftObserver {
         self.metrics.borrow_watched().membership_config.membership().get_joint_config().len() > 1
     }
 
-    /// Waits for a change of leadership or membership. Returns `false` when openraft has stopped.
+    /// Waits until the leadership or membership may have changed. Returns `false` when openraft has
+    /// stopped.
     pub(crate) async fn changed(&mut self) -> bool {
         self.server.changed().await.is_ok()
     }

@@ -6,7 +6,8 @@ use futures::future::BoxFuture;
 use holdline_model::GroupId;
 use holdline_rpc::ActiveFormat;
 use holdline_storage::{LogStore, NumberFile, SnapshotStore, StateReader, StateStore};
-use openraft::errors::Fatal;
+use openraft::ConfigError;
+use openraft::errors::RaftError;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -74,7 +75,7 @@ pub enum StartError {
     ClusterId(#[source] std::io::Error),
     /// The log or the state is unreadable, or the two are inconsistent.
     #[error("cannot start Raft from the data on disk")]
-    Storage(#[source] Box<Fatal<TypeConfig>>),
+    Storage(#[source] Box<RaftError<TypeConfig, ConfigError>>),
 }
 
 impl RaftNode {
@@ -130,7 +131,7 @@ impl RaftNode {
         let network = Network::new(peers.clone(), snapshots.clone());
         let raft = RaftInstance::build(options.node, config, network, written, machine)
             .await
-            .map_err(|fatal| StartError::Storage(Box::new(fatal)))?;
+            .map_err(|error| StartError::Storage(Box::new(error)))?;
         // Do not start elections before this node participates.
         raft.runtime_config().elect(false);
         raft.run();

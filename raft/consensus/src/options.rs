@@ -354,12 +354,10 @@ impl RaftTuning {
     /// Returns for how many milliseconds an acknowledged append makes a heartbeat unnecessary.
     ///
     /// This is three fifths of the heartbeat interval, which exceeds the default delay for
-    /// non-quorum followers, or less if the election timeout requires it. openraft acts on ticks
-    /// that are about a fifth of a heartbeat apart.
+    /// non-quorum followers, or less if the election timeout requires it.
     fn heartbeat_after_append(&self) -> u64 {
         let heartbeat = millis::whole(self.heartbeat);
-        let tick = (heartbeat * 13 / 64).max(1);
-        let slack = millis::whole(self.election_min).saturating_sub(heartbeat + tick + 1);
+        let slack = millis::whole(self.election_min).saturating_sub(heartbeat + 1);
         slack.min(heartbeat * 3 / 5)
     }
 
@@ -373,8 +371,8 @@ impl RaftTuning {
             election_timeout_max: millis::whole(self.election_max),
             quorum_loss_probe_interval: Some(millis::whole(self.quorum_loss_probe)),
             enable_pre_vote: Some(true),
-            // A crash can lose the newest applied batches, so a restarted leader must be elected
-            // again to learn what was committed.
+            // A restarted leader would campaign at once, even with elections disabled. It must pass
+            // rollback detection first (see `join`).
             enable_leader_restore: Some(false),
             // A follower whose log has shrunk is replicated to from scratch. The `join` module
             // ensures that it does not vote meanwhile.
@@ -383,8 +381,6 @@ impl RaftTuning {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_threshold),
             max_in_snapshot_log_to_keep: self.trailing_logs,
             purge_batch_size: self.trailing_logs.clamp(1, PURGE_BATCH),
-            // Send a snapshot only if the entries that the follower needs have been purged.
-            replication_lag_threshold: self.snapshot_threshold.saturating_mul(2),
             max_payload_entries: u64::try_from(self.append_entries.get()).unwrap_or(u64::MAX),
             ..Config::default()
         };
@@ -441,7 +437,7 @@ mod tests {
         assert_eq!(least(&RaftTuning::default()), Some(30));
         assert_eq!(least(&RaftTuning::default().scaled_to(MS * 120)), Some(120));
         let near = RaftTuning { heartbeat: MS * 80, ..RaftTuning::default() };
-        assert_eq!(least(&near), Some(3));
+        assert_eq!(least(&near), Some(19));
         let nearer = RaftTuning { heartbeat: MS * 99, ..RaftTuning::default() };
         assert_eq!(least(&nearer), Some(0));
     }

@@ -329,11 +329,6 @@ impl Founding {
         self.store(cluster).await.map_err(storage)?;
         if holding == Holding::Nothing {
             raft.initialize(self.members.clone()).await.map_err(storage)?;
-            // openraft responds before the entry is synced. It saves its first vote after the entry.
-            let mut votes = raft.watch_vote_progress();
-            let synced =
-                votes.wait_until(|vote| vote.as_ref().is_some_and(|it| it.leader_id.term > 0));
-            synced.await.map_err(storage)?;
         }
         // The invited nodes adopt the ID as soon as they see it, so it is published last.
         self.publish(cluster);

@@ -548,7 +548,11 @@ async fn write(
 
 fn from_raft_error(error: ClientWriteError<TypeConfig>) -> ChangeError {
     match error {
-        ClientWriteError::ForwardToLeader(_) => ChangeError::NotLeader,
+        // A new leader changes no membership before its first entry is committed. The caller retries.
+        ClientWriteError::ForwardToLeader(_)
+        | ClientWriteError::ChangeMembershipError(ChangeMembershipError::UncommittedLeaderLog(_)) => {
+            ChangeError::NotLeader
+        }
         ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
             ChangeError::Busy
         }

@@ -1,11 +1,11 @@
-//! Membership changes, made one at a time by joint consensus.
+//! Membership changes, made one at a time. Replacing a voter uses joint consensus.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `lead` | executes a change on the leader |
 //! | `follow` | sends a change to the leader |
 //!
-//! A change that would lose the quorum is rejected before anything is written. Joint consensus
+//! A change that would lose the quorum is rejected before anything is written. A change
 //! needs a live majority of both the old and the new voters. A node is drained before it is removed
 //! or demoted.
 //!

@@ -12,8 +12,8 @@
 //! The `reconnect` delay after a failed connection is applied here. openraft backs off only when
 //! the first append is pulled from it, and that happens only once a connection exists.
 //!
-//! Invariant: apart from the answers of `log_search`, a response is passed on only for an append that
-//! was sent. A withheld append that is superseded gets none.
+//! Invariant: a response is passed on only for an append that was sent, because openraft counts it as
+//! contact with the follower, on which leases depend. A withheld append that is superseded gets none.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use holdline_model::NodeId;
 use openraft::errors::{RPCError, Timeout, Unreachable};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft::{OptionalSend, RPCTypes};
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep, timeout};
@@ -33,11 +33,10 @@ use crate::clock;
 use crate::network::client::{MemberNetwork, failure};
 use crate::network::delayed_followers::{Followers, PendingAppends};
 use crate::types::{LogId, TypeConfig};
-use crate::wire::{Append, AppendOutcome};
+use crate::wire::{Append, AppendOutcome, AppendRejection};
 
 type AppendRequest = AppendEntriesRequest<TypeConfig>;
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
-type AppendOutcomes<'s> = BoxStream<'s, AppendResult>;
+type AppendOutcomes<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// How long the leader may withhold a new commit index from a follower.
 const COMMIT_HOLD: Duration = Duration::from_millis(10);
@@ -59,16 +58,8 @@ where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
     Box::pin(async move {
-        let searches = link.peers.log_searches();
-        let mut input = input.fuse();
-        let first = if searches.is_open(link.target).await { input.next().await } else { None };
-        if let Some(AppendRequest { vote, prev_log_id, .. }) = &first
-            && searches.confirms((link.target, vote.leader_id.term), *prev_log_id)
-        {
-            return Ok(stream::iter([Ok(Ok(*prev_log_id))]).boxed());
-        }
         link.back_off().await;
-        let opened = connect(link, stream::iter(first).chain(input)).await;
+        let opened = connect(link, input).await;
         link.failed_at = opened.as_ref().err().map(|_| clock::now());
         let (responses, pending) = opened?;
         let limit = link.peers.tuning().append_timeout;
@@ -255,7 +246,7 @@ async fn next_response(
     responses: &mut Streaming<AppendOutcome>,
     pending: &PendingAppends,
     limit: Duration,
-) -> Result<Option<StreamAppendResult<TypeConfig>>, RPCError<TypeConfig>> {
+) -> Result<Option<AppendResult<TypeConfig>>, RPCError<TypeConfig>> {
     loop {
         let waited = timeout(limit, responses.message()).await;
         if link.peers.is_cut(link.target) {
@@ -268,7 +259,7 @@ async fn next_response(
         match waited {
             Ok(Ok(response)) => {
                 link.peers.followers().acknowledged(link.target, pending, clock::now());
-                return Ok(response);
+                return Ok(response.map(|outcome| outcome.map_err(Into::into)));
             }
             Ok(Err(status)) => return Err(failure(&status)),
             // An idle stream is not an error. Fail only if an append has gone unacknowledged for
@@ -313,8 +304,9 @@ pub(crate) fn serve(
         *slot.lock() = rejection;
         None
     });
-    let outcomes = raft.stream_append(requests).map(|outcome| {
-        outcome.map_err(|error| Status::unavailable(format!("the node is stopping: {error}")))
+    let outcomes = raft.stream_append(requests).map(|outcome| match outcome {
+        Ok(result) => Ok(result.map_err(AppendRejection::from)),
+        Err(error) => Err(Status::unavailable(format!("the node is stopping: {error}"))),
     });
     let rejection = stream::once(async move {
         let rejection = rejected.lock().take();

@@ -4,6 +4,8 @@
 //! `append_timeout`. openraft would allow them three quarters of a heartbeat, which is less than
 //! one slow disk sync on the follower, and would then resend everything. A heartbeat may take its
 //! whole interval, which between distant sites is little more than a round trip.
+//!
+//! Invariant: every request has a timeout here, because openraft waits for most of them without one.
 
 use std::future::Future;
 use std::iter;
@@ -13,14 +15,13 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream};
 use holdline_model::{NodeAddress, NodeId};
 use holdline_storage::SnapshotFile;
-use openraft::entry::RaftEntry;
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tonic::{Code, Response, Status};
@@ -34,8 +35,7 @@ use crate::types::{Member, Snapshot, SnapshotData, TypeConfig, Vote};
 use crate::wire::{Append, AppendOutcome};
 
 /// The responses to a stream of appends.
-type AppendResponses<'s> =
-    BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+type AppendResponses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// Creates clients for openraft.
 #[derive(Clone, Debug)]
@@ -135,23 +135,17 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let limit = match rpc.entries.is_empty() {
             true => option.hard_ttl(),
             false => option.soft_ttl().max(self.peers.tuning().append_timeout),
         };
-        let last = rpc.entries.last().map_or(rpc.prev_log_id, |entry| Some(entry.log_id()));
         let message = self.peers.envelope(self.target, rpc);
         let pending = async {
             let open = |requests| async { self.client().appends(requests).await };
             self.single.call(message, open).await.map(Response::new)
         };
-        Ok(match self.within(RPCTypes::AppendEntries, limit, pending).await? {
-            Ok(matching) if matching == last => AppendEntriesResponse::Success,
-            Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+        Ok(self.within(RPCTypes::AppendEntries, limit, pending).await?.map_err(Into::into))
     }
 
     fn stream_append<'s, S>(
@@ -174,8 +168,6 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let (term, own_last) = (rpc.vote.leader_id.term, rpc.last_log_id);
-        self.peers.log_searches().requested(self.target, option.soft_ttl());
         let message = self.peers.envelope(self.target, rpc);
         let mut client = self.client();
         let voted = async {
@@ -184,10 +176,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
             self.peers.max_lease().record_header(response.metadata())?;
             Ok(response)
         };
-        let outcome = self.within(RPCTypes::Vote, option.soft_ttl(), voted).await;
-        let last = own_last.zip(outcome.as_ref().ok().and_then(|it| it.last_log_id));
-        self.peers.log_searches().voted(self.target, term, last);
-        outcome
+        self.within(RPCTypes::Vote, option.soft_ttl(), voted).await
     }
 
     async fn pre_vote(
@@ -197,7 +186,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let message = self.peers.envelope(self.target, rpc);
         let mut client = self.client();
-        self.within(RPCTypes::Vote, option.soft_ttl(), client.pre_vote(message)).await
+        self.within(RPCTypes::PreVote, option.soft_ttl(), client.pre_vote(message)).await
     }
 
     async fn full_snapshot(

@@ -9,7 +9,6 @@
 //! | `paths` | detection of paths that lose large packets |
 //! | `append_stream` | replication to one follower |
 //! | `delayed_followers` | which followers receive delayed batches |
-//! | `log_search` | a new leader's search for the end of each follower's log |
 //! | `exchange` | requests and responses on a long-lived stream |
 //! | `snapshot_stream` | chunked snapshot transfer |
 //! | `transfer_pause` | pauses in replication during an overdue leadership transfer |
@@ -19,7 +18,6 @@ pub(crate) mod client;
 mod delayed_followers;
 pub(crate) mod exchange;
 pub(crate) mod join_client;
-mod log_search;
 pub(crate) mod paths;
 pub(crate) mod peers;
 pub(crate) mod snapshot_stream;

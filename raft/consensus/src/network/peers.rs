@@ -21,7 +21,6 @@ use crate::horizon::LocalHorizon;
 use crate::max_lease::MaxLease;
 use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
-use crate::network::log_search::LogSearches;
 use crate::network::paths::Paths;
 use crate::network::transfer_pause::TransferPause;
 use crate::options::{RaftOptions, RaftTuning};
@@ -77,7 +76,6 @@ struct PeersShared {
     /// Bounded, because addresses come only from the membership and the configuration.
     channels: Mutex<HashMap<(NodeAddress, Lane), Channel>>,
     followers: Followers,
-    log_searches: LogSearches,
     horizon: LocalHorizon,
     paths: Paths,
     transfer_pause: TransferPause,
@@ -114,7 +112,6 @@ impl Peers {
             time: ClusterTime::new(options.wall.clone()),
             channels: Mutex::default(),
             followers: Followers::default(),
-            log_searches: LogSearches::default(),
             horizon: LocalHorizon::default(),
             paths: Paths::new(options.tuning.lease_request_timeout / 2),
             transfer_pause: TransferPause::default(),
@@ -145,10 +142,6 @@ impl Peers {
 
     pub(crate) fn names(&self) -> &NodeNames {
         self.shared.connect.names()
-    }
-
-    pub(super) fn log_searches(&self) -> &LogSearches {
-        &self.shared.log_searches
     }
 
     /// Returns the number of log entries that this node has sent as a leader.

@@ -38,7 +38,7 @@ pub(crate) struct Envelope<T> {
 }
 
 pub(crate) type Append = Envelope<raft::AppendEntriesRequest<TypeConfig>>;
-pub(crate) type AppendOutcome = raft::StreamAppendResult<TypeConfig>;
+pub(crate) type AppendOutcome = Result<Option<types::LogId>, AppendRejection>;
 pub(crate) type VoteMessage = Envelope<raft::VoteRequest<TypeConfig>>;
 pub(crate) type VoteResult = raft::VoteResponse<TypeConfig>;
 pub(crate) type TransferLeader = Envelope<raft::TransferLeaderRequest<TypeConfig>>;
@@ -57,6 +57,38 @@ pub(crate) type CdrRequest = Envelope<CdrRange>;
 pub(crate) type CdrResponse = Option<CdrBatch>;
 pub(crate) type CdrGaps = Option<CdrReport>;
 pub(crate) type ReadIndex = Envelope<ReadIndexRequest>;
+
+/// The wire format of [`raft::AppendError`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum AppendRejection {
+    /// The follower lacks `log_id`. From `hint`, a sample of the follower's log, the leader finds
+    /// the last common entry without a search.
+    Conflict { log_id: types::LogId, hint: Option<Vec<types::LogId>> },
+    /// The follower has a higher vote than the sender.
+    HigherVote(types::Vote),
+}
+
+impl From<raft::AppendError<TypeConfig>> for AppendRejection {
+    fn from(error: raft::AppendError<TypeConfig>) -> Self {
+        match error {
+            raft::AppendError::Conflict { log_id, hint } => {
+                Self::Conflict { log_id, hint: hint.map(|hint| hint.log_ids) }
+            }
+            raft::AppendError::HigherVote(vote) => Self::HigherVote(vote),
+        }
+    }
+}
+
+impl From<AppendRejection> for raft::AppendError<TypeConfig> {
+    fn from(rejection: AppendRejection) -> Self {
+        match rejection {
+            AppendRejection::Conflict { log_id, hint } => {
+                Self::Conflict { log_id, hint: hint.map(raft::ConflictHint::new) }
+            }
+            AppendRejection::HigherVote(vote) => Self::HigherVote(vote),
+        }
+    }
+}
 
 /// A frame of a snapshot transfer: one `Head`, then chunks, then `End`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
