@@ -3,12 +3,15 @@
 # make demo         Start three nodes, kill call owners in every phase of a call, and count lost calls
 # make regions      Start three distant sites, cut the power of one, and show what its calls saw (root; ARGS='--calls 1000')
 # make dev          Run a local three-node cluster until Ctrl-C
-# make test         Run the tests and the repository checks
-# make verify       Run make test, rustfmt, Clippy, rustdoc and cargo-deny, without changing files
+# make build        Build target/debug/holdline
+# make test         Run the repository checks, the in-process tests, and a real-process test of each capability
+# make test P=DIR   Run the tests of one crate (P=node/call; ARGS=NAME selects tests)
+# make lint         Run rustfmt, Clippy, rustdoc and cargo-deny, without changing files
+# make verify       Run make lint, make test, and the remaining real-process tests
 # make fix          Apply rustfmt and Clippy's fixes
 # make reference    Regenerate docs/reference from the code
 # make bench        Run the benchmarks and write a JSON report (ARGS='--only load,ramp', ARGS=--help)
-# make build-times  Measure the build times of a new clone, without and with caches (ARGS=demo)
+# make build-times  Measure make demo, make test and two edits in a new clone with an empty cache
 # make chaos        Run the long tests: interoperability, simulation and random faults (SEEDS=10, ONLY='sim|mutants')
 # make package      Build a Debian package, a tarball, an SBOM and their checksums in dist/
 # make image        Build the container image holdline:VERSION, and holdline-sipp for deploy/compose.yaml
@@ -21,8 +24,12 @@ ARGS ?=
 SHELL := /bin/bash
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 RELEASE := $(or $(HOLDLINE_BIN),$(TARGET)/release/holdline)
+# Selecting the whole workspace gives each dependency the same features in every target, so that it is compiled once.
+BUILD = $(CARGO) build --locked --workspace
+# Release binaries link our own static RocksDB, whichever library the other builds use.
+CARGO_RELEASE = rocksdb=$$(.ci/rocksdb static) && ROCKSDB_LIB_DIR=$$rocksdb ROCKSDB_STATIC=1 $(CARGO)
 
-.PHONY: help setup setup-test build demo regions dev test verify fix reference bench build-times chaos
+.PHONY: help setup setup-test build demo regions dev build-tests test lint verify fix reference bench build-times chaos
 .PHONY: release-binary package image deploy-test
 
 help:
@@ -38,42 +45,53 @@ setup-test:
 	@.ci/rocksdb
 	@.ci/crates restore
 
-# Builds only what the demo needs: the binary and the call generator.
 build: setup
-	@[ -e $(TARGET)/debug/demo ] || echo "Compiling Holdline and its dependencies (typically 4 to 9 minutes on two cores)"
-	@$(CARGO) build --locked -p holdline -p holdline-cluster-tests --bin holdline --bin demo
+	@$(BUILD) --bin holdline
 	@.ci/crates save
 
-demo: build
+demo: setup
+	@[ -e $(TARGET)/debug/demo ] || echo "Compiling Holdline and its dependencies (about 12 minutes on two 2 GHz cores)"
+	@$(BUILD) --bin holdline --bin demo
+	@.ci/crates save
 	@$(TARGET)/debug/demo $(ARGS)
 
 regions: setup
 	@.ci/setup regions
-	@$(CARGO) build --locked -p holdline -p holdline-cluster-tests -p jepsen --bin holdline --bin jepsen
+	@$(BUILD) --bin holdline --bin jepsen
 	@.ci/crates save
 	@$(TARGET)/debug/jepsen sites $(ARGS)
 
 dev: build
 	@$(TARGET)/debug/holdline dev $(ARGS)
 
-test: setup-test
-	@echo "Compiling the tests (typically 8 to 16 minutes on two cores, or one to two after a small change)"
-	@$(CARGO) build --profile test --locked --workspace --bins --tests
+build-tests: setup-test
+	@echo "Compiling the tests (about 8 minutes on two 2 GHz cores after make demo, and 20 from nothing)"
+	@$(BUILD) --bins --tests
 	@.ci/crates save
-	@.ci/tests
+
+ifdef P
+test: setup-test
+	@.ci/tests crate $(P) $(ARGS)
+else
+test: build-tests
 	@.ci/purity
 	@.ci/structure
 	@.ci/vocabulary
 	@.ci/docs
 	@.ci/selftest
+	@.ci/tests short
+endif
 
-verify: setup-test
+lint: setup
 	@$(CARGO) fmt --all --check
 	@$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
-	@$(MAKE) --no-print-directory test
 	@RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps
 	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny check; \
 	else echo "cargo-deny is not installed: licences and advisories were NOT checked (cargo install cargo-deny --locked)"; fi
+
+verify: lint
+	@$(MAKE) --no-print-directory test P=
+	@.ci/tests long
 
 fix:
 	@$(CARGO) fmt --all
@@ -88,16 +106,16 @@ bench: setup-test
 
 build-times:
 	@.ci/setup test
-	@.ci/build-times $(ARGS)
+	@.ci/build-times
 
 chaos: setup release-binary
 	@.ci/setup chaos
-	@$(CARGO) build --profile test --locked --workspace --bins --tests --examples
+	@$(BUILD) --bins --tests
 	@HOLDLINE_BIN=$(RELEASE) .ci/chaos $(ARGS)
 
 release-binary: $(if $(HOLDLINE_BIN),,setup)
 ifeq ($(HOLDLINE_BIN),)
-	@$(CARGO) build --release --locked -p holdline --bin holdline
+	@$(CARGO_RELEASE) build --release --locked -p holdline --bin holdline
 endif
 
 package: release-binary

@@ -1,17 +1,29 @@
-# .ci/run needs only a Debian or Ubuntu machine with Rust.
+# Runs `make verify`: rustfmt, Clippy, rustdoc, cargo-deny, `make test` and the remaining real-process tests.
 name: ci
 on: [push, pull_request]
 permissions:
   contents: read
 jobs:
-  test:
+  verify:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 120
+    env:
+      HOLDLINE_CACHE: /var/tmp/holdline
     steps:
       - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
       - uses: actions/cache@v4
         with:
-          path: ~/.cache/holdline
-          key: holdline-${{ hashFiles('Cargo.lock', '.ci/rocksdb') }}
+          path: /var/tmp/holdline
+          key: holdline-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.ci/rocksdb') }}
       - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt
-      - run: .ci/run
+      - uses: taiki-e/install-action@v2
+        with:
+          tool: cargo-nextest,cargo-deny
+      # With micromamba, .ci/rocksdb fetches RocksDB instead of compiling it.
+      - uses: mamba-org/setup-micromamba@v2
+      # The tests that create network namespaces need root.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run verify
+      - name: Let the cache action read the cache
+        run: sudo chown -R "$USER" "$HOLDLINE_CACHE"

@@ -1,20 +1,14 @@
-//! Checks that the shipped binary contains no mutants: the feature is off by default, and the
+//! Checks that the shipped binary contains no mutants: they need debug assertions, and the
 //! binary does not contain the name of the variable that selects one.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use std::process::Command;
-
 #[test]
-fn the_mutants_feature_is_off_by_default() {
-    let tree = Command::new(env!("CARGO"))
-        .args(["tree", "--offline", "--locked", "-p", "holdline", "-e", "features,normal"])
-        .output()
-        .unwrap();
-    assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
-    let tree = String::from_utf8_lossy(&tree.stdout);
-    assert!(tree.contains("holdline-model"), "{tree}");
-    assert!(!tree.contains("mutants"), "{tree}");
+fn the_release_profile_compiles_the_mutants_out() {
+    let manifest = include_str!("../../Cargo.toml");
+    let mut release = manifest.split("\n[").filter(|table| table.starts_with("profile.release"));
+    assert!(release.clone().count() > 0, "the manifest has no release profile");
+    assert_eq!(release.find(|table| table.contains("debug-assertions")), None);
 }
 
 #[test]

@@ -3,17 +3,17 @@
 
 use std::fs;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, built_binary};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
 use holdline_storage::engine::{KeyRange, Read as _, ScanOrder, Table};
 use holdline_storage::{RocksEngine, RocksOptions};
 use tokio::time::{Instant, sleep};
 
-const NEXT: &str = env!("CARGO_BIN_EXE_holdline-next");
 const OLD: &str = env!("CARGO_PKG_VERSION");
 const PASSWORD: &str = "correct horse battery";
 const LIMIT: Duration = Duration::from_secs(30);
@@ -21,10 +21,14 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// Long enough for the leader to have considered a format upgrade, which it does once a second.
 const LEADER_ROUNDS: Duration = Duration::from_millis(2_500);
 
+fn next_binary() -> PathBuf {
+    built_binary("holdline-next").unwrap()
+}
+
 /// Restarts a node with `holdline-next`, or with `holdline`.
 async fn switch_binary(cluster: &mut Cluster, id: u64, is_next: bool) {
     cluster.kill(id).unwrap();
-    cluster.node(id).unwrap().program = is_next.then(|| NEXT.into());
+    cluster.node(id).unwrap().program = is_next.then(next_binary);
     cluster.restart(id).unwrap();
     cluster.wait_healthy(LIMIT).await.unwrap();
 }
@@ -122,7 +126,7 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
     // There is no rollback after the format upgrade.
     stage.cluster.node(2).unwrap().program = None;
     assert_start_fails(&mut stage.cluster, 2, "has format 2, but").await;
-    stage.cluster.node(2).unwrap().program = Some(NEXT.into());
+    stage.cluster.node(2).unwrap().program = Some(next_binary());
     stage.cluster.restart(2).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     register(&stage.cluster, "8001", 2).await;
@@ -154,7 +158,7 @@ async fn upgrade(cluster: &mut Cluster, args: &[&str], status: i32) -> (String, 
             let node = health.members.iter().find(|it| it.id == id).unwrap();
             assert!(node.draining && node.slots_owned == 0, "{health:#?}");
             cluster.node(id).unwrap().terminate(LIMIT).await.unwrap();
-            cluster.node(id).unwrap().program = (version != OLD).then(|| NEXT.into());
+            cluster.node(id).unwrap().program = (version != OLD).then(next_binary);
             cluster.restart(id).unwrap();
             restarted.push(id);
         }
@@ -206,7 +210,7 @@ async fn the_upgrade_command_goes_back_resumes_and_keeps_all_calls() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_upgrade_command_touches_no_node_while_another_is_down() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
-    cluster.node(3).unwrap().program = Some(NEXT.into());
+    cluster.node(3).unwrap().program = Some(next_binary());
     cluster.start_all().await.unwrap();
     cluster.kill(3).unwrap();
     let (admin, new) = (cluster.admin(1), format!("{OLD}+next"));
@@ -230,7 +234,7 @@ async fn the_upgrade_command_touches_no_node_while_another_is_down() {
 async fn an_old_binary_with_an_empty_disk_cannot_rejoin_an_upgraded_cluster() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     for id in 1..=3 {
-        cluster.node(id).unwrap().program = Some(NEXT.into());
+        cluster.node(id).unwrap().program = Some(next_binary());
     }
     cluster.start_all().await.unwrap();
     wait_upgraded(&cluster).await;
@@ -246,7 +250,7 @@ async fn an_old_binary_with_an_empty_disk_cannot_rejoin_an_upgraded_cluster() {
 async fn the_configured_maximum_format_holds_back_the_upgrade() {
     let options = ClusterOptions { nodes: 1, max_format: Some(1), ..ClusterOptions::default() };
     let mut cluster = Cluster::prepare(&options).unwrap();
-    cluster.node(1).unwrap().program = Some(NEXT.into());
+    cluster.node(1).unwrap().program = Some(next_binary());
     cluster.start_all().await.unwrap();
     sleep(LEADER_ROUNDS).await;
     assert_eq!(format_of(&cluster, 1).await, 1);

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::Context as _;
 use comfy_table::Table;
+use holdline_cluster_tests::cluster::built_binary;
 use jepsen::mutant::{ALL, Mutant};
 use serde_json::Value;
 
@@ -26,16 +27,9 @@ pub(super) struct MutantsArgs {
     no_control: bool,
 }
 
-const BUILD: &str = "cargo build --profile test --workspace --example holdline-mutant";
-
 pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
     let own = std::env::current_exe()?;
-    let switch = own.with_file_name("examples").join("holdline-mutant");
-    anyhow::ensure!(
-        switch.is_file(),
-        "{} does not exist; build it with: {BUILD}",
-        switch.display()
-    );
+    let switch = built_binary("holdline-mutant")?;
     for name in args.only.iter().chain(&args.except) {
         anyhow::ensure!(ALL.iter().any(|it| it.name == name), "unknown mutant \"{name}\"");
     }

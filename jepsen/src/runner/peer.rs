@@ -112,7 +112,7 @@ fn fact(kills: u64, seed: u64) -> Run {
         planned: (0..kills).map(|_| "kill-random".to_owned()).collect(),
         phases: Kind::PHASES.iter().map(|kind| kind.phase.to_owned()).collect(),
         seed,
-        command: format!("cargo run -p jepsen -- peer --kills {kills} --seed {seed}"),
+        command: format!("cargo run --bin jepsen -- peer --kills {kills} --seed {seed}"),
         commit: commit(),
         started: now(),
         world: "lan".into(),

@@ -218,7 +218,7 @@ impl Plan {
             rate => format!(" --rate {rate}"),
         };
         format!(
-            "cargo run -p jepsen -- run --workload {workload} --fault {faults} --minutes {minutes} \
+            "cargo run --bin jepsen -- run --workload {workload} --fault {faults} --minutes {minutes} \
              --seed {seed}{rate}{transport}"
         )
     }

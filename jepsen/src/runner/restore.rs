@@ -114,7 +114,7 @@ fn fact(restores: u64, seed: u64, world: &str) -> Run {
         workloads: vec!["calls".into(), "billing".into()],
         planned: (0..restores).map(|_| FAULT.to_owned()).collect(),
         seed,
-        command: format!("cargo run -p jepsen -- restore --restores {restores} --seed {seed}"),
+        command: format!("cargo run --bin jepsen -- restore --restores {restores} --seed {seed}"),
         commit: commit(),
         started: now(),
         world: world.into(),

@@ -76,7 +76,7 @@ impl SitesRequest {
             phases: phases.map(|kind| kind.phase.into()).into(),
             seed,
             command: format!(
-                "cargo run -p jepsen -- sites --fault {name} --calls {calls} --transport \
+                "cargo run --bin jepsen -- sites --fault {name} --calls {calls} --transport \
                  {transport} --seed {seed}{follower}"
             ),
             commit: commit(),

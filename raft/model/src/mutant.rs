@@ -1,8 +1,7 @@
 //! Deliberate bugs (mutants) that the jepsen checkers must detect. `jepsen mutants` runs them.
 //!
-//! They exist only with the feature `mutants`, which only test builds enable, and only the binary
-//! `holdline-mutant` activates one. Without the feature, [`is`] is constant and the bugs are compiled
-//! out.
+//! They exist only in builds with debug assertions, and only the binary `holdline-mutant` activates
+//! one. In a release build, [`is`] is constant and the bugs are compiled out.
 
 use std::sync::OnceLock;
 
@@ -10,7 +9,6 @@ use std::sync::OnceLock;
 static ACTIVE: OnceLock<(String, Option<u64>)> = OnceLock::new();
 
 /// Activates a mutant in this process. Only the first call has an effect.
-#[cfg(feature = "mutants")]
 pub fn activate(name: String, node: Option<u64>) {
     ACTIVE.get_or_init(|| (name, node));
 }
@@ -19,7 +17,7 @@ pub fn activate(name: String, node: Option<u64>) {
 #[inline]
 #[must_use]
 pub fn is(name: &str) -> bool {
-    cfg!(feature = "mutants") && ACTIVE.get().is_some_and(|(active, _)| active == name)
+    cfg!(debug_assertions) && ACTIVE.get().is_some_and(|(active, _)| active == name)
 }
 
 /// Returns the ID of this node, for mutants that make replicas diverge.

@@ -1,14 +1,14 @@
-//! Locates the `holdline` binary.
+//! Locates the `holdline` binary and its variants.
 
 use std::path::{Path, PathBuf};
 
+/// A binary that a test needs does not exist.
 #[derive(thiserror::Error)]
-#[error(
-    "no holdline binary at {}: build it with `cargo build -p holdline`, or set HOLDLINE_BIN",
-    .looked_at.display()
-)]
-pub struct BinaryMissing {
-    looked_at: PathBuf,
+pub enum BinaryMissing {
+    #[error("{} does not exist: build it with `cargo build --bin {name}`", .path.display())]
+    NotBuilt { name: &'static str, path: PathBuf },
+    #[error("HOLDLINE_BIN names {}, which is not a file: correct or unset it", .0.display())]
+    NotAFile(PathBuf),
 }
 
 debug_as_display!(BinaryMissing);
@@ -16,13 +16,19 @@ debug_as_display!(BinaryMissing);
 /// Returns the binary under test: `HOLDLINE_BIN` if set, otherwise `holdline` in Cargo's output
 /// directory.
 pub fn holdline_binary() -> Result<PathBuf, BinaryMissing> {
-    if let Some(path) = std::env::var_os("HOLDLINE_BIN").map(PathBuf::from) {
-        return if path.is_file() { Ok(path) } else { Err(BinaryMissing { looked_at: path }) };
+    match std::env::var_os("HOLDLINE_BIN").map(PathBuf::from) {
+        Some(path) if path.is_file() => Ok(path),
+        Some(path) => Err(BinaryMissing::NotAFile(path)),
+        None => built_binary("holdline"),
     }
+}
+
+/// Returns a binary in Cargo's output directory, such as one of `cluster-tests/variants`.
+pub fn built_binary(name: &'static str) -> Result<PathBuf, BinaryMissing> {
     let own = std::env::current_exe().unwrap_or_default();
     let dir = own.parent().unwrap_or(Path::new("."));
     // Cargo puts test executables in `deps`, one level below the binaries.
     let dir = if dir.ends_with("deps") { dir.join("..") } else { dir.to_owned() };
-    let path = dir.join("holdline");
-    if path.is_file() { Ok(path) } else { Err(BinaryMissing { looked_at: path }) }
+    let path = dir.join(name);
+    if path.is_file() { Ok(path) } else { Err(BinaryMissing::NotBuilt { name, path }) }
 }

@@ -17,7 +17,7 @@ mod site;
 mod volume;
 
 pub use admin::{Admin, ApiResponse, unsettled};
-pub use binary::{BinaryMissing, holdline_binary};
+pub use binary::{BinaryMissing, built_binary, holdline_binary};
 pub use config::{
     ADMIN_PORT, ClusterOptions, GOSSIP_PORT, Joiner, RPC_PORT, SIP_PORT, SipTransport, V6_PORT,
     WS_PORT, v6_port,
