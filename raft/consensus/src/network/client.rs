@@ -184,6 +184,13 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let term = rpc.vote.leader_id.term.saturating_sub(1);
+        if self.peers.transfer_pause().yields(term, clock::now(), self.peers.tuning().election_max)
+        {
+            return Err(RPCError::Unreachable(Unreachable::from_string(
+                "a transfer is in progress",
+            )));
+        }
         let message = self.peers.envelope(self.target, rpc);
         let mut client = self.client();
         self.within(RPCTypes::PreVote, option.soft_ttl(), client.pre_vote(message)).await
