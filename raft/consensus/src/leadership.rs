@@ -99,9 +99,13 @@ impl RaftObserver {
         self.metrics.borrow_watched().last_log_index
     }
 
-    /// Returns whether a change of the voters is in its joint phase.
-    pub(crate) fn is_joint(&self) -> bool {
-        self.metrics.borrow_watched().membership_config.membership().get_joint_config().len() > 1
+    /// Returns whether the membership is joint, or was changed in the current term. A majority of
+    /// the voters then need not overlap the quorums of an earlier leader.
+    pub(crate) fn is_reconfigured(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let stored = &metrics.membership_config;
+        let is_new = stored.log_id().is_some_and(|id| id.leader_id.term == metrics.current_term);
+        is_new || stored.membership().get_joint_config().len() > 1
     }
 
     /// Waits until the leadership or membership may have changed. Returns `false` when openraft has

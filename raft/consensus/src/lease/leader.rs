@@ -44,7 +44,7 @@ pub(crate) async fn watch_nodes(
                 failure_detector.committed(observer.committed(), now);
                 let (me, report) = (peers.node(), self_report(&lease, &peers));
                 failure_detector.review(me, report, now, || roles(me, &observer));
-                if !observer.is_joint() {
+                if !observer.is_reconfigured() {
                     let seen = leadership.borrow();
                     let own = failure_detector.unsupported(seen.members.keys().copied(), me, now);
                     failure_detector.on_unsupported((seen.term, me), &own, now);

@@ -52,7 +52,8 @@
 //!   leader, and confirms no further hold.
 //!
 //! A member that has sent this leader no request is therefore dead at `t + lease + margin`. The rule
-//! is not used during a joint membership change, in which a majority of all voters proves nothing.
+//! is not used during a joint membership change, or once this leader has changed the membership,
+//! because a majority of all voters then proves nothing.
 //!
 //! # Other conditions
 //!
