@@ -17,7 +17,7 @@ mod error;
 mod scratch;
 
 use bincode::config;
-use holdline_model::{Command, Format};
+use holdline_model::Format;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -51,7 +51,7 @@ const MEDIUM: usize = 64 << 10;
 ///
 /// # Errors
 /// As [`encode`], with the limit [`MAX_COMMAND_BYTES`].
-pub fn encode_command(command: &Command) -> Result<Vec<u8>, CodecError> {
+pub fn encode_command<C: Serialize>(command: &C) -> Result<Vec<u8>, CodecError> {
     encode_within(command, MAX_COMMAND_BYTES)
 }
 
@@ -59,7 +59,7 @@ pub fn encode_command(command: &Command) -> Result<Vec<u8>, CodecError> {
 ///
 /// # Errors
 /// As [`decode`], with the limit [`MAX_COMMAND_BYTES`].
-pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
+pub fn decode_command<C: DeserializeOwned>(bytes: &[u8]) -> Result<C, CodecError> {
     decode_within(bytes, MAX_COMMAND_BYTES)
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdline_codec::decode_command;
-use holdline_model::{Rejection, Reply};
+use holdline_model::{Command, Rejection, Reply};
 use openraft::errors::{ClientWriteError, RaftError};
 use tokio::time::timeout;
 
@@ -52,13 +52,14 @@ pub(super) async fn write(
 /// A committed entry that cannot be decoded would stop every replica, so this check covers the
 /// leader's own commands as well as those from peers.
 fn reject_malformed(batch: &CommandBatch) -> Option<Vec<Option<Reply>>> {
-    let error = batch.commands.iter().find_map(|(_, bytes)| decode_command(bytes).err())?;
+    let error =
+        batch.commands.iter().find_map(|(_, bytes)| decode_command::<Command>(bytes).err())?;
     tracing::error!(
         event = "proposal.malformed", %error,
         "rejected a proposed command that this node cannot decode: check that all nodes run compatible versions"
     );
     let what = "the encoding of a command".to_owned();
     let rejection = Reply::Rejected(Rejection::OutOfBounds { what });
-    let replies = batch.commands.iter().map(|(_, bytes)| decode_command(bytes).err());
+    let replies = batch.commands.iter().map(|(_, bytes)| decode_command::<Command>(bytes).err());
     Some(replies.map(|error| error.map(|_| rejection.clone())).collect())
 }

@@ -8,7 +8,7 @@ use std::io;
 
 use holdline_apply::Proposal;
 use holdline_codec::{CodecError, decode_command};
-use holdline_model::limits;
+use holdline_model::{Command, limits};
 
 use crate::types::CommandBatch;
 
@@ -39,7 +39,7 @@ pub(super) fn proposal(index: u64, batch: &CommandBatch) -> io::Result<Proposal>
         return Err(fail(Defect::TooManyCommands(batch.commands.len())));
     }
     let decoded = batch.commands.iter().enumerate().map(|(position, (id, bytes))| {
-        let command = decode_command(bytes).map(|command| (*id, command));
+        let command = decode_command::<Command>(bytes).map(|command| (*id, command));
         command.map_err(|error| fail(Defect::Command { position, error }))
     });
     let commands = decoded.collect::<io::Result<_>>()?;

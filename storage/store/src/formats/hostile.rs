@@ -44,7 +44,7 @@ proptest! {
         if let (true, Some(first)) = (versioned, bytes.first_mut()) {
             *first = holdline_codec::FORMAT_VERSION;
         }
-        let _ = decode_command(&bytes);
+        let _ = decode_command::<Command>(&bytes);
         let _ = decode::<CallRecord>(&bytes);
         let _ = decode::<Cdr>(&bytes);
         let _ = decode::<NodeRecord>(&bytes);
@@ -58,9 +58,9 @@ proptest! {
         let mut bytes = encode_command(&which.get(&commands).1).unwrap();
         let at = at.index(bytes.len());
         bytes[at] = value;
-        if let Ok(command) = decode_command(&bytes) {
+        if let Ok(command) = decode_command::<Command>(&bytes) {
             let again = encode_command(&command).unwrap();
-            prop_assert_eq!(decode_command(&again).unwrap(), command);
+            prop_assert_eq!(decode_command::<Command>(&again).unwrap(), command);
         }
     }
 

@@ -74,7 +74,7 @@ fn limit_records_round_trip() {
 fn commands_round_trip() {
     for (name, command) in commands() {
         let bytes = encode_command(&command).unwrap();
-        assert_eq!(decode_command(&bytes).unwrap(), command, "{name}");
+        assert_eq!(decode_command::<Command>(&bytes).unwrap(), command, "{name}");
     }
 }
 
@@ -111,5 +111,5 @@ fn an_oversized_command_is_neither_encoded_nor_decoded() {
     let command = Command::Call(call);
     assert!(matches!(encode_command(&command), Err(CodecError::TooLarge { .. })));
     let bytes = encode(&command).unwrap();
-    assert!(matches!(decode_command(&bytes), Err(CodecError::TooLarge { .. })));
+    assert!(matches!(decode_command::<Command>(&bytes), Err(CodecError::TooLarge { .. })));
 }
