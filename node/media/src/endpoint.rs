@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Instant;
 
 use holdline_model::CallId;
-use holdline_model::media::{Endpoint, MediaState, Observed, StreamKind};
+use holdline_model::media::{Endpoint, Learned, Observed, StreamKind};
 
 use crate::budget::Budget;
 use crate::context::{Context, Dropped};
@@ -86,7 +86,7 @@ impl ActiveEndpoint {
         cx: &Context,
         call: CallId,
         config: Endpoint,
-        learned: &MediaState,
+        learned: &Learned,
         own_sockets: &[SocketAddr],
     ) {
         let id = (config.leg, config.stream);

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use holdline_model::media::{
-    CallMedia, Endpoint, MAX_STREAMS, MediaPolicy, MediaState, Secret, Security, Session, SrtpKeys,
-    StreamKind,
+    CallMedia, Endpoint, Learned, MAX_STREAMS, MediaPolicy, MediaState, Secret, Security, Session,
+    SrtpKeys, StreamKind,
 };
 use holdline_model::{CallRecord, LegId, Side, is_private};
 use sha2::{Digest as _, Sha256};
@@ -41,7 +41,7 @@ pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Op
         endpoints,
         timeout: media.timeout.filter(|_| expects_packets(record, media, &peers)),
         digits: media.digits.clone(),
-        learned,
+        learned: Learned { endpoints: learned.endpoints, quality: learned.quality },
     })
 }
 

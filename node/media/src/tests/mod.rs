@@ -72,7 +72,7 @@ fn session() -> Session {
         endpoints: vec![endpoint(A), endpoint(B)],
         timeout: None,
         digits: Vec::new(),
-        learned: MediaState::default(),
+        learned: Learned::default(),
     }
 }
 

@@ -302,7 +302,15 @@ pub struct Session {
     pub timeout: Option<Duration>,
     /// See [`CallMedia::digits`].
     pub digits: Vec<PlayedDigit>,
-    pub learned: MediaState,
+    pub learned: Learned,
+}
+
+/// The committed observations from which a relay resumes a call.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Learned {
+    pub endpoints: Vec<LearnedEndpoint>,
+    /// The totals since the call began, continued across takeovers.
+    pub quality: Vec<(LegId, MediaQuality)>,
 }
 
 /// One media description of one leg.
