@@ -8,20 +8,13 @@
 //! it was decided.
 
 use std::collections::BTreeSet;
-use std::fmt;
-use std::str::FromStr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use holdline_types::{InvalidRatesId, RatesId};
 use serde::{Deserialize, Serialize};
 
-pub use crate::ids::RatesId;
 use crate::{ConfigVersion, Keyed, Keyspace, Millis, Name};
-
-/// The text is not a valid [`RatesId`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a valid rates ID: expected 32 hexadecimal digits")]
-pub struct InvalidRatesId(pub String);
 
 /// The metadata of a set of rates, stored under its ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,21 +74,6 @@ pub enum DeckCommand {
     },
 }
 
-impl RatesId {
-    /// Returns the storage key of one chunk.
-    #[must_use]
-    pub fn chunk_key(self, index: u16) -> Vec<u8> {
-        [&self.0[..], &index.to_be_bytes()].concat()
-    }
-
-    /// Returns the IDs that appear as quoted strings in a configuration text. The text is not
-    /// parsed, so this also works on a configuration written by a newer release.
-    pub fn named_in(text: &str) -> impl Iterator<Item = Self> {
-        let quoted = text.split(['"', '\'']).filter(|part| part.len() == 32);
-        quoted.filter_map(|part| part.parse().ok())
-    }
-}
-
 impl StoredRates {
     /// Returns whether all chunks are stored.
     #[must_use]
@@ -142,21 +120,6 @@ impl Keyed for StoredRates {
 
 impl Keyed for RatesChunk {
     const KEYSPACE: Keyspace = Keyspace::DeckChunks;
-}
-
-impl fmt::Display for RatesId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", u128::from_be_bytes(self.0))
-    }
-}
-
-impl FromStr for RatesId {
-    type Err = InvalidRatesId;
-
-    fn from_str(text: &str) -> Result<Self, InvalidRatesId> {
-        let id = u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32);
-        id.map(|id| Self(id.to_be_bytes())).ok_or_else(|| InvalidRatesId(text.to_owned()))
-    }
 }
 
 /// The maximum size of a chunk. It is small because commands for calls queue behind it.

@@ -5,9 +5,9 @@
 
 use std::str::FromStr;
 
+use holdline_types::{country_code_digits, normalized};
 use serde::{Deserialize, Serialize};
 
-use crate::dialed::{country_code_digits, normalized};
 use crate::event::{Event, EventBody};
 use crate::record::user_of;
 use crate::{Aor, Cdr, CdrId, InterimRecord, Keyed, Keyspace, Millis, Target};

@@ -10,7 +10,6 @@ mod error;
 mod lease;
 mod rate;
 mod request;
-mod tokens;
 mod verdict;
 
 pub use config::{
@@ -21,8 +20,8 @@ pub use customer::{
     LoginReport, SuspendedBy, Suspension, TrunkPeers,
 };
 pub use error::LimitConfigError;
+pub use holdline_types::tokens::{InvalidTokens, Tokens};
 pub use lease::{LeaseTokens, TokenGrant};
 pub use rate::{InvalidRate, Rate};
 pub use request::{Demand, LimitRequest, Operation};
-pub use tokens::{InvalidTokens, Tokens};
 pub use verdict::{LimitPermit, LimitReason, LimitRejection, LimitVerdict};

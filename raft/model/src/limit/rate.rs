@@ -3,10 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use holdline_types::tokens::decimal;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use super::tokens::decimal;
 
 /// The refill rate of a token bucket.
 ///

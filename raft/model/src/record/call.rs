@@ -396,7 +396,7 @@ pub struct Target {
 
 impl Target {
     /// The trunk name that stands for all registered users.
-    pub const USERS: &str = crate::flow::USERS;
+    pub const USERS: &str = holdline_types::USERS;
 
     /// The party number of a call's first callee.
     pub const CALLEE: u8 = 1;

@@ -1,29 +1,9 @@
 //! The record of a leg: one SIP dialog, or the INVITE that may create one.
 
-use std::fmt;
-
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::record::{Dialog, Offer, Reinvite, ReliableProvisional, Sdp, SessionState};
-
-/// Identifies a leg within its call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum LegId {
-    /// The leg of the INVITE that created the call.
-    Inbound,
-    /// The leg of our INVITE to the target with this index.
-    Outbound(u16),
-}
-
-impl fmt::Display for LegId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Inbound => f.write_str("a"),
-            Self::Outbound(target) => write!(f, "b{target}"),
-        }
-    }
-}
+use crate::record::{Dialog, LegId, Offer, Reinvite, ReliableProvisional, Sdp, SessionState};
 
 /// The state of a leg. An outbound leg whose INVITE has failed is removed from its call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

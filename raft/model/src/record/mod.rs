@@ -55,8 +55,9 @@ pub use config::ConfigVersion;
 pub use dialing::{BranchFailure, Dial};
 pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::EndReason;
+pub use holdline_types::{Ha1, LegId, RateTerms};
 pub use interim::InterimRecord;
-pub use leg::{AckBody, EarlyState, LegId, LegRecord, LegState, Relocation};
+pub use leg::{AckBody, EarlyState, LegRecord, LegState, Relocation};
 pub use location::{
     Binding, FormerContact, LocationRecord, PushAddress, RegistrarTotals, SleepingDevice,
 };
@@ -64,7 +65,7 @@ pub use node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
 pub(crate) use orders::MAX_ORDER_IDS;
 pub use orders::{Orders, PendingDigit};
 pub use outage::{Outage, ServiceHistory};
-pub use rating::{Pricing, Rate, RateTerms, Rating};
+pub use rating::{Pricing, Rate, Rating};
 pub use roster::{MemberState, Roster, RosterEntry};
 pub use script::{PartyFailure, Script, ScriptEnd, ScriptStep};
 pub use sdp::Sdp;
@@ -80,4 +81,4 @@ pub use transfer::{
 };
 pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkDirection, TrunkIdentity};
 pub use trunk_registration::{RegistrationId, SetTrunkRegistration, TrunkRegistration};
-pub use user::{Ha1, UserCount, UserRecord};
+pub use user::{UserCount, UserRecord};

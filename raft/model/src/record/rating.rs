@@ -5,23 +5,10 @@
 
 use std::sync::Arc;
 
+use holdline_types::RatesId;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::RatesId;
-use crate::{CallRecord, Cdr, Charge, Currency, Money, Name, Price, RouteDecision};
-
-/// How the duration of a call is converted to an amount.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RateTerms {
-    /// The price of 60 billed seconds.
-    pub per_minute: Price,
-    /// The fixed fee for an answered call.
-    pub connect_fee: Price,
-    /// The minimum billed duration.
-    pub minimum_s: u16,
-    /// The billing increment after the minimum.
-    pub increment_s: u16,
-}
+use crate::{CallRecord, Cdr, Charge, Currency, Money, Name, Price, RateTerms, RouteDecision};
 
 /// The row of a rate deck that applies to a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,28 +60,6 @@ pub struct Rating {
     pub is_ack_missing: bool,
     /// Whether the callee answered a call that had already been canceled.
     pub is_answered_late: bool,
-}
-
-impl RateTerms {
-    /// Returns the billed duration of a call that lasted `ms`. A started second counts in full.
-    #[must_use]
-    pub fn billed_seconds(&self, ms: u64) -> u64 {
-        let (minimum, step) = (u64::from(self.minimum_s), u64::from(self.increment_s.max(1)));
-        match ms.div_ceil(1_000) {
-            0 => 0,
-            seconds => minimum + seconds.saturating_sub(minimum).next_multiple_of(step),
-        }
-    }
-
-    /// Returns the amount for a call that lasted `ms`, including the connect fee. It is rounded half
-    /// up, once, to twelve places.
-    #[must_use]
-    pub fn charge(&self, ms: u64) -> Money {
-        match self.billed_seconds(ms) {
-            0 => Money::ZERO,
-            seconds => Money::from(self.per_minute).scaled(seconds, 60) + self.connect_fee.into(),
-        }
-    }
 }
 
 impl Rate {

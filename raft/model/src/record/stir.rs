@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CallId, Cause};
+use crate::Cause;
 
 /// How far a signer vouches for the calling number (RFC 8588 section 4). The strongest sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -64,14 +64,4 @@ pub struct Verification {
     pub origid: Option<String>,
     /// Why the call has no valid signature, with the status of RFC 8224 section 6.2.2.
     pub failure: Option<Cause>,
-}
-
-impl CallId {
-    /// Returns the `origid` of our signatures: a UUID (RFC 9562 version 8) that contains this ID, so
-    /// that a traceback request leads to the CDR.
-    #[must_use]
-    pub fn origid(self) -> String {
-        let (high, low) = (self.nonce >> 48, self.nonce & 0xffff_ffff_ffff);
-        format!("0000{:04x}-{high:04x}-8000-8000-{low:012x}", self.slot.0)
-    }
 }

@@ -4,11 +4,9 @@
 //! 7616 section 3.4.2), with the user's domain as the realm. Within that realm HA1 is equivalent to
 //! the password, so it is never shown, even to administrators.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
-use crate::{Aor, Keyed, Keyspace, Millis, Name};
+use crate::{Aor, Ha1, Keyed, Keyspace, Millis, Name};
 
 /// The number of users of one tenant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,20 +37,4 @@ pub struct UserRecord {
     pub max_bindings: Option<u16>,
     /// The time at which the record was written.
     pub changed_at: Millis,
-}
-
-/// `H(user:realm:password)` for each supported algorithm.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ha1 {
-    /// The MD5 hash.
-    pub md5: [u8; 16],
-    /// The SHA-256 hash.
-    pub sha256: [u8; 32],
-}
-
-/// Hides the hashes.
-impl fmt::Debug for Ha1 {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Ha1(..)")
-    }
 }

@@ -1,5 +1,5 @@
-//! Identifiers of nodes, slots, calls and CDRs. Their text forms appear in logs, in the API, and in
-//! our SIP tags, branches and Call-IDs.
+//! Identifiers of nodes, slots, calls, legs and CDRs. Their text forms appear in logs, in the API,
+//! and in our SIP tags, branches and Call-IDs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -132,6 +132,14 @@ impl CallId {
         let nonce = u64::try_from(value & u128::from(u64::MAX)).ok()?;
         Some(Self { slot: SlotId(slot), nonce })
     }
+
+    /// Returns the `origid` of our signatures: a UUID (RFC 9562 version 8) that contains this ID, so
+    /// that a traceback request leads to the CDR.
+    #[must_use]
+    pub fn origid(self) -> String {
+        let (high, low) = (self.nonce >> 48, self.nonce & 0xffff_ffff_ffff);
+        format!("0000{:04x}-{high:04x}-8000-8000-{low:012x}", self.slot.0)
+    }
 }
 
 impl fmt::Display for CallId {
@@ -173,6 +181,24 @@ impl FromStr for CallId {
     }
 }
 
+/// Identifies a leg within its call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum LegId {
+    /// The leg of the INVITE that created the call.
+    Inbound,
+    /// The leg of our INVITE to the target with this index.
+    Outbound(u16),
+}
+
+impl fmt::Display for LegId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Inbound => f.write_str("a"),
+            Self::Outbound(target) => write!(f, "b{target}"),
+        }
+    }
+}
+
 /// The ID of a CDR: the position in the Raft log of the command that ended the call. The text form
 /// is `index.position`.
 #[derive(
@@ -207,10 +233,6 @@ impl FromStr for CdrId {
         })
     }
 }
-
-/// Identifies a set of rates by a hash of its bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct RatesId(pub [u8; 16]);
 
 #[cfg(test)]
 mod tests {

@@ -13,7 +13,7 @@ use siphasher::{sip, sip128};
 
 use crate::CallId;
 
-/// The cluster's key, from which the key of every call is derived. [`crate::FormCluster`] sets it.
+/// The cluster's key, from which the key of every call is derived. `FormCluster` sets it.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdentifierKey([u8; 16]);
 
@@ -40,8 +40,8 @@ impl IdentifierKey {
 }
 
 impl CallKey {
-    /// The all-zero key of [`crate::Admit::blank`].
-    pub(crate) const BLANK: Self = Self([0; 16]);
+    /// The all-zero key of `Admit::blank`.
+    pub const BLANK: Self = Self([0; 16]);
 
     pub(crate) fn mac(&self, text: &[u8]) -> u64 {
         sip::SipHasher24::new_with_key(&self.0).hash(text)

@@ -115,7 +115,7 @@ pub struct Flow {
 }
 
 /// The trunk name that stands for all registered users.
-pub(crate) const USERS: &str = "users";
+pub const USERS: &str = "users";
 
 /// A hash of a trunk's name, which keeps a [`Flow`] small and `Copy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

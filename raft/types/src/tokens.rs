@@ -57,7 +57,8 @@ impl FromStr for Tokens {
 
 /// Parses a decimal number and multiplies it by `unit` exactly. Returns `None` if the text is
 /// malformed or more precise than `unit` allows.
-pub(super) fn decimal(text: &str, unit: u64) -> Option<u128> {
+#[must_use]
+pub fn decimal(text: &str, unit: u64) -> Option<u128> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     if whole.is_empty() || whole.len() > 12 || fraction.len() > 9 {

@@ -5,7 +5,7 @@
 //! upgrade:
 //!
 //! 1. Each node advertises the newest format that it supports, in gossip and in every RPC.
-//! 2. When every member supports a newer format, the leader commits [`crate::SetFormat`].
+//! 2. When every member supports a newer format, the leader commits `SetFormat`.
 //! 3. From that log entry on, nodes may write the new versions of records. Every record starts with
 //!    its version, so records written earlier remain readable.
 //! 4. A binary that does not support the cluster's format rejects the data directory and its
