@@ -4,8 +4,7 @@
 //! version, the jurisdiction flag, the currency, the destination names, the tariffs and the rows.
 //! The last two are each preceded by their count.
 
-use holdline_model::Millis;
-use holdline_model::deck::RatesId;
+use holdline_types::{Millis, RatesId};
 use sha2::{Digest as _, Sha256};
 
 use crate::table::RateRow;

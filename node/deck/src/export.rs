@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 use time::OffsetDateTime;
 
 use crate::{DeckRate, RateStatus, RateTable, Tariff};

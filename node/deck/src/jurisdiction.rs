@@ -1,6 +1,6 @@
 //! The US jurisdiction of a call, derived from the area codes (NPA) of caller and callee.
 
-use holdline_model::international;
+use holdline_types::international;
 
 /// Selects which of a tariff's three rates applies to a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use holdline_model::Currency;
+use holdline_types::Currency;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Serialize};
 

@@ -23,7 +23,7 @@ mod table;
 mod tariff;
 
 pub use encoding::{CorruptRates, rates_id};
-pub use holdline_model::{Currency, InvalidPrice, Price};
+pub use holdline_types::{Currency, InvalidPrice, Price};
 pub use import::{
     DeckImport, ImportError, ImportReport, Importer, MAX_FILE_BYTES, RowError, RowProblem, import,
 };

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdline_model::international;
+use holdline_types::international;
 
 /// A prefix of up to 15 digits. Each digit is stored as a nibble with the value digit + 1, starting
 /// at the most significant one, so numeric order equals lexicographic order. The default value is

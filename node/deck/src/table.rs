@@ -8,7 +8,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use crate::{Currency, DialPrefix, Jurisdiction, RateStatus, Tariff, yielding};
 

@@ -1,6 +1,6 @@
 //! The prices and billing rules of a prefix.
 
-use holdline_model::{Millis, RateTerms};
+use holdline_types::{Millis, RateTerms};
 
 use crate::{Jurisdiction, Price};
 

@@ -14,7 +14,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use holdline_model::{Cidr, Millis, NodeId};
+use holdline_types::{Cidr, Millis, NodeId};
 
 use crate::{CidrSet, SourceLimitCause};
 

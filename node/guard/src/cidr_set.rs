@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 
 use foldhash::quality::FixedState;
-use holdline_model::Cidr;
+use holdline_types::Cidr;
 
 /// A set of CIDR prefixes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@
 //! | [`LeasedTokens`], [`TokenLeaser`] | spend tokens leased from a replicated bucket, without a commit |
 //!
 //! This crate is pure: time and seeds are arguments. `now_ns` is the node's monotonic clock in
-//! nanoseconds; times on which nodes must agree are [`holdline_model::Millis`]. No state here is
+//! nanoseconds; times on which nodes must agree are [`holdline_types::Millis`]. No state here is
 //! replicated. Cluster-wide limits are decided in apply.
 //!
 //! Invariant: every table has a fixed bound from its creation.

@@ -14,7 +14,7 @@
 
 use std::net::IpAddr;
 
-use holdline_model::Cidr;
+use holdline_types::Cidr;
 
 use crate::{HashSeed, Meter, MeterRate};
 

@@ -15,9 +15,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use holdline_model::Name;
+use holdline_types::Name;
 
-use holdline_model::limit::Tokens;
+use holdline_types::tokens::Tokens;
 
 /// This node's lock-free balance of leased tokens for one class.
 #[derive(Debug, Default)]

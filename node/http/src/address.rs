@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use holdline_model::Cidr;
+use holdline_types::Cidr;
 
 /// Restricts the addresses to which a URL's host may resolve.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::io;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac as _};
-use holdline_model::Millis;
+use holdline_types::Millis;
 use sha2::Sha256;
 
 use crate::{Client, Request};

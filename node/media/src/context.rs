@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::time::Instant;
 
-use holdline_model::media::MediaReport;
+use holdline_types::media::MediaReport;
 use rand_chacha::ChaCha20Rng;
 
 use crate::secure::Identity;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use holdline_model::media::Digit;
+use holdline_types::media::Digit;
 use rand::RngExt as _;
 
 use crate::budget::Budget;

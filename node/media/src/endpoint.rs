@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Instant;
 
-use holdline_model::CallId;
-use holdline_model::media::{Endpoint, Learned, Observed, StreamKind};
+use holdline_types::CallId;
+use holdline_types::media::{Endpoint, Learned, Observed, StreamKind};
 
 use crate::budget::Budget;
 use crate::context::{Context, Dropped};

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use holdline_model::media::{Endpoint, Latch};
+use holdline_types::media::{Endpoint, Latch};
 
 use crate::budget::Budget;
 

@@ -8,8 +8,8 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use holdline_model::CallId;
-use holdline_model::media::{DtlsKeys, Fingerprint, Security, SrtpKeys};
+use holdline_types::CallId;
+use holdline_types::media::{DtlsKeys, Fingerprint, Security, SrtpKeys};
 
 use crate::budget::Budget;
 use crate::context::{Context, Dropped};

@@ -6,8 +6,8 @@
 use std::net::SocketAddr;
 
 use holdline_codec::CodecError;
-use holdline_model::CallId;
-use holdline_model::media::{MediaReport, MediaSecret, Session};
+use holdline_types::CallId;
+use holdline_types::media::{MediaReport, MediaSecret, Session};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

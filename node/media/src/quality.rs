@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use holdline_model::media::MediaQuality;
+use holdline_types::media::MediaQuality;
 
 use crate::numbering::PLAUSIBLE_STEPS;
 use crate::rtp::Header;

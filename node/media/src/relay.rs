@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use holdline_model::CallId;
-use holdline_model::media::{Session, StreamKind};
+use holdline_types::CallId;
+use holdline_types::media::{Session, StreamKind};
 use rand_chacha::ChaCha20Rng;
 
 use crate::context::{Context, Counters, Dropped, Forbidden, Outbox, Output, Table};

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use holdline_model::media::{Digit, MediaQuality, MediaReport, Observed, Session, StreamKind};
-use holdline_model::{CallId, LegId};
+use holdline_types::media::{Digit, MediaQuality, MediaReport, Observed, Session, StreamKind};
+use holdline_types::{CallId, LegId};
 
 use crate::context::{Context, Dropped, Output};
 use crate::endpoint::{ActiveEndpoint, Media};

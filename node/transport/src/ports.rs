@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdline_model::{Flow, PeerCertificate, Transport};
+use holdline_types::{Flow, PeerCertificate, Transport};
 
 use crate::{BindError, KernelQueues, Sockets, Streams};
 

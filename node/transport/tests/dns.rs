@@ -9,9 +9,9 @@ mod name_server;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::Transport;
 use holdline_sip::locate::{CacheOptions, LocateCapabilities, LocateRequest};
 use holdline_transport::dns::{DnsOptions, Locator, LocatorOptions, NameServers};
+use holdline_types::Transport;
 use name_server::NameServer;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
-use holdline_model::{CertificatePolicy, Flow, Transport, TrunkKey};
 use holdline_transport::{
     ClientCertificates, StreamEvents, StreamOptions, StreamOutcome, Streams, Tls, TlsFiles, TlsPeer,
 };
+use holdline_types::{CertificatePolicy, Flow, Transport, TrunkKey};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use holdline_model::ClusterId;
+use holdline_types::ClusterId;
 
 /// This node's cluster ID. It is empty until the node has founded or entered a cluster, and never
 /// changes afterwards. Clones share the value.

@@ -9,7 +9,7 @@ use std::{fmt, io};
 
 use futures::future::{BoxFuture, Fuse, select_ok};
 use futures::{FutureExt, TryFutureExt};
-use holdline_model::NodeAddress;
+use holdline_types::NodeAddress;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};

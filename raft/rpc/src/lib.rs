@@ -17,7 +17,7 @@ pub use codec::{WireCodec, WireDecoder, WireEncoder};
 pub use connect::{Connect, OTHER_KEY};
 pub use names::NodeNames;
 
-use holdline_model::CertifiedNode;
+use holdline_types::CertifiedNode;
 use tonic::Request;
 
 /// Returns the node named by the client certificate of the request's connection, or `None` without

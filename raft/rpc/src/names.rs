@@ -15,7 +15,7 @@ use std::{fmt, io};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use holdline_model::{Name, NodeAddress};
+use holdline_types::{Name, NodeAddress};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -17,7 +17,7 @@ mod error;
 mod scratch;
 
 use bincode::config;
-use holdline_model::Format;
+use holdline_types::Format;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

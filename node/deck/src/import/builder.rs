@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::previous::Succession;
 use super::{ImportError, ImportReport, RowError, RowProblem, counted, shortened};

@@ -1,6 +1,6 @@
 //! Parsing of prefixes, prefix lists and ranges: `+49`, `44 7`, `1-268`, `15, 160, 170-179`.
 
-use holdline_model::international;
+use holdline_types::international;
 
 use super::{RowProblem, lists};
 use crate::DialPrefix;

@@ -1,7 +1,7 @@
 //! Detection of conventions that apply to a whole file, such as date order, decimal separator and
 //! currency.
 
-use holdline_model::{Millis, international};
+use holdline_types::{Millis, international};
 
 use super::header::SheetHeader;
 use super::sheet::SheetReader;

@@ -1,7 +1,7 @@
 //! Parsing of dates: `2026-11-01T00:00:00Z`, `01.11.2026`, `11/1/26 12:00 AM`, `1-Nov-2026`,
 //! `20261101`, `46327`.
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 use time::{Date, Month, Time};
 
 use super::vocabulary::CellWords;

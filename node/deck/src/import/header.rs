@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use holdline_model::international;
+use holdline_types::international;
 
 use super::sheet::{SheetReader, SheetRow};
 use super::vocabulary::{CellWords, HeadingKind, IRRELEVANT};

@@ -1,7 +1,7 @@
 //! The notations in which carriers list several prefixes in one cell: `4366, 4367`, `4366/4367`,
 //! `4366/7`, `4366 & 4367`, `43(66, 67)` and `436[6-7]`.
 
-use holdline_model::international;
+use holdline_types::international;
 
 use super::RowProblem;
 use super::codes::{MAX_CODES, country_digits, is_digits};

@@ -19,7 +19,7 @@ mod vocabulary;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 pub use error::{ImportError, RowError, RowProblem};
 

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::ImportReport;
 use crate::{DeckRate, DialPrefix, Price, RateStatus, RateTable, Tariff, yielding};

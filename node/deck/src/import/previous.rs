@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use crate::table::RateRow;
 use crate::{DeckRate, DialPrefix, Price, RateStatus, RateTable, Tariff};

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::conventions::{Conventions, DEFAULT_STEPS};
 use super::header::SheetHeader;

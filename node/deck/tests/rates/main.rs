@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 
 use holdline_deck::Jurisdiction::{Indeterminate, Interstate, Intrastate};
 use holdline_deck::*;
-use holdline_model::Millis;
+use holdline_types::Millis;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 use serde_json::{Value, json};

@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdline_model::media::{Fingerprint, Secret, SrtpKeys, SrtpSuite};
+use holdline_types::media::{Fingerprint, Secret, SrtpKeys, SrtpSuite};
 use rtc_dtls::cipher_suite::CipherSuiteId;
 use rtc_dtls::config::{ClientAuthType, ConfigBuilder, VerifyPeerCertificateFn};
 use rtc_dtls::crypto_provider::providers::RingProvider;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use holdline_model::media::IceCredentials;
+use holdline_types::media::IceCredentials;
 use rtc_stun::attributes::{ATTR_MESSAGE_INTEGRITY, ATTR_USE_CANDIDATE, ATTR_USERNAME};
 use rtc_stun::crypto::RTCCryptoProvider;
 use rtc_stun::crypto::providers::RingProvider;
@@ -63,7 +63,7 @@ pub(crate) fn answer_check(
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::media::Secret;
+    use holdline_types::media::Secret;
     use proptest::collection::vec;
     use proptest::prelude::*;
     use rtc_stun::attributes::AttrType;

@@ -7,8 +7,8 @@ use std::fmt;
 use bytes::Bytes;
 use chacha20poly1305::aead::{Aead, AeadCore, OsRng, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
-use holdline_model::CallId;
-use holdline_model::media::{Fingerprint, MediaSecret, Secret, SrtpKeys, SrtpSuite};
+use holdline_types::CallId;
+use holdline_types::media::{Fingerprint, MediaSecret, Secret, SrtpKeys, SrtpSuite};
 use p256::ecdsa::signature::Signer;
 use p256::ecdsa::{DerSignature, SigningKey};
 use p256::pkcs8::EncodePrivateKey;
@@ -152,7 +152,7 @@ fn failed(error: impl fmt::Display) -> SecureError {
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::SlotId;
+    use holdline_types::SlotId;
 
     use super::*;
 

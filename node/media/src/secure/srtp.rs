@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
-use holdline_model::media::{Secret, SrtpKeys, SrtpSuite};
+use holdline_types::media::{Secret, SrtpKeys, SrtpSuite};
 use rtc_shared::replay_detector::{ReplayDetector, SlidingWindowDetector};
 use rtc_srtp::context::Context;
 use rtc_srtp::crypto::RTCCryptoProvider;

@@ -9,8 +9,8 @@ mod secure;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use holdline_model::media::*;
-use holdline_model::{CallId, LegId, SlotId};
+use holdline_types::media::*;
+use holdline_types::{CallId, LegId, SlotId};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 

@@ -1,6 +1,6 @@
 //! The supported digest algorithms and HA1 computation.
 
-use holdline_model::Ha1;
+use holdline_types::Ha1;
 use md5::Md5;
 use sha2::{Digest, Sha256};
 

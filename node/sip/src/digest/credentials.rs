@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdline_model::Ha1;
+use holdline_types::Ha1;
 use subtle::{Choice, ConstantTimeEq};
 
 use super::params::{DigestParams, quoted};

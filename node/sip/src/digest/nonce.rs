@@ -16,7 +16,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
 use hmac::{Hmac, Mac};
-use holdline_model::{Cidr, Epoch, Ha1, Millis, SlotId};
+use holdline_types::{Cidr, Epoch, Ha1, Millis, SlotId};
 use sha2::Sha256;
 
 use super::Credentials;

@@ -9,7 +9,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::num::NonZeroUsize;
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::Nonce;
 

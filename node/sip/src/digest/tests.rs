@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
 
-use holdline_model::{Epoch, Millis, SlotId};
+use holdline_types::{Epoch, Millis, SlotId};
 use proptest::prelude::*;
 
 use super::*;

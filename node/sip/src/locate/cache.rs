@@ -10,7 +10,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::{CacheLookup, DnsAnswer, DnsQuery, DnsView};
 

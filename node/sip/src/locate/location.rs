@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_model::Transport;
+use holdline_types::Transport;
 
 /// The servers that a URI resolves to. Never empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

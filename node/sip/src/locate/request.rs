@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use holdline_model::Transport;
+use holdline_types::Transport;
 
 use crate::message::Uri;
 

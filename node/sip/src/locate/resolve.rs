@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use holdline_model::Transport;
+use holdline_types::Transport;
 
 use super::{
     CacheLookup, DnsAnswer, DnsQuery, DnsRecordKind, DnsView, LocateRequest, LocatedServer,

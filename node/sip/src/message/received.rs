@@ -1,6 +1,6 @@
 //! A request together with the flow on which it arrived.
 
-use holdline_model::{CallIdentifier, Flow};
+use holdline_types::{CallIdentifier, Flow};
 
 use super::{Builder, Message};
 

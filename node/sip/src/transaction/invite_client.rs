@@ -9,7 +9,7 @@
 //! failure are committed.
 
 use bytes::Bytes;
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::pending::{EventKind, PendingOutput};
 use super::retransmit::RetransmitTimer;

@@ -8,7 +8,7 @@
 //! survive a crash.
 
 use bytes::Bytes;
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::TimerConfig;
 use super::pending::{EventKind, PendingOutput};

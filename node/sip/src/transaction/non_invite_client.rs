@@ -5,7 +5,7 @@
 //! user (TU), and absorbs retransmitted final responses.
 
 use bytes::Bytes;
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::pending::{EventKind, PendingOutput};
 use super::retransmit::RetransmitTimer;

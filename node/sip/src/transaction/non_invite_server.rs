@@ -6,7 +6,7 @@
 //! retransmitting until the request's effect is committed.
 
 use bytes::Bytes;
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::TimerConfig;
 use super::pending::{EventKind, PendingOutput};

@@ -1,6 +1,6 @@
 //! The retransmission timer: timers A, E and G, and the UA core's timer for a 2xx.
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 /// A repeating timer whose interval doubles, up to a maximum that is supplied at each firing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

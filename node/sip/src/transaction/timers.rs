@@ -1,6 +1,6 @@
 //! The three base values from which all RFC 3261 timers are derived (appendix A, table 4).
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 /// Validated values of T1, T2 and T4.
 ///

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdline_model::Millis;
 use holdline_sip::locate::{
     CacheLookup, CacheOptions, DnsCache, DnsQuery, DnsReply, DnsView, LocateCapabilities,
     LocateError, LocateRequest, LocateStep, Location, locate,
 };
+use holdline_types::Millis;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};

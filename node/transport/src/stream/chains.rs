@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::is_valid_for;
+use holdline_types::is_valid_for;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Sink, SinkExt, Stream, StreamExt};
-use holdline_model::{Flow, Millis};
 use holdline_sip::framing::{Framer, FramingError, StreamFrame};
 use holdline_sip::message::Message;
+use holdline_types::{Flow, Millis};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};

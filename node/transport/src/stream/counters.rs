@@ -1,7 +1,7 @@
 //! Connection metrics. The handles are created once, so the hot path only increments them.
 
 use holdline_metrics::{Counter, Gauge};
-use holdline_model::Transport;
+use holdline_types::Transport;
 
 /// Counters for connections and the messages on them.
 pub(super) struct StreamCounters {

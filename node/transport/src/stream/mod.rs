@@ -40,8 +40,8 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use holdline_model::{Cidr, Flow, PeerCertificate, Transport, TrunkKey};
 use holdline_sip::message::is_rejection;
+use holdline_types::{Cidr, Flow, PeerCertificate, Transport, TrunkKey};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdline_model::Cidr;
+use holdline_types::Cidr;
 
 /// Options of [`crate::Streams`].
 #[derive(Clone, Debug, PartialEq, Eq)]

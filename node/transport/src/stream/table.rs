@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use holdline_model::{Flow, PeerCertificate, Transport, TrunkKey};
+use holdline_types::{Flow, PeerCertificate, Transport, TrunkKey};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

@@ -188,7 +188,7 @@ impl AddressMover for Netlink {
     }
 
     fn announce(&self, addr: IpAddr) -> Result<(), MoveError> {
-        if holdline_model::mutant::is("no-gratuitous-arp") {
+        if holdline_types::mutant::is("no-gratuitous-arp") {
             return Ok(());
         }
         let link = self.link(addr)?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::super::{CacheOptions, DnsCache, DnsReply};
 use super::*;

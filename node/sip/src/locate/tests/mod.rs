@@ -6,7 +6,7 @@ mod resolve;
 
 use std::collections::BTreeMap;
 
-use holdline_model::Transport;
+use holdline_types::Transport;
 
 use super::{
     CacheLookup, DnsAnswer, DnsQuery, DnsRecordKind, DnsView, LocateCapabilities, LocateRequest,

@@ -9,7 +9,7 @@ mod properties;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use holdline_model::Millis;
+use holdline_types::Millis;
 
 use super::*;
 
