@@ -18,10 +18,10 @@ pub(super) fn accept(target: &ClusterTarget, output: &mut Console) -> Result<(),
         output.line(if is_json { r#"{"accepted":[]}"# } else { "there is no loss to accept" })?;
         return Ok(());
     };
-    lost.iter().for_each(|it| output.note(&notice(&it.from, &it.to)));
-    target.confirm("Accept this loss and clear its alarm?", output)?;
-    let query = LossQuery { from: first.from.clone(), to: last.to.clone(), yes: true };
-    let Some(view) = target.fetch(api::accept_cdr_loss(&query), output)? else { return Ok(()) };
+    let request = |yes| {
+        api::accept_cdr_loss(&LossQuery { from: first.from.clone(), to: last.to.clone(), yes })
+    };
+    let Some(view) = target.fetch_confirmed(request, output)? else { return Ok(()) };
     for it in view.accepted {
         let (from, to) = (it.from, it.to);
         output.line(&format!("accepted the loss of CDRs from {from} up to but excluding {to}"))?;
