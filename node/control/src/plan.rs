@@ -611,7 +611,11 @@ fn lost_prefixes(
     let Some(before) = before else { return Ok(None) };
     let after = new.map(|id| context.rates(id)).transpose()?.unwrap_or_default();
     let all = before.priced_prefixes(context.utc);
-    Ok([context.utc, context.utc + EXPIRES_SOON].into_iter().find_map(|at| {
+    let soon = context.utc + EXPIRES_SOON;
+    // A comparison reads every row, so it is repeated only if its result can differ.
+    let is_constant = before.is_constant(context.utc, soon) && after.is_constant(context.utc, soon);
+    let later = (!is_constant).then_some(soon);
+    Ok(std::iter::once(context.utc).chain(later).find_map(|at| {
         let removed = before.changes(&after, at).removed;
         let is_routine = removed * 100 <= all * ROUTINE_REMOVAL_PERCENT;
         (!is_routine).then(|| format!("{removed} of {all} prefixes"))

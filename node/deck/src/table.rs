@@ -132,6 +132,13 @@ impl RateTable {
         self.prices(at).count()
     }
 
+    /// Returns whether no rate starts or expires after `from` and up to `to`.
+    #[must_use]
+    pub fn is_constant(&self, from: Millis, to: Millis) -> bool {
+        let mut bounds = self.tariffs.iter().flat_map(|tariff| [tariff.from, tariff.until]);
+        bounds.all(|bound| bound <= from || to < bound)
+    }
+
     /// Compares this table with one that replaces it at the time `at`.
     #[must_use]
     pub fn changes(&self, new: &Self, at: Millis) -> RateChanges {

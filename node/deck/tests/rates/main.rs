@@ -138,6 +138,15 @@ fn a_prefix_whose_rate_is_not_in_effect_counts_as_removed() {
 }
 
 #[test]
+fn a_table_is_constant_between_the_dates_of_its_rates() {
+    let table = read("code,rate,effective,expires\n49,0.01,2119-01-01,2120-01-01\n").unwrap().table;
+    assert!(table.is_constant(at(TODAY), at("2118-12-31")));
+    assert!(!table.is_constant(at(TODAY), at("2119-01-01")));
+    assert!(table.is_constant(at("2119-01-01"), at("2119-12-31")));
+    assert!(!table.is_constant(at("2119-12-31"), at("2120-01-03")));
+}
+
+#[test]
 fn area_codes_determine_the_jurisdiction() {
     let callers = ["+12515550100", "13125550100", "+18005550100", "anonymous", "+4930123"];
     let found = callers.map(|caller| Jurisdiction::of(caller, "+12052010123"));
