@@ -90,7 +90,9 @@ pub(crate) async fn put(
         ));
     }
     let before = options.api.user(aor.clone()).await?.filter(|user| caller.can_see(&user.tenant));
-    if let Some(fix) = options.api.missing_domain(aor.domain()).filter(|_| before.is_none()) {
+    if before.is_none()
+        && let Some(fix) = options.api.missing_domain(aor.domain())
+    {
         let detail = format!("domain \"{}\" is not in the configuration", aor.domain());
         return Err(BadRequest::problem(detail, fix));
     }
