@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use holdline_call::USERS;
-use holdline_model::Name;
 use holdline_model::limit::Operation;
+use holdline_model::{CdrFilter, Name};
 
 use crate::error::{nearest, suggest};
 use crate::shared::SharedConfig;
@@ -16,6 +16,13 @@ use crate::shared::route::ANY;
 
 /// The tenant of test calls in CDRs and statistics. It needs no definition.
 pub const SELFTEST_TENANT: &str = "selftest";
+
+/// Returns the tenants that must exist for the filter of a sink or consumer to be valid.
+#[must_use]
+pub fn required_tenants(filter: &CdrFilter) -> Vec<Name> {
+    let named = filter.tenants.iter().chain(&filter.exclude_tenants);
+    named.filter(|tenant| tenant.as_str() != SELFTEST_TENANT).cloned().collect()
+}
 
 /// The kind of resource that a name refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -170,9 +177,7 @@ impl SharedConfig {
         }
         for sink in &self.sinks {
             let owner = format!("sink \"{}\"", sink.name);
-            let mut tenants = [&sink.filter.tenants[..], &sink.filter.exclude_tenants].concat();
-            tenants.retain(|tenant| tenant.as_str() != SELFTEST_TENANT);
-            check(&owner, NameKind::Tenant, &tenants);
+            check(&owner, NameKind::Tenant, &required_tenants(&sink.filter));
             check(&owner, NameKind::Trunk, &sink.filter.trunks);
         }
         for filter in self.webhooks.iter().map(|it| &it.filter) {

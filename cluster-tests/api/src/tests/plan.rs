@@ -287,6 +287,8 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
     }
     accepted(&cluster, &with_query(&document(&excluding("selftest")), "dry_run=true&version=1"))
         .await;
+    let only = excluding("selftest").replace("exclude_tenants", "tenants");
+    accepted(&cluster, &with_query(&document(&only), "dry_run=true&version=1")).await;
     // A user or a token is enough to define a tenant.
     cluster.grant("look", Viewer, Some("globex"));
     accepted(&cluster, &limit(r#"{"tenant": ["globex"], "trunk": ["carrier-a"]}"#)).await;

@@ -9,7 +9,7 @@ use holdline_api::{
     CdrConsumerBody, CdrConsumerView, CdrConsumersView, CommitQuery, Problem, SeekQuery, SinkView,
     SinksView, YesQuery,
 };
-use holdline_config::SELFTEST_TENANT;
+use holdline_config::required_tenants;
 use holdline_control::{ClusterApiError, CursorApi, NodeApi};
 use holdline_model::{
     CdrCursor, CdrFilter, CdrId, CursorChange, CursorKind, CursorStart, Name, Rejection, Target,
@@ -236,8 +236,8 @@ async fn check(api: &NodeApi, name: &str, filter: &CdrFilter) -> Result<(), Prob
         let detail = format!("trunk \"{name}\" does not exist");
         return Err(BadRequest::problem(detail, "see holdline trunk list"));
     }
-    for tenant in filter.tenants.iter().chain(&filter.exclude_tenants) {
-        if tenant.as_str() != SELFTEST_TENANT && !api.tenants().exists(tenant).await? {
+    for tenant in &required_tenants(filter) {
+        if !api.tenants().exists(tenant).await? {
             let hint = api.misspelled_tenant(tenant).map(|it| format!("; did you mean \"{it}\"?"));
             let detail = format!("tenant \"{tenant}\" does not exist{}", hint.unwrap_or_default());
             return Err(BadRequest::problem(
