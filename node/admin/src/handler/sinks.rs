@@ -236,15 +236,10 @@ async fn check(api: &NodeApi, name: &str, filter: &CdrFilter) -> Result<(), Prob
         let detail = format!("trunk \"{name}\" does not exist");
         return Err(BadRequest::problem(detail, "see holdline trunk list"));
     }
-    for tenant in &required_tenants(filter) {
-        if !api.tenants().exists(tenant).await? {
-            let hint = api.misspelled_tenant(tenant).map(|it| format!("; did you mean \"{it}\"?"));
-            let detail = format!("tenant \"{tenant}\" does not exist{}", hint.unwrap_or_default());
-            return Err(BadRequest::problem(
-                detail,
-                "correct the name, or add a [[tenant]] for it",
-            ));
-        }
+    if let Some(tenant) = api.tenants().unknown(required_tenants(filter)).await?.first() {
+        let hint = api.misspelled_tenant(tenant).map(|it| format!("; did you mean \"{it}\"?"));
+        let detail = format!("tenant \"{tenant}\" does not exist{}", hint.unwrap_or_default());
+        return Err(BadRequest::problem(detail, "correct the name, or add a [[tenant]] for it"));
     }
     Ok(())
 }

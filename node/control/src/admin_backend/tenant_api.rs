@@ -69,8 +69,33 @@ impl TenantApi<'_> {
 
     /// Returns whether a tenant exists. Unlike [`Self::show`], it rarely has to read all users.
     pub async fn exists(self, name: &Name) -> Result<bool, ClusterApiError> {
-        let is_configured = self.0.config.borrow().shared.defined_names().tenants.contains(name);
-        Ok(is_configured || self.show(name.clone()).await?.is_some())
+        Ok(self.unknown(vec![name.clone()]).await?.is_empty())
+    }
+
+    /// Returns the `names` that [`Self::show`] would not find. Reads the users at most once.
+    pub async fn unknown(self, mut names: Vec<Name>) -> Result<Vec<Name>, ClusterApiError> {
+        let configured = self.0.config.borrow().shared.defined_names().tenants;
+        names.retain(|name| !configured.contains(name));
+        if names.is_empty() {
+            return Ok(names);
+        }
+        let search = move |state: &StateReader| -> Result<_, StateError> {
+            state.limits(|table| {
+                names.retain(|name| table.suspension(&Customer::of_tenant(name)).is_none());
+            })?;
+            let numbers = state.numbers();
+            names.retain(|name| numbers.entries().all(|entry| entry.tenant != name.as_str()));
+            let mut after = None;
+            loop {
+                let page = state.users(after.as_ref(), USERS_PER_READ)?;
+                names.retain(|name| page.users.iter().all(|user| user.tenant != *name));
+                after = page.next;
+                if after.is_none() || names.is_empty() {
+                    return Ok(names);
+                }
+            }
+        };
+        self.0.read(search).await
     }
 
     /// Returns the tenants that the newest configuration version defines.
