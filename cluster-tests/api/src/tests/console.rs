@@ -318,6 +318,22 @@ async fn a_destructive_form_needs_the_confirmation_of_its_plan() {
     }
 }
 
+#[tokio::test]
+async fn an_emptied_device_limit_is_shown_in_the_plan_and_removed() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    for (entered, change, limit) in
+        [("2", "devices: at most 2", Some(2)), ("", "devices: the default limit", None)]
+    {
+        let entries = format!("name=bob@example.com&max_bindings={entered}");
+        let (shown, apply) = plan(&console, "users/edit", &entries).await;
+        assert!(shown.contains(change), "{shown}");
+        assert_eq!(send(&console, TOKEN, &apply).await.status(), 200);
+        let user = get(&cluster, "/v1/users/bob@example.com").await.json();
+        assert_eq!(user["max_bindings"].as_u64(), limit);
+    }
+}
+
 /// Sends an INVITE from trunk `carrier-a` that is rejected with 483 before admission.
 fn reject(cluster: &TestCluster, number: &str, call_id: &str) {
     let socket = std::net::UdpSocket::bind(cluster.fill_in("NET.32:0")).unwrap();
