@@ -217,3 +217,36 @@ pub(super) async fn receive(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn an_upload_is_copied_outside_the_async_threads() {
+        // This runtime starts a thread only for blocking work.
+        let has_thread = Arc::new(AtomicBool::new(false));
+        let started = Arc::clone(&has_thread);
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .on_thread_start(move || started.store(true, Ordering::SeqCst))
+            .build()
+            .unwrap();
+        let file = runtime.block_on(receive(Body::from("49,0.01"), TIMEOUT, 7)).unwrap();
+        assert_eq!(file, b"49,0.01");
+        assert!(has_thread.load(Ordering::SeqCst));
+    }
+
+    #[tokio::test]
+    async fn an_upload_is_read_at_a_limited_rate() {
+        let size: usize = 4 << 20;
+        let body = Body::from(vec![0_u8; size]);
+        let began = tokio::time::Instant::now();
+        assert_eq!(receive(body, TIMEOUT, size).await.unwrap().len(), size);
+        assert!(began.elapsed() >= Duration::from_secs_f64(size as f64 / MAX_BYTES_PER_S));
+    }
+}
