@@ -62,3 +62,13 @@ async fn version_1_cannot_await_confirmation() {
     let rejected = put(&cluster, "/v1/config", &body.to_string()).await.problem();
     assert!(rejected.detail.contains("has no configuration yet"), "{rejected:?}");
 }
+
+#[tokio::test]
+async fn a_test_call_before_version_1_names_the_configuration_as_a_cause() {
+    let cluster = Setup { config: None, ..Setup::default() }.start();
+    let path = "/v1/nodes/1/test-calls/early";
+    assert_eq!(put(&cluster, path, "{}").await.status, 202);
+    let outcome = async || get(&cluster, path).await;
+    let ended = eventually(outcome, |response| response.json()["passed"].is_boolean()).await;
+    assert!(ended.body.contains("has a quorum and a configuration"), "{}", ended.body);
+}
