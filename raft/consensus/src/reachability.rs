@@ -92,9 +92,9 @@ impl Reachability {
         sent: Instant,
         now: Instant,
     ) {
+        let missed = self.voters_missed_in(&report);
         let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.last_response = now;
-        let missed = report.unreachable.intersection(&self.voters).count();
         peer.report = Some((sent, report));
         if missed > self.missed_voters(now)
             && let Some(peer) = self.peers.get_mut(&node)
@@ -137,7 +137,7 @@ impl Reachability {
         }
         // A leader that is cut off together with this node still responds to it.
         let missed_by_neighbors =
-            self.neighbors(now).map(|(_, it)| it.unreachable.intersection(&self.voters).count());
+            self.neighbors(now).map(|(_, report)| self.voters_missed_in(report));
         now >= self.leader_contact + UNREACHABLE_AFTER
             || missed_by_neighbors.min().is_some_and(|missed| !has_quorum(missed))
     }
@@ -154,8 +154,7 @@ impl Reachability {
                 && !report.unreachable.contains(&self.me)
                 && is_eligible(*node)
         });
-        let ranked = candidates
-            .map(|(node, report)| (report.unreachable.intersection(&self.voters).count(), node));
+        let ranked = candidates.map(|(node, report)| (self.voters_missed_in(report), node));
         ranked.min().filter(|(missed, _)| *missed < self.missed_voters(now)).map(|(_, node)| node)
     }
 
@@ -191,6 +190,10 @@ impl Reachability {
 
     fn missed_voters(&self, now: Instant) -> usize {
         self.unreachable(now).filter(|node| self.voters.contains(node)).count()
+    }
+
+    fn voters_missed_in(&self, report: &PeerReport) -> usize {
+        report.unreachable.intersection(&self.voters).count()
     }
 
     /// Returns the reachable members in order, with their reports.
