@@ -45,15 +45,14 @@ impl JoinService {
         let Some(id) = self.handle.cluster_id().get() else {
             return JoinResponse::Retry("it does not belong to a cluster yet".to_owned());
         };
-        let status = self.handle.status();
-        let member = status.members.iter().find(|(_, it)| it.rpc == request.rpc).map(|it| *it.0);
+        let member = self.member_at(&request);
         if let Some(member) = member.filter(|_| !self.handle.lease().is_valid(clock::now())) {
             self.handle.shared.founding.join_requested(member);
         }
         if !self.participation.is_open() {
             return JoinResponse::Retry("it is waiting for a quorum itself".to_owned());
         }
-        if status.role != Role::Leader {
+        if self.handle.status().role != Role::Leader {
             let leader = self.handle.shared.leadership.borrow().leader.clone().map(|(_, at)| at);
             return JoinResponse::Redirect(leader);
         }
@@ -69,7 +68,7 @@ impl JoinService {
         let Ok(_guard) = lead.try_lock() else {
             return JoinResponse::Retry("another membership change is in progress".to_owned());
         };
-        let let_in = match self.member_at(&request) {
+        let let_in = match self.previous_id(&request) {
             _ if request.is_rejoin => self.readmit(request.node, &request).await,
             Some(node) => self.readmit(Some(node), &request).await,
             None => self.admit_new(&request).await,
@@ -90,11 +89,16 @@ impl JoinService {
         }
     }
 
-    /// Returns the member that has run at the address of an empty node. The cluster assigned its ID,
-    /// so the node lost that together with its data.
+    /// Returns the member that has the requester's address.
     fn member_at(&self, request: &JoinRequest) -> Option<NodeId> {
         let members = self.handle.status().members;
-        let (node, _) = members.into_iter().find(|(_, member)| member.rpc == request.rpc)?;
+        members.into_iter().find(|(_, member)| member.rpc == request.rpc).map(|(node, _)| node)
+    }
+
+    /// Returns the member that has run at the address of an empty node. The cluster assigned its ID,
+    /// so the node lost that together with its data.
+    fn previous_id(&self, request: &JoinRequest) -> Option<NodeId> {
+        let node = self.member_at(request)?;
         let has_run = self.handle.shared.reader.node(node).is_some();
         (has_run && request.node.is_none_or(|wanted| wanted == node)).then_some(node)
     }
