@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use holdline_api::{CallState, CdrView, ClusterHealthView};
-use holdline_cluster_tests::cluster::Admin;
+use holdline_cluster_tests::cluster::{Admin, Metrics};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -66,9 +66,8 @@ impl ProbeWorkload {
 /// Returns the value of a gauge, or 0 before the node has set it. Parsing the whole scrape for each
 /// sample would take CPU time from the nodes.
 fn gauge(scrape: &str, name: &str) -> u64 {
-    let lines = scrape.lines().filter_map(|line| line.strip_prefix(name)?.rsplit_once(' '));
-    let samples = lines.filter(|(labels, _)| labels.is_empty() || labels.starts_with('{'));
-    samples.filter_map(|(_, value)| value.parse::<u64>().ok()).sum()
+    let lines: Vec<&str> = scrape.lines().filter(|line| line.starts_with(name)).collect();
+    Metrics::parse(&lines.join("\n")).sum(name, &[]) as u64
 }
 
 /// Records the resource usage of each node.
