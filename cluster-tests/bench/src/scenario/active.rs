@@ -2,7 +2,8 @@
 //!
 //! SIPp holds the calls. To observe the takeover, the probe adds sample calls and ends them one by
 //! one, starting at the kill. A base load continues throughout, so that the successor's burst of
-//! messages can be compared with the normal message rate.
+//! messages can be compared with the normal message rate. The last sample calls end after the
+//! failback.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -28,6 +29,7 @@ const SETUP_CPS: u32 = 800;
 /// Sample calls that are ended before the kill, to measure the normal message rate.
 const CALLS_BEFORE_KILL: u32 = 800;
 const CALLS_AFTER_KILL: u32 = 400;
+const CALLS_AFTER_FAILBACK: u32 = 100;
 const BYE_INTERVAL: Duration = Duration::from_millis(5);
 /// The resolution of all times that are derived from metrics.
 const SCRAPE_INTERVAL: Duration = Duration::from_millis(50);
@@ -53,12 +55,17 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
         sample.add("memory_owner", "MiB", owner_mib);
         sample.add("memory_replica", "MiB", memory.into_iter().reduce(f64::max));
         sample.add("idle_cpu", "cores", idle_cores);
-        let lost = kill(&mut rig, owner, load, &mut sample).await?;
+        let probe = Probe::udp(rig.system.site(), 510).await?;
+        let kept = place(&probe.caller, rig.system.ingress[0], 18, CALLS_AFTER_FAILBACK).await?;
+        let lost = kill(&mut rig, &probe, owner, load, &mut sample).await?;
         sample.add("restart", "ms", ms(restart(&mut rig.system, owner).await?));
+        rig.system.cluster()?.wait_healthy(RESTART_TIMEOUT).await?;
+        let lost_later = end_calls(&probe, &kept).await?;
         rig.system.stop()?;
         let parameters = load.parameters(json!({ "active_calls": calls }));
         recorder.record(&parameters, &sample);
         recorder.expect_none(&parameters, lost, "calls were lost in the takeover");
+        recorder.expect_none(&parameters, lost_later, "calls were lost after the failback");
         recorder.expect_none(&parameters, run.failed, "new calls failed");
     }
     Ok(())
@@ -72,9 +79,14 @@ pub(super) fn options(args: &Args, calls: u32) -> ClusterOptions {
 }
 
 /// Kills the owner under load and measures the takeover. Returns the number of lost calls.
-async fn kill(rig: &mut Rig, owner: u64, load: Load, sample: &mut Sample) -> Result<u64> {
+async fn kill(
+    rig: &mut Rig,
+    probe: &Probe,
+    owner: u64,
+    load: Load,
+    sample: &mut Sample,
+) -> Result<u64> {
     let to = rig.system.ingress[0];
-    let probe = Probe::udp(rig.system.site(), 510).await?;
     let early = place(&probe.caller, to, 16, CALLS_BEFORE_KILL).await?;
     let late = place(&probe.caller, to, 17, CALLS_AFTER_KILL).await?;
     let all_active = |ledger: &Ledger| {
@@ -99,7 +111,11 @@ async fn kill(rig: &mut Rig, owner: u64, load: Load, sample: &mut Sample) -> Res
     probe.caller.sync().await?;
     let hanging_up = async {
         hang_up(&probe.caller, &late, killed_at).await?;
-        probe.wait_ended(TAKEOVER_TIMEOUT).await;
+        let ended = |ledger: &Ledger| {
+            late.iter().all(|number| ledger.call(number).is_some_and(|call| call.over))
+        };
+        // A call that does not end is counted as lost below.
+        let _ = probe.caller.wait(TAKEOVER_TIMEOUT, "the sample calls to end", ended).await;
         anyhow::Ok(())
     };
     let ((), history) = tokio::try_join!(hanging_up, watch_recovery(&rig.system, active))?;
@@ -143,6 +159,18 @@ async fn hang_up(caller: &Agent, numbers: &[String], mut at: Instant) -> Result<
         sleep_until(at).await;
     }
     Ok(())
+}
+
+/// Ends the probe's last calls. Returns how many did not end correctly.
+async fn end_calls(probe: &Probe, numbers: &[String]) -> Result<u64> {
+    hang_up(&probe.caller, numbers, Instant::now()).await?;
+    probe.wait_ended(TAKEOVER_TIMEOUT).await;
+    let ledger = probe.caller.ledger();
+    let has_ended = |call: &Entry| {
+        call.received(Kind::Response(200, UaMethod::Bye)).is_some() && call.anomalies.is_empty()
+    };
+    let lost = numbers.iter().filter(|number| !ledger.call(number).is_some_and(has_ended)).count();
+    Ok(lost as u64)
 }
 
 /// Adds the response times of the BYEs sent after the kill. Returns how many of these calls did
