@@ -38,9 +38,11 @@ def run(t):
         COMMANDS = {"write": "chat", "register": "register"}
 
     bare, lin = Bare(t, "baresip", 17600, "udp"), Lin(t, "linphone", 17604, "udp")
-    assert wait(bare.is_listening, 10), "baresip does not start"
+    has_logged = lambda pattern: re.search(pattern, Path(bare.log).read_text(errors="replace"), re.S)
+    assert wait(lambda: has_logged("baresip is ready") and bare.is_listening(), 10), "baresip does not start"
     # baresip 1.0 subscribes in an endless loop if it registers before the 1 ms startup timer of its mwi module fires.
-    time.sleep(0.2)
+    # The timer logs nothing, but it is running by now, and once it is due it fires before any response is read.
+    time.sleep(0.002)
     bare.do("register", f"<sip:bare@{t.node}>;auth_pass={PASSWORD}")
     lin.do("register", f"sip:lin@{t.node} sip:{t.node} {PASSWORD}")
     subscribe = server.expect("SUBSCRIBE", 20)
@@ -49,7 +51,6 @@ def run(t):
         "NOTIFY", ["Event: message-summary", "Subscription-State: active;expires=600", f"Contact: {server.own_contact()}"],
         "Messages-Waiting: yes\r\nVoice-Message: 2/7\r\n", "application/simple-message-summary")
     server.send_until(notify, "200 NOTIFY")
-    has_logged = lambda pattern: re.search(pattern, Path(bare.log).read_text(errors="replace"), re.S)
     t.check(wait(lambda: has_logged(r"MWI for \S+ -+\s+Messages-Waiting: yes"), 5), "baresip shows no message summary")
 
     assert wait(lambda: len(json.loads(t.cluster.get(host, "/v1/registrations"))["items"]) == 2, 20), "a client does not register"
