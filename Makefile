@@ -100,9 +100,16 @@ fix:
 reference: setup
 	@HOLDLINE_UPDATE_DOCS=1 $(CARGO) test --locked --workspace --lib --quiet reference
 
+# Runs the benchmarks, then checks the speed limits. ARGS selects only the former, and ONLY only the latter.
 bench: setup-test
-	@$(CARGO) build --release --locked -p holdline -p holdline-bench --bins
+	@$(CARGO_RELEASE) build --release --locked -p holdline -p holdline-bench --bins
+ifeq ($(ONLY),)
 	@$(TARGET)/release/bench $(ARGS)
+endif
+ifeq ($(if $(ONLY),,$(ARGS)),)
+	@$(CARGO) test --locked --workspace --test cluster --no-run
+	@HOLDLINE_BIN=$(RELEASE) .ci/chaos --speed
+endif
 
 build-times:
 	@.ci/setup test

@@ -163,7 +163,7 @@ pub(crate) fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
 
 /// Set `HOLDLINE_DECK_PREFIXES` and `HOLDLINE_DECK_CALLS` for a smaller run.
 #[tokio::test]
-#[ignore = "needs an optimized build and an idle machine; run with make chaos"]
+#[ignore = "needs an optimized build and an idle machine; run with make chaos or make bench"]
 async fn a_million_prefixes_are_applied_at_200_cps() {
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
     let (prefixes, rate) =
@@ -218,8 +218,10 @@ async fn a_million_prefixes_are_applied_at_200_cps() {
     restore_and_join(&mut cluster, (PREFIXES, prefixes)).await;
     println!("the restored cluster and a joining node have all prefixes");
     assert!(of_deck.iter().all(|mib| *mib < 100), "the deck takes 100 MiB or more");
-    assert!(restart < Duration::from_secs(5), "the restart took 5 s or more");
-    assert!(applied < Duration::from_secs(35), "the calls ended before the deck was applied");
-    assert!(beside <= 2.0 * usual, "the import more than doubled the p99 of commits");
+    if crate::checks_speed() {
+        assert!(restart < Duration::from_secs(5), "the restart took 5 s or more");
+        assert!(applied < Duration::from_secs(35), "the calls ended before the deck was applied");
+        assert!(beside <= 2.0 * usual, "the import more than doubled the p99 of commits");
+    }
     cluster.pass().unwrap();
 }

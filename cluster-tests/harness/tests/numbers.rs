@@ -79,7 +79,7 @@ async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
 
 /// Set `HOLDLINE_NUMBERS` and `HOLDLINE_NUMBER_CALLS` for a smaller run.
 #[tokio::test]
-#[ignore = "needs an optimized build and an idle machine; run with make chaos"]
+#[ignore = "needs an optimized build and an idle machine; run with make chaos or make bench"]
 async fn a_million_numbers_are_imported_at_200_cps() {
     const SECONDS: u32 = 110;
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
@@ -118,6 +118,8 @@ async fn a_million_numbers_are_imported_at_200_cps() {
     has_gauge(&cluster, 2, (ENTRIES, entries + 2)).await;
     println!("no call failed; ready with all entries {:.1?} after SIGKILL", killed.elapsed());
     restore_and_join(&mut cluster, (ENTRIES, entries + 2)).await;
-    assert!(is_loaded, "the calls ended before the import");
+    if crate::checks_speed() {
+        assert!(is_loaded, "the calls ended before the import");
+    }
     cluster.pass().unwrap();
 }

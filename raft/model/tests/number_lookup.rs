@@ -7,7 +7,7 @@ use holdline_model::hash::mix;
 use holdline_model::number::{NumberEdit, NumberTable, NumberTarget, PageId, PhoneNumber};
 
 #[test]
-#[ignore = "needs an optimized build; run with make chaos"]
+#[ignore = "its time limit needs an optimized build; run with make chaos or make bench"]
 #[expect(clippy::disallowed_methods, reason = "the test measures real time")]
 fn a_lookup_among_a_million_numbers_takes_under_5_microseconds() {
     const ENTRIES: u64 = 1_000_000;
@@ -31,5 +31,7 @@ fn a_lookup_among_a_million_numbers_takes_under_5_microseconds() {
     assert_eq!(found.count(), dialed.len() / 2);
     let each = began.elapsed() / 1_000_000;
     println!("{each:?} per lookup in {} entries on {} pages", table.count(), table.pages().len());
-    assert!(each < Duration::from_micros(5));
+    if std::env::var_os("HOLDLINE_IGNORE_SPEED").is_none() {
+        assert!(each < Duration::from_micros(5));
+    }
 }

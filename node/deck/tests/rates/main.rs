@@ -164,7 +164,7 @@ fn the_encoding_is_stable() {
 }
 
 #[test]
-#[ignore = "needs an optimized build: make chaos"]
+#[ignore = "its time limit needs an optimized build; run with make chaos or make bench"]
 #[expect(clippy::disallowed_methods, reason = "this test measures elapsed time")]
 fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
     let mut rng = SplitMix64::seed_from_u64(1);
@@ -198,6 +198,9 @@ fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
         println!(
             "{prices} prices: import {imported:.1?}, load {load:.0?}, lookup {each:?}, {mib} MiB, {stored} MiB stored"
         );
-        assert!(each.as_nanos() < 1_000 && mib < 100);
+        assert!(mib < 100);
+        if std::env::var_os("HOLDLINE_IGNORE_SPEED").is_none() {
+            assert!(each.as_nanos() < 1_000);
+        }
     }
 }
