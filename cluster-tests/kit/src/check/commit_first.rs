@@ -266,7 +266,7 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.offers.remove(&it.leg);
             call.has_joined |= it.status < 300;
             // This commits the caller's SDP answer, as its ACK would have.
-            call.ack_seen |= it.status < 300 && it.leg == LegId::Inbound;
+            call.ack_seen |= it.status < 300 && it.leg == LegId::Inbound && !it.sdp.is_empty();
         }
         CallChange::Attempt(attempt) => {
             call.attempt = call.attempt.max(attempt.index);
