@@ -367,10 +367,14 @@ impl CallEngine {
     /// suspended.
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
-        let timers = [self.calls.next_timer(), self.registrar.next_timer(), self.held.next_timer()];
-        let timers = timers.into_iter().chain([self.unverified.next_timer()]);
-        let timers = timers.into_iter().chain([self.standalone.next_timer()]);
-        if self.suspension.is_some() { None } else { timers.flatten().min() }
+        let timers = [
+            self.calls.next_timer(),
+            self.registrar.next_timer(),
+            self.held.next_timer(),
+            self.unverified.next_timer(),
+            self.standalone.next_timer(),
+        ];
+        if self.suspension.is_some() { None } else { timers.into_iter().flatten().min() }
     }
 
     /// Counts the calls that an [`Input::Tick`] at `now` would run.
