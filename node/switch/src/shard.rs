@@ -151,26 +151,22 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
 /// The origin of a proposal.
 #[derive(Debug)]
 enum ProposedFor {
+    /// A call, or a request outside a call.
     Call {
         call: CallId,
         step: Step,
-        /// Whether the proposal is the call's admission.
+        /// Whether the proposal is the admission.
         admits: bool,
-        tapped: TappedProposal,
+        /// `None` for a request outside a call.
+        tapped: Option<TappedProposal>,
     },
     Register(u64),
-    Standalone {
-        id: CallId,
-        step: Step,
-    },
 }
 
 impl ProposedFor {
     fn decided(self, outcome: Result<Reply, Undecided>) -> Input {
         match self {
-            Self::Call { call, step, .. } | Self::Standalone { id: call, step } => {
-                Input::Decided { call, step, outcome }
-            }
+            Self::Call { call, step, .. } => Input::Decided { call, step, outcome },
             Self::Register(ticket) => Input::Registered { ticket, outcome },
         }
     }
@@ -373,14 +369,10 @@ impl Shard {
         if let Ok(reply) = &decided.outcome {
             let took = nanos(self.parts.clock.monotonic(), since);
             self.parts.protection.pressure.committed(took);
-            if let ProposedFor::Call { tapped, .. } = &proposed {
+            if let ProposedFor::Call { tapped: Some(tapped), .. } = &proposed {
                 self.parts.tap.decided(now, tapped.clone(), reply, took);
             }
-            if matches!(
-                proposed,
-                ProposedFor::Call { admits: true, .. }
-                    | ProposedFor::Standalone { step: Step(1), .. }
-            ) {
+            if matches!(proposed, ProposedFor::Call { admits: true, .. }) {
                 self.parts.protection.pressure.admitted();
             }
         }
@@ -613,7 +605,7 @@ impl Shard {
                     let admits = matches!(command.change, CallChange::Admit(_));
                     let (call, step) = (command.call, command.step);
                     tracing::debug!(step = step.0, "proposing");
-                    let tapped = self.parts.tap.proposed(now, &self.parts.engine, &command);
+                    let tapped = Some(self.parts.tap.proposed(now, &self.parts.engine, &command));
                     let proposed = ProposedFor::Call { call, step, admits, tapped };
                     self.propose(now, &Command::Call(command), proposed);
                 }
@@ -621,7 +613,9 @@ impl Shard {
                     self.propose(now, &Command::Register(command), ProposedFor::Register(ticket));
                 }
                 Output::Standalone { step, command } => {
-                    let proposed = ProposedFor::Standalone { id: command.id, step };
+                    let admits = step == Step(1);
+                    let proposed =
+                        ProposedFor::Call { call: command.id, step, admits, tapped: None };
                     self.propose(now, &Command::Standalone(command), proposed);
                 }
                 Output::CatchUp { ticket } => self.catch_up.request(ticket),
