@@ -581,7 +581,14 @@ impl CallEngine {
     }
 
     fn sip(&mut self, now: Millis, flow: Flow, message: Message, slot: SlotId) {
-        if !self.slots.contains_key(&slot) {
+        // A trunk's ping belongs to no call, and was only assigned this slot to select a shard.
+        let is_ping = || {
+            message.is_request()
+                && *message.method() == Method::Options
+                && message.to().tag.is_none()
+                && self.env.source(flow).is_some()
+        };
+        if !self.slots.contains_key(&slot) && !is_ping() {
             self.dropped(DropReason::NotOwner);
             return;
         }

@@ -213,6 +213,14 @@ fn tombstones_respond_after_takeover_until_they_expire() {
 }
 
 #[test]
+fn a_trunks_ping_gets_a_response_although_its_slot_was_just_lost() {
+    let mut world = World::new();
+    world.input(Input::Lost { slot: SLOT });
+    world.receive(caller(), invite("1").replace("INVITE", "OPTIONS"));
+    assert_eq!(world.summaries(), ["200 OPTIONS > caller"]);
+}
+
+#[test]
 fn calls_of_a_lost_slot_are_dropped_without_sending_anything() {
     let mut world = World::new();
     let (_, ok) = world.answered();
