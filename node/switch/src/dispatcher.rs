@@ -395,8 +395,9 @@ impl Dispatcher {
     fn stateless(&self, table: &SlotTable, flow: Flow, message: Message, hops: u8) {
         // A slot that was taken over can fail back at any time. Its shard may learn that from a
         // rejected proposal before the table shows it, and would drop the message.
-        let owned = table.iter().filter(|(_, it)| it.owner == self.me);
-        if let Some((slot, _)) = owned.min_by_key(|(_, it)| it.preferred_owner != self.me) {
+        let owned = || table.iter().filter(|(_, it)| it.owner == self.me);
+        let preferred = owned().find(|(_, it)| it.preferred_owner == self.me);
+        if let Some((slot, _)) = preferred.or_else(|| owned().next()) {
             self.to_shard(shard_of(slot, self.shards.len()), Input::Sip { flow, message, slot });
             return;
         }
