@@ -42,7 +42,7 @@ pub(super) struct Handlers {
     transfers: Transfers,
     script: Interpreter,
     orders: Orders,
-    /// The call came from another owner before it was confirmed.
+    /// The call may have changed its owner before it was confirmed.
     has_moved_in_setup: bool,
 }
 
@@ -145,7 +145,9 @@ impl Handlers {
         resend_at: Millis,
     ) -> Result<(), ParseError> {
         let record = cx.record;
-        self.has_moved_in_setup = matches!(record.phase, Phase::Inviting | Phase::Answered);
+        // The record shows that the call has moved before, but not in which phase.
+        self.has_moved_in_setup = matches!(record.phase, Phase::Inviting | Phase::Answered)
+            || record.epoch != record.admit_epoch;
         self.relay.taken_over(cx);
         if !record.invite.is_empty() {
             let message = Message::parse(record.invite.clone())?;
@@ -167,7 +169,11 @@ impl Handlers {
                     let is_first = record.is_placed() && record.end_leg(Side::Caller).is_none();
                     record.phase != Phase::Confirmed || leg.ack.is_some() || is_first
                 }
-                LegState::Releasing => record.answer.is_none() || record.side_of(leg.id).is_none(),
+                LegState::Releasing => {
+                    record.answer.is_none()
+                        || record.side_of(leg.id).is_none()
+                        || self.is_ack_in_doubt(cx)
+                }
                 LegState::Joining => true,
                 LegState::Inviting | LegState::Canceling | LegState::Closed => false,
             };

@@ -30,7 +30,8 @@ fn a_new_owner_retransmits_identical_bytes() {
     let bye = world.expect_sent("BYE > target0");
     world.take_over();
     world.pass(5);
-    assert_eq!(world.sent(), [bye]);
+    // The call moved during its setup, so its ACK is repeated too.
+    assert_eq!(world.sent(), [answered[1].clone(), bye]);
 }
 
 #[test]
@@ -70,6 +71,34 @@ fn a_call_that_moved_during_setup_repeats_its_ack_while_the_callee_may_be_waitin
         let sent = world.sent();
         assert_eq!(sent.contains(&lost_ack), is_repeated, "after {duration_ms} ms");
         assert_eq!(sent.last().unwrap().summary(), "BYE > target0");
+    }
+}
+
+#[test]
+fn a_call_that_moved_during_setup_still_repeats_its_ack_after_another_move() {
+    for has_ended in [false, true] {
+        let mut world = World::new();
+        let invite = world.ringing();
+        world.take_over();
+        world.receive(target(0), response(&invite, 200, SDP));
+        let [ok, lost_ack]: [Sent; 2] = world.sent().try_into().unwrap();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok.message(), ""));
+        world.pass(2_000);
+        assert_eq!(world.record().phase, Phase::Confirmed);
+        let bye = request_from_caller("BYE", 2, &ok.message(), "");
+        if has_ended {
+            world.receive(caller(), bye);
+            world.take_over();
+        } else {
+            world.take_over();
+            world.receive(caller(), bye);
+        }
+        world.pass(5);
+        let mut sent = world.sent();
+        sent.retain(|it| it.to == target(0));
+        let summaries: Vec<_> = sent.iter().map(Sent::summary).collect();
+        assert_eq!(summaries, ["ACK > target0", "BYE > target0"], "ended: {has_ended}");
+        assert_eq!(sent[0], lost_ack);
     }
 }
 
