@@ -127,7 +127,9 @@ impl CallRecord {
     /// joining leg's.
     fn offer_answered(&mut self, change: &OfferAnswered, at: Millis) {
         let accepted = self.leg_mut(change.leg).and_then(|leg| leg.offer_answered(change));
-        accepted.iter().for_each(|offer| self.hold_state_accepted(offer));
+        if let Some((orders, offer)) = self.orders.as_mut().zip(accepted.as_ref()) {
+            orders.offer_accepted(offer);
+        }
         if accepted.is_some() {
             session::confirm_late_offer(self, change);
         }

@@ -2,7 +2,8 @@
 
 use crate::record::program::{Order, Verb};
 use crate::record::{
-    CallRecord, LocalRequest, MAX_ORDER_IDS, Offer, PendingDigit, Relocation, ScriptStep, Sdp, Side,
+    CallRecord, LocalRequest, MAX_ORDER_IDS, Offer, Orders, PendingDigit, Relocation, ScriptStep,
+    Sdp, Side,
 };
 use crate::{Millis, Ordered};
 
@@ -28,15 +29,6 @@ impl CallRecord {
         }
     }
 
-    /// Records that a peer has accepted our offer. It may predate the latest hold or resume.
-    pub(crate) fn hold_state_accepted(&mut self, offer: &Offer) {
-        let Some(orders) = &mut self.orders else { return };
-        let wanted = if orders.is_held { Sdp::inactive } else { Sdp::resumed };
-        if !Sdp::differ(&offer.sdp, &wanted(&offer.sdp)) {
-            orders.outdated.retain(|leg| *leg != offer.request.to);
-        }
-    }
-
     /// Ends the script if an order has just put another party in its anchor's place. The two parties
     /// then stay connected until either hangs up.
     pub(crate) fn leave_script_if_transferred(&mut self, side: Side) {
@@ -59,6 +51,16 @@ impl CallRecord {
         }
         if let Some(info) = info {
             self.update_leg(info.to, |leg| leg.local_request_sent(info));
+        }
+    }
+}
+
+impl Orders {
+    /// Records that a peer has accepted our offer. It may predate the latest hold or resume.
+    pub(crate) fn offer_accepted(&mut self, offer: &Offer) {
+        let wanted = if self.is_held { Sdp::inactive } else { Sdp::resumed };
+        if !Sdp::differ(&offer.sdp, &wanted(&offer.sdp)) {
+            self.outdated.retain(|leg| *leg != offer.request.to);
         }
     }
 }

@@ -69,45 +69,71 @@ impl CallRecord {
         if self.program.is_none() {
             return;
         }
-        let (is_alone, attempt) = (self.is_anchor_alone(), self.attempt);
-        let is_joined = self.answer.is_some() && !self.is_dialing() && self.vacant_end().is_none();
-        let newest = self.charged().last().map_or(0, |party| party.tried.start);
-        let Some(Program { script, .. }) = self.program.as_deref_mut() else { return };
-        match (&script.step, change) {
-            (step, _) if self.phase == Phase::Finished => {
+        let progress = CallProgress {
+            is_finished: self.phase == Phase::Finished,
+            is_alone: self.is_anchor_alone(),
+            is_joined: self.answer.is_some() && !self.is_dialing() && self.vacant_end().is_none(),
+            attempt: self.attempt,
+            newest: self.charged().last().map_or(0, |party| party.tried.start),
+        };
+        if let Some(program) = &mut self.program {
+            program.script.follow(change, progress, at);
+        }
+    }
+}
+
+/// The state of a call after a change, as far as its script depends on it.
+#[derive(Clone, Copy, Debug)]
+struct CallProgress {
+    is_finished: bool,
+    /// The script's anchor has no other party.
+    is_alone: bool,
+    /// Both ends are connected.
+    is_joined: bool,
+    /// See [`CallRecord::attempt`].
+    attempt: u16,
+    /// The first target of the party that was dialed last.
+    newest: u16,
+}
+
+impl Script {
+    fn follow(&mut self, change: &CallChange, progress: CallProgress, at: Millis) {
+        let CallProgress { is_finished, is_alone, is_joined, attempt, newest } = progress;
+        match (&self.step, change) {
+            (step, _) if is_finished => {
                 if !matches!(step, ScriptStep::Ending(_)) {
-                    script.step = ScriptStep::Ending(ScriptEnd::Finished);
+                    self.step = ScriptStep::Ending(ScriptEnd::Finished);
                 }
-                (script.verbs, script.dialed) = (Vec::new(), Vec::new());
+                (self.verbs, self.dialed) = (Vec::new(), Vec::new());
             }
-            (ScriptStep::Pending, _) if is_alone => script.run(at),
+            (ScriptStep::Pending, _) if is_alone => self.run(at),
             (&ScriptStep::Routing(party), CallChange::Dial(_)) => {
-                script.dialed.push((newest, party));
+                self.dialed.push((newest, party));
                 let next = party.saturating_add(1);
-                match script.is_simultaneous() {
-                    true => script.route(next, true, at),
-                    false => script.step = ScriptStep::Dialing(next),
+                match self.is_simultaneous() {
+                    true => self.route(next, true, at),
+                    false => self.step = ScriptStep::Dialing(next),
                 }
             }
             (
                 &(ScriptStep::Routing(next) | ScriptStep::Dialing(next)),
                 CallChange::DialFailed(fail),
             ) => {
-                script.failure = Some(PartyFailure {
-                    party: script.party_of(fail.attempt),
+                self.failure = Some(PartyFailure {
+                    party: self.party_of(fail.attempt),
                     by: fail.by,
-                    cause: Script::bounded(&fail.cause),
+                    cause: Self::bounded(&fail.cause),
                     disposition: fail.disposition,
                 });
-                script.route(next, false, at);
+                self.route(next, false, at);
             }
             (ScriptStep::Dialing(_), _) if is_joined => {
-                let step = ScriptStep::Connected { party: script.party_of(attempt), since: at };
-                (script.step, script.failure) = (step, None);
+                let step = ScriptStep::Connected { party: self.party_of(attempt), since: at };
+                (self.step, self.failure) = (step, None);
             }
             (&ScriptStep::Connected { party, since }, _) if is_alone => {
                 let duration = Duration::from_millis(at.since(since));
-                script.finish_dial((CallStatus::Completed, 200), party, duration, at);
+                self.finish_dial((CallStatus::Completed, 200), party, duration, at);
             }
             _ => {}
         }
