@@ -4,7 +4,8 @@ use futures::future::join_all;
 use holdline_model::NodeRole;
 use tokio_util::sync::CancellationToken;
 
-use super::cluster::{Cluster, Kind, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use crate::lease::Liveness;
 use crate::{ChangeError, MemberChange};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,4 +64,29 @@ async fn an_immediate_change_fails_instead_of_waiting_for_another() {
     assert_eq!(handle.change_members_now(change.clone()).await, Err(ChangeError::Busy));
     drop(guard);
     handle.change_members_now(change).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_membership_change_counts_as_a_reconfiguration_until_the_next_term() {
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let old = cluster.leader().await;
+    let next = cluster.follower().await;
+    let demoted = cluster.running().into_iter().find(|id| ![old, next].contains(id)).unwrap();
+    let is_reconfigured = |id| cluster.handle(id).shared.observer.is_reconfigured();
+    assert!(!is_reconfigured(old), "the first membership precedes every term");
+
+    let handle = cluster.handle(old);
+    eventually("a live follower", || {
+        (handle.contacts().nodes.get(&next)?.verdict == Liveness::Alive).then_some(())
+    })
+    .await;
+    handle.lead().demote_for_rejoin(demoted).await.unwrap();
+    eventually("two voters", || (handle.status().voters.len() == 2).then_some(())).await;
+    assert!(handle.status().changing.is_empty(), "the membership is not joint");
+    assert!(is_reconfigured(old));
+
+    let term = handle.status().term;
+    handle.transfer_leader(next).await.unwrap();
+    eventually("a new term", || (cluster.handle(next).status().term > term).then_some(())).await;
+    assert!(!is_reconfigured(next));
 }

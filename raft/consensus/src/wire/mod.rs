@@ -83,6 +83,8 @@ impl From<AppendRejection> for raft::AppendError<TypeConfig> {
     fn from(rejection: AppendRejection) -> Self {
         match rejection {
             AppendRejection::Conflict { log_id, hint } => {
+                // openraft would panic at the largest index. Without a hint, it searches the log.
+                let hint = hint.filter(|ids| ids.iter().all(|id| id.index < u64::MAX));
                 Self::Conflict { log_id, hint: hint.map(raft::ConflictHint::new) }
             }
             AppendRejection::HigherVote(vote) => Self::HigherVote(vote),
@@ -259,4 +261,23 @@ pub(crate) struct CdrReport {
     pub(crate) floor: CdrId,
     /// The CDRs up to `applied` that it lacks.
     pub(crate) gaps: Vec<CdrRange>,
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::impls::leader_id_adv::LeaderId;
+
+    use super::*;
+
+    #[test]
+    fn a_conflict_hint_with_the_largest_index_is_dropped() {
+        let log_id = |index| types::LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, index);
+        let has_hint = |index| {
+            let hint = Some(vec![log_id(3), log_id(index)]);
+            let error = AppendRejection::Conflict { log_id: log_id(9), hint }.into();
+            matches!(error, raft::AppendError::<TypeConfig>::Conflict { hint: Some(_), .. })
+        };
+        assert!(has_hint(7));
+        assert!(!has_hint(u64::MAX));
+    }
 }
