@@ -235,6 +235,10 @@ fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
             );
         }
     }
+    versions(cluster, reasons);
+}
+
+fn versions(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     let running = cluster.members.iter().filter(|member| member.alive);
     for record in running.filter_map(|member| member.record.as_ref()) {
