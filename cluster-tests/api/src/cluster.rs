@@ -16,7 +16,6 @@ use holdline_model::{
     StandaloneRecord, State as _, Subscription, SubscriptionBounds, SubscriptionState,
 };
 use holdline_storage::MemoryEngine;
-use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
@@ -176,10 +175,8 @@ impl TestCluster {
         AdminOptions {
             api: self.api.clone(),
             audience: holdline_admin::Audience::Operators,
-            metrics: PrometheusBuilder::new().build_recorder().handle(),
             token: TOKEN.try_into().unwrap(),
             metrics_are_open: false,
-            tls: Default::default(),
             limits: AdminLimits::default(),
         }
     }

@@ -43,24 +43,21 @@ use std::time::Duration;
 
 use holdline_config::AdminToken;
 use holdline_control::NodeApi;
-use holdline_transport::Tls;
-use metrics_exporter_prometheus::PrometheusHandle;
 
 /// The dependencies and settings of the admin API.
+///
+/// Keep the types of these fields shallow: the compiler visits them thousands of times, to prove
+/// that each handler's state is `Send` and `Sync`.
 #[derive(Clone)]
 pub struct AdminOptions {
     /// Access to the cluster.
     pub api: Arc<NodeApi>,
     /// The clients that the listener is for.
     pub audience: Audience,
-    /// Renders `/metrics`.
-    pub metrics: PrometheusHandle,
     /// The `root` token, which has all permissions.
     pub token: AdminToken,
     /// Whether `/metrics` is served without a token.
     pub metrics_are_open: bool,
-    /// The certificate for HTTPS.
-    pub tls: Tls,
     /// Resource limits.
     pub limits: AdminLimits,
 }

@@ -54,18 +54,19 @@ pub enum AdminServerError {
 }
 
 impl AdminServer {
-    /// Starts serving until `stop` is cancelled. Requests in progress then get up to
-    /// [`super::AdminLimits::request_timeout`] to finish.
+    /// Starts serving, with `tls` as the certificate for HTTPS, until `stop` is cancelled. Requests in
+    /// progress then get up to [`super::AdminLimits::request_timeout`] to finish.
     ///
     /// # Errors
     /// Fails if the address cannot be bound.
     pub async fn start(
         listen: SocketAddr,
+        tls: Tls,
         options: AdminOptions,
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Result<Self, AdminServerError> {
-        Self::start_with(listen, options, |api| api, tasks, stop).await
+        Self::start_with(listen, tls, options, |api| api, tasks, stop).await
     }
 
     /// Like [`AdminServer::start`], but serves the router that `around` builds from the API.
@@ -74,6 +75,7 @@ impl AdminServer {
     /// Fails if the address cannot be bound.
     pub async fn start_with(
         listen: SocketAddr,
+        tls: Tls,
         options: AdminOptions,
         around: impl FnOnce(Router) -> Router,
         tasks: &TaskTracker,
@@ -84,7 +86,7 @@ impl AdminServer {
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let router = around(router(options.clone()));
-        tasks.spawn(accept(listener, router, options, tasks.clone(), stop));
+        tasks.spawn(accept(listener, tls, router, options, tasks.clone(), stop));
         tracing::info!(event = "admin.listening", %address, section, "admin API listening");
         Ok(Self { address })
     }
@@ -98,6 +100,7 @@ impl AdminServer {
 
 async fn accept(
     listener: TcpListener,
+    tls: Tls,
     router: Router,
     options: AdminOptions,
     tasks: TaskTracker,
@@ -117,7 +120,9 @@ async fn accept(
             () = stop.cancelled() => return,
         };
         let (permit, peer) = (Arc::clone(stream.permit()), RequestSource(peer.ip()));
-        let served = Box::pin(serve(stream, peer, router.clone(), options.clone(), stop.clone()));
+        let served =
+            serve(stream, peer, tls.clone(), router.clone(), options.clone(), stop.clone());
+        let served = Box::pin(served);
         // An evicted connection must also end while it is blocked in a write.
         tasks.spawn(async move {
             tokio::select! {
@@ -132,8 +137,9 @@ async fn accept(
 async fn serve(
     stream: QuotaStream<TcpStream>,
     peer: RequestSource,
+    tls: Tls,
     router: Router,
-    AdminOptions { api, tls, limits, .. }: AdminOptions,
+    AdminOptions { api, limits, .. }: AdminOptions,
     stop: CancellationToken,
 ) {
     let router = TowerToHyperService::new(router);

@@ -689,7 +689,13 @@ fn an_export_overtaken_by_a_purge_reports_the_missing_records() {
     let mut options = cluster.options();
     options.limits.export_bytes_per_s = 50_000;
     let (listen, tasks) = (([127, 0, 0, 1], 0).into(), Default::default());
-    let slow = holdline_admin::AdminServer::start(listen, options, &tasks, Default::default());
+    let slow = holdline_admin::AdminServer::start(
+        listen,
+        Default::default(),
+        options,
+        &tasks,
+        Default::default(),
+    );
     let url = format!("http://{}", cluster.block_on(slow).unwrap().address());
     let out = Buffer::default();
     let console = |_| Console::plain(Box::new(out.clone()), Box::new(Buffer::default()));

@@ -51,9 +51,9 @@ mod webhooks;
 
 pub use admin_backend::{
     ActiveDeck, ApplicationApi, BalanceApi, CallFilter, CallQuery, CdrSearchApi, CursorApi,
-    DeckApi, DeckUpload, ImportedRates, KeyGrant, KeyRequest, NodeApi, NumberApi, Page,
-    PersonalData, PrivacyApi, PrivacyCursor, ProtectionApi, SummaryApi, TenantApi, WebhookApi,
-    is_join_token,
+    DeckApi, DeckUpload, ImportedRates, KeyGrant, KeyRequest, NodeApi, NodeHandles, NumberApi,
+    Page, PersonalData, PrivacyApi, PrivacyCursor, ProtectionApi, SummaryApi, TenantApi,
+    WebhookApi, is_join_token,
 };
 pub use admin_backend::{EventBatch, EventReader, StreamStart};
 pub use drain::drain;

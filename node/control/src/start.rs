@@ -16,7 +16,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::watch;
 
 use crate::active_config::{self, ConfigLoader};
-use crate::admin_backend::api::NodeApi;
+use crate::admin_backend::api::{NodeApi, NodeHandles};
 use crate::admin_backend::diagnostics::Diagnostics;
 use crate::admin_backend::member_changes::MemberChanges;
 use crate::audit_trail::AuditTrail;
@@ -115,7 +115,7 @@ fn backend(
     let ControlParts { raft, switch, gossip, .. } = parts;
     let NodeRuntime { config, clock, tasks, .. } = runtime;
     let forwarder = &parts.forwarder;
-    Ok(NodeApi {
+    let handles = NodeHandles {
         audit: AuditTrail::start(runtime, raft)?,
         me: config.node.id,
         pop: config.node.pop.clone(),
@@ -158,5 +158,6 @@ fn backend(
         table: switch.table().clone(),
         ports: switch.ports().clone(),
         sip_tls: parts.sip_tls.clone(),
-    })
+    };
+    Ok(NodeApi { handles: Box::new(handles) })
 }

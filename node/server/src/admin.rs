@@ -13,7 +13,6 @@ use holdline_model::NodeAddress;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::{Tls, TlsFiles};
 use holdline_trust::{ClusterKeyring, admin_identity};
-use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::NodeError;
 
@@ -22,7 +21,6 @@ pub(crate) async fn start(
     runtime: &NodeRuntime,
     api: Arc<NodeApi>,
     keyring: &ClusterKeyring,
-    metrics: &PrometheusHandle,
 ) -> Result<Vec<(Tls, TlsFiles)>, NodeError> {
     let NodeRuntime { config, tasks, halt, .. } = runtime;
     let (admin, directory) = (&config.admin, &config.node.data_dir);
@@ -49,22 +47,21 @@ pub(crate) async fn start(
     let options = AdminOptions {
         api,
         audience: Audience::Operators,
-        metrics: metrics.clone(),
         token,
         metrics_are_open: admin.token.is_none(),
-        tls,
         limits: AdminLimits::default(),
     };
     if let Some(customer_api) = &config.customer_api {
-        let mut options = AdminOptions { audience: Audience::Customers, ..options.clone() };
+        let options = AdminOptions { audience: Audience::Customers, ..options.clone() };
+        let mut tls = tls.clone();
         if let Some(files) = &customer_api.tls {
-            options.tls = Tls::for_port("customer_api");
-            load(&options.tls, files).map_err(NodeError::CustomerApiTls)?;
+            tls = Tls::for_port("customer_api");
+            load(&tls, files).map_err(NodeError::CustomerApiTls)?;
         }
-        AdminServer::start(customer_api.listen, options, tasks, halt.clone()).await?;
+        AdminServer::start(customer_api.listen, tls, options, tasks, halt.clone()).await?;
     }
     let around = |api| holdline_console::router(api, console);
-    AdminServer::start_with(admin.listen, options, around, tasks, halt.clone()).await?;
+    AdminServer::start_with(admin.listen, tls, options, around, tasks, halt.clone()).await?;
     Ok(certificates)
 }
 

@@ -108,7 +108,7 @@ async fn open_admin(
 ) -> Result<NodeHandle, NodeError> {
     let (config, of_cluster) = (&runtime.config, links.certificate());
     let of_admin = match machine.started(&parts.raft, &api) {
-        true => admin::start(runtime, Arc::clone(&api), &links.keyring, &parts.metrics).await?,
+        true => admin::start(runtime, Arc::clone(&api), &links.keyring).await?,
         false => Vec::new(),
     };
     let watched = of_admin.iter().map(|(tls, files)| (files.certificate.clone(), tls.clone()));

@@ -169,12 +169,15 @@ async fn an_address_in_use_is_reported() {
     let cluster = TestCluster::of(1);
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
     let loopback = "127.0.0.1:0".parse().unwrap();
-    let first = AdminServer::start(loopback, cluster.options(), &tasks, stop.clone())
-        .await
-        .unwrap()
-        .address();
+    let first =
+        AdminServer::start(loopback, Default::default(), cluster.options(), &tasks, stop.clone())
+            .await
+            .unwrap()
+            .address();
     let error =
-        AdminServer::start(first, cluster.options(), &tasks, stop.clone()).await.unwrap_err();
+        AdminServer::start(first, Default::default(), cluster.options(), &tasks, stop.clone())
+            .await
+            .unwrap_err();
     assert!(error.to_string().contains(&format!("{first}: Address already in use")), "{error}");
     assert!(error.to_string().contains("ss -ltnp"), "{error}");
     stop.cancel();

@@ -53,7 +53,8 @@ async fn status(address: SocketAddr, secret: &str, line: &str) -> u16 {
 async fn serve(cluster: &TestCluster, limits: AdminLimits) -> (SocketAddr, DropGuard) {
     let (stop, options) = (CancellationToken::new(), AdminOptions { limits, ..cluster.options() });
     let (any, tasks) = ("127.0.0.1:0".parse().unwrap(), TaskTracker::new());
-    let server = AdminServer::start(any, options, &tasks, stop.clone()).await.unwrap();
+    let server =
+        AdminServer::start(any, Default::default(), options, &tasks, stop.clone()).await.unwrap();
     (server.address(), stop.drop_guard())
 }
 

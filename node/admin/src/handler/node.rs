@@ -12,7 +12,6 @@ use holdline_api::{CertificateView, ListenerView, PageView, Problem, ReadyQuery,
 use holdline_control::NodeCertificate;
 use holdline_control::health::readiness::{ReadinessCheck, checks};
 use holdline_model::Millis;
-use holdline_telemetry::process;
 
 use crate::AdminOptions;
 use crate::params::QueryParams;
@@ -80,7 +79,7 @@ fn listing(checks: &[ReadinessCheck], ready: bool) -> String {
     responses((status = 200, description = "All metrics", body = String)),
 )]
 pub(crate) async fn metrics(State(options): State<AdminOptions>) -> impl IntoResponse {
-    let text = options.metrics.render() + &process::render();
+    let text = options.api.metrics();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 

@@ -3,6 +3,8 @@
 //! Reads come from this node's copy of the replicated state and run on blocking threads.
 //! [`super::presence`] determines which nodes are alive.
 
+use std::fmt;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -59,8 +61,29 @@ use crate::status::{
 /// All state is replicated, so every node can serve every request; reads may lag behind the leader
 /// unless [`NodeApi::linearize`] precedes them. All methods are cancel-safe: a cancelled write is
 /// either proposed in full or not at all. Blocking reads run off the async threads.
-#[derive(Debug)]
 pub struct NodeApi {
+    /// The trait object only saves build time. The compiler proves `Send` and `Sync` again for each
+    /// generic function that it instantiates for a handler, and would otherwise visit every type of the node.
+    pub(crate) handles: Box<dyn std::borrow::Borrow<NodeHandles> + Send + Sync>,
+}
+
+impl Deref for NodeApi {
+    type Target = NodeHandles;
+
+    fn deref(&self) -> &NodeHandles {
+        (*self.handles).borrow()
+    }
+}
+
+impl fmt::Debug for NodeApi {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&**self, f)
+    }
+}
+
+/// The parts of the node that [`NodeApi`] uses.
+#[derive(Debug)]
+pub struct NodeHandles {
     pub(crate) me: NodeId,
     pub(crate) pop: Name,
     pub(crate) cluster: Name,

@@ -65,7 +65,7 @@ mod trace_api;
 mod validation;
 mod webhook_api;
 
-pub use api::NodeApi;
+pub use api::{NodeApi, NodeHandles};
 pub use api_protection::ProtectionApi;
 pub use balance_api::BalanceApi;
 pub use call_lookup::ApplicationApi;

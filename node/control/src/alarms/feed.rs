@@ -97,7 +97,8 @@ impl Feed for ReceiverFeed {
 
 impl ReceiverFeed {
     fn refresh(&self, table: &AlarmTable) -> Option<Notification> {
-        let NodeApi { cluster, clock, .. } = &*self.api;
+        let cluster = &self.api.cluster;
+        let clock = &self.api.clock;
         let is_due = self.refresh_at <= Some(clock.monotonic());
         is_due.then(|| Notification::refresh(cluster, &self.to, table, clock.utc())).flatten()
     }

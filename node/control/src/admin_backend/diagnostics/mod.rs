@@ -44,6 +44,11 @@ impl Diagnostics {
 }
 
 impl NodeApi {
+    /// Returns this node's metrics in the Prometheus text format.
+    pub fn metrics(&self) -> String {
+        render(&self.diagnostics.metrics)
+    }
+
     /// Runs the doctor's checks on a node.
     pub async fn checkup(&self, node: NodeId) -> Result<Checkup, DiagnosticsError> {
         query(self, node, RunCheckup()).await
@@ -81,6 +86,10 @@ async fn query<Q: Query>(
         .map_err(|error| DiagnosticsError::Silent(error.to_string()))
 }
 
+fn render(metrics: &PrometheusHandle) -> String {
+    metrics.render() + &process::render()
+}
+
 /// Returns this node's part of a support report.
 pub(crate) fn report(metrics: &PrometheusHandle) -> NodeReportView {
     let first_line = |file| {
@@ -94,7 +103,7 @@ pub(crate) fn report(metrics: &PrometheusHandle) -> NodeReportView {
         ("rmem_max", first_line("sys/net/core/rmem_max")),
         ("processors", std::thread::available_parallelism().ok().map(|count| count.to_string())),
     ];
-    let text = metrics.render() + &process::render();
+    let text = render(metrics);
     let samples = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     // A destination prefix can be a complete phone number, which is personal data.
     let samples = samples.filter(|line| !line.contains("dimension=\"destination\""));
