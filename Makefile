@@ -7,20 +7,23 @@
 # make test         Run the repository checks, the in-process tests, and a real-process test of each capability
 # make test P=DIR   Run the tests of one crate (P=node/call; ARGS=NAME selects tests)
 # make lint         Run rustfmt, Clippy, rustdoc and cargo-deny, without changing files
-# make verify       Run make lint, make test, and the remaining real-process tests
+# make verify       Run make lint, make test, the doctests and the remaining real-process tests
 # make fix          Apply rustfmt and Clippy's fixes
 # make reference    Regenerate docs/reference from the code
-# make bench        Run the benchmarks and write a JSON report (ARGS='--only load,ramp', ARGS=--help)
+# make bench        Run the benchmarks and write a JSON report (ARGS=--help), then check the speed limits (ONLY=decks)
 # make build-times  Measure make demo, make test and two edits in a new clone with an empty cache
-# make chaos        Run the long tests: interoperability, simulation and random faults (SEEDS=10, ONLY='sim|mutants')
+# make chaos        Check correctness at length: interoperability, simulation and random faults (SEEDS=10, ONLY='sim|mutants')
 # make package      Build a Debian package, a tarball, an SBOM and their checksums in dist/
 # make image        Build the container image holdline:VERSION, and holdline-sipp for deploy/compose.yaml
 # make deploy-test  Test the package, the image and the other files in deploy/ (root; ONLY='debian|compose')
 #
 # HOLDLINE_BIN=PATH makes the last four use an existing binary instead of building the release binary.
+# With micromamba in the PATH, RocksDB is fetched instead of compiled: see CONTRIBUTING.md.
 
 CARGO ?= cargo
 ARGS ?=
+# Only the command line may set P: a variable of that name in the environment must not shorten `make test`.
+P :=
 SHELL := /bin/bash
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 RELEASE := $(or $(HOLDLINE_BIN),$(TARGET)/release/holdline)
@@ -50,7 +53,7 @@ build: setup
 	@.ci/crates save
 
 demo: setup
-	@[ -e $(TARGET)/debug/demo ] || echo "Compiling Holdline and its dependencies (about 12 minutes on two 2 GHz cores)"
+	@[ -e $(TARGET)/debug/demo ] || echo "Compiling Holdline and its dependencies (about 10 minutes on two 2 GHz cores)"
 	@$(BUILD) --bin holdline --bin demo
 	@.ci/crates save
 	@$(TARGET)/debug/demo $(ARGS)
@@ -65,8 +68,8 @@ dev: build
 	@$(TARGET)/debug/holdline dev $(ARGS)
 
 build-tests: setup-test
-	@echo "Compiling the tests (about 8 minutes on two 2 GHz cores after make demo, and 20 from nothing)"
-	@$(BUILD) --bins --tests
+	@echo "Compiling the tests (about 12 minutes on two 2 GHz cores after make demo, and 18 from nothing)"
+	@$(BUILD) --profile test --bins --tests
 	@.ci/crates save
 
 ifdef P
@@ -91,6 +94,7 @@ lint: setup
 
 verify: lint
 	@$(MAKE) --no-print-directory test P=
+	@$(CARGO) test --locked --workspace --doc --quiet
 	@.ci/tests long
 
 fix:
@@ -117,7 +121,7 @@ build-times:
 
 chaos: setup release-binary
 	@.ci/setup chaos
-	@$(BUILD) --bins --tests
+	@$(BUILD) --profile test --bins --tests
 	@HOLDLINE_BIN=$(RELEASE) .ci/chaos $(ARGS)
 
 release-binary: $(if $(HOLDLINE_BIN),,setup)

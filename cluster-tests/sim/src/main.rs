@@ -117,7 +117,7 @@ fn one(args: Args) -> anyhow::Result<ExitCode> {
     }
     let replay = options(&args, args.seed, args.sites).join(" ");
     println!(
-        "  {} violations; replay with: cargo run --bin sim -- {replay} --trace",
+        "  {} violations; replay with: cargo run --profile test --bin sim -- {replay} --trace",
         outcome.violations.len()
     );
     Ok(ExitCode::FAILURE)

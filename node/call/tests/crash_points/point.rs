@@ -166,10 +166,7 @@ impl Point {
 
     /// Returns the command that replays this point.
     pub(crate) fn replay(&self) -> String {
-        format!(
-            "{REPLAY}='{}' cargo test -p holdline-call --test crash_points replay -- --nocapture",
-            self.text()
-        )
+        format!("{REPLAY}='{}' cargo test --test crash_points replay -- --nocapture", self.text())
     }
 }
 
