@@ -1,8 +1,9 @@
-# Holdline's build targets. Missing Debian packages are installed automatically (as root or with sudo).
+# Holdline's build targets. Missing Debian packages are installed automatically (as root, or with passwordless sudo).
 #
 # make demo         Start three nodes, kill call owners in every phase of a call, and count lost calls
-# make regions      Start three distant sites, cut the power of one, and show what its calls saw (root; ARGS='--calls 1000')
+# make regions      Start three distant sites, cut the power of one, and report the effect on its calls (root; ARGS='--calls 1000')
 # make dev          Run a local three-node cluster until Ctrl-C
+# make setup        Install the packages and RocksDB that Cargo needs (the other targets do this too)
 # make build        Build target/debug/holdline
 # make test         Run the repository checks, the in-process tests, and a real-process test of each capability
 # make test P=DIR   Run the tests of one crate (P=node/call; ARGS=NAME selects tests)
@@ -11,13 +12,13 @@
 # make fix          Apply rustfmt and Clippy's fixes
 # make reference    Regenerate docs/reference from the code
 # make bench        Run the benchmarks and write a JSON report (ARGS=--help), then check the speed limits (ONLY=decks)
-# make build-times  Measure make demo, make test and two edits in a new clone with an empty cache
-# make chaos        Check correctness at length: interoperability, simulation and random faults (SEEDS=10, ONLY='sim|mutants')
+# make build-times  Measure make demo, make test and two incremental rebuilds in new clones with an empty cache
+# make chaos        Run the long correctness tests: interoperability, simulation, random faults (SEEDS=10, ONLY='sim|mutants')
 # make package      Build a Debian package, a tarball, an SBOM and their checksums in dist/
 # make image        Build the container image holdline:VERSION, and holdline-sipp for deploy/compose.yaml
 # make deploy-test  Test the package, the image and the other files in deploy/ (root; ONLY='debian|compose')
 #
-# HOLDLINE_BIN=PATH makes the last four use an existing binary instead of building the release binary.
+# HOLDLINE_BIN=PATH makes chaos, package, image and deploy-test use an existing binary instead of the release build.
 # With micromamba in the PATH, RocksDB is fetched instead of compiled: see CONTRIBUTING.md.
 
 CARGO ?= cargo
@@ -68,13 +69,16 @@ dev: build
 	@$(TARGET)/debug/holdline dev $(ARGS)
 
 build-tests: setup-test
-	@echo "Compiling the tests (about 12 minutes on two 2 GHz cores after make demo, and 18 from nothing)"
+	@echo "Compiling the tests (about 12 minutes on two 2 GHz cores after make demo, and 18 in a new clone)"
 	@$(BUILD) --profile test --bins --tests
 	@.ci/crates save
 
 ifdef P
 test: setup-test
-	@.ci/tests crate $(P) $(ARGS)
+	@.ci/tests crate '$(P)' $(ARGS)
+else ifneq ($(ARGS),)
+test:
+	$(error ARGS selects tests only within one crate, for example: make test P=node/call ARGS=hold)
 else
 test: build-tests
 	@.ci/purity
@@ -90,14 +94,14 @@ lint: setup
 	@$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	@RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps
 	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny check; \
-	else echo "cargo-deny is not installed: licences and advisories were NOT checked (cargo install cargo-deny --locked)"; fi
+	else echo "cargo-deny is not installed: licenses and advisories were NOT checked (cargo install cargo-deny --locked)"; fi
 
 verify: lint
-	@$(MAKE) --no-print-directory test P=
+	@$(MAKE) --no-print-directory test P= ARGS=
 	@$(CARGO) test --locked --workspace --doc --quiet
 	@.ci/tests long
 
-fix:
+fix: setup
 	@$(CARGO) fmt --all
 	@$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
