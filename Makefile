@@ -69,7 +69,7 @@ dev: build
 	@$(TARGET)/debug/holdline dev $(ARGS)
 
 build-tests: setup-test
-	@echo "Compiling the tests (about 12 minutes on two 2 GHz cores after make demo, and 18 in a new clone)"
+	@echo "Compiling the tests (about 18 minutes on two 2 GHz cores after make demo, and 25 in a new clone)"
 	@$(BUILD) --profile test --bins --tests
 	@.ci/crates save
 
