@@ -135,8 +135,15 @@ fn ending() -> impl Strategy<Value = CallChange> {
     ]
 }
 
+/// The parts are boxed because their nested value trees would overflow an unoptimized test's stack.
 fn change() -> impl Strategy<Value = CallChange> {
-    prop_oneof![1 => admission(), 10 => dialing(), 3 => scripting(), 2 => in_dialog(), 2 => ending()]
+    prop_oneof![
+        1 => admission().boxed(),
+        10 => dialing().boxed(),
+        3 => scripting().boxed(),
+        2 => in_dialog().boxed(),
+        2 => ending().boxed(),
+    ]
 }
 
 /// Generates the first steps of a call, so that every state of a join is a likely starting point.
