@@ -15,7 +15,7 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 const SESSIONS: &str = "holdline_media_sessions";
 
-/// Records the sockets of all relays, once they are as expected or [`SETTLE_LIMIT`] has passed.
+/// Records the sockets of all relays, once they are as expected or `SETTLE_LIMIT` has passed.
 ///
 /// # Errors
 /// Fails if a node does not respond.

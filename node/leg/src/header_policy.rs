@@ -5,7 +5,7 @@
 //!
 //! - headers specific to one leg: Via, routes, From, To, Contact, CSeq and credentials;
 //! - headers that reveal the other side's software: User-Agent, Server and the agent of a Warning;
-//! - the option tags that [`is_transparent`] rejects. Any other is left to the endpoints.
+//! - the option tags that `is_transparent` rejects. Any other is left to the endpoints.
 //!
 //! Headers restricted by trust are removed when a message arrives ([`filter_headers`]). One
 //! table classifies headers for both steps.

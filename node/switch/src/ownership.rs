@@ -2,7 +2,7 @@
 //! announces this incarnation to the cluster.
 //!
 //! The reconciler is level-triggered: an applied entry only wakes it, and it then compares the
-//! state with the slots that the shards serve ([`OwnedSlots`]). For gained slots it first notifies
+//! state with the slots that the shards serve (`OwnedSlots`). For gained slots it first notifies
 //! the shards, then acquires the addresses, and then loads each slot's calls into its shard. The
 //! state may already contain later entries, but none of them affects those calls, because only this
 //! node may change them now.

@@ -39,7 +39,7 @@ impl Pulses {
         pulse
     }
 
-    /// Returns the name of a loop that has not run for [`STALLED_AFTER`]. The result is only as
+    /// Returns the name of a loop that has not run for `STALLED_AFTER`. The result is only as
     /// precise as the interval between calls.
     #[must_use]
     pub fn stalled(&self, now: Instant) -> Option<&'static str> {

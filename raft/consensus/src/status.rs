@@ -55,7 +55,7 @@ pub struct RaftStatus {
 
 impl RaftStatus {
     /// Returns [`Self::lag`] for display, without the indexes that a restore skipped.
-    /// `first_index` is [`RaftHandle::first_index`].
+    /// `first_index` is [`crate::RaftHandle::first_index`].
     #[must_use]
     pub fn entries_behind(&self, node: NodeId, first_index: u64) -> Option<u64> {
         Some(of_this_generation(*self.lag.get(&node)?, self.last_log?, first_index))

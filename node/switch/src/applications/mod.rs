@@ -3,7 +3,7 @@
 //! Each endpoint is requested once, within the application's deadline. A request's ID depends only
 //! on committed state, so an application can recognize a successor's copy.
 //!
-//! Invariant: the text of a [`Failure`] may be shown to the tenant. It says nothing about a host
+//! Invariant: the text of a `Failure` may be shown to the tenant. It says nothing about a host
 //! that the address policy forbids.
 
 mod endpoints;

@@ -1,6 +1,6 @@
 //! Call statistics: the task that aggregates this node's CDRs into rollups, and queries on them.
 //!
-//! Reading a [`batch`] and writing checkpoints share locks with commits, so they run at normal
+//! Reading a `batch` and writing checkpoints share locks with commits, so they run at normal
 //! priority. Counting and queries run one at a time on a low-priority thread.
 
 mod batch;

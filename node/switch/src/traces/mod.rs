@@ -3,12 +3,12 @@
 //!
 //! | module | purpose | runs on |
 //! |---|---|---|
-//! | [`tap`] | observes a shard's inputs and outputs | the shard |
-//! | [`failure_log`] | logs one line per failed call | a task, since logging may block |
-//! | [`recording`] | runs the recorder five times a second | one task |
-//! | [`disk`] | writes the ring | a thread, so that a hung disk blocks nothing |
-//! | [`erasure`] | removes the traces of a phone number | one task per erasure |
-//! | [`collector`] | sends HEP3 | one task per collector |
+//! | `tap` | observes a shard's inputs and outputs | the shard |
+//! | `failure_log` | logs one line per failed call | a task, since logging may block |
+//! | `recording` | runs the recorder five times a second | one task |
+//! | `disk` | writes the ring | a thread, so that a hung disk blocks nothing |
+//! | `erasure` | removes the traces of a phone number | one task per erasure |
+//! | `collector` | sends HEP3 | one task per collector |
 //!
 //! Invariant: no stage waits for the next. Excess data is dropped and counted, and ladder diagrams
 //! show the gap.

@@ -9,7 +9,7 @@ pub enum Liveness {
     Alive,
     /// The node has been silent for at least half a lease, or has started to fall behind.
     Suspect,
-    /// The node requests leases but is denied them, because it has an [`super::Impairment`]. Its
+    /// The node requests leases but is denied them, because it has an [`crate::Impairment`]. Its
     /// lease has expired, and its slots must be moved.
     Stuck,
     /// The node's lease has expired and it is unreachable. Its slots must be moved.
