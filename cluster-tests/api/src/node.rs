@@ -55,7 +55,9 @@ impl TestNode {
         let metrics = PrometheusBuilder::new().build_recorder().handle();
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let (phase, relay) = (Default::default(), None);
-        let context = NodeContext { config, clock, tasks, stop, metrics, phase, relay };
+        let raft_threads = runtime.handle().clone();
+        let context =
+            NodeContext { config, clock, tasks, stop, metrics, phase, relay, raft_threads };
         let (started, handles) = sync_channel(1);
         let node = Node::on(TestMachine { engine: engine.clone(), started });
         drop(runtime.spawn(async move { node.run(context).await.unwrap() }));

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use holdline_config::Config;
-use holdline_server::{AlarmSender, Clock, Node, NodeContext, NodeRunner as _};
+use holdline_server::{AlarmSender, Clock, Node, NodeContext, NodePhase, NodeRunner as _};
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -71,6 +72,7 @@ struct Run {
     node: JoinHandle<Result<(), String>>,
     stop: CancellationToken,
     started: Arc<Mutex<Option<Started>>>,
+    progress: watch::Receiver<NodePhase>,
 }
 
 impl Host {
@@ -136,14 +138,16 @@ impl Host {
             started: Arc::clone(&started),
         };
         let stop = CancellationToken::new();
+        let (phase, progress) = watch::channel(NodePhase::default());
         let context = NodeContext {
             config: self.config.clone(),
             clock: Clock::start(),
             tasks: TaskTracker::new(),
             stop: stop.clone(),
             metrics: self.metrics.clone(),
-            phase: Default::default(),
+            phase,
             relay: None,
+            raft_threads: runtime.handle().clone(),
         };
         let node = runtime.spawn(async move {
             let ran = Node::on(machine).run(context).await;
@@ -151,7 +155,8 @@ impl Host {
         });
         drop(entered);
         let booted_local_ms = self.clocks.local_ms(now_ms);
-        self.run = Some(Run { runtime, base, at_base, booted_local_ms, node, stop, started });
+        self.run =
+            Some(Run { runtime, base, at_base, booted_local_ms, node, stop, started, progress });
         Ok(())
     }
 
@@ -203,8 +208,8 @@ impl Host {
         }
     }
 
-    /// Ends the process immediately; only durable writes survive. `resets` resets its connections,
-    /// as after a kill but not after a power failure.
+    /// Ends the process immediately; only durable writes survive. `resets` resets its connections
+    /// and sends its exit notice, as after a kill but not after a power failure.
     pub fn crash(&mut self, resets: bool) {
         self.end(resets);
     }
@@ -223,6 +228,12 @@ impl Host {
         self.paused = false;
         let Some(run) = self.run.take() else { return };
         self.net.end(self.id, resets);
+        if resets
+            && let NodePhase::Running(node) = &*run.progress.borrow()
+            && let Some(notice) = &*node.exit_notice().borrow()
+        {
+            self.net.send_exit_notice(self.id, notice);
+        }
         self.disk = self.disk.crash();
         let at = run.at_base;
         let _frozen = os::freeze(at);

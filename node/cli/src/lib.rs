@@ -5,11 +5,13 @@
 //! error. Each table row is one line, and `-o json` prints the API's response.
 //! `docs/reference/cli.md` lists all commands and exit codes.
 
+mod child;
 mod command;
 mod contexts;
 mod credentials;
 mod dev;
 mod error;
+mod exit_monitor;
 mod human;
 mod media_relay;
 mod monitor;
@@ -36,7 +38,7 @@ use output::Console;
 /// Parses and runs the process's command line, and returns the exit code.
 #[must_use]
 pub fn main(runner: &dyn NodeRunner) -> ExitCode {
-    if let Some(code) = media_relay::run_if_requested() {
+    if let Some(code) = media_relay::run_if_requested().or_else(exit_monitor::run_if_requested) {
         return code;
     }
     let line = command::tree().try_get_matches();

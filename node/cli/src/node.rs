@@ -1,9 +1,11 @@
 //! `holdline node`: sets up the process and runs the node until it receives a signal.
 
+mod container;
 mod service;
 
 use std::num::NonZeroU64;
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use holdline_config::{Config, ConfigError, Environment};
 use holdline_server::open_files::{self, TooFewFiles};
 use holdline_server::{Clock, NodeContext, NodePhase, NodeRunner, Relay};
 use holdline_telemetry::{self as telemetry, panic_hook};
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +21,7 @@ use tokio_util::task::TaskTracker;
 
 use self::service::Service;
 use crate::error::CliError;
+use crate::exit_monitor;
 
 /// A failure to start or run a node.
 #[derive(Debug, thiserror::Error)]
@@ -66,13 +69,17 @@ pub(super) fn run(
     source: ConfigSource,
     exit_with_parent: bool,
     runner: &dyn NodeRunner,
-) -> Result<(), CliError> {
+) -> Result<ExitCode, CliError> {
+    if container::is_first_process() {
+        return Ok(container::run().map_err(RunError::Runtime)?);
+    }
     if exit_with_parent {
         let term = Some(rustix::process::Signal::TERM);
         rustix::process::set_parent_process_death_signal(term)
             .map_err(|error| RunError::Runtime(error.into()))?;
     }
-    run_configured(source.load()?, source, runner).map_err(CliError::from)
+    run_configured(source.load()?, source, runner)?;
+    Ok(ExitCode::SUCCESS)
 }
 
 fn run_configured(
@@ -88,15 +95,9 @@ fn run_configured(
         tracing::warn!(event = "config.warning", "{warning}");
     }
     open_files::raise_limit(&mut config)?;
-    let runtime = Builder::new_multi_thread()
-        .worker_threads(config.node.threads.get())
-        .enable_all()
-        .thread_name("holdline")
-        .on_thread_start(|| {
-            // On failure the thread keeps the default slack, which only costs more wake-ups.
-            let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
-        })
-        .build()?;
+    let runtime = threads("holdline", config.node.threads.get())?;
+    let raft_runtime = threads("holdline-raft", config.node.threads.get().min(MAX_RAFT_THREADS))?;
+    let raft_threads = raft_runtime.handle().clone();
     let id = config.node.id;
     let relay: Option<Arc<dyn Relay>> = Some(Arc::new(crate::media_relay::command()?));
     runtime.block_on(async {
@@ -105,12 +106,16 @@ fn run_configured(
         let signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
         tasks.spawn(stop_on_signal(signals, stop.clone(), ended.clone()));
         let (phase, progress) = watch::channel(NodePhase::default());
+        tasks.spawn(
+            ended.clone().run_until_cancelled_owned(exit_monitor::supervise(progress.clone())),
+        );
         let service = Service::new(source, log, progress);
         tasks.spawn(service.run(signal(SignalKind::hangup())?, stop.clone()));
         tasks.spawn(telemetry::upkeep(metrics.clone(), stop.clone()));
         let clock = Clock::start();
         let (all, end) = (tasks.clone(), stop.clone());
-        let context = NodeContext { config, clock, tasks, stop, metrics, phase, relay };
+        let context =
+            NodeContext { config, clock, tasks, stop, metrics, phase, relay, raft_threads };
         let ran = runner.run(context).await;
         end.cancel();
         ended.cancel();
@@ -125,6 +130,21 @@ fn run_configured(
         ran.map_err(|error| RunError::Failed { id, cause: chain(error.as_ref()) })
     })
 }
+
+fn threads(name: &str, count: usize) -> std::io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(count)
+        .enable_all()
+        .thread_name(name)
+        .on_thread_start(|| {
+            // On failure the thread keeps the default slack, which only costs more wake-ups.
+            let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
+        })
+        .build()
+}
+
+/// Apply is one task, so it can have a thread to itself, and replication needs another.
+const MAX_RAFT_THREADS: usize = 2;
 
 /// How long the kernel may delay a timer in order to coalesce wake-ups. A third of all wake-ups are
 /// for timers, and none is sensitive to 4 ms. Leases stay safe, because they are checked against

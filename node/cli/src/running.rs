@@ -27,6 +27,8 @@ impl RunningNode {
         let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
         let mut nodes: Vec<_> = processes.filter_map(|process| Self::of(&process)).collect();
         nodes.sort_by_key(|node| node.place.listen);
+        // The first process of a container has the same command line as its node.
+        nodes.dedup();
         nodes
     }
 

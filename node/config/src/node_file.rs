@@ -48,7 +48,7 @@ pub struct NodeConfig {
     pub pop: Name,
     pub role: NodeRole,
     pub data_dir: PathBuf,
-    /// The number of worker threads.
+    /// The number of worker threads for calls and the API. Raft has one or two more.
     pub threads: NonZeroUsize,
 }
 
@@ -150,7 +150,7 @@ fn read_node(table: &Table<'_>) -> Option<NodeConfig> {
         role: cluster::role(), defaults_to("from `cluster.members`, or `\"full\"`");
         /// The directory for the Raft log, state, CDRs and traces. Only this node may use it.
         data_dir: ty::path(), required();
-        /// The number of worker threads.
+        /// The number of worker threads for calls and the API. Raft has one or two more.
         threads: ty::int(1..=256), defaults_to("half the CPUs");
     }
     Some(NodeConfig {

@@ -70,12 +70,11 @@ impl RaftTiming {
         *raft = raft.scaled_to(Duration::from_millis(ms));
         let max_round_trip = raft.longest_round_trip();
         if max_round_trip > configured {
-            let RaftTuning { election_min, election_max, lease, .. } = raft;
+            let RaftTuning { heartbeat, lease, .. } = raft;
             info!(
                 event = "timing.auto_tuned",
                 round_trip_ms = ms,
-                ?election_min,
-                ?election_max,
+                ?heartbeat,
                 ?lease,
                 "election and lease timeouts tuned to the round-trip time to the farthest voter"
             );

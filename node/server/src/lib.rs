@@ -29,6 +29,7 @@ mod store;
 
 pub use error::NodeError;
 pub use found::found;
+pub use holdline_cluster::gossip::ExitNotice;
 pub use holdline_control::alarms::AlarmSender;
 pub use holdline_switch::clock::Clock;
 pub use holdline_switch::media::{ChildRelay, Relay};

@@ -14,6 +14,7 @@ use holdline_trust::{
     ClusterKeyring, ConnectionInspector, JoinEndpoint, JoinHandler, NodeTls, Revocations, name,
     secure,
 };
+use tokio::runtime::Handle;
 use tonic::service::Routes;
 use tracing::error;
 
@@ -85,17 +86,18 @@ impl PeerLinks {
     }
 
     /// Serves RPCs to peers that present a certificate of this cluster, and the cluster key to
-    /// those that present a join token.
+    /// those that present a join token. The server runs on `threads`.
     pub(crate) fn serve<M: Machine>(
         &self,
         runtime: &NodeRuntime,
         incoming: M::Incoming,
         routes: Routes,
         api: Arc<NodeApi>,
+        threads: &Handle,
     ) {
         let NodeRuntime { tasks, halt, .. } = runtime;
         let Some((mut trust, files)) = self.trust.clone() else {
-            return rpc::serve(incoming, routes, tasks, halt.clone());
+            return rpc::serve(incoming, routes, tasks, threads, halt.clone());
         };
         if let Some(files) = files {
             tasks.spawn(trust.tls.clone().watch(files, CERTIFICATE_POLL_INTERVAL, halt.clone()));
@@ -106,7 +108,13 @@ impl PeerLinks {
         });
         trust.joins = Some(JoinEndpoint { keys: self.keyring.watch(), respond });
         let inspector = ConnectionInspector { peer_of: M::peer_of, permit_of: M::permit_of };
-        rpc::serve(Box::pin(secure(incoming, trust, inspector)), routes, tasks, halt.clone());
+        rpc::serve(
+            Box::pin(secure(incoming, trust, inspector)),
+            routes,
+            tasks,
+            threads,
+            halt.clone(),
+        );
     }
 }
 

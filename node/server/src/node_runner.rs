@@ -5,6 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use holdline_cluster::gossip::ExitNotice;
 use holdline_config::Config;
 use holdline_control::NodeApi;
 use holdline_control::health::readiness::checks;
@@ -12,6 +13,7 @@ use holdline_switch::clock::Clock;
 use holdline_switch::media::Relay;
 use holdline_transport::{Tls, TlsFiles};
 use metrics_exporter_prometheus::PrometheusHandle;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -33,6 +35,9 @@ pub struct NodeContext {
     pub phase: watch::Sender<NodePhase>,
     /// The media relay. Without one, no call is relayed.
     pub relay: Option<Arc<dyn Relay>>,
+    /// The runtime for Raft, the lease and the liveness probes. If it is not the caller's own, no SIP
+    /// message or API request can delay them.
+    pub raft_threads: Handle,
 }
 
 /// How far a node has started.
@@ -52,6 +57,7 @@ pub struct NodeHandle {
     pub(crate) api: Arc<NodeApi>,
     /// The certificates that the node file names.
     pub(crate) certificates: Vec<(Tls, TlsFiles)>,
+    pub(crate) exit_notice: watch::Receiver<Option<ExitNotice>>,
 }
 
 impl NodeHandle {
@@ -71,6 +77,13 @@ impl NodeHandle {
             Some((_, why)) => format!("node {} is not ready: {why}", local.node),
             None => format!("node {} is ready", local.node),
         }
+    }
+
+    /// Returns the notice that another process should send once this one has exited. It is `None`
+    /// until the node is in a cluster.
+    #[must_use]
+    pub fn exit_notice(&self) -> watch::Receiver<Option<ExitNotice>> {
+        self.exit_notice.clone()
     }
 
     /// Loads the certificates again, whether or not their files seem changed. Blocks on the disk.

@@ -12,6 +12,7 @@ use futures::stream::{BoxStream, StreamExt, unfold};
 use holdline_transport::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
@@ -56,16 +57,17 @@ pub(crate) fn serve<C>(
     incoming: impl Stream<Item = io::Result<C>> + Send + 'static,
     routes: Routes,
     tasks: &TaskTracker,
+    threads: &Handle,
     stop: CancellationToken,
 ) where
     C: AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static,
 {
     let server = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
-        .http2_keepalive_timeout(Some(KEEPALIVE))
+        .http2_keepalive_timeout(Some(KEEPALIVE * 2))
         .add_routes(routes)
         .serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned());
-    tasks.spawn(async move {
+    let serve = async move {
         let ended = tokio::select! {
             biased;
             ended = server => ended,
@@ -74,7 +76,8 @@ pub(crate) fn serve<C>(
         if let Err(error) = ended {
             error!(event = "rpc.server_failed", %error, "the cluster RPC server stopped");
         }
-    });
+    };
+    tasks.spawn_on(serve, threads);
 }
 
 impl Connected for NodeConnection {
@@ -136,5 +139,6 @@ pub(crate) const QUOTA: QuotaOptions = QuotaOptions {
 /// end on their own.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
-/// The HTTP/2 ping interval and timeout. A peer that misses a ping is disconnected and reconnects.
+/// The HTTP/2 ping interval. A peer that does not respond for twice as long, which is more than an
+/// ordinary stall, is disconnected and reconnects.
 const KEEPALIVE: Duration = Duration::from_secs(1);

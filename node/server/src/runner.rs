@@ -43,7 +43,8 @@ impl<M> Node<M> {
 #[async_trait]
 impl<M: Machine> NodeRunner for Node<M> {
     async fn run(&self, context: NodeContext) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let NodeContext { mut config, clock, tasks, stop, metrics, phase, relay } = context;
+        let NodeContext { mut config, clock, tasks, stop, metrics, phase, relay, raft_threads } =
+            context;
         phase.send_replace(NodePhase::Joining);
         let join_state = tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -65,7 +66,8 @@ impl<M: Machine> NodeRunner for Node<M> {
         let _halt = halt.clone().drop_guard();
         let runtime = NodeRuntime { config: Arc::new(config), clock, tasks, halt, failed };
         let RunningNode { raft, switch, revocations, stopping, handle } =
-            start(&self.machine, &runtime, join_state, timing, &metrics, relay).await?;
+            start(&self.machine, &runtime, join_state, timing, &metrics, relay, &raft_threads)
+                .await?;
         phase.send_replace(NodePhase::Running(handle));
         let outcome = tokio::select! {
             () = stop.cancelled() => Ok(()),

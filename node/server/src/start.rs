@@ -10,9 +10,12 @@ use holdline_raft::{RaftHandle, RaftNode};
 use holdline_switch::media::Relay;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_switch::{Sources, Switch, SwitchParts};
+use holdline_transport::{Tls, TlsFiles};
 use holdline_trust::Revocations;
 use metrics_exporter_prometheus::PrometheusHandle;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio_util::context::TokioContext;
 
 use crate::enroll::JoinState;
 use crate::links::PeerLinks;
@@ -40,20 +43,23 @@ pub(crate) async fn start<M: Machine>(
     timing: RaftTiming,
     metrics: &PrometheusHandle,
     relay: Option<Arc<dyn Relay>>,
+    raft_threads: &Handle,
 ) -> Result<RunningNode, NodeError> {
     let NodeRuntime { config, tasks, halt, .. } = runtime;
     // Detect address conflicts before the data directory is touched.
-    let incoming = machine.listen(config.cluster.rpc).await?;
+    let incoming =
+        TokioContext::new(machine.listen(config.cluster.rpc), raft_threads.clone()).await?;
     machine.check_sip(config)?;
 
     let (data_dir, storage) = machine.open_storage(config, GROUP, tasks)?;
     let links = PeerLinks::new(machine, config)?;
     let raft_options = options::raft(runtime, join_state, &data_dir, links.connect.clone());
-    let RaftNode { handle: raft, routes } =
-        RaftNode::start(raft_options, storage, tasks.clone(), halt.clone()).await?;
+    let raft = RaftNode::start(raft_options, storage, tasks.clone(), halt.clone());
+    let RaftNode { handle: raft, routes } = TokioContext::new(raft, raft_threads.clone()).await?;
     let forwarding = options::forwarding(config, links.connect.clone(), &raft);
     let announcement = options::announcement(config)?;
-    let gossip = gossip::start(machine, runtime, &raft, &announcement, &links.keyring).await?;
+    let (gossip, exit_notice) =
+        gossip::start(machine, runtime, &raft, &announcement, &links.keyring).await?;
 
     let SipTransports { ports, tls, datagrams, streams } = sip::transports(machine, runtime)?;
     let locator = sip::locator(machine, runtime);
@@ -93,31 +99,38 @@ pub(crate) async fn start<M: Machine>(
 
     let (service, nodes) = forward::service(&parts.forwarder);
     switch.receive(runtime, Sources { sockets: datagrams, undelivered, streams, nodes });
-    links.serve::<M>(runtime, incoming, routes.add_service(service), Arc::clone(&api));
+    links.serve::<M>(
+        runtime,
+        incoming,
+        routes.add_service(service),
+        Arc::clone(&api),
+        raft_threads,
+    );
 
-    let handle = open_admin(machine, runtime, (api, &parts), &links).await?;
+    let certificates = open_admin(machine, runtime, (&api, &parts), &links).await?;
+    let handle = NodeHandle { api, certificates, exit_notice };
     Ok(RunningNode { raft, switch, revocations, stopping, handle })
 }
 
-/// Starts the admin server, and the alarms, which watch its certificate.
+/// Starts the admin server, and the alarms, which watch its certificate. Returns all certificates
+/// that the node file names.
 async fn open_admin(
     machine: &impl Machine,
     runtime: &NodeRuntime,
-    (api, parts): (Arc<NodeApi>, &ControlParts),
+    (api, parts): (&Arc<NodeApi>, &ControlParts),
     links: &PeerLinks,
-) -> Result<NodeHandle, NodeError> {
+) -> Result<Vec<(Tls, TlsFiles)>, NodeError> {
     let (config, of_cluster) = (&runtime.config, links.certificate());
-    let of_admin = match machine.started(&parts.raft, &api) {
-        true => admin::start(runtime, Arc::clone(&api), &links.keyring).await?,
+    let of_admin = match machine.started(&parts.raft, api) {
+        true => admin::start(runtime, Arc::clone(api), &links.keyring).await?,
         false => Vec::new(),
     };
     let watched = of_admin.iter().map(|(tls, files)| (files.certificate.clone(), tls.clone()));
     let watched = of_cluster.clone().into_iter().chain(watched).collect();
-    alarms::start(runtime, &api, machine.alarm_sender(), watched);
+    alarms::start(runtime, api, machine.alarm_sender(), watched);
     let certificates = [
         of_cluster.map(|(_, tls)| tls).zip(config.cluster.tls.clone()),
         config.sip.tls.clone().map(|files| (parts.sip_tls.clone(), files)),
     ];
-    let certificates = certificates.into_iter().flatten().chain(of_admin).collect();
-    Ok(NodeHandle { api, certificates })
+    Ok(certificates.into_iter().flatten().chain(of_admin).collect())
 }

@@ -122,7 +122,7 @@ pub(crate) fn node_up<S: LimitState>(
             owned.push(slot.slot);
         }
     }
-    outage::interrupted(state, (owned, abandoned), up.at, actions)?;
+    outage::interrupted(state, (owned, abandoned), up.at..up.at, actions)?;
     assert_slots(state)?;
     Ok(Ok(Reply::Done))
 }
@@ -158,11 +158,12 @@ pub(crate) fn set_failed<S: LimitState>(
         node.failed = set.failed;
         state.put_node(&node)?;
         actions.push(Action::NodeChanged(set.node));
-        // A node without slots may still have forwarded the calls at its own addresses.
-        let is_peer = |it: &NodeRecord| it.node != node.node && it.removed.is_none() && !it.failed;
-        let nodes = state.nodes()?;
-        if set.failed && !nodes.iter().any(|it| is_peer(it) && node.shares_addresses_with(it)) {
-            outage::interrupted(state, (Vec::new(), node.sip), set.at, actions)?;
+        // Calls of any slot can have legs at its addresses, and at those that it held for others.
+        let mut scope = state.nodes()?;
+        scope.retain(|it| it.removed.is_none() && node.shares_addresses_with(it));
+        if set.failed && scope.iter().all(|it| it.failed) {
+            let addresses = scope.into_iter().flat_map(|it| it.sip).collect();
+            outage::interrupted(state, (Vec::new(), addresses), set.since..set.at, actions)?;
         }
     }
     Ok(Ok(Reply::Done))

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::ops::Range;
 
 use holdline_limit::LimitState;
 use holdline_model::{
@@ -34,12 +35,13 @@ pub(crate) fn in_service<S: LimitState>(
     Ok(Ok(Reply::Done))
 }
 
-/// Records an outage of `slots` and `addresses` since the last `InService`, however short it seems.
+/// Records an outage of `slots` and `addresses` that began with `period` or at the last `InService`,
+/// whichever is earlier, however short it seems.
 /// After a restart, the cluster clock may not have counted the time in which all nodes were down.
 pub(crate) fn interrupted<S: LimitState>(
     state: &mut S,
     (slots, addresses): (Vec<SlotId>, Vec<SocketAddr>),
-    at: Millis,
+    period: Range<Millis>,
     actions: &mut Vec<Action>,
 ) -> Result<(), S::Error> {
     if (slots.is_empty() && addresses.is_empty())
@@ -48,8 +50,8 @@ pub(crate) fn interrupted<S: LimitState>(
         return Ok(());
     }
     let mut history = history(state)?;
-    let since = history.in_service_at;
-    let outage = Outage { since, until: at.max(since), slots: Some(slots), addresses };
+    let since = history.in_service_at.min(period.start);
+    let outage = Outage { since, until: period.end.max(since), slots: Some(slots), addresses };
     add(&mut history, outage, actions);
     state.put_keyed(&[], &history)
 }
@@ -74,7 +76,7 @@ pub(crate) fn taken_over<S: LimitState>(
     let is_ongoing = |it: &Outage| it.slots.is_some() && it.since == history.in_service_at;
     if !left_behind.is_empty() || history.outages.last().is_some_and(is_ongoing) {
         let dead = left_behind.iter().filter(|home| home.failed).flat_map(|home| home.sip.clone());
-        interrupted(state, (vec![slot.slot], dead.collect()), at, actions)?;
+        interrupted(state, (vec![slot.slot], dead.collect()), at..at, actions)?;
     }
     Ok(())
 }

@@ -2,8 +2,8 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    Epoch, Millis, NodeId, NodeRecord, OwnerSpan, Rejection, Reply, SetPreferredOwners, SlotRecord,
-    State, TransferReason, TransferSlots, limits, mutant,
+    Epoch, Millis, NodeId, OwnerSpan, Rejection, Reply, SetPreferredOwners, SlotRecord, State,
+    TransferReason, TransferSlots, limits, mutant,
 };
 
 use crate::outcome::out_of_bounds;
@@ -11,9 +11,6 @@ use crate::{Action, ApplyOutcome, outage};
 
 /// Moves slots to new owners, each in a new epoch. A move is skipped if its slot is no longer in
 /// the epoch that the leader saw, so a duplicate or late command is harmless.
-///
-/// A move by failure also marks the old owner as failed, so that the successor learns in the same
-/// entry which addresses are lost.
 pub(crate) fn transfer_slots<S: LimitState>(
     state: &mut S,
     transfer: &TransferSlots,
@@ -41,9 +38,6 @@ pub(crate) fn transfer_slots<S: LimitState>(
         actions.push(assign_owner(&mut slot, slot_move.to, transfer.reason, transfer.at));
         state.put_slot(&slot)?;
         if transfer.reason == TransferReason::Failure {
-            if let Some(dead) = state.node(from)?.filter(|node| !node.failed) {
-                state.put_node(&NodeRecord { failed: true, ..dead })?;
-            }
             outage::taken_over(state, &slot, from, transfer.at, actions)?;
         }
         moved += 1;

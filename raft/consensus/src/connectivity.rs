@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use holdline_model::{NodeAddress, NodeId};
+use holdline_model::{NodeAddress, NodeId, mutant};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -40,6 +40,16 @@ impl RaftHandle {
     #[must_use]
     pub fn is_well_connected(&self, node: NodeId) -> bool {
         self.shared.peers.reachability().is_well_connected(node, clock::now())
+    }
+
+    /// Returns for how long no member has reached `node`, as far as this node knows. The time in which
+    /// this node was stalled does not count.
+    #[must_use]
+    pub fn unreachable_for(&self, node: NodeId) -> Duration {
+        let now = clock::now();
+        let since = self.shared.peers.reachability().unreachable_since(node, now).unwrap_or(now);
+        let stalls = self.shared.evidence().stalls(since, now);
+        now.saturating_duration_since(since).saturating_sub(stalls.total)
     }
 
     /// Returns this node's response to a probe.
@@ -86,9 +96,16 @@ async fn probe(handle: &RaftHandle, node: NodeId, address: NodeAddress) -> NodeI
     let RaftShared { peers, lease, .. } = &*handle.shared;
     let (mut client, sent) = (peers.client(&address, Lane::Control), clock::now());
     let response = timeout(PROBE_TIMEOUT, client.path_probe(peers.envelope(node, Bytes::new())));
-    if !peers.is_cut(node)
-        && let Ok(Ok(report)) = response.await
+    let response = if peers.is_cut(node) { None } else { response.await.ok() };
+    if mutant::is("trusts-reset")
+        && matches!(response, Some(Err(_)))
+        && clock::now() < sent + peers.tuning().heartbeat
+        && lease.is_valid(sent)
+        && let Some(record) = handle.shared.reader.node(node)
     {
+        handle.record_exit(node, record.incarnation);
+    }
+    if let Some(Ok(report)) = response {
         let now = clock::now();
         peers.reachability().responded(node, report.into_inner(), sent, now);
         let own = handle.peer_report(now);
@@ -98,13 +115,13 @@ async fn probe(handle: &RaftHandle, node: NodeId, address: NodeAddress) -> NodeI
         }
         publish_detours(&handle.shared);
     }
-    // Once a renewal is overdue, probe rapidly for as long as the addresses depend on it.
+    // Once the lease is about to expire, probe rapidly for as long as the addresses depend on it.
     let renew = peers.tuning().lease_renew;
     let routine = sent + PROBE_INTERVAL;
     sleep((renew / 4).min(PROBE_INTERVAL)).await;
     loop {
         let now = clock::now();
-        let overdue = peers.reachability().leader_contact() + renew * 4 / 3;
+        let overdue = peers.reachability().leader_contact() + (peers.tuning().lease - renew * 2);
         let due = if lease.may_hold_addresses(now) { overdue.min(routine) } else { routine };
         if now >= due {
             return node;

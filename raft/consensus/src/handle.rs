@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdline_model::{ClusterId, Command, Millis, NodeId, Reply, Sweep};
+use holdline_model::{ClusterId, Command, Incarnation, Millis, NodeId, Reply, Sweep};
 use holdline_rpc::ClusterIdCell;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::applied::{Publisher, Subscription};
 use crate::cdr_copies::{CdrCopies, CdrSurvey};
 use crate::founding::{Founded, Founding, FoundingProblem};
 use crate::leadership::{Leadership, Participation, RaftObserver, quorum_age};
-use crate::lease::{Contacts, FailureDetector, Lease, Liveness};
+use crate::lease::{Contacts, Evidence, Exit, FailureDetector, Lease, Liveness, Stalls};
 use crate::network::peers::Peers;
 use crate::options::WallClock;
 use crate::proposal::{Proposals, ProposeError, ReplyTo, SubmitError};
@@ -39,6 +39,8 @@ pub(crate) struct RaftShared {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) lease: Lease,
     pub(crate) failure_detector: FailureDetector,
+    /// Wakes `elections`.
+    pub(crate) exit_received: Notify,
     pub(crate) proposals: Proposals,
     pub(crate) reader: StateReader,
     pub(crate) applied: Publisher,
@@ -55,6 +57,12 @@ pub(crate) struct RaftShared {
     pub(crate) detours: watch::Sender<Detours>,
     pub(crate) cdr_survey: CdrSurvey,
     pub(crate) snapshots: crate::store::Snapshots,
+}
+
+impl RaftShared {
+    pub(crate) const fn evidence(&self) -> &Evidence {
+        self.failure_detector.evidence()
+    }
 }
 
 /// Prevents a node from getting a lease while it exists. See [`RaftHandle::fence`].
@@ -170,13 +178,49 @@ impl RaftHandle {
     pub fn contacts(&self) -> Contacts {
         let acked = self.shared.observer.quorum_acked();
         let now = clock::now();
-        let limit = self.shared.peers.tuning().election_max;
+        let limit = self.shared.peers.tuning().election_max();
         let follows = acked.is_some_and(|acked| quorum_age(acked, now, limit).is_some());
         let mut contacts = self.shared.failure_detector.contacts(now);
-        for node in contacts.nodes.values_mut().filter(|_| !follows) {
-            node.verdict = node.verdict.min(Liveness::Suspect);
+        for (node, contact) in &mut contacts.nodes {
+            contact.has_exited = self.exit_of(*node).is_some();
+            if contact.has_exited {
+                contact.verdict = Liveness::Dead;
+            }
+            if !follows {
+                contact.verdict = contact.verdict.min(Liveness::Suspect);
+            }
         }
         contacts
+    }
+
+    /// Records proof that a run of `node` has exited, which ends its lease and its leadership at
+    /// once. Only an authenticated statement from that node's host is proof. It may be late or
+    /// repeated.
+    pub fn record_exit(&self, node: NodeId, incarnation: Incarnation) {
+        if self.shared.evidence().exited(node, incarnation, clock::now()) {
+            tracing::info!(event = "peer.exited", %node, "a member's process has exited");
+            self.shared.exit_received.notify_one();
+        }
+    }
+
+    /// Returns the exit of the run of `node` that the state names. The `lease` module explains why
+    /// no other exit counts.
+    pub(crate) fn exit_of(&self, node: NodeId) -> Option<Exit> {
+        let exit = self.shared.evidence().exit(node)?;
+        (self.shared.reader.node(node)?.incarnation == exit.incarnation).then_some(exit)
+    }
+
+    /// Returns how often `node` has again been silent for longer than a lease, and then returned
+    /// within seconds, during the last two minutes. The result is at most 4.
+    #[must_use]
+    pub fn repeated_flaps(&self, node: NodeId) -> u32 {
+        self.shared.evidence().repeated_flaps(node, clock::now())
+    }
+
+    /// Returns the stalls of this process that ended within `window`, or within ten minutes.
+    #[must_use]
+    pub fn stalls(&self, window: Duration) -> Stalls {
+        self.shared.evidence().stalls_within(window, clock::now())
     }
 
     /// Returns the members that are running but cannot serve calls, according to the leader.
@@ -191,10 +235,10 @@ impl RaftHandle {
     /// slots. Keep the fence until the move's proposal has an outcome.
     ///
     /// Returns `None` unless this node is a leader with a quorum and considers `node` dead or
-    /// stuck.
+    /// stuck. Read the epochs that the move expects *before* this call.
     pub fn fence(&self, node: NodeId) -> Option<Fence> {
-        let verdict = self.contacts().nodes.get(&node)?.verdict;
-        verdict.lease_expired().then(|| self.set_fence(node, false))?
+        let contact = *self.contacts().nodes.get(&node)?;
+        contact.verdict.lease_expired().then(|| self.set_fence(node, contact.has_exited))?
     }
 
     /// Fences a live node, possibly this one, during a planned slot move. Its current lease runs
@@ -204,8 +248,8 @@ impl RaftHandle {
         self.set_fence(node, true)
     }
 
-    fn set_fence(&self, node: NodeId, is_alive: bool) -> Option<Fence> {
-        let term = self.shared.failure_detector.fence(node, is_alive, clock::now())?;
+    fn set_fence(&self, node: NodeId, is_forced: bool) -> Option<Fence> {
+        let term = self.shared.failure_detector.fence(node, is_forced, clock::now())?;
         Some(Fence { shared: Arc::clone(&self.shared), node, term })
     }
 
@@ -233,7 +277,7 @@ impl RaftHandle {
     #[must_use]
     pub fn status(&self) -> RaftStatus {
         let acked = self.shared.observer.quorum_acked();
-        let silent_after = self.shared.peers.tuning().election_max;
+        let silent_after = self.shared.peers.tuning().election_max();
         RaftStatus::read(&self.shared.observer.metrics(), acked, clock::now(), silent_after)
     }
 
@@ -381,10 +425,10 @@ impl RaftHandle {
         // A restarted node accepts leadership only after its log has grown, because openraft learns
         // the durable position only from an append. A no-op entry is enough.
         let nothing = Command::Sweep(Sweep { up_to: Millis(0) });
-        let _grown = tokio::time::timeout(tuning.election_max, self.propose(&nothing)).await;
+        let _grown = tokio::time::timeout(tuning.election_max(), self.propose(&nothing)).await;
         let trigger = self.shared.raft.trigger();
         trigger.transfer_leader(node).await.map_err(|_| TransferError::Stopped)?;
-        let after = tuning.election_max * 5;
+        let after = tuning.election_max() * 5;
         let leads =
             leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(id, _)| *id == node));
         match tokio::time::timeout(after, leads).await {

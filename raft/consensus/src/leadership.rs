@@ -199,6 +199,7 @@ fn log(seen: &Leadership) {
 pub(crate) struct Participation {
     is_open: Arc<AtomicBool>,
     opened: Arc<Notify>,
+    may_campaign: Arc<AtomicBool>,
     is_admission_suspended: Arc<AtomicBool>,
 }
 
@@ -213,9 +214,23 @@ impl Participation {
     }
 
     /// Allows a member of a new cluster to vote, accept entries and become leader.
-    pub(crate) fn enter(&self, raft: &RaftInstance) {
-        raft.runtime_config().elect(true);
+    pub(crate) fn enter(&self) {
+        self.allow_campaigns();
         self.open();
+    }
+
+    /// Allows this node to start elections. `elections` decides when it does.
+    pub(crate) fn allow_campaigns(&self) {
+        self.may_campaign.store(true, Ordering::Release);
+    }
+
+    #[cfg(test)]
+    pub(crate) fn forbid_campaigns(&self) {
+        self.may_campaign.store(false, Ordering::Release);
+    }
+
+    pub(crate) fn may_campaign(&self) -> bool {
+        self.may_campaign.load(Ordering::Acquire)
     }
 
     /// Waits until this node participates. Cancel-safe.

@@ -14,6 +14,7 @@
 //! | `restore` | starting a new cluster from a backup |
 //! | `join` | admission and rollback detection |
 //! | `connectivity` | probing the members, and moving leadership off a broken path |
+//! | `elections` | when an election may start |
 //! | `membership` | adding, promoting and removing members |
 //! | `read` | linearizable reads and staleness |
 //! | `cdr_gaps` | fetching CDRs that a snapshot omits |
@@ -38,7 +39,8 @@
 //!
 //! Invariants:
 //! - An accepted proposal gets exactly one outcome, unless its proposer has gone away.
-//! - A node's lease expires before any leader declares the node dead (`lease`).
+//! - A node's lease has expired, or its process has exited, before any leader declares it dead
+//!   (`lease`).
 
 mod applied;
 mod cdr_copies;
@@ -46,6 +48,7 @@ mod cdr_gaps;
 mod clock;
 mod committed;
 mod connectivity;
+mod elections;
 mod founding;
 mod handle;
 mod horizon;
@@ -88,7 +91,7 @@ pub use join::{JoinError, Joined, Joining, join};
 pub use leadership::Leadership;
 pub use lease::{
     Contact, Contacts, Lease, LeaseTimes, Liveness, LivenessProbe, NodeContact, ProbeOutcome,
-    verdict,
+    Stalls, verdict,
 };
 pub use network::join_client::JoinClient;
 pub use node::{RaftNode, StartError, Storage};

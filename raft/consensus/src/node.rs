@@ -34,7 +34,7 @@ use crate::server::RaftService;
 use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine};
 use crate::sync_history::SyncHistory;
 use crate::types::TypeConfig;
-use crate::{RaftInstance, clock, connectivity, read, resign};
+use crate::{RaftInstance, clock, connectivity, elections, read, resign};
 
 /// The opened on-disk stores of one group.
 #[derive(Debug)]
@@ -81,7 +81,8 @@ pub enum StartError {
 impl RaftNode {
     /// Starts a Raft node from the data on disk. A node without data does not participate until it
     /// has been invited to a new cluster or admitted (see `join`). Tasks run on `tasks` until `cancel` is
-    /// triggered; openraft's own tasks end with [`RaftHandle::shutdown`].
+    /// triggered; openraft's own tasks end with [`RaftHandle::shutdown`]. All of them stay on the
+    /// runtime that polls this future, which should run nothing else.
     ///
     /// # Errors
     /// See [`StartError`]. No task is running in that case.
@@ -167,8 +168,9 @@ impl RaftParts {
         let tuning = &options.tuning;
         let observer = RaftObserver::new(&raft);
         let (publish, leadership) = watch::channel(Leadership::default());
-        let (failure_detector, lease) =
-            (failure_detector(tuning, peers.max_lease().clone()), Lease::new(pending));
+        let rules = LeaseTimes::of(tuning);
+        let failure_detector = FailureDetector::new(rules, peers.max_lease().clone(), clock::now());
+        let lease = Lease::new(pending, rules.applies_within());
         let (proposed, origins) = (ProposalCount::default(), ProposalOrigins::default());
         let (participation, (evict, evicted)) = (Participation::default(), watch::channel(None));
         tasks.spawn(leadership::follow(
@@ -205,6 +207,7 @@ impl RaftParts {
             leadership: leadership.clone(),
             lease,
             failure_detector,
+            exit_received: tokio::sync::Notify::new(),
             proposals,
             reader,
             applied,
@@ -252,23 +255,15 @@ fn leader_affinity(
     }
 }
 
-fn failure_detector(tuning: &RaftTuning, max_lease: MaxLease) -> FailureDetector {
-    let RaftTuning { lease, lease_margin: margin, lease_request_timeout, .. } = *tuning;
-    FailureDetector::new(
-        LeaseTimes { lease, margin, lease_request_timeout },
-        max_lease,
-        clock::now(),
-    )
-}
-
-/// Starts the tasks that measure round trips, count and fetch CDRs, detect impairments, make an
-/// impaired leader step down, and track the horizon and staleness.
+/// Starts the tasks that permit elections, measure round trips, count and fetch CDRs, detect
+/// impairments, make an impaired leader step down, and track the horizon and staleness.
 fn start_monitors(
     handle: &RaftHandle,
     leadership: &watch::Receiver<Leadership>,
     tasks: &TaskTracker,
     cancel: &CancellationToken,
 ) {
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(elections::run(handle.clone())));
     tasks.spawn(round_trips::measure(
         handle.shared.round_trips.clone(),
         handle.shared.peers.clone(),

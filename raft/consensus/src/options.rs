@@ -106,21 +106,13 @@ impl std::fmt::Debug for WallClock {
 
 /// The timeouts and limits of a Raft node. The defaults suit nodes within one PoP.
 ///
-/// For a cluster that spans PoPs, [`RaftTuning::scaled_to`] scales the election, heartbeat, lease
-/// and connect timeouts to the round-trip time.
+/// `heartbeat` follows the network's delay, and `lease` the longest stall to ride out. The election
+/// timeouts derive from both. For a cluster that spans PoPs, [`RaftTuning::scaled_to`] adapts them
+/// to the round-trip time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftTuning {
     /// The interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// The minimum election timeout. A follower starts an election after a random time without a
-    /// leader, between this and `election_max`.
-    pub election_min: Duration,
-    /// The maximum election timeout. Also how long a leader keeps leading without a quorum
-    /// acknowledgement.
-    pub election_max: Duration,
-    /// After losing its quorum, a leader alternates between silence and retries at this interval,
-    /// so that a majority that it cannot receive from can elect another leader.
-    pub quorum_loss_probe: Duration,
     /// The lease duration, counted from when the request was sent.
     pub lease: Duration,
     /// The interval between lease renewals.
@@ -128,9 +120,6 @@ pub struct RaftTuning {
     /// How long the leader waits after a lease expires before it declares the node dead, to allow
     /// for clock drift.
     pub lease_margin: Duration,
-    /// A node whose lease requests do not arrive for this long is declared dead, even if it
-    /// responds to probes.
-    pub lease_request_timeout: Duration,
     /// How long a proposal is retried before its outcome is reported as unknown.
     pub propose_timeout: Duration,
     /// The maximum number of queued proposals on a node. Further ones are rejected.
@@ -189,13 +178,9 @@ impl Default for RaftTuning {
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(50),
-            election_min: Duration::from_millis(100),
-            election_max: Duration::from_millis(200),
-            quorum_loss_probe: Duration::from_millis(500),
-            lease: Duration::from_millis(300),
+            lease: Duration::from_millis(1_500),
             lease_renew: Duration::from_millis(90),
             lease_margin: Duration::from_millis(50),
-            lease_request_timeout: Duration::from_secs(2),
             propose_timeout: Duration::from_secs(5),
             propose_queue: NonZeroUsize::MIN.saturating_add(65_535),
             propose_writes: NonZeroUsize::MIN.saturating_add(63),
@@ -213,9 +198,9 @@ impl Default for RaftTuning {
             leader_affinity: true,
             leader_affinity_min_rtt: Duration::from_millis(5),
             leader_affinity_delay: Duration::from_secs(10),
-            connect_timeout: Duration::from_millis(200),
+            connect_timeout: Duration::from_millis(500),
             keepalive_interval: Duration::from_millis(500),
-            keepalive_timeout: Duration::from_secs(1),
+            keepalive_timeout: Duration::from_millis(1_500),
             reconnect: Duration::from_millis(30),
         }
     }
@@ -277,8 +262,35 @@ impl RaftTuning {
         self.append_bytes.get().saturating_add(limits::MAX_BATCH_BYTES).saturating_add(framing)
     }
 
+    /// Returns the shortest election timeout, which is also the timeout for a vote. A vote needs a
+    /// disk sync, so a longer lease allows for a slower disk.
+    #[must_use]
+    pub fn election_min(&self) -> Duration {
+        (self.heartbeat * 2).max(self.lease / 5)
+    }
+
+    /// Returns the longest election timeout. A leader accepts writes for this long after a quorum
+    /// acknowledgement, and a follower rejects votes for this long after a message from its leader.
+    #[must_use]
+    pub fn election_max(&self) -> Duration {
+        self.election_min() + self.heartbeat * 2
+    }
+
+    /// Returns how long a follower waits for a silent leader. The rest of the lease suffices for
+    /// an election, so that the other leases do not expire.
+    pub(crate) fn election_delay(&self) -> Duration {
+        self.lease.saturating_sub(self.heartbeat * 4)
+    }
+
+    /// Returns the timeout for a heartbeat or a lease request. A slow node's late response is still
+    /// useful.
+    pub(crate) fn response_timeout(&self) -> Duration {
+        (self.lease_renew * 2).max(self.lease / 3)
+    }
+
     /// Returns these options scaled up for the given round-trip time, so that every timeout that
-    /// must outlast a round trip covers several.
+    /// must outlast a round trip covers several. Of the lease, only the six heartbeats that a renewal
+    /// needs are scaled, because stalls do not grow with distance.
     #[must_use]
     pub fn scaled_to(&self, round_trip: Duration) -> Self {
         let heartbeat = self.heartbeat.max(round_trip + round_trip.min(MAX_JITTER));
@@ -286,13 +298,9 @@ impl RaftTuning {
         let scale = |time: Duration| Duration::from_millis(millis::whole(time.mul_f64(factor)));
         Self {
             heartbeat: scale(self.heartbeat),
-            election_min: scale(self.election_min),
-            election_max: scale(self.election_max),
-            quorum_loss_probe: scale(self.quorum_loss_probe),
-            lease: scale(self.lease),
+            lease: self.lease + scale(self.heartbeat).saturating_sub(self.heartbeat) * 6,
             lease_renew: scale(self.lease_renew),
             lease_margin: scale(self.lease_margin),
-            lease_request_timeout: scale(self.lease_request_timeout),
             connect_timeout: self.connect_timeout.max(round_trip * 4),
             ..self.clone()
         }
@@ -311,29 +319,19 @@ impl RaftTuning {
     /// The first inconsistency found.
     pub fn validate(&self) -> Result<(), OptionsError> {
         let ordered = [
-            ("heartbeat_ms", self.heartbeat, "election_min_ms", self.election_min),
-            ("election_min_ms", self.election_min, "election_max_ms", self.election_max),
-            ("election_max_ms", self.election_max, "lease_ms", self.lease),
-            (
-                "twice election_max_ms",
-                self.election_max * 2,
-                "quorum_loss_probe_ms",
-                self.quorum_loss_probe,
-            ),
+            ("five times heartbeat_ms", self.heartbeat * 5, "lease_ms", self.lease),
             ("lease_ms", self.lease, "the maximum lease duration", MAX_LEASE),
             ("three times lease_renew_ms", self.lease_renew * 3, "lease_ms", self.lease),
-            (
-                "lease_ms plus lease_margin_ms",
-                self.lease + self.lease_margin,
-                "lease_request_timeout_ms",
-                self.lease_request_timeout,
-            ),
             ("zero", Duration::ZERO, "heartbeat_ms", self.heartbeat),
             ("zero", Duration::ZERO, "leader_affinity_delay_ms", self.leader_affinity_delay),
             ("zero", Duration::ZERO, "lease_renew_ms", self.lease_renew),
             ("zero", Duration::ZERO, "lease_margin_ms", self.lease_margin),
-            ("election_max_ms", self.election_max, "propose_timeout_ms", self.propose_timeout),
-            ("non_quorum_delay_ms", self.non_quorum_delay, "election_min_ms", self.election_min),
+            (
+                "non_quorum_delay_ms",
+                self.non_quorum_delay,
+                "twice heartbeat_ms",
+                self.heartbeat * 2,
+            ),
         ];
         for (shorter_name, shorter, longer_name, longer) in ordered {
             if shorter >= longer {
@@ -351,25 +349,16 @@ impl RaftTuning {
         Ok(())
     }
 
-    /// Returns for how many milliseconds an acknowledged append makes a heartbeat unnecessary.
-    ///
-    /// This is three fifths of the heartbeat interval, which exceeds the default delay for
-    /// non-quorum followers, or less if the election timeout requires it.
-    fn heartbeat_after_append(&self) -> u64 {
-        let heartbeat = millis::whole(self.heartbeat);
-        let slack = millis::whole(self.election_min).saturating_sub(heartbeat + 1);
-        slack.min(heartbeat * 3 / 5)
-    }
-
     /// Returns the corresponding openraft configuration.
     pub(crate) fn config(&self, name: &str, group: GroupId) -> Result<Config, OptionsError> {
         let config = Config {
             cluster_name: format!("{name}/{group}"),
             heartbeat_interval: millis::whole(self.heartbeat),
-            heartbeat_min_interval: Some(self.heartbeat_after_append()),
-            election_timeout_min: millis::whole(self.election_min),
-            election_timeout_max: millis::whole(self.election_max),
-            quorum_loss_probe_interval: Some(millis::whole(self.quorum_loss_probe)),
+            // An acknowledged append replaces a heartbeat for longer than the default delay for
+            // non-quorum followers.
+            heartbeat_min_interval: Some(millis::whole(self.heartbeat * 3 / 5)),
+            election_timeout_min: millis::whole(self.election_min()),
+            election_timeout_max: millis::whole(self.election_max()),
             enable_pre_vote: Some(true),
             // A restarted leader would campaign at once, even with elections disabled. It must pass
             // rollback detection first (see `join`).
@@ -386,8 +375,8 @@ impl RaftTuning {
         };
         config.validate().map_err(|_| OptionsError::Rejected {
             heartbeat: self.heartbeat,
-            election_min: self.election_min,
-            election_max: self.election_max,
+            election_min: self.election_min(),
+            election_max: self.election_max(),
         })
     }
 }
@@ -421,7 +410,7 @@ mod tests {
         for round_trip in [MS, MS * 20, MS * 80, MS * 300] {
             let tuning = RaftTuning::default().scaled_to(round_trip);
             assert_eq!(tuning.validate(), Ok(()), "{round_trip:?}");
-            assert!(tuning.election_min > round_trip * 2, "{round_trip:?}");
+            assert!(tuning.election_min() > round_trip * 2, "{round_trip:?}");
             assert!(tuning.longest_round_trip() >= round_trip, "{round_trip:?}");
             let again = tuning.scaled_to(tuning.longest_round_trip());
             assert_eq!((again.lease, again.heartbeat), (tuning.lease, tuning.heartbeat));
@@ -431,15 +420,16 @@ mod tests {
     }
 
     #[test]
-    fn appends_replace_heartbeats_as_far_as_the_election_timeout_allows() {
-        let least =
-            |tuning: &RaftTuning| tuning.config("test", GroupId(1)).unwrap().heartbeat_min_interval;
-        assert_eq!(least(&RaftTuning::default()), Some(30));
-        assert_eq!(least(&RaftTuning::default().scaled_to(MS * 120)), Some(120));
-        let near = RaftTuning { heartbeat: MS * 80, ..RaftTuning::default() };
-        assert_eq!(least(&near), Some(19));
-        let nearer = RaftTuning { heartbeat: MS * 99, ..RaftTuning::default() };
-        assert_eq!(least(&nearer), Some(0));
+    fn the_lease_alone_sets_how_long_silence_is_tolerated() {
+        let timeouts = |tuning: RaftTuning| {
+            assert_eq!(tuning.validate(), Ok(()));
+            [tuning.lease, tuning.election_delay(), tuning.election_min(), tuning.election_max()]
+                .map(millis::whole)
+        };
+        let default = RaftTuning::default;
+        assert_eq!(timeouts(default()), [1_500, 1_300, 300, 400]);
+        assert_eq!(timeouts(RaftTuning { lease: MS * 300, ..default() }), [300, 100, 100, 200]);
+        assert_eq!(timeouts(default().scaled_to(MS * 120)), [2_400, 1_600, 480, 880]);
     }
 
     #[test]
@@ -448,14 +438,9 @@ mod tests {
         let error = tuning.validate().unwrap_err();
         assert_eq!(
             error.to_string(),
-            "election_max_ms is 200ms, which must be less than lease_ms, which is 150ms"
+            "five times heartbeat_ms is 250ms, which must be less than lease_ms, which is 150ms"
         );
-        let minute = Duration::from_secs(60);
-        let tuning = RaftTuning {
-            lease: minute,
-            lease_request_timeout: minute * 2,
-            ..RaftTuning::default()
-        };
+        let tuning = RaftTuning { lease: Duration::from_secs(60), ..RaftTuning::default() };
         assert!(tuning.validate().unwrap_err().to_string().contains("the maximum lease duration"));
         let tuning = RaftTuning { trailing_logs: 300_000, ..RaftTuning::default() };
         let expected = OptionsError::KeepsMoreThanItBuilds { keep: 300_000, every: 200_000 };

@@ -66,7 +66,7 @@ impl Reachability {
             leader_contact: now,
             grant: None,
             leaderless_after: tuning.lease / 2,
-            election_limit: UNREACHABLE_AFTER + tuning.election_max * 8,
+            election_limit: UNREACHABLE_AFTER + tuning.election_max() * 8,
         }
     }
 
@@ -126,6 +126,12 @@ impl Reachability {
     pub(crate) fn detours(&self, now: Instant) -> Detours {
         let relay = |to| self.neighbors(now).find(|(_, report)| !report.unreachable.contains(&to));
         self.unreachable(now).map(|to| (to, relay(to).map(|(node, _)| node))).collect()
+    }
+
+    /// Returns since when `node` has not responded, unless this node or a neighbor reaches it.
+    pub(crate) fn unreachable_since(&self, node: NodeId, now: Instant) -> Option<Instant> {
+        let is_unreachable = self.detours(now).get(&node) == Some(&None);
+        Some(self.peers.get(&node).filter(|_| is_unreachable)?.last_response)
     }
 
     /// Returns whether this node cannot expect to commit soon. An election among reachable voters
@@ -229,7 +235,8 @@ mod tests {
     }
 
     fn voters(me: u64, size: u64, start: Instant) -> Reachability {
-        let mut view = Reachability::new(NodeId(me), &RaftTuning::default(), start);
+        let tuning = RaftTuning { lease: 300 * MS, ..RaftTuning::default() };
+        let mut view = Reachability::new(NodeId(me), &tuning, start);
         let all = (1..=size).map(NodeId).collect();
         view.set_members(&all, &all, start);
         view
@@ -303,6 +310,15 @@ mod tests {
         assert_eq!(detours(&[(1, 4)]), [(4, Some(2))]);
         assert_eq!(detours(&[(1, 4), (2, 4)]), [(4, Some(3))]);
         assert_eq!(detours(&[(1, 4), (2, 4), (1, 3)]), [(3, Some(2)), (4, None)]);
+    }
+
+    #[test]
+    fn a_member_is_unreachable_only_if_no_neighbor_reaches_it_either() {
+        for (broken, expected) in [(&[(1, 3)][..], None), (&[(1, 3), (2, 3)], Some(2_000 * MS))] {
+            let (view, now) = view(1, 3, broken);
+            assert_eq!(view.unreachable_since(NodeId(3), now).map(|at| now - at), expected);
+            assert_eq!(view.unreachable_since(NodeId(2), now), None);
+        }
     }
 
     #[test]

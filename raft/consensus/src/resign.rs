@@ -3,7 +3,7 @@
 //! A leader whose disk has stalled still sends heartbeats, so
 //! no other node would start an election. The leader therefore transfers leadership if its log is
 //! not being synced and applied, or if it is impaired. A transfer also stops the heartbeats and
-//! pauses replication (`network/transfer_pause.rs`), so the others hold an election even if the
+//! pauses replication (`network/pause.rs`), so the others hold an election even if the
 //! request for the transfer cannot reach them.
 
 use std::time::Duration;
@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock;
 use crate::committed::CommitMarks;
 use crate::handle::RaftHandle;
+use crate::lease::Liveness;
 
 /// Monitors this node while it is the leader, until `cancel` is triggered.
 pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
@@ -25,7 +26,8 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
             () = sleep(within / 8) => {}
             () = cancel.cancelled() => return,
         }
-        if !handle.shared.leadership.borrow().is_me {
+        // After a stall of the whole process, the log and the disk only need a moment to catch up.
+        if !handle.shared.leadership.borrow().is_me || handle.stalls(within).longest > within / 2 {
             marks = CommitMarks::default();
             continue;
         }
@@ -42,8 +44,11 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
         let status = handle.status();
         // Without a quorum, no node can commit and none could be elected.
         let leads =
-            status.quorum_age.is_some_and(|age| age < handle.shared.peers.tuning().election_max);
-        let others = status.lag.iter().filter(|(node, _)| status.voters.contains(node));
+            status.quorum_age.is_some_and(|age| age < handle.shared.peers.tuning().election_max());
+        let contacts = handle.contacts().nodes;
+        let is_running = |node| contacts.get(node).is_some_and(|it| it.verdict != Liveness::Dead);
+        let others =
+            status.lag.iter().filter(|(node, _)| status.voters.contains(node) && is_running(*node));
         let best = others.min_by_key(|(node, lag)| (impairments.contains_key(node), **lag));
         let Some((next, _)) = best.filter(|_| leads) else { continue };
         let why = impairments.get(&me).map_or("cannot commit its log".into(), ToString::to_string);

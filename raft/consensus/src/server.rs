@@ -4,7 +4,7 @@
 //! on unless it is addressed to this cluster, group and node.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::stream::BoxStream;
 use holdline_model::{CertifiedNode, NodeId};
@@ -123,8 +123,20 @@ impl RaftService {
         request: LeaseRequest,
     ) -> Result<wire::RenewalResponse, Status> {
         let lease = self.decide_lease(request.from, self.open(identity, request)?);
-        let impairments = self.failure_detector.found_impairments(clock::now());
-        Ok(wire::RenewalResponse { lease, full_lease: self.peers.tuning().lease, impairments })
+        let now = clock::now();
+        Ok(wire::RenewalResponse {
+            lease,
+            full_lease: self.peers.tuning().lease,
+            quorum_age: self.served_at().map(|at| now.saturating_duration_since(at)),
+            impairments: self.failure_detector.found_impairments(now),
+        })
+    }
+
+    /// Returns when this leader last had a quorum, unless it has resigned.
+    fn served_at(&self) -> Option<Instant> {
+        let term = self.handle.shared.leadership.borrow().term;
+        let at = self.observer.quorum_acked().or_else(|| self.failure_detector.leader_since());
+        at.filter(|_| !self.peers.pause().is_transferring(term))
     }
 
     fn decide_lease(&self, from: NodeId, request: wire::LeaseRenewal) -> LeaseResponse {
@@ -150,7 +162,7 @@ impl RaftService {
         let tuning = self.peers.tuning();
         let votes = self.observer.leadership().voters.contains(&from);
         let safe = votes && ready(self.observer.last_log(), request.applied);
-        grant(acked, now, tuning.election_max, tuning.lease, safe)
+        grant(acked, now, tuning.election_max(), tuning.lease, safe)
     }
 }
 

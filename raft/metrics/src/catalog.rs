@@ -9,6 +9,8 @@ const COMMIT_BUCKETS: &[f64] = &[
     0.0001, 0.0002, 0.0005, 0.001, 0.0015, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.0125, 0.015, 0.02,
     0.025, 0.03, 0.035, 0.04, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0,
 ];
+/// Stalls of the process: finest below the default lease of 1.5 s.
+const STALL_BUCKETS: &[f64] = &[0.25, 0.5, 0.75, 1.0, 1.5, 3.0, 10.0];
 /// Takeovers: 1 ms to 30 s, finest around the targets of 0.5 s and 1 s.
 const TAKEOVER_BUCKETS: &[f64] = &[
     0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.35, 0.5, 0.75, 1.0, 1.5, 2.0, 5.0, 10.0,
@@ -457,6 +459,9 @@ declare_metrics! {
         /// Requests to acquire or renew this node's lease. `outcome` is `granted`, `rejected`,
         /// `unreachable` or `timeout`.
         lease_requests_total(outcome): Counter;
+        /// Times at which this process did not run for 100 ms or more, because it was paused,
+        /// throttled or short of CPU.
+        process_stall_seconds(): Histogram(STALL_BUCKETS);
         /// 1 while this node is running but cannot serve calls, otherwise 0. `/readyz` states the
         /// reason.
         node_impaired(): Gauge;

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use holdline_model::hash::fnv1a;
+use holdline_server::ExitNotice;
 use holdline_transport::Datagram;
 use tokio::sync::mpsc;
 
@@ -90,6 +91,19 @@ impl Net {
             }
         }
         state.send(host, from, to, bytes, sip);
+    }
+
+    /// Does the work of a node's exit monitor.
+    pub fn send_exit_notice(&self, host: HostId, notice: &ExitNotice) {
+        for to in &notice.to {
+            self.send(
+                host,
+                SocketAddr::new(notice.from, 0),
+                *to,
+                notice.datagram.clone().into(),
+                false,
+            );
+        }
     }
 
     /// Sends a user agent's SIP datagram, bypassing the tap.

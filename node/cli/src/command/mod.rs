@@ -313,7 +313,7 @@ pub(super) fn run(
             }
             None => {
                 let source = node::ConfigSource { file: node.config, join: node.join };
-                node::run(source, node.exit_with_parent, runner)
+                return node::run(source, node.exit_with_parent, runner);
             }
         },
         CliCommand::Healthcheck { live } => healthcheck::run(target, live, output),

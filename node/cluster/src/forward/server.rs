@@ -8,9 +8,11 @@ use futures::{Stream, StreamExt, stream};
 use holdline_metrics::Counter;
 use holdline_model::CertifiedNode;
 use holdline_rpc::{RpcAuthenticator, certified};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{debug, warn};
@@ -25,7 +27,8 @@ pub type ForwardService = InterceptedService<ForwardServer<Inbox>, RpcAuthentica
 
 /// Returns the service, and the queue on which batches of forwarded datagrams arrive.
 ///
-/// Streams run until their peer closes them or the forwarder stops. Queries go to its handlers.
+/// Streams run until their peer closes them or the forwarder stops. Queries go to its handlers. Both
+/// run on the caller's runtime, because the RPC server runs on Raft's.
 #[must_use]
 pub fn service(forwarder: &Forwarder) -> (ForwardService, mpsc::Receiver<Vec<ForwardedDatagram>>) {
     let options = &forwarder.inner.options;
@@ -38,7 +41,13 @@ pub fn service(forwarder: &Forwarder) -> (ForwardService, mpsc::Receiver<Vec<For
         misdirected: holdline_metrics::rpc_rejected_total("forward", "misdirected"),
     };
     let me = options.node;
-    let inbox = Inbox { me, deliver, forwarder: forwarder.clone(), counters: Arc::new(counters) };
+    let inbox = Inbox {
+        me,
+        deliver,
+        forwarder: forwarder.clone(),
+        counters: Arc::new(counters),
+        threads: Handle::current(),
+    };
     let server = ForwardServer::new(inbox)
         .max_decoding_message_size(MESSAGE_LIMIT_BYTES)
         .max_encoding_message_size(MESSAGE_LIMIT_BYTES);
@@ -63,6 +72,7 @@ pub struct Inbox {
     deliver: mpsc::Sender<Vec<ForwardedDatagram>>,
     forwarder: Forwarder,
     counters: Arc<ForwardCounters>,
+    threads: Handle,
 }
 
 struct ForwardCounters {
@@ -149,7 +159,7 @@ impl Forward for Inbox {
         let (end, ended) = mpsc::channel(1);
         let inbox = self.clone();
         let stop = self.forwarder.inner.stop.clone();
-        self.forwarder.inner.tasks.spawn(async move {
+        let read = async move {
             let outcome = tokio::select! {
                 outcome = inbox.read(identity, batches) => outcome,
                 () = stop.cancelled() => Err(Status::unavailable("the node is stopping")),
@@ -159,7 +169,8 @@ impl Forward for Inbox {
                 // Sending fails only if the peer has disconnected.
                 let _peer_is_gone = end.send(Err(status)).await;
             }
-        });
+        };
+        self.forwarder.inner.tasks.spawn_on(read, &self.threads);
         let hello = StreamHello { node: self.me };
         let response = stream::once(async move { Ok(hello) }).chain(ReceiverStream::new(ended));
         Ok(Response::new(Box::pin(response)))
@@ -172,7 +183,10 @@ impl Forward for Inbox {
         let identity = certified(&request);
         let PeerQuery { route, name, query } = request.into_inner();
         self.check(identity, route)?;
-        let response = self.forwarder.handle(identity, &name, query).await;
+        let forwarder = self.forwarder.clone();
+        let handle = async move { forwarder.handle(identity, &name, query).await };
+        let response = AbortOnDropHandle::new(self.threads.spawn(handle)).await;
+        let response = response.map_err(|_| Status::unavailable("the node is stopping"))?;
         Ok(Response::new(PeerQueryResponse { response }))
     }
 }

@@ -1,9 +1,9 @@
 //! Gossip: discovers nodes and distributes their addresses and load. No other module uses
 //! `chitchat`.
 //!
-//! Gossip plays no part in declaring a node dead, because its failure detection takes seconds and
+//! Gossip's failure detection plays no part in declaring a node dead, because it takes seconds and
 //! involves no consensus. Its view serves discovery, operators, and ending reconnection backoffs
-//! early.
+//! early. Its socket also receives the notices that a member's process has exited (`exit`).
 //!
 //! Every datagram is encrypted and authenticated with XChaCha20-Poly1305 (`cipher`), using a key
 //! derived from the cluster key. Recent duplicates are dropped (`replays`). An older replay is
@@ -14,6 +14,7 @@
 
 mod broadcast;
 mod cipher;
+mod exit;
 mod key;
 mod options;
 mod replays;
@@ -25,6 +26,7 @@ mod view;
 
 pub use broadcast::{GossipBroadcast, NodeTexts, TOPIC_BYTES};
 pub use cipher::GossipKeyring;
+pub use exit::{ExitNotice, ExitedRun};
 pub use key::{GossipKey, InvalidKey};
 pub use options::GossipOptions;
 pub use service::{Gossip, GossipError};

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_model::NodeId;
+use tokio::sync::mpsc;
 
-use super::{GossipKeyring, GossipNetwork};
+use super::{ExitedRun, GossipKeyring, GossipNetwork};
 
 /// Options of [`super::Gossip`].
 #[derive(Clone, Debug)]
@@ -35,6 +36,9 @@ pub struct GossipOptions {
     pub log_interval: Duration,
     /// The real or simulated network.
     pub network: GossipNetwork,
+    /// Receives the exits that other hosts report. One that does not fit is dropped, and the lease
+    /// then ends the run.
+    pub exits: Option<mpsc::Sender<ExitedRun>>,
 }
 
 impl GossipOptions {
@@ -53,6 +57,7 @@ impl GossipOptions {
             forget_after: Duration::from_secs(24 * 3600),
             log_interval: Duration::from_secs(10),
             network: GossipNetwork::Udp,
+            exits: None,
         }
     }
 }

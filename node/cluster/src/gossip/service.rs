@@ -56,6 +56,7 @@ impl Gossip {
             network: options.network.clone(),
             keyring: options.keyring.clone(),
             log_interval: options.log_interval,
+            exits: options.exits.clone(),
         };
         let listen = options.listen;
         let interval = options.interval;

@@ -283,3 +283,21 @@ fn foreign(snapshotter: &Snapshotter) -> u64 {
     });
     counts.sum()
 }
+
+#[tokio::test]
+async fn an_exit_notice_counts_only_if_it_is_encrypted_with_the_key_of_this_cluster() {
+    let sender = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let listen = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (exits, mut received) = tokio::sync::mpsc::channel(4);
+    let _node = start(GossipOptions { exits: Some(exits), ..options(1, listen, listen) }).await;
+    let exit =
+        |node| super::ExitedRun { node: NodeId(node), incarnation: holdline_model::Incarnation(7) };
+    for (node, keyring) in [
+        (2, keyring(CLUSTER, "another key that is long enough")),
+        (3, keyring(ClusterId(CLUSTER.0 + 1), KEY)),
+        (4, keyring(CLUSTER, KEY)),
+    ] {
+        sender.send_to(&exit(node).encrypt(&keyring).unwrap(), listen).await.unwrap();
+    }
+    assert_eq!(received.recv().await, Some(exit(4)));
+}

@@ -9,10 +9,12 @@ use async_trait::async_trait;
 use chitchat::transport::{Socket, Transport};
 use chitchat::{ChitchatMessage, Deserializable, Serializable};
 use holdline_metrics::Counter;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::cipher::{GossipCipher, GossipKeyring, MAX_DATAGRAM_BYTES};
+use super::exit::ExitedRun;
 use super::replays::GossipReplays;
 use super::socket::{GossipNetwork, GossipSocket};
 
@@ -21,11 +23,13 @@ pub(super) struct EncryptedTransport {
     pub(super) network: GossipNetwork,
     pub(super) keyring: GossipKeyring,
     pub(super) log_interval: Duration,
+    pub(super) exits: Option<mpsc::Sender<ExitedRun>>,
 }
 
 struct EncryptedSocket {
     socket: Box<dyn GossipSocket>,
     keyring: GossipKeyring,
+    exits: Option<mpsc::Sender<ExitedRun>>,
     replays: GossipReplays,
     buffer: Vec<u8>,
     report: ForeignReport,
@@ -47,6 +51,7 @@ impl Transport for EncryptedTransport {
         Ok(Box::new(EncryptedSocket {
             socket,
             keyring: self.keyring.clone(),
+            exits: self.exits.clone(),
             replays: GossipReplays::default(),
             // One byte more than the maximum, so that truncation cannot go unnoticed.
             buffer: vec![0; MAX_DATAGRAM_BYTES + 1],
@@ -112,6 +117,11 @@ impl EncryptedSocket {
             self.report.foreign(from);
             return None;
         };
+        // An exit notice is sent several times, and gets no response that a replay could amplify.
+        if let Some(exit) = ExitedRun::parse(&plain) {
+            let _full = self.exits.as_ref()?.try_send(exit);
+            return None;
+        }
         if !self.replays.record(GossipCipher::mark(datagram)) {
             self.replayed.increment(1);
             return None;

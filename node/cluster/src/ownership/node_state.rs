@@ -15,7 +15,8 @@ pub struct NodeState {
     pub verdict: Presence,
     /// The member has applied nearly all committed entries, so it could take over immediately.
     pub caught_up: bool,
-    /// The uptime of the member's process, in milliseconds.
+    /// For how long the member has been alive without interruption, in milliseconds. The time of a
+    /// member that has been flapping counts less.
     pub up_for_ms: u64,
     /// The member should own no slots, because it is being drained or its disk is nearly full.
     pub draining: bool,
@@ -34,6 +35,6 @@ pub enum Presence {
     Alive,
     /// The node is silent, but its lease may still be valid. It must neither lose nor gain slots.
     Suspect,
-    /// The node's lease has expired, so other nodes may take over its slots.
+    /// The node has exited or its lease has expired, so other nodes may take over its slots.
     Dead,
 }

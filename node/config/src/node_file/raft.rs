@@ -9,25 +9,18 @@ use crate::reader::{Table, keys, ty};
 pub(super) fn read(table: &Table<'_>) -> Option<RaftTuning> {
     let mut raft = RaftTuning::default();
     keys! { table:
-        /// The interval between the leader's heartbeats.
+        /// The interval between the leader's heartbeats. Election timeouts derive from this and from
+        /// `lease_ms`.
         heartbeat_ms: ty::timeout() => raft.heartbeat;
-        /// The minimum time without a heartbeat after which a follower starts an election.
-        election_min_ms: ty::timeout() => raft.election_min;
-        /// The maximum election timeout. A leader also stops acting this long after it last
-        /// reached a quorum.
-        election_max_ms: ty::timeout() => raft.election_max;
-        /// A leader that has lost its quorum alternates between silence and retries at this
-        /// interval, so that the other nodes can elect a new leader.
-        quorum_loss_probe_ms: ty::timeout() => raft.quorum_loss_probe;
-        /// The duration of a node's lease. A node without a valid lease stops acting on its calls.
+        /// How long a node may be silent before others take over its calls or its leadership. A node
+        /// that crashes is taken over at once. On dedicated hardware that never stalls, 300 shortens
+        /// the outage after a power loss.
         lease_ms: ty::timeout() => raft.lease;
         /// The interval at which a node renews its lease.
         lease_renew_ms: ty::timeout() => raft.lease_renew;
         /// The extra time that the leader waits after a lease expires before it declares the node
         /// dead. It covers clock drift.
         lease_margin_ms: ty::timeout() => raft.lease_margin;
-        /// A node that responds to probes but sends no lease request for this long is declared dead.
-        lease_request_timeout_ms: ty::timeout() => raft.lease_request_timeout;
         /// How long a proposal with an unknown outcome is retried before it is reported as undecided.
         propose_timeout_ms: ty::timeout() => raft.propose_timeout;
         /// The maximum number of queued proposals on a node. Further proposals are rejected.

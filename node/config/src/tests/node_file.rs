@@ -197,9 +197,9 @@ fn media_ports_are_checked_against_the_listeners_and_the_slots() {
 
 #[test]
 fn raft_timeouts_and_the_log_filter_are_validated() {
-    let raft = error("[sip]", "[cluster.raft]\nelection_min_ms = 300\n[sip]");
+    let raft = error("[sip]", "[cluster.raft]\nheartbeat_ms = 300\n[sip]");
     assert!(raft.starts_with("node.toml:12:1: cluster.raft: "), "{raft}");
-    assert!(raft.contains("election_min_ms") && raft.contains("election_max_ms"), "{raft}");
+    assert!(raft.contains("heartbeat_ms") && raft.contains("lease_ms"), "{raft}");
     for level in ["loud", "", "info,"] {
         let log = error("[admin]", &format!("[log]\nlevel = {level:?}\n[admin]"));
         assert!(log.contains("log.level: ") && log.contains("is not a log level"), "{log}");

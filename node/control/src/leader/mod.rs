@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `deferred_moves` | defers planned moves while calls are being set up over connections |
 //! | `rejected_moves` | reports slot moves that keep being rejected |
+//! | `failures` | decides when calls must leave a dead node's addresses |
 //! | `members` | promotes learners, rebalances slots, completes removals |
 //! | `formats` | upgrades the cluster's format and records it in each data directory |
 //! | `config` | rolls back a configuration that was not confirmed |
@@ -22,6 +23,7 @@ pub(crate) mod cdrs;
 mod config;
 mod decks;
 mod deferred_moves;
+mod failures;
 pub(crate) mod formats;
 mod members;
 mod numbers;
@@ -33,11 +35,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdline_cluster::gossip::ClusterView;
-use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, has_quorum, plan};
+use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, plan};
 use holdline_config::Config;
 use holdline_model::{
     Command, FormCluster, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection, Reply,
-    SetDraining, SetFailed, SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
+    SetDraining, SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
 };
 use holdline_raft::{Fence, Liveness, NodeContact, ProposeError, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
@@ -77,6 +79,7 @@ pub(crate) async fn run(leader_loop: LeaderLoop, rejection: watch::Sender<Option
 async fn manage_slots(leader_loop: &LeaderLoop, rejection: watch::Sender<Option<String>>) {
     let mut rejected_moves = RejectedMoves::new(rejection);
     let mut up = UpSince::default();
+    let mut dead_since = BTreeMap::new();
     let mut deferred = DeferredMoves::default();
     let mut deferred_promotion = None;
     let mut reconciled_at = leader_loop.clock.monotonic();
@@ -85,6 +88,7 @@ async fn manage_slots(leader_loop: &LeaderLoop, rejection: watch::Sender<Option<
         tokio::time::sleep(LOOP_INTERVAL).await;
         if !leadership.borrow_and_update().is_me {
             up.0.clear();
+            dead_since.clear();
             deferred = DeferredMoves::default();
             rejected_moves.follow(leader_loop.clock.monotonic(), None);
             if leadership.changed().await.is_err() {
@@ -102,7 +106,7 @@ async fn manage_slots(leader_loop: &LeaderLoop, rejection: watch::Sender<Option<
         }
         let rejection = leader_loop.move_slots(&mut up, &mut deferred).await;
         rejected_moves.follow(leader_loop.clock.monotonic(), rejection.as_ref());
-        leader_loop.record_failures(&mut up).await;
+        leader_loop.record_failures(&mut up, &mut dead_since).await;
         if leader_loop.is_due(&mut reconciled_at, SWEEP_EVERY) {
             leader_loop.reconcile_members(&mut up, &mut deferred_promotion).await;
         }
@@ -172,8 +176,9 @@ impl LeaderLoop {
         deferred: &mut DeferredMoves,
     ) -> Option<Rejection> {
         let mut rejection = None;
-        let nodes = self.nodes(up);
+        // An exit counts only for the epochs that were read before it was checked.
         let slots = self.state.slots();
+        let nodes = self.nodes(up);
         let planned = plan(&slots, &nodes, &self.plan);
         let preferred_owners =
             slots.iter().map(|record| (record.slot, record.preferred_owner)).collect();
@@ -229,6 +234,7 @@ impl LeaderLoop {
             return Vec::new();
         }
         let status = self.raft.status();
+        let lease = self.raft.lease();
         let now = self.clock.monotonic();
         let records: BTreeMap<NodeId, NodeRecord> =
             self.state.nodes().into_iter().map(|record| (record.node, record)).collect();
@@ -240,17 +246,20 @@ impl LeaderLoop {
         for (node, contact) in leader.chain(others) {
             let record = records.get(&node);
             let verdict = match contact {
-                None if self.raft.lease().is_declined() => Presence::Dead,
+                None if lease.is_declined() && lease.may_hold_addresses(now) => Presence::Suspect,
+                None if lease.is_declined() => Presence::Dead,
                 _ => presence_of(contact, record),
             };
             let lag = status.lag.get(&node).copied();
+            let flaps = self.raft.repeated_flaps(node).min(MAX_FAILBACK_DOUBLINGS);
             nodes.push(NodeState {
                 node,
                 pop: record.map(|record| record.pop.clone()).unwrap_or_default(),
                 address_scope: record.map(|record| record.address_scope).unwrap_or_default(),
                 verdict,
                 caught_up: node == self.me || lag.is_some_and(|entries| entries <= CAUGHT_UP),
-                up_for_ms: up.follow(node, verdict, record, now),
+                // Each flap doubles the time until the node is settled, and so delays its failback.
+                up_for_ms: up.follow(node, verdict, record, now) >> flaps,
                 draining: record.is_some_and(|record| record.draining) || is_full(node),
                 is_leader: node == self.me,
                 voter: status.voters.contains(&node),
@@ -258,30 +267,6 @@ impl LeaderLoop {
             });
         }
         nodes
-    }
-
-    /// Records that a node without slots has died, or that a failed node is back. This decides
-    /// whether the addresses that stayed with it are lost.
-    async fn record_failures(&self, up: &mut UpSince) {
-        let nodes = self.nodes(up);
-        if !has_quorum(&nodes) {
-            return;
-        }
-        for &NodeState { node, verdict, .. } in &nodes {
-            let Some(record) = self.state.node(node) else { continue };
-            let is_due = match verdict {
-                Presence::Alive => record.failed,
-                Presence::Suspect => false,
-                Presence::Dead => {
-                    !record.failed && self.state.slots().iter().all(|slot| slot.owner != node)
-                }
-            };
-            if is_due {
-                let (at, incarnation) = (self.clock.now(), record.incarnation);
-                let set = SetFailed { at, node, incarnation, failed: !record.failed };
-                self.propose(Command::SetFailed(set), "record whether a node has failed").await;
-            }
-        }
     }
 
     /// Records once a second that the active calls are being served, so that a gap reveals an outage
@@ -294,13 +279,23 @@ impl LeaderLoop {
             return;
         }
         let nodes = self.nodes(&mut UpSince::default());
+        let contacts = self.raft.contacts().nodes;
         let is_alive =
             |owner| nodes.iter().any(|it| it.node == owner && it.verdict == Presence::Alive);
-        if self.state.slots().iter().all(|slot| is_alive(slot.owner)) {
+        let owners: BTreeSet<NodeId> = self.state.slots().iter().map(|slot| slot.owner).collect();
+        if owners.iter().copied().all(is_alive) {
             *last = Some(now);
-            self.propose(Command::InService(self.clock.now()), "record that calls are served")
-                .await;
+            // A node still counts as alive for a while after it has died.
+            let requests = owners.iter().filter_map(|it| contacts.get(it)?.contact.last_request);
+            let silence = now.saturating_duration_since(requests.min().unwrap_or(now));
+            let command = Command::InService(self.ago(silence));
+            self.propose(command, "record that calls are served").await;
         }
+    }
+
+    /// Returns the cluster time of `duration` ago.
+    fn ago(&self, duration: Duration) -> Millis {
+        Millis(self.clock.now().since(duration.into()))
     }
 
     async fn sweep(&self) {
@@ -408,6 +403,9 @@ const IN_SERVICE_EVERY: Duration = Duration::from_millis(holdline_model::limits:
 
 /// How often unused rate tables and expired events are collected.
 const COLLECT_EVERY: Duration = Duration::from_secs(3);
+
+/// The failback delay of a flapping node is at most eight times the configured one.
+const MAX_FAILBACK_DOUBLINGS: u32 = 3;
 
 /// The maximum lag, in log entries, of a follower that counts as caught up.
 pub(crate) const CAUGHT_UP: u64 = 1_000;

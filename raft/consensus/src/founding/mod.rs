@@ -332,7 +332,7 @@ impl Founding {
         }
         // The invited nodes adopt the ID as soon as they see it, so it is published last.
         self.publish(cluster);
-        participation.enter(raft);
+        participation.enter();
         let members = self.members.len();
         tracing::info!(event = "bootstrap.founded", %cluster, members, "founded the cluster");
         Ok(Founded { cluster, is_new: true, absent })

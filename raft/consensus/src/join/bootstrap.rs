@@ -80,7 +80,7 @@ impl Bootstrap {
             (Holding::Nothing, Some(cluster)) if is_held(cluster) => {
                 let is_adopted = self.adopt(cluster).await?;
                 if is_adopted {
-                    self.participation.enter(&self.handle.shared.raft);
+                    self.participation.enter();
                 }
             }
             (Holding::Nothing | Holding::Quarantined, _) if exists => {

@@ -16,7 +16,7 @@ pub(crate) async fn enable_elections(bootstrap: &Bootstrap) {
     bootstrap.participation.opened().await;
     while let Some(position) = LogPosition::read(bootstrap).await {
         if position.may_campaign(at_start.last_term.is_none()) {
-            return bootstrap.handle.shared.raft.runtime_config().elect(true);
+            return bootstrap.participation.allow_campaigns();
         }
         // Each read makes openraft publish its metrics, so waiting for those would spin.
         tokio::time::sleep(POLL_INTERVAL).await;

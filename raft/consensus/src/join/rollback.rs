@@ -94,7 +94,7 @@ impl Bootstrap {
 
     async fn exchange_sync_counts(&self) -> Vec<RollbackCheckResponse> {
         let synced = self.log.synced();
-        let limit = self.peers.tuning().lease * 2;
+        let limit = self.peers.tuning().heartbeat * 12;
         let pending = self.others().into_iter().map(|(address, node)| async move {
             if node.is_some_and(|node| self.peers.is_cut(node)) {
                 return None;

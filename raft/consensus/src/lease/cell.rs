@@ -36,12 +36,13 @@ struct Cell {
     safe: AtomicBool,
     /// Why this node has declined to hold a lease, if it has.
     declined: Mutex<Option<Impairment>>,
-    /// Detects a stalled disk.
     pending: PendingSyncs,
+    /// A disk has stalled if a sync takes longer than this.
+    sync_limit: Duration,
 }
 
 impl Lease {
-    pub(crate) fn new(pending: PendingSyncs) -> Self {
+    pub(crate) fn new(pending: PendingSyncs, sync_limit: Duration) -> Self {
         Self {
             cell: Arc::new(Cell {
                 base: clock::now(),
@@ -52,6 +53,7 @@ impl Lease {
                 safe: AtomicBool::new(false),
                 declined: Mutex::new(None),
                 pending,
+                sync_limit,
             }),
         }
     }
@@ -113,7 +115,8 @@ impl Lease {
     /// Returns the impairment that this node has detected by itself.
     pub(crate) fn declined(&self) -> Option<Impairment> {
         let cause = *self.cell.declined.lock();
-        cause.or_else(|| self.cell.pending.is_stalled().then_some(Impairment::DiskStalled))
+        let is_stalled = self.cell.pending.oldest() > Some(self.cell.sync_limit);
+        cause.or(is_stalled.then_some(Impairment::DiskStalled))
     }
 
     pub(crate) fn set_safe(&self, safe: bool) {
@@ -154,7 +157,7 @@ mod tests {
 
     #[test]
     fn is_valid_until_just_before_its_expiry() {
-        let lease = Lease::new(PendingSyncs::default());
+        let lease = Lease::new(PendingSyncs::default(), Duration::MAX);
         let now = clock::now();
         assert!(!lease.is_valid(now));
         assert_eq!(lease.valid_until(), None);
@@ -167,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_hold_on_the_addresses_outlasts_the_lease_but_is_never_revived() {
-        let lease = Lease::new(PendingSyncs::default());
+        let lease = Lease::new(PendingSyncs::default(), Duration::MAX);
         let start = clock::now();
         let at = |ms| start + Duration::from_millis(ms);
         lease.extend(at(300), ClockOffsets::read());
@@ -180,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_shorter_grant_does_not_shorten_the_lease() {
-        let lease = Lease::new(PendingSyncs::default());
+        let lease = Lease::new(PendingSyncs::default(), Duration::MAX);
         let end = clock::now() + Duration::from_millis(300);
         lease.extend(end, ClockOffsets::read());
         lease.extend(end - Duration::from_millis(100), ClockOffsets::read());
@@ -198,7 +201,7 @@ mod tests {
             ClockOffsets { boot: running.boot - PAUSE, ..running },
             ClockOffsets { wall: running.wall - PAUSE, ..running },
         ] {
-            let lease = Lease::new(PendingSyncs::default());
+            let lease = Lease::new(PendingSyncs::default(), Duration::MAX);
             lease.extend(end, before);
             assert!(!lease.is_valid(now));
             let shorter = end - Duration::from_millis(100);

@@ -9,6 +9,7 @@ use holdline_model::NodeId;
 use parking_lot::Mutex;
 
 use crate::committed::CommitMarks;
+use crate::lease::evidence::Evidence;
 use crate::lease::exclusion::{Exclusion, Roles, Topology};
 use crate::lease::support::Support;
 use crate::lease::{Contact, LeaseTimes, Liveness, LivenessProbe, ProbeOutcome, verdict};
@@ -24,6 +25,7 @@ pub(crate) struct FailureDetector {
     state: Arc<Mutex<DetectorState>>,
     /// Locked after `state`, if both are needed.
     support: Arc<Mutex<Support>>,
+    evidence: Evidence,
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +85,8 @@ pub struct Contacts {
 pub struct NodeContact {
     pub contact: Contact,
     pub verdict: Liveness,
+    /// Whether the node's host has reported that its process has exited.
+    pub has_exited: bool,
 }
 
 impl FailureDetector {
@@ -90,7 +94,29 @@ impl FailureDetector {
         // An earlier run of this node may have led until now.
         let state = DetectorState { led_until: Some(now), ..DetectorState::default() };
         let support = Arc::new(Mutex::new(Support::new(now)));
-        Self { rules, max_lease, state: Arc::new(Mutex::new(state)), support }
+        let evidence = Evidence::new(rules.lease);
+        Self { rules, max_lease, state: Arc::new(Mutex::new(state)), support, evidence }
+    }
+
+    pub(crate) const fn evidence(&self) -> &Evidence {
+        &self.evidence
+    }
+
+    /// Classifies `node` for a leader that has led since `since`, in the light of the evidence.
+    fn classify(&self, node: NodeId, contact: &Contact, since: Instant, now: Instant) -> Liveness {
+        let silent_since = contact.behind.or(contact.last_request).or(contact.unsupported_since);
+        let extra_wait = self.evidence.extra_wait(node, silent_since.unwrap_or(since), now);
+        verdict(&self.rules, since, &Contact { extra_wait, ..*contact }, now)
+    }
+
+    /// Returns when this node became the leader, or `None` if it is not the leader.
+    pub(crate) fn leader_since(&self) -> Option<Instant> {
+        self.state.lock().leading.map(|(_, since)| since)
+    }
+
+    /// Returns whether this node leads, and a majority has sent no lease request for half a lease.
+    pub(crate) fn is_quorum_silent(&self, now: Instant) -> bool {
+        self.state.lock().is_quorum_silent(&self.rules, now)
     }
 
     /// Records a message from a leader. Must be called before the message is acknowledged.
@@ -101,6 +127,7 @@ impl FailureDetector {
     /// Records a path probe. Must be called before the response is sent.
     pub(crate) fn on_path_probe(&self, member: NodeId, now: Instant) {
         self.support.lock().probed_by(member, now);
+        self.evidence.probed_by(member, now);
     }
 
     /// Returns the members that this node has not supported for half a lease, other than through
@@ -253,7 +280,7 @@ impl FailureDetector {
         let state = self.state.lock();
         let Some((_, since)) = state.leading else { return BTreeMap::new() };
         let impairment = |(node, report): (&NodeId, &SelfReport)| {
-            let liveness = state.nodes.get(node).map(|it| verdict(&self.rules, since, it, now));
+            let liveness = state.nodes.get(node).map(|it| self.classify(*node, it, since, now));
             let peer = state.exclusion.nodes.get(node).copied();
             let path = peer.map(|peer| Impairment::LargePacketsLost { peer });
             let apply = (liveness == Some(Liveness::Stuck)).then_some(Impairment::ApplyStalled);
@@ -297,13 +324,13 @@ impl FailureDetector {
     }
 
     /// Fences `node`, so that it gets no lease until the fence is lifted, and returns the term in
-    /// which it did. Unless `is_alive` marks a planned move, only a dead or stuck node is fenced.
-    pub(crate) fn fence(&self, node: NodeId, is_alive: bool, now: Instant) -> Option<u64> {
+    /// which it did. Unless `is_forced`, the node is fenced only if its lease has expired.
+    pub(crate) fn fence(&self, node: NodeId, is_forced: bool, now: Instant) -> Option<u64> {
         let mut state = self.state.lock();
         let (term, since) = state.leading?;
         let contact = state.nodes.get(&node);
-        let verdict = contact.map(|it| verdict(&self.rules, since, it, now));
-        if !is_alive && !verdict.is_some_and(Liveness::lease_expired) {
+        let verdict = contact.map(|it| self.classify(node, it, since, now));
+        if !is_forced && !verdict.is_some_and(Liveness::lease_expired) {
             return None;
         }
         let fence = state.fences.entry(node).or_default();
@@ -363,14 +390,16 @@ impl FailureDetector {
             return Contacts { leader_since: None, nodes: BTreeMap::new() };
         };
         let was_absent = state.absent_at.is_some_and(|at| now < at + self.rules.dead_after());
-        let classify = |contact: &Contact| NodeContact {
+        let classify = |node, contact: &Contact| NodeContact {
             contact: *contact,
-            verdict: match verdict(&self.rules, since, contact, now) {
+            has_exited: false,
+            verdict: match self.classify(node, contact, since, now) {
                 Liveness::Dead if was_absent => Liveness::Suspect,
                 verdict => verdict,
             },
         };
-        let nodes = state.nodes.iter().map(|(node, contact)| (*node, classify(contact))).collect();
+        let nodes =
+            state.nodes.iter().map(|(node, contact)| (*node, classify(*node, contact))).collect();
         Contacts { leader_since: Some(since), nodes }
     }
 }

@@ -13,7 +13,7 @@ use crate::clock;
 use crate::leadership::{Leadership, RaftObserver};
 use crate::lease::exclusion::Roles;
 use crate::lease::renewal::self_report;
-use crate::lease::{FailureDetector, Lease, ProbeOutcome};
+use crate::lease::{FailureDetector, Lease, ProbeOutcome, TICK};
 use crate::network::peers::{Lane, Peers};
 
 /// Monitors the members while this node is the leader, until `cancel` is triggered.
@@ -25,7 +25,7 @@ pub(crate) async fn watch_nodes(
     mut leadership: watch::Receiver<Leadership>,
     cancel: CancellationToken,
 ) {
-    let mut tick = interval(failure_detector.rules().suspect_after() / 8);
+    let mut tick = interval(TICK);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leads = record(&failure_detector, &peers, &observer, &leadership.borrow_and_update());
     // Bounded by the number of members, because a node is not probed again until its last probe has

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::options::RaftTuning;
+
 /// The leader's classification of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Liveness {
@@ -12,7 +14,7 @@ pub enum Liveness {
     /// The node requests leases but is denied them, because it has an [`crate::Impairment`]. Its
     /// lease has expired, and its slots must be moved.
     Stuck,
-    /// The node's lease has expired and it is unreachable. Its slots must be moved.
+    /// The node has exited, or its lease has expired and it is unreachable. Its slots must be moved.
     Dead,
 }
 
@@ -47,6 +49,9 @@ pub struct Contact {
     /// Since when a majority of the voters has done nothing that could extend a lease which the node
     /// has from an earlier term.
     pub unsupported_since: Option<Instant>,
+    /// How much longer than its lease to wait for the node, because it has been flapping or the
+    /// leader itself was stalled.
+    pub extra_wait: Duration,
 }
 
 /// A liveness probe.
@@ -70,6 +75,12 @@ pub enum ProbeOutcome {
 }
 
 impl LeaseTimes {
+    pub(crate) fn of(tuning: &RaftTuning) -> Self {
+        let RaftTuning { lease, lease_margin: margin, heartbeat, .. } = *tuning;
+        // The extra time allows for closing a broken connection and opening another.
+        Self { lease, margin, lease_request_timeout: lease + margin + heartbeat * 33 }
+    }
+
     /// Returns how long a node may be silent before it is probed.
     #[must_use]
     pub fn suspect_after(&self) -> Duration {
@@ -104,13 +115,14 @@ pub fn verdict(
     contact: &Contact,
     now: Instant,
 ) -> Liveness {
+    let dead_after = rules.dead_after() + contact.extra_wait;
     let unsupported_since = contact.unsupported_since.filter(|_| contact.last_request.is_none());
-    if unsupported_since.is_some_and(|at| now >= at + rules.dead_after()) {
+    if unsupported_since.is_some_and(|at| now >= at + dead_after) {
         return Liveness::Dead;
     }
     if let Some(behind) = contact.behind.filter(|_| requested_recently(rules, contact, now)) {
         let denied_for = now.saturating_duration_since(behind.max(leader_since));
-        let stuck = denied_for >= rules.dead_after();
+        let stuck = denied_for >= dead_after;
         return if stuck { Liveness::Stuck } else { Liveness::Suspect };
     }
     let since =
@@ -119,7 +131,7 @@ pub fn verdict(
     if silent < rules.suspect_after() {
         return Liveness::Alive;
     }
-    if silent < rules.dead_after() {
+    if silent < dead_after {
         return Liveness::Suspect;
     }
     let timely = contact.probe.filter(|probe| probe.sent >= since + rules.suspect_after());

@@ -4,17 +4,17 @@ use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
 
-use crate::lease::Lease;
+use crate::lease::{Evidence, Lease};
 use crate::wire::Impairment;
 use crate::{clock, millis};
 
 /// The lease as the renewal loop last saw it.
 pub(super) struct LossLog {
     lease: Lease,
-    /// The renewal interval.
-    interval: Duration,
-    checked_at: Instant,
-    /// The expiry, if the lease was valid at `checked_at`.
+    evidence: Evidence,
+    /// The duration of a full lease.
+    duration: Duration,
+    /// The expiry, if the lease was valid at the last check.
     valid_until: Option<Instant>,
     /// When the lease ended, if that was logged and it has not returned.
     lost_at: Option<Instant>,
@@ -23,27 +23,25 @@ pub(super) struct LossLog {
 }
 
 impl LossLog {
-    pub(super) fn new(lease: Lease, interval: Duration) -> Self {
-        let checked_at = clock::now();
-        Self { lease, interval, checked_at, valid_until: None, lost_at: None, obstacle: None }
+    pub(super) fn new(lease: Lease, evidence: Evidence, duration: Duration) -> Self {
+        Self { lease, evidence, duration, valid_until: None, lost_at: None, obstacle: None }
     }
 
     /// Records the outcome of a renewal, and checks the lease.
     pub(super) fn attempted(&mut self, obstacle: Option<&'static str>) {
         // If a grant ends a gap, the failure before it caused that gap.
         self.obstacle = obstacle.or(self.obstacle);
-        // A request times out after two intervals.
-        self.check(self.interval * 2);
+        self.check();
         self.obstacle = obstacle;
     }
 
-    /// Logs any change since the previous check, after which the loop meant to wait at most `wait`.
-    pub(super) fn check(&mut self, wait: Duration) {
+    /// Logs any change since the previous check.
+    pub(super) fn check(&mut self) {
         let now = clock::now();
         let is_valid = self.lease.is_valid(now);
         // The previous expiry also reveals a gap that a new grant has already ended.
         if let Some(end) = self.valid_until.filter(|end| !is_valid || now >= *end)
-            && let Some(reason) = self.reason(now, end, wait)
+            && let Some(reason) = self.reason(now, end)
         {
             warn!(
                 event = "lease.lost",
@@ -56,13 +54,13 @@ impl LossLog {
             info!(event = "lease.regained", after_ms, "this node holds a lease again");
         }
         self.valid_until = self.lease.valid_until().filter(|_| is_valid);
-        self.checked_at = now;
     }
 
     /// Returns why the lease that was to last until `end` was lost, or `None` if the node gave it
     /// up and has logged `node.unhealthy`.
-    fn reason(&self, now: Instant, end: Instant, wait: Duration) -> Option<&'static str> {
-        let is_late = now > self.checked_at + wait + self.interval / 4;
+    fn reason(&self, now: Instant, end: Instant) -> Option<&'static str> {
+        let granted = end.checked_sub(self.duration).unwrap_or(end);
+        let is_late = self.evidence.stalls(granted, now).total >= self.duration / 3;
         Some(match self.lease.declined() {
             Some(Impairment::InterfaceDown | Impairment::ConfigUnreadable) => return None,
             _ if now < end => "the machine was paused, or its clock was stepped",

@@ -15,7 +15,26 @@
 //!   node with the acknowledging one, and that node acknowledged before it voted, so `q < e`. This
 //!   holds regardless of when the old leader learns that it was deposed, and also after a
 //!   leadership transfer.
-//! - A leader's own lease expires at `q + election_max`, which is before `q + lease`.
+//! - A leader's own lease expires at `q + lease`.
+//!
+//! These are lower bounds. A leader waits longer for a node that has been flapping, and does not
+//! count the time in which it was itself stalled (`evidence`).
+//!
+//! # A lease ends with its process
+//!
+//! A lease exists only in the memory of the process that requested it. If the node's own host
+//! states that the process of some incarnation has exited, that process acts no more, and the leader
+//! need not wait. The statement may be late or replayed, though, and a later process of the same
+//! node may hold a lease by then, even one from another leader.
+//! - A process acts on no slot until it has applied its `NodeUp`. That entry records its
+//!   incarnation, and increases the epoch of each slot that the node owns.
+//! - The leader reads the epochs first, and then checks that the state still names the incarnation
+//!   that has exited. The move expects those epochs.
+//!
+//! If the next `NodeUp` precedes the move in the log, the move therefore has no effect. Otherwise the
+//! later process applies the move before it acts.
+//!
+//! A refused or reset connection proves nothing, because a firewall can send both.
 //!
 //! # A returning node does not act for slots that it has lost
 //!
@@ -64,17 +83,22 @@
 //! This module does not move slots. The node does that, based on [`Liveness`].
 
 mod cell;
+mod evidence;
 mod exclusion;
 mod failure_detector;
 mod leader;
 mod liveness;
 mod loss_log;
 mod renewal;
+mod stalls;
 mod support;
 
 pub use cell::Lease;
+pub(crate) use evidence::{Evidence, Exit};
 pub(crate) use failure_detector::FailureDetector;
 pub use failure_detector::{Contacts, NodeContact};
 pub(crate) use leader::watch_nodes;
 pub use liveness::{Contact, LeaseTimes, Liveness, LivenessProbe, ProbeOutcome, verdict};
 pub(crate) use renewal::{grant, renew};
+pub use stalls::Stalls;
+pub(crate) use stalls::TICK;

@@ -38,13 +38,15 @@ pub(crate) async fn renew(
     let tuning = peers.tuning().clone();
     let mut streams: HashMap<NodeAddress, LeaseStream> = HashMap::new();
     let mut known_term = None;
-    let mut losses = LossLog::new(lease.clone(), tuning.lease_renew);
+    let evidence = failure_detector.evidence();
+    let mut losses = LossLog::new(lease.clone(), evidence.clone(), tuning.lease);
     loop {
         let began = tokio::time::Instant::now();
         let mut pause = tuning.lease_renew;
         let leader = leadership.borrow_and_update().clone();
         if leader.leader.is_some() && known_term.replace(leader.term) != Some(leader.term) {
             peers.reachability().leader_seen(clock::now());
+            evidence.leader_served(Some(clock::now()));
         }
         if let Some(acked) = observer.quorum_acked() {
             peers.reachability().leader_seen(acked);
@@ -101,7 +103,7 @@ pub(crate) async fn renew(
             changed = leadership.changed() => if changed.is_err() { return },
             () = cancel.cancelled() => return,
         }
-        losses.check(pause);
+        losses.check();
     }
 }
 
@@ -121,8 +123,7 @@ fn until_next(renew: Duration, granted: Option<Duration>) -> Duration {
 }
 
 /// Returns the delay until the leader next extends its own lease, which shrinks with the time
-/// `left`. That lease is shorter than a follower's, so at the normal interval it could expire
-/// although a newer acknowledgement is available.
+/// `left`. At the normal interval, it could expire although a newer acknowledgement is available.
 fn until_next_extension(renew: Duration, left: Duration) -> Duration {
     (left / 4).clamp(renew / 8, renew)
 }
@@ -147,13 +148,13 @@ async fn settle(lease: &Lease, peers: &Peers, leadership: &Leadership) -> bool {
             }
         }
     };
-    let _late = timeout(peers.tuning().lease_renew * 2, responses).await;
+    let _late = timeout(peers.tuning().response_timeout(), responses).await;
     peers.time().settle(me, voters, &reports, || lease.is_valid(clock::now()))
 }
 
-/// Extends the leader's own lease for as long as openraft lets it lead without a new quorum
-/// acknowledgement. Like a follower, the leader must have applied all slot moves and must keep up
-/// with the commit index. Returns the reason to log if the lease expires nevertheless.
+/// Extends the leader's own lease from its latest quorum acknowledgement. Like a follower, the
+/// leader must have applied all slot moves and must keep up with the commit index. Returns the
+/// reason to log if the lease expires nevertheless.
 fn own(
     lease: &Lease,
     peers: &Peers,
@@ -165,11 +166,9 @@ fn own(
     let ahead = ClockOffsets::read();
     let may = failure_detector.may_lead(peers.node(), observer.applied(), clock::now());
     if let Some(acked) = observer.quorum_acked().filter(|acked| may && *acked >= awake) {
-        lease.extend(acked + peers.tuning().election_max, ahead);
-        lease.set_safe(true);
         let full_lease = peers.tuning().lease;
-        // No later leader acts before then, so the addresses stay through a leadership transfer.
-        lease.hold_addresses(acked + full_lease, clock::now());
+        lease.extend(acked + full_lease, ahead);
+        lease.set_safe(true);
         peers.reachability().granted(Grant { term, requested: acked, full_lease });
     }
     if may {
@@ -209,15 +208,17 @@ async fn request_lease(
         return Err(UNREACHABLE);
     }
     let request = peers.envelope(node, request);
-    let limit = peers.tuning().lease_renew * 2;
+    let limit = peers.tuning().response_timeout();
     // Read the clocks before sending, so that the lease starts no later than the request.
     let (ahead, sent) = (ClockOffsets::read(), clock::now());
     let open =
         |requests| async move { peers.client(&address, Lane::Control).leases(requests).await };
     let pending = stream.pool.call(request, open);
     let (outcome, granted) = match timeout(limit, pending).await {
-        Ok(Ok(RenewalResponse { lease: response, full_lease, impairments })) => {
+        Ok(Ok(RenewalResponse { lease: response, full_lease, quorum_age, impairments })) => {
             peers.reachability().leader_seen(sent);
+            let served_at = quorum_age.and_then(|age| sent.checked_sub(age));
+            failure_detector.evidence().leader_served(served_at);
             if impairments.contains_key(&peers.node()) {
                 lease.set_safe(false);
             }

@@ -129,9 +129,8 @@ where
         let (state, peers, delay, pending) = &mut *all;
         state.wait_for_batch(delay).await;
         let request = state.next().await?;
-        let (term, election_max) = (request.vote.leader_id.term, peers.tuning().election_max);
-        if let Some(left) = peers.transfer_pause().left(term, clock::now(), election_max) {
-            sleep(left).await;
+        while peers.pause().is_paused(request.vote.leader_id.term, clock::now()) {
+            sleep(peers.tuning().heartbeat).await;
         }
         let (now, count) = (clock::now(), request.entries.len());
         pending.push(now, count > 0);

@@ -1,9 +1,9 @@
 //! The client side of openraft's RPCs.
 //!
-//! Timeouts come from openraft's `RPCOption`, except that appends with entries use
-//! `append_timeout`. openraft would allow them three quarters of a heartbeat, which is less than
-//! one slow disk sync on the follower, and would then resend everything. A heartbeat may take its
-//! whole interval, which between distant sites is little more than a round trip.
+//! Timeouts come from openraft's `RPCOption`, except those of appends. openraft would allow an append
+//! with entries three quarters of a heartbeat, which is less than one slow disk sync on the follower,
+//! and would then resend everything. It would allow a heartbeat its interval, so a leader whose
+//! followers are short of CPU would never have a quorum.
 //!
 //! Invariant: every request has a timeout here, because openraft waits for most of them without one.
 
@@ -136,8 +136,11 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        if self.peers.pause().is_paused(rpc.vote.leader_id.term, clock::now()) {
+            return Err(RPCError::Unreachable(Unreachable::from_string("replication is paused")));
+        }
         let limit = match rpc.entries.is_empty() {
-            true => option.hard_ttl(),
+            true => self.peers.tuning().response_timeout(),
             false => option.soft_ttl().max(self.peers.tuning().append_timeout),
         };
         let message = self.peers.envelope(self.target, rpc);
@@ -176,7 +179,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
             self.peers.max_lease().record_header(response.metadata())?;
             Ok(response)
         };
-        self.within(RPCTypes::Vote, option.soft_ttl(), voted).await
+        self.within(RPCTypes::Vote, option.hard_ttl(), voted).await
     }
 
     async fn pre_vote(
@@ -185,15 +188,14 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let term = rpc.vote.leader_id.term.saturating_sub(1);
-        if self.peers.transfer_pause().yields(term, clock::now(), self.peers.tuning().election_max)
-        {
+        if self.peers.pause().yields(term, clock::now()) {
             return Err(RPCError::Unreachable(Unreachable::from_string(
                 "a transfer is in progress",
             )));
         }
         let message = self.peers.envelope(self.target, rpc);
         let mut client = self.client();
-        self.within(RPCTypes::PreVote, option.soft_ttl(), client.pre_vote(message)).await
+        self.within(RPCTypes::PreVote, option.hard_ttl(), client.pre_vote(message)).await
     }
 
     async fn full_snapshot(
@@ -232,7 +234,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         rpc: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.peers.transfer_pause().begin(rpc.from_leader().leader_id.term, clock::now());
+        self.peers.pause().begin_transfer(rpc.from_leader().leader_id.term, clock::now());
         #[cfg(test)]
         if self.peers.is_lossy().load(std::sync::atomic::Ordering::Relaxed) {
             return Err(RPCError::Unreachable(Unreachable::from_string("the request is lost")));

@@ -11,7 +11,7 @@
 //! | `delayed_followers` | which followers receive delayed batches |
 //! | `exchange` | requests and responses on a long-lived stream |
 //! | `snapshot_stream` | chunked snapshot transfer |
-//! | `transfer_pause` | pauses in replication during an overdue leadership transfer |
+//! | `pause` | pauses in the replication of a leader that cannot lead |
 
 pub(crate) mod append_stream;
 pub(crate) mod client;
@@ -19,6 +19,6 @@ mod delayed_followers;
 pub(crate) mod exchange;
 pub(crate) mod join_client;
 pub(crate) mod paths;
+mod pause;
 pub(crate) mod peers;
 pub(crate) mod snapshot_stream;
-mod transfer_pause;

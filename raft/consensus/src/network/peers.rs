@@ -11,6 +11,7 @@ use std::time::Duration;
 use holdline_model::{GroupId, NodeAddress, NodeId};
 use holdline_rpc::{ActiveFormat, Connect, NodeNames, RpcCredentials};
 use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::Handle;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -22,7 +23,7 @@ use crate::max_lease::MaxLease;
 use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
 use crate::network::paths::Paths;
-use crate::network::transfer_pause::TransferPause;
+use crate::network::pause::ReplicationPause;
 use crate::options::{RaftOptions, RaftTuning};
 use crate::reachability::Reachability;
 use crate::time::{ClusterTime, TimeReport};
@@ -72,13 +73,15 @@ struct PeersShared {
     metadata: RpcMetadata,
     tuning: RaftTuning,
     connect: Connect,
+    /// Raft's runtime, on which the connections run whichever task first uses them.
+    threads: Handle,
     time: ClusterTime,
     /// Bounded, because addresses come only from the membership and the configuration.
     channels: Mutex<HashMap<(NodeAddress, Lane), Channel>>,
     followers: Followers,
     horizon: LocalHorizon,
     paths: Paths,
-    transfer_pause: TransferPause,
+    pause: ReplicationPause,
     reachability: Mutex<Reachability>,
     /// One pool for each member.
     proposals: Mutex<HashMap<NodeAddress, ExchangePool<Propose, ProposeResponse>>>,
@@ -109,12 +112,13 @@ impl Peers {
             },
             tuning: options.tuning.clone(),
             connect: options.connect.clone(),
+            threads: Handle::current(),
             time: ClusterTime::new(options.wall.clone()),
             channels: Mutex::default(),
             followers: Followers::default(),
             horizon: LocalHorizon::default(),
-            paths: Paths::new(options.tuning.lease_request_timeout / 2),
-            transfer_pause: TransferPause::default(),
+            paths: Paths::new(options.tuning.heartbeat * 20),
+            pause: ReplicationPause::new(options.tuning.election_max()),
             reachability: Mutex::new(Reachability::new(
                 options.node,
                 &options.tuning,
@@ -166,8 +170,8 @@ impl Peers {
         &self.shared.paths
     }
 
-    pub(crate) fn transfer_pause(&self) -> &TransferPause {
-        &self.shared.transfer_pause
+    pub(crate) fn pause(&self) -> &ReplicationPause {
+        &self.shared.pause
     }
 
     /// Do not hold the guard across an await.
@@ -275,7 +279,10 @@ impl Peers {
 
     fn channel(&self, address: &NodeAddress, lane: Lane) -> Channel {
         let mut channels = self.shared.channels.lock();
-        let make = || self.shared.connect.channel(address, &endpoint(&self.shared.tuning));
+        let make = || {
+            let _entered = self.shared.threads.enter();
+            self.shared.connect.channel(address, &endpoint(&self.shared.tuning))
+        };
         channels.entry((address.clone(), lane)).or_insert_with(make).clone()
     }
 }

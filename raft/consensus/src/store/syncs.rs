@@ -28,12 +28,9 @@ impl PendingSyncs {
         })
     }
 
-    /// Returns whether the oldest pending write has exceeded [`STALL_THRESHOLD`].
-    pub(crate) fn is_stalled(&self) -> bool {
-        let oldest = self.0.lock().front().copied();
-        oldest.is_some_and(|since| clock::now().saturating_duration_since(since) > STALL_THRESHOLD)
+    /// Returns how long the oldest pending write has been pending.
+    pub(crate) fn oldest(&self) -> Option<Duration> {
+        let since = self.0.lock().front().copied()?;
+        Some(clock::now().saturating_duration_since(since))
     }
 }
-
-/// A disk that is merely slow takes a few tenths of a second.
-const STALL_THRESHOLD: Duration = Duration::from_secs(1);

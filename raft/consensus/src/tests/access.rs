@@ -6,7 +6,7 @@ use holdline_storage::NumberFile;
 use tonic::Code;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, slow_tuning};
+use super::cluster::{Cluster, Kind, test_tuning};
 use crate::leadership::Participation;
 use crate::max_lease::MaxLease;
 use crate::network::peers::{Lane, Peers};
@@ -37,7 +37,7 @@ async fn probed(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_serves_only_its_own_cluster_with_the_right_secret() {
-    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, test_tuning()).await;
     let me = NodeId(1);
     assert_eq!(probed(&cluster, |_| {}, me).await, Code::Ok);
     let other = "ff".repeat(16).parse().unwrap();
@@ -54,7 +54,7 @@ async fn a_node_serves_only_its_own_cluster_with_the_right_secret() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sender_must_match_its_certificate() {
-    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, test_tuning()).await;
     let [me, other] = [1, 2].map(|id| {
         let options = cluster.options(NodeId(id));
         Peers::new(&options, ActiveFormat::default(), max_lease(&options))

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use holdline_model::{
-    Admit, CallChange, CallCommand, CallId, Cause, ClusterId, Command, Disposition, Epoch, Fail,
-    Flow, FormCluster, HangupBy, Millis, NodeId, SlotId, Step,
+    AddressScope, Admit, CallChange, CallCommand, CallId, Cause, ClusterId, Command, Disposition,
+    Epoch, Fail, Flow, FormCluster, HangupBy, Incarnation, Millis, NodeId, NodeRole, NodeUp,
+    SlotId, Step,
 };
 
 pub(super) const CLUSTER: ClusterId = ClusterId(77);
@@ -20,6 +21,24 @@ pub(super) fn form(members: impl IntoIterator<Item = NodeId>) -> Command {
         members,
         at: Millis(1),
     })
+}
+
+pub(super) fn node_up(node: NodeId, incarnation: Incarnation) -> Command {
+    let address = SocketAddr::from(([127, 0, 0, 1], 7060));
+    Command::NodeUp(Box::new(NodeUp {
+        node,
+        incarnation,
+        pop: "test".into(),
+        sip: Vec::new(),
+        address_scope: AddressScope::Pop,
+        rpc: address.into(),
+        admin: address,
+        version: "0.1.0".to_owned(),
+        at: Millis(1),
+        listeners: Vec::new(),
+        gossip: address,
+        role: NodeRole::Full,
+    }))
 }
 
 /// Returns the ID of call `number`. Calls are assigned to slots round-robin.

@@ -34,6 +34,8 @@ pub(super) const SECRET: &str = "00112233445566778899aabbccddeeff";
 /// The timeout for any condition that a test waits for.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
+const THREADS: usize = 2;
+
 /// The storage engine of the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -177,7 +179,7 @@ impl Cluster {
     /// Starts a node from the contents of its disk.
     pub(super) fn boot(&mut self, id: NodeId) {
         let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
+            .worker_threads(THREADS)
             .enable_all()
             .thread_name(format!("node-{id}"))
             .build()
@@ -270,6 +272,14 @@ impl Cluster {
         node.runtime.shutdown_background();
     }
 
+    /// Stalls all threads of a node, and returns when they run again.
+    #[expect(clippy::disallowed_methods, reason = "the stall is the subject of the test")]
+    pub(super) async fn stall(&self, id: NodeId, duration: Duration) {
+        let (runtime, end) = (&self.nodes[&id].runtime, clock::now() + duration);
+        let block = || async move { std::thread::sleep(end.duration_since(clock::now())) };
+        futures::future::join_all((0..THREADS).map(|_| runtime.spawn(block()))).await;
+    }
+
     pub(super) fn handle(&self, id: NodeId) -> &RaftHandle {
         &self.nodes[&id].handle
     }
@@ -358,23 +368,9 @@ pub(super) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<
     }
 }
 
-/// Returns timeouts that are long enough for a two-core machine running three nodes and other
-/// tests.
-pub(super) fn slow_tuning() -> RaftTuning {
-    let factor = 4;
-    let tuning = RaftTuning::default();
-    RaftTuning {
-        heartbeat: tuning.heartbeat * factor,
-        election_min: tuning.election_min * factor,
-        election_max: tuning.election_max * factor,
-        quorum_loss_probe: tuning.quorum_loss_probe * factor,
-        lease: tuning.lease * factor,
-        lease_renew: tuning.lease_renew * factor,
-        lease_margin: tuning.lease_margin * factor,
-        lease_request_timeout: tuning.lease_request_timeout * factor,
-        propose_timeout: TIMEOUT,
-        ..tuning
-    }
+/// Returns the default timeouts, except that proposals wait for as long as the tests do.
+pub(super) fn test_tuning() -> RaftTuning {
+    RaftTuning { propose_timeout: TIMEOUT, ..RaftTuning::default() }
 }
 
 async fn serve(address: SocketAddr, routes: tonic::service::Routes) {

@@ -1,12 +1,12 @@
 //! Broken paths, isolation and elections between real nodes.
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::{Detours, Liveness, clock};
 
 /// Returns a cluster in which every node has a lease.
-async fn leased(size: u64) -> Cluster {
-    let cluster = Cluster::formed(Kind::Memory, size, slow_tuning()).await;
+pub(super) async fn leased(size: u64) -> Cluster {
+    let cluster = Cluster::formed(Kind::Memory, size, test_tuning()).await;
     all_have_leases(&cluster).await;
     cluster
 }
@@ -40,8 +40,16 @@ async fn survivors_hold_their_addresses_through_an_election() {
     let old = cluster.leader().await;
     cluster.kill(old);
     let survivors: Vec<_> = cluster.running().into_iter().map(|id| cluster.handle(id)).collect();
+    // The survivors reach each other, but are not permitted to elect a leader yet.
+    let delayed = clock::now() + cluster.tuning.lease * 3 / 2;
+    for survivor in &survivors {
+        survivor.shared.participation.forbid_campaigns();
+    }
     let mut expired = false;
     eventually("leases from a new leader", || {
+        if clock::now() > delayed {
+            survivors.iter().for_each(|it| it.shared.participation.allow_campaigns());
+        }
         let now = clock::now();
         assert!(survivors.iter().all(|it| it.lease().may_hold_addresses(now) && !it.is_cut_off()));
         let have_leases = survivors.iter().all(|it| it.lease().is_valid(now));
@@ -79,4 +87,17 @@ async fn an_isolated_leader_is_cut_off_until_it_returns() {
         })
         .await;
     }
+}
+
+/// The old leader still reaches one follower, whose vote the two others need.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_a_quorum_lets_the_others_elect_a_leader() {
+    let mut cluster = leased(5).await;
+    let old = cluster.leader().await;
+    let others: Vec<_> = cluster.running().into_iter().filter(|id| *id != old).collect();
+    cluster.break_path(old, others[0]);
+    cluster.break_path(old, others[1]);
+    cluster.kill(others[2]);
+    let new = cluster.leader_of_the_others(old).await;
+    cluster.handle(new).propose(&calls::admit(1)).await.unwrap();
 }

@@ -6,7 +6,7 @@ use holdline_model::{ClusterId, NodeId};
 use holdline_storage::MemoryEngine;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::wire::Invitation;
 use crate::{FoundingProblem, InitError};
 
@@ -14,7 +14,7 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// Starts three empty nodes, and waits until they are listening.
 async fn empty_nodes() -> Cluster {
-    let cluster = Cluster::start(Kind::Memory, 3, slow_tuning());
+    let cluster = Cluster::start(Kind::Memory, 3, test_tuning());
     for member in cluster.members.values() {
         eventually("a listener", || std::net::TcpStream::connect(member.rpc.socket()?).ok()).await;
     }
@@ -78,7 +78,7 @@ async fn a_founder_that_dies_at_its_commit_point_completes_after_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_majority_starts_no_second_history() {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let leader = cluster.leader().await;
     cluster.handle(leader).propose(&calls::admit(1)).await.unwrap();
     let [first, second, survivor] = NODES;

@@ -3,13 +3,13 @@
 use holdline_model::Reply;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::wire::{Proposal, ProposeResponse};
 use crate::{ProposeError, UnknownOutcome};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let (old, leader) = (cluster.leader().await, cluster.follower().await);
     let seen = cluster.handle(old).applied_index().unwrap();
     cluster.handle(old).propose(&calls::admit(1)).await.unwrap();
@@ -29,7 +29,7 @@ async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_that_expires_at_its_first_attempt_is_renewed() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     // No node has seen this index yet, as if the follower lagged far behind.
     let next = cluster.handle(leader).applied_index().unwrap() + 1;
@@ -40,7 +40,7 @@ async fn a_proposal_that_expires_at_its_first_attempt_is_renewed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deposed_leader_forwards_its_proposals_but_not_its_decisions() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let old = cluster.leader().await;
     let handle = cluster.handle(old);
     let fences = [eventually("a fence", || handle.fence_alive(old)).await];

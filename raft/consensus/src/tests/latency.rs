@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::calls;
-use super::cluster::{Cluster, Kind, slow_tuning};
+use super::cluster::{Cluster, Kind, test_tuning};
 use crate::{RaftHandle, clock};
 
 /// Prints percentiles; asserts nothing about time. Run with
@@ -11,7 +11,7 @@ use crate::{RaftHandle, clock};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement, not a test"]
 async fn commit_latency() {
-    let cluster = Cluster::formed(Kind::Rocks, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Rocks, 3, test_tuning()).await;
     for (place, node) in
         [("leader", cluster.leader().await), ("follower", cluster.follower().await)]
     {

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::{Impairment, Liveness, clock};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_of_a_healthy_cluster_holds_its_lease() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     for id in cluster.running() {
         let lease = cluster.handle(id).lease();
         let first = eventually("a lease", || lease.valid_until()).await;
@@ -33,7 +33,7 @@ async fn every_node_of_a_healthy_cluster_holds_its_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partitioned_follower_loses_its_lease_before_it_is_declared_dead() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let lease = cluster.handle(follower).lease();
@@ -63,14 +63,14 @@ async fn a_partitioned_follower_loses_its_lease_before_it_is_declared_dead() {
     eventually("the lease again", || lease.is_valid(clock::now()).then_some(())).await;
 }
 
-/// The follower restarts with timeouts scaled for a longer round trip, so its own leases would be
-/// three times as long as the leader's.
+/// The follower restarts with timeouts scaled for a longer round trip, so it would renew its
+/// lease only after the leader has begun to suspect it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_longer_timeouts_is_not_considered_silent() {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     cluster.kill(follower);
-    cluster.tuning = slow_tuning().scaled_to(slow_tuning().longest_round_trip() * 3);
+    cluster.tuning = test_tuning().scaled_to(test_tuning().longest_round_trip() * 16);
     cluster.boot(follower);
     let handle = cluster.handle(leader);
     let verdict = || handle.contacts().nodes.get(&follower).map(|contact| contact.verdict);
@@ -86,7 +86,7 @@ async fn a_follower_with_longer_timeouts_is_not_considered_silent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partitioned_leader_loses_its_lease_and_declares_no_node_dead() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let old = cluster.leader().await;
     let lease = cluster.handle(old).lease();
     eventually("a lease", || lease.is_valid(clock::now()).then_some(())).await;
@@ -116,7 +116,7 @@ async fn a_partitioned_leader_loses_its_lease_and_declares_no_node_dead() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_does_not_apply_committed_entries_becomes_stuck() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let lease = cluster.handle(follower).lease();
     eventually("a lease", || lease.is_valid(clock::now()).then_some(())).await;
@@ -137,7 +137,7 @@ async fn a_node_that_does_not_apply_committed_entries_becomes_stuck() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_reports_why_a_node_declines_its_lease() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let (handle, lease) = (cluster.handle(leader), cluster.handle(follower).lease());
     let mut previous = None;
@@ -156,7 +156,7 @@ async fn the_leader_reports_why_a_node_declines_its_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fenced_live_node_gets_a_lease_again_when_the_fence_is_lifted() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let leader = cluster.leader().await;
     for node in cluster.running() {
         let lease = cluster.handle(node).lease();
@@ -171,7 +171,7 @@ async fn a_fenced_live_node_gets_a_lease_again_when_the_fence_is_lifted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_does_not_search_the_log_of_a_voter() {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let old = cluster.leader().await;
     for number in 0..400 {
         cluster.handle(old).propose(&calls::admit(number)).await.unwrap();

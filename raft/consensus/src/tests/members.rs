@@ -4,13 +4,13 @@ use futures::future::join_all;
 use holdline_model::NodeRole;
 use tokio_util::sync::CancellationToken;
 
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::lease::Liveness;
 use crate::{ChangeError, MemberChange};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_waits_for_the_one_before_it() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let handle = cluster.handle(cluster.leader().await);
     let expect = |port| {
         let rpc = ([127, 0, 0, 1], port).into();
@@ -25,7 +25,7 @@ async fn a_change_waits_for_the_one_before_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_change_is_not_started() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let handle = cluster.handle(cluster.leader().await);
     let lead = handle.lead();
     let guard = lead.try_lock().unwrap();
@@ -47,7 +47,7 @@ async fn an_abandoned_change_is_not_started() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leadership_transfer_on_a_single_node_returns_immediately() {
-    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, test_tuning()).await;
     let leader = cluster.leader().await;
     let change = MemberChange::Transfer { to: None };
     let changed = cluster.handle(leader).change_members_now(change).await.unwrap();
@@ -56,7 +56,7 @@ async fn a_leadership_transfer_on_a_single_node_returns_immediately() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_immediate_change_fails_instead_of_waiting_for_another() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let handle = cluster.handle(cluster.leader().await);
     let lead = handle.lead();
     let guard = lead.try_lock().unwrap();
@@ -68,7 +68,7 @@ async fn an_immediate_change_fails_instead_of_waiting_for_another() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_membership_change_counts_as_a_reconfiguration_until_the_next_term() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let old = cluster.leader().await;
     let next = cluster.follower().await;
     let demoted = cluster.running().into_iter().find(|id| ![old, next].contains(id)).unwrap();

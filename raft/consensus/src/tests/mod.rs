@@ -8,6 +8,7 @@ mod access;
 mod calls;
 mod cluster;
 mod connectivity;
+mod evidence;
 mod founding;
 mod late;
 mod latency;

@@ -48,12 +48,12 @@ struct Handled {
     ends: Option<u64>,
 }
 
-/// Handles the requests. The old leader grants leases of `old_lease`, and the new one uses the
-/// default.
+/// Handles the requests. The old leader grants leases of `old_lease`, and the new one uses
+/// [`tuning`].
 fn handle(requests: &[Request], elected: u64, old_lease: u64, base: Instant) -> Vec<Handled> {
-    let new = RaftTuning::default();
+    let new = tuning();
     let lease = Duration::from_millis(old_lease);
-    let old = RaftTuning { lease, election_max: lease * 2 / 3, ..RaftTuning::default() };
+    let old = RaftTuning { lease, ..tuning() };
     let at = |ms: u64| base + Duration::from_millis(ms);
     let mut sent = 1_000;
     let mut all = Vec::new();
@@ -67,7 +67,7 @@ fn handle(requests: &[Request], elected: u64, old_lease: u64, base: Instant) -> 
         let acked = if by_old { Some(acked.min(elected - 1)) } else { Some(acked) };
         let acked = acked.filter(|acked| by_old || *acked >= elected).map(at);
         let tuning = if by_old { &old } else { &new };
-        let response = grant(acked, at(received), tuning.election_max, tuning.lease, true);
+        let response = grant(acked, at(received), tuning.election_max(), tuning.lease, true);
         let ends = match response {
             LeaseResponse::Granted { time, .. } => {
                 Some(sent + u64::try_from(time.as_millis()).unwrap())
@@ -79,10 +79,13 @@ fn handle(requests: &[Request], elected: u64, old_lease: u64, base: Instant) -> 
     all
 }
 
+/// Returns the timeouts for dedicated hardware, which leave the least slack.
+fn tuning() -> RaftTuning {
+    RaftTuning { lease: Duration::from_millis(300), ..RaftTuning::default() }
+}
+
 fn rules() -> LeaseTimes {
-    let tuning = RaftTuning::default();
-    let (lease, margin) = (tuning.lease, tuning.lease_margin);
-    LeaseTimes { lease, margin, lease_request_timeout: tuning.lease_request_timeout }
+    LeaseTimes::of(&tuning())
 }
 
 /// Returns the extra wait of a leader that has recorded a lease duration of `old_lease`.
@@ -150,7 +153,7 @@ proptest! {
             let counts = |one: &&Handled| one.received <= dead || (!old && one.by_old);
             let counted = handled.iter().filter(counts).filter(|one| old == one.by_old || !old);
             for one in counted {
-                let lease = Lease::new(PendingSyncs::default());
+                let lease = Lease::new(PendingSyncs::default(), Duration::MAX);
                 let Some(ends) = one.ends else { continue };
                 lease.extend(base + Duration::from_millis(ends), ClockOffsets::read());
                 prop_assert!(
@@ -252,6 +255,27 @@ fn a_node_whose_probes_time_out_is_dead_while_the_next_one_is_in_flight() {
     detector.on_lease_request(NODE, None, SelfReport::default(), at(500));
     assert_eq!(detector.nodes_to_probe(at(2_000)), [NODE]);
     assert_eq!(classify(2_000), Liveness::Suspect);
+}
+
+#[test]
+fn a_leader_does_not_count_its_own_stall_as_the_silence_of_a_node() {
+    let base = clock::now();
+    let at = |ms: u64| base + Duration::from_millis(ms);
+    let directory = tempfile::tempdir().unwrap();
+    let kept = NumberFile::new(directory.path(), "LEASE");
+    let detector =
+        FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap(), base);
+    let classify = |ms| detector.contacts(at(ms)).nodes[&NODE].verdict;
+    detector.lead(3, at(0), None, [NODE].into_iter());
+    detector.nodes_to_probe(at(150));
+    detector.evidence().tick(at(175));
+    // The probe times out because the leader does not run for a second.
+    detector.probed(NODE, at(150), ProbeOutcome::Failed);
+    assert_eq!(classify(1_200), Liveness::Suspect);
+    for ms in [1_200, 1_300] {
+        detector.evidence().tick(at(ms));
+    }
+    assert_eq!((classify(1_349), classify(1_350)), (Liveness::Suspect, Liveness::Dead));
 }
 
 #[test]

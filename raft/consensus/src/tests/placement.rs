@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::{RaftTuning, clock};
 
 fn tuning(above: Duration) -> RaftTuning {
@@ -13,7 +13,7 @@ fn tuning(above: Duration) -> RaftTuning {
         leader_affinity_min_rtt: above,
         leader_affinity_delay,
         lease_renew,
-        ..slow_tuning()
+        ..test_tuning()
     }
 }
 

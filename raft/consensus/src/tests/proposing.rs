@@ -7,11 +7,11 @@ use holdline_storage::CdrQuery;
 use tokio::sync::mpsc;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, TIMEOUT, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, TIMEOUT, eventually, test_tuning};
 use crate::{AppliedEffect, RaftTuning, ReplyTo, SubmitError};
 
 async fn follower_and_leader_can_propose(kind: Kind) {
-    let cluster = Cluster::formed(kind, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(kind, 3, test_tuning()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     assert_eq!(cluster.handle(leader).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
@@ -44,7 +44,7 @@ async fn a_follower_and_the_leader_can_propose_on_rocksdb() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_is_a_cluster() {
-    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, test_tuning()).await;
     let leader = cluster.leader().await;
     assert_eq!(cluster.handle(leader).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
     let lease = cluster.handle(leader).lease();
@@ -57,7 +57,7 @@ async fn a_single_node_is_a_cluster() {
 async fn proposals_in_flight_survive_the_leaders_death() {
     const CALLS: u64 = 300;
     const AGAIN: u64 = u64::MAX;
-    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     // The capacity exceeds the number of outcomes.
@@ -116,9 +116,9 @@ fn cdr_of(reply: &Reply) -> CdrId {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_proposals_time_out_and_a_full_queue_rejects() {
     let tuning = RaftTuning {
-        propose_timeout: slow_tuning().election_max * 2,
+        propose_timeout: test_tuning().lease,
         propose_queue: std::num::NonZeroUsize::new(8).unwrap(),
-        ..slow_tuning()
+        ..test_tuning()
     };
     let mut cluster = Cluster::formed(Kind::Memory, 3, tuning).await;
     let leader = cluster.leader().await;
@@ -148,7 +148,7 @@ async fn without_a_quorum_proposals_time_out_and_a_full_queue_rejects() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_transferred_when_the_leader_stops() {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let rejected = cluster.handle(follower).transfer_leader(follower).await;
@@ -162,7 +162,7 @@ async fn leadership_is_transferred_when_the_leader_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retried_appends_do_not_prevent_an_election_after_a_failed_transfer() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let old = cluster.handle(leader);
     old.shared.peers.is_lossy().store(true, std::sync::atomic::Ordering::Relaxed);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdline_model::{Command, Reply, SetTrunk, TrunkDirection};
 
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::{ReadError, clock};
 
 const SOON: Duration = Duration::from_secs(5);
@@ -23,7 +23,7 @@ fn clock_ms() -> holdline_model::Millis {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_linearizable_read_on_any_node_sees_earlier_commits() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let leader = cluster.leader().await;
     for round in 0..20 {
         let name = format!("t{round}");
@@ -39,7 +39,7 @@ async fn a_linearizable_read_on_any_node_sees_earlier_commits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partitioned_node_fails_linearizable_reads_and_becomes_stale() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     for cut in [cluster.follower().await, cluster.leader().await] {
         let handle = cluster.handle(cut);
         eventually("a fresh state", || {

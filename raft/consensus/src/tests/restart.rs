@@ -4,14 +4,14 @@ use holdline_storage::StateReader;
 use holdline_storage::engine::DiskFault;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 
 fn has(state: &StateReader, number: u64) -> bool {
     state.call(calls::call(number)).unwrap().is_some()
 }
 
 async fn the_whole_cluster_dies_and_comes_back(kind: Kind) {
-    let mut cluster = Cluster::formed(kind, 3, slow_tuning()).await;
+    let mut cluster = Cluster::formed(kind, 3, test_tuning()).await;
     let leader = cluster.leader().await;
     for number in 1..=20 {
         cluster.handle(leader).propose(&calls::admit(number)).await.unwrap();
@@ -46,7 +46,7 @@ async fn a_cluster_on_rocksdb_survives_a_restart() {
 /// RocksDB flushes its state on a clean shutdown.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_on_rocksdb_survives_a_restart() {
-    let mut cluster = Cluster::formed(Kind::Rocks, 1, slow_tuning()).await;
+    let mut cluster = Cluster::formed(Kind::Rocks, 1, test_tuning()).await;
     let node = cluster.leader().await;
     cluster.handle(node).propose(&calls::admit(1)).await.unwrap();
     cluster.stop(node).await;
@@ -58,7 +58,7 @@ async fn a_single_node_on_rocksdb_survives_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_failure_stops_raft_with_the_cause() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let follower = cluster.follower().await;
     let leader = cluster.leader().await;
     cluster.fail_disk(follower, DiskFault::DiskFull);

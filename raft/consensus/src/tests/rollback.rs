@@ -5,13 +5,13 @@ use holdline_storage::{LogOptions, LogStore, MemoryEngine};
 use tokio::time::timeout;
 
 use super::calls;
-use super::cluster::{Cluster, GROUP, Kind, TIMEOUT, eventually, slow_tuning};
+use super::cluster::{Cluster, GROUP, Kind, TIMEOUT, eventually, test_tuning};
 use crate::Eviction;
 
 /// Returns a cluster with 20 calls, a follower, and a copy of that follower's disk from after the
 /// first call.
 async fn twenty_calls_later() -> (Cluster, NodeId, MemoryEngine) {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let node = cluster.follower().await;
     let leader = cluster.leader().await;
     cluster.handle(leader).propose(&calls::admit(1)).await.unwrap();
@@ -108,7 +108,7 @@ async fn a_leader_without_a_record_of_the_node_trusts_its_had_store_flag() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_are_rolled_back_together_continue_with_their_data() {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let leader = cluster.leader().await;
     cluster.handle(leader).propose(&calls::admit(1)).await.unwrap();
     let all = cluster.running();

@@ -6,7 +6,7 @@ use holdline_model::{Cdr, NodeId};
 use holdline_storage::{CdrQuery, CdrReadError};
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::{AppliedEffect, RaftTuning};
 
 async fn a_lagging_follower_gets_a_snapshot(kind: Kind) {
@@ -14,7 +14,7 @@ async fn a_lagging_follower_gets_a_snapshot(kind: Kind) {
         snapshot_threshold: 50,
         trailing_logs: 5,
         snapshot_chunk_bytes: std::num::NonZeroUsize::new(1_000).unwrap(),
-        ..slow_tuning()
+        ..test_tuning()
     };
     let mut cluster = Cluster::formed(kind, 3, tuning).await;
     let leader = cluster.leader().await;
@@ -71,7 +71,7 @@ async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
         snapshot_chunk_bytes: NonZeroUsize::new(1_000).unwrap(),
         snapshot_bytes_per_s: NonZeroU64::new(60_000).unwrap(),
         cdr_fetch_bytes_per_s: NonZeroU64::new(30_000).unwrap(),
-        ..slow_tuning()
+        ..test_tuning()
     };
     let mut cluster = Cluster::formed(kind, 3, tuning).await;
     let leader = cluster.leader().await;

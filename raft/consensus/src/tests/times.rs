@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use holdline_model::{ClockReading, Millis, NodeId, UtcOffset};
 
-use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::clock;
 use crate::options::Timekeeper;
 
@@ -85,7 +85,7 @@ async fn after_a_full_restart_one_wrong_clock_is_corrected_before_its_node_gets_
     for off in [HOUR_MS, -HOUR_MS] {
         let base = clock::now();
         let right = [1, 2, 3].map(|id| (NodeId(id), TestClock::new(base, 0)));
-        let mut cluster = Cluster::with_clocks(Kind::Memory, slow_tuning(), right.into()).await;
+        let mut cluster = Cluster::with_clocks(Kind::Memory, test_tuning(), right.into()).await;
         all_right(&cluster).await;
         for id in [1, 2, 3].map(NodeId) {
             cluster.kill(id);
@@ -102,7 +102,7 @@ async fn after_a_full_restart_one_wrong_clock_is_corrected_before_its_node_gets_
 async fn a_node_with_a_wrong_clock_keeps_the_cluster_time_even_as_leader() {
     let base = clock::now();
     let clocks = [1, 2, 3].map(|id| (NodeId(id), TestClock::new(base, 0)));
-    let mut cluster = Cluster::with_clocks(Kind::Memory, slow_tuning(), clocks.into()).await;
+    let mut cluster = Cluster::with_clocks(Kind::Memory, test_tuning(), clocks.into()).await;
     all_right(&cluster).await;
     let off = cluster.follower().await;
     cluster.kill(off);
@@ -121,7 +121,7 @@ async fn a_node_with_a_wrong_clock_keeps_the_cluster_time_even_as_leader() {
 async fn correcting_the_system_clocks_of_a_quorum_changes_the_date_but_not_the_cluster_clock() {
     let base = clock::now();
     let clocks = [1, 2, 3].map(|id| (NodeId(id), TestClock::new(base, 0)));
-    let cluster = Cluster::with_clocks(Kind::Memory, slow_tuning(), clocks.into()).await;
+    let cluster = Cluster::with_clocks(Kind::Memory, test_tuning(), clocks.into()).await;
     all_right(&cluster).await;
     for id in [1, 2].map(NodeId) {
         cluster.clocks[&id].off_ms.store(-HOUR_MS, Ordering::SeqCst);

@@ -13,7 +13,7 @@ use openraft::impls::leader_id_adv::LeaderId;
 use tokio::time::timeout;
 
 use super::calls;
-use super::cluster::{Cluster, GROUP, Kind, TIMEOUT, slow_tuning};
+use super::cluster::{Cluster, GROUP, Kind, TIMEOUT, test_tuning};
 use crate::store::mark::to_bytes;
 use crate::types::{LogEntry, LogId};
 use crate::wire::{Proposal, ProposeResponse};
@@ -32,7 +32,7 @@ fn batch(commands: Vec<Bytes>) -> CommandBatch {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undecodable_entry_stops_the_node_without_being_applied() {
-    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, test_tuning()).await;
     let node = cluster.handle(cluster.leader().await);
     let before = node.applied_index().unwrap();
     // Writing to openraft directly bypasses the leader's validation.
@@ -51,7 +51,7 @@ async fn an_undecodable_entry_stops_the_node_without_being_applied() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_rejects_a_malformed_proposal_from_a_peer() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let peers = &cluster.handle(follower).shared.peers;
     let commands = vec![(1, admit(1)), (2, Bytes::from_static(MALFORMED))];

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 /// the rest of a sentence whose subject is the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Impairment {
-    /// A sync of the log has been pending for a second.
+    /// A sync of the log has been pending for longer than a lease.
     DiskStalled,
     /// The SIP interface is down.
     InterfaceDown,
-    /// The node has not applied what was committed a second ago.
+    /// The node has not applied what was committed about a lease ago.
     ApplyStalled,
     /// Small messages pass between the node and `peer`, but large ones do not.
     LargePacketsLost { peer: NodeId },

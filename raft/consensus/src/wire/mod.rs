@@ -176,6 +176,8 @@ pub(crate) struct RenewalResponse {
     pub(crate) lease: LeaseResponse,
     /// The leader's lease duration, before it is shortened for this grant.
     pub(crate) full_lease: Duration,
+    /// How long ago the leader last had a quorum, or `None` if it has resigned or is not the leader.
+    pub(crate) quorum_age: Option<Duration>,
     /// All impaired members. They are sent here because this message is small enough to arrive when
     /// gossip does not.
     pub(crate) impairments: BTreeMap<NodeId, Impairment>,

@@ -171,8 +171,8 @@ pub struct SetDraining {
     pub at: Millis,
 }
 
-/// Sets or clears [`crate::NodeRecord::failed`]. A node that owns slots is instead marked by the
-/// transfer that takes them away.
+/// Sets or clears [`crate::NodeRecord::failed`]. Moving a node's slots does not set it, because
+/// moving its calls to another address needs more evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetFailed {
     /// The time of the proposal, on the cluster clock.
@@ -183,6 +183,8 @@ pub struct SetFailed {
     pub incarnation: Incarnation,
     /// Whether the node is dead.
     pub failed: bool,
+    /// When the node fell silent, on the cluster clock.
+    pub since: Millis,
 }
 
 /// Removes expired tombstones, at most [`crate::limits::SWEEP_LIMIT`].

@@ -33,7 +33,8 @@ pub struct NodeRecord {
     pub up_at: Millis,
     /// Whether the node should own no slots. A restart or an undrain clears this.
     pub draining: bool,
-    /// Whether the leader has declared the node dead. Cleared when it restarts or regains its lease.
+    /// Whether the node has exited or has been out of service for seconds, so that calls must leave
+    /// the addresses that stayed with it. Cleared when it restarts or regains its lease.
     pub failed: bool,
     /// The listeners at the addresses in `sip`. An address without an entry has only UDP.
     pub listeners: Vec<Listener>,

@@ -661,7 +661,10 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("transfer_slots", Command::TransferSlots(TransferSlots { moves, reason, at })),
         ("node_up", Command::NodeUp(Box::new(node_up(at)))),
         ("trunk_registration", Command::TrunkRegistration(Box::new(trunk_registration()))),
-        ("set_failed", Command::SetFailed(SetFailed { at, node, incarnation, failed: true })),
+        (
+            "set_failed",
+            Command::SetFailed(SetFailed { at, node, incarnation, failed: true, since: at }),
+        ),
         ("set_draining", Command::SetDraining(SetDraining { node, draining: true, at })),
         ("form_cluster", Command::FormCluster(form)),
         ("sweep", Command::Sweep(Sweep { up_to: at })),
