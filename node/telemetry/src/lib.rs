@@ -1,9 +1,10 @@
 //! Process-wide logging and metrics.
 //!
 //! This crate installs the `tracing` subscriber, the Prometheus recorder and the [`panic_hook`], and
-//! reports the standard [`process`] metrics. All other metrics are declared in `holdline-metrics`
-//! and recorded by the crates that they describe.
+//! reports the kernel's metrics of the [`process`]. All other metrics are declared in
+//! `holdline-metrics` and recorded by the crates that they describe.
 
+pub mod cgroup;
 mod escape;
 mod events;
 mod log;

@@ -1,13 +1,15 @@
-//! The standard `process_*` metrics of the Prometheus client libraries.
+//! The standard `process_*` metrics of the Prometheus client libraries, and CPU throttling.
 
 use std::fs;
 
 use holdline_metrics::{Metric, MetricKind};
 
+use crate::cgroup;
+
 /// A metric of the process, and the function that reads its value.
 type ProcessMetric = (Metric, fn() -> Option<f64>);
 
-pub(crate) const METRICS: [ProcessMetric; 4] = [
+pub(crate) const METRICS: [ProcessMetric; 5] = [
     (metric("process_resident_memory_bytes", MetricKind::Gauge, "Resident memory size."), || {
         resident(&fs::read_to_string("/proc/self/status").ok()?)
     }),
@@ -20,13 +22,22 @@ pub(crate) const METRICS: [ProcessMetric; 4] = [
     (metric("process_max_fds", MetricKind::Gauge, "Limit on open file descriptors."), || {
         rustix::process::getrlimit(rustix::process::Resource::Nofile).current.map(float)
     }),
+    (
+        metric(
+            "holdline_process_throttled_seconds_total",
+            MetricKind::Counter,
+            "Total length of the scheduler periods in which the node's cgroup, or a visible \
+             ancestor, reached its CPU limit. Its rate is the share of time at the limit.",
+        ),
+        || Some(cgroup::throttled().as_secs_f64()),
+    ),
 ];
 
 const fn metric(name: &'static str, kind: MetricKind, help: &'static str) -> Metric {
     Metric { name, kind, labels: &[], help }
 }
 
-/// Returns the `process_*` metrics in the Prometheus text format, omitting any that cannot be read.
+/// Returns the metrics of the process in the Prometheus text format, omitting any that cannot be read.
 ///
 /// They bypass the recorder because its counters are integers and CPU time is fractional.
 #[must_use]
