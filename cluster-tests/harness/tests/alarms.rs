@@ -177,6 +177,44 @@ async fn follower_conditions_raise_alarms_that_outlast_the_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stall_of_one_second_shows_in_the_metric_an_alarm_and_the_doctor_of_a_green_cluster() {
+    let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
+    cluster.seed(QUICK).unwrap();
+    cluster.start_all().await.unwrap();
+    let admin = cluster.admin(2);
+    let metrics = async || admin.metrics().await.unwrap();
+    let before = metrics().await.sum("holdline_process_stall_seconds_sum", &[]);
+
+    cluster.node(2).unwrap().pause().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster.node(2).unwrap().resume().unwrap();
+
+    // The node measures how late a timer is, so it misses the part of the stall before that timer.
+    until("the metric counts the stall", async || {
+        let stalled = metrics().await.sum("holdline_process_stall_seconds_sum", &[]) - before;
+        (stalled >= 0.8).then_some(())
+    })
+    .await;
+    assert!(metrics().await.has("holdline_process_throttled_seconds_total"));
+    let alarm = raised(&cluster, "node_stalling", "node-2").await;
+
+    // On a busy machine, the node can have other problems for a moment.
+    let printed = until("the doctor finds no problem", async || {
+        let output = cluster.operator(&["doctor"]).output().unwrap();
+        output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+    })
+    .await;
+    assert!(printed.contains(" is green\n"), "{printed}");
+    let (_, advisory) =
+        printed.split_once("advisory: node_stalling (reported by node 2)").expect(&printed);
+    let (_, longest) = advisory.split_once("node 2 stalled for up to ").expect(&printed);
+    let longest_ms: u64 = longest.split_once(" ms").unwrap().0.parse().unwrap();
+    assert!(longest_ms >= 800 && advisory.contains("→ "), "{printed}");
+    assert_eq!(raised(&cluster, "node_stalling", "node-2").await.id, alarm.id);
+    cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Alertmanager; run with make chaos"]
 async fn alertmanager_alert_fires_is_resent_after_a_restart_and_resolves() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();

@@ -88,6 +88,12 @@ pub trait Machine: Debug + Send + Sync + 'static {
     /// Returns the sender of alarm notifications.
     fn alarm_sender(&self) -> Arc<dyn AlarmSender>;
 
+    /// Returns whether stalls and CPU throttling raise an alarm. They must not if the node shares
+    /// its process with a test, whose result would then depend on the load of the host.
+    fn watches_stalls(&self) -> bool {
+        false
+    }
+
     /// Returns the network that gossip uses.
     fn gossip(&self) -> GossipNetwork;
 
@@ -167,6 +173,10 @@ impl Machine for RealMachine {
 
     fn alarm_sender(&self) -> Arc<dyn AlarmSender> {
         Arc::new(HttpSender)
+    }
+
+    fn watches_stalls(&self) -> bool {
+        true
     }
 
     fn gossip(&self) -> GossipNetwork {

@@ -127,7 +127,7 @@ async fn open_admin(
     };
     let watched = of_admin.iter().map(|(tls, files)| (files.certificate.clone(), tls.clone()));
     let watched = of_cluster.clone().into_iter().chain(watched).collect();
-    alarms::start(runtime, api, machine.alarm_sender(), watched);
+    alarms::start(runtime, api, machine.alarm_sender(), watched, machine.watches_stalls());
     let certificates = [
         of_cluster.map(|(_, tls)| tls).zip(config.cluster.tls.clone()),
         config.sip.tls.clone().map(|files| (parts.sip_tls.clone(), files)),

@@ -28,11 +28,16 @@ pub(crate) async fn doctor(
     let (health, responses) = join(options.api.health(), checks).await;
     let health = health?;
     let cluster = cluster.with_down(&health.down);
+    let advisories = health.advisories.iter().map(|it| FindingView {
+        nodes: vec![it.node.unwrap_or(cluster.served_by.0)],
+        ..FindingView::new(&it.code, it.detail.clone(), &it.next_step)
+    });
     let mut view = DoctorView {
         status: health.status,
         responded: 0,
         members: responses.len(),
         items: Vec::new(),
+        advisories: advisories.collect(),
         pop_losses: pop_loss::predict(&cluster),
     };
     for it in &health.reasons {
@@ -137,6 +142,7 @@ mod tests {
                 responded: 3,
                 members: 3,
                 items: Vec::new(),
+                advisories: Vec::new(),
                 pop_losses: Vec::new(),
             };
             compare(&mut view, &[(1, one), (2, two), (3, Checkup::default())].into());

@@ -29,6 +29,8 @@ pub struct DoctorView {
     pub members: usize,
     /// The problems found; empty if there are none.
     pub items: Vec<FindingView>,
+    /// Conditions that make a fault more likely but are not problems yet, such as `node_stalling`.
+    pub advisories: Vec<FindingView>,
     /// What the loss of each PoP would do, ordered by name.
     pub pop_losses: Vec<PopLossView>,
 }

@@ -11,13 +11,16 @@ use crate::target::ClusterTarget;
 
 pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
     let response = target.client()?.send(api::doctor())?;
-    let DoctorView { status, responded, members, items, pop_losses } = response.read()?;
+    let DoctorView { status, responded, members, items, advisories, pop_losses } =
+        response.read()?;
     if target.is_json() {
         output.line(&response.body)?;
     } else {
-        for found in &items {
+        let problems = items.iter().map(|found| ("", found));
+        for (label, found) in problems.chain(advisories.iter().map(|found| ("advisory: ", found))) {
             let nodes: Vec<_> = found.nodes.iter().map(u64::to_string).collect();
-            output.line(&format!("{} (reported by node {})", found.check, nodes.join(", ")))?;
+            let nodes = nodes.join(", ");
+            output.line(&format!("{label}{} (reported by node {nodes})", found.check))?;
             output.line(&format!("  {}", found.detail))?;
             output.line(&format!("  → {}", found.next_step))?;
             output.line("")?;
@@ -36,4 +39,5 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
     Ok(if items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
-const CHECKED: &str = "alarms, clock, disk, ports, DNS, MTU, certificates, virtual IPs and PoPs";
+const CHECKED: &str =
+    "alarms, stalls, clock, disk, ports, DNS, MTU, certificates, virtual IPs and PoPs";

@@ -105,7 +105,7 @@ pub(crate) enum CliCommand {
     Alarm(alarm::AlarmCommand),
     /// Check every node and its host for common problems
     ///
-    /// Exits with code 5 if a problem is found.
+    /// Exits with code 5 if a problem is found. An advisory, such as one about stalls, is not a problem.
     Doctor,
     /// Place test calls through every node and trunk group
     ///

@@ -28,14 +28,16 @@ use holdline_transport::Tls;
 use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::health::{self, leading_term};
 
-/// Starts the tasks. `certificates` lists the certificates in use other than those for SIP.
+/// Starts the tasks. `certificates` lists the certificates in use other than those for SIP. With
+/// `watches_stalls`, the node reports its stalls and CPU throttling.
 pub fn start(
     runtime: &NodeRuntime,
     api: &Arc<NodeApi>,
     sender: Arc<dyn AlarmSender>,
     certificates: Vec<(PathBuf, Tls)>,
+    watches_stalls: bool,
 ) {
-    runtime.spawn(reporter::run(Arc::clone(api), certificates));
+    runtime.spawn(reporter::run(Arc::clone(api), certificates, watches_stalls));
     runtime.spawn(reviewer::run(Arc::clone(api)));
     runtime.spawn(feed::run(Arc::clone(api), sender));
     runtime.spawn(health::export_metrics(Arc::clone(api)));

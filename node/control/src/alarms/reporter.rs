@@ -11,20 +11,32 @@ use holdline_model::balance::Account;
 use holdline_model::{Millis, Money};
 use holdline_switch::active_config::{NodeProblem, Resource};
 use holdline_switch::protect::disk::DiskFill;
+use holdline_telemetry::cgroup;
 use holdline_transport::Tls;
 
 use crate::admin_backend::api::NodeApi;
-use crate::health::{AlarmKind, NodeReport, NodeVitals};
+use crate::health::stalls::{self, Throttling};
+use crate::health::{AlarmKind, NodeReport, NodeVitals, StallVitals};
 
-pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
+pub(super) async fn run(
+    api: Arc<NodeApi>,
+    certificates: Vec<(PathBuf, Tls)>,
+    watches_stalls: bool,
+) {
     api.clock.wait_until_set().await;
     let count = || (api.clock.elapsed_ms(), api.protection.dropped.load(Ordering::Relaxed));
     let mut before = count();
+    let mut throttling = Throttling::default();
     loop {
         let now = count();
         let dropped_per_s = (now.1 - before.1) * 1_000 / (now.0 - before.0).max(1);
         before = now;
-        let vitals = vitals(&api, &certificates, dropped_per_s);
+        let stalls = watches_stalls.then(|| StallVitals {
+            stalls: api.raft.stalls(stalls::WINDOW),
+            throttled: throttling.update(Duration::from_millis(now.0), cgroup::throttled),
+            lease: api.node_config.cluster.raft.lease,
+        });
+        let vitals = vitals(&api, &certificates, dropped_per_s, stalls);
         let mut report = std::pin::pin!(report(&api, &vitals));
         let in_time = tokio::time::timeout(STALE_AFTER, &mut report).await;
         let is_late = in_time.is_err();
@@ -65,7 +77,12 @@ fn fraud_findings(
     crate::health::fraud::findings(table, now)
 }
 
-fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) -> NodeVitals {
+fn vitals(
+    api: &NodeApi,
+    certificates: &[(PathBuf, Tls)],
+    dropped_per_s: u64,
+    stalls: Option<StallVitals>,
+) -> NodeVitals {
     let of_sip = api.certificates().into_iter().map(|it| (it.path, it.contents));
     let others = certificates.iter().flat_map(|(path, tls)| {
         tls.certificates().into_iter().map(move |contents| (path.clone(), contents))
@@ -97,6 +114,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         snapshot_missing_bytes: api.raft.snapshot_missing_bytes(),
         clock_ahead_ms: api.clock.host_ahead_ms(),
         dropped_per_s,
+        stalls,
         unusable_resources: describe(&active.problems),
         unreadable_certificates: describe(&active.unreadable_certificates),
         anomalies: api

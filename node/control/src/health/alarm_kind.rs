@@ -129,6 +129,13 @@ alarm_kinds! {
             down. Other nodes take over its slots, and it does not count toward the failure \
             tolerance."
         => "Follow the next step that the alarm states. The node recovers by itself.";
+    NodeStalling "node_stalling" Warning, blocks_restart = false:
+        "In the last five minutes, a node's process stalled for at least half of its lease (750 ms \
+            by default), or was throttled by a CPU limit at least 25% of the time. The alarm clears \
+            below 40% of the lease and 15% of the time. It is an advisory."
+        => "Remove the CPU limit, and check the host for steal time and swapping. If the stalls \
+            cannot be avoided, raise `cluster.raft.lease_ms`. See [Watch stalls and CPU \
+            throttling](../how-to/monitor.md#watch-stalls-and-cpu-throttling).";
     CdrCopiesLow "cdr_copies_low" Warning, blocks_restart = true:
         "Fewer members than a quorum have a range of CDRs, because the others are new or were \
             rebuilt. This lowers the failure tolerance."
@@ -262,6 +269,13 @@ impl AlarmKind {
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
+    }
+
+    /// Returns whether the alarm only warns that a fault is becoming likely, and so leaves the health
+    /// unchanged. The fault itself has an alarm of its own.
+    #[must_use]
+    pub const fn is_advisory(self) -> bool {
+        matches!(self, Self::NodeStalling)
     }
 
     /// Builds a finding of this kind. The texts are truncated to the length that apply accepts, and

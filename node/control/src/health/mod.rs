@@ -16,12 +16,14 @@ pub mod readiness;
 mod retention;
 #[cfg(test)]
 pub(crate) mod samples;
+pub(crate) mod stalls;
 mod verdict;
 
 pub use alarm_kind::AlarmKind;
 pub(crate) use balance::of_account;
 pub use observation::{NodeReport, NodeVitals, Observation};
 pub(crate) use retention::of_retention;
+pub use stalls::StallVitals;
 pub(crate) use verdict::{unconfirmed, verdict};
 
 use std::collections::BTreeMap;
@@ -40,6 +42,8 @@ pub struct HealthVerdict {
     pub status: HealthStatus,
     /// The reasons, worst first; empty if the cluster is green.
     pub reasons: Vec<Reason>,
+    /// The conditions and alarms of the advisory kinds, which do not affect the status.
+    pub advisories: Vec<Reason>,
     /// The number of voters needed for a quorum.
     pub quorum: usize,
     /// The number of voters that are alive.
@@ -87,7 +91,8 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
     reasons.sort_by_key(|reason| std::cmp::Reverse(reason.status));
     let status = reasons.iter().map(|reason| reason.status).max().unwrap_or(HealthStatus::Green);
     let down = cluster.members.iter().filter(|it| !it.alive).map(|it| it.node).collect();
-    HealthVerdict { status, reasons, quorum, voters_alive, down, failure_tolerance }
+    let advisories = Vec::new();
+    HealthVerdict { status, reasons, advisories, quorum, voters_alive, down, failure_tolerance }
 }
 
 /// Returns the size of a quorum among `voters`.

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::AlarmKind::{
     self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown,
 };
-use crate::health::{self, readiness};
+use crate::health::{self, StallVitals, readiness};
 use crate::status::{ClusterStatus, LocalStatus, NOT_RESOLVED_YET, TrunkStatus};
 
 /// How long a takeover or failback may take to acquire a virtual IP before that counts as a failure.
@@ -50,6 +50,8 @@ pub struct NodeVitals {
     pub addresses_missing_for: Duration,
     /// True if the node is rejecting new calls because of overload.
     pub is_overloaded: bool,
+    /// Recent stalls and CPU throttling. `None` on a machine that does not watch them.
+    pub stalls: Option<StallVitals>,
     /// Why relayed calls lack audio, if they do.
     pub media_failure: Option<&'static str>,
     /// True if a call has recently found no free media ports.
@@ -366,6 +368,10 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
         [(AlarmKind::ClockSkew, off_ms, CLOCK_OFF_MS), (AlarmKind::Flood, dropped, FLOOD_PER_S)];
     let near = near.into_iter().filter(|(_, value, threshold)| *value > threshold / 2);
     observation.unknown.extend(near.map(|(kind, ..)| kind.matcher(Some(&subject))));
+    if let Some(stalls) = vitals.stalls.filter(StallVitals::keeps_alarm) {
+        observation.found.extend(stalls.finding(node));
+        observation.unknown.push(AlarmKind::NodeStalling.matcher(Some(&subject)));
+    }
     observation
 }
 

@@ -1,7 +1,8 @@
 //! The one health verdict, which the API, the CLI, the console and the metrics all show unchanged.
 //!
-//! Invariants: it is green only if every member has just reported that it is ready, and no alarm is
-//! active, even an acknowledged or silenced one. A problem is listed once, by code and subject.
+//! Invariants: it is green only if every member has just reported that it is ready, and no alarm other
+//! than an advisory is active, even an acknowledged or silenced one. A problem is listed once, by code
+//! and subject.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -25,12 +26,14 @@ pub(crate) fn verdict(
 ) -> HealthVerdict {
     let mut verdict = evaluate(cluster);
     let reasons = &mut verdict.reasons;
+    let advisories = &mut verdict.advisories;
     // In reverse, because the first of several findings with the same key is the one that counts.
     for finding in seen.found.iter().rev() {
         let Finding { key, cause, next_step, .. } = finding;
-        match reasons.iter_mut().find(|it| is_about(it, key)) {
+        let list = if is_advisory(key) { &mut *advisories } else { &mut *reasons };
+        match list.iter_mut().find(|it| is_about(it, key)) {
             Some(known) => (known.detail, known.next_step) = (cause.clone(), next_step.clone()),
-            None => reasons.push(of_finding(finding)),
+            None => list.push(of_finding(finding)),
         }
     }
     let has_quorum = cluster.leader.is_some()
@@ -64,9 +67,10 @@ pub(crate) fn verdict(
     }
     for alarm in &table.active {
         let key = &alarm.finding.key;
-        match reasons.iter_mut().find(|it| is_about(it, key)) {
+        let list = if is_advisory(key) { &mut *advisories } else { &mut *reasons };
+        match list.iter_mut().find(|it| is_about(it, key)) {
             Some(known) => known.alarm = Some(alarm.id),
-            None => reasons.push(of_alarm(alarm, has_quorum && !seen.is_unknown(key))),
+            None => list.push(of_alarm(alarm, has_quorum && !seen.is_unknown(key))),
         }
     }
     if mutant::is("green-while-down") && has_quorum {
@@ -150,6 +154,10 @@ fn is_about(reason: &Reason, key: &AlarmKey) -> bool {
     reason.code == key.kind && reason.subject == key.subject
 }
 
+fn is_advisory(key: &AlarmKey) -> bool {
+    AlarmKind::from_name(&key.kind).is_some_and(AlarmKind::is_advisory)
+}
+
 const CHECK_LOG: &str = "if this persists, check the node's log";
 
 #[cfg(test)]
@@ -207,9 +215,9 @@ mod tests {
     }
 
     #[test]
-    fn no_active_alarm_of_any_kind_is_green_even_if_acknowledged_and_silenced() {
+    fn no_active_alarm_except_node_stalling_is_green_even_if_acknowledged_and_silenced() {
         assert_eq!(Scene::new().summary(), "green 1");
-        for kind in AlarmKind::ALL {
+        for kind in AlarmKind::ALL.iter().filter(|kind| **kind != AlarmKind::NodeStalling) {
             let scene = Scene::new();
             scene.raise(*kind, "node-2");
             let (matcher, until) = (kind.matcher(None), samples::START);
@@ -221,6 +229,26 @@ mod tests {
             assert_ne!(verdict.status, Green, "{kind:?}");
             assert_eq!(verdict.reasons[0].alarm, Some(1), "{kind:?}");
         }
+    }
+
+    #[test]
+    fn an_advisory_is_listed_once_stays_green_and_hides_no_problem_of_its_node() {
+        let mut scene = Scene::new();
+        let stalling = |scene: &Scene| {
+            let (reports, table) = (scene.reports(), scene.alarms.table());
+            let mut seen = Observation::of_cluster(&scene.cluster, &reports, &table);
+            seen.found.push(AlarmKind::NodeStalling.finding("node-2", "cause", "step"));
+            let verdict = verdict(&scene.cluster, &reports, &seen, &table);
+            let alarms: Vec<_> = verdict.advisories.iter().map(|it| it.alarm).collect();
+            (verdict.status, alarms)
+        };
+        assert_eq!(stalling(&scene), (Green, vec![None]));
+        scene.raise(AlarmKind::NodeStalling, "node-2");
+        assert_eq!(stalling(&scene), (Green, vec![Some(1)]));
+        assert_eq!(scene.summary(), "green 1");
+        assert!(scene.verdict().advisories[0].resolved);
+        scene.node(2).sip_open = false;
+        assert_eq!(stalling(&scene), (Yellow, vec![Some(1)]));
     }
 
     #[test]

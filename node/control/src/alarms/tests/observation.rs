@@ -1,12 +1,13 @@
 //! Tests of how status becomes findings.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use holdline_model::NodeId;
 use holdline_routing::{Reachability, TrunkHealth, TrunkState, TrunkTrials};
 
 use super::*;
-use crate::health::samples;
+use crate::health::{StallVitals, samples};
 use crate::status::{ClusterStatus, LocalStatus, LostMessages, TrunkStatus};
 
 type Fault = fn(&mut ClusterStatus, &mut LocalStatus, &mut NodeVitals);
@@ -51,8 +52,7 @@ fn each_condition_is_found_with_its_subject() {
         (|_, it, _| it.addresses_missing = 1, ""),
         (
             |_, it, vitals| {
-                (it.addresses_missing, vitals.addresses_missing_for) =
-                    (1, std::time::Duration::from_secs(3))
+                (it.addresses_missing, vitals.addresses_missing_for) = (1, Duration::from_secs(3))
             },
             "virtual_ip_unavailable node-1",
         ),
@@ -91,6 +91,28 @@ fn a_missing_report_or_a_value_near_its_threshold_is_unknown() {
     );
     assert!(is_unknown("flood", "node-2") && is_unknown("from_a_newer_version", "cluster"));
     assert!(!is_unknown("flood", "node-9"), "node 9 is not a member");
+}
+
+#[test]
+fn a_long_stall_raises_an_alarm_that_clears_only_when_the_stalls_are_well_below_it() {
+    fn stall(vitals: &mut NodeVitals, ms: u64) {
+        let longest = Duration::from_millis(ms);
+        vitals.stalls = Some(StallVitals {
+            stalls: holdline_raft::Stalls { count: 1, longest, total: longest },
+            throttled: Duration::ZERO,
+            lease: Duration::from_millis(1_500),
+        });
+    }
+    let mut leader = SteadyLeader::default();
+    let mut active_after = |fault: Fault| {
+        leader.observe_for(60, &observed(fault));
+        let keys = leader.state.table().active.into_iter().map(|it| it.finding.key);
+        keys.map(|it| format!("{} {}", it.kind, it.subject)).collect::<Vec<_>>().join(", ")
+    };
+    assert_eq!(active_after(|_, _, it| stall(it, 700)), "");
+    assert_eq!(active_after(|_, _, it| stall(it, 1_000)), "node_stalling node-1");
+    assert_eq!(active_after(|_, _, it| stall(it, 700)), "node_stalling node-1");
+    assert_eq!(active_after(|_, _, it| stall(it, 500)), "");
 }
 
 #[test]
