@@ -67,7 +67,7 @@ storage:
   className: ""
   size: 20Gi
 
-# Set no CPU limit: a node that is throttled for 300 ms loses its lease.
+# Set no CPU limit: throttling delays signaling and audio, and a stall as long as the lease (1.5 s) causes a takeover.
 resources:
   requests: {cpu: "1", memory: 2Gi}
 

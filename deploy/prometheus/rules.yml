@@ -100,6 +100,14 @@ groups:
         annotations:
           summary: "The p99 commit latency of {{ $labels.instance }} exceeds 250 ms."
           description: "Check disk latency on the nodes, and the round-trip times in `holdline pop list`."
+      # The alarm node_stalling ignores short stalls, and cannot be raised if the nodes are too slow to keep a quorum.
+      - alert: HoldlineNodeStarved
+        expr: rate(holdline_process_stall_seconds_sum[5m]) > 0.25 or rate(holdline_process_throttled_seconds_total[5m]) > 0.5
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is stalled more than 25% of the time, or at its CPU limit more than 50% of the time."
+          description: "Remove the node's CPU limit, and check its host for steal time and swapping. See docs/how-to/monitor.md."
       - alert: HoldlineTrunkFailing
         expr: name:holdline_ner:ratio_rate5m{dimension="trunk"} < 0.5 and name:holdline_attempts:rate5m > 0.1
         for: 10m

@@ -114,6 +114,10 @@ tests:
         values: 0+1x20 60+60x30
       - series: 'holdline_audit_events_evicted_total{job="holdline",cluster="c",instance="1",kind="change"}'
         values: 0x20 1x30
+      - series: 'holdline_process_stall_seconds_sum{job="holdline",cluster="c",instance="1"}'
+        values: 0+10x20 220+20x30
+      - series: 'holdline_process_throttled_seconds_total{job="holdline",cluster="c",instance="2"}'
+        values: 0+20x20 440+40x30
       - series: 'process_open_fds{job="holdline",cluster="c",instance="1"}'
         values: 10x20 90x30
       - series: 'process_max_fds{job="holdline",cluster="c",instance="1"}'
@@ -133,6 +137,7 @@ tests:
           - {labels: '{alertname="HoldlineCallsNotMoved"}', value: 1}
           - {labels: '{alertname="HoldlineLeaderFlapping"}', value: 1}
           - {labels: '{alertname="HoldlineCommitsSlow"}', value: 1}
+          - {labels: '{alertname="HoldlineNodeStarved"}', value: 2}
           - {labels: '{alertname="HoldlineTrunkFailing"}', value: 1}
           - {labels: '{alertname="HoldlineAuditEvicted"}', value: 1}
           - {labels: '{alertname="HoldlineFilesRunningOut"}', value: 1}

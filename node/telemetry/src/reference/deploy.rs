@@ -17,11 +17,14 @@ fn deploy(path: &str) -> PathBuf {
 }
 
 fn scraped() -> SeriesLabels {
-    let series = all_metrics().map(|metric| match metric.kind {
-        MetricKind::Histogram(_) => {
-            (format!("{}_bucket", metric.name), [metric.labels, &["le"]].concat())
+    let series = all_metrics().flat_map(|metric| match metric.kind {
+        MetricKind::Histogram(_) => vec![
+            (format!("{}_bucket", metric.name), [metric.labels, &["le"]].concat()),
+            (format!("{}_sum", metric.name), metric.labels.to_vec()),
+        ],
+        MetricKind::Counter | MetricKind::Gauge => {
+            vec![(metric.name.to_owned(), metric.labels.to_vec())]
         }
-        MetricKind::Counter | MetricKind::Gauge => (metric.name.to_owned(), metric.labels.to_vec()),
     });
     let whole = |own: Vec<&str>| {
         own.into_iter().chain(["job", "instance", "cluster"]).map(str::to_owned).collect()
