@@ -40,7 +40,6 @@ pub mod active_config;
 pub mod applications;
 pub mod auth_tokens;
 mod backpressure;
-mod bulk_inputs;
 pub mod call_requests;
 mod call_span;
 mod catch_up;

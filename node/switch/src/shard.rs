@@ -34,7 +34,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::active_config::{self, ActiveConfig};
 use crate::applications::{Applications, Fetched};
-use crate::bulk_inputs;
 use crate::call_requests::{self, CallReply, CallRequest, PendingReplies};
 use crate::call_span;
 use crate::catch_up::CatchUp;
@@ -532,15 +531,6 @@ impl Shard {
     }
 
     fn feed(&mut self, now: Millis, input: Input) {
-        let owned = self.parts.engine.live_calls() + self.parts.engine.tombstones();
-        if bulk_inputs::is_bulk(&input, owned, || self.parts.engine.due_calls(now)) {
-            bulk_inputs::run(|| self.handle(now, input));
-        } else {
-            self.handle(now, input);
-        }
-    }
-
-    fn handle(&mut self, now: Millis, input: Input) {
         let _span = call_span::enter_input(self.parts.egress.me, &input);
         self.parts.tap.input(now, &input);
         if let Input::Lost { slot } | Input::Gained { slot, .. } = &input {

@@ -74,11 +74,6 @@ impl CallTable {
         self.timers.next()
     }
 
-    /// Counts the calls that have a due timer.
-    pub(crate) fn count_due(&self, now: Millis) -> usize {
-        self.timers.count_due(now)
-    }
-
     /// Removes the due timers and returns their calls.
     pub(crate) fn take_due(&mut self, now: Millis) -> Vec<CallId> {
         // Collect first, so that a call that sets an immediate timer cannot cause an endless loop.

@@ -377,12 +377,6 @@ impl CallEngine {
         if self.suspension.is_some() { None } else { timers.into_iter().flatten().min() }
     }
 
-    /// Counts the calls that an [`Input::Tick`] at `now` would run.
-    #[must_use]
-    pub fn due_calls(&self, now: Millis) -> usize {
-        self.calls.count_due(now)
-    }
-
     /// Returns the tenant of a user, if that user exists.
     #[must_use]
     pub fn tenant_of(&self, uri: &str) -> Option<Name> {

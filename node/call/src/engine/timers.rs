@@ -37,11 +37,6 @@ impl Timers {
         self.by_time.first().map(|(at, _)| *at)
     }
 
-    /// Counts the calls whose wake-up time is at or before `now`.
-    pub(crate) fn count_due(&self, now: Millis) -> usize {
-        self.by_time.iter().take_while(|(at, _)| *at <= now).count()
-    }
-
     /// Removes and returns the call with the earliest wake-up time at or before `now`.
     pub(crate) fn pop_due(&mut self, now: Millis) -> Option<CallId> {
         let (at, call) = *self.by_time.first()?;
@@ -69,7 +64,6 @@ mod tests {
         timers.set(call(1), Some(Millis(10)));
         timers.set(call(2), Some(Millis(20)));
         timers.set(call(1), Some(Millis(30)));
-        assert_eq!([19, 20, 30].map(|now| timers.count_due(Millis(now))), [0, 1, 2]);
         assert_eq!(timers.next(), Some(Millis(20)));
         timers.set(call(2), None);
         assert_eq!(timers.next(), Some(Millis(30)));
