@@ -45,6 +45,13 @@ impl Clock {
         self.read().now
     }
 
+    /// Returns what the cluster clock showed at an earlier instant, or `None` if it is not set.
+    #[must_use]
+    pub fn at(&self, earlier: Instant) -> Option<Millis> {
+        let ago = Millis::from(monotonic().saturating_duration_since(earlier));
+        self.is_set().then(|| Millis(self.now().since(ago)))
+    }
+
     /// Returns the date. Do not measure durations with it.
     #[must_use]
     pub fn utc(&self) -> Millis {

@@ -22,7 +22,7 @@ use holdline_call::{Input, Keepalives, RejectedCall};
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder};
 use holdline_cluster::ownership::SlotTable;
 use holdline_leg::reply::{self, reply_flow};
-use holdline_model::{CallIdentifier, Flow, NodeId, SlotId};
+use holdline_model::{CallIdentifier, Flow, Millis, NodeId, SlotId};
 use holdline_raft::{Lease, RaftHandle};
 use holdline_routing::registration_slot;
 use holdline_routing::{NoNames, ProbeId};
@@ -101,8 +101,10 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
             Some(mut batch) = sources.sockets.recv() => {
                 dispatcher.screen_batch(&mut batch, &mut watch, !sources.sockets.is_empty());
                 let table = dispatcher.table.load();
-                for Datagram { local, peer, bytes } in batch {
-                    dispatcher.arrived(&table, Flow::udp(local, peer), bytes, 0);
+                let clock = &dispatcher.protection.clock;
+                for Datagram { local, peer, bytes, arrived } in batch {
+                    let arrived = clock.at(arrived.unwrap_or_else(|| clock.monotonic()));
+                    dispatcher.receive(&table, Flow::udp(local, peer), bytes, 0, arrived);
                 }
                 if !sources.sockets.is_empty() {
                     // Yield, so that a flood cannot starve other tasks.
@@ -170,8 +172,8 @@ impl Dispatcher {
             return;
         }
         let table = self.table.load();
-        for (flow, bytes) in due {
-            self.arrived(&table, flow, bytes, 0);
+        for (flow, bytes, arrived) in due {
+            self.receive(&table, flow, bytes, 0, arrived);
         }
     }
 
@@ -181,9 +183,9 @@ impl Dispatcher {
             FromStream::Packet(Packet { bytes, .. }) if Keepalives::is_response(&bytes) => {
                 holdline_metrics::registrar_keepalives_total("response").increment(1);
             }
-            FromStream::Packet(Packet { flow, bytes }) => {
+            FromStream::Packet(Packet { flow, bytes, arrived }) => {
                 if self.protection.screen().passes(flow.transport, flow.peer, &bytes) {
-                    self.arrived(&table, flow, bytes, 0);
+                    self.receive(&table, flow, bytes, 0, self.protection.clock.at(arrived));
                 }
             }
             FromStream::Unsent(UnsentMessage { flow, bytes, is_unreachable }) => {
@@ -237,18 +239,25 @@ impl Dispatcher {
 
     fn forwarded(&self, batch: Vec<ForwardedDatagram>) {
         let table = self.table.load();
-        for ForwardedDatagram { direction, flow, bytes, hops } in batch {
+        for ForwardedDatagram { direction, flow, bytes, hops, arrived } in batch {
             match direction {
-                Direction::Ingress => self.arrived(&table, flow, bytes, hops),
+                Direction::Ingress => self.receive(&table, flow, bytes, hops, arrived),
                 Direction::Egress => self.egress.send(flow, bytes, hops),
                 Direction::Unsent => self.unsent(&table, flow, bytes, hops),
             }
         }
     }
 
-    fn arrived(&self, table: &SlotTable, flow: Flow, bytes: Bytes, hops: u8) {
-        match Message::parse(bytes.clone()) {
-            Ok(message) => self.message(table, flow, message, bytes, hops),
+    fn receive(
+        &self,
+        table: &SlotTable,
+        flow: Flow,
+        bytes: Bytes,
+        hops: u8,
+        arrived: Option<Millis>,
+    ) {
+        match Message::parse(bytes) {
+            Ok(message) => self.message(table, flow, message.with_arrival(arrived), hops),
             Err(error) if error.kind == ParseErrorKind::KeepAlive => {
                 holdline_metrics::sip_keepalives_total().increment(1);
             }
@@ -260,7 +269,7 @@ impl Dispatcher {
         }
     }
 
-    fn message(&self, table: &SlotTable, flow: Flow, message: Message, bytes: Bytes, hops: u8) {
+    fn message(&self, table: &SlotTable, flow: Flow, message: Message, hops: u8) {
         let key = self.protection.identifier_key.get();
         let slot = match destination::find(&message, flow.local, table, key) {
             Destination::Slot(slot) => slot,
@@ -317,10 +326,7 @@ impl Dispatcher {
                 // connection is about to close, and the caller retries on a new one.
                 dropped("slot_moved");
             }
-            Some(owner) => {
-                // The forwarder counts its own failures.
-                let _outcome = self.forwarder.ingress(owner, flow, bytes, hops);
-            }
+            Some(owner) => self.egress.to_owner(owner, flow, &message, hops),
             None => dropped("unknown_slot"),
         }
     }
@@ -404,8 +410,7 @@ impl Dispatcher {
         let slot = table.slot_for(flow.local, message.call_id().as_bytes());
         match slot.and_then(|slot| table.ownership(slot)) {
             Some(ownership) if hops == 0 && !table.rejects_new_calls(flow.local) => {
-                // The forwarder counts its own failures.
-                self.forwarder.ingress(ownership.owner, flow, message.bytes().clone(), hops);
+                self.egress.to_owner(ownership.owner, flow, &message, hops);
             }
             Some(_) | None => dropped("unknown_slot"),
         }
@@ -453,7 +458,7 @@ impl Dispatcher {
                 }
             }
             Some(owner) if !message.is_request() => {
-                _ = self.forwarder.ingress(owner, flow, bytes, hops)
+                self.egress.to_owner(owner, flow, &message, hops)
             }
             Some(owner) if hops == 0 => _ = self.forwarder.unsent(owner, flow, bytes),
             Some(_) | None => dropped("unknown_slot"),

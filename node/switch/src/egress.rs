@@ -61,6 +61,11 @@ impl Egress {
         }
     }
 
+    /// Forwards a received message to the owner of its slot. The forwarder counts its failures.
+    pub(crate) fn to_owner(&self, owner: NodeId, flow: Flow, message: &Message, hops: u8) {
+        self.forwarder.ingress(owner, flow, message.bytes().clone(), hops, message.arrived());
+    }
+
     /// Sends the parked messages of addresses that are open again.
     pub(crate) fn send_parked(&self) {
         let is_ours = |address| self.table.load().holder_of(address) == Some(self.me);
@@ -76,7 +81,7 @@ impl Egress {
     /// like [`Egress::send`].
     pub(crate) fn send_all(&self, outbox: &mut Vec<Datagram>) {
         self.ports.sockets().send_batch(outbox);
-        for Datagram { local, peer, bytes } in outbox.drain(..) {
+        for Datagram { local, peer, bytes, .. } in outbox.drain(..) {
             self.forward(Flow::udp(local, peer), bytes, 0);
         }
     }

@@ -678,7 +678,7 @@ impl Shard {
             self.parts.egress.send(flow, bytes, 0);
             return;
         }
-        self.outbox.push(Datagram { local: flow.local, peer: flow.peer, bytes });
+        self.outbox.push(Datagram::new(flow.local, flow.peer, bytes));
         if self.outbox.len() >= OUTBOX {
             self.parts.egress.send_all(&mut self.outbox);
         }

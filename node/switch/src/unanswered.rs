@@ -32,6 +32,7 @@ pub(crate) struct UnansweredRequests {
 pub(crate) struct UnansweredRequest {
     flow: Flow,
     bytes: usize,
+    arrived: Option<Millis>,
     /// The client transaction that the sender would run over UDP.
     client: NonInviteClient,
 }
@@ -62,7 +63,7 @@ impl UnansweredRequests {
         client.poll();
         // Other requests end with their transaction.
         let window = if *message.method() == Method::Invite { INVITE_WINDOW_MS } else { u64::MAX };
-        let request = UnansweredRequest { flow, bytes, client };
+        let request = UnansweredRequest { flow, bytes, arrived: message.arrived(), client };
         let _untracked = queue.push_until(key, request, now.plus_ms(window));
     }
 
@@ -78,17 +79,18 @@ impl UnansweredRequests {
         }
     }
 
-    /// Returns the requests to redeliver now, and forgets those that have timed out.
-    pub(crate) fn due(&self, now: Millis) -> Vec<(Flow, Bytes)> {
+    /// Returns the requests to redeliver now, each with its [`Message::arrived`], and forgets those
+    /// that have timed out.
+    pub(crate) fn due(&self, now: Millis) -> Vec<(Flow, Bytes, Option<Millis>)> {
         let (mut queue, mut due) = (self.queue.lock(), Vec::new());
         queue.expire(now);
-        queue.take_if(|_, UnansweredRequest { flow, client, .. }| {
+        queue.take_if(|_, UnansweredRequest { flow, arrived, client, .. }| {
             if client.next_timer().is_some_and(|at| at <= now) {
                 client.handle(now, NonInviteClientInput::Timer);
             }
             while let Some(output) = client.poll() {
                 if let NonInviteClientOutput::Send(again) = output {
-                    due.push((*flow, again));
+                    due.push((*flow, again, *arrived));
                 }
             }
             client.state() == NonInviteClientState::Terminated
@@ -153,8 +155,11 @@ mod tests {
     #[test]
     fn redelivers_a_request_on_the_udp_retransmission_schedule() {
         let (requests, now) = (UnansweredRequests::default(), Millis(7));
-        requests.track(now, flow(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE"));
-        assert_eq!(repeats(&requests, now), 10, "timer E fires ten times within 32 s");
+        let bye = message("BYE sip:h SIP/2.0", "BYE").with_arrival(Some(Millis(90_000)));
+        requests.track(now, flow(Transport::Tcp), &bye);
+        let first = (flow(Transport::Tcp), bye.bytes().clone(), bye.arrived());
+        assert_eq!(requests.due(now.plus_ms(500)), [first]);
+        assert_eq!(1 + repeats(&requests, now), 10, "timer E fires ten times within 32 s");
         assert!(requests.is_empty());
     }
 

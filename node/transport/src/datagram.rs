@@ -1,6 +1,7 @@
 //! A UDP datagram with its local and remote addresses.
 
 use std::net::SocketAddr;
+use std::time::Instant;
 
 use bytes::Bytes;
 
@@ -14,4 +15,14 @@ pub struct Datagram {
     /// The payload, in its own allocation. Keeping it for the duration of a call does not keep a
     /// receive buffer alive.
     pub bytes: Bytes,
+    /// When the kernel received the datagram, if that is known.
+    pub arrived: Option<Instant>,
+}
+
+impl Datagram {
+    /// Creates a datagram without a time of arrival.
+    #[must_use]
+    pub const fn new(local: SocketAddr, peer: SocketAddr, bytes: Bytes) -> Self {
+        Self { local, peer, bytes, arrived: None }
+    }
 }

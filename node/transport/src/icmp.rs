@@ -63,7 +63,7 @@ pub(crate) fn next_error(socket: &impl AsRawFd, local: SocketAddr) -> Option<Opt
     let (peer, length) = (read.address.and_then(address), read.bytes);
     let peer = peer.filter(|_| is_unreachable);
     let quoted = space.get(..length).unwrap_or_default();
-    Some(peer.map(|peer| Datagram { local, peer, bytes: Bytes::copy_from_slice(quoted) }))
+    Some(peer.map(|peer| Datagram::new(local, peer, Bytes::copy_from_slice(quoted))))
 }
 
 /// Returns whether `message` is an ICMP error for an unreachable network, host or port.

@@ -61,13 +61,17 @@ impl KernelStamp {
         }
         stamp
     }
+
+    /// Returns how long the datagram has waited. `None` if the wall clock has stepped meanwhile.
+    pub(crate) fn waited(self) -> Option<Duration> {
+        since_epoch().checked_sub(self.arrived?).filter(|waited| *waited < MAX_WAIT)
+    }
 }
 
 impl SocketBacklog {
     /// Records a datagram that was just read. Returns the number of drops since the previous one.
     pub(crate) fn read(&self, stamp: KernelStamp) -> u32 {
-        // A step of the wall clock corrupts only one sample, and the minimum of many is reported.
-        if let Some(waited) = stamp.arrived.and_then(|arrived| since_epoch().checked_sub(arrived)) {
+        if let Some(waited) = stamp.waited() {
             let waited_ns = u64::try_from(waited.as_nanos()).unwrap_or(NONE);
             self.least_ns.fetch_min(waited_ns, Ordering::Relaxed);
         }
@@ -111,6 +115,9 @@ fn since_epoch() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
+/// A longer wait is taken for a step of the wall clock. It is the lifetime of a SIP transaction.
+const MAX_WAIT: Duration = Duration::from_secs(32);
+
 const NONE: u64 = u64::MAX;
 
 #[cfg(test)]
@@ -132,10 +139,12 @@ mod tests {
     }
 
     #[test]
-    fn a_timestamp_in_the_future_counts_as_no_delay() {
+    fn a_step_of_the_wall_clock_counts_as_no_delay() {
         let backlog = SocketBacklog::default();
-        let arrived = since_epoch().checked_add(Duration::from_secs(10));
-        backlog.read(KernelStamp { arrived, dropped: None });
+        let step = Duration::from_secs(3_600);
+        for arrived in [since_epoch().checked_add(step), since_epoch().checked_sub(step)] {
+            backlog.read(KernelStamp { arrived, dropped: None });
+        }
         assert_eq!(backlog.take().least_wait, Duration::ZERO);
     }
 

@@ -12,12 +12,13 @@ use tokio::io::unix::{AsyncFd, AsyncFdReadyGuard};
 use tokio::io::{Interest, Ready};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::counters::DatagramCounters;
 use crate::icmp::{may_be_deferred, next_error};
-use crate::kernel_queue::SocketBacklog;
+use crate::kernel_queue::{KernelStamp, SocketBacklog};
 use crate::receive_many::{BatchSize, receive_many};
 use crate::{Datagram, SocketOptions};
 
@@ -73,10 +74,10 @@ impl Receiver {
             bytes: self.options.max_datagram_bytes.saturating_add(1),
         };
         let read = ready.try_io(|socket| {
-            let (count, stamp) = receive_many(socket, self.local, size, |peer, payload| {
-                batch.extend(self.accept(peer, payload));
+            let (count, first) = receive_many(socket, self.local, size, |peer, payload, stamp| {
+                batch.extend(self.accept(peer, payload, stamp));
             })?;
-            self.counters.dropped_by_kernel.increment(self.backlog.read(stamp).into());
+            self.counters.dropped_by_kernel.increment(self.backlog.read(first).into());
             // A partial batch means that the socket is empty, so skip the system call that would
             // confirm it. This is safe because a new datagram makes the socket ready again, and so
             // does an error that ends a batch early.
@@ -96,7 +97,7 @@ impl Receiver {
         }
     }
 
-    fn accept(&self, peer: SocketAddr, payload: &[u8]) -> Option<Datagram> {
+    fn accept(&self, peer: SocketAddr, payload: &[u8], stamp: KernelStamp) -> Option<Datagram> {
         if payload.is_empty() {
             self.counters.dropped_empty.increment(1);
             return None;
@@ -107,7 +108,8 @@ impl Receiver {
         }
         self.counters.received.increment(1);
         self.counters.received_bytes.increment(payload.len() as u64);
-        Some(Datagram { local: self.local, peer, bytes: Bytes::copy_from_slice(payload) })
+        let arrived = Instant::now().into_std().checked_sub(stamp.waited().unwrap_or_default());
+        Some(Datagram { local: self.local, peer, bytes: Bytes::copy_from_slice(payload), arrived })
     }
 
     /// Passes a batch to the consumer. Returns false if the consumer was dropped.

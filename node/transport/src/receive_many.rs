@@ -22,7 +22,8 @@ pub(crate) struct BatchSize {
 }
 
 /// Reads the datagrams queued on a socket bound to `local`, without waiting, and passes each to
-/// `take` with its source address. Returns their number and the kernel's metadata for the first.
+/// `take` with its source address and the kernel's metadata. Returns their number and the metadata of
+/// the first.
 ///
 /// # Errors
 /// Returns the error from `recvmmsg`, which is `WouldBlock` if no datagram is queued.
@@ -30,7 +31,7 @@ pub(crate) fn receive_many(
     socket: &impl AsRawFd,
     local: SocketAddr,
     size: BatchSize,
-    take: impl FnMut(SocketAddr, &[u8]),
+    take: impl FnMut(SocketAddr, &[u8], KernelStamp),
 ) -> io::Result<(usize, KernelStamp)> {
     BUFFERS.with_borrow_mut(|kept| {
         if kept.as_ref().is_none_or(|buffers| buffers.size != size) {
@@ -79,22 +80,23 @@ fn read<S: SockaddrLike + Copy>(
     space: &mut [u8],
     size: BatchSize,
     address: impl Fn(S) -> SocketAddr,
-    mut take: impl FnMut(SocketAddr, &[u8]),
+    mut take: impl FnMut(SocketAddr, &[u8], KernelStamp),
 ) -> io::Result<(usize, KernelStamp)> {
     let mut slices: Vec<_> =
         space.chunks_exact_mut(size.bytes).map(|space| [IoSliceMut::new(space)]).collect();
     let fd = socket.as_raw_fd();
     let received = recvmmsg(fd, headers, slices.iter_mut(), MsgFlags::MSG_DONTWAIT, None)?;
-    let (mut count, mut stamp) = (0, KernelStamp::default());
+    let (mut count, mut first) = (0, KernelStamp::default());
     for message in received {
+        let stamp = message.cmsgs().map(KernelStamp::read).unwrap_or_default();
         // The first datagram waited longest, and arrived before any that were dropped while it was
         // queued.
         if count == 0 {
-            stamp = message.cmsgs().map(KernelStamp::read).unwrap_or_default();
+            first = stamp;
         }
         count += 1;
         let Some(peer) = message.address.map(&address) else { continue };
-        take(peer, message.iovs().next().unwrap_or_default());
+        take(peer, message.iovs().next().unwrap_or_default(), stamp);
     }
     if count >= HEADER_RESET_THRESHOLD {
         // The kernel shrinks each header's control length to the size it used. A header that
@@ -102,7 +104,7 @@ fn read<S: SockaddrLike + Copy>(
         // reset the headers after a large batch.
         *headers = self::headers(size);
     }
-    Ok((count, stamp))
+    Ok((count, first))
 }
 
 /// The batch size from which the headers are reallocated.

@@ -287,7 +287,7 @@ impl Sockets {
             match (&bound.port, run) {
                 (BoundPort::Kernel(socket, _), [_, _, ..]) => self.send_run(socket.get_ref(), run),
                 (BoundPort::Kernel(..) | BoundPort::Wire(_), run) => {
-                    for Datagram { local, peer, bytes } in run {
+                    for Datagram { local, peer, bytes, .. } in run {
                         self.send_on(&table, *local, *peer, bytes);
                     }
                 }
@@ -298,7 +298,7 @@ impl Sockets {
 
     /// Sends consecutive datagrams that share a socket.
     fn send_run(&self, socket: &UdpSocket, run: &[Datagram]) {
-        send_many(socket, run, |Datagram { local, peer, bytes }, result| {
+        send_many(socket, run, |Datagram { local, peer, bytes, .. }, result| {
             let result = match result {
                 Err(error) if may_be_deferred(&error) => self.send_by_kernel(socket, *peer, bytes),
                 result => result,

@@ -87,6 +87,7 @@ async fn receives_on_and_sends_from_the_bound_address() {
             local,
             peer: peer.local_addr().unwrap(),
             bytes: Bytes::from_static(b"OPTIONS"),
+            arrived: got.arrived,
         };
         assert_eq!(got, expected);
         assert_eq!(sockets.send(local, got.peer, b"200"), SendOutcome::Sent);
@@ -94,6 +95,26 @@ async fn receives_on_and_sends_from_the_bound_address() {
         let (length, from) = peer.recv_from(&mut buffer).unwrap();
         assert_eq!((&buffer[..length], from), (b"200".as_slice(), local));
     }
+}
+
+#[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the test stalls its own runtime")]
+async fn datagrams_that_wait_through_a_stall_keep_their_times_of_arrival() {
+    const STALL: Duration = Duration::from_millis(200);
+    let (sockets, mut batches) = sockets(SocketOptions::default());
+    let local = sockets.bind(addr("127.0.1.21:0")).unwrap();
+    let peer = client("127.0.1.21");
+    // The kernel enables timestamps shortly after the first socket has requested them.
+    tokio::time::sleep(STALL).await;
+    for _ in 0..2 {
+        peer.send_to(b"BYE", local).unwrap();
+        std::thread::sleep(STALL);
+    }
+    let resumed = std::time::Instant::now();
+    let batch = batches.recv().await.unwrap();
+    let arrivals: Vec<_> = batch.iter().map(|datagram| datagram.arrived.unwrap()).collect();
+    let [first, second] = arrivals[..] else { panic!("{batch:?}") };
+    assert!(second - first > STALL / 2 && resumed - second > STALL / 2, "{batch:?} {resumed:?}");
 }
 
 #[tokio::test]
@@ -322,8 +343,7 @@ async fn send_batch_preserves_order_and_leaves_datagrams_with_an_unbound_source(
         let receiver = client(ip);
         let peer = receiver.local_addr().unwrap();
         let not_here = SocketAddr::new(local.ip(), 1);
-        let datagram =
-            |local, byte| Datagram { local, peer, bytes: Bytes::copy_from_slice(&[byte]) };
+        let datagram = |local, byte| Datagram::new(local, peer, Bytes::copy_from_slice(&[byte]));
         let mut batch: Vec<_> = (0..150).map(|byte| datagram(local, byte)).collect();
         batch.insert(70, datagram(not_here, 255));
         sockets.send_batch(&mut batch);
@@ -342,7 +362,7 @@ async fn a_datagram_that_the_kernel_rejects_does_not_stop_the_rest_of_the_batch(
     let local = sockets.bind(addr("127.0.1.13:0")).unwrap();
     let receiver = client("127.0.1.13");
     let peer = receiver.local_addr().unwrap();
-    let datagram = |length: usize| Datagram { local, peer, bytes: vec![7; length].into() };
+    let datagram = |length: usize| Datagram::new(local, peer, vec![7; length].into());
     let mut batch = vec![datagram(1), datagram(65_508), datagram(2), datagram(65_508), datagram(3)];
     sockets.send_batch(&mut batch);
     assert_eq!(batch, []);
@@ -386,7 +406,7 @@ impl holdline_transport::Wire for Echo {
 
     fn send(&self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) -> std::io::Result<()> {
         let inbox = self.0.lock().get(&from).cloned();
-        let datagram = Datagram { local: from, peer: to, bytes: Bytes::copy_from_slice(bytes) };
+        let datagram = Datagram::new(from, to, Bytes::copy_from_slice(bytes));
         inbox.ok_or(std::io::ErrorKind::NotConnected)?.try_send(vec![datagram]).unwrap();
         Ok(())
     }
@@ -421,7 +441,7 @@ async fn undeliverable_datagrams_are_reported_and_do_not_affect_others() {
             assert_eq!(sockets.send(local, to, b"BYE"), SendOutcome::Sent);
             assert_eq!(peer.recv(&mut [0; 9]).unwrap(), 3);
             let report = tokio::time::timeout(Duration::from_secs(5), undelivered.recv()).await;
-            let expected = Datagram { local, peer: closed, bytes: Bytes::from_static(b"INVITE") };
+            let expected = Datagram::new(local, closed, Bytes::from_static(b"INVITE"));
             assert_eq!(report.unwrap().unwrap(), expected);
             peer.send_to(b"200", local).unwrap();
             assert_eq!(next(&mut batches).await.bytes, "200");

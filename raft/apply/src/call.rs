@@ -70,11 +70,11 @@ pub(crate) fn apply<S: LimitState>(
         return Ok(Ok(Reply::Limited(rejection)));
     }
     if matches!(command.change, CallChange::Interim) {
-        let ending = CallEnding::of(command, media::learned(state, &record)?);
+        let ending = CallEnding::of(command, &record, media::learned(state, &record)?);
         interim::put(state, position, (&record, &slot), ending)?;
     }
     if !charged.is_empty() {
-        let mut ending = CallEnding::of(command, media::learned(state, &record)?);
+        let mut ending = CallEnding::of(command, &record, media::learned(state, &record)?);
         if let Some(loss) = lost_party(&command.change) {
             end::estimate(state, &record, &loss, &mut ending)?;
         }

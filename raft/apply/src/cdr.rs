@@ -31,7 +31,11 @@ pub(crate) struct CallEnding {
 impl CallEnding {
     /// Returns how a command ends the call, or a party that leaves it.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other changes end only a transferor's leg")]
-    pub(crate) fn of(command: &CallCommand, learned: Option<MediaState>) -> Self {
+    pub(crate) fn of(
+        command: &CallCommand,
+        record: &CallRecord,
+        learned: Option<MediaState>,
+    ) -> Self {
         let transferred =
             || (HangupBy::Switch, EndReason::Transferred.cause(200), Disposition::Answered, None);
         let (by, cause, disposition, q850) = match &command.change {
@@ -72,7 +76,12 @@ impl CallEnding {
             }
             _ => None,
         };
-        let at = command.at;
+        // A BYE can arrive before a queued 2xx is handled. A duration of 0 would then cost nothing,
+        // although the carrier bills its minimum.
+        let parties = record.charged().iter().filter_map(|party| party.answer.map(|(_, at)| at));
+        let answered = parties.chain(record.answer.as_ref().map(|answer| answer.at)).max();
+        let earliest = answered.map_or(command.at, |at| at.plus_ms(1));
+        let at = command.arrived().max(earliest).min(command.at);
         Self { at, cause, by, disposition, q850, is_ack_missing, late, failed, learned }
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn apply<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let at = command.at;
-    let mut ending = CallEnding::of(command, media::learned(state, &record)?);
+    let mut ending = CallEnding::of(command, &record, media::learned(state, &record)?);
     if ending.learned.is_some() {
         state.delete_keyed::<MediaState>(&MediaState::key(record.call))?;
     }

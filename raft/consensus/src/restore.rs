@@ -246,7 +246,16 @@ impl Restore<'_> {
         };
         let (epoch, step, at) = (slot.epoch, record.step.next(), self.at.now);
         let (attempts, media) = (None, None);
-        let command = Command::Call(CallCommand { call, epoch, step, at, change, attempts, media });
+        let command = Command::Call(CallCommand {
+            call,
+            epoch,
+            step,
+            at,
+            waited_ms: 0,
+            change,
+            attempts,
+            media,
+        });
         match apply(batch, position, &command, &mut Vec::new()).map_err(storage)? {
             Reply::Ended(_) => Ok(()),
             reply @ (Reply::Done

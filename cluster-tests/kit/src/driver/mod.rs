@@ -340,10 +340,15 @@ impl World {
 
     /// Delivers a message over `flow`.
     pub fn receive_over(&mut self, flow: Flow, bytes: impl Into<Bytes>) {
+        self.receive_queued(flow, bytes, self.now);
+    }
+
+    /// Delivers a message that reached the first node at `arrived`.
+    pub fn receive_queued(&mut self, flow: Flow, bytes: impl Into<Bytes>, arrived: Millis) {
         let bytes = bytes.into();
         let (whose, ours) = (flow.peer.ip().to_string(), flow.local.ip().to_string());
         self.topology.record_received(&whose, &ours, &bytes);
-        let message = Message::parse(bytes).unwrap();
+        let message = Message::parse(bytes).unwrap().with_arrival(Some(arrived));
         self.input(Input::Sip { flow, message, slot: SLOT });
     }
 

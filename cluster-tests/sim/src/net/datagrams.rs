@@ -42,7 +42,7 @@ impl SimInbox {
         // A full queue drops datagrams, like a socket buffer.
         match self {
             Self::Sip(queue) => {
-                let _lost = queue.try_send(vec![Datagram { local, peer, bytes }]);
+                let _lost = queue.try_send(vec![Datagram::new(local, peer, bytes)]);
             }
             Self::Gossip(queue) => {
                 let _lost = queue.try_send((peer, bytes));

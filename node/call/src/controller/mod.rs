@@ -514,6 +514,7 @@ fn wait_for(cx: &mut Scope<'_>, handlers: &mut Handlers, query: Query, event: Ca
 
 fn resume(cx: &mut Scope<'_>, handlers: &mut Handlers) {
     cx.agenda.query_until = None;
+    cx.agenda.busy_until = cx.now;
     if let Some((_, event)) = cx.out.queries.pop(&cx.record.call) {
         handlers.work(cx, event);
     }

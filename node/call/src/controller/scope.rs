@@ -19,7 +19,7 @@ use holdline_model::program::{CallError, Order, Verb};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallRecord, Cause, CdrId, Controller, Dial, Dialog,
     Epoch, Flow, LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side, Step, Target,
-    TrunkAttempt, WaitQueue,
+    TrunkAttempt, WaitQueue, limits,
 };
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
@@ -131,6 +131,11 @@ impl CallEvent {
             (Self::Digit(_), _) => false,
             _ => discriminant(self) == discriminant(other),
         }
+    }
+
+    fn bye(&self) -> Option<&Message> {
+        let Self::Request(_, request) = self else { return None };
+        Some(&request.message).filter(|message| *message.method() == Method::Bye)
     }
 
     /// Returns whether a peer retransmits the event if it is dropped.
@@ -311,6 +316,9 @@ pub(super) struct Agenda {
     pub(super) q850: Option<u8>,
     /// The last step at which the relay was found able to carry the call.
     pub(super) media_checked: Step,
+    /// When the call last caught up with an event that had to wait. A peer can cause such events, and
+    /// talk on while they delay its BYE, so the BYE counts from this time at the earliest.
+    pub(super) busy_until: Millis,
     changes: [Meter; 2],
 }
 
@@ -485,7 +493,11 @@ impl<'a> Scope<'a> {
 
     /// Returns the oldest event of this call.
     pub(super) fn pop(&mut self) -> Option<CallEvent> {
-        self.out.waiting.pop(&self.record.call).or_else(|| self.out.events.pop_front())
+        let waited = self.out.waiting.pop(&self.record.call);
+        if waited.as_ref().is_some_and(|event| event.bye().is_none()) {
+            self.agenda.busy_until = self.now;
+        }
+        waited.or_else(|| self.out.events.pop_front())
     }
 
     /// Returns whether a provisional response to an INVITE waits for a commit or behind one.
@@ -583,11 +595,16 @@ impl<'a> Scope<'a> {
         debug_assert!(self.agenda.proposal.is_none(), "a call has one proposal in flight");
         let (record, observed) = (self.record, self.agenda.attempts.as_slice());
         let is_new = record.is_dialing() && *record.attempts != *observed;
+        let bye = trigger.as_ref().and_then(CallEvent::bye);
+        let arrived = bye.and_then(Message::arrived).map(|at| at.max(self.agenda.busy_until));
+        // The limit bounds the error if the first node's clock was wrong.
+        let waited_ms = arrived.map_or(0, |at| self.now.since(at).min(limits::TOMBSTONE_MS));
         let command = CallCommand {
             call: record.call,
             epoch: self.agenda.epoch,
             step: record.step.next(),
             at: self.now,
+            waited_ms: u32::try_from(waited_ms).unwrap_or_default(),
             change,
             attempts: is_new.then(|| observed.into()),
             media: media.map(Arc::new),

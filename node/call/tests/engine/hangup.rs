@@ -1,4 +1,4 @@
-use holdline_model::{Disposition, HangupBy, Side};
+use holdline_model::{Disposition, Flow, HangupBy, Side};
 
 use super::driver::*;
 use super::was_rejected;
@@ -25,6 +25,60 @@ fn the_callers_bye_is_accepted_and_relayed_after_its_commit() {
     let cdr = world.cdr();
     assert_eq!((cdr.disposition, cdr.hangup_by), (Disposition::Answered, HangupBy::Caller));
     assert_eq!(cdr.duration_ms, 5_000);
+}
+
+#[test]
+fn a_call_is_billed_until_its_bye_arrived() {
+    // The second BYE has crossed the 2xx in a queue, and the third has a wrong time.
+    for (talked_ms, handled_ms, billed_ms) in
+        [(5_000, 9_000, 5_000), (0, 900, 1), (5_000, 90_000, 58_000)]
+    {
+        let mut world = World::new();
+        let (_, ok) = world.up();
+        let arrived = world.now.plus_ms(talked_ms);
+        world.pass(handled_ms);
+        let bye = request_from_caller("BYE", 2, &ok, "");
+        world.receive_queued(Flow::udp(switch(), caller()), bye, arrived);
+        assert_eq!(world.cdr().duration_ms, billed_ms);
+        assert_eq!(
+            world.record().end.as_ref().unwrap().at,
+            world.now,
+            "the tombstone is not older"
+        );
+    }
+}
+
+#[test]
+fn the_wait_of_a_bye_for_an_earlier_commit_and_for_its_own_is_not_billed() {
+    let mut world = World::new();
+    let (_, ok) = world.answered();
+    world.decide = Decide::Withhold;
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    for _transmission in 0..2 {
+        world.pass(500);
+        world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    }
+    world.commit_held();
+    world.leave_held_undecided();
+    world.pass(3_000);
+    world.commit_held();
+    assert_eq!(world.cdr().duration_ms, 500);
+}
+
+#[test]
+fn a_caller_pays_for_the_time_that_its_own_requests_delay_its_bye() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    world.decide = Decide::Withhold;
+    // Each of these CSeq numbers needs a commit.
+    for (method, cseq) in [("INFO", 5_000), ("INFO", 10_000), ("BYE", 10_001)] {
+        world.receive(caller(), request_from_caller(method, cseq, &ok, ""));
+    }
+    while !world.held.is_empty() {
+        world.skip(200);
+        world.commit_held();
+    }
+    assert_eq!(world.cdr().duration_ms, 200, "only the last commit before the BYE is free");
 }
 
 #[test]

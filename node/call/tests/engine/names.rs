@@ -186,6 +186,18 @@ fn a_query_without_a_result_times_out_and_later_events_follow_in_order() {
 }
 
 #[test]
+fn the_wait_of_a_bye_for_a_peers_slow_name_server_is_billed() {
+    let (mut world, cache) = (World::new(), Arc::new(Cache::default()));
+    extend(&mut world.engine, |it| it.with_names(cache));
+    let (ok, reinvite) = reinviting(&mut world);
+    let accepted = String::from_utf8(response(&reinvite, 200, SDP).into()).unwrap();
+    world.receive(target(0), accepted.replace(&format!("bob@{}", target(0)), "bob@media.test"));
+    world.receive(caller(), request_from_caller("BYE", 3, &ok, ""));
+    world.pass(3_000);
+    assert_eq!(world.cdr().duration_ms, 3_000);
+}
+
+#[test]
 fn only_a_known_source_triggers_a_query() {
     let (mut world, _, ok) = answering_by_name();
     let invite = invite("2").replace("<sip:192.0.2.10;lr>", "<sip:proxy.test;lr>");

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use holdline_metrics::Counter;
-use holdline_model::{Flow, NodeAddress, NodeId};
+use holdline_model::{Flow, Millis, NodeAddress, NodeId};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -119,19 +119,27 @@ impl Forwarder {
 
     /// Forwards a received datagram to the node that owns its slot. `hops` is the number of times
     /// that it has already been forwarded, which is 0 if it came directly from the network.
-    pub fn ingress(&self, node: NodeId, flow: Flow, bytes: Bytes, hops: u8) -> ForwardOutcome {
-        self.forward(node, Direction::Ingress, flow, bytes, hops)
+    /// See also [`ForwardedDatagram::arrived`].
+    pub fn ingress(
+        &self,
+        node: NodeId,
+        flow: Flow,
+        bytes: Bytes,
+        hops: u8,
+        arrived: Option<Millis>,
+    ) -> ForwardOutcome {
+        self.forward(node, Direction::Ingress, flow, bytes, hops, arrived)
     }
 
     /// Forwards an outgoing message to the node that holds the flow's local address. `hops` is as
     /// for [`Self::ingress`].
     pub fn egress(&self, node: NodeId, flow: Flow, bytes: Bytes, hops: u8) -> ForwardOutcome {
-        self.forward(node, Direction::Egress, flow, bytes, hops)
+        self.forward(node, Direction::Egress, flow, bytes, hops, None)
     }
 
     /// Returns a request that could not be sent to the node that owns its call.
     pub fn unsent(&self, node: NodeId, flow: Flow, bytes: Bytes) -> ForwardOutcome {
-        self.forward(node, Direction::Unsent, flow, bytes, 0)
+        self.forward(node, Direction::Unsent, flow, bytes, 0, None)
     }
 
     fn forward(
@@ -141,8 +149,10 @@ impl Forwarder {
         flow: Flow,
         bytes: Bytes,
         hops: u8,
+        arrived: Option<Millis>,
     ) -> ForwardOutcome {
-        let datagram = ForwardedDatagram { direction, flow, bytes, hops: hops.saturating_add(1) };
+        let hops = hops.saturating_add(1);
+        let datagram = ForwardedDatagram { direction, flow, bytes, hops, arrived };
         match self.inner.links.load().get(&node).and_then(|link| link.relay) {
             Some(relay) => self.enqueue(relay, Some(node), datagram),
             None => self.enqueue(node, None, datagram),

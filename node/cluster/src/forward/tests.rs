@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_model::{ClusterId, Flow, NodeId, Transport};
+use holdline_model::{ClusterId, Flow, Millis, NodeId, Transport};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -112,7 +112,7 @@ fn flow() -> Flow {
 
 fn ingress(forwarder: &Forwarder, payload: &str) -> ForwardOutcome {
     let bytes = Bytes::copy_from_slice(payload.as_bytes());
-    forwarder.ingress(NodeId(2), flow(), bytes, 0)
+    forwarder.ingress(NodeId(2), flow(), bytes, 0, Some(Millis(7)))
 }
 
 #[tokio::test]
@@ -134,7 +134,7 @@ async fn a_relay_carries_datagrams_around_a_broken_path_without_using_up_a_hop()
     let (direction, bytes) = (Direction::Egress, "far".into());
     assert_eq!(
         two.next().await,
-        [ForwardedDatagram { direction, flow: flow(), bytes, hops: MAX_HOPS }]
+        [ForwardedDatagram { direction, flow: flow(), bytes, hops: MAX_HOPS, arrived: None }]
     );
     assert_eq!(three.payloads(1).await, ["near"]);
 }
@@ -151,11 +151,16 @@ async fn ingress_and_egress_datagrams_arrive_intact_and_in_order() {
     while got.len() < 2 {
         got.extend(two.next().await);
     }
-    let datagram =
-        |direction, bytes, hops| ForwardedDatagram { direction, flow: flow(), bytes, hops };
+    let datagram = |direction, bytes, hops, arrived| ForwardedDatagram {
+        direction,
+        flow: flow(),
+        bytes,
+        hops,
+        arrived,
+    };
     let expected = [
-        datagram(Direction::Ingress, Bytes::from_static(b"INVITE"), 1),
-        datagram(Direction::Egress, big, 2),
+        datagram(Direction::Ingress, Bytes::from_static(b"INVITE"), 1, Some(Millis(7))),
+        datagram(Direction::Egress, big, 2, None),
     ];
     assert_eq!(got, expected);
 }
@@ -184,7 +189,7 @@ async fn a_datagram_is_forwarded_twice_at_most() {
     let mut two = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
     set_peer(&one, 2, two.rpc, true);
-    let send = |hops| one.ingress(NodeId(2), flow(), Bytes::from_static(b"x"), hops);
+    let send = |hops| one.ingress(NodeId(2), flow(), Bytes::from_static(b"x"), hops, None);
     assert_eq!(send(0), ForwardOutcome::Queued);
     assert_eq!(send(1), ForwardOutcome::Queued);
     assert_eq!(send(2), ForwardOutcome::TooManyHops);
@@ -197,7 +202,7 @@ async fn nothing_is_forwarded_to_an_unknown_node_or_to_itself() {
     let (one, ..) = forwarder(options(1));
     assert_eq!(ingress(&one, "x"), ForwardOutcome::UnknownNode);
     set_peer(&one, 1, local(), true);
-    assert_eq!(one.ingress(NodeId(1), flow(), "x".into(), 0), ForwardOutcome::UnknownNode);
+    assert_eq!(one.ingress(NodeId(1), flow(), "x".into(), 0, None), ForwardOutcome::UnknownNode);
     let error = one.query(NodeId(2), &Divide(6)).await.unwrap_err();
     assert!(matches!(error, QueryError::UnknownNode { node: NodeId(2) }), "{error}");
 }
@@ -308,7 +313,7 @@ async fn a_wrong_secret_cluster_or_recipient_is_rejected() {
     // A node also rejects datagrams that are addressed to another node.
     let (one, ..) = forwarder(options(1));
     set_peer(&one, 3, two.rpc, true);
-    one.ingress(NodeId(3), flow(), Bytes::from_static(b"misdirected"), 0);
+    one.ingress(NodeId(3), flow(), Bytes::from_static(b"misdirected"), 0, None);
     tokio::time::sleep(Duration::from_millis(300)).await;
     set_peer(&one, 2, two.rpc, true);
     ingress(&one, "ours");

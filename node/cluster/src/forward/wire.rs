@@ -3,7 +3,7 @@
 //! Invariant: the order of fields and variants defines the wire format.
 
 use bytes::Bytes;
-use holdline_model::{Flow, NodeId};
+use holdline_model::{Flow, Millis, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// The direction of a forwarded datagram.
@@ -26,6 +26,8 @@ pub struct ForwardedDatagram {
     pub bytes: Bytes,
     /// The number of times that it has been forwarded, including this one.
     pub hops: u8,
+    /// When an ingress datagram reached the first node, by the cluster clock, if that is known.
+    pub arrived: Option<Millis>,
 }
 
 /// A batch of datagrams.

@@ -68,6 +68,7 @@ mod via;
 mod view;
 
 use bytes::Bytes;
+use holdline_types::Millis;
 
 pub use address::{Address, AddressError};
 pub use builder::Builder;
@@ -113,6 +114,7 @@ pub struct Message {
     contact: Option<Span>,
     max_forwards: Option<u32>,
     body_start: usize,
+    arrived: Option<Millis>,
 }
 
 impl Message {
@@ -125,6 +127,19 @@ impl Message {
     /// Fails if the datagram is a keepalive, is not SIP, or is malformed or ambiguous.
     pub fn parse(datagram: Bytes) -> Result<Self, ParseError> {
         parse::parse(&datagram)
+    }
+
+    /// Returns when the message reached the first node, by the cluster clock. `None` if that is not
+    /// known, as for a message that was stored or rewritten.
+    #[must_use]
+    pub const fn arrived(&self) -> Option<Millis> {
+        self.arrived
+    }
+
+    /// Sets [`Message::arrived`].
+    #[must_use]
+    pub fn with_arrival(self, arrived: Option<Millis>) -> Self {
+        Self { arrived, ..self }
     }
 
     /// Returns the buffer that header spans refer to.

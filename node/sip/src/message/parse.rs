@@ -61,6 +61,7 @@ fn parse_message(datagram: &Bytes) -> Result<Message, ParseFailure> {
         contact,
         max_forwards,
         body_start,
+        arrived: None,
     })
 }
 

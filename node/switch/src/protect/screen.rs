@@ -64,7 +64,10 @@ impl DatagramScreen<'_> {
 
     /// Like [`Self::passes`], but does not count what a test call sends to the node's own address.
     /// The signature is checked because a source address can be spoofed.
-    pub(crate) fn passes_datagram(&mut self, Datagram { local, peer, bytes }: &Datagram) -> bool {
+    pub(crate) fn passes_datagram(
+        &mut self,
+        Datagram { local, peer, bytes, .. }: &Datagram,
+    ) -> bool {
         let key = self.protection.identifier_key.get().filter(|_| peer == local);
         key.is_some_and(|key| peek::has_our_branch(bytes, key))
             || self.passes(Transport::Udp, *peer, bytes)

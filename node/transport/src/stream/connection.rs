@@ -183,7 +183,8 @@ impl Connection {
         });
         self.counters.received.increment(1);
         self.counters.received_bytes.increment(bytes.len() as u64);
-        self.packets.send(Packet { flow: self.flow, bytes }).await.is_ok()
+        let arrived = Instant::now().into_std();
+        self.packets.send(Packet { flow: self.flow, bytes, arrived }).await.is_ok()
     }
 
     async fn write(

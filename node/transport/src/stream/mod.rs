@@ -68,6 +68,8 @@ pub struct Packet {
     pub flow: Flow,
     /// The message, in its own allocation.
     pub bytes: Bytes,
+    /// When the message was read from the connection.
+    pub arrived: std::time::Instant,
 }
 
 /// A message that was not sent because its connection could not be opened, was closed or had a full

@@ -78,6 +78,7 @@ fn call_command(call: CallId, epoch: u64, step: u32, at: u64, change: CallChange
         epoch: Epoch(epoch),
         step: Step(step),
         at: Millis(at),
+        waited_ms: 0,
         change,
         attempts: None,
         media: None,

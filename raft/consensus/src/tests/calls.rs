@@ -78,6 +78,7 @@ fn change(number: u64, step: u32, change: CallChange) -> Command {
         epoch,
         step,
         at: Millis(1_000 + number),
+        waited_ms: 0,
         change,
         attempts: None,
         media: None,

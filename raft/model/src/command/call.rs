@@ -28,12 +28,23 @@ pub struct CallCommand {
     pub step: Step,
     /// The proposer's time.
     pub at: Millis,
+    /// How long before `at` the BYE or the initial INVITE that causes the change reached the first
+    /// node. 0 if the change has another cause.
+    pub waited_ms: u32,
     /// The change to apply.
     pub change: CallChange,
     /// All attempts so far, if they differ from those in the record. Always `None` in an admission.
     pub attempts: Option<TrunkAttempts>,
     /// The relay's addresses and ports after the change, if they differ from those in the record.
     pub media: Option<Arc<crate::media::CallMedia>>,
+}
+
+impl CallCommand {
+    /// Returns when the cause of the change occurred. See [`CallCommand::waited_ms`].
+    #[must_use]
+    pub fn arrived(&self) -> Millis {
+        Millis(self.at.0.saturating_sub(self.waited_ms.into()))
+    }
 }
 
 /// A change to a call. One change may affect several legs.

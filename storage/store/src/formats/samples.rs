@@ -640,6 +640,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
                     epoch,
                     step,
                     at,
+                    waited_ms: 700,
                     change,
                     attempts: Some(attempts()),
                     media: Some(media::call_media()),
