@@ -71,7 +71,7 @@ async fn response_received_without_a_lease_is_processed_later() {
     let sum = async |name, labels: &[&str]| admin.metrics().await.unwrap().sum(name, labels);
     until("the lease expires", async || sum("holdline_lease_held", &[]).await < 0.5).await;
     Stage::trigger_each(&stage.callee, &numbers, Trigger::Ring, Duration::ZERO).await.unwrap();
-    let waits = async || sum("holdline_sip_queued_messages", &["reason=\"lease\""]).await > 0.5;
+    let waits = async || sum("holdline_sip_queued_messages", &["reason=\"slot\""]).await > 0.5;
     let is_dropped =
         async || sum("holdline_sip_dropped_total", &["reason=\"no_lease\""]).await > 0.5;
     until("the node reads the 180", async || waits().await || is_dropped().await).await;

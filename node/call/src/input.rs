@@ -92,7 +92,8 @@ pub enum Input {
     /// Runs the timers that are due.
     Tick,
     /// The lease was lost (`true`) or regained (`false`). Without a lease the engine sends nothing,
-    /// proposes nothing and drops incoming messages.
+    /// proposes nothing and drops incoming messages, so the node queues them. Overdue timers wait for
+    /// the next [`Input::Tick`], which lets the node deliver those messages first.
     Suspended(bool),
 }
 

@@ -1,4 +1,4 @@
-//! Decides what a node without a lease does with an initial INVITE. Performs no I/O.
+//! Decides what a node without a quorum does with an initial INVITE. Performs no I/O.
 //!
 //! A node that is cut off from the cluster rejects new calls with 503, so that callers try another
 //! site. It does so only at a fixed address, where every copy of an INVITE passes through this node.
@@ -16,21 +16,10 @@ use holdline_model::Millis;
 use holdline_model::limits::TOMBSTONE_MS;
 use holdline_sip::message::Message;
 
-/// What this node can do for a new call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Service {
-    /// It can admit the call, or forward it to its owner.
-    Available,
-    /// It owns the call's slot but has no lease, for example during an election.
-    Suspended,
-    /// It is cut off, and the call arrived at a fixed address.
-    CutOff,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InviteAction {
     Pass,
-    /// Leave it to a retransmission, which can then be either admitted or rejected.
+    /// It may have been admitted, and this node cannot find out.
     Drop,
     Reject,
 }
@@ -61,11 +50,12 @@ impl RecentInvites {
         }
     }
 
+    /// `is_cut_off` means that this node is cut off, and that the INVITE arrived at a fixed address.
     pub(crate) fn decide(
         &mut self,
         now: Millis,
         invite: &Message,
-        service: Service,
+        is_cut_off: bool,
     ) -> InviteAction {
         if now >= self.rotate_at {
             self.previous = std::mem::take(&mut self.current);
@@ -79,16 +69,17 @@ impl RecentInvites {
         if self.contains(rejected) {
             return InviteAction::Reject;
         }
-        let may_be_admitted = now < self.incomplete_until || self.contains(passed);
-        match service {
-            Service::Available => {
-                if !self.insert(passed) {
-                    self.incomplete_until = now.plus_ms(TOMBSTONE_MS);
-                }
-                InviteAction::Pass
+        if !is_cut_off {
+            if !self.insert(passed) {
+                self.incomplete_until = now.plus_ms(TOMBSTONE_MS);
             }
-            Service::CutOff if !may_be_admitted && self.insert(rejected) => InviteAction::Reject,
-            Service::CutOff | Service::Suspended => InviteAction::Drop,
+            return InviteAction::Pass;
+        }
+        let may_be_admitted = now < self.incomplete_until || self.contains(passed);
+        if !may_be_admitted && self.insert(rejected) {
+            InviteAction::Reject
+        } else {
+            InviteAction::Drop
         }
     }
 
@@ -113,19 +104,21 @@ const MAX_INVITES: usize = 450_000;
 #[cfg(test)]
 mod tests {
     use super::InviteAction::{Drop, Pass, Reject};
-    use super::Service::{Available, CutOff, Suspended};
     use super::*;
 
-    /// Checks steps of (time in seconds, Call-ID, branch, service, expected action).
-    fn check(mut invites: RecentInvites, steps: &[(u64, &str, u8, Service, InviteAction)]) {
-        for step @ (seconds, call_id, branch, service, expected) in steps {
+    const AVAILABLE: bool = false;
+    const CUT_OFF: bool = true;
+
+    /// Checks steps of (time in seconds, Call-ID, branch, is cut off, expected action).
+    fn check(mut invites: RecentInvites, steps: &[(u64, &str, u8, bool, InviteAction)]) {
+        for step @ (seconds, call_id, branch, is_cut_off, expected) in steps {
             let text = format!(
                 "INVITE sip:b@h SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.7;branch=z9hG4bK{branch}\r\n\
                  From: <sip:a@h>;tag=1\r\nTo: <sip:b@h>\r\nCall-ID: {call_id}\r\nCSeq: 7 INVITE\r\n\
                  Max-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
             );
             let invite = Message::parse(text.into_bytes().into()).unwrap();
-            let action = invites.decide(Millis(seconds * 1_000), &invite, *service);
+            let action = invites.decide(Millis(seconds * 1_000), &invite, *is_cut_off);
             assert_eq!(action, *expected, "{step:?}");
         }
     }
@@ -137,11 +130,11 @@ mod tests {
     #[test]
     fn an_invite_that_was_passed_on_is_not_rejected_while_it_can_be_retransmitted() {
         let steps = [
-            (31, "a", 1, Available, Pass),
-            (33, "a", 1, CutOff, Drop),
-            (33, "b", 1, CutOff, Reject),
-            (63, "a", 2, CutOff, Drop),
-            (64, "a", 1, Available, Pass),
+            (31, "a", 1, AVAILABLE, Pass),
+            (33, "a", 1, CUT_OFF, Drop),
+            (33, "b", 1, CUT_OFF, Reject),
+            (63, "a", 2, CUT_OFF, Drop),
+            (64, "a", 1, AVAILABLE, Pass),
         ];
         check(fresh(), &steps);
     }
@@ -149,21 +142,10 @@ mod tests {
     #[test]
     fn a_rejected_invite_stays_rejected_when_the_quorum_returns_but_a_new_attempt_passes() {
         let steps = [
-            (31, "a", 1, CutOff, Reject),
-            (32, "a", 1, Available, Reject),
-            (63, "a", 1, Available, Reject),
-            (63, "a", 2, Available, Pass),
-        ];
-        check(fresh(), &steps);
-    }
-
-    #[test]
-    fn an_invite_that_arrives_without_a_lease_can_still_go_either_way() {
-        let steps = [
-            (0, "a", 1, Suspended, Drop),
-            (0, "b", 1, Suspended, Drop),
-            (1, "a", 1, CutOff, Reject),
-            (2, "b", 1, Available, Pass),
+            (31, "a", 1, CUT_OFF, Reject),
+            (32, "a", 1, AVAILABLE, Reject),
+            (63, "a", 1, AVAILABLE, Reject),
+            (63, "a", 2, AVAILABLE, Pass),
         ];
         check(fresh(), &steps);
     }
@@ -171,13 +153,13 @@ mod tests {
     #[test]
     fn nothing_is_rejected_while_an_invite_may_have_been_forgotten() {
         let restarted = RecentInvites::new(Millis(0), true);
-        check(restarted, &[(31, "a", 1, CutOff, Drop), (32, "b", 1, CutOff, Reject)]);
+        check(restarted, &[(31, "a", 1, CUT_OFF, Drop), (32, "b", 1, CUT_OFF, Reject)]);
         let steps = [
-            (0, "a", 1, Available, Pass),
-            (1, "b", 1, CutOff, Drop),
-            (20, "c", 1, Available, Pass),
-            (51, "c", 1, CutOff, Drop),
-            (52, "d", 1, CutOff, Reject),
+            (0, "a", 1, AVAILABLE, Pass),
+            (1, "b", 1, CUT_OFF, Drop),
+            (20, "c", 1, AVAILABLE, Pass),
+            (51, "c", 1, CUT_OFF, Drop),
+            (52, "d", 1, CUT_OFF, Reject),
         ];
         check(RecentInvites { capacity: 1, ..fresh() }, &steps);
     }

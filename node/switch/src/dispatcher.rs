@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::active_config::ActiveConfig;
 use crate::backpressure::BackpressureQueue;
-use crate::cut_off::{InviteAction, RecentInvites, Service};
+use crate::cut_off::{InviteAction, RecentInvites};
 use crate::destination::{self, Destination};
 use crate::egress::Egress;
 use crate::protect::Protection;
@@ -302,13 +302,15 @@ impl Dispatcher {
                 return;
             }
         };
-        if hops == 0 {
+        let owner = table.ownership(slot).map(|ownership| ownership.owner);
+        // A response that stays here can be lost only with its connection.
+        if hops == 0 && (message.is_request() || owner != Some(self.me)) {
             self.egress.unanswered.track(self.egress.uptime(), flow, &message);
         }
-        let owner = table.ownership(slot).map(|ownership| ownership.owner);
         if hops == 0 && is_initial(&message, &Method::Invite) {
-            let service = self.service(table, flow, owner);
-            let action = self.invites.lock().decide(self.egress.uptime(), &message, service);
+            let is_cut_off = !self.lease.is_valid(self.protection.clock.monotonic())
+                && self.is_cut_off(table, flow);
+            let action = self.invites.lock().decide(self.egress.uptime(), &message, is_cut_off);
             match action {
                 InviteAction::Pass => {}
                 InviteAction::Drop => return dropped("no_lease"),
@@ -328,19 +330,6 @@ impl Dispatcher {
             }
             Some(owner) => self.egress.to_owner(owner, flow, &message, hops),
             None => dropped("unknown_slot"),
-        }
-    }
-
-    /// Returns what this node can do for a new call in a slot of `owner`.
-    fn service(&self, table: &SlotTable, flow: Flow, owner: Option<NodeId>) -> Service {
-        if self.lease.is_valid(self.protection.clock.monotonic()) {
-            Service::Available
-        } else if self.is_cut_off(table, flow) {
-            Service::CutOff
-        } else if owner == Some(self.me) {
-            Service::Suspended
-        } else {
-            Service::Available
         }
     }
 

@@ -6,10 +6,9 @@
 //! | `dispatcher` | parses each message once and passes it to a shard or to the slot's owner | one |
 //! | `cut_off` | decides which INVITEs get 503 from a node without a quorum | none |
 //! | [`protect`] | per-source rate limits, bans, overload control and the disk guard | four |
-//! | [`shard`] | runs one [`holdline_call::CallEngine`] and executes its outputs | one each |
+//! | [`shard`] | runs one [`holdline_call::CallEngine`] and executes its outputs; queues its messages during a lapse or a takeover | one each |
 //! | [`directory`] | reads users and bindings for the engines | none |
 //! | `catch_up` | runs a read barrier before a call is rejected based on local state | none |
-//! | `recovering_slots` | queues a slot's messages until its calls are loaded | none |
 //! | `egress` | sends from the address that the peer knows, through another node if needed | none |
 //! | `deferred_sends` | runs a read barrier before sending to a disconnected device | one |
 //! | `parked_sends` | holds messages for a connection until its address is open again | none |
@@ -65,7 +64,6 @@ pub mod protect;
 pub mod pulse;
 pub mod push;
 pub mod rate_cache;
-mod recovering_slots;
 pub mod registrations;
 mod rejections;
 mod report;

@@ -42,8 +42,11 @@ impl OwnedSlots {
         let ours: BTreeMap<SlotId, &SlotRecord> =
             ours.map(|record| (record.slot, record)).collect();
         let mut changes = Vec::new();
-        for slot in self.slots.keys().filter(|slot| !ours.contains_key(slot)) {
-            changes.push(SlotChange::Lost { slot: *slot });
+        for (slot, epoch) in &self.slots {
+            // In a new epoch, another node may have changed the slot's calls meanwhile.
+            if ours.get(slot).is_none_or(|record| record.epoch != *epoch) {
+                changes.push(SlotChange::Lost { slot: *slot });
+            }
         }
         for (slot, record) in &ours {
             let served = self.slots.get(slot);
@@ -108,10 +111,11 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_of_an_owned_slot_is_a_gain() {
+    fn a_new_epoch_of_an_owned_slot_is_a_loss_and_a_gain() {
         let mut holdings = OwnedSlots::default();
         holdings.follow(ME, true, &[slot(0, ME, 1)]);
-        assert_eq!(holdings.follow(ME, true, &[slot(0, ME, 3)]), [gained(0, 3)]);
+        let changes = [SlotChange::Lost { slot: SlotId(0) }, gained(0, 3)];
+        assert_eq!(holdings.follow(ME, true, &[slot(0, ME, 3)]), changes);
     }
 
     #[test]

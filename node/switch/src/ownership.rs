@@ -2,10 +2,9 @@
 //! announces this incarnation to the cluster.
 //!
 //! The reconciler is level-triggered: an applied entry only wakes it, and it then compares the
-//! state with the slots that the shards serve (`OwnedSlots`). For gained slots it first notifies
-//! the shards, then acquires the addresses, and then loads each slot's calls into its shard. The
-//! state may already contain later entries, but none of them affects those calls, because only this
-//! node may change them now.
+//! state with the slots that the shards serve (`OwnedSlots`). For gained slots it first acquires
+//! the addresses, and then loads each slot's calls into its shard. The state may already contain
+//! later entries, but none of them affects those calls, because only this node may change them now.
 //!
 //! Invariant: an address that another node could take is requested only with a valid lease, or
 //! during the election that follows it ([`Lease::may_hold_addresses`]). One that carries media
@@ -272,15 +271,6 @@ impl SlotReconciler {
     /// Passes each gained slot to its shard as soon as its calls are loaded.
     async fn gain(&self, gains: &[(SlotId, Epoch)]) {
         let seen = self.clock.monotonic();
-        for (index, shard) in self.shards.iter().enumerate() {
-            let slots = gains.iter().map(|(slot, _)| *slot);
-            let slots: Vec<_> =
-                slots.filter(|slot| shard_of(*slot, self.shards.len()) == index).collect();
-            if !slots.is_empty() {
-                // The channel closes only when the node is stopping.
-                let _closed = shard.send(ToShard::Expect(slots)).await;
-            }
-        }
         self.take_addresses().await;
         // Report the addresses now, because loading the calls can take long.
         self.follow_lease();

@@ -6,7 +6,10 @@
 //! undecided, and the engine retries it.
 //!
 //! Invariant: the lease is checked on every wake-up, before the engine runs. Without a valid lease
-//! the engine is suspended and sends nothing.
+//! the engine is suspended and sends nothing, and its messages wait (`held_inputs`).
+
+mod held_inputs;
+mod timer_hold;
 
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
@@ -21,17 +24,18 @@ use futures::stream::FuturesUnordered;
 use holdline_call::{Authentication, CallEngine, Event, Input, Originate, Output, Undecided};
 use holdline_model::program::{CallError, Fetch, NewCall};
 use holdline_model::{
-    CallChange, CallCommand, CallId, CallRecord, Cause, Command, Epoch, Flow, Millis, Name, Reply,
-    SlotId, Step, Transport, WaitQueue, mutant,
+    CallChange, CallCommand, CallId, CallRecord, Cause, Command, Epoch, Flow, Millis, Name, NodeId,
+    Reply, SlotId, Step, Transport, mutant,
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
-use holdline_sip::message::Message;
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use self::held_inputs::HeldInputs;
+use self::timer_hold::TimerHold;
 use crate::active_config::{self, ActiveConfig};
 use crate::applications::{Applications, Fetched};
 use crate::call_requests::{self, CallReply, CallRequest, PendingReplies};
@@ -43,7 +47,6 @@ use crate::lookups::PendingLookups;
 use crate::protect::Protection;
 use crate::protect::pressure::{QueueWatch, nanos};
 use crate::pulse::Pulse;
-use crate::recovering_slots::RecoveringSlots;
 use crate::rejections::RejectionLog;
 use crate::report;
 use crate::traces::tap::{TappedProposal, TraceTap};
@@ -66,8 +69,6 @@ pub enum ToShard {
     InviteCopied { call: CallId, copy: u64 },
     /// The new listeners at the cluster's addresses.
     Listeners(Arc<Listeners>),
-    /// This node has gained these slots, and their calls will follow.
-    Expect(Vec<SlotId>),
     /// The calls of a gained slot.
     Gained {
         slot: SlotId,
@@ -133,10 +134,8 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         outbox: Vec::with_capacity(OUTBOX),
         publish_counts_at,
         catch_up,
-        expected: RecoveringSlots::new(),
-        buffered: WaitQueue::new("lease", MAX_BUFFERED).max_bytes(MAX_BUFFERED_BYTES, |input| {
-            sent_once(input).map_or(0, |it| it.bytes().len())
-        }),
+        held: HeldInputs::new(),
+        timer_hold: TimerHold::default(),
         replies: PendingReplies::default(),
         fetches: FuturesUnordered::new(),
         rejections: RejectionLog::default(),
@@ -195,10 +194,8 @@ struct Shard {
     publish_counts_at: Instant,
     /// Requests that are waiting for a read barrier.
     catch_up: CatchUp,
-    /// Inputs that are waiting for a slot's calls to load.
-    expected: RecoveringSlots,
-    /// Inputs that will not be retransmitted, buffered while the engine is suspended.
-    buffered: WaitQueue<(), Input>,
+    held: HeldInputs,
+    timer_hold: TimerHold,
     replies: PendingReplies,
     /// The requests to applications in flight, which their client limits.
     fetches: FuturesUnordered<BoxFuture<'static, (Box<Fetch>, Fetched)>>,
@@ -245,13 +242,9 @@ impl Shard {
             for outcome in decided.drain(..) {
                 self.outcome(outcome);
             }
-            for input in inputs.drain(..) {
+            self.release_held();
+            for input in inputs.drain(..).chain(ready.drain(..).map(ToShard::Engine)) {
                 self.input(input);
-            }
-            for input in ready.drain(..) {
-                if let Some(input) = self.buffer_if_suspended(input) {
-                    self.engine(input);
-                }
             }
             self.tick();
             self.parts.tap.hand_over();
@@ -279,7 +272,9 @@ impl Shard {
         }
         let now = self.parts.clock.now();
         let due = self.parts.engine.next_timer().map(|at| Duration::from_millis(at.since(now)));
-        due.unwrap_or(IDLE_POLL).min(IDLE_POLL)
+        let hold = self.timer_hold.remaining(self.parts.egress.uptime());
+        let poll = if self.held.queue.is_empty() { IDLE_POLL } else { LEASE_POLL };
+        due.unwrap_or(poll).max(hold).min(poll)
     }
 
     /// Waits for a newly applied configuration version to be activated, because it governs
@@ -304,8 +299,8 @@ impl Shard {
             self.suspended = suspended;
             let now = self.parts.clock.now();
             self.feed(now, Input::Suspended(suspended));
-            for input in self.buffered.take(&()) {
-                self.input(ToShard::Engine(input));
+            if !suspended {
+                self.timer_hold.extend(self.parts.egress.uptime());
             }
         }
     }
@@ -348,8 +343,7 @@ impl Shard {
         if let Some(calls) = self.parts.engine.take_trunk_calls() {
             self.parts.trunk_calls.send_replace(calls.clone());
         }
-        report::queue(self.expected.waiting.report());
-        report::queue(self.buffered.report());
+        report::queue(self.held.queue.report());
         self.parts.engine.wait_reports().into_iter().for_each(report::queue);
     }
 
@@ -379,14 +373,56 @@ impl Shard {
         self.feed(now, proposed.decided(outcome));
     }
 
+    /// Handles an input, unless it has to wait for its slot or behind an input that does.
     fn input(&mut self, input: ToShard) {
+        match held_inputs::slot_of(&input) {
+            Some(slot) if self.served_epoch(slot).is_none() || self.held.queue.contains(&slot) => {
+                self.held.push(self.parts.egress.uptime(), slot, input);
+            }
+            Some(_) | None => self.handle(input),
+        }
+    }
+
+    /// Returns the epoch in which the engine serves a slot, if it does.
+    fn served_epoch(&self, slot: SlotId) -> Option<Epoch> {
+        self.parts.engine.epoch(slot).filter(|_| !self.suspended)
+    }
+
+    /// Handles the held inputs of slots that are served again, and forwards those of slots that have
+    /// moved. The replicated state decides, because the lease can return before the shard has been
+    /// notified of a move.
+    fn release_held(&mut self) {
+        for slot in self.held.expire(self.parts.egress.uptime()) {
+            let Some(record) = self.state.slot(slot) else { continue };
+            // The lease may have expired while the previous slot's inputs were handled.
+            self.follow_lease();
+            if record.owner != self.parts.egress.me {
+                self.held
+                    .queue
+                    .take(&slot)
+                    .into_iter()
+                    .for_each(|it| self.forward(record.owner, it));
+            } else if self.served_epoch(slot) == Some(record.epoch) {
+                self.held.queue.take(&slot).into_iter().for_each(|it| self.handle(it));
+            }
+        }
+    }
+
+    /// Passes a held message on to the new owner of its slot. That owner needs no other input.
+    fn forward(&self, owner: NodeId, input: ToShard) {
+        let ToShard::Engine(Input::Sip { flow, message, .. }) = input else { return };
+        if flow.transport.is_secure() && held_inputs::is_new_request(&message) {
+            // Only the connection's node can tell whether the sender is known by its certificate,
+            // and it redelivers the request.
+            return report::dropped("slot_moved");
+        }
+        self.parts.egress.to_owner(owner, flow, &message, 0);
+    }
+
+    fn handle(&mut self, input: ToShard) {
         let now = self.parts.clock.now();
         match input {
-            ToShard::Engine(input) => {
-                let Some(input) = self.expected.pass(input) else { return };
-                let Some(input) = self.buffer_if_suspended(input) else { return };
-                self.engine(input);
-            }
+            ToShard::Engine(input) => self.engine(now, input),
             ToShard::Originate(order, reply) => {
                 match self.parts.engine.originate(now, &order) {
                     Ok(call) => self.replies.wait(now, (call, None), None, reply),
@@ -399,7 +435,6 @@ impl Shard {
                 let Some(flow) = self.parts.engine.caller_flow(call) else { return };
                 self.feed(now, Input::InviteCopied { call, copy, is_served: self.is_served(flow) });
             }
-            ToShard::Expect(slots) => self.expected.loading.extend(slots),
             ToShard::Listeners(listeners) => self.parts.engine.set_listeners(listeners),
             ToShard::Gained { slot, epoch, calls, standalone, seen } => {
                 debug_assert!(calls.iter().all(|record| record.call.slot == slot), "slot {slot}");
@@ -408,9 +443,7 @@ impl Shard {
                 self.feed(now, Input::Standalone { slot, records: standalone });
                 let took = self.parts.clock.monotonic().saturating_duration_since(seen);
                 report::recovered(slot, epoch, count, took);
-                for input in self.expected.arrived(slot) {
-                    self.input(ToShard::Engine(input));
-                }
+                self.release_held();
             }
         }
     }
@@ -419,8 +452,8 @@ impl Shard {
     /// and the sender repeats the request.
     fn request(&mut self, now: Millis, request: CallRequest, reply: CallReply) {
         let slot = request.slot();
-        let is_ready = self.parts.engine.owns(slot) && !self.expected.loading.contains(&slot);
-        if self.suspended || !is_ready || reply.is_closed() || !self.replies.has_capacity(now) {
+        if self.served_epoch(slot).is_none() || reply.is_closed() || !self.replies.has_capacity(now)
+        {
             return;
         }
         match request {
@@ -496,22 +529,12 @@ impl Shard {
         self.state.node(holder).is_some_and(|record| !record.failed)
     }
 
-    /// Buffers inputs that will not be repeated while the engine is suspended. Requests are
-    /// redelivered by [`super::unanswered`].
-    fn buffer_if_suspended(&mut self, input: Input) -> Option<Input> {
-        // An unknown source cannot fill the buffer, because it does not know our branches.
-        let is_expected = |message| self.parts.engine.expects(message);
-        if self.suspended
-            && (matches!(input, Input::Fetched { .. })
-                || sent_once(&input).is_some_and(is_expected))
+    fn engine(&mut self, now: Millis, input: Input) {
+        if let Input::Sip { message, .. } = &input
+            && message.arrived().is_some_and(|at| now.since(at) >= timer_hold::LATE_MS)
         {
-            return self.buffered.push((), input).err();
+            self.timer_hold.extend(self.parts.egress.uptime());
         }
-        Some(input)
-    }
-
-    fn engine(&mut self, input: Input) {
-        let now = self.parts.clock.now();
         match self.check_overload(&input) {
             None => self.feed(now, input),
             Some(retry_after) => {
@@ -525,7 +548,8 @@ impl Shard {
 
     fn tick(&mut self) {
         let now = self.parts.clock.now();
-        if !self.suspended && self.parts.engine.next_timer().is_some_and(|at| at <= now) {
+        let may_run = self.timer_hold.may_run(self.parts.egress.uptime());
+        if may_run && self.parts.engine.next_timer().is_some_and(|at| at <= now) {
             self.feed(now, Input::Tick);
         }
     }
@@ -543,9 +567,6 @@ impl Shard {
     /// Counts a new call. Returns the Retry-After value if it is rejected, by overload control or
     /// because its address is going out of service.
     fn check_overload(&self, input: &Input) -> Option<Duration> {
-        if self.suspended {
-            return None;
-        }
         let call = self.parts.engine.new_call(self.parts.clock.now(), input)?;
         let protection = &self.parts.protection;
         let now_ns = protection.clock.elapsed_ns();
@@ -710,20 +731,6 @@ fn is_lost_by_mutant(now: Millis, command: &CallCommand) -> bool {
         && now.since(command.at) < 1_000
 }
 
-/// Returns the message of an input that is not repeated: one from a connection (RFC 3261 section
-/// 17.2.1), or one that could not be sent.
-const fn sent_once(input: &Input) -> Option<&Message> {
-    match input {
-        Input::Sip { flow, message, .. } if flow.transport.is_reliable() => Some(message),
-        Input::Unsent { message } => Some(message),
-        _ => None,
-    }
-}
-
-/// The limits for messages that wait for the lease. A suspended engine drops and counts the rest.
-const MAX_BUFFERED: usize = 65_536;
-const MAX_BUFFERED_BYTES: usize = 8 << 20;
-
 /// The maximum number of inputs, and of outcomes, handled per wake-up.
 const BATCH: usize = 256;
 
@@ -749,7 +756,7 @@ const DRAIN_RETRY_AFTER: Duration = Duration::from_secs(5);
 /// The resolution of the engine's timers.
 const TIMER_GRAIN: Duration = Duration::from_millis(1);
 
-/// How often a suspended shard checks the lease.
+/// How often a suspended shard checks the lease, and one with held inputs their slots.
 const LEASE_POLL: Duration = Duration::from_millis(10);
 
 /// How often an idle shard checks the lease.

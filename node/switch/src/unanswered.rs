@@ -3,7 +3,8 @@
 //! Over UDP a peer retransmits its request, so the call's next owner receives it after a takeover.
 //! Over a connection the peer sends it only once (RFC 3261 section 17.1.2.2). The node that read
 //! the request therefore redelivers it to the call's current owner on the UDP retransmission
-//! schedule. Owners recognize duplicates.
+//! schedule. Owners recognize duplicates. The same holds for a final response to an INVITE, which is
+//! redelivered until its ACK is sent, because the node that it was forwarded to may die.
 //!
 //! Invariant: tracked requests are bounded in number, size and time. An excess request is delivered
 //! only once.
@@ -46,13 +47,17 @@ impl Default for UnansweredRequests {
 }
 
 impl UnansweredRequests {
-    /// Tracks a request if it came over a connection and expects a response.
+    /// Tracks a message if it came over a connection and expects a response or an ACK.
     pub(crate) fn track(&self, now: Millis, flow: Flow, message: &Message) {
-        let is_answered = message.is_request() && *message.method() != Method::Ack;
+        let is_answered = match message.status() {
+            None => *message.method() != Method::Ack,
+            Some(status) => status >= 200 && *message.method() == Method::Invite,
+        };
         if !is_answered || !flow.transport.is_reliable() {
             return;
         }
-        let (key, bytes) = (self.key(message), message.bytes().len());
+        let key = if message.is_request() { self.key(message) } else { self.ack_key(message) };
+        let bytes = message.bytes().len();
         let mut queue = self.queue.lock();
         if queue.contains(&key) {
             return;
@@ -67,15 +72,17 @@ impl UnansweredRequests {
         let _untracked = queue.push_until(key, request, now.plus_ms(window));
     }
 
-    /// Stops tracking a request when a final response, or any response to an INVITE, is sent.
+    /// Stops tracking a message when its ACK, a final response, or any response to an INVITE is sent.
     pub(crate) fn answered(&self, bytes: &Bytes) {
-        if !bytes.starts_with(b"SIP/2.0 ") || self.is_empty() {
+        let is_ack = bytes.starts_with(b"ACK ");
+        if !(is_ack || bytes.starts_with(b"SIP/2.0 ")) || self.is_empty() {
             return;
         }
-        let Ok(response) = Message::parse(bytes.clone()) else { return };
-        let is_final = response.status().is_some_and(|status| status >= 200);
-        if is_final || *response.method() == Method::Invite {
-            self.queue.lock().pop(&self.key(&response));
+        let Ok(sent) = Message::parse(bytes.clone()) else { return };
+        if is_ack {
+            self.queue.lock().pop(&self.ack_key(&sent));
+        } else if sent.status() >= Some(200) || *sent.method() == Method::Invite {
+            self.queue.lock().pop(&self.key(&sent));
         }
     }
 
@@ -111,6 +118,11 @@ impl UnansweredRequests {
         let branch = message.top_via().branch;
         let cseq = message.cseq();
         self.keys.hash_one((branch, message.call_id(), cseq.number, cseq.method.as_str()))
+    }
+
+    /// Returns the key that a final response shares with its ACK, which may have another branch.
+    fn ack_key(&self, message: &Message) -> u64 {
+        self.keys.hash_one((message.call_id(), message.cseq().number, message.to().tag))
     }
 }
 
@@ -190,5 +202,17 @@ mod tests {
             requests.answered(message("SIP/2.0 481 Gone", method).bytes());
             assert!(requests.is_empty(), "{method}");
         }
+    }
+
+    #[test]
+    fn a_final_response_to_an_invite_is_redelivered_until_it_is_acknowledged() {
+        let (requests, now) = (UnansweredRequests::default(), Millis(7));
+        requests.track(now, flow(Transport::Tcp), &message("SIP/2.0 180 Ringing", "INVITE"));
+        requests.track(now, flow(Transport::Tcp), &message("SIP/2.0 200 OK", "BYE"));
+        assert!(requests.is_empty(), "neither gets an ACK");
+        requests.track(now, flow(Transport::Tcp), &message("SIP/2.0 486 Busy Here", "INVITE"));
+        assert_eq!(requests.due(now.plus_ms(500)).len(), 1);
+        requests.answered(message("ACK sip:h SIP/2.0", "ACK").bytes());
+        assert!(requests.is_empty());
     }
 }

@@ -154,13 +154,13 @@ declare_metrics! {
         sip_timeouts_total(message): Counter;
         /// SIP messages that were not sent because no node held their source address.
         sip_no_source_address_total(): Counter;
-        /// Requests received over a connection that were delivered to the call's owner again
-        /// because no response had been sent.
+        /// Messages received over a connection that were delivered to the call's owner again
+        /// because no response or ACK had been sent.
         sip_requests_redelivered_total(): Counter;
         /// Messages that are queued. `reason` names what they wait for: `shard` (space in a shard's
-        /// queue), `takeover` (the calls of a slot), `dns` (a lookup), `proposal` (the call's
+        /// queue), `slot` (the lease, or the calls of a slot), `dns` (a lookup), `proposal` (the call's
         /// pending commit), `order` (the commit of an API request that changes a call), `apply`, `device` and `registered` (this node to apply the log),
-        /// `tokens` and `limit` (a rate limit), `lease` (this node's lease), `address` (a listener
+        /// `tokens` and `limit` (a rate limit), `lease` (the lease, to act on a commit), `address` (a listener
         /// to reopen), `certificate` (a STIR/SHAKEN certificate) or `response` (to a request from a connection).
         sip_queued_messages(reason): Gauge;
         /// Messages that had to wait, with the `reason` of `holdline_sip_queued_messages`. `outcome`

@@ -160,6 +160,12 @@ impl<K: Ord, T> WaitQueue<K, T> {
         self.len
     }
 
+    /// Returns the total size of the items.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Returns whether there are no items.
     #[must_use]
     pub const fn is_empty(&self) -> bool {

@@ -340,10 +340,10 @@ impl CallEngine {
         }
     }
 
-    /// Returns whether this engine has gained a slot, and not lost it since.
+    /// Returns the epoch in which this engine has gained a slot, unless it has lost it since.
     #[must_use]
-    pub fn owns(&self, slot: SlotId) -> bool {
-        self.slots.contains_key(&slot)
+    pub fn epoch(&self, slot: SlotId) -> Option<Epoch> {
+        self.slots.get(&slot).copied()
     }
 
     /// Returns the next output. Outputs must be executed in this order.
@@ -400,14 +400,6 @@ impl CallEngine {
     #[must_use]
     pub fn caller_flow(&self, call: CallId) -> Option<Flow> {
         self.calls.get(call).filter(|call| call.is_admitted()).map(Call::caller_flow)
-    }
-
-    /// Returns whether a response's branch identifies a call that this engine owns.
-    #[must_use]
-    pub fn expects(&self, response: &Message) -> bool {
-        let branch =
-            CallIdentifier::from_branch(response.top_via().branch.unwrap_or_default().as_bytes());
-        branch.is_some_and(|it| self.calls.contains(it.call) || self.standalone.contains(it.call))
     }
 
     /// Returns the number of active calls, including those being set up.
@@ -473,7 +465,6 @@ impl CallEngine {
             self.lease_gaps.add(since, now, self.slots.keys().copied());
         }
         self.verify_all(now);
-        self.tick(now);
     }
 
     /// Runs the state machines of all calls in a slot.

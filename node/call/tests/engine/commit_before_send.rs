@@ -233,9 +233,23 @@ fn without_a_lease_nothing_is_sent_proposed_or_accepted() {
     assert!(world.held.is_empty());
     assert!(world.events.contains(&Event::Dropped { reason: DropReason::Suspended }));
     world.input(Input::Suspended(false));
+    world.pass(0);
     assert_eq!(world.summaries(), ["200 INVITE > caller"], "overdue timers fire");
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     assert_eq!(world.record().phase, Phase::Confirmed);
+}
+
+#[test]
+fn an_answer_that_was_queued_during_a_lapse_precedes_the_timeout_of_its_target() {
+    let mut world = World::new();
+    world.receive(caller(), invite_to("1", "+49", SDP));
+    let invite = world.expect_sent("INVITE > target0").message();
+    world.input(Input::Suspended(true));
+    world.skip(20_000);
+    world.input(Input::Suspended(false));
+    world.receive(target(0), response(&invite, 200, SDP));
+    world.pass(0);
+    assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
 }
 
 #[test]

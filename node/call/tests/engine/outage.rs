@@ -34,6 +34,7 @@ fn outage(world: &mut World, ms: u64) {
     world.input(Input::Suspended(true));
     world.pass(ms);
     world.input(Input::Suspended(false));
+    world.input(Input::Tick);
     world.in_service();
 }
 
