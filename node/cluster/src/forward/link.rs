@@ -93,7 +93,7 @@ impl PeerChannels {
         let endpoint = Connect::endpoint()
             .connect_timeout(self.options.connect_timeout)
             .tcp_nodelay(true)
-            .http2_keep_alive_interval(self.options.keepalive / 2)
+            .http2_keep_alive_interval(self.options.keepalive / 4)
             .keep_alive_timeout(self.options.keepalive)
             .keep_alive_while_idle(true);
         self.options.connect.channel(rpc, &endpoint)

@@ -22,7 +22,8 @@ pub struct ForwardOptions {
     pub inbox_batches: usize,
     /// The timeout for connecting to a peer.
     pub connect_timeout: Duration,
-    /// The timeout of HTTP/2 keepalive pings, and twice their interval.
+    /// The timeout of HTTP/2 keepalive pings, and four times their interval. A stream must outlast a
+    /// stall or a cut of a second, because the datagrams in it are lost when it is closed.
     pub keepalive: Duration,
     /// The delay after the first failure to open a stream. It doubles with each further failure.
     pub retry_pause: Duration,
@@ -47,7 +48,7 @@ impl ForwardOptions {
             stale_after: Duration::from_secs(2),
             inbox_batches: 1024,
             connect_timeout: Duration::from_secs(1),
-            keepalive: Duration::from_secs(1),
+            keepalive: Duration::from_secs(2),
             retry_pause: Duration::from_millis(50),
             retry_pause_max: Duration::from_secs(2),
             request_timeout: Duration::from_secs(3),

@@ -370,6 +370,31 @@ async fn a_request_to_an_unresponsive_node_times_out_with_its_address() {
 }
 
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the test stalls a runtime")]
+async fn the_connection_to_a_node_outlasts_its_stall() {
+    let (started, address) = tokio::sync::oneshot::channel();
+    let done = CancellationToken::new();
+    let stopped = done.clone();
+    let stalling = std::thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let (two, stall) = (serve(&options(2)).await, Arc::new(Duration::from_millis(1_600)));
+            two.forwarder.serve(&stall, |stall, _, Divide(number)| async move {
+                std::thread::sleep(*stall);
+                Ok(number)
+            });
+            started.send(two.rpc).unwrap();
+            stopped.cancelled().await;
+        });
+    });
+    let (one, ..) = forwarder(ForwardOptions { request_timeout: LIMIT, ..options(1) });
+    set_peer(&one, 2, address.await.unwrap(), true);
+    assert_eq!(one.query(NodeId(2), &Divide(6)).await.unwrap(), 6);
+    done.cancel();
+    stalling.join().unwrap();
+}
+
+#[tokio::test]
 async fn stopping_ends_all_tasks() {
     let mut two = serve(&options(2)).await;
     let (one, tasks, stop) = forwarder(options(1));
