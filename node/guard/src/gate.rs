@@ -92,10 +92,17 @@ impl AdmissionGate {
             self.admitted.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         }
+        Err(self.reject())
+    }
+
+    /// Rejects a new call regardless of the rate.
+    pub fn reject(&self) -> GateClosed {
         let nth = self.rejected.fetch_add(1, Ordering::Relaxed);
-        let spread = nth % (u64::from(self.retry_spread_s.load(seen)) + 1);
+        let spread = nth % (u64::from(self.retry_spread_s.load(Ordering::Relaxed)) + 1);
         let spread = u32::try_from(spread).unwrap_or(0);
-        Err(GateClosed { retry_after_s: self.retry_after_s.load(seen).saturating_add(spread) })
+        GateClosed {
+            retry_after_s: self.retry_after_s.load(Ordering::Relaxed).saturating_add(spread),
+        }
     }
 
     /// Returns the counters.

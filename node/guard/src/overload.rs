@@ -13,6 +13,10 @@
 //! increases in small steps while calls are being rejected. After a period without rejections the
 //! limit is removed.
 //!
+//! **Stalls.** A node or a leader that stops for a moment leaves a backlog, but has not lost capacity.
+//! Limiting therefore starts only once that backlog has had time to drain. Further stalls do not
+//! extend this time while the delays stay high, because overload causes stalls too.
+//!
 //! Messages of active calls are never rejected. Their cost only lowers the rate of new calls.
 
 use crate::GateCounts;
@@ -67,6 +71,8 @@ pub struct MinDelays {
     pub commit_ns: u64,
     /// Admissions that were decided in the interval.
     pub decided: u64,
+    /// How long the node did not run, or waited for commits without getting any.
+    pub stalled_ns: u64,
 }
 
 impl MinDelays {
@@ -83,6 +89,7 @@ impl MinDelays {
             lag_ns: self.lag_ns.min(other.lag_ns),
             commit_ns,
             decided: self.decided.min(other.decided),
+            stalled_ns: self.stalled_ns.min(other.stalled_ns),
         }
     }
 }
@@ -126,6 +133,10 @@ pub struct OverloadController {
     last: Option<(u64, GateCounts)>,
     /// Consecutive intervals with a delay above its target.
     over: u32,
+    /// The length of the stall that preceded those intervals.
+    stall_ns: u64,
+    /// Time by which the backlog of the last stall should have drained.
+    drained_at_ns: u64,
     /// Time at which the effect of the last decrease becomes observable.
     settled_at_ns: u64,
     rejected_at_ns: u64,
@@ -151,6 +162,8 @@ impl OverloadController {
             ineffective: 0,
             last: None,
             over: 0,
+            stall_ns: 0,
+            drained_at_ns: 0,
             settled_at_ns: 0,
             rejected_at_ns: 0,
         }
@@ -197,7 +210,18 @@ impl OverloadController {
         if rejected {
             self.rejected_at_ns = now_ns;
         }
-        self.over = if self.is_over(load) { self.over.saturating_add(1) } else { 0 };
+        if self.over == 0 && load.stalled_ns > 0 {
+            self.stall_ns = self.stall_ns.saturating_add(load.stalled_ns).min(MAX_STALL_NS);
+            self.drained_at_ns = self.drained_at_ns.max(now_ns + self.stall_ns * DRAIN_PER_STALL);
+        }
+        if self.is_over(load) {
+            self.over = self.over.saturating_add(1);
+        } else if load.stalled_ns == 0 {
+            (self.over, self.stall_ns) = (0, 0);
+        } else if self.over > 0 {
+            // A starved cluster commits in bursts. The pauses between them are no sign of health.
+            return self.state;
+        }
         self.since = match self.since {
             _ if self.over == 0 && self.state == OverloadState::Open => None,
             Some((least, most_ns)) => Some((least.least(load), most_ns.max(load.commit_ns))),
@@ -228,6 +252,7 @@ impl OverloadController {
         let (from, most_permille) = match self.state {
             // A few slow intervals may be caused by another process.
             OverloadState::Open if self.over < ONSET_INTERVALS => return self.state,
+            OverloadState::Open if now_ns < self.drained_at_ns => return self.state,
             // Cut deeply at first: admitted calls cause further commits that are not yet visible.
             OverloadState::Open => (decided, FIRST_PERMILLE),
             // The backlog from before the last decrease must drain before its effect can be seen.
@@ -335,6 +360,13 @@ const MAX_INEFFECTIVE: u32 = 4;
 
 /// Consecutive overloaded intervals before limiting starts.
 const ONSET_INTERVALS: u32 = 4;
+
+/// The longest stall that counts. A longer one costs the node its lease.
+const MAX_STALL_NS: u64 = 1_500_000_000;
+
+/// The time to drain the backlog of a stall, as a multiple of its length. It suffices for a node that
+/// uses three quarters of its capacity.
+const DRAIN_PER_STALL: u64 = 3;
 
 #[cfg(test)]
 mod tests;

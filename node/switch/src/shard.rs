@@ -11,7 +11,7 @@
 mod held_inputs;
 mod timer_hold;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -127,7 +127,9 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         parts,
         decided_to: to,
         decided,
-        proposed: HashMap::new(),
+        proposed: BTreeMap::new(),
+        last_commit: Duration::ZERO,
+        serving_since: Millis::default(),
         last_token: 0,
         suspended: false,
         valid_since: None,
@@ -183,7 +185,11 @@ struct Shard {
     decided: mpsc::Receiver<DecidedProposal>,
     /// Proposals in flight, by token. The map is bounded because the engine limits its calls and
     /// REGISTERs, and each has at most one.
-    proposed: HashMap<u64, (ProposedFor, Instant)>,
+    proposed: BTreeMap<u64, (ProposedFor, Instant)>,
+    /// How long the latest proposal took to get its outcome.
+    last_commit: Duration,
+    /// When the lease last returned, or a slot was last gained.
+    serving_since: Millis,
     last_token: u64,
     suspended: bool,
     /// When the lease was regained, while the engine is still suspended.
@@ -258,7 +264,7 @@ impl Shard {
     }
 
     /// Returns whether more work is queued. The shard then yields, because Tokio lets a busy task
-    /// run for over a hundred iterations, which would delay leases and commits on a host with few
+    /// run for over a hundred iterations, which would delay the sockets and the dispatcher on a host with few
     /// cores.
     fn has_more(&self) -> bool {
         !self.parts.inputs.is_empty() || !self.decided.is_empty()
@@ -300,6 +306,7 @@ impl Shard {
             let now = self.parts.clock.now();
             self.feed(now, Input::Suspended(suspended));
             if !suspended {
+                self.serving_since = now;
                 self.timer_hold.extend(self.parts.egress.uptime());
             }
         }
@@ -359,8 +366,10 @@ impl Shard {
     fn outcome(&mut self, decided: DecidedProposal) {
         let Some((proposed, since)) = self.proposed.remove(&decided.token) else { return };
         let now = self.parts.clock.now();
+        let took = nanos(self.parts.clock.monotonic(), since);
+        self.last_commit = Duration::from_nanos(took);
+        self.parts.protection.pressure.in_flight.fetch_sub(1, Ordering::Relaxed);
         if let Ok(reply) = &decided.outcome {
-            let took = nanos(self.parts.clock.monotonic(), since);
             self.parts.protection.pressure.committed(took);
             if let ProposedFor::Call { tapped: Some(tapped), .. } = &proposed {
                 self.parts.tap.decided(now, tapped.clone(), reply, took);
@@ -443,6 +452,7 @@ impl Shard {
                 self.feed(now, Input::Standalone { slot, records: standalone });
                 let took = self.parts.clock.monotonic().saturating_duration_since(seen);
                 report::recovered(slot, epoch, count, took);
+                self.serving_since = now;
                 self.release_held();
             }
         }
@@ -490,9 +500,11 @@ impl Shard {
             let protection = &self.parts.protection;
             let (from, to) = (call.from.to_string(), call.to.to_string());
             protection.tops.call(protection.clock.elapsed_ns(), &call.tenant, &from, &to);
-            protection.enter(local.ip(), None).map_err(|closed| CallError::Limited {
-                cause: Cause { status: 503, text: "the cluster is overloaded".into() },
-                retry_after_ms: Some(u64::from(closed.retry_after_s) * 1_000),
+            protection.enter(local.ip(), None, self.delay(now, None)).map_err(|closed| {
+                CallError::Limited {
+                    cause: Cause { status: 503, text: "the cluster is overloaded".into() },
+                    retry_after_ms: Some(u64::from(closed.retry_after_s) * 1_000),
+                }
             })?;
         }
         self.parts.engine.place(now, slot, local, call)
@@ -535,7 +547,7 @@ impl Shard {
         {
             self.timer_hold.extend(self.parts.egress.uptime());
         }
-        match self.check_overload(&input) {
+        match self.check_overload(now, &input) {
             None => self.feed(now, input),
             Some(retry_after) => {
                 let _span = call_span::enter_input(self.parts.egress.me, &input);
@@ -566,8 +578,8 @@ impl Shard {
 
     /// Counts a new call. Returns the Retry-After value if it is rejected, by overload control or
     /// because its address is going out of service.
-    fn check_overload(&self, input: &Input) -> Option<Duration> {
-        let call = self.parts.engine.new_call(self.parts.clock.now(), input)?;
+    fn check_overload(&self, now: Millis, input: &Input) -> Option<Duration> {
+        let call = self.parts.engine.new_call(now, input)?;
         let protection = &self.parts.protection;
         let now_ns = protection.clock.elapsed_ns();
         let Input::Sip { flow, message, .. } = input else { return None };
@@ -585,8 +597,20 @@ impl Shard {
                 || protection.registered_tenant(call.from, source).is_some()
         };
         let emergency = (call.is_emergency && is_known()).then_some(&call.tenant);
-        let closed = protection.enter(source, emergency).err()?;
+        // A message from a connection may be a redelivery, whose age says nothing about the queues.
+        let arrived = message.arrived().filter(|_| !flow.transport.is_reliable());
+        let closed = protection.enter(source, emergency, self.delay(now, arrived)).err()?;
         Some(Duration::from_secs(closed.retry_after_s.into()))
+    }
+
+    /// Returns how far this shard is behind: how long a new call has waited, or how long commits take.
+    /// A lapse, a takeover and commits that have stopped altogether are faults, and do not count.
+    fn delay(&self, now: Millis, arrived: Option<Millis>) -> Duration {
+        let waited = arrived.map_or(Duration::ZERO, |at| now - at);
+        let oldest = self.proposed.values().next().map_or(Duration::ZERO, |(_, since)| {
+            self.parts.clock.monotonic().saturating_duration_since(*since)
+        });
+        waited.max(oldest.min(self.last_commit)).min(now - self.serving_since)
     }
 
     /// Records the queue delay, if any inputs were taken.
@@ -713,6 +737,7 @@ impl Shard {
         match self.parts.raft.submit(command, reply_to) {
             Ok(()) => {
                 self.proposed.insert(token, (proposed, self.parts.clock.monotonic()));
+                self.parts.protection.pressure.in_flight.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {
                 tracing::debug!(?proposed, %error, "cannot submit a proposal");

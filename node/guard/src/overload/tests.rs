@@ -159,6 +159,7 @@ fn each_delay_and_dropped_messages_signal_overload() {
         lag_ns: 50 * MS,
         commit_ns: 60 * MS,
         decided: 0,
+        stalled_ns: 0,
     };
     assert!(!control.is_over(most));
     assert!(control.is_over(MinDelays { dropped: 1, ..MinDelays::default() }));
@@ -182,6 +183,44 @@ fn a_burst_that_drains_within_300_ms_rejects_no_call() {
         let state = control.interval(interval * 100 * MS, load, GateCounts::default());
         assert_eq!(state, OverloadState::Open, "interval {interval}");
     }
+}
+
+/// Feeds a healthy second and then runs of equal intervals. Returns how many of these intervals
+/// passed before the controller limited the rate, if it did.
+fn onset(runs: &[(usize, MinDelays)]) -> Option<usize> {
+    let mut control = OverloadController::new(OverloadOptions::default());
+    let runs = [(10, commits_after(2))].into_iter().chain(runs.iter().copied());
+    let loads = runs.flat_map(|(count, load)| std::iter::repeat_n(load, count));
+    let mut states = loads
+        .zip(0..)
+        .map(|(load, interval)| control.interval(interval * 100 * MS, load, GateCounts::default()));
+    states.position(|state| state != OverloadState::Open).map(|index| index - 10)
+}
+
+fn commits_after(ms: u64) -> MinDelays {
+    MinDelays { commit_ns: ms * MS, decided: 50, ..MinDelays::default() }
+}
+
+fn stalled_for(ms: u64) -> MinDelays {
+    MinDelays { stalled_ns: ms * MS, ..MinDelays::default() }
+}
+
+#[test]
+fn the_backlog_of_a_stall_of_this_node_or_of_the_leader_rejects_no_call() {
+    let queued = MinDelays { queue_ns: 800 * MS, ..commits_after(2) };
+    let healthy = (5, commits_after(2));
+    let own = [(1, stalled_for(1_000)), (25, queued), healthy];
+    let of_leader = [(10, stalled_for(100)), (25, commits_after(800)), healthy];
+    assert_eq!(onset(&[own, of_leader, own].concat()), None);
+    assert_eq!(onset(&[(25, queued)]), Some(3), "without a stall, the same backlog is overload");
+}
+
+#[test]
+fn overload_that_causes_stalls_is_detected() {
+    let bursts = [(2, stalled_for(100)), (1, commits_after(900))].repeat(10);
+    assert_eq!(onset(&bursts), Some(11), "at the fourth burst of commits");
+    let starved = MinDelays { queue_ns: SECOND, ..stalled_for(300) };
+    assert_eq!(onset(&[(30, starved)]), Some(9), "only the first stall is excused");
 }
 
 /// Feeds one second of intervals with the given commit latency.

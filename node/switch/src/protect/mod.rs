@@ -39,6 +39,7 @@ pub mod tops;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdline_config::ProtectionConfig;
@@ -142,10 +143,20 @@ impl Protection {
 
     /// Passes a new call through overload control. The error carries the Retry-After for its 503.
     /// `emergency` is the tenant of an emergency call. Set it only if the caller is a trunk or a user
-    /// registered at `source`; credentials are checked later.
-    pub(crate) fn enter(&self, source: IpAddr, emergency: Option<&Name>) -> Result<(), GateClosed> {
+    /// registered at `source`; credentials are checked later. `delay` is how far the shard is behind.
+    pub(crate) fn enter(
+        &self,
+        source: IpAddr,
+        emergency: Option<&Name>,
+        delay: Duration,
+    ) -> Result<(), GateClosed> {
         let bypasses = emergency.is_some_and(|it| self.may_bypass(Bypass::Overload, it, source));
-        let entered = self.gate.enter(self.clock.elapsed_ns(), bypasses);
+        let is_late = delay >= MAX_DELAY && !bypasses && self.config.load().overload.is_some();
+        let entered = if is_late {
+            Err(self.gate.reject())
+        } else {
+            self.gate.enter(self.clock.elapsed_ns(), bypasses)
+        };
         if entered.is_err() {
             holdline_metrics::overload_calls_rejected_total().increment(1);
         }
@@ -251,6 +262,10 @@ impl Protection {
         }
     }
 }
+
+/// The delay at which new calls are rejected whatever their rate. It bounds the backlog while the rate
+/// is still too high, or if the node cannot serve even the lowest one. A stall of 1 s stays below it.
+const MAX_DELAY: Duration = Duration::from_secs(2);
 
 /// The maximum number of bans in the cluster, limited by what gossip can carry.
 pub(crate) const MAX_BANS: usize = 128;

@@ -2,6 +2,7 @@
 //! applies the resulting CPS limit to the admission gate.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdline_guard::{MinDelays, OverloadController, OverloadOptions, OverloadState};
@@ -42,8 +43,9 @@ async fn control(
     load(protection, ports.kernel_queues(), 0);
     control.interval(protection.clock.elapsed_ns(), MinDelays::default(), protection.gate.counts());
     while protection.config.load().overload == Some(options) {
-        let mut least_lag_ns = None;
-        for _ in 0..TICKS {
+        let began = protection.clock.monotonic();
+        let mut lags_ns = [0; TICKS];
+        for lag_ns in &mut lags_ns {
             let before = protection.clock.monotonic();
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -51,10 +53,16 @@ async fn control(
             }
             let slept_ns = nanos(protection.clock.monotonic(), before);
             let tick_ns = u64::try_from(TICK.as_nanos()).unwrap_or(u64::MAX);
-            let lag_ns = slept_ns.saturating_sub(tick_ns);
-            least_lag_ns = Some(least_lag_ns.map_or(lag_ns, |least: u64| least.min(lag_ns)));
+            *lag_ns = slept_ns.saturating_sub(tick_ns);
         }
-        let load = load(protection, ports.kernel_queues(), least_lag_ns.unwrap_or(0));
+        let least_lag_ns = lags_ns.into_iter().min().unwrap_or(0);
+        let mut load = load(protection, ports.kernel_queues(), least_lag_ns);
+        let has_proposals = protection.pressure.in_flight.load(Ordering::Relaxed) > 0;
+        load.stalled_ns = if has_proposals && load.commit_ns == 0 {
+            nanos(protection.clock.monotonic(), began)
+        } else {
+            lags_ns.into_iter().filter(|lag_ns| *lag_ns >= MIN_STALL_NS).sum()
+        };
         let farthest = raft.round_trips().into_values().max().unwrap_or_default();
         control.set_round_trip(u64::try_from(farthest.as_nanos()).unwrap_or(u64::MAX));
         let before = control.state();
@@ -113,6 +121,9 @@ fn float(count: u64) -> f64 {
 /// The period of the timer whose lag is measured. An interval has `TICKS` periods.
 const TICK: Duration = Duration::from_millis(20);
 const TICKS: usize = 5;
+
+/// The timer lag from which the node counts as stalled.
+const MIN_STALL_NS: u64 = 100_000_000;
 
 /// How often to check whether overload control has been enabled.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -16,6 +16,8 @@ pub(crate) struct Pressure {
     admissions: AtomicU64,
     /// The number of proposals that could not be submitted.
     unproposed: AtomicU64,
+    /// The number of proposals that have no outcome yet.
+    pub(crate) in_flight: AtomicU64,
 }
 
 /// The minimum delay since the last reading.
@@ -38,6 +40,7 @@ impl Pressure {
             commits: LeastDelay::default(),
             admissions: AtomicU64::new(0),
             unproposed: AtomicU64::new(0),
+            in_flight: AtomicU64::new(0),
         }
     }
 
@@ -66,7 +69,7 @@ impl Pressure {
         self.unproposed.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns and resets the measurements. Timer lag is not included.
+    /// Returns and resets the measurements. Timer lag and stalls are not included.
     pub(super) fn take(&self) -> MinDelays {
         MinDelays {
             queue_ns: self.queues.iter().map(LeastDelay::take).max().unwrap_or(0),
@@ -74,6 +77,7 @@ impl Pressure {
             lag_ns: 0,
             commit_ns: self.commits.take(),
             decided: self.admissions.swap(0, Ordering::Relaxed),
+            stalled_ns: 0,
         }
     }
 

@@ -291,7 +291,9 @@ fn the_gate_limits_new_calls_and_emergency_calls_have_their_own_ceilings() {
     let (protection, _events) = protection();
     let enters = |source: u8, is_emergency: bool| {
         let tenant = is_emergency.then(|| Name::from("acme"));
-        let enter = |_: &u8| protection.enter([192, 0, 2, source].into(), tenant.as_ref()).is_ok();
+        let enter = |_: &u8| {
+            protection.enter([192, 0, 2, source].into(), tenant.as_ref(), Duration::ZERO).is_ok()
+        };
         (0..100).filter(enter).count()
     };
     assert_eq!(enters(1, false), 100);
@@ -311,4 +313,17 @@ fn one_tenant_cannot_use_up_the_emergency_rate_of_another() {
     };
     assert_eq!(passed("flooding", 16), 5, "the rate per tenant");
     assert_eq!(passed("other", 1), 3, "the rate per source, at an address that both use");
+}
+
+#[test]
+fn a_node_that_is_two_seconds_behind_admits_only_emergency_calls() {
+    let (protection, _events) = protection();
+    let enters = |emergency: Option<&Name>, delay_ms| {
+        protection.enter([192, 0, 2, 1].into(), emergency, Duration::from_millis(delay_ms)).is_ok()
+    };
+    assert!(enters(None, 2_000), "overload control is off");
+    let overload = Some(holdline_guard::OverloadOptions::default());
+    protection.configure(&ProtectionConfig { overload, ..config() }, &[]);
+    assert!(enters(None, 1_999) && !enters(None, 2_000));
+    assert!(enters(Some(&"acme".into()), 2_000));
 }
