@@ -33,6 +33,11 @@ async fn a_copy_gets_482_while_the_first_address_is_served_even_by_a_successor()
     let before = ringing(&mut stage).await;
     duplicate(&stage, &before, 482).await;
     let during = ringing(&mut stage).await;
+    // A successor knows that the caller has a response only once the ringing is committed.
+    let admin = stage.cluster.admin(1);
+    let is_committed =
+        async || admin.calls().await.unwrap().iter().all(|it| it.status == "ringing");
+    crate::until("the ringing is committed", is_committed).await;
     stage.cluster.kill(1).unwrap();
     duplicate(&stage, &during, 482).await;
     let numbers = [before, during].concat();

@@ -44,6 +44,8 @@ pub(crate) struct Environment {
     pub(crate) without_tcp: WithoutTcp,
     pub(crate) capacity: Arc<CallCapacity>,
     pub(crate) utc_offset: UtcOffset,
+    /// When the lease last returned.
+    pub(crate) resumed_at: Millis,
 }
 
 impl Environment {
@@ -65,6 +67,7 @@ impl Environment {
             without_tcp: WithoutTcp::default(),
             capacity: Arc::default(),
             utc_offset: UtcOffset::default(),
+            resumed_at: Millis::default(),
         }
     }
 

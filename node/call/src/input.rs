@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{CallId, CallRecord, Epoch, Flow, Outage, Reply, SlotId, Step};
+use holdline_model::{CallId, CallRecord, Epoch, Flow, Millis, Outage, Reply, SlotId, Step};
 use holdline_sip::message::{Message, ParseError};
 
 use holdline_routing::{Addresses, TrunksView};
@@ -78,6 +78,8 @@ pub enum Input {
         call: CallId,
         /// The [`holdline_model::Admit::copy_id`] of the copy.
         copy: u64,
+        /// When the copy reached the first node.
+        arrived: Millis,
         /// Whether the caller can still be reached on [`crate::CallEngine::caller_flow`].
         is_served: bool,
     },

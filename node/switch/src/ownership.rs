@@ -461,7 +461,9 @@ async fn notify_calls(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShar
     loop {
         let AppliedEffect::Action(action) = applied.next().await else { continue };
         let (call, message) = match action {
-            Action::InviteCopied { call, copy } => (call, ToShard::InviteCopied { call, copy }),
+            Action::InviteCopied { call, copy, arrived } => {
+                (call, ToShard::InviteCopied { call, copy, arrived })
+            }
             Action::MediaTimedOut(call) => (call, ToShard::Engine(Input::MediaTimedOut { call })),
             Action::Digit { call, digit } => (call, ToShard::Engine(Input::Digit { call, digit })),
             _ => continue,

@@ -66,7 +66,7 @@ pub enum ToShard {
     /// A request of the API.
     Request(CallRequest, CallReply),
     /// A copy of an unanswered call's INVITE arrived at another address.
-    InviteCopied { call: CallId, copy: u64 },
+    InviteCopied { call: CallId, copy: u64, arrived: Millis },
     /// The new listeners at the cluster's addresses.
     Listeners(Arc<Listeners>),
     /// The calls of a gained slot.
@@ -440,9 +440,10 @@ impl Shard {
                 self.drain(now);
             }
             ToShard::Request(request, reply) => self.request(now, request, reply),
-            ToShard::InviteCopied { call, copy } => {
+            ToShard::InviteCopied { call, copy, arrived } => {
                 let Some(flow) = self.parts.engine.caller_flow(call) else { return };
-                self.feed(now, Input::InviteCopied { call, copy, is_served: self.is_served(flow) });
+                let is_served = self.is_served(flow);
+                self.feed(now, Input::InviteCopied { call, copy, arrived, is_served });
             }
             ToShard::Listeners(listeners) => self.parts.engine.set_listeners(listeners),
             ToShard::Gained { slot, epoch, calls, standalone, seen } => {

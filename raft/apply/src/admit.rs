@@ -43,7 +43,7 @@ pub(crate) fn apply<S: LimitState>(
     let mut record =
         CallRecord::admitted(command.call, command.step, command.epoch, command.at, admit);
     record.media.clone_from(&command.media);
-    if let Some(rejection) = merged::check(state, &record, admit, actions)? {
+    if let Some(rejection) = merged::check(state, &record, admit, command.arrived(), actions)? {
         return Ok(Err(rejection));
     }
     // A call that the switch originates only names a trunk. It does not come from there.

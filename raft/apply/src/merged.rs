@@ -4,7 +4,7 @@
 //! answered.
 
 use holdline_limit::LimitState;
-use holdline_model::{Admit, CallRecord, CancelCause, Rejection};
+use holdline_model::{Admit, CallRecord, CancelCause, Millis, Rejection};
 
 use crate::Action;
 
@@ -14,6 +14,7 @@ pub(crate) fn check<S: LimitState>(
     state: &mut S,
     record: &CallRecord,
     admit: &Admit,
+    arrived: Millis,
     actions: &mut Vec<Action>,
 ) -> Result<Option<Rejection>, S::Error> {
     let admission = &record.admission;
@@ -35,12 +36,16 @@ pub(crate) fn check<S: LimitState>(
             None => pending = Some(call),
         }
     }
-    actions.extend(pending.map(|call| Action::InviteCopied { call, copy: admit.copy_id() }));
+    actions.extend(pending.map(|call| Action::InviteCopied {
+        call,
+        copy: admit.copy_id(),
+        arrived,
+    }));
     Ok(pending.map(|call| Rejection::MergePending { call }))
 }
 
 /// Returns whether the outcome of a call lets its INVITE be admitted again, or `None` if the call
-/// can still be answered.
+/// can still be answered or is being replaced.
 fn permits_retry(first: &CallRecord) -> Option<bool> {
     match (first.cancel, &first.end) {
         _ if first.answer.is_some() => Some(false),
@@ -48,6 +53,8 @@ fn permits_retry(first: &CallRecord) -> Option<bool> {
         // Only a party is being given up, and the script may dial another.
         _ if first.outlasts_dialing() => None,
         (Some(CancelCause::Redirected), _) => Some(false),
+        // Until it has ended, the call counts against limits and keeps its callee busy.
+        (Some(CancelCause::Replaced), None) => None,
         (Some(CancelCause::NoAnswer | CancelCause::Replaced | CancelCause::AddressLost), _) => {
             Some(true)
         }

@@ -39,6 +39,8 @@ pub enum Action {
         call: CallId,
         /// The [`holdline_model::Admit::copy_id`] of the copy.
         copy: u64,
+        /// When the copy reached the first node.
+        arrived: holdline_model::Millis,
     },
     /// A call of the user with this [`holdline_model::Aor::digest`] changed, and a subscription
     /// watches that user.

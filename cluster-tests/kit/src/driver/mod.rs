@@ -174,9 +174,10 @@ impl World {
     /// Notifies the engine of the applied actions, as the node does.
     pub fn notify(&mut self) {
         for action in std::mem::take(&mut self.state.actions) {
-            if let (Action::InviteCopied { call, copy }, Some(is_served)) = (action, self.is_served)
+            if let (Action::InviteCopied { call, copy, arrived }, Some(is_served)) =
+                (action, self.is_served)
             {
-                self.input(Input::InviteCopied { call, copy, is_served });
+                self.input(Input::InviteCopied { call, copy, arrived, is_served });
             } else if let Action::CallsChanged(user) = action {
                 self.input(Input::CallsChanged(Some(user)));
             } else if action == Action::OutageRecorded {

@@ -10,12 +10,13 @@ use holdline_leg::header_policy::TimerRewrite;
 use holdline_leg::reply::status_of;
 use holdline_leg::{InviteResponse, RequestKind, Served};
 use holdline_model::{
-    Accepted, CallChange, CallRecord, CalleeAnswer, CancelCause, Early, Flow, LegId, LegState,
-    Millis, Phase, ReliableProvisional, Relocation, Step, limits,
+    Accepted, CallChange, CallRecord, CalleeAnswer, Early, LegId, LegState, Millis, Phase,
+    ReliableProvisional, Relocation, Step, limits,
 };
 use holdline_sip::message::{HeaderName, Message, Method, ParseError, ReceivedRequest};
 
-use super::dialer::{self, is_superseded};
+use super::copies::{self, CallerWait};
+use super::dialer::is_superseded;
 use super::scope::{CallEvent, Scope, caller_tag, is_bridging};
 use crate::{DropReason, session_timer};
 
@@ -95,7 +96,8 @@ impl Bridge {
     }
 
     /// Handles a retransmission of the INVITE.
-    pub(super) fn on_retransmission(&mut self, cx: &mut Scope<'_>, flow: Flow) {
+    pub(super) fn on_retransmission(&mut self, cx: &mut Scope<'_>, invite: &ReceivedRequest) {
+        let (flow, wait) = (invite.flow, cx.agenda.caller_wait);
         let mut caller = cx.leg(CALLER);
         caller.leg.peer.connection =
             Some(flow).filter(|it| it.transport.is_reliable()).or(caller.leg.peer.connection);
@@ -109,6 +111,9 @@ impl Bridge {
             self.relay_early_again(cx);
         } else if !has_responded {
             send_trying(cx);
+        }
+        if wait.has_lost_response(invite.message.arrived().unwrap_or(cx.now)) {
+            cx.agenda.caller_wait = CallerWait::new(wait.since, false);
         }
     }
 
@@ -276,6 +281,7 @@ pub(super) fn is_in_early_dialog(
 pub(super) fn send_trying(cx: &mut Scope<'_>) {
     if is_bridging(cx.record) {
         cx.leg(CALLER).respond_with(Served::Invite, 100);
+        copies::on_response(cx, false);
     }
 }
 
@@ -315,6 +321,7 @@ pub(super) fn on_early_media(cx: &mut Scope<'_>, attempt: u16, message: Message)
 pub(super) fn relay_to_caller(cx: &mut Scope<'_>, attempt: u16, message: &Message) {
     if let Some(response) = compose(cx, attempt, message) {
         cx.leg(CALLER).respond(Served::Invite, response);
+        copies::on_response(cx, true);
     }
 }
 
@@ -370,21 +377,6 @@ pub(super) fn on_ack(cx: &mut Scope<'_>, ack: ReceivedRequest) -> bool {
         Phase::Confirmed | Phase::Finished => {}
     }
     was_awaited && cx.record.leg(CALLER).is_some_and(|leg| leg.state == LegState::Releasing)
-}
-
-/// Decides between this call and a copy of its INVITE that arrived at another address (section
-/// 8.2.2.2, RFC 3263 section 4.3). Only a live owner can show that the first address is still
-/// served. A busy call does nothing, because the input is repeated.
-pub(super) fn on_copy(cx: &mut Scope<'_>, copy: u64, is_served: bool) {
-    let is_open = is_bridging(cx.record) && cx.record.cancel.is_none();
-    if cx.agenda.is_blocked() || !is_open || cx.record.merged.contains(&copy) {
-        return;
-    }
-    if is_served {
-        cx.propose(CallChange::Merged(copy), None);
-    } else {
-        dialer::cancel(cx, CancelCause::Replaced, None);
-    }
 }
 
 fn invite_of<'a>(cx: &'a Scope<'_>) -> Option<&'a Message> {

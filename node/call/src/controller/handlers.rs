@@ -12,6 +12,7 @@ use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
 use super::bridge::{self, Bridge};
 use super::budget::Budget;
+use super::copies;
 use super::dialer::{self, Dialer};
 use super::hangup::{self, Hangup};
 use super::join::{self, Join};
@@ -500,6 +501,9 @@ impl Handlers {
                 hangup::end(cx, &mut self.liveness, (HangupBy::Timer, cause), Some(event));
             }
             CallEvent::Digit(digit) => media::on_digit(cx, digit),
+            CallEvent::Copied { copy, arrived, is_served } => {
+                copies::on_copy(cx, copy, arrived, is_served)
+            }
         }
     }
 

@@ -9,6 +9,7 @@
 //! | `dialer` | which targets of a party are tried, and when dialing has failed |
 //! | `waker` | when a mobile app that was sent a push notification can be dialed |
 //! | `bridge` | what the inbound leg is sent while its callee is dialed |
+//! | `copies` | whether a copy of the INVITE at another address replaces the call |
 //! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
 //! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
 //! | `transfer` | whether a REFER is relayed or carried out, and what its sender is notified |
@@ -27,6 +28,7 @@
 
 mod bridge;
 mod budget;
+mod copies;
 mod dialer;
 mod flags;
 mod handlers;
@@ -87,15 +89,10 @@ pub(crate) enum CallInput {
     Request(LegId, ReceivedRequest),
     /// A response. A redirect comes with its destination, if it is to be followed.
     Response(LegId, RequestKind, Flow, Message, Option<Box<Redirected>>),
-    /// A retransmission of the initial INVITE arrived on this flow.
-    InviteRetransmitted(Flow),
+    /// A retransmission of the initial INVITE.
+    InviteRetransmitted(ReceivedRequest),
     /// The caller has sent its INVITE again, as a new transaction.
     InviteRestarted(ReceivedRequest),
-    /// See [`crate::Input::InviteCopied`].
-    InviteCopied {
-        copy: u64,
-        is_served: bool,
-    },
     /// A request of ours could not be sent.
     Unsent(LegId, RequestKind, Method),
     /// An ICMP error arrived for the INVITE to this target.
@@ -147,6 +144,8 @@ impl Call {
     ) -> Option<Self> {
         let record = CallRecord::admitted(call, Step(0), epoch, ctx.now, &admit);
         let mut this = Self::new(record, epoch, Vec::with_capacity(2));
+        let arrived = invite.arrived().unwrap_or(ctx.now);
+        this.agenda.caller_wait = copies::CallerWait::new(arrived, is_successor);
         let (mut cx, handlers) = this.split(ctx);
         let record = cx.record;
         let media = cx.planner(record).map_or(Ok(None), |mut planner| planner.admit());
@@ -431,9 +430,8 @@ fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
             handlers.dialer.redirected(leg, redirected);
             handlers.on_response(cx, (leg, kind), flow, message);
         }
-        CallInput::InviteRetransmitted(flow) => handlers.bridge.on_retransmission(cx, flow),
+        CallInput::InviteRetransmitted(invite) => handlers.bridge.on_retransmission(cx, &invite),
         CallInput::InviteRestarted(request) => handlers.bridge.on_restart(cx, request),
-        CallInput::InviteCopied { copy, is_served } => bridge::on_copy(cx, copy, is_served),
         CallInput::Unsent(leg, kind, method) => {
             let as_next_target =
                 dialer::udp_fallback(cx.record, leg).filter(|_| kind == RequestKind::Invite);

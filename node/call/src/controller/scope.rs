@@ -24,6 +24,7 @@ use holdline_model::{
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
+use super::copies::CallerWait;
 use crate::environment::Environment;
 use crate::media::{self, Planner, PortPool};
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
@@ -101,6 +102,12 @@ pub(crate) enum CallEvent {
     Notified(LegId, u32, u16),
     /// Another call asks to replace one end of this one.
     Link(Box<ReceivedRequest>),
+    /// See [`crate::Input::InviteCopied`].
+    Copied {
+        copy: u64,
+        arrived: Millis,
+        is_served: bool,
+    },
     /// See [`crate::Input::MediaTimedOut`].
     MediaTimedOut,
     /// See [`crate::Input::Digit`].
@@ -319,6 +326,7 @@ pub(super) struct Agenda {
     /// When the call last caught up with an event that had to wait. A peer can cause such events, and
     /// talk on while they delay its BYE, so the BYE counts from this time at the earliest.
     pub(super) busy_until: Millis,
+    pub(super) caller_wait: CallerWait,
     changes: [Meter; 2],
 }
 
@@ -336,7 +344,7 @@ pub(super) struct Proposal {
 impl Agenda {
     pub(super) fn new(epoch: Epoch, record: &CallRecord) -> Self {
         let attempts = if record.is_dialing() { record.attempts.to_vec() } else { Vec::new() };
-        Self { epoch, attempts, ..Self::default() }
+        Self { epoch, attempts, caller_wait: CallerWait::of(record), ..Self::default() }
     }
 
     pub(super) const fn is_blocked(&self) -> bool {
@@ -595,8 +603,12 @@ impl<'a> Scope<'a> {
         debug_assert!(self.agenda.proposal.is_none(), "a call has one proposal in flight");
         let (record, observed) = (self.record, self.agenda.attempts.as_slice());
         let is_new = record.is_dialing() && *record.attempts != *observed;
-        let bye = trigger.as_ref().and_then(CallEvent::bye);
-        let arrived = bye.and_then(Message::arrived).map(|at| at.max(self.agenda.busy_until));
+        let arrived = if matches!(change, CallChange::Admit(_)) {
+            Some(self.agenda.caller_wait.since)
+        } else {
+            let bye = trigger.as_ref().and_then(CallEvent::bye);
+            bye.and_then(Message::arrived).map(|at| at.max(self.agenda.busy_until))
+        };
         // The limit bounds the error if the first node's clock was wrong.
         let waited_ms = arrived.map_or(0, |at| self.now.since(at).min(limits::TOMBSTONE_MS));
         let command = CallCommand {

@@ -336,7 +336,9 @@ pub(super) fn without_tech_prefix(
     let (trunk, uri) = (routing.trunk(&caller.trunk), request.message.request_uri());
     let uri = trunk.zip(uri).and_then(|(trunk, uri)| trunk.without_tech_prefix(uri));
     match uri.and_then(|uri| with_request_uri(&uri, &request.message)) {
-        Some(message) => ReceivedRequest { message, ..request },
+        Some(message) => {
+            ReceivedRequest { message: message.with_arrival(request.message.arrived()), ..request }
+        }
         None => request,
     }
 }

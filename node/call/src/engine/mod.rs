@@ -333,8 +333,12 @@ impl CallEngine {
             Input::Digit { call, digit } => {
                 self.feed(now, call, CallInput::Event(CallEvent::Digit(digit)));
             }
-            Input::InviteCopied { call, copy, is_served } => {
-                self.feed(now, call, CallInput::InviteCopied { copy, is_served });
+            Input::InviteCopied { call, copy, arrived, is_served } => {
+                self.feed(
+                    now,
+                    call,
+                    CallInput::Event(CallEvent::Copied { copy, arrived, is_served }),
+                );
             }
             Input::Tick => self.tick(now),
         }
@@ -396,10 +400,10 @@ impl CallEngine {
         self.calls.get(call).filter(|call| call.is_admitted()).map(|call| call.record())
     }
 
-    /// Returns the flow on which the caller of an admitted call expects the response to its INVITE.
+    /// Returns the flow on which the caller of a call expects the response to its INVITE.
     #[must_use]
     pub fn caller_flow(&self, call: CallId) -> Option<Flow> {
-        self.calls.get(call).filter(|call| call.is_admitted()).map(Call::caller_flow)
+        self.calls.get(call).map(Call::caller_flow)
     }
 
     /// Returns the number of active calls, including those being set up.
@@ -445,6 +449,7 @@ impl CallEngine {
             return;
         }
         let Some(Suspension { since, to_run, fetched }) = self.suspension.take() else { return };
+        self.env.resumed_at = now;
         let mut missed = self.missed.take(&());
         // Handle lost ownership first, so that earlier commits send nothing for a slot that has a
         // new owner.
@@ -760,8 +765,11 @@ impl CallEngine {
                     self.event(Event::StirVerified { trunk: call.caller.trunk, result });
                 }
                 let mut router = Router { verification, ..self.router() };
+                let arrived = call.request.message.arrived();
                 match router.admission(now, id, call.request, destinations) {
-                    Ok(admission) => self.admit(now, id, admission, false),
+                    Ok((admit, invite)) => {
+                        self.admit(now, id, (admit, invite.with_arrival(arrived)), false)
+                    }
                     Err(why) => self.not_admitted(why),
                 }
             }

@@ -148,7 +148,7 @@ impl CallEngine {
     fn invite(&mut self, now: Millis, request: ReceivedRequest, slot: SlotId, is_current: bool) {
         if let Some(id) = self.calls.find(request.flow, &request.message) {
             if self.transaction_of(&request).is_some() {
-                self.feed(now, id, CallInput::InviteRetransmitted(request.flow));
+                self.feed(now, id, CallInput::InviteRetransmitted(request));
             } else if self.calls.get(id).is_some_and(|call| call.is_restart(&self.env, &request)) {
                 self.feed(now, id, CallInput::InviteRestarted(request));
             } else {

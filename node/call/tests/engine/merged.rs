@@ -1,8 +1,11 @@
 //! One INVITE that arrives at two addresses.
 
+use holdline_call::Input;
+use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::{Disposition, Flow};
 
 use super::driver::*;
+use super::limits::concurrent_limit;
 
 /// Returns a copy of `invite("1")` in a new transaction.
 fn copy() -> String {
@@ -98,11 +101,11 @@ fn a_retry_replaces_an_unanswered_call_whose_address_is_not_served() {
     world.is_served = Some(false);
     world.receive_over(Flow::udp(second_address(), caller()), copy());
     assert_eq!(world.summaries(), ["CANCEL > target0"]);
-    world.pass(100);
-    assert_eq!(from_second(&mut world), ADMITTED);
     // The first callee answers too late.
     world.receive(target(0), response(&outbound, 200, SDP));
     assert!(world.summaries().contains(&"BYE > target0".to_owned()));
+    world.pass(100);
+    assert_eq!(from_second(&mut world), ADMITTED);
     let cdr = world.cdr();
     assert_eq!((cdr.disposition, cdr.duration_ms), (Disposition::Canceled, 0));
     assert_eq!(&*cdr.cause.text, "replaced by a retry at another address");
@@ -125,7 +128,106 @@ fn a_copy_gets_no_response_until_the_first_call_has_a_live_owner() {
         world.is_served = None;
         assert_eq!(at_second(&mut world, &copy()), Vec::<String>::new());
         world.is_served = Some(is_served);
-        world.pass(400);
+        world.pass(1_400);
         assert_eq!(from_second(&mut world), expected);
     }
+}
+
+/// What happens to the first attempt, and what the copy then gets.
+type Case = (fn(&mut World), &'static [&'static str]);
+
+/// Returns a world in which the tenant may have only one call.
+fn with_one_line() -> World {
+    let mut world = World::new();
+    let concurrent = vec![concurrent_limit(Dimension::Tenant, 1)];
+    let limits = LimitConfig { concurrent, ..LimitConfig::default() };
+    world.state.limits.set(&limits, START).unwrap();
+    world
+}
+
+/// Commits the admission of `invite("1")`, after which its owner dies without a response.
+fn admit_and_die(world: &mut World) {
+    world.decide = Decide::Withhold;
+    world.receive(caller(), invite("1"));
+    world.commit_held_unnotified();
+    world.take_over();
+}
+
+#[test]
+fn a_retry_replaces_a_call_whose_admission_was_too_slow_even_if_its_callee_answers_at_once() {
+    let mut world = with_one_line();
+    world.decide = Decide::Withhold;
+    world.receive(caller(), invite("1"));
+    let admission = world.held.clone();
+    world.commit_held_unnotified();
+    world.skip(2_000);
+    world.receive_over(Flow::udp(second_address(), caller()), copy());
+    world.commit_held();
+    world.held = admission;
+    world.commit_held();
+    let outbound = world.expect_sent("INVITE > target0").message();
+    world.receive(target(0), response(&outbound, 200, SDP));
+    world.decide = Decide::Commit;
+    world.commit_held();
+    world.pass(450);
+    assert_eq!(from_second(&mut world), ADMITTED);
+    assert_eq!((world.cdr().disposition, world.cdr().duration_ms), (Disposition::Canceled, 0));
+}
+
+#[test]
+fn a_successor_lets_a_retry_replace_a_call_unless_its_predecessor_must_have_responded() {
+    let ring_and_die = |world: &mut World| {
+        world.ringing();
+        world.take_over();
+    };
+    let cases: [Case; 2] = [(admit_and_die, &ADMITTED), (ring_and_die, &REJECTED)];
+    for (start, expected) in cases {
+        let mut world = with_one_line();
+        start(&mut world);
+        world.pass(2_000);
+        assert_eq!(at_second(&mut world, &copy()), expected);
+    }
+}
+
+#[test]
+fn a_retry_replaces_a_call_whose_100_may_have_been_lost() {
+    let lapse = |world: &mut World| {
+        world.input(Input::Suspended(true));
+        world.input(Input::Suspended(false));
+    };
+    let retransmit = |world: &mut World| world.receive(caller(), invite("1"));
+    let cases: [Case; 3] = [(|_| {}, &REJECTED), (lapse, &ADMITTED), (retransmit, &ADMITTED)];
+    for (meanwhile, expected) in cases {
+        let mut world = World::new();
+        world.inviting();
+        world.pass(1_500);
+        meanwhile(&mut world);
+        world.pass(500);
+        assert_eq!(at_second(&mut world, &copy()), expected);
+    }
+}
+
+#[test]
+fn an_abandoned_invite_that_was_queued_does_not_replace_its_own_retry() {
+    let mut world = World::new();
+    world.skip(2_000);
+    admit_and_die(&mut world);
+    world.pass(1_000);
+    world.receive_queued(Flow::udp(second_address(), caller()), copy(), START);
+    world.pass(450);
+    assert_eq!(from_second(&mut world), REJECTED);
+}
+
+#[test]
+fn a_retry_waits_for_the_line_of_the_call_that_it_replaces_also_across_a_takeover() {
+    let mut world = with_one_line();
+    let outbound = world.ringing();
+    world.is_served = Some(false);
+    assert_eq!(at_second(&mut world, &copy()), Vec::<String>::new());
+    world.take_over();
+    assert_eq!(at_second(&mut world, &copy()), Vec::<String>::new());
+    world.receive(target(0), response(&outbound, 487, ""));
+    world.pass(100);
+    assert_eq!(from_second(&mut world), ADMITTED);
+    assert_eq!(world.cdr().disposition, Disposition::Canceled);
 }

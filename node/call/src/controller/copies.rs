@@ -1,0 +1,80 @@
+//! Decides between an unanswered call and a copy of its INVITE that arrived at another address (RFC 3261
+//! section 8.2.2.2, RFC 3263 section 4.3).
+//!
+//! The copy replaces the call if the caller has left it: the first address is no longer served, or the
+//! copy is a *retry*, which the caller sent because it had no response. Any other copy is rejected.
+//!
+//! Whether a response has reached the caller cannot be known. In doubt the copy wins: a caller that is
+//! still there loses nothing by that, but a rejected retry fails its call while the callee rings.
+
+use holdline_model::{CallChange, CallRecord, CancelCause, Millis, Step};
+
+use super::dialer;
+use super::scope::{Scope, is_bridging};
+
+/// A copy that follows its INVITE sooner was forked, not retried. It is below T1, because the INVITE
+/// may itself be the last retransmission before the caller gave up.
+const MIN_WAIT_MS: u64 = 400;
+
+/// A response that left less than this before a request arrived may have crossed it.
+const ROUND_TRIP_MS: u64 = 250;
+
+/// How long the caller has waited for its first response. It is not replicated.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CallerWait {
+    /// When the INVITE arrived.
+    pub(super) since: Millis,
+    responded_at: Option<Millis>,
+    /// Whether the network is known to have worked after that response.
+    is_confirmed: bool,
+}
+
+impl CallerWait {
+    /// Starts the wait for an INVITE, or one that is already over.
+    pub(super) fn new(since: Millis, is_over: bool) -> Self {
+        Self { since, responded_at: is_over.then_some(since), is_confirmed: is_over }
+    }
+
+    /// Derives the wait from the record. An owner responds before it proposes a second change. Without
+    /// one, it may have stopped right after the admission.
+    pub(super) fn of(record: &CallRecord) -> Self {
+        Self::new(record.admission.at, record.step > Step(1))
+    }
+
+    /// Returns when the first response left that the caller should have. The cut that has since cost
+    /// the node its lease, which returned at `resumed_at`, may also have lost an unconfirmed one.
+    fn responded_at(&self, resumed_at: Millis) -> Option<Millis> {
+        self.responded_at.filter(|at| self.is_confirmed || *at >= resumed_at)
+    }
+
+    /// Returns whether a retransmission of the INVITE shows that our responses are being lost.
+    pub(super) fn has_lost_response(&self, arrived: Millis) -> bool {
+        self.responded_at.is_some_and(|at| arrived.since(at) > ROUND_TRIP_MS)
+    }
+
+    fn is_retry(&self, arrived: Millis, resumed_at: Millis) -> bool {
+        let responded_at = self.responded_at(resumed_at).unwrap_or(arrived);
+        responded_at.min(arrived).since(self.since) >= MIN_WAIT_MS
+            && arrived.since(responded_at) <= ROUND_TRIP_MS
+    }
+}
+
+/// Notes a response to the caller's INVITE. `is_relayed` means that it came from a target.
+pub(super) fn on_response(cx: &mut Scope<'_>, is_relayed: bool) {
+    let wait = &mut cx.agenda.caller_wait;
+    wait.responded_at = wait.responded_at(cx.env.resumed_at).or(Some(cx.now));
+    wait.is_confirmed |= is_relayed;
+}
+
+/// Handles [`crate::Input::InviteCopied`].
+pub(super) fn on_copy(cx: &mut Scope<'_>, copy: u64, arrived: Millis, is_served: bool) {
+    let is_open = is_bridging(cx.record) && cx.record.cancel.is_none();
+    if !is_open || cx.record.merged.contains(&copy) {
+        return;
+    }
+    if is_served && !cx.agenda.caller_wait.is_retry(arrived, cx.env.resumed_at) {
+        cx.propose(CallChange::Merged(copy), None);
+    } else {
+        dialer::cancel(cx, CancelCause::Replaced, None);
+    }
+}
