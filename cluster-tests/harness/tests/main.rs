@@ -35,6 +35,7 @@ mod ipv6;
 mod keys;
 mod kills;
 mod kills_over_connections;
+mod lapses;
 mod leases;
 mod limits;
 mod manual;

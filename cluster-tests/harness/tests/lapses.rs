@@ -1,0 +1,100 @@
+//! Messages that reach a node while it is stalled or has no lease.
+
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
+use holdline_cluster_tests::stage::Stage;
+use holdline_cluster_tests::ua::{
+    CalleeScript, CallerPlan, Entry, Kind, Last, Trigger, UaMethod, When,
+};
+use tokio::time::sleep;
+
+use crate::until;
+
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// Starts a cluster of three sites, so that a node keeps its address without a lease.
+async fn with_fixed_addresses(callee_over: SipTransport) -> Stage {
+    let pops = ["fra", "ams", "lon"].map(str::to_owned).into();
+    let options = ClusterOptions { pops, callee_over, ..ClusterOptions::default() };
+    Stage::open(&options, 1).await.unwrap()
+}
+
+/// Hangs up at the callers, and waits until they have retransmitted their BYEs twice.
+async fn hang_up_in_vain(stage: &Stage, numbers: &[String]) {
+    stage.hang_up_callers(numbers).await.unwrap();
+    sleep(Duration::from_millis(1_700)).await;
+}
+
+/// Asserts that each call is billed for its caller's talk time, within less than T1.
+async fn assert_billed_until_the_bye(stage: &Stage, numbers: &[String]) {
+    stage.wait_over(numbers).await.unwrap();
+    let cdrs = stage.cdrs_of(numbers).await.unwrap();
+    assert_eq!(cdrs.len(), numbers.len());
+    for cdr in cdrs {
+        let call = stage.caller.ledger().call(cdr.number()).unwrap().clone();
+        let answered = call.received(Kind::Response(200, UaMethod::Invite)).unwrap();
+        let talked = call.sent(Kind::Request(UaMethod::Bye)).unwrap() - answered;
+        let billed = Duration::from_millis(cdr.duration_ms);
+        assert!(billed.abs_diff(talked) < Duration::from_millis(450), "{billed:?} for {talked:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bye_that_arrives_without_a_lease_is_queued_and_ends_the_bill() {
+    let mut stage = with_fixed_addresses(SipTransport::Udp).await;
+    let numbers = stage.bring_up(5, 1).await.unwrap();
+    for id in [2, 3] {
+        stage.cluster.node(id).unwrap().pause().await.unwrap();
+    }
+    let admin = stage.cluster.admin(1);
+    let has_expired = async || admin.metrics().await.unwrap().sum("holdline_lease_held", &[]) < 0.5;
+    until("the lease expires", has_expired).await;
+    hang_up_in_vain(&stage, &numbers).await;
+    for id in [2, 3] {
+        stage.cluster.node(id).unwrap().resume().unwrap();
+    }
+    assert_billed_until_the_bye(&stage, &numbers).await;
+    stage.cluster.pass().unwrap();
+}
+
+/// The stall outlasts the lease, so the BYEs are forwarded to a successor.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bye_that_waits_in_the_socket_of_a_stalled_node_ends_the_bill() {
+    let mut stage = with_fixed_addresses(SipTransport::Udp).await;
+    let follower = stage.cluster.leader().await.unwrap() % 3 + 1;
+    let numbers = stage.bring_up(5, follower).await.unwrap();
+    stage.cluster.node(follower).unwrap().pause().await.unwrap();
+    hang_up_in_vain(&stage, &numbers).await;
+    stage.cluster.node(follower).unwrap().resume().unwrap();
+    assert_billed_until_the_bye(&stage, &numbers).await;
+    stage.cluster.pass().unwrap();
+}
+
+/// A failure is not retransmitted over TCP, and a successor does not resend an INVITE that rings.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failure_over_tcp_reaches_the_successor_of_a_stalled_node() {
+    let mut stage = with_fixed_addresses(SipTransport::Tcp).await;
+    let leader = stage.cluster.leader().await.unwrap();
+    let follower = leader % 3 + 1;
+    let last = Last::Reject(486, When::OnTrigger);
+    let numbers =
+        stage.numbers(5, CalleeScript { last, ..CalleeScript::ring_only() }).await.unwrap();
+    let to = stage.cluster.sip(follower);
+    stage.place(numbers.iter().map(|it| CallerPlan::hold(it, to)).collect()).await.unwrap();
+    Stage::all(&stage.caller, &numbers, LIMIT, "ringing", Entry::rang).await.unwrap();
+    let admin = stage.cluster.admin(leader);
+    let calls = async || admin.calls().await.unwrap();
+    until("the ringing is committed", async || {
+        calls().await.iter().all(|it| it.status == "ringing")
+    })
+    .await;
+    stage.cluster.node(follower).unwrap().pause().await.unwrap();
+    Stage::trigger_all(&stage.callee, &numbers, Trigger::Answer).await.unwrap();
+    until("the slots move", async || calls().await.iter().all(|it| it.owner != Some(follower)))
+        .await;
+    stage.cluster.node(follower).unwrap().resume().unwrap();
+    let is_busy = |call: &Entry| call.final_status() == Some(486);
+    Stage::all(&stage.caller, &numbers, LIMIT, "the callers receive 486", is_busy).await.unwrap();
+    stage.cluster.pass().unwrap();
+}
