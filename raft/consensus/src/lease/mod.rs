@@ -34,7 +34,7 @@
 //! If the next `NodeUp` precedes the move in the log, the move therefore has no effect. Otherwise the
 //! later process applies the move before it acts.
 //!
-//! A refused or reset connection proves nothing, because a firewall can send both.
+//! A rejected or reset connection proves nothing, because a firewall can send both.
 //!
 //! # A returning node does not act for slots that it has lost
 //!

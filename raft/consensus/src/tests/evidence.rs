@@ -70,9 +70,9 @@ async fn the_exit_of_an_earlier_run_proves_nothing() {
     assert_ne!(leader.contacts().nodes[&node].verdict, Liveness::Dead);
 }
 
-/// Killing a node closes its port, so the leader's probes are refused at once.
+/// Killing a node closes its port, so the leader's probes fail at once.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_connection_is_no_proof() {
+async fn a_closed_port_is_no_proof() {
     let mut cluster = leased(3).await;
     let node = cluster.follower().await;
     announce(&cluster, node, Incarnation(7)).await;
