@@ -6,10 +6,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use holdline_model::hash::fnv1a;
+use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::{CallChange, CallCommand, Exchange, LegId, Reply, ScriptChange, Step, Target};
 
 use crate::peer::{UaMessage, UaMethod};
+
+/// What is wrong with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CommitViolation {
+    /// It precedes the log entry that the text names.
+    #[error("sent before committing {0}")]
+    Early(&'static str),
+    /// It is a provisional response whose SDP is in no committed one, although one with SDP is
+    /// committed.
+    #[error("sent other SDP than that of the committed provisional response")]
+    OtherEarlySdp,
+    #[error("retransmitted different bytes")]
+    Altered,
+    /// It is a retransmission that differs only in its body.
+    #[error("retransmitted different bytes in the body")]
+    AlteredBody,
+}
 
 /// The committed state of each call, and the messages sent so far.
 #[derive(Debug, Default)]
@@ -19,8 +36,8 @@ pub struct CommitFirst {
     calls: BTreeMap<String, Committed>,
     /// The latest call by the caller's Call-ID.
     by_caller: BTreeMap<String, String>,
-    /// The hash of each message's first transmission, by its identity.
-    sent: BTreeMap<String, u64>,
+    /// The hashes of the head and of the body of each message's first transmission, by its identity.
+    sent: BTreeMap<String, [u64; 2]>,
 }
 
 /// The committed state of one call.
@@ -115,6 +132,11 @@ impl Committed {
         self.is_scripted = true;
     }
 
+    /// Returns whether a response belongs to a request that followed the caller's INVITE.
+    fn is_in_dialog(&self, response: &UaMessage) -> bool {
+        response.call_id().starts_with("hl") || response.cseq().0 != self.cseq
+    }
+
     /// Returns whether a response goes to the sender of a relayed request.
     fn is_response_in(&self, exchange: &Exchange, response: &UaMessage) -> bool {
         let party = match exchange.from {
@@ -164,18 +186,19 @@ impl CommitFirst {
     }
 
     /// Checks a message that a node sent.
-    pub fn sent(&mut self, message: &UaMessage) -> Option<String> {
-        let hash = fnv1a(&message.raw);
-        let first = *self.sent.entry(self.identity(message)).or_insert(hash);
-        match self.missing(message) {
-            Some(entry) => Some(format!("sent before committing {entry}: {}", message.brief())),
-            None => (first != hash)
-                .then(|| format!("retransmitted different bytes: {}", message.brief())),
-        }
+    pub fn sent(&mut self, message: &UaMessage) -> Option<CommitViolation> {
+        let hashes = [head_hash(message), fnv1a(&message.body)];
+        let first = *self.sent.entry(self.identity(message)).or_insert(hashes);
+        let altered = if first[0] == hashes[0] {
+            CommitViolation::AlteredBody
+        } else {
+            CommitViolation::Altered
+        };
+        self.missing(message).or((first != hashes).then_some(altered))
     }
 
-    /// Returns the log entry that the message depends on, if it is not yet committed.
-    fn missing(&mut self, message: &UaMessage) -> Option<&'static str> {
+    /// Checks that the log entry that the message depends on is committed.
+    fn missing(&mut self, message: &UaMessage) -> Option<CommitViolation> {
         // The tag of a stateless response need not belong to a call.
         let is_stateless = self.is_strict && message.tag("to").is_some_and(|it| it.ends_with('s'));
         let id = call_of(message).filter(|id| !is_stateless || self.calls.contains_key(*id));
@@ -186,10 +209,12 @@ impl CommitFirst {
             {
                 None
             }
-            (_, _, None) => Some("the admission"),
+            (_, _, None) => Some(CommitViolation::Early("the admission")),
             (Some(400..), method, _) if method != UaMethod::Invite && !self.is_strict => None,
-            (Some(status), _, Some(call)) => missing_for_response(call, status, message),
-            (None, _, Some(call)) => missing_for_request(call, message),
+            (Some(status), _, Some(call)) => missing_for_response(call, status, message)
+                .map(CommitViolation::Early)
+                .or_else(|| other_early_sdp(call, message)),
+            (None, _, Some(call)) => missing_for_request(call, message).map(CommitViolation::Early),
         }
     }
 
@@ -333,13 +358,28 @@ fn has_no_body(message: &[u8]) -> bool {
     message.ends_with(b"\r\n\r\n")
 }
 
+/// Hashes the start line and the headers, except the one that depends on the body.
+fn head_hash(message: &UaMessage) -> u64 {
+    let head = &message.raw[..message.raw.len() - message.body.len()];
+    let lines = head.split(|byte| *byte == b'\n');
+    lines.filter(|line| !line.starts_with(b"Content-Length:")).fold(fnv1a(&[]), fnv1a_extend)
+}
+
+fn other_early_sdp(call: &Committed, response: &UaMessage) -> Option<CommitViolation> {
+    let is_early =
+        matches!((response.status(), response.cseq().1), (Some(..200), UaMethod::Invite));
+    let is_committed = || call.early.iter().any(|early| early.ends_with(&response.body));
+    (is_early && response.has_sdp() && !call.is_in_dialog(response) && !is_committed())
+        .then_some(CommitViolation::OtherEarlySdp)
+}
+
 fn missing_for_response(
     call: &mut Committed,
     status: u16,
     message: &UaMessage,
 ) -> Option<&'static str> {
     let over = call.answered || call.failed;
-    let is_in_dialog = message.call_id().starts_with("hl") || message.cseq().0 != call.cseq;
+    let is_in_dialog = call.is_in_dialog(message);
     call.has_rejected |= is_in_dialog && matches!(status, 491 | 500);
     let is_it = |exchange: &Exchange| call.is_response_in(exchange, message);
     if is_in_dialog && message.cseq().1.as_str() == "INVITE" {
@@ -357,8 +397,7 @@ fn missing_for_response(
     }
     let (allowed, entry) = match (status, message.cseq().1.as_str()) {
         (100..=199, "INVITE") if message.has_sdp() => {
-            let body = &message.body;
-            (call.early.iter().any(|early| early.ends_with(body)), "the provisional response")
+            (call.early.iter().any(|early| !has_no_body(early)), "the provisional response")
         }
         (100..=199, "INVITE") => (true, ""),
         (200..=299, "INVITE") => (call.answered, "the answer"),

@@ -13,6 +13,21 @@ use holdline_model::NodeId;
 use crate::peer::syntax::streams;
 use crate::peer::{MARKER, UaMessage, UaMethod};
 
+/// What is wrong with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RelayViolation {
+    #[error("changed the SDP")]
+    ChangedSdp,
+    #[error("changed the body of a request")]
+    ChangedBody,
+    #[error("sent INVITEs with two different branches to one target")]
+    TwoBranches,
+    #[error("did not relay an unknown header")]
+    DroppedHeader,
+    #[error("rejected a request that its predecessor forwarded")]
+    RejectedForwarded,
+}
+
 /// The messages seen so far.
 #[derive(Debug, Default)]
 pub struct Relay {
@@ -53,23 +68,21 @@ impl Relay {
         node: NodeId,
         to: SocketAddr,
         message: &UaMessage,
-    ) -> Option<String> {
+    ) -> Option<RelayViolation> {
         let is_invite = message.status().is_none() && message.cseq().1 == UaMethod::Invite;
         let is_own = is_invite && message.header(MARKER).is_none();
         if is_own && message.tag("to").is_some() {
             self.offered.insert(message.call_id().to_owned());
         }
         let is_relayed = || self.bodies.iter().any(|body| self.carries(message, body));
+        let is_changed = message.has_sdp() && !is_relayed() && !is_placeholder(message, is_own);
         let violation = match message.status() {
-            _ if message.has_sdp() && !is_relayed() && !is_placeholder(message, is_own) => {
-                Some("changed the SDP")
-            }
             None => self.check_request(node, to, message),
             // These report a timeout or the end of the call, whatever became of the request.
             Some(..300 | 408 | 481 | 487) => None,
             Some(_) => self.check_rejection(node, message),
         };
-        violation.map(|what| format!("{what}: {}", message.brief()))
+        violation.or(is_changed.then_some(RelayViolation::ChangedSdp))
     }
 
     fn check_request(
@@ -77,25 +90,25 @@ impl Relay {
         node: NodeId,
         to: SocketAddr,
         request: &UaMessage,
-    ) -> Option<&'static str> {
+    ) -> Option<RelayViolation> {
         let method = request.cseq().1;
         if method == UaMethod::Invite && request.tag("to").is_none() {
             // A retry with credentials is a new transaction.
             let key = [request.call_id(), request.get("authorization")].concat();
             let first = self.branches.entry((to, key));
             if first.or_insert_with(|| request.branch().to_owned()) != request.branch() {
-                return Some("sent INVITEs with two different branches to one target");
+                return Some(RelayViolation::TwoBranches);
             }
             // A party that joins later has another Call-ID, and is not sent the caller's headers.
             let was_called = self.requests.iter().any(|it| it.request.tag("to").is_none());
             if was_called && request.call_id().ends_with('c') && self.original(request).is_none() {
-                return Some("did not relay an unknown header");
+                return Some(RelayViolation::DroppedHeader);
             }
         }
         let original = self.original(request).filter(|it| it.request.cseq().1 == method)?;
         original.forwarded.get_or_insert_with(|| (node, request.branch().to_owned()));
         let body = original.request.body.clone();
-        (!self.carries(request, &body)).then_some("changed the body of a request")
+        (!self.carries(request, &body)).then_some(RelayViolation::ChangedBody)
     }
 
     /// Returns whether a message relays `body`.
@@ -104,14 +117,14 @@ impl Relay {
             || (self.offered.contains(message.call_id()) && streams(&message.body) == streams(body))
     }
 
-    fn check_rejection(&self, node: NodeId, response: &UaMessage) -> Option<&'static str> {
+    fn check_rejection(&self, node: NodeId, response: &UaMessage) -> Option<RelayViolation> {
         let Original { request, forwarded, is_rejected } = self.requests.iter().find(|it| {
             it.request.branch() == response.branch() && it.request.cseq() == response.cseq()
         })?;
         let by_predecessor = forwarded.as_ref().is_some_and(|(by, _)| *by != node);
         // An initial INVITE may fail for reasons of the switch's own, such as a full trunk.
         (by_predecessor && !is_rejected && request.tag("to").is_some())
-            .then_some("rejected a request that its predecessor forwarded")
+            .then_some(RelayViolation::RejectedForwarded)
     }
 
     fn original(&mut self, request: &UaMessage) -> Option<&mut Original> {

@@ -148,8 +148,8 @@ impl Tap for WireTap {
                     let all: Vec<_> = (0..self.layout.nodes).map(config::sip_address).collect();
                     message = at_first_address(&message, &all);
                 }
-                let early =
-                    state.commit_first.sent(&message).map(|it| format!("commit first: {it}"));
+                let early = state.commit_first.sent(&message);
+                let early = early.map(|it| format!("commit first: {it}: {}", message.brief()));
                 [foreign, early, state.sequence.sent(to, &message)]
             }
             Err(error) => [foreign, Some(format!("sent a malformed message: {error}")), None],

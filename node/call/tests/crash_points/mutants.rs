@@ -102,6 +102,7 @@ fn every_commit_dependency_is_checked() {
         ("failover_503", "the attempt"),
         ("failover_503", "the outcome of the failed attempt"),
         ("early_media", "the provisional response"),
+        ("relayed_early_media", "the provisional response"),
         ("cancel", "the cancellation"),
         ("answered_at_once", "the answer"),
         ("late_offer", "the answer or the caller's ACK"),

@@ -73,16 +73,6 @@ pub(crate) fn run(point: &Point) -> Run {
     world.run();
     let outcome = outcome(&world);
     let mut violations = std::mem::take(&mut world.violations);
-    // These checks compare bodies, which the relay rewrites. `outcome` follows the audio instead.
-    // An ACK that is repeated after the call has ended rejects all streams.
-    let compares_sdp =
-        ["changed the SDP", "changed the body", "committing the provisional", "bytes: ACK"];
-    violations
-        .retain(|it| !point.script.relays || !compares_sdp.iter().any(|text| it.contains(text)));
-    if point.script.relays && point.script.moves.is_some() {
-        // A re-INVITE that is relayed again after a move names the new media address.
-        violations.retain(|it| !it.contains("different bytes: INVITE"));
-    }
     violations.extend(match point.script.moves {
         Some(_) => super::relocation::violations(&world),
         None => violations_at_one_address(&world, &outcome),

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_call::{Addresses, Event as EngineEvent, Input, Output, Undecided};
-use holdline_kit::check::{CommitFirst, Relay, Topology};
+use holdline_kit::check::{CommitFirst, CommitViolation, Relay, RelayViolation, Topology};
 use holdline_kit::consensus::Consensus;
-use holdline_kit::peer::{Order, UaMessage, UaRole};
+use holdline_kit::peer::{Order, UaMessage, UaMethod, UaRole};
 use holdline_model::limits::LIMIT_TICK_MS;
 use holdline_model::{
     Aor, CallCommand, CallId, CallIdentifier, Command, Flow, LimitTick, Millis, NodeId, Reply,
@@ -382,14 +382,21 @@ impl World {
             return self
                 .flag(format!("node {id} sent to {to}: {}", String::from_utf8_lossy(&bytes)));
         };
+        let early = self.commit_first.sent(&self.at_first_address(&message));
+        let early = early.filter(|it| !is_rewritten(self.script(), *it, &message));
+        let relayed = self.relay.node_sent(id, to, &message).filter(|it| match it {
+            // The relay rewrites SDP. The verdict follows the audio instead.
+            RelayViolation::ChangedSdp | RelayViolation::ChangedBody => {
+                !(self.script().relays && message.has_sdp())
+            }
+            // The response to a relayed request may have gone to the lost address.
+            _ => self.losses.is_empty() || message.status() != Some(500),
+        });
         let found = [
             self.topology.find_leak(&self.parties[party].name, &bytes),
-            self.commit_first.sent(&self.at_first_address(&message)),
+            early.map(|it| format!("{it}: {}", message.brief())),
             (!self.may_send_from(from)).then(|| format!("sent from {from}: {}", message.brief())),
-            // The response to a relayed request may have gone to the lost address.
-            self.relay
-                .node_sent(id, to, &message)
-                .filter(|_| self.losses.is_empty() || message.status() != Some(500)),
+            relayed.map(|it| format!("{it}: {}", message.brief())),
             (message.status() == Some(481)).then(|| message.brief()),
         ];
         self.violations.extend(found.into_iter().flatten().map(|it| format!("node {id}: {it}")));
@@ -506,4 +513,18 @@ fn slot_of(message: &Message) -> SlotId {
         .bytes()
         .fold(0_u16, |hash, byte| hash.wrapping_mul(31).wrapping_add(u16::from(byte)));
     SlotId((hash % (SLOTS / 3)) * 3)
+}
+
+/// Returns whether a violation is only the effect of the media relay on a message's SDP.
+fn is_rewritten(script: &Script, violation: CommitViolation, message: &UaMessage) -> bool {
+    script.relays
+        && match (violation, message.status(), message.cseq().1) {
+            // The committed response has the callee's SDP.
+            (CommitViolation::OtherEarlySdp, ..) => true,
+            // An ACK that is repeated after the call has ended rejects all streams.
+            (CommitViolation::AlteredBody, None, UaMethod::Ack) => true,
+            // A re-INVITE that is relayed again after a move names the new media address.
+            (CommitViolation::AlteredBody, None, UaMethod::Invite) => script.moves.is_some(),
+            _ => false,
+        }
 }
