@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use crate::peer::{Anomaly, Entry, Kind, Time, UaMessage, UaMethod};
+use crate::peer::{Anomaly, Entry, Kind, UaMessage, UaMethod};
 
 /// Returns a message as it would be sent from the first of `addresses`, whose hosts must have the
 /// same length. A retransmission from another address may differ in nothing else.
@@ -18,7 +18,7 @@ pub fn at_first_address(message: &UaMessage, addresses: &[SocketAddr]) -> UaMess
 
 /// Returns whether an anomaly is unavoidable in a call whose address was lost during a transaction.
 #[must_use]
-pub fn follows_from_lost_address<T: Time>(entry: &Entry<T>, anomaly: &Anomaly) -> bool {
+pub fn follows_from_lost_address<T: Copy + Ord>(entry: &Entry<T>, anomaly: &Anomaly) -> bool {
     let has_timed_out = |method| entry.anomalies.contains(&Anomaly::Unanswered(method));
     let is_rejection = |kind| matches!(kind, Kind::Response(300.., UaMethod::Invite));
     match *anomaly {

@@ -11,7 +11,7 @@ use super::client::Client;
 use super::dialog::{Path, UaDialog};
 use super::endpoint::UaDatagram;
 use super::ids::Ids;
-use super::ledger::{Anomaly, Entry, Kind, Way};
+use super::ledger::{Anomaly, Entry, Kind, LedgerEvent, Way};
 use super::message::{UaMessage, UaMethod};
 use super::plan::{CalleeScript, CallerPlan, InDialog, PlannedRequest, Trigger, When};
 use super::resend::Time;
@@ -121,6 +121,8 @@ impl Media {
 #[derive(Debug)]
 pub(super) struct Cx<'a, T> {
     pub(super) now: T,
+    /// The source of the message that is being handled.
+    pub(super) from: SocketAddr,
     pub(super) path: &'a Path,
     pub(super) entry: &'a mut Entry<T>,
     pub(super) ids: &'a mut Ids,
@@ -130,12 +132,13 @@ pub(super) struct Cx<'a, T> {
 impl<T: Time> Cx<'_, T> {
     /// Sends a message and records it.
     pub(super) fn send(&mut self, to: SocketAddr, bytes: &Bytes, kind: Kind, repeat: bool) {
-        self.entry.record(self.now, Way::Sent, kind, repeat);
+        self.entry.record(LedgerEvent { at: self.now, way: Way::Sent, kind, peer: to, repeat });
         self.out.push_back(UaDatagram { to, bytes: bytes.clone() });
     }
 
     pub(super) fn record_received(&mut self, kind: Kind, repeat: bool) {
-        self.entry.record(self.now, Way::Received, kind, repeat);
+        let peer = self.from;
+        self.entry.record(LedgerEvent { at: self.now, way: Way::Received, kind, peer, repeat });
     }
 
     pub(super) fn anomaly(&mut self, anomaly: Anomaly) {

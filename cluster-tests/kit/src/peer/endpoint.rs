@@ -36,6 +36,8 @@ pub struct Endpoint<T> {
     early_triggers: HashMap<String, Vec<Trigger>>,
     timers: BTreeSet<(T, usize)>,
     out: VecDeque<UaDatagram>,
+    /// The source of the last message.
+    from: SocketAddr,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,7 @@ impl<T: Time> Endpoint<T> {
             early_triggers: HashMap::new(),
             timers: BTreeSet::new(),
             out: VecDeque::new(),
+            from: path.source,
         }
     }
 
@@ -110,6 +113,7 @@ impl<T: Time> Endpoint<T> {
         (from, at): (SocketAddr, SocketAddr),
         message: UaMessage,
     ) {
+        self.from = from;
         let Some(index) = self.index_of(&message) else {
             return self.unknown(now, ledger, from, message);
         };
@@ -261,7 +265,7 @@ impl<T: Time> Endpoint<T> {
             return;
         };
         let (path, ids, out) = (&self.path, &mut self.ids, &mut self.out);
-        handle(&mut call.machine, &mut Cx { now, path, entry, ids, out });
+        handle(&mut call.machine, &mut Cx { now, from: self.from, path, entry, ids, out });
         let next = call.machine.deadline();
         if let Some(old) = std::mem::replace(&mut call.armed, next) {
             self.timers.remove(&(old, index));

@@ -1,10 +1,13 @@
 //! The record of each call as one party observed it. Tests and the demo verify calls against it.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::net::SocketAddr;
+use std::num::ParseIntError;
+
+use serde::{Deserialize, Serialize};
 
 use super::message::{Malformed, UaMessage, UaMethod, UaStartLine};
-use super::resend::Time;
 
 /// Maximum number of events per call. Further events are counted in [`Entry::unrecorded`].
 const EVENT_LIMIT: usize = 512;
@@ -12,21 +15,22 @@ const EVENT_LIMIT: usize = 512;
 const STRAY_LIMIT: usize = 1024;
 
 /// Which side of a call the agent was.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UaRole {
     Caller,
     Callee,
 }
 
 /// Direction of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Way {
     Sent,
     Received,
 }
 
-/// Kind of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// Kind of a message. Its text form is `INVITE` or `200 INVITE`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
 pub enum Kind {
     Request(UaMethod),
     /// A response, with the method from its CSeq.
@@ -43,18 +47,46 @@ impl Kind {
     }
 }
 
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Request(method) => write!(f, "{method}"),
+            Self::Response(status, method) => write!(f, "{status} {method}"),
+        }
+    }
+}
+
+impl From<Kind> for String {
+    fn from(kind: Kind) -> Self {
+        kind.to_string()
+    }
+}
+
+impl TryFrom<String> for Kind {
+    type Error = ParseIntError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Ok(match text.split_once(' ') {
+            Some((status, method)) => Self::Response(status.parse()?, UaMethod::read(method)),
+            None => Self::Request(UaMethod::read(&text)),
+        })
+    }
+}
+
 /// A message that was sent or received.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct LedgerEvent<T> {
     pub at: T,
     pub way: Way,
     pub kind: Kind,
+    /// The destination of a sent message, or the source of a received one.
+    pub peer: SocketAddr,
     /// Whether it was a retransmission.
     pub repeat: bool,
 }
 
 /// A protocol violation or timeout.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Anomaly {
     /// A message that is invalid in the current state.
     Unexpected(Kind),
@@ -85,7 +117,7 @@ pub enum Anomaly {
 }
 
 /// The record of one call.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry<T> {
     /// The called number.
     pub number: String,
@@ -104,8 +136,10 @@ pub struct Entry<T> {
     pub remote_audio: Option<SocketAddr>,
 }
 
-impl<T: Time> Entry<T> {
-    pub(super) fn new(number: &str, role: UaRole, call_id: &str) -> Self {
+impl<T: Copy + Ord> Entry<T> {
+    /// Returns the record of a call without any message.
+    #[must_use]
+    pub fn new(number: &str, role: UaRole, call_id: &str) -> Self {
         Self {
             number: number.to_owned(),
             role,
@@ -118,24 +152,43 @@ impl<T: Time> Entry<T> {
         }
     }
 
-    pub(super) fn record(&mut self, at: T, way: Way, kind: Kind, repeat: bool) {
+    pub(super) fn record(&mut self, event: LedgerEvent<T>) {
         if self.events.len() < EVENT_LIMIT {
-            self.events.push(LedgerEvent { at, way, kind, repeat });
+            self.events.push(event);
         } else {
             self.unrecorded += 1;
+        }
+    }
+
+    /// Returns a copy whose times are converted.
+    #[must_use]
+    pub fn map_time<U>(&self, convert: impl Fn(T) -> U) -> Entry<U> {
+        let event = |event: &LedgerEvent<T>| {
+            let LedgerEvent { at, way, kind, peer, repeat } = *event;
+            LedgerEvent { at: convert(at), way, kind, peer, repeat }
+        };
+        Entry {
+            number: self.number.clone(),
+            role: self.role,
+            call_id: self.call_id.clone(),
+            events: self.events.iter().map(event).collect(),
+            unrecorded: self.unrecorded,
+            anomalies: self.anomalies.clone(),
+            over: self.over,
+            remote_audio: self.remote_audio,
         }
     }
 
     /// Returns when a message of this kind was first sent.
     #[must_use]
     pub fn sent(&self, kind: Kind) -> Option<T> {
-        self.first(Way::Sent, kind)
+        self.first(Way::Sent, kind).map(|event| event.at)
     }
 
     /// Returns when a message of this kind was first received.
     #[must_use]
     pub fn received(&self, kind: Kind) -> Option<T> {
-        self.first(Way::Received, kind)
+        self.first(Way::Received, kind).map(|event| event.at)
     }
 
     /// Counts messages of this kind and direction, including retransmissions.
@@ -187,9 +240,10 @@ impl<T: Time> Entry<T> {
         self.final_status().is_some_and(|status| status < 300) && acked.is_some() && !self.over
     }
 
-    fn first(&self, way: Way, kind: Kind) -> Option<T> {
-        let same = |event: &&LedgerEvent<T>| event.way == way && event.kind == kind;
-        self.events.iter().find(same).map(|event| event.at)
+    /// Returns the first message of this direction and kind.
+    #[must_use]
+    pub fn first(&self, way: Way, kind: Kind) -> Option<LedgerEvent<T>> {
+        self.events.iter().find(|event| event.way == way && event.kind == kind).copied()
     }
 }
 
@@ -218,17 +272,6 @@ impl<T> Default for Ledger<T> {
     fn default() -> Self {
         let (entries, strays) = (Vec::new(), Vec::new());
         Self { entries, by_number: HashMap::new(), strays, unrecorded_strays: 0 }
-    }
-}
-
-impl<T> FromIterator<Entry<T>> for Ledger<T> {
-    /// Builds a ledger from recorded entries.
-    fn from_iter<I: IntoIterator<Item = Entry<T>>>(entries: I) -> Self {
-        let mut ledger = Self::default();
-        for entry in entries {
-            ledger.open(entry);
-        }
-        ledger
     }
 }
 

@@ -8,11 +8,12 @@ use std::net::SocketAddr;
 use std::ops::Range;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::syntax;
 
 /// The methods that the agent distinguishes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum UaMethod {
     Invite,
     Ack,

@@ -1,0 +1,473 @@
+//! The rules for one call. Each rule first finds a harm without regard to faults, and then looks for
+//! an allowance, which the call's own messages must show that it needs.
+
+use holdline_kit::check::follows_from_lost_address;
+use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole, Way};
+use holdline_model::limits::IN_SERVICE_MS;
+use holdline_model::{Disposition, HangupBy, Relocation};
+
+use crate::history::{ACK, ANSWER, BYE, CANCEL, Call, Dialog, bye_of, released};
+use crate::incident::{Cause, Condition, DISCOVERY_MS, Event, IN_FLIGHT_MS, Incident, Incidents};
+use crate::report::{Allowance, Finding, Harm, Report};
+
+/// A caller waits this long for a first response, and a party for the other's BYE.
+const RESPONSE_MS: u64 = 4_000;
+/// The tolerance of the billed duration.
+const BILL_MS: u64 = 1_000;
+/// A call that could not be moved ends this long after a party has left.
+const UNMOVED_MS: u64 = 35_000;
+/// How long a takeover may keep a call up, unbilled, after its money has run out.
+const UNPAID_MS: u64 = 3_000;
+
+pub(crate) fn check(call: &Call, incidents: &Incidents, report: &mut Report) {
+    let case = Case { call, incidents };
+    let found = &mut report.findings;
+    if let Some(invite) = call.invite() {
+        found.extend(case.first_response(invite));
+        found.extend(case.outcome(invite));
+        for (index, leg) in call.callees.iter().enumerate() {
+            found.extend(case.rung_twice(index));
+            found.extend(case.hung_up_on(leg));
+            found.extend(case.release(leg));
+        }
+        found.extend(case.dropped());
+        found.extend(case.hang_up());
+        found.extend(case.ack());
+        if let Some(loss) = case.must_leave(invite) {
+            let late = case.moved(loss);
+            report.moved += usize::from(late.is_none());
+            found.extend(late.or_else(|| case.relocation()));
+        }
+        if !call.plan.is_unbilled {
+            found.extend(case.cdr().or_else(|| case.overbilled()).or_else(|| case.underbilled()));
+        }
+    } else if call.plan.status.is_some() {
+        found.extend(case.harm(Harm::Failed, "it was not placed".to_owned(), None));
+    }
+    for dialog in call.dialogs() {
+        found.extend(case.never_ended(dialog));
+        found.extend(case.reinvites(dialog));
+        found.extend(dialog.anomalies.iter().map(|anomaly| case.anomaly(dialog, anomaly)));
+    }
+}
+
+struct Case<'a> {
+    call: &'a Call,
+    incidents: &'a Incidents,
+}
+
+/// The setup of the call.
+impl Case<'_> {
+    fn harm(&self, harm: Harm, detail: String, allowance: Option<Allowance>) -> Option<Finding> {
+        Some(Finding::new(&self.call.number, harm, detail, allowance))
+    }
+
+    fn owed(&self, invite: Event) -> Option<u16> {
+        self.incidents.owed(invite.peer.ip(), invite.at, invite.at + IN_FLIGHT_MS)
+    }
+
+    /// Returns the allowance for an INVITE to a site that owes it no particular response.
+    fn site_trouble(&self, invite: Event) -> Option<Allowance> {
+        let mut here = self.incidents.at(invite.peer.ip(), invite.at, invite.at + IN_FLIGHT_MS);
+        let allowance = here.next().map_or(Allowance::TwoLosses, |_| Allowance::SiteDown);
+        self.owed(invite).is_none().then_some(allowance)
+    }
+
+    fn first_response(&self, invite: Event) -> Option<Finding> {
+        let waited = self.call.responses().next().map(|(_, at)| at.saturating_sub(invite.at));
+        if waited.is_some_and(|ms| ms <= RESPONSE_MS) {
+            return None;
+        }
+        // The intervals between retransmissions of an INVITE double without a limit.
+        let delay = self.incidents.delay(invite).filter(|delay| {
+            waited.is_none_or(|ms| ms <= (delay.until - invite.at).saturating_mul(2))
+        });
+        let allowance = self.site_trouble(invite).or(match delay.map(|delay| delay.cause) {
+            Some(Cause::Election) => Some(Allowance::Election),
+            Some(Cause::Outage) => Some(Allowance::Outage),
+            Some(Cause::Takeover | Cause::Site) | None => None,
+        });
+        let detail =
+            waited.map_or("no response".to_owned(), |ms| format!("a response after {ms} ms"));
+        self.harm(Harm::SlowResponse, detail, allowance)
+    }
+
+    /// A call ends as its parties decide.
+    fn outcome(&self, invite: Event) -> Option<Finding> {
+        let (expected, response) = (self.call.plan.status?, self.call.response());
+        let status = response.map(|(status, _)| status);
+        if self.owed(invite) == Some(503) {
+            let allowance = (status == Some(503)).then_some(Allowance::SiteDown);
+            return self.harm(Harm::Failed, format!("{status:?} from an isolated site"), allowance);
+        }
+        if status == Some(200) && self.call.callee().is_none() {
+            return self.harm(Harm::Failed, "it did not reach the callee".to_owned(), None);
+        }
+        if status == Some(expected) {
+            return None;
+        }
+        let ended = response.map_or(u64::MAX, |(_, at)| at);
+        let is_interrupted = self.incidents.at(invite.peer.ip(), invite.at, ended).next().is_some();
+        let is_overloaded = self.has(&[Condition::Overloaded], invite.at, ended);
+        let has_given_up = self.canceled().is_some();
+        let allowance = match status {
+            Some(503) if !self.is_admitted() && is_overloaded => Some(Allowance::Overload),
+            Some(503) if !self.is_admitted() => self.site_trouble(invite),
+            // The caller may have stopped waiting.
+            None if !self.is_admitted() => self.site_trouble(invite).or(self.election(invite)),
+            _ if self.has_timed_out() => Some(Allowance::RingTimeout),
+            _ if is_interrupted && (has_given_up || self.call.plan.is_over_connection) => {
+                Some(Allowance::SetupLost)
+            }
+            Some(487) if has_given_up => self.site_trouble(invite).or(self.election(invite)),
+            _ => None,
+        };
+        self.harm(
+            Harm::Failed,
+            format!("final response {status:?} instead of {expected}"),
+            allowance,
+        )
+    }
+
+    /// Returns the allowance for a first response that an election has delayed.
+    fn election(&self, invite: Event) -> Option<Allowance> {
+        self.first_response(invite)?.allowance.filter(|it| *it == Allowance::Election)
+    }
+
+    /// Returns whether the caller has got a provisional response or the answer.
+    fn is_admitted(&self) -> bool {
+        self.call.responses().any(|(status, _)| status < 300)
+    }
+
+    fn canceled(&self) -> Option<u64> {
+        self.call.caller.as_ref()?.sent(CANCEL)
+    }
+
+    /// Returns whether the ring timeout has ended the call during a fault.
+    fn has_timed_out(&self) -> bool {
+        let (Some(limit), Some(placed), Some((408, at))) =
+            (self.call.plan.ring_timeout_ms, self.call.placed(), self.call.response())
+        else {
+            return false;
+        };
+        let is_lossy = |it: &Incident| !it.is_mild() || it.condition == Condition::Cut;
+        // The switch's clock may be a little fast.
+        at - placed >= limit * 9 / 10 && self.incidents.during(placed, at).any(is_lossy)
+    }
+
+    fn has(&self, conditions: &[Condition], from: u64, until: u64) -> bool {
+        self.incidents.during(from, until).any(|it| conditions.contains(&it.condition))
+    }
+
+    /// A callee is dialed again only if it has rejected the previous leg.
+    fn rung_twice(&self, index: usize) -> Option<Finding> {
+        let previous = &self.call.callees[index.checked_sub(1)?];
+        if previous.final_status().is_some_and(|status| status >= 300 && status != 487) {
+            return None;
+        }
+        let (first, second) = (previous.events.first()?, self.call.callees[index].events.first()?);
+        let is_gone = |it: &Incident| {
+            it.from <= second.at
+                && (it.is_loss() || (it.strands_address() && it.condition == Condition::Restarting))
+        };
+        let is_lost = self.incidents.at(first.peer.ip(), first.at, second.at).any(is_gone);
+        let detail = format!("dialed at {} and at {} ms", first.at, second.at);
+        self.harm(Harm::RungTwice, detail, is_lost.then_some(Allowance::Redialed))
+    }
+
+    fn is_connected(&self, leg: &Dialog) -> bool {
+        self.call.callee().is_some_and(|callee| std::ptr::eq(callee, leg))
+    }
+
+    /// A callee that answers is connected, unless the caller has gone.
+    fn hung_up_on(&self, leg: &Dialog) -> Option<Finding> {
+        let answer = leg.first(Way::Sent, ANSWER).filter(|_| leg.final_status() == Some(200))?;
+        let ended = bye_of(leg).map_or(u64::MAX, |bye| bye.at);
+        let is_canceled = self.canceled().is_some_and(|at| at <= ended);
+        if self.is_connected(leg) || is_canceled || self.call.plan.is_ended_by_switch {
+            return None;
+        }
+        let allowance = match self.incidents.hit(answer) {
+            _ if self.is_unknown(leg) => Some(Allowance::UnknownCallee),
+            Some(incident) if incident.is_loss() => Some(Allowance::AnswerLost),
+            _ => self.has_timed_out().then_some(Allowance::RingTimeout),
+        };
+        self.harm(Harm::CalleeHungUp, format!("it answered at {} ms", answer.at), allowance)
+    }
+
+    /// Returns whether a callee has answered, but was dialed too shortly before the loss of its
+    /// address for its provisional response to be committed.
+    fn is_unknown(&self, leg: &Dialog) -> bool {
+        let is_just_before = |invite: &Event| {
+            self.incidents.loss_of(*invite).is_some_and(|it| it.from <= invite.at + IN_FLIGHT_MS)
+        };
+        leg.role == UaRole::Callee
+            && leg.final_status() == Some(200)
+            && leg.received(BYE).is_none()
+            && !self.is_connected(leg)
+            && leg.events.first().is_some_and(is_just_before)
+    }
+
+    /// A callee that was dialed from a lost address is connected or released.
+    fn release(&self, leg: &Dialog) -> Option<Finding> {
+        let moved_by = self.incidents.moved_by();
+        self.incidents.loss_of(*leg.events.first()?).filter(|loss| loss.until > moved_by)?;
+        let deadline = moved_by + DISCOVERY_MS;
+        if self.is_connected(leg) || released(leg).is_some_and(|at| at <= deadline) {
+            return None;
+        }
+        let allowance = self.is_unknown(leg).then_some(Allowance::UnknownCallee);
+        self.harm(Harm::Stranded, format!("a callee was not released by {deadline} ms"), allowance)
+    }
+
+    fn ack(&self) -> Option<Finding> {
+        let callee = self.call.callee().filter(|callee| callee.received(ACK).is_none())?;
+        let answered = callee.sent(ANSWER)?;
+        let lossy = [Condition::Lossy, Condition::Cut, Condition::Unreachable];
+        let allowance = self.has(&lossy, answered, answered).then_some(Allowance::AckLost);
+        let allowance = allowance.or(self.is_interrupted().then_some(Allowance::Interrupted));
+        self.harm(Harm::NoAck, "the callee received no ACK".to_owned(), allowance)
+    }
+}
+
+/// The established call, and its end.
+impl Case<'_> {
+    /// Returns when the last of the initial INVITE transactions was acknowledged.
+    fn set_up_at(&self) -> u64 {
+        let ack = |dialog: &Dialog| match dialog.role {
+            UaRole::Caller => dialog.sent(ACK),
+            UaRole::Callee => dialog.received(ACK),
+        };
+        self.call.dialogs().map(|it| ack(it).unwrap_or(u64::MAX)).max().unwrap_or(u64::MAX)
+    }
+
+    fn ended_at(&self) -> u64 {
+        self.call.first_bye().map_or(u64::MAX, |(bye, _)| bye.at)
+    }
+
+    /// Returns the loss of the address, if the call was established before it and lasted until it had
+    /// to have moved.
+    fn must_leave(&self, invite: Event) -> Option<&Incident> {
+        let deadline = self.incidents.moved_by();
+        self.incidents.loss_of(invite).filter(|loss| {
+            self.call.ends().is_some()
+                && self.set_up_at().saturating_add(IN_FLIGHT_MS) <= loss.from
+                && deadline < self.ended_at().min(loss.until)
+        })
+    }
+
+    /// Each end that accepts a re-INVITE completes one with an address that works.
+    fn moved(&self, loss: &Incident) -> Option<Finding> {
+        let deadline = self.incidents.moved_by();
+        let has = |end: &Dialog, way, kind| {
+            end.events.iter().any(|it| {
+                (it.way, it.kind) == (way, kind)
+                    && (loss.from..=deadline).contains(&it.at)
+                    && self.incidents.loss_of(*it).is_none()
+            })
+        };
+        let is_left = |end: &&Dialog| {
+            self.call.plan.unmovable != Some(end.role)
+                && !(has(end, Way::Sent, ANSWER) && has(end, Way::Received, ACK))
+        };
+        let role = self.call.ends()?.into_iter().find(is_left)?.role;
+        self.harm(Harm::NotMoved, format!("the {role:?} had not moved by {deadline} ms"), None)
+    }
+
+    /// The CDR shows whether both ends accepted the move.
+    fn relocation(&self) -> Option<Finding> {
+        let found = self.call.bills.first()?.relocation;
+        let has_settled = self.ended_at() > self.incidents.moved_by() + IN_FLIGHT_MS;
+        let is_right = found != Relocation::None
+            && (found == Relocation::Moved) == self.call.plan.unmovable.is_none();
+        self.harm(Harm::WrongCdr, format!("its relocation is {found:?}"), None)
+            .filter(|_| has_settled && !is_right)
+    }
+
+    /// The switch does not send re-INVITEs in a loop. Each incident may cause a move and a changed
+    /// answer, and so may each of three sites.
+    fn reinvites(&self, dialog: &Dialog) -> Option<Finding> {
+        let count = |dialog: &Dialog, way, kind| {
+            dialog.events.iter().filter(|it| !it.repeat && (it.way, it.kind) == (way, kind)).count()
+        };
+        let relayed: usize = self.call.dialogs().map(|it| count(it, Way::Sent, ACK)).sum();
+        let own = count(dialog, Way::Sent, ANSWER).saturating_sub(relayed);
+        let moves = self.incidents.iter().filter(|it| it.strands_address()).count();
+        self.harm(Harm::Protocol, format!("{own} re-INVITEs to the {:?}", dialog.role), None)
+            .filter(|_| moves > 0 && own > 2 * moves.max(3))
+    }
+
+    fn dropped(&self) -> Option<Finding> {
+        let detail = format!("the switch hung up at {} ms", self.ended_at());
+        self.harm(Harm::Dropped, detail, None)
+            .filter(|_| self.call.is_dropped() && !self.call.plan.is_ended_by_switch)
+    }
+
+    /// Returns until when a fault may keep the first BYE from taking effect, and the allowance.
+    fn bye_deadline(&self) -> Option<(u64, Allowance)> {
+        let (bye, role) = self.call.first_bye()?;
+        let is_stranded = self.incidents.hit(bye).is_some_and(Incident::strands_address);
+        if is_stranded && self.call.plan.unmovable == Some(role) {
+            return Some((bye.at.max(self.incidents.moved_by()) + UNMOVED_MS, Allowance::Unmoved));
+        }
+        let delay = self.incidents.delay(bye)?;
+        let is_election = delay.cause == Cause::Election;
+        Some((delay.until, if is_election { Allowance::Election } else { Allowance::ByeLost }))
+    }
+
+    /// When one end hangs up, the other gets a BYE.
+    fn hang_up(&self) -> Option<Finding> {
+        let (bye, _) = self.call.first_bye()?;
+        let delay = self.call.bye_delay();
+        if delay.is_some_and(|ms| ms <= RESPONSE_MS) {
+            return None;
+        }
+        let is_met = |(until, _): &(u64, Allowance)| delay.is_some_and(|ms| bye.at + ms <= *until);
+        let allowance = self.bye_deadline().filter(is_met).map(|(_, allowance)| allowance);
+        let detail = format!("the other end knew of the BYE at {} ms after {delay:?} ms", bye.at);
+        self.harm(Harm::Stranded, detail, allowance)
+    }
+
+    fn never_ended(&self, dialog: &Dialog) -> Option<Finding> {
+        if dialog.over {
+            return None;
+        }
+        let is_talking = dialog.final_status() == Some(200) && bye_of(dialog).is_none();
+        let allowance = match self.is_unknown(dialog) {
+            true => Some(Allowance::UnknownCallee),
+            false => (!is_talking && self.is_interrupted()).then_some(Allowance::Interrupted),
+        };
+        self.harm(Harm::Stranded, format!("it never ended for the {:?}", dialog.role), allowance)
+    }
+}
+
+/// The bill.
+impl Case<'_> {
+    /// An admitted call has one CDR, whose outcome is the one that the caller saw.
+    fn cdr(&self) -> Option<Finding> {
+        let bill = match &self.call.bills[..] {
+            [] if self.is_admitted() => {
+                return self.harm(Harm::WrongCdr, "no CDR".to_owned(), None);
+            }
+            [] => return None,
+            [bill] => bill,
+            bills => return self.harm(Harm::BilledTwice, format!("{} CDRs", bills.len()), None),
+        };
+        let expected = match self.call.response() {
+            Some((200, _)) => Disposition::Answered,
+            _ if bill.duration_ms > 0 => {
+                let detail = format!("{} ms, although it never connected", bill.duration_ms);
+                return self.harm(Harm::Overbilled, detail, None);
+            }
+            Some((487, _)) => Disposition::Canceled,
+            _ => return None,
+        };
+        self.harm(Harm::WrongCdr, format!("its disposition is {:?}", bill.disposition), None)
+            .filter(|_| bill.disposition != expected)
+    }
+
+    /// Billing starts no earlier than the callee's answer, and ends with the first BYE.
+    fn overbilled(&self) -> Option<Finding> {
+        let (bye, _) = self.call.first_bye()?;
+        let billed_until = self.call.callee()?.sent(ANSWER)? + self.call.billed_ms();
+        let excess = billed_until.checked_sub(bye.at).filter(|excess| *excess > BILL_MS)?;
+        // By this time the switch has certainly known that the call was over.
+        let events = self.call.ends()?.into_iter().flat_map(|end| &end.events);
+        let is_proof = |it: &&Event| {
+            it.way == Way::Received && matches!(it.kind, BYE | Kind::Response(_, UaMethod::Bye))
+        };
+        let known = events.filter(is_proof).map(|it| it.at).min().unwrap_or(u64::MAX);
+        let is_met = |(until, allowance): &(u64, Allowance)| {
+            // During an election the BYE arrives, and only its commit waits.
+            *allowance != Allowance::Election && billed_until - BILL_MS <= known.min(*until)
+        };
+        let allowance = self.bye_deadline().filter(is_met).map(|(_, allowance)| allowance);
+        self.harm(
+            Harm::Overbilled,
+            format!("{excess} ms after the BYE at {} ms", bye.at),
+            allowance,
+        )
+    }
+
+    /// Billing starts no later than the caller's receipt of the answer.
+    fn underbilled(&self) -> Option<Finding> {
+        let (bye, bill) = (self.call.first_bye()?.0, self.call.bills.first()?);
+        let billed_until = self.call.connected()? + bill.duration_ms;
+        let shortage = bye.at.checked_sub(billed_until).filter(|shortage| *shortage > BILL_MS)?;
+        // An outage is dated from the last recorded sign of service.
+        let is_dated_back = matches!(bill.hangup_by, HangupBy::Switch | HangupBy::Timer)
+            && (self.incidents.during(bye.at, bye.at))
+                .any(|it| !it.is_mild() && it.from <= billed_until + IN_SERVICE_MS + BILL_MS);
+        let is_disturbed = self.incidents.during(billed_until, bye.at).any(|it| !it.is_mild());
+        let allowance = match self.bye_deadline() {
+            // The switch has ended the call in time, and its BYE was held up.
+            _ if bye.way == Way::Received && is_disturbed => Some(Allowance::ByeLost),
+            Some(_) if is_dated_back => Some(Allowance::EndEstimated),
+            _ if is_disturbed && bill.ends_with_increment && shortage <= UNPAID_MS + BILL_MS => {
+                Some(Allowance::MoneyRanOut)
+            }
+            _ => None,
+        };
+        let detail = format!("{shortage} ms before the BYE at {} ms", bye.at);
+        self.harm(Harm::Underbilled, detail, allowance)
+    }
+}
+
+/// The protocol.
+impl Case<'_> {
+    fn events(&self) -> impl Iterator<Item = &Event> {
+        self.call.dialogs().flat_map(|dialog| &dialog.events)
+    }
+
+    /// Returns whether one of the call's addresses was out of service between its INVITE and `until`.
+    fn was_stranded(&self, until: u64) -> bool {
+        let placed = self.call.placed().unwrap_or_default();
+        let is_hit = |it: &Event| {
+            self.incidents.at(it.peer.ip(), placed, until).any(Incident::strands_address)
+        };
+        self.events().any(is_hit)
+    }
+
+    /// Returns whether that happened during the setup or during a BYE.
+    fn is_interrupted(&self) -> bool {
+        let is_hit = |bye: &Event| self.incidents.hit(*bye).is_some_and(Incident::strands_address);
+        self.was_stranded(self.set_up_at()) || self.events().filter(|it| it.kind == BYE).any(is_hit)
+    }
+
+    fn anomaly(&self, dialog: &Dialog, anomaly: &Anomaly) -> Finding {
+        let detail = format!("the {:?} saw {anomaly:?}", dialog.role);
+        let allowance = self.excuse(dialog, anomaly);
+        let finding = Finding::new(&self.call.number, Harm::Protocol, detail, allowance);
+        Finding { anomaly: Some(anomaly.clone()), ..finding }
+    }
+
+    fn excuse(&self, dialog: &Dialog, anomaly: &Anomaly) -> Option<Allowance> {
+        let placed = self.call.placed().unwrap_or_default();
+        let may_move_twice = self.incidents.iter().filter(|it| it.strands_address()).count() > 1;
+        let is_interrupted = match *anomaly {
+            Anomaly::NoSdp(ACK) => return dialog.received(BYE).map(|_| Allowance::AckWithoutSdp),
+            // A node rejects an INVITE before it could know that it is a copy.
+            Anomaly::Unexpected(Kind::Response(503, UaMethod::Other)) => {
+                let mut faults = self.incidents.during(placed, self.ended_at());
+                return faults.next().map(|_| Allowance::CopyRejected);
+            }
+            // Such a callee hangs up, perhaps after the address has returned.
+            Anomaly::NoAck | Anomaly::DoesNotExist(UaMethod::Bye) if self.is_unknown(dialog) => {
+                return Some(Allowance::UnknownCallee);
+            }
+            // An ACK for a failure and the response to a BYE are not committed at once, so a successor
+            // repeats its message, from its own address.
+            Anomaly::WrongSource(_) | Anomaly::Altered(_) => self.was_stranded(u64::MAX),
+            // A re-INVITE whose response may have been lost is acknowledged unprompted.
+            Anomaly::Unexpected(ACK)
+                if may_move_twice || self.call.plan.unmovable == Some(dialog.role) =>
+            {
+                self.was_stranded(u64::MAX)
+            }
+            // The call had ended at the other site.
+            Anomaly::DoesNotExist(UaMethod::Bye | UaMethod::Cancel) => self.is_interrupted(),
+            _ => self.is_interrupted() && follows_from_lost_address(dialog, anomaly),
+        };
+        is_interrupted.then_some(Allowance::Interrupted)
+    }
+}

@@ -1,0 +1,284 @@
+//! The faults of a run, and for how long each may disturb a call. The limits are those of
+//! `docs/concepts/guarantees.md`.
+
+use std::net::IpAddr;
+
+use holdline_kit::peer::LedgerEvent;
+
+/// A message that a party sent or received.
+pub type Event = LedgerEvent<u64>;
+
+/// A message that was sent this long before a fault may still have been in progress.
+pub(crate) const IN_FLIGHT_MS: u64 = 1_000;
+/// The longest stall or cut that must cause no takeover.
+pub(crate) const BRIEF_MS: u64 = 1_000;
+/// A virtual IP is served again this long after its node has gone silent.
+pub(crate) const TAKEOVER_MS: u64 = 2_500;
+/// The same between distant sites, where an election takes as long.
+pub(crate) const ELECTION_MS: u64 = 5_000;
+/// A fixed address is not given up after a cut of up to 4 s, whose end is recorded a little late.
+const SILENCE_MS: u64 = 4_200;
+/// Calls have left a fixed address this long after its node has gone silent, or has crashed.
+const MOVE_MS: u64 = 8_000;
+const CRASH_MOVE_MS: u64 = 2_000;
+/// A call whose BYE went to a lost address ends this long after it had to move.
+pub(crate) const DISCOVERY_MS: u64 = 2_000;
+/// An isolated site responds with 503 after this time.
+const REJECT_MS: u64 = 3_500;
+/// All sites take new calls this long after a path fails.
+const PATH_MS: u64 = 10_000;
+/// The longest interval between retransmissions of a BYE (timer T2), plus the time to relay it.
+const RETRANSMIT_MS: u64 = 4_500;
+
+/// What a fault does to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// Nodes stall for up to a second, or are short of CPU time, or have slow disks or links.
+    Slow,
+    /// More calls are offered than the cluster can take.
+    Overloaded,
+    /// Nodes are cut off from everything for up to a second at a time.
+    Cut,
+    /// A follower's process ends, and its exit monitor reports that.
+    Crashed,
+    /// The same for the leader.
+    LeaderCrashed,
+    /// A node goes silent.
+    Off,
+    /// A node is cut off from the other nodes and from the parties.
+    Unreachable,
+    /// A node is cut off from the other nodes only.
+    Isolated,
+    /// A site cannot reach one other site.
+    PathDown,
+    /// A node is drained, or stopped in order and started again.
+    Restarting,
+    /// A node works so badly or so intermittently that it takes longer to replace than a dead one.
+    Impaired,
+    /// Packets are lost at random, also those of the parties.
+    Lossy,
+    NoQuorum,
+}
+
+/// Who can take over a site's address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// A node that the fault does not affect.
+    Movable,
+    /// Only nodes that the fault affects too.
+    Site,
+    /// No other node.
+    Fixed,
+}
+
+/// The SIP address of a node that is far from the others.
+#[derive(Clone, Copy, Debug)]
+pub struct Site {
+    pub address: IpAddr,
+    pub scope: Scope,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Incident {
+    pub condition: Condition,
+    /// The affected node. On one LAN it is `None`, and the incident may touch any call.
+    pub site: Option<Site>,
+    pub from: u64,
+    /// When the fault was healed, or `u64::MAX`.
+    pub until: u64,
+    /// When the cluster was back to normal, or `u64::MAX`.
+    pub recovered: u64,
+}
+
+impl Incident {
+    pub(crate) const fn overlaps(&self, from: u64, until: u64) -> bool {
+        self.from <= until.saturating_add(IN_FLIGHT_MS) && from <= self.recovered
+    }
+
+    /// Returns whether the cluster must ride the incident out without any takeover.
+    pub(crate) const fn is_mild(&self) -> bool {
+        matches!(self.condition, Condition::Slow | Condition::Overloaded | Condition::Cut)
+    }
+
+    /// Returns whether no other node can serve the address meanwhile.
+    pub(crate) fn strands_address(&self) -> bool {
+        self.site.is_some_and(|site| site.scope != Scope::Movable)
+    }
+
+    /// Returns whether the calls may have to leave the address.
+    #[must_use]
+    pub fn is_loss(&self) -> bool {
+        self.strands_address()
+            && match self.condition {
+                Condition::Crashed | Condition::LeaderCrashed => true,
+                Condition::Off | Condition::Unreachable | Condition::Isolated => {
+                    self.until.saturating_sub(self.from) > SILENCE_MS
+                }
+                _ => false,
+            }
+    }
+
+    fn is_at(&self, address: IpAddr) -> bool {
+        self.site.is_some_and(|site| site.address == address)
+    }
+}
+
+/// Why a message may be late, from the least to the most severe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cause {
+    /// It reaches a healthy site, which has to wait for a leader.
+    Election,
+    /// It may be lost until the next node serves its address.
+    Takeover,
+    /// Its site is down.
+    Site,
+    Outage,
+}
+
+/// How late the exchange that a message begins may complete.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Delay {
+    pub(crate) cause: Cause,
+    pub(crate) until: u64,
+}
+
+/// The incidents of a run, in the order in which they began.
+#[derive(Clone, Debug, Default)]
+pub struct Incidents(Vec<Incident>);
+
+impl FromIterator<Incident> for Incidents {
+    fn from_iter<I: IntoIterator<Item = Incident>>(incidents: I) -> Self {
+        let mut incidents: Vec<Incident> = incidents.into_iter().collect();
+        incidents.sort_by_key(|incident| incident.from);
+        Self(incidents)
+    }
+}
+
+impl Incidents {
+    pub fn iter(&self) -> impl Iterator<Item = &Incident> {
+        self.0.iter()
+    }
+
+    pub(crate) fn during(&self, from: u64, until: u64) -> impl Iterator<Item = &Incident> {
+        self.iter().filter(move |incident| incident.overlaps(from, until))
+    }
+
+    /// Returns the incidents that affect a site at any time in a period.
+    pub fn at(&self, address: IpAddr, from: u64, until: u64) -> impl Iterator<Item = &Incident> {
+        self.during(from, until).filter(move |it| it.is_at(address) && !it.is_mild())
+    }
+
+    /// Returns the incident at the site of a message, at its time.
+    pub(crate) fn hit(&self, event: Event) -> Option<&Incident> {
+        self.at(event.peer.ip(), event.at, event.at).next()
+    }
+
+    /// Returns the incident that takes away the address of a message, then or later.
+    pub(crate) fn loss_of(&self, event: Event) -> Option<&Incident> {
+        let mut later = self.at(event.peer.ip(), event.at, u64::MAX);
+        later.find(|it| it.is_loss() && event.at < it.from + IN_FLIGHT_MS)
+    }
+
+    /// Returns the latest loss of an address. A second loss restarts the move.
+    #[must_use]
+    pub fn last_loss(&self) -> Option<&Incident> {
+        self.0.iter().rfind(|incident| incident.is_loss())
+    }
+
+    /// Returns when all calls must have left the lost addresses.
+    pub(crate) fn moved_by(&self) -> u64 {
+        self.last_loss().map_or(0, |loss| match loss.condition {
+            Condition::Crashed | Condition::LeaderCrashed => loss.from + CRASH_MOVE_MS,
+            _ => loss.from + MOVE_MS,
+        })
+    }
+
+    /// Returns whether one site has failed while the cluster was still recovering from another.
+    pub(crate) fn has_two_losses(&self, at: u64) -> bool {
+        let is_off = |it: &&Incident| it.site.is_some() && it.condition == Condition::Off;
+        let starts = || self.iter().filter(is_off).map(|it| it.from);
+        starts().min().zip(starts().max()).is_some_and(|(first, last)| {
+            first < last && first <= at + IN_FLIGHT_MS && at <= last + MOVE_MS
+        })
+    }
+
+    /// Returns whether a site must be ready throughout a period.
+    #[must_use]
+    pub fn is_healthy(&self, address: IpAddr, from: u64, until: u64) -> bool {
+        self.at(address, from, until).next().is_none() && !self.has_two_losses(until)
+    }
+
+    /// Returns the status that a site owes to a request that lasts for a period. 200 stands for normal
+    /// service.
+    #[must_use]
+    pub fn owed(&self, address: IpAddr, from: u64, until: u64) -> Option<u16> {
+        let Some(incident) = self.at(address, from, until).next() else {
+            return (!self.has_two_losses(from) && !self.has_two_losses(until)).then_some(200);
+        };
+        let is_fixed = incident.site.is_some_and(|site| site.scope == Scope::Fixed);
+        let is_within = until + IN_FLIGHT_MS < incident.until;
+        match (incident.condition, from.saturating_sub(incident.from)) {
+            (Condition::Isolated, REJECT_MS..) if is_fixed && is_within => Some(503),
+            (Condition::PathDown, PATH_MS..) if is_within => Some(200),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the cluster may be without service on account of an incident. On one LAN,
+    /// any two that overlap may cost the quorum.
+    pub(crate) fn is_outage(&self, incident: &Incident) -> bool {
+        let is_severe = |it: &&Incident| it.site.is_none() && !it.is_mild();
+        let is_concurrent =
+            |it: &&Incident| it.from < incident.recovered && incident.from < it.recovered;
+        matches!(incident.condition, Condition::Impaired | Condition::Lossy | Condition::NoQuorum)
+            || (is_severe(&incident)
+                && self.iter().filter(is_severe).filter(is_concurrent).count() > 1)
+    }
+
+    /// Returns how late the exchange that a message begins may complete, if an incident affects it.
+    pub(crate) fn delay(&self, event: Event) -> Option<Delay> {
+        let mut found: Option<Delay> = None;
+        for incident in self.iter().filter(|incident| event.at <= incident.recovered) {
+            // An incident that begins while the exchange is delayed may prolong that.
+            if incident.from > found.map_or(event.at + IN_FLIGHT_MS, |it| it.until) {
+                break;
+            }
+            let Some(new) = self.delay_by(incident, event) else { continue };
+            let old = found.unwrap_or(new);
+            found =
+                Some(Delay { cause: old.cause.max(new.cause), until: old.until.max(new.until) });
+        }
+        found
+    }
+
+    fn delay_by(&self, incident: &Incident, event: Event) -> Option<Delay> {
+        let resumes = |cause, at: u64| {
+            Some(Delay { cause, until: at.max(event.at).saturating_add(RETRANSMIT_MS) })
+        };
+        // The successor serves the address after the takeover, until failback interrupts it again.
+        let takeover = |cause, ms: u64| {
+            let is_served = (incident.from + ms..incident.until).contains(&event.at);
+            resumes(cause, incident.from + ms).filter(|_| !is_served)
+        };
+        let is_here = incident.is_at(event.peer.ip());
+        match incident.condition {
+            Condition::Slow | Condition::Overloaded => None,
+            Condition::Cut => resumes(Cause::Takeover, event.at + BRIEF_MS),
+            _ if self.is_outage(incident) => resumes(Cause::Outage, incident.recovered),
+            // A planned move between fixed addresses makes before it breaks.
+            Condition::Restarting if incident.strands_address() => None,
+            Condition::Restarting => resumes(Cause::Takeover, event.at),
+            _ if incident.site.is_none() => takeover(Cause::Takeover, TAKEOVER_MS),
+            Condition::PathDown if is_here => takeover(Cause::Site, PATH_MS),
+            _ if !is_here => takeover(Cause::Election, ELECTION_MS),
+            _ if incident.is_loss() => {
+                let until = self.moved_by().max(event.at) + DISCOVERY_MS;
+                Some(Delay { cause: Cause::Site, until })
+            }
+            _ if incident.strands_address() => {
+                resumes(Cause::Site, incident.until.saturating_add(IN_FLIGHT_MS))
+            }
+            _ => takeover(Cause::Site, ELECTION_MS),
+        }
+    }
+}
