@@ -1,21 +1,26 @@
-//! Compares the caller's ledger, the callee's ledger and the CDRs.
-//!
-//! A call is lost if either party did not receive the expected messages, whatever the switch
-//! reports. The comparison uses no knowledge of the switch's internals.
+//! Passes the caller's ledger, the callee's ledger and the CDRs of some calls to [`holdline_check`],
+//! and measures their takeover.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::time::Duration;
 
 use holdline_api::CdrView;
+use holdline_check::{Bill, Call, Condition, Finding, History, Incident, Report};
+use holdline_model::{Disposition, HangupBy, Relocation};
 use tokio::time::Instant;
 
-use crate::ua::{Anomaly, Entry, Kind, Ledger, UaMethod, UaRole, Way};
+use crate::ua::{Anomaly, Ledger};
+
+/// How long a cluster may take to get back to normal after a node has returned.
+const RECOVERY_MS: u64 = 10_000;
 
 /// The expected outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {
     /// Answered, then hung up by one side.
     Answered,
+    /// Answered, then ended by the switch, as the test has ordered.
+    EndedBySwitch,
     /// Canceled by the caller before it was answered.
     Canceled,
 }
@@ -26,19 +31,17 @@ pub struct Batch {
     /// The called numbers.
     pub numbers: Vec<String>,
     pub expect: Expect,
-    /// The node kill that happened during these calls, if any.
+    /// The node kill that happened during these calls, if that was the only fault.
     pub kill: Option<Kill>,
     /// Calls for which a node sent a message that could not have been committed.
     pub spoke_too_soon: Vec<String>,
-    /// Whether the switch writes call detail records.
-    pub records: bool,
 }
 
 impl Batch {
     /// Creates a batch without a kill.
     #[must_use]
     pub const fn new(numbers: Vec<String>, expect: Expect) -> Self {
-        Self { numbers, expect, kill: None, spoke_too_soon: Vec::new(), records: true }
+        Self { numbers, expect, kill: None, spoke_too_soon: Vec::new() }
     }
 }
 
@@ -51,84 +54,39 @@ pub struct Kill {
     pub silent_from: Instant,
 }
 
+/// A fault that a test has caused.
+#[derive(Clone, Copy, Debug)]
+pub struct Downtime {
+    pub condition: Condition,
+    pub from: Instant,
+    pub until: Option<Instant>,
+}
+
 /// The result of verifying a batch.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
-    pub calls: usize,
-    /// The called number and the reason for each lost call.
-    pub lost: Vec<(String, Loss)>,
-    /// Number of 481 responses received by either party.
-    pub not_found: usize,
-    /// Protocol violations by called number, including those in calls that survived.
+    /// All harms and allowances. Its times count from the test's first call or fault.
+    pub report: Report,
+    /// The first harm to each call, other than an anomaly.
+    pub lost: Vec<Finding>,
+    /// The protocol violations by called number.
     pub anomalies: Vec<(String, Anomaly)>,
     /// Sorted times from the kill to the successor's first response, for each call that received
     /// one.
     pub takeover: Vec<Duration>,
-    pub cdrs_expected: usize,
     /// Calls that have at least one record.
     pub cdrs_found: usize,
-    /// Number of CDRs beyond one per call.
-    pub cdr_duplicates: usize,
     /// Number of calls for which a node sent a message that could not have been committed.
     pub spoke_too_soon: usize,
-    /// The largest difference between a CDR's duration and the duration measured by the user
-    /// agents.
+    /// The largest difference between a CDR's duration and the talk time, with or without an allowance.
     pub duration_error: Duration,
 }
 
-/// How a call was lost.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Loss {
-    #[error("was not placed")]
-    NotPlaced,
-    #[error("did not reach the callee")]
-    NotReached,
-    #[error("reached the callee {0} times")]
-    ReachedAgain(usize),
-    #[error("{side}: final response {found:?}, expected {expected}")]
-    WrongStatus { side: LedgerSide, found: Option<u16>, expected: u16 },
-    #[error("{0}: the call never ended")]
-    NotEnded(LedgerSide),
-    #[error("the callee received no ACK")]
-    NoAck,
-    #[error("has no CDR")]
-    NoCdr,
-    #[error("has a CDR with disposition {0}")]
-    WrongCdr(String),
-}
-
-/// A party to a call, for error messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LedgerSide {
-    Caller,
-    Callee,
-}
-
-impl std::fmt::Display for LedgerSide {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Caller => "caller",
-            Self::Callee => "callee",
-        })
-    }
-}
-
 impl Verdict {
-    /// Returns whether no call was lost, no anomaly occurred and every call has exactly one CDR.
+    /// Returns whether no call was harmed.
     #[must_use]
     pub fn clean(&self) -> bool {
-        self.lost.is_empty()
-            && self.not_found == 0
-            && self.anomalies.is_empty()
-            && self.spoke_too_soon == 0
-            && self.cdr_duplicates == 0
-            && self.cdrs_found == self.cdrs_expected
-    }
-
-    /// Returns a percentile of the takeover times (nearest rank).
-    #[must_use]
-    pub fn takeover_percentile(&self, percent: usize) -> Option<Duration> {
-        percentile(&self.takeover, percent)
+        self.lost.is_empty() && self.anomalies.is_empty() && self.spoke_too_soon == 0
     }
 }
 
@@ -139,103 +97,105 @@ pub fn percentile<T: Copy>(sorted: &[T], percent: usize) -> Option<T> {
     sorted.get(rank - 1).copied()
 }
 
-/// Compares both ledgers and the CDRs for a batch.
+/// Returns the checked fields of a CDR.
 #[must_use]
-pub fn reconcile(batch: &Batch, caller: &Ledger, callee: &Ledger, cdrs: &[CdrView]) -> Verdict {
-    let mut by_number: HashMap<&str, Vec<&CdrView>> = HashMap::new();
-    for cdr in cdrs {
-        by_number.entry(cdr.number()).or_default().push(cdr);
+pub fn bill(cdr: &CdrView) -> Bill {
+    fn named<T: Copy>(all: &[T], name: &str, as_str: fn(T) -> &'static str) -> T {
+        *all.iter().find(|it| as_str(**it) == name).expect("the API uses the model's names")
     }
-    let calls = batch.numbers.len();
-    let spoke_too_soon = batch.spoke_too_soon.len();
-    let mut verdict = Verdict { calls, cdrs_expected: calls, spoke_too_soon, ..Verdict::default() };
-    for number in &batch.numbers {
-        let records = by_number.get(number.as_str()).map_or(&[][..], Vec::as_slice);
-        verdict.cdrs_found += usize::from(!records.is_empty());
-        verdict.cdr_duplicates += records.len().saturating_sub(1);
-        if let Err(loss) = verify(batch, number, caller, callee, records) {
-            verdict.lost.push((number.clone(), loss));
-        }
-        let entries: Vec<&Entry> = caller.calls(number).chain(callee.calls(number)).collect();
-        verdict.note_anomalies(number, &entries);
-        if let Some(kill) = batch.kill
-            && let Some(response) = entries.first().and_then(|e| e.response_after(kill.silent_from))
-        {
-            verdict.takeover.push(response - kill.at);
-        }
-        if let (Some(talk), Some(record)) = (talk(&entries), records.first()) {
-            let billed = Duration::from_millis(record.duration_ms);
-            verdict.duration_error = verdict.duration_error.max(talk.abs_diff(billed));
-        }
-    }
-    verdict.takeover.sort_unstable();
-    verdict
-}
-
-impl Verdict {
-    fn note_anomalies(&mut self, number: &str, entries: &[&Entry]) {
-        for anomaly in entries.iter().flat_map(|entry| &entry.anomalies) {
-            self.not_found += usize::from(matches!(anomaly, Anomaly::DoesNotExist(_)));
-            self.anomalies.push((number.to_owned(), anomaly.clone()));
-        }
+    use Disposition::{Answered, Busy, Canceled, Failed, NoAnswer};
+    use HangupBy::{Admin, Callee, Caller, Switch, Timer};
+    let dispositions = [Answered, NoAnswer, Busy, Failed, Canceled];
+    Bill {
+        number: cdr.number().to_owned(),
+        call: cdr.call.clone(),
+        is_own: cdr.kind == "call",
+        callee_call_id: cdr.callee_call_id.clone(),
+        disposition: named(&dispositions, &cdr.disposition, Disposition::as_str),
+        status: cdr.status,
+        hangup_by: named(&[Caller, Callee, Admin, Timer, Switch], &cdr.hangup_by, HangupBy::as_str),
+        duration_ms: cdr.duration_ms,
+        ends_with_increment: cdr.billed_seconds.is_some_and(|it| it * 1_000 == cdr.duration_ms),
+        relocation: named(&Relocation::ALL, &cdr.relocation, Relocation::as_str),
     }
 }
 
-fn verify(
+/// Checks a batch against the ledgers of the caller and the callee, and the CDRs.
+#[must_use]
+pub fn reconcile(
     batch: &Batch,
-    number: &str,
     caller: &Ledger,
     callee: &Ledger,
-    records: &[&CdrView],
-) -> Result<(), Loss> {
-    let (expected, disposition) = match batch.expect {
-        Expect::Answered => (200, "ANSWERED"),
-        Expect::Canceled => (487, "CANCELED"),
+    cdrs: &[CdrView],
+    downtime: &[Downtime],
+) -> Verdict {
+    let first = caller.entries().first().and_then(|entry| entry.events.first());
+    let starts = downtime.iter().map(|it| it.from).chain(first.map(|event| event.at));
+    let start = starts.min().unwrap_or_else(Instant::now);
+    let ms = |at: Instant| u64::try_from((at - start).as_millis()).unwrap_or(u64::MAX);
+    let numbers: HashSet<&str> = batch.numbers.iter().map(String::as_str).collect();
+    let entries = numbers.iter().flat_map(|it| caller.calls(it).chain(callee.calls(it)));
+    let bills = cdrs.iter().filter(|cdr| numbers.contains(cdr.number())).map(bill);
+    let mut history = History::new(entries.map(|entry| entry.map_time(ms)), bills);
+    for number in &batch.numbers {
+        let plan = &mut history.call(number).plan;
+        plan.status = Some(if batch.expect == Expect::Canceled { 487 } else { 200 });
+        plan.is_ended_by_switch = batch.expect == Expect::EndedBySwitch;
+    }
+    let incident = |it: &Downtime| {
+        let until = it.until.map_or(u64::MAX, ms);
+        let recovered = until.saturating_add(RECOVERY_MS);
+        Incident { condition: it.condition, site: None, from: ms(it.from), until, recovered }
     };
-    let placed = caller.call(number).ok_or(Loss::NotPlaced)?;
-    check_side(LedgerSide::Caller, placed, expected)?;
-    let mut reached = callee.calls(number);
-    let answered = reached.next().ok_or(Loss::NotReached)?;
-    match reached.count() {
-        0 => {}
-        more => return Err(Loss::ReachedAgain(more + 1)),
-    }
-    check_side(LedgerSide::Callee, answered, expected)?;
-    if answered.received(Kind::Request(UaMethod::Ack)).is_none() {
-        return Err(Loss::NoAck);
-    }
-    if !batch.records {
-        return Ok(());
-    }
-    let record = records.first().ok_or(Loss::NoCdr)?;
-    if record.disposition == disposition {
-        Ok(())
-    } else {
-        Err(Loss::WrongCdr(record.disposition.clone()))
+    history.incidents = downtime.iter().map(incident).collect();
+
+    let report = holdline_check::check(&history);
+    let mut lost: Vec<_> = report.harms().filter(|it| it.anomaly.is_none()).cloned().collect();
+    lost.dedup_by(|next, first| next.number == first.number);
+    let anomalies = report.harms().filter_map(|it| Some((it.number.clone(), it.anomaly.clone()?)));
+    let anomalies = anomalies.collect();
+    let errors = history.calls.values().filter_map(Call::overbilled_ms).map(i64::unsigned_abs);
+    Verdict {
+        lost,
+        anomalies,
+        takeover: takeover(batch, caller),
+        cdrs_found: history.calls.values().filter(|call| !call.bills.is_empty()).count(),
+        spoke_too_soon: batch.spoke_too_soon.len(),
+        duration_error: Duration::from_millis(errors.max().unwrap_or(0)),
+        report,
     }
 }
 
-fn check_side(side: LedgerSide, entry: &Entry, expected: u16) -> Result<(), Loss> {
-    let found = entry.final_status();
-    if found != Some(expected) {
-        return Err(Loss::WrongStatus { side, found, expected });
-    }
-    if entry.over { Ok(()) } else { Err(Loss::NotEnded(side)) }
-}
-
-/// Returns the talk time, from the caller's receipt of the 200 to the first BYE sent by either
-/// party.
-fn talk(entries: &[&Entry]) -> Option<Duration> {
-    let caller = entries.iter().find(|entry| entry.role == UaRole::Caller)?;
-    let answered = caller.received(Kind::Response(200, UaMethod::Invite))?;
-    let bye = |entry: &&Entry| {
-        let sent = |e: &&crate::ua::LedgerEvent| {
-            e.way == Way::Sent && e.kind == Kind::Request(UaMethod::Bye)
-        };
-        entry.events.iter().find(sent).map(|event| event.at)
+fn takeover(batch: &Batch, caller: &Ledger) -> Vec<Duration> {
+    let time = |number: &String| {
+        let kill = batch.kill?;
+        Some(caller.call(number)?.response_after(kill.silent_from)? - kill.at)
     };
-    entries.iter().filter_map(bye).min().map(|bye| bye - answered)
+    let mut times: Vec<Duration> = batch.numbers.iter().filter_map(time).collect();
+    times.sort_unstable();
+    times
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_that_was_not_placed_or_got_an_uncommitted_response_is_not_clean() {
+        let nothing = Ledger::default();
+        let is_clean = |batch: &Batch| reconcile(batch, &nothing, &nothing, &[], &[]).clean();
+        let mut batch = Batch::new(Vec::new(), Expect::Answered);
+        assert!(is_clean(&batch));
+        assert!(!is_clean(&Batch::new(vec!["100".into()], Expect::Answered)));
+        batch.spoke_too_soon.push("100".into());
+        assert!(!is_clean(&batch));
+    }
+
+    #[test]
+    fn percentiles_are_nearest_rank() {
+        assert_eq!(percentile::<u8>(&[], 50), None);
+        assert_eq!(percentile(&[1, 2, 3, 4], 50), Some(2));
+        assert_eq!(percentile(&[1, 2, 3, 4], 99), Some(4));
+        assert_eq!(percentile(&[7], 1), Some(7));
+    }
+}

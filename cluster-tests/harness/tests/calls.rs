@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::CdrView;
+use holdline_check::Harm;
 use holdline_cluster_tests::cluster::{ClusterOptions, Site};
+use holdline_cluster_tests::reconcile::{Batch, Expect};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{
     Agent, CalleeScript, CallerPlan, Entry, Kind, Last, Order, UaMethod, When,
@@ -52,6 +54,23 @@ async fn calls_pass_through_every_node_and_either_party_can_hang_up() {
     let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     assert_no_anomalies(&stage);
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_that_the_switch_hangs_up_count_as_harmed_unless_the_test_ordered_that() {
+    let options = ClusterOptions { max_call_duration_ms: Some(400), ..ClusterOptions::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let numbers = stage.numbers(10, CalleeScript::answer_after_ms(20)).await.unwrap();
+    let to = stage.cluster.sip(1);
+    let plans = numbers.iter().map(|number| CallerPlan::hold(number.clone(), to)).collect();
+    stage.place(plans).await.unwrap();
+    stage.wait_over(&numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers.clone()).await.unwrap();
+    assert!(!verdict.clean());
+    assert_eq!(verdict.report.by_harm().get(&Harm::Dropped), Some(&10), "{verdict:#?}");
+    let ordered = stage.verify(&Batch::new(numbers, Expect::EndedBySwitch)).await.unwrap();
+    assert!(ordered.clean(), "{ordered:#?}");
     stage.cluster.pass().unwrap();
 }
 

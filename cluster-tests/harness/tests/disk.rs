@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdline_api::HealthStatus;
+use holdline_check::Condition;
 use holdline_cluster_tests::cluster::{Admin, ClusterOptions, Site, Volume, faulty_sync};
 use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
@@ -285,6 +286,7 @@ async fn node_exits_after_a_failed_fsync_without_retrying() {
     ];
     stage.cluster.start_all().await.unwrap();
     let held = stage.bring_up(30, 2).await.unwrap();
+    stage.declare(Condition::Crashed);
     fs::write(&trigger, "").unwrap();
     // Ending the calls forces an fsync.
     stage.hang_up(&held).await.unwrap();
@@ -324,6 +326,7 @@ async fn hang(leads: bool) {
     let well = sick % 3 + 1;
     let held = stage.bring_up(20, sick).await.unwrap();
     let trigger = dir.join(format!("slow-{sick}"));
+    stage.declare(Condition::Impaired);
     fs::write(&trigger, "15000").unwrap();
     let begun = Instant::now();
     // The hang is noticed only when an entry has to be committed.

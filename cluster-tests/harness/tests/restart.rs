@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::reconcile::{Batch, Expect};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Entry, Kind, Trigger, UaMethod};
 
@@ -50,7 +51,10 @@ async fn calls_deadlines_and_cdrs_survive_a_full_restart() {
     stage.hang_up(&ended_by_bye).await.unwrap();
     stage.wait_over(&ended_by_deadline).await.unwrap();
     check_deadlines(&stage, &ended_by_deadline).await;
-    for numbers in [finished, ended_by_bye, ended_by_deadline, ringing] {
+    let verdict =
+        stage.verify(&Batch::new(ended_by_deadline, Expect::EndedBySwitch)).await.unwrap();
+    assert!(verdict.clean(), "{verdict:#?}");
+    for numbers in [finished, ended_by_bye, ringing] {
         let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }

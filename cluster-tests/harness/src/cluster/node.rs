@@ -9,8 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use holdline_check::Condition;
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
+
+use crate::reconcile::Downtime;
 
 /// Polling interval while waiting for a process to exit.
 const POLL: Duration = Duration::from_millis(10);
@@ -40,6 +44,7 @@ pub struct NodeProcess {
     pub env: Vec<(String, String)>,
     child: Option<Child>,
     watch: ProcessWatch,
+    downtime: Mutex<Vec<Downtime>>,
 }
 
 /// Observes a node's process from another task, across restarts.
@@ -92,6 +97,7 @@ impl NodeProcess {
             env: Vec::new(),
             child: None,
             watch: ProcessWatch::default(),
+            downtime: Mutex::default(),
         }
     }
 
@@ -126,7 +132,26 @@ impl NodeProcess {
             .map_err(|cause| NodeProcessError::Start { program: program.to_owned(), cause })?;
         self.watch.0.store(child.id(), Ordering::Relaxed);
         self.child = Some(child);
+        self.set_down(false);
         Ok(())
+    }
+
+    /// Returns the periods in which the test had killed, paused or stopped the node.
+    #[must_use]
+    pub fn downtime(&self) -> Vec<Downtime> {
+        self.downtime.lock().clone()
+    }
+
+    fn set_down(&self, is_down: bool) {
+        let mut downtime = self.downtime.lock();
+        let now = Instant::now();
+        match (downtime.last_mut().filter(|last| last.until.is_none()), is_down) {
+            (Some(open), false) => open.until = Some(now),
+            (None, true) => {
+                downtime.push(Downtime { condition: Condition::Off, from: now, until: None });
+            }
+            (Some(_), true) | (None, false) => {}
+        }
     }
 
     /// Returns a handle that observes this node's current and future processes.
@@ -170,6 +195,7 @@ impl NodeProcess {
         let wrong = NodeProcessError::WrongState { id: self.id, running: false };
         let mut child = self.child.take().ok_or(wrong)?;
         let at = Instant::now();
+        self.set_down(true);
         let id = self.id;
         child.kill().map_err(|cause| NodeProcessError::Signal { id, cause })?;
         child.wait().map_err(|cause| NodeProcessError::Signal { id, cause })?;
@@ -261,6 +287,7 @@ impl NodeProcess {
     }
 
     fn signal(&self, signal: Signal) -> Result<(), NodeProcessError> {
+        self.set_down(signal != Signal::CONT);
         let id = self.id;
         let child =
             self.child.as_ref().ok_or(NodeProcessError::WrongState { id, running: false })?;

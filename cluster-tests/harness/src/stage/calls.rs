@@ -4,11 +4,12 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use holdline_api::CdrView;
+use holdline_check::Condition;
 use tokio::time::Instant;
 
 use super::error::StageError;
 use super::setting::Stage;
-use crate::reconcile::{Batch, Expect, Verdict, reconcile};
+use crate::reconcile::{Batch, Downtime, Expect, Verdict, reconcile};
 use crate::ua::{CalleeScript, CallerPlan, Entry, InDialog, Ledger, Stray, Trigger};
 
 /// Timeout for call setup when nothing fails.
@@ -69,16 +70,23 @@ impl Stage {
         Ok(())
     }
 
-    /// Reconciles calls that should have been answered.
+    /// Checks calls that should have been answered.
     pub async fn verify_answered(&self, numbers: Vec<String>) -> Result<Verdict, StageError> {
         self.verify(&Batch::new(numbers, Expect::Answered)).await
     }
 
-    /// Reconciles a batch. Waits for the CDRs, because a follower may apply the end of a call
+    /// Checks a batch. Waits for the CDRs, because a follower may apply the end of a call
     /// shortly after the parties see it.
     pub async fn verify(&self, batch: &Batch) -> Result<Verdict, StageError> {
         let cdrs = self.cdrs_of(&batch.numbers).await?;
-        Ok(reconcile(batch, &self.caller.ledger(), &self.callee.ledger(), &cdrs))
+        let downtime: Vec<Downtime> = match batch.kill {
+            Some(kill) => vec![Downtime { condition: Condition::Off, from: kill.at, until: None }],
+            None => {
+                let signals = self.cluster.nodes().flat_map(|node| node.downtime());
+                signals.chain(self.faults.iter().copied()).collect()
+            }
+        };
+        Ok(reconcile(batch, &self.caller.ledger(), &self.callee.ledger(), &cdrs, &downtime))
     }
 
     /// Waits up to 5 s for a CDR for each of `numbers`, then returns all CDRs.

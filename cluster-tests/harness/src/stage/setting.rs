@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use holdline_check::Condition;
 use tokio::time::Instant;
 
 use super::error::StageError;
 use crate::cluster::{Cluster, ClusterOptions, Site};
-use crate::reconcile::Kill;
+use crate::reconcile::{Downtime, Kill};
 use crate::ua::{Agent, CalleeScript, CallerPlan, Ledger, Order, Trigger};
 
 /// Calls placed per burst. Larger bursts than a real network delivers would be an unfair test.
@@ -21,6 +22,8 @@ pub struct Stage {
     pub caller: Agent,
     pub callee: Agent,
     numbers: u32,
+    /// The faults that are not signals to a node.
+    pub(super) faults: Vec<Downtime>,
 }
 
 /// The node to kill, which also owns the calls.
@@ -60,7 +63,7 @@ impl Stage {
         let callee_over = cluster.over(options.callee_over)?;
         let caller = Agent::start_over(caller_over, caller, seed.wrapping_mul(2))?;
         let callee = Agent::start_over(callee_over, callee, seed.wrapping_mul(2).wrapping_add(1))?;
-        Ok(Self { cluster, caller, callee, numbers: 0 })
+        Ok(Self { cluster, caller, callee, numbers: 0, faults: Vec::new() })
     }
 
     /// Returns `count` unused numbers. The callee handles them according to `script`.
@@ -125,6 +128,12 @@ impl Stage {
         self.caller.sync().await?;
         self.callee.sync().await?;
         Ok(Kill { at, silent_from: Instant::now() })
+    }
+
+    /// Tells the checkers of a fault that begins now. They know by themselves of the nodes that the
+    /// test has killed, paused or stopped.
+    pub fn declare(&mut self, condition: Condition) {
+        self.faults.push(Downtime { condition, from: Instant::now(), until: None });
     }
 
     /// Waits up to `limit` until the ledger entry of every call satisfies `met`.

@@ -1,7 +1,7 @@
 //! `make demo`: places SIP calls through a three-node cluster and kills their owner in each call
 //! phase.
 //!
-//! The exit status is 0 if no call was lost, 1 if a call was lost or hung, and 2 if the demo did not
+//! The exit status is 0 if no call was harmed, 1 if a call was harmed or hung, and 2 if the demo did not
 //! finish.
 
 mod audio;

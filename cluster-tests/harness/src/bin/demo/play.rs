@@ -16,7 +16,7 @@ use super::screen::Screen;
 use super::summary::{Row, Summary};
 
 /// Places SIP calls through three Holdline nodes on loopback, kills the node that owns them in each
-/// call phase, and counts lost calls.
+/// call phase, and counts harmed calls.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "demo")]
 pub(crate) struct Args {
@@ -29,7 +29,7 @@ pub(crate) struct Args {
     /// Keep the cluster running until Ctrl-C, and print its addresses and some commands to try.
     #[arg(long)]
     keep: bool,
-    /// Print all lost calls and protocol errors, not only the first ten.
+    /// Print all harms, not only the first ten.
     #[arg(long)]
     verbose: bool,
 }
@@ -48,7 +48,7 @@ its IP address and its calls, the calls run to completion, and the killed node i
 The demo compares the messages seen by both parties with the call detail records (CDRs).
 Finally, it kills the node that relays the audio of a call, and measures how much each side missed.";
 
-/// Runs the demo. Returns true if no call was lost and all checks passed.
+/// Runs the demo. Returns true if no call was harmed and all checks passed.
 pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool> {
     let calls = usize::try_from(args.calls)?;
     screen

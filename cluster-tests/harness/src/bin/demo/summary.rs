@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
+use holdline_check::Report;
 use holdline_cluster_tests::reconcile::{Verdict, percentile};
 use holdline_cluster_tests::stage::StagePhase;
 
@@ -11,12 +12,11 @@ const SHOWN: usize = 10;
 
 const LEGEND: &str = "\
 calls               Active calls on the node when it was killed.
-lost                Calls that did not complete correctly for the caller or the callee.
-481                 Responses of 481 Call/Transaction Does Not Exist, which would mean that call state was lost.
+harmed              Calls that failed, were hung up by the switch, rang twice, waited over 4 s, or were billed wrongly.
 first, median, max  Time from the kill until a call received a response from the new owner.
 CDRs                Records found / expected.
-duplicates          Extra CDRs, which would bill a call twice.
-CDR error           Largest difference between a CDR's duration and the duration measured by the user agents.";
+CDR error           Largest difference between a CDR's duration and the talk time. Above 1 s, it needs an allowance.
+allowances          Harm that a fault makes unavoidable. docs/concepts/guarantees.md states each kind.";
 
 /// The result of one phase.
 #[derive(Debug)]
@@ -45,8 +45,8 @@ impl Row {
             || "no call was waiting for a response".to_owned(),
             |first| format!("first response after {} ms", first.as_millis()),
         );
-        let (calls, lost) = (verdict.calls, verdict.lost.len());
-        format!("killed {killed} with {calls} active calls: {lost} lost, {takeover}")
+        let (calls, harmed) = (verdict.report.calls, verdict.report.harmed());
+        format!("killed {killed} with {calls} active calls: {harmed} harmed, {takeover}")
     }
 
     fn cells(&self) -> Vec<String> {
@@ -55,30 +55,27 @@ impl Row {
         vec![
             self.phase.title().into(),
             self.killed.clone(),
-            verdict.calls.to_string(),
-            verdict.lost.len().to_string(),
-            verdict.not_found.to_string(),
+            verdict.report.calls.to_string(),
+            verdict.report.harmed().to_string(),
             ms(verdict.takeover.first().copied()),
-            ms(verdict.takeover_percentile(50)),
+            ms(percentile(&verdict.takeover, 50)),
             ms(verdict.takeover.last().copied()),
-            format!("{}/{}", verdict.cdrs_found, verdict.cdrs_expected),
-            verdict.cdr_duplicates.to_string(),
+            format!("{}/{}", verdict.cdrs_found, verdict.report.calls),
             verdict.duration_error.as_millis().to_string(),
         ]
-    }
-
-    /// Checks that CDR durations are accurate to within the takeover time plus one second.
-    fn billing_ok(&self) -> bool {
-        let takeover = self.verdict.takeover.last().copied().unwrap_or_default();
-        self.verdict.duration_error <= takeover + Duration::from_secs(1)
     }
 }
 
 impl Summary {
+    fn report(&self) -> Report {
+        let mut all = Report::default();
+        self.rows.iter().for_each(|row| all.merge(&row.verdict.report));
+        all
+    }
+
     pub(crate) fn clean(&self) -> bool {
-        let all = self.rows.iter().all(|row| row.verdict.clean() && row.billing_ok());
-        let due: usize = self.rows.iter().map(|row| row.verdict.cdrs_expected).sum();
-        all && !self.rows.is_empty() && self.strays.is_empty() && self.cdrs == due
+        let all = self.rows.iter().all(|row| row.verdict.clean());
+        all && !self.rows.is_empty() && self.strays.is_empty() && self.cdrs == self.report().calls
     }
 
     pub(crate) fn lines(&self, verbose: bool) -> Vec<String> {
@@ -97,13 +94,11 @@ impl Summary {
             "call phase",
             "killed",
             "calls",
-            "lost",
-            "481",
+            "harmed",
             "first ms",
             "median ms",
             "max ms",
             "CDRs",
-            "duplicates",
             "CDR error ms",
         ]);
         for row in &self.rows {
@@ -120,20 +115,12 @@ impl Summary {
         for row in &self.rows {
             let title = row.phase.title();
             let verdict = &row.verdict;
-            all.extend(
-                verdict.lost.iter().map(|(call, loss)| format!("{title}: call {call} {loss}")),
-            );
-            let anomalies = verdict.anomalies.iter();
-            all.extend(anomalies.map(|(call, what)| format!("{title}: call {call}: {what:?}")));
+            all.extend(verdict.report.harms().map(|finding| format!("{title}: {finding}")));
             if verdict.spoke_too_soon > 0 {
                 all.push(format!(
                     "{title}: {} calls received a message before it was committed by a quorum",
                     verdict.spoke_too_soon
                 ));
-            }
-            if !row.billing_ok() {
-                let ms = verdict.duration_error.as_millis();
-                all.push(format!("{title}: a CDR's duration is wrong by {ms} ms"));
             }
         }
         all.extend(self.strays.iter().map(|stray| format!("message matches no call: {stray}")));
@@ -146,12 +133,7 @@ impl Summary {
     }
 
     fn verdict(&self) -> String {
-        let sum = |count: fn(&Verdict) -> usize| -> usize {
-            self.rows.iter().map(|row| count(&row.verdict)).sum()
-        };
-        let (calls, lost) = (sum(|v| v.calls), sum(|v| v.lost.len()));
-        let (due, found) = (sum(|v| v.cdrs_expected), sum(|v| v.cdrs_found));
-        let twice = sum(|v| v.cdr_duplicates);
+        let report = self.report();
         let kills = self.rows.len();
         let mut times: Vec<Duration> =
             self.rows.iter().filter_map(|row| row.verdict.takeover.first().copied()).collect();
@@ -160,17 +142,14 @@ impl Summary {
         let longest = times.last().copied().unwrap_or_default().as_millis();
         if self.clean() {
             return format!(
-                "NO CALLS LOST. All {calls} calls survived {kills} node kills and ended as \
-                 intended.\nEach was billed exactly once ({found} CDRs for {due} \
-                 calls).\nFailover time, from kill to first response: {median} ms median, \
-                 {longest} ms maximum."
+                "NO CALL WAS HARMED by {kills} node kills: {report}.\nEach call ended as intended and \
+                 was billed exactly once.\nFailover time, from kill to first response: {median} ms \
+                 median, {longest} ms maximum."
             );
         }
         format!(
-            "FAILED. After {kills} node kills with {calls} calls: {lost} calls lost, {} of \
-             {due} CDRs missing, {twice} duplicate CDRs,\n{} CDRs in total, {} unmatched \
-             messages. See the details above. The node logs have been kept.",
-            due - found,
+            "FAILED after {kills} node kills: {report}.\n{} CDRs in total, {} unmatched messages. \
+             See the details above. The node logs have been kept.",
             self.cdrs,
             self.strays.len()
         )
