@@ -116,9 +116,16 @@ impl Cluster {
 
 const CLUSTER_FILE: &str = "cluster.toml";
 
+/// Returns `sip.no_answer_timeout_ms`.
+#[must_use]
+pub const fn ring_timeout_ms(layout: Layout) -> u64 {
+    if layout.sites > 1 { 12_000 } else { 4_000 }
+}
+
 fn write_cluster_config(text: &mut String, layout: Layout) -> std::fmt::Result {
     // Between sites, these timers must not end a call that the switch has lost track of.
-    let (ring, talk) = if layout.sites > 1 { (12_000, 3_600_000) } else { (4_000, 15_000) };
+    let ring = ring_timeout_ms(layout);
+    let talk = if layout.sites > 1 { 3_600_000 } else { 15_000 };
     writeln!(text, "[sip]\nno_answer_timeout_ms = {ring}\nmax_call_duration_ms = {talk}")?;
     for (name, at) in [("caller", CALLER), ("callee", CALLEE), ("backup", BACKUP)] {
         let ip = at.ip();

@@ -154,6 +154,6 @@ pub enum Mutant {
     /// The nodes assume that any of them can use any address, but the network does not allow it.
     /// Detected by `scope`, when a site is lost.
     ForeignAddress,
-    /// No user agent acts on a re-INVITE, as if calls were never moved. Detected by `sites`.
+    /// No user agent acts on a re-INVITE, as if calls were never moved. Detected by `calls`.
     NoMove,
 }

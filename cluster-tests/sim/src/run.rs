@@ -6,6 +6,7 @@ mod sites;
 
 use std::fmt;
 
+use holdline_check::{Condition, Incident, Report};
 use holdline_model::AddressScope;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
@@ -13,11 +14,11 @@ use crate::administrator::Administrator;
 use crate::config::{self, Cluster};
 use crate::faults::{self, Mutant, Planned};
 use crate::invariants::api_calls::ApiClient;
-use crate::invariants::{self, convergence, ledgers};
+use crate::invariants::{self, calls, convergence};
 use crate::net::Counts;
 use crate::os::{self, Reading};
 use crate::rng::SimRng;
-use crate::sites::{Incident, Layout, SiteFault};
+use crate::sites::{Layout, SiteFault, incident};
 use crate::trace::Trace;
 use crate::workload::{self, Workload};
 use crate::world::{SLOW, World};
@@ -54,10 +55,10 @@ pub struct Outcome {
     /// The fault schedule.
     pub planned: Vec<Planned>,
     pub layout: Layout,
-    /// What happened to the sites.
+    /// What a scenario did, or what happened to the sites.
     pub incidents: Vec<Incident>,
-    /// The number of calls that had to leave a lost address.
-    pub moved: usize,
+    /// The harmed calls and the allowances. It is empty if a violation cut the run short.
+    pub report: Report,
     /// The number of calls placed.
     pub calls: u64,
     /// The number of calls answered.
@@ -147,6 +148,7 @@ struct Run {
     rng: SimRng,
     planned: Vec<Planned>,
     incidents: Vec<Incident>,
+    /// The numbers of the calls that were placed after healing.
     fresh: Vec<String>,
     administrator: Administrator,
     api_client: ApiClient,
@@ -168,7 +170,15 @@ impl Run {
         // The fault schedule starts at this time.
         self.until(FORMED_MS)?;
         if let Some(scenario) = plan.scenario {
+            let condition = match scenario {
+                Scenario::SlowEverywhere => Condition::Slow,
+                Scenario::Stalls => Condition::Cut,
+                Scenario::EmptyMajority => Condition::NoQuorum,
+                _ => Condition::Impaired,
+            };
+            self.incidents.push(incident(condition, None, self.world.now_ms(), u64::MAX));
             self.play(scenario)?;
+            self.close();
         }
         match plan.sites {
             Some(fault) => self.play_between_sites(fault)?,
@@ -320,33 +330,31 @@ impl Run {
             self;
         let mut violations = world.checker.violations();
         let state = world.checker.state();
-        let records = ledgers::records(&state)?;
+        let mut report = Report::default();
         if violations.is_empty() {
-            violations.extend(ledgers::violations(&world.caller.ledger, &state, &records)?);
+            let cdrs = calls::cdrs(&state)?;
+            let all = planned.iter().filter_map(calls::on_lan).chain(incidents.iter().copied());
+            let World { caller, callees: [callee, backup], layout, unready, .. } = &world;
+            let history = calls::history([caller, callee, backup], &cdrs, *layout, all.collect());
+            report = holdline_check::check(&history);
+            // The cluster had converged before these calls, so no fault excuses anything.
+            let after = report.findings.iter_mut().filter(|it| fresh.contains(&it.number));
+            after.for_each(|finding| finding.allowance = None);
+            violations.extend(calls::violations(&history, &report, &state)?);
             let charges = world.checker.charges();
-            violations.extend(invariants::balance::violations(&state, &records, charges)?);
+            violations.extend(invariants::balance::violations(&state, &cdrs, charges)?);
             if plan.sites.is_some() {
-                let World { layout, caller, callees, unready, .. } = &world;
-                let seen = invariants::sites::Observed { caller, callees, unready };
-                violations
-                    .extend(invariants::sites::violations(*layout, &incidents, &seen, &records));
-            } else {
-                let had_faults = plan.faults || plan.scenario == Some(Scenario::EmptyMajority);
-                let user_agents = std::iter::once(&world.caller).chain(&world.callees);
-                for entry in user_agents.flat_map(|it| it.ledger.entries()) {
-                    let is_excused = |it: &_| {
-                        had_faults
-                            && (ledgers::is_timeout(it) || ledgers::is_rejected_duplicate(it))
-                    };
-                    violations.extend(ledgers::ended(entry, is_excused));
-                }
+                violations.extend(invariants::sites::violations(
+                    caller,
+                    unready,
+                    &history.incidents,
+                ));
             }
             let is_calm = !plan.faults && plan.scenario.is_none() && plan.sites.is_none();
-            violations.extend(api_client.violations(&world.callees[0].ledger, &records, is_calm));
+            violations.extend(api_client.violations(&history, is_calm));
             for started in world.hosts.iter().filter_map(crate::host::Host::started) {
                 violations.extend(administrator.violations(&started.raft.state(), is_calm)?);
             }
-            violations.extend(convergence::fresh(&fresh, &world.caller.ledger));
         }
         let answered = world.caller.ledger.entries().iter();
         Ok(Outcome {
@@ -354,7 +362,7 @@ impl Run {
             planned,
             layout: world.layout,
             incidents,
-            moved: invariants::sites::moved_calls(&records),
+            report,
             calls: workload.placed(),
             answered: answered.filter(|entry| entry.final_status() == Some(200)).count(),
             leaders: world.leaders.elections(),
@@ -372,20 +380,20 @@ impl fmt::Display for Outcome {
         let Self { calls, answered, leaders, green, entries, simulated_ms, counts, .. } = self;
         let Layout { nodes, sites, scope } = self.layout;
         write!(f, "{nodes} nodes")?;
-        if let Some(Incident { condition, .. }) = self.incidents.first() {
-            let (scope, moved) = (scope.as_str(), self.moved);
-            write!(f, " in {sites} sites with scope {scope}, {condition:?}, {moved} calls moved")?;
+        if let Some(Incident { condition, site: Some(_), .. }) = self.incidents.first() {
+            write!(f, " in {sites} sites with scope {}, {condition:?}", scope.as_str())?;
         }
         let (hash, lines) = self.trace;
         write!(
             f,
             ", {simulated_ms} ms, {} faults, {calls} calls ({answered} \
              answered), {entries} entries, {leaders} leaders, {green} green verdicts, {} \
-             datagrams ({} lost, {} duplicated), trace {hash:016x} of {lines} lines",
+             datagrams ({} lost, {} duplicated), trace {hash:016x} of {lines} lines; checked {}",
             self.planned.len() + self.incidents.len(),
             counts.sent,
             counts.lost,
-            counts.duplicated
+            counts.duplicated,
+            self.report
         )
     }
 }

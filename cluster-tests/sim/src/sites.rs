@@ -1,6 +1,7 @@
 //! The sites of a cluster: which node is where, the delays between them, and which addresses the
 //! network lets a node use.
 
+use holdline_check::{Condition, Incident, Site};
 use holdline_model::AddressScope;
 
 use crate::rng::SimRng;
@@ -94,25 +95,11 @@ impl SiteFault {
     }
 }
 
-/// The condition of the nodes that a fault affects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Condition {
-    Off,
-    /// They reach only each other and the user agents.
-    Isolated,
-    /// They reach only each other, for a short time.
-    Unreachable,
-    /// They are in the two sites that cannot reach each other.
-    PathDown,
-    /// They are draining, stopped or starting.
-    Restarting,
-}
+/// The cluster is back to normal this long after a fault has been healed.
+const RETURN_MS: u64 = 4_000;
 
-/// A period in which some nodes were affected by a fault.
-#[derive(Clone, Debug)]
-pub struct Incident {
-    pub nodes: Vec<usize>,
-    pub condition: Condition,
-    pub from_ms: u64,
-    pub to_ms: u64,
+/// Returns an incident that lasts from `from` to `until`, which may be `u64::MAX`.
+#[must_use]
+pub const fn incident(condition: Condition, site: Option<Site>, from: u64, until: u64) -> Incident {
+    Incident { condition, site, from, until, recovered: until.saturating_add(RETURN_MS) }
 }

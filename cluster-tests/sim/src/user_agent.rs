@@ -1,38 +1,23 @@
 //! A caller or callee: the test user agent's state machine, attached to the simulated network.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_cluster_tests::ua::{Draft, Endpoint, Kind, Ledger, Order, UaMessage, UaMethod, Way};
+use holdline_check::{Dialog, INVITE};
+use holdline_cluster_tests::ua::{Draft, Endpoint, Kind, Ledger, Order, UaMessage, UaMethod};
 use tokio::time::Instant;
 
 use crate::net::Interface;
 
-/// The prefix of the Call-ID of an OPTIONS ping.
-const PING: &str = "ping-";
-
-/// A datagram that a user agent sent or received.
+/// An OPTIONS ping.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen {
+pub struct Ping {
     pub at_ms: u64,
-    pub way: Way,
-    /// The switch's address.
-    pub peer: SocketAddr,
-    pub kind: Kind,
-}
-
-impl fmt::Display for Seen {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ", self.at_ms)?;
-        match self.kind {
-            Kind::Request(method) => write!(f, "{method}")?,
-            Kind::Response(status, method) => write!(f, "{status}/{method}")?,
-        }
-        write!(f, " {} {}", if self.way == Way::Sent { "to" } else { "from" }, self.peer.ip())
-    }
+    pub to: IpAddr,
+    /// The status of its first response.
+    pub status: Option<u16>,
 }
 
 /// A simulated user agent. Its clock is exact.
@@ -43,8 +28,8 @@ pub struct UserAgent {
     pub ledger: Ledger,
     /// It ignores re-INVITEs whose To header contains this text.
     pub ignores_moves: Option<String>,
-    /// All datagrams, by Call-ID.
-    wire: BTreeMap<String, Vec<Seen>>,
+    /// Keyed by Call-ID.
+    pub pings: BTreeMap<String, Ping>,
     endpoint: Endpoint,
     interface: Interface,
     base: Instant,
@@ -56,49 +41,47 @@ impl UserAgent {
     pub fn new(local: SocketAddr, interface: Interface, seed: u64, base: Instant) -> Self {
         interface.bind_user_agent(local);
         let endpoint = Endpoint::new(local, seed);
-        let (ledger, wire) = Default::default();
-        Self { local, ledger, ignores_moves: None, wire, endpoint, interface, base }
+        let (ledger, pings) = Default::default();
+        Self { local, ledger, ignores_moves: None, pings, endpoint, interface, base }
     }
 
     /// Executes a command.
     pub fn order(&mut self, now_ms: u64, order: Order) {
         let now = self.at(now_ms);
         self.endpoint.order(now, &mut self.ledger, order);
-        self.flush(now_ms);
+        self.flush();
     }
 
     /// Sends one OPTIONS ping, without retransmissions.
     pub fn ping(&mut self, now_ms: u64, to: SocketAddr) {
-        let (id, uri) = (format!("{PING}{now_ms:06}-{}", to.ip()), format!("sip:{to}"));
+        let (id, uri) = (format!("ping-{now_ms:06}-{}", to.ip()), format!("sip:{to}"));
         let from = format!("<sip:{}>;tag=1", self.local);
         let ping = Draft::request(UaMethod::Options, &uri)
             .line("Via", &format!("SIP/2.0/UDP {};branch=z9hG4bK{id}", self.local))
             .identify([&from, &format!("<{uri}>"), &id], 1, UaMethod::Options);
-        self.send(now_ms, to, ping.end(None));
+        self.interface.send_from_user_agent(self.local, to, ping.end(None));
+        self.pings.insert(id, Ping { at_ms: now_ms, to: to.ip(), status: None });
     }
 
-    /// Returns each ping, followed by its responses.
-    pub fn pings(&self) -> impl Iterator<Item = &[Seen]> {
-        self.wire.iter().filter(|(id, _)| id.starts_with(PING)).map(|(_, wire)| wire.as_slice())
-    }
-
-    /// Returns the datagrams with a Call-ID, in order.
-    #[must_use]
-    pub fn wire(&self, call_id: &str) -> &[Seen] {
-        self.wire.get(call_id).map_or(&[], Vec::as_slice)
+    /// Returns its calls, with times since the start of the simulation.
+    pub fn dialogs(&self) -> impl Iterator<Item = Dialog> {
+        let ms = |at: Instant| u64::try_from((at - self.base).as_millis()).unwrap_or(u64::MAX);
+        self.ledger.entries().iter().map(move |entry| entry.map_time(ms))
     }
 
     /// Handles a datagram.
     pub fn receive(&mut self, now_ms: u64, from: SocketAddr, bytes: &Bytes) {
-        let is_ignored = self.record(now_ms, Way::Received, from, bytes).is_some_and(|it| {
-            Kind::of(&it) == Kind::Request(UaMethod::Invite)
-                && it.tag("to").is_some()
-                && self.ignores_moves.as_ref().is_some_and(|text| it.get("to").contains(text))
-        });
-        if !is_ignored {
+        // The checker has reported a malformed message.
+        let Ok(message) = UaMessage::parse(bytes) else { return };
+        let is_ignored = Kind::of(&message) == INVITE
+            && message.tag("to").is_some()
+            && self.ignores_moves.as_ref().is_some_and(|text| message.get("to").contains(text));
+        if let Some(ping) = self.pings.get_mut(message.call_id()) {
+            ping.status = ping.status.or(message.status());
+        } else if !is_ignored {
             let now = self.at(now_ms);
-            self.endpoint.receive(now, &mut self.ledger, from, bytes);
-            self.flush(now_ms);
+            self.endpoint.receive_at(now, &mut self.ledger, (from, self.local), message);
+            self.flush();
         }
     }
 
@@ -107,7 +90,7 @@ impl UserAgent {
         let now = self.at(now_ms);
         if self.endpoint.next_deadline().is_some_and(|at| at <= now) {
             self.endpoint.tick(now, &mut self.ledger);
-            self.flush(now_ms);
+            self.flush();
         }
     }
 
@@ -115,28 +98,9 @@ impl UserAgent {
         self.base + Duration::from_millis(now_ms)
     }
 
-    fn flush(&mut self, now_ms: u64) {
+    fn flush(&mut self) {
         while let Some(datagram) = self.endpoint.poll() {
-            self.send(now_ms, datagram.to, datagram.bytes);
+            self.interface.send_from_user_agent(self.local, datagram.to, datagram.bytes);
         }
-    }
-
-    fn send(&mut self, now_ms: u64, to: SocketAddr, bytes: Bytes) {
-        self.record(now_ms, Way::Sent, to, &bytes);
-        self.interface.send_from_user_agent(self.local, to, bytes);
-    }
-
-    /// Returns `None` for a malformed message, which the checker has reported.
-    fn record(
-        &mut self,
-        at_ms: u64,
-        way: Way,
-        peer: SocketAddr,
-        bytes: &Bytes,
-    ) -> Option<UaMessage> {
-        let message = UaMessage::parse(bytes).ok()?;
-        let seen = Seen { at_ms, way, peer, kind: Kind::of(&message) };
-        self.wire.entry(message.call_id().to_owned()).or_default().push(seen);
-        Some(message)
     }
 }

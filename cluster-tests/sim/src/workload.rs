@@ -39,10 +39,14 @@ pub fn status(number: &str) -> u16 {
     }
 }
 
-/// Returns whether a party of a call accepts a re-INVITE.
+/// Returns the party of a call that does not accept a re-INVITE.
 #[must_use]
-pub fn accepts_moves(number: &str, role: UaRole) -> bool {
-    !number.starts_with(if role == UaRole::Caller { "18" } else { IGNORES_MOVES })
+pub fn unmovable(number: &str) -> Option<UaRole> {
+    match number.get(..2) {
+        Some("18") => Some(UaRole::Caller),
+        Some(IGNORES_MOVES) => Some(UaRole::Callee),
+        _ => None,
+    }
 }
 
 /// Generates calls.

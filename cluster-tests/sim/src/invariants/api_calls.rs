@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_cluster_tests::ua::{CalleeScript, InDialog, Ledger, Order as UaOrder, When};
+use holdline_check::History;
+use holdline_check::api::{self, Progress, Request};
+use holdline_cluster_tests::ua::{CalleeScript, InDialog, Order as UaOrder, When};
 use holdline_control::NodeApi;
 use holdline_model::program::{
     Destination, DialVerb, Dialect, Instructions, NewCall, Order, RequestKey, Verb,
@@ -16,16 +18,15 @@ use holdline_model::program::{
 use holdline_model::{CallId, Name};
 use parking_lot::Mutex;
 
-use super::ledgers::Records;
 use crate::config::{API_CALLER_ID, API_PREFIX};
 use crate::host::Host;
 
 const TENANT: &str = "callee";
 const EVERY_MS: u64 = 1_100;
 
-/// Records the calls that were acknowledged, by the number of their request.
+/// Records the calls that were acknowledged for each request.
 #[derive(Debug, Default)]
-pub(crate) struct ApiClient(Arc<Mutex<BTreeMap<u64, BTreeSet<CallId>>>>);
+pub(crate) struct ApiClient(Arc<Mutex<BTreeMap<u64, BTreeSet<String>>>>);
 
 impl ApiClient {
     /// Returns the scripts of the two parties. The first hangs up.
@@ -47,10 +48,11 @@ impl ApiClient {
         for (host, request) in hosts.zip([round, round, round.saturating_sub(1)]) {
             let Some(api) = host.started().map(|started| started.api) else { continue };
             let acknowledged = Arc::clone(&self.0);
+            acknowledged.lock().entry(request).or_default();
             host.spawn(async move {
                 // Any request may fail during a fault.
                 let Ok(Ok(call)) = api.create_call(new_call(request)).await else { return };
-                acknowledged.lock().entry(request).or_default().insert(call);
+                acknowledged.lock().entry(request).or_default().insert(call.to_string());
                 hold_and_resume(&api, call).await;
             });
         }
@@ -58,35 +60,19 @@ impl ApiClient {
 
     /// Returns the violations after all calls have ended. `is_quiet` means that the run had no
     /// faults, so every acknowledged call must have reached both parties.
-    pub(crate) fn violations(
-        &self,
-        callee: &Ledger,
-        records: &Records,
-        is_quiet: bool,
-    ) -> Vec<String> {
-        let mut dialed: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        for entry in callee.entries().iter().filter(|it| it.number.starts_with(API_PREFIX)) {
-            dialed.entry(&entry.number).or_default().insert(&entry.call_id);
+    pub(crate) fn violations(&self, history: &History, is_quiet: bool) -> Vec<String> {
+        let progress = if is_quiet { Progress::Dialed } else { Progress::Any };
+        let requests = self.0.lock();
+        let mut violations = Vec::new();
+        for (request, ids) in &*requests {
+            let parties = [0, 1].map(|party| number(party, *request));
+            let sent = Request { parties, ids: ids.clone(), is_rejected: false };
+            let problems = api::problems(history, &sent, progress).into_iter();
+            violations.extend(problems.map(|it| format!("API: request {request} {it}")));
         }
-        let repeated = dialed.iter().filter(|(_, legs)| legs.len() > 1);
-        let mut violations: Vec<_> = repeated
-            .map(|(number, legs)| format!("API: {number} was dialed as {legs:?}"))
-            .collect();
-        let acknowledged = self.0.lock();
-        for (request, calls) in &*acknowledged {
-            let own = records.values().flatten().filter(|cdr| cdr.details.kind.is_none());
-            let cdrs = own.filter(|cdr| calls.contains(&cdr.call)).count();
-            if calls.len() != 1 || cdrs != 1 {
-                violations
-                    .push(format!("API: request {request} placed {calls:?}, with {cdrs} CDRs"));
-            }
-            let is_dialed = |party| dialed.contains_key(number(party, *request).as_str());
-            if is_quiet && !(is_dialed(0) && is_dialed(1)) {
-                violations.push(format!("API: request {request} did not reach both parties"));
-            }
-        }
-        if is_quiet && acknowledged.is_empty() {
-            violations.push("API: no call was acknowledged".to_owned());
+        let is_connected = |request: &u64| history.calls.contains_key(&number(1, *request));
+        if is_quiet && !requests.keys().any(is_connected) {
+            violations.push("API: no call was connected".to_owned());
         }
         violations
     }

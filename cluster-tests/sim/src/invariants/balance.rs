@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 
 use futures::FutureExt as _;
-use holdline_model::Money;
+use holdline_check::cluster::Settled;
 use holdline_model::balance::{Account, LedgerEntry, TopUp};
+use holdline_model::{Cdr, Money};
 use holdline_storage::StateReader;
 
-use super::ledgers::Records;
 use crate::host::Host;
 
 const TENANT: &str = "caller";
@@ -79,21 +79,24 @@ fn excess(account: &Account) -> Money {
 /// Returns the violations in the state after all calls have ended.
 pub(crate) fn violations(
     state: &StateReader,
-    records: &Records,
+    cdrs: &[Cdr],
     charges: Charges,
 ) -> anyhow::Result<Vec<String>> {
     let (account, ledger) = (account(state)?, state.scan_keyed(&[], usize::MAX)?);
     let keys = ledger.into_iter().map(|(_, entry): (_, LedgerEntry)| entry.top_up.key);
     let paid = AMOUNT.scaled(keys.collect::<BTreeSet<_>>().len() as u64, 1);
-    let ratings = || records.values().flatten().map(|cdr| &cdr.rating);
+    let ratings = || cdrs.iter().map(|cdr| &cdr.rating);
     let charged: Money = ratings().filter_map(|it| it.price).sum();
     let overrun: Money = ratings().map(|it| it.overrun).sum();
     let mut violations = Vec::new();
-    if account.balance() != paid - charged || account.overrun != overrun {
-        violations.push(format!("balance: {paid} paid and {charged} charged, but {account:?}"));
-    }
-    if account.reserved != Money::ZERO || account.reservations != 0 {
-        violations.push(format!("balance: no call is active, but {account:?}"));
+    let expected = Settled::expected(paid, charged, overrun);
+    let found = Settled {
+        balance: account.balance(),
+        overrun: account.overrun,
+        reserved: account.reserved,
+    };
+    if found != expected || account.reservations != 0 {
+        violations.push(format!("balance: expected {expected:?}, but {account:?}"));
     }
     if charges.is_overspent(&account) {
         violations.push(format!("balance: overspent without a flag: {account:?}, {charges:?}"));

@@ -1,8 +1,5 @@
 //! Invariants after healing: all nodes are up and hold their leases, there is one leader, every
-//! node has the whole log and all CDRs, every slot is on its preferred owner, and new calls
-//! succeed.
-
-use holdline_cluster_tests::ua::{Ledger, UaMethod};
+//! node has the whole log and all CDRs, and every slot is on its preferred owner.
 
 use crate::host::Host;
 
@@ -49,25 +46,4 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         }
     }
     (leaders != 1).then(|| format!("there are {leaders} leaders"))
-}
-
-/// Returns the violations among the calls placed after healing.
-#[must_use]
-pub fn fresh(numbers: &[String], caller: &Ledger) -> Vec<String> {
-    let mut violations = Vec::new();
-    for number in numbers {
-        let Some(entry) = caller.call(number) else {
-            violations.push(format!("liveness: {number} was not placed"));
-            continue;
-        };
-        let method = UaMethod::Invite;
-        if entry.final_status() != Some(200) || !entry.over {
-            let (status, over) = (entry.final_status(), entry.over);
-            violations.push(format!(
-                "liveness: {number}: {} got {status:?}, ended: {over}",
-                method.as_str()
-            ));
-        }
-    }
-    violations
 }

@@ -10,22 +10,22 @@
 //! | `scope` | no node binds or sends from a SIP address outside its scope | every datagram |
 //! | `alarms` | exactly the committed events are delivered, in order | every notification |
 //! | `tolerance` | a green status claims no more failure tolerance than there is | four times a second |
-//! | `ledgers` | every call ends; one CDR per admitted call; nothing acknowledged is lost | at the end |
+//! | `calls` | no call is harmed ([`holdline_check`]), and none stays active | at the end |
 //! | `balance` | top-ups minus CDRs equals the balance; no reservation leaks; overruns are flagged | at the end |
 //! | `api_calls` | an acknowledged API call is placed exactly once, and has one CDR | at the end |
-//! | `sites` | calls move, last and are billed as promised; healthy sites lose nothing | at the end |
-//! | `convergence` | after healing: one leader, all nodes caught up, new calls succeed | at the end |
+//! | `sites` | healthy sites stay ready, and running ones respond to OPTIONS | at the end |
+//! | `convergence` | after healing: one leader, all nodes caught up | at the end |
 //!
 //! [`SKIPPED`] lists what is not checked.
 
 pub mod alarms;
 pub(crate) mod api_calls;
 pub(crate) mod balance;
+pub mod calls;
 pub mod checker;
 pub mod committed;
 pub mod convergence;
 pub mod leader;
-pub mod ledgers;
 pub mod owner;
 pub mod sequence;
 pub mod sites;

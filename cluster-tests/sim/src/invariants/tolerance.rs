@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdline_api::HealthStatus;
+use holdline_check::cluster::may_claim;
 use parking_lot::Mutex;
 
 use crate::host::Host;
@@ -50,8 +51,7 @@ impl Tolerance {
 
     fn violation(&self, (requested_ms, claimed): (u64, usize), nodes: usize) -> Option<String> {
         let healthy = self.healthy_at.values().filter(|at| **at >= requested_ms).count();
-        let real = healthy.saturating_sub(nodes / 2 + 1);
-        (claimed == 0 || claimed > real).then(|| {
+        (!may_claim(claimed as u64, healthy as u64, nodes as u64)).then(|| {
             format!(
                 "tolerance: the verdict requested at {requested_ms} ms is green with failure \
                  tolerance {claimed}, and {healthy} of {nodes} nodes were healthy"

@@ -1,12 +1,13 @@
 //! Plays one fault against a cluster in several sites, and records when it affected which nodes.
-//! `invariants::sites` then checks what the user agents saw.
+//! `invariants` then checks what the user agents saw.
 
 use anyhow::Context as _;
+use holdline_check::{Condition, Scope, Site};
 
 use super::{CONVERGE_MS, Run};
 use crate::config;
 use crate::faults::Fault;
-use crate::sites::{Condition, Incident, SiteFault};
+use crate::sites::{SiteFault, incident};
 use crate::world::{USER_AGENTS, World};
 
 impl Run {
@@ -110,13 +111,24 @@ impl Run {
     }
 
     fn open(&mut self, nodes: Vec<usize>, condition: Condition) {
-        let from_ms = self.world.now_ms();
-        self.incidents.push(Incident { nodes, condition, from_ms, to_ms: u64::MAX });
+        let layout = self.world.layout;
+        for node in &nodes {
+            let holders = (0..layout.nodes).filter(|other| layout.can_hold(*other, *node));
+            let holders: Vec<usize> = holders.collect();
+            let scope = match holders[..] {
+                [_] => Scope::Fixed,
+                _ if holders.iter().all(|holder| nodes.contains(holder)) => Scope::Site,
+                _ => Scope::Movable,
+            };
+            let site = Site { address: config::sip_address(*node).ip(), scope };
+            self.incidents.push(incident(condition, Some(site), self.world.now_ms(), u64::MAX));
+        }
     }
 
-    fn close(&mut self) {
-        for incident in &mut self.incidents {
-            incident.to_ms = incident.to_ms.min(self.world.now_ms());
+    /// Ends all incidents that are open.
+    pub(super) fn close(&mut self) {
+        for it in &mut self.incidents {
+            *it = incident(it.condition, it.site, it.from, it.until.min(self.world.now_ms()));
         }
     }
 }

@@ -1,0 +1,103 @@
+//! Describes a finished run to [`holdline_check`], which finds the calls that it harmed.
+
+use holdline_api::CdrView;
+use holdline_check::{Call, Condition, History, Incident, Incidents, Plan, Report};
+use holdline_cluster_tests::reconcile::bill;
+use holdline_model::{Cdr, HangupBy};
+use holdline_storage::{CdrQuery, StateReader};
+
+use crate::faults::{Fault, Planned};
+use crate::sites::{Layout, incident};
+use crate::user_agent::UserAgent;
+use crate::{config, workload};
+
+/// Reads all CDRs.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn cdrs(state: &StateReader) -> anyhow::Result<Vec<Cdr>> {
+    let mut cdrs = Vec::new();
+    let mut query = CdrQuery { limit: 1000, ..CdrQuery::default() };
+    loop {
+        let page = state.cdrs(&query)?;
+        cdrs.extend(page.cdrs);
+        match page.next {
+            Some(next) => query.after = Some(next),
+            None => return Ok(cdrs),
+        }
+    }
+}
+
+/// Returns what the user agents saw and what was billed.
+#[must_use]
+pub fn history(
+    user_agents: [&UserAgent; 3],
+    cdrs: &[Cdr],
+    layout: Layout,
+    incidents: Incidents,
+) -> History {
+    let dialogs = user_agents.into_iter().flat_map(UserAgent::dialogs);
+    let bills = cdrs.iter().map(|cdr| bill(&CdrView::from(cdr)));
+    let mut history = History { incidents, ..History::new(dialogs, bills) };
+    for call in history.calls.values_mut().filter(|call| call.caller.is_some()) {
+        call.plan = plan(call, config::ring_timeout_ms(layout));
+    }
+    history
+}
+
+fn plan(call: &Call, ring_timeout_ms: u64) -> Plan {
+    // The tenant's credit runs out now and then, and `Fault::HangUp` picks any call.
+    let is_ordered = call.response().is_some_and(|(status, _)| status == 402)
+        || call.bills.iter().any(|it| it.status == 402 || it.hangup_by == HangupBy::Admin);
+    Plan {
+        status: (!is_ordered).then(|| workload::status(&call.number)),
+        is_ended_by_switch: is_ordered,
+        unmovable: workload::unmovable(&call.number),
+        ring_timeout_ms: Some(ring_timeout_ms),
+        ..Plan::default()
+    }
+}
+
+/// Returns what a fault on one LAN does to the cluster.
+#[must_use]
+pub fn on_lan(planned: &Planned) -> Option<Incident> {
+    let is_brief = planned.to_ms - planned.from_ms <= 1_000;
+    let condition = match planned.fault {
+        Fault::HangUp(_) => return None,
+        Fault::Delay(_) | Fault::Disorder(_) | Fault::SlowDisk(..) => Condition::Slow,
+        Fault::Pause(_) if is_brief => Condition::Slow,
+        Fault::Unplug(_) if is_brief => Condition::Cut,
+        Fault::Kill(_) | Fault::DiskFails(_) => Condition::Crashed,
+        // A step of the wall clock looks like a pause.
+        Fault::PowerCut(_) | Fault::Pause(_) | Fault::WallJump(..) => Condition::Off,
+        Fault::Unplug(_) => Condition::Unreachable,
+        Fault::Isolate(_) => Condition::Isolated,
+        Fault::Stop(_) | Fault::Drain(_) => Condition::Restarting,
+        Fault::Cut(..)
+        | Fault::CutOneWay(..)
+        | Fault::CutInbound(_)
+        | Fault::CutOutbound(_)
+        | Fault::BlackHole(_)
+        | Fault::BlackHoleInbound(_)
+        | Fault::BlackHoleOneWay(..)
+        | Fault::LateDelivery(..) => Condition::Impaired,
+        Fault::Loss(_) => Condition::Lossy,
+        Fault::Blackout | Fault::EmptyMajority(_) => Condition::NoQuorum,
+    };
+    Some(incident(condition, None, planned.from_ms, planned.to_ms))
+}
+
+/// Describes each harm, and the calls that are still active although the run is over.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn violations(
+    history: &History,
+    report: &Report,
+    state: &StateReader,
+) -> anyhow::Result<Vec<String>> {
+    let harms = report.harms().map(|it| format!("harm: {it}{}", history.calls[&it.number]));
+    let active: u64 = state.count_calls()?.values().map(|counts| counts.active()).sum();
+    let leak = (active > 0).then(|| format!("leak: {active} calls are still active"));
+    Ok(harms.chain(leak).collect())
+}
