@@ -10,12 +10,13 @@
 use std::collections::BTreeMap;
 
 use holdline_api::{BalanceView, CdrView};
+use holdline_check::cluster::Settled;
 use holdline_cluster_tests::ua::UaRole;
 use holdline_model::Money;
 
-use super::{CheckResult, Checker, Finding, Verdict};
+use super::{CheckResult, Checker, Finding, Verdict, ms};
 use crate::fact::{Converged, Inject, Prepaid, TopUpFact};
-use crate::history::{History, HistoryOp, OpType, edn, entries, pairs};
+use crate::history::{History, HistoryOp, OpType, dialogs, edn, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "balance",
@@ -51,8 +52,9 @@ fn check(history: &History) -> CheckResult {
     let (paid, mut findings) = top_ups(history);
     let finals: Vec<_> = history.facts::<BalanceView>("final-balance").collect();
     for (op, last) in &finals {
-        let found = [&last.balance, &last.overrun, &last.reserved].map(|it| money(it));
-        if found != [paid - charged, overrun, Money::ZERO] {
+        let (balance, reserved) = (money(&last.balance), money(&last.reserved));
+        let found = Settled { balance, overrun: money(&last.overrun), reserved };
+        if found != Settled::expected(paid, charged, overrun) {
             let detail = format!(
                 "top-ups are {paid}, prices {charged} and overruns {overrun}, but a node has the \
                  balance {}, the overrun {} and {} reserved",
@@ -65,8 +67,8 @@ fn check(history: &History) -> CheckResult {
     findings.extend(overspent(history, increment));
     findings.extend(unexplained_overruns(history, &cdrs, increment));
     let ended = cdrs.iter().filter(|(_, cdr)| cdr.status == 402).count();
-    let callers = entries(history, UaRole::Caller);
-    let rejected = callers.filter(|it| it.first(false, "402 INVITE").is_some()).count();
+    let callers = dialogs(history, UaRole::Caller);
+    let rejected = callers.filter(|(_, it)| it.final_status() == Some(402)).count();
     let summary = format!(
         "{paid} paid, {charged} charged, {overrun} overrun; for lack of money {ended} calls were \
          ended and {rejected} rejected"
@@ -116,14 +118,16 @@ fn unexplained_overruns(
     cdrs: &[(&HistoryOp, CdrView)],
     increment: Money,
 ) -> Vec<Finding> {
-    let recovered = history.facts::<Converged>("converged").map(|(op, it)| (it.after, op.time));
+    let recovered = history.facts::<Converged>("converged").map(|(op, it)| (it.after, ms(op.time)));
     let recovered: BTreeMap<_, _> = recovered.collect();
     let outages: Vec<(u64, u64)> = (history.facts::<Inject>("inject"))
         .filter(|(_, it)| !KEEPS_QUORUM.contains(&it.fault.as_str()))
-        .map(|(op, it)| (op.time, recovered.get(&Some(it.id)).copied().unwrap_or(u64::MAX)))
+        .map(|(op, it)| (ms(op.time), recovered.get(&Some(it.id)).copied().unwrap_or(u64::MAX)))
         .collect();
-    let calls: BTreeMap<String, (u64, u64)> = entries(history, UaRole::Caller)
-        .filter_map(|it| Some((it.number.clone(), (it.events.first()?.at, it.events.last()?.at))))
+    let calls: BTreeMap<String, (u64, u64)> = dialogs(history, UaRole::Caller)
+        .filter_map(|(_, it)| {
+            Some((it.number.clone(), (it.events.first()?.at, it.events.last()?.at)))
+        })
         .collect();
     let is_explained = |number: &str| {
         let overlaps =
@@ -160,7 +164,7 @@ mod tests {
             .op(OpType::Invoke, 1, "top-up", &top_up)
             .op(OpType::Ok, 1, "top-up", &top_up)
             .inject(1, fault)
-            .ledgers("103", 5_000, &[])
+            .ledgers("103", 5_000)
             .fact("cdr", &CdrView { price, overrun, status: 402, ..cdr });
         (0..times).fold(history, |history, _| history.fact("ledger", &top_up))
     }

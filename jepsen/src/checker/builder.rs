@@ -1,10 +1,12 @@
 //! Builds synthetic histories for the checkers' tests.
 
+use holdline_check::example::dialog;
+use holdline_cluster_tests::ua::UaRole;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::fact::{CallFact, Inject, RegisterFact};
-use crate::history::{EntryRecord, EventRecord, History, HistoryOp, OpType, Process, edn};
+use crate::history::{History, HistoryOp, OpType, Process, edn};
 
 /// Builds a history whose entries are one millisecond apart.
 #[derive(Debug, Default)]
@@ -80,43 +82,17 @@ impl HistoryBuilder {
         self.op(OpType::Invoke, process, "call", &call).op(OpType::Ok, process, "call", &call)
     }
 
-    /// Adds the caller's and callee's ledger entries for a successful call of `talk_ms`, omitting
-    /// the events in `without`.
-    pub(super) fn ledgers(self, number: &str, talk_ms: u64, without: &[&str]) -> Self {
-        let event = |at: u64, sent, kind: &str| EventRecord {
-            at: at * 1_000_000,
-            sent,
-            kind: kind.into(),
-            retransmission: false,
-        };
+    /// Adds a dialog. See [`dialog`] for the notation.
+    pub(super) fn dialog(self, number: &str, role: UaRole, events: &str) -> Self {
+        self.fact("dialog", &dialog(number, role, events))
+    }
+
+    /// Adds the caller's and the callee's dialog of a successful call of `talk_ms`.
+    pub(super) fn ledgers(self, number: &str, talk_ms: u64) -> Self {
         let bye = 20 + talk_ms;
-        let caller = vec![
-            event(0, true, "INVITE"),
-            event(5, false, "100 INVITE"),
-            event(20, false, "200 INVITE"),
-            event(20, true, "ACK"),
-            event(bye, true, "BYE"),
-            event(bye + 5, false, "200 BYE"),
-        ];
-        let callee = vec![
-            event(6, false, "INVITE"),
-            event(10, true, "200 INVITE"),
-            event(22, false, "ACK"),
-            event(bye + 4, false, "BYE"),
-            event(bye + 4, true, "200 BYE"),
-        ];
-        let entry = |side: &str, mut events: Vec<EventRecord>| {
-            events.retain(|event| !without.contains(&format!("{side} {}", event.kind).as_str()));
-            EntryRecord {
-                number: number.into(),
-                call_id: format!("{side}-{number}"),
-                over: !without.contains(&format!("{side} over").as_str()),
-                anomalies: Vec::new(),
-                events,
-            }
-        };
-        self.fact("caller-call", &entry("caller", caller))
-            .fact("callee-call", &entry("callee", callee))
+        let caller = format!("0>INVITE, 20<200 INVITE, 20>ACK, {bye}>BYE, {bye}<200 BYE");
+        let callee = format!("6<INVITE, 10>200 INVITE, 22<ACK, {bye}<BYE");
+        self.dialog(number, UaRole::Caller, &caller).dialog(number, UaRole::Callee, &callee)
     }
 
     /// Adds the CDR of a call admitted at `admitted_at`.

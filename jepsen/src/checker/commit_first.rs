@@ -4,11 +4,12 @@
 
 use std::collections::HashMap;
 
-use holdline_cluster_tests::ua::UaRole;
+use holdline_check::{BYE, Dialog, Event};
+use holdline_cluster_tests::ua::Way;
 
-use super::{CheckResult, Checker, Finding};
+use super::{CheckResult, Checker, Finding, ms};
 use crate::fact::{CallFact, Effect, Heal, Inject};
-use crate::history::{EntryRecord, History, edn, ledger_fact_name, pairs};
+use crate::history::{History, edn, pairs};
 
 /// The name of the fault that takes quorum away.
 pub const FAULT: &str = "quorum-loss";
@@ -53,20 +54,15 @@ fn check(history: &History) -> CheckResult {
         return CheckResult::idle(CHECKER.name, "no call was placed during quorum loss");
     }
     let mut findings = Vec::new();
-    for role in [UaRole::Caller, UaRole::Callee] {
-        for (op, entry) in history.facts::<EntryRecord>(ledger_fact_name(role)) {
-            let Some((from, to, expiring)) = silent.get(&entry.number) else { continue };
-            let early = |e: &&crate::history::EventRecord| {
-                let counts = !*expiring || e.kind == "BYE";
-                !e.sent && e.at > *from && e.at < *to && counts
-            };
-            if let Some(event) = entry.events.iter().find(early) {
-                let detail = format!(
-                    "call {}: the {role:?} received {} during quorum loss",
-                    entry.number, event.kind
-                );
-                findings.push(Finding::new(detail, &[op]));
-            }
+    for (op, Dialog { number, role, events, .. }) in history.facts("dialog") {
+        let Some((from, to, expiring)) = silent.get(&number) else { continue };
+        let is_early = |event: &&Event| {
+            let counts = !*expiring || event.kind == BYE;
+            event.way == Way::Received && event.at > ms(*from) && event.at < ms(*to) && counts
+        };
+        if let Some(Event { kind, .. }) = events.iter().find(is_early) {
+            let detail = format!("call {number}: the {role:?} received {kind} during quorum loss");
+            findings.push(Finding::new(detail, &[op]));
         }
     }
     let summary = format!("{} calls placed or expiring during quorum loss", silent.len());
@@ -75,50 +71,25 @@ fn check(history: &History) -> CheckResult {
 
 #[cfg(test)]
 mod tests {
+    use holdline_cluster_tests::ua::UaRole;
+
     use super::super::Verdict;
     use super::super::builder::HistoryBuilder;
     use super::*;
-    use crate::history::EventRecord;
 
     fn history(answered_at_ms: u64) -> History {
-        let event = EventRecord {
-            at: answered_at_ms * 1_000_000,
-            sent: false,
-            kind: "100 INVITE".into(),
-            retransmission: false,
-        };
-        let entry = EntryRecord {
-            number: "1".into(),
-            call_id: "c".into(),
-            over: true,
-            anomalies: Vec::new(),
-            events: vec![event],
-        };
         HistoryBuilder::default()
             .inject(1, FAULT)
             .fact("effect", &Effect { id: 1, took_effect: true, evidence: String::new() })
             .call(1, "1", Some(1))
             .fact("heal", &Heal { id: 1 })
-            .fact("caller-call", &entry)
+            .dialog("1", UaRole::Caller, &format!("{answered_at_ms}<100 INVITE"))
             .done()
     }
 
     #[test]
     fn detects_an_uncommitted_bye() {
         let with = |kind: &str| {
-            let event = EventRecord {
-                at: 3_500_000,
-                sent: false,
-                kind: kind.into(),
-                retransmission: false,
-            };
-            let entry = EntryRecord {
-                number: "1".into(),
-                call_id: "c".into(),
-                over: true,
-                anomalies: Vec::new(),
-                events: vec![event],
-            };
             let call = CallFact {
                 number: "1".into(),
                 phase: PHASE.into(),
@@ -130,7 +101,7 @@ mod tests {
                 .op(crate::history::OpType::Invoke, 1, "call", &call)
                 .inject(1, TIMER_FAULT)
                 .fact("effect", &Effect { id: 1, took_effect: true, evidence: String::new() })
-                .fact("caller-call", &entry)
+                .dialog("1", UaRole::Caller, &format!("3<{kind}"))
                 .fact("heal", &Heal { id: 1 });
             check(&history.done()).verdict
         };

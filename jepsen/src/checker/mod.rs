@@ -8,38 +8,34 @@ mod alarms;
 mod api_calls;
 mod balance;
 mod call_leak;
+mod calls;
 mod cdr_cursor;
-mod cdr_once;
 mod commit_first;
 mod configuration;
 mod converge;
-mod duration;
 mod effect;
 mod events;
 mod fencing;
-mod hang_up;
-mod ledgers;
+mod harm;
 mod linear;
-mod liveness;
 mod log_index;
 mod media;
-mod no_481;
 mod one_owner;
-mod protocol;
 mod resources;
 mod restored;
 mod sinks;
 pub mod sites;
 mod tolerance;
+mod undisturbed;
 mod window;
 
+pub use calls::Calls;
 pub use commit_first::{FAULT as QUORUM_LOSS, PHASE as EXPIRING, TIMER_FAULT};
-pub use ledgers::{Losses, losses};
-pub use liveness::PHASE as FRESH;
+pub use harm::{FRESH, Losses, losses, report};
 pub use tolerance::DETECTION;
 
 use crate::fact::Aborted;
-use crate::history::{History, HistoryOp};
+use crate::history::{History, HistoryOp, edn};
 
 /// A checker's verdict on a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,23 +115,19 @@ pub struct Checker {
 }
 
 /// All checkers, in report order.
-pub const ALL: [Checker; 27] = [
+pub const ALL: [Checker; 23] = [
     effect::CHECKER,
-    ledgers::CHECKER,
-    no_481::CHECKER,
-    protocol::CHECKER,
+    harm::HARM,
+    harm::PROTOCOL,
+    undisturbed::CHECKER,
     commit_first::CHECKER,
-    cdr_once::CHECKER,
     cdr_cursor::CHECKER,
-    duration::CHECKER,
     one_owner::CHECKER,
     fencing::CHECKER,
     tolerance::CHECKER,
     linear::CHECKER,
     log_index::CHECKER,
     converge::CHECKER,
-    liveness::CHECKER,
-    hang_up::CHECKER,
     call_leak::CHECKER,
     resources::CHECKER,
     restored::CHECKER,
@@ -180,10 +172,10 @@ pub fn check_all(history: &History) -> Vec<CheckResult> {
         result
     };
     if run.world == crate::fact::SITES {
-        // The other checkers assume that an address outlives its node, and that no message is lost
-        // for good.
+        // The other checkers need observers that only a run on one LAN has.
+        let calls = [harm::HARM, harm::PROTOCOL, undisturbed::CHECKER];
         let general = [effect::CHECKER, call_leak::CHECKER, tolerance::CHECKER, converge::CHECKER];
-        return sites::CHECKERS.iter().chain(&general).map(apply).collect();
+        return calls.iter().chain(&sites::CHECKERS).chain(&general).map(apply).collect();
     }
     ALL.iter().map(apply).collect()
 }
@@ -210,6 +202,13 @@ impl CheckResult {
 impl Finding {
     fn new(detail: impl Into<String>, ops: &[&HistoryOp]) -> Self {
         Self { detail: detail.into(), lines: ops.iter().map(|op| op.index).collect() }
+    }
+
+    /// Returns a finding with all entries that refer to the call to `number`.
+    fn of_call(detail: String, history: &History, number: &str) -> Self {
+        let number = edn::Value::Text(number.to_owned());
+        let lines = history.ops.iter().filter(|op| op.value.field("number") == Some(&number));
+        Self { detail, lines: lines.map(|op| op.index).collect() }
     }
 }
 

@@ -8,6 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdline_check::cluster::may_claim;
+
 use super::{CheckResult, Checker, Finding, ms};
 use crate::fact::{HealthClaim, Outage, Run};
 use crate::history::History;
@@ -34,9 +36,7 @@ fn check(history: &History) -> CheckResult {
         };
         let out = outages.iter().filter(|(_, it)| covers(it));
         let out: BTreeMap<_, _> = out.map(|(op, it)| (it.node, (*op, &it.why))).collect();
-        let real = nodes.saturating_sub(out.len() as u64).checked_sub(nodes / 2 + 1);
-        // Green promises a tolerance of at least 1.
-        if claim.failure_tolerance == 0 || real.is_none_or(|real| real < claim.failure_tolerance) {
+        if !may_claim(claim.failure_tolerance, nodes.saturating_sub(out.len() as u64), nodes) {
             let why: String =
                 out.iter().map(|(node, (_, why))| format!("; node {node} {why}")).collect();
             let (node, claimed) = (claim.node, claim.failure_tolerance);

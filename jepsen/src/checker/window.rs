@@ -11,7 +11,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::{CheckResult, Checker, Finding, Verdict};
 use crate::fact::{Inject, Limit};
-use crate::history::{History, HistoryOp, entries};
+use crate::history::{History, HistoryOp, dialogs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "limits",
@@ -34,9 +34,8 @@ fn check(history: &History) -> CheckResult {
         .filter_map(|(op, cdr)| Some((ms(&cdr.admitted_at)?, op)))
         .collect();
     admitted.sort_by_key(|(at, _)| *at);
-    let rejected = entries(history, UaRole::Caller)
-        .filter(|entry| entry.number.starts_with(&limit.prefix))
-        .filter(|entry| entry.first(false, "503 INVITE").is_some())
+    let rejected = dialogs(history, UaRole::Caller)
+        .filter(|(_, it)| it.number.starts_with(&limit.prefix) && it.final_status() == Some(503))
         .count();
     let summary = format!("{} admitted, {rejected} rejected", admitted.len());
     if admitted.is_empty() || rejected == 0 {
@@ -88,21 +87,11 @@ fn ms(text: &str) -> Option<u64> {
 mod tests {
     use super::super::builder::HistoryBuilder;
     use super::*;
-    use crate::history::{EntryRecord, EventRecord};
 
     fn builder(rate: u64, burst: u64, times_ms: &[u64]) -> HistoryBuilder {
         let limit = Limit { prefix: "102".into(), rate, burst };
         let mut builder = HistoryBuilder::default().fact("limit", &limit);
-        let event =
-            EventRecord { at: 1, sent: false, kind: "503 INVITE".into(), retransmission: false };
-        let rejected = EntryRecord {
-            number: "102900".into(),
-            call_id: "r".into(),
-            over: true,
-            anomalies: Vec::new(),
-            events: vec![event],
-        };
-        builder = builder.fact("caller-call", &rejected);
+        builder = builder.dialog("102900", UaRole::Caller, "1<503 INVITE");
         for (position, at) in times_ms.iter().enumerate() {
             let started = format!("2026-01-01T00:00:{:02}.{:03}Z", at / 1_000, at % 1_000);
             builder = builder.cdr_admitted(

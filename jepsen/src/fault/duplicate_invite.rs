@@ -1,5 +1,5 @@
 //! Sends the INVITE of every ringing or active call to the other nodes too, as DNS SRV failover
-//! does. The `protocol` checker reports any response but 482, and `ledgers` a second call.
+//! does. The `protocol` checker reports any response but 482, and `harm` a second call.
 
 use std::time::Duration;
 

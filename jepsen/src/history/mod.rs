@@ -15,9 +15,7 @@ mod fold;
 mod op;
 mod recorder;
 
-pub use agent_ledger::{
-    EntryRecord, EventRecord, StrayRecord, entries, kind_text, ledger, word as ledger_fact_name,
-};
+pub use agent_ledger::{StrayRecord, dialogs, record_ledger};
 pub use file::{HistoryError, read, write};
 pub use fold::{Pair, pairs};
 pub use op::{HistoryOp, OpType, Process};

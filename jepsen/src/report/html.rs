@@ -109,8 +109,8 @@ fn losses(out: &mut String, history: &History) -> std::fmt::Result {
     let transport = escape(&Run::of(history).unwrap_or_default().transport);
     writeln!(
         out,
-        "<h2>Lost calls by fault, phase and \
-         transport</h2><table><tr><th>fault</th><th>phase</th><th>transport</th><th>calls</th><th>lost</th><th>reason</th></tr>"
+        "<h2>Harmed calls by fault, phase and \
+         transport</h2><table><tr><th>fault</th><th>phase</th><th>transport</th><th>calls</th><th>harmed</th><th>reason</th></tr>"
     )?;
     for ((fault, phase), cell) in checker::losses(history) {
         let why: Vec<String> = cell.why.iter().map(|(why, n)| format!("{n} × {why}")).collect();

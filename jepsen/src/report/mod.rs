@@ -46,7 +46,7 @@ mod tests {
         assert_eq!(Outcome::of(&results), Outcome::Aborted);
         let text = super::text(&history, &results);
         assert!(text.contains("HARNESS ERROR") && text.contains("resource busy"), "{text}");
-        assert!(!text.contains("lost") && !text.contains("INVALID"), "{text}");
+        assert!(!text.contains("harmed") && !text.contains("INVALID"), "{text}");
         assert!(!super::json(&history, &results).contains("ringing"));
         assert!(!super::losses(&[&history]).contains("1 of 1"));
     }

@@ -1,11 +1,21 @@
 //! The table that `make regions` prints: what callers, callees and the bill saw at each site.
 
-use comfy_table::{CellAlignment, Table, presets};
-use holdline_cluster_tests::ua::UaRole;
+use std::collections::BTreeMap;
 
-use crate::checker::sites::{Call, Observed, released, silences};
-use crate::fact::{Aborted, Final, Run};
+use comfy_table::{CellAlignment, Table, presets};
+use holdline_check::{ACK, ANSWER, Call, released};
+
+use super::ms;
+use crate::checker::Calls;
+use crate::checker::sites::silences;
+use crate::fact::{Aborted, CdrsSeen, Final, Run};
 use crate::history::History;
+
+/// The calls of a run, and when a node first listed the CDR of each.
+struct Observed {
+    calls: Calls,
+    billed_at: BTreeMap<String, u64>,
+}
 
 /// A label, and the function that computes a cell from the calls of one site.
 type Row = (&'static str, fn(&Observed, &[&Call]) -> String);
@@ -16,11 +26,11 @@ const SECTIONS: [(&str, &str, &[Row]); 4] = [
         "Established calls",
         "established",
         &[
-            ("callers moved by re-INVITE", |seen, calls| moved(seen, calls, UaRole::Caller)),
-            ("callees moved by re-INVITE", |seen, calls| moved(seen, calls, UaRole::Callee)),
+            ("callers moved by re-INVITE", |seen, calls| moved(seen, calls, 0)),
+            ("callees moved by re-INVITE", |seen, calls| moved(seen, calls, 1)),
             ("dropped by the switch", |_, calls| count(calls, Call::is_dropped)),
             ("BYE reached the other party", |_, calls| slowest(calls, Call::bye_delay)),
-            ("with exactly one CDR", |_, calls| count(calls, |call| call.cdrs.len() == 1)),
+            ("with exactly one CDR", |_, calls| count(calls, |call| call.bills.len() == 1)),
             ("largest billing error", |_, calls| billing_error(calls)),
         ],
     ),
@@ -29,8 +39,10 @@ const SECTIONS: [(&str, &str, &[Row]); 4] = [
         "gap",
         &[
             ("both parties know", |_, calls| slowest(calls, Call::bye_delay)),
-            ("CDR written", |_, calls| {
-                slowest(calls, |call| Some(call.billed_at?.saturating_sub(call.hung_up()?)))
+            ("CDR written", |seen, calls| {
+                slowest(calls, |it| {
+                    Some(seen.billed_at.get(&it.number)?.saturating_sub(it.hung_up()?))
+                })
             }),
             ("largest billing error", |_, calls| billing_error(calls)),
         ],
@@ -42,7 +54,7 @@ const SECTIONS: [(&str, &str, &[Row]); 4] = [
             ("connected", |_, calls| count(calls, |call| call.connected().is_some())),
             ("callee released instead", |_, calls| {
                 count(calls, |call| {
-                    call.connected().is_none() && call.callee().and_then(released).is_some()
+                    call.connected().is_none() && call.callees.last().and_then(released).is_some()
                 })
             }),
             ("billed without connecting", |_, calls| {
@@ -55,15 +67,19 @@ const SECTIONS: [(&str, &str, &[Row]); 4] = [
         "new",
         &[
             ("connected (answer takes 0.7 s)", |_, calls| {
-                slowest(calls, |call| Some(call.connected()? - call.placed()))
+                slowest(calls, |call| Some(call.connected()? - call.placed()?))
             }),
             ("rejected with 503", |_, calls| {
                 count(calls, |call| matches!(call.response(), Some((503, _))))
             }),
             ("never connected, at any site", |seen, calls| {
+                let connected =
+                    || seen.calls.history.calls.values().filter(|it| it.connected().is_some());
                 let is_failed = |call: &Call| {
-                    call.first_attempt == call.fact.number
-                        && !seen.connected().any(|it| it.first_attempt == call.first_attempt)
+                    call.plan.first_attempt.is_none()
+                        && call.connected().is_none()
+                        && !connected()
+                            .any(|it| it.plan.first_attempt.as_ref() == Some(&call.number))
                 };
                 count(calls, is_failed)
             }),
@@ -77,19 +93,27 @@ pub fn sites(history: &History) -> String {
     if Aborted::of(history).is_some() {
         return String::new();
     }
-    let (seen, sites) = (Observed::of(history), 1..=Run::of(history).unwrap_or_default().nodes);
+    let mut billed_at = BTreeMap::new();
+    for (op, CdrsSeen { numbers }) in history.facts("cdr-seen") {
+        for number in numbers {
+            billed_at.entry(number).or_insert(ms(op.time));
+        }
+    }
+    let seen = Observed { calls: Calls::of(history), billed_at };
+    let sites = 1..=Run::of(history).unwrap_or_default().nodes;
     let mut table = Table::new();
     let mut add = |label: &str, cell: &dyn Fn(u64) -> String| {
         table.add_row([label.to_owned()].into_iter().chain(sites.clone().map(cell)));
     };
     add("", &|site| {
-        let mark = if seen.troubles(site).next().is_some() { " (fault)" } else { "" };
+        let mark = if seen.calls.incidents_at(site).next().is_some() { " (fault)" } else { "" };
         format!("site {site}{mark}")
     });
     for (heading, phase, rows) in SECTIONS {
         let cell = |site: u64, of: fn(&Observed, &[&Call]) -> String| {
-            let is_its = |call: &&Call| call.fact.via == site && call.fact.phase == phase;
-            let calls: Vec<&Call> = seen.calls.iter().filter(is_its).collect();
+            let facts = seen.calls.facts.values().filter(|it| it.via == site && it.phase == phase);
+            let calls = facts.filter_map(|fact| seen.calls.history.calls.get(&fact.number));
+            let calls: Vec<&Call> = calls.collect();
             if calls.is_empty() { "-".to_owned() } else { of(&seen, &calls) }
         };
         add(heading, &|site| cell(site, |_, calls| calls.len().to_string()));
@@ -120,15 +144,24 @@ fn slowest(calls: &[&Call], delay: impl Fn(&Call) -> Option<u64>) -> String {
     longest.map_or_else(|| "0".to_owned(), |it| format!("{} within {}", delays.len(), seconds(*it)))
 }
 
-fn moved(seen: &Observed, calls: &[&Call], role: UaRole) -> String {
+/// Formats how long after the last loss of a site the caller (0) or the callee (1) had moved. If no
+/// site was lost, it measures from the start of the fault.
+fn moved(seen: &Observed, calls: &[&Call], end: usize) -> String {
+    let incidents = &seen.calls.history.incidents;
+    let fault = incidents.last_loss().or_else(|| incidents.iter().find(|it| it.site.is_some()));
     slowest(calls, |call| {
-        seen.move_delay(call.parties().nth(usize::from(role == UaRole::Callee))?, role)
+        let (events, lost) = (&call.ends()?[end].events, fault?.from);
+        let accepted =
+            events.iter().skip_while(|it| it.kind != ACK).skip_while(|it| it.kind != ANSWER);
+        let acks: Vec<u64> =
+            accepted.filter(|it| it.kind == ACK && !it.repeat).map(|it| it.at).collect();
+        // A leg that moved before a second loss needs to move again only if it went to that site.
+        Some(acks.iter().find(|at| **at >= lost).or(acks.last())?.saturating_sub(lost))
     })
 }
 
 fn billing_error(calls: &[&Call]) -> String {
-    let errors =
-        calls.iter().filter(|call| !call.cdrs.is_empty()).filter_map(|it| it.overbilled_ms());
+    let errors = calls.iter().filter_map(|call| call.overbilled_ms());
     errors.max_by_key(|error| error.abs()).map_or_else(
         || "-".to_owned(),
         |error| format!("{}{}", if error < 0 { '-' } else { '+' }, seconds(error.unsigned_abs())),

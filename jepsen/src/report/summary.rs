@@ -1,7 +1,9 @@
 //! The text and JSON reports.
 
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
+use std::fmt::{Debug, Write as _};
 
+use holdline_check::Report;
 use serde_json::json;
 
 use crate::checker::{self, CheckResult, Outcome, Verdict};
@@ -79,12 +81,21 @@ pub fn json(history: &History, results: &[CheckResult]) -> String {
             "calls": cell.calls, "lost": cell.lost, "why": cell.why,
         })
     };
+    // The calls of an aborted run had no chance to finish.
+    let is_aborted = Outcome::of(results) == Outcome::Aborted;
+    let report = if is_aborted { Report::default() } else { checker::report(history) };
     let document = json!({
         "passed": checker::passed(results),
-        "aborted": Outcome::of(results) == Outcome::Aborted,
+        "aborted": is_aborted,
         "run": Run::of(history),
         "results": results.iter().map(result).collect::<Vec<_>>(),
+        "harms": named(report.by_harm()),
+        "allowances": named(report.by_allowance()),
         "losses": losses.iter().map(loss).collect::<Vec<_>>(),
     });
     format!("{document:#}\n")
+}
+
+fn named(counts: BTreeMap<impl Debug, usize>) -> BTreeMap<String, usize> {
+    counts.into_iter().map(|(kind, count)| (format!("{kind:?}"), count)).collect()
 }

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use holdline_cluster_tests::ua::UaRole;
+use holdline_check::{Dialog, INVITE};
+use holdline_cluster_tests::ua::{Kind, UaMethod, UaRole};
 
 use super::ms;
 use crate::checker::CheckResult;
 use crate::fact::{Converged, Heal, Inject, Slots};
-use crate::history::{EntryRecord, History, entries};
+use crate::history::{History, dialogs};
 
 const WIDTH: u64 = 1120;
 const LEFT: u64 = 70;
@@ -170,7 +171,7 @@ fn calls(
         .flat_map(|result| result.findings.iter().flat_map(|finding| finding.lines.clone()))
         .collect();
     let numbers: BTreeSet<String> = history
-        .facts::<EntryRecord>("caller-call")
+        .facts::<Dialog>("dialog")
         .filter(|(op, _)| blamed.contains(&op.index))
         .map(|(_, entry)| entry.number)
         .collect();
@@ -185,13 +186,11 @@ fn calls(
             y + 4
         )?;
     }
-    for entry in entries(history, UaRole::Caller) {
-        let Some(placed) = entry.first(true, "INVITE") else { continue };
-        let last = |event: &&crate::history::EventRecord| {
-            !event.sent && event.kind.ends_with(" INVITE") && !event.kind.starts_with('1')
-        };
-        let answered = entry.events.iter().find(last).map(|event| event.at);
-        let took = answered.map_or(100_000_000, |at| at.saturating_sub(placed) / 1000).max(1000);
+    for (_, entry) in dialogs(history, UaRole::Caller) {
+        let Some(placed) = entry.sent(INVITE) else { continue };
+        let response = entry.final_status().map(|it| Kind::Response(it, UaMethod::Invite));
+        let answered = response.and_then(|kind| entry.received(kind));
+        let took = answered.map_or(100_000_000, |at| at.saturating_sub(placed) * 1000).max(1000);
         let y = CALLS_TOP + CALLS_HEIGHT - height(took);
         let bad = numbers.contains(&entry.number);
         let (radius, color) = if bad { (5, "#d00000") } else { (2, "#30518c") };
@@ -200,7 +199,7 @@ fn calls(
         writeln!(
             out,
             "<circle cx=\"{}\" cy=\"{y}\" r=\"{radius}\" fill=\"{color}\" opacity=\"0.7\"><title>call {number}: {words}</title></circle>",
-            x(ms(placed))
+            x(placed)
         )?;
     }
     Ok(())

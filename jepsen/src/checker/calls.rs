@@ -1,0 +1,279 @@
+//! Describes a history to [`holdline_check`]: its calls, and what each fault did to the cluster.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use holdline_api::CdrView;
+use holdline_check::{ANSWER, AudioGap, Call, Condition, Dialog, Incident, Scope, Site};
+use holdline_cluster_tests::reconcile::bill;
+
+use super::ms;
+use crate::fact::{
+    AudioFact, CallFact, Converged, Failover, Heal, InboundCallFact, Inject, Overloaded, Run,
+    SITES, SiteChange, SiteState,
+};
+use crate::history::{History, edn, pairs};
+use crate::world::SHORT_CALLS_MS;
+
+/// What each fault on one LAN does. A fault that is not listed excuses nothing.
+const CONDITIONS: [(Condition, &[&str]); 11] = [
+    (
+        Condition::Slow,
+        &["stall", "cpu-quota", "slow-disk", "delay", "fsync-delay-leader", "fsync-delay-follower"],
+    ),
+    (Condition::Overloaded, &["overload"]),
+    (Condition::Cut, &["short-cut", "long-cut"]),
+    (
+        Condition::Crashed,
+        &[
+            "kill-leader",
+            "kill-follower",
+            "kill-bystander",
+            "kill-random",
+            "kill-long",
+            "clock-at-restart",
+            "clock-at-restart-leader",
+            "clock-offsets",
+            "clock-rate",
+            "rollback-to-snapshot",
+            "rollback-to-snapshot-leader",
+            "stale-virtual-ip",
+            "fsync-error",
+            "bit-rot",
+        ],
+    ),
+    (
+        Condition::Off,
+        &[
+            "power-cut",
+            "pause-leader",
+            "pause-follower",
+            "vm-pause",
+            "vm-pause-leader",
+            "clock-jump",
+        ],
+    ),
+    (Condition::Unreachable, &["isolate", "drop-then-kill"]),
+    (Condition::Isolated, &["partition-leader", "partition-follower", "partition-reset"]),
+    (Condition::Restarting, &["drain", "rolling-restart", "wipe-in-turn"]),
+    (
+        Condition::Impaired,
+        &[
+            "partition-one-way-out",
+            "partition-one-way-in",
+            "mtu-black-hole",
+            "mtu-black-hole-leader",
+            "late-delivery",
+            "bandwidth",
+            "fsync-hang",
+            "fsync-hang-leader",
+            "disk-full",
+            "sip-interface-down",
+            "sip-interface-down-leader",
+        ],
+    ),
+    (Condition::Lossy, &["packet-loss"]),
+    (Condition::NoQuorum, &["quorum-loss", "quorum-loss-timer", "power-cut-all", "empty-majority"]),
+];
+
+/// The faults under which overload control must reject no call.
+const HARMLESS: [&str; 4] = ["stall", "short-cut", "long-cut", "cpu-quota"];
+/// How long a node may reject calls after a sample has shown that it is overloaded.
+const OVERLOAD_MS: u64 = 1_000;
+/// A node is given more time if it has gone silent twice within this period.
+const FLAP_MS: u64 = 120_000;
+/// A cut of 1 s is recorded as at most this long.
+const CUT_MS: u64 = 1_200;
+
+/// The calls of a run.
+#[derive(Debug)]
+pub struct Calls {
+    pub history: holdline_check::History,
+    /// The `:call` operations, by number. Some workloads place further calls.
+    pub facts: BTreeMap<String, CallFact>,
+    /// Each node's SIP address, as the callers used it.
+    pub addresses: BTreeMap<u64, IpAddr>,
+}
+
+impl Calls {
+    /// Arranges a history.
+    #[must_use]
+    pub fn of(run: &History) -> Self {
+        let dialogs = run.facts::<Dialog>("dialog").map(|(_, dialog)| dialog);
+        let bills = run.facts::<CdrView>("cdr").map(|(_, cdr)| bill(&cdr));
+        let mut history = holdline_check::History::new(dialogs, bills);
+        let placed = pairs(run, &["call"]).into_iter();
+        let placed = placed.filter_map(|pair| edn::from_value::<CallFact>(&pair.invoke.value).ok());
+        let facts: BTreeMap<_, _> = placed.map(|fact| (fact.number.clone(), fact)).collect();
+        plan(run, &facts, &mut history);
+        let address = |fact: &CallFact| history.calls.get(&fact.number).and_then(Call::invite);
+        let addresses = facts.values().filter_map(|it| Some((it.via, address(it)?.peer.ip())));
+        let addresses: BTreeMap<u64, IpAddr> = addresses.collect();
+        let incidents = on_lan(run).into_iter().chain(at_sites(run, &addresses));
+        history.incidents = incidents.chain(overloads(run)).collect();
+        for (_, AudioFact { number, gaps, .. }) in run.facts("audio") {
+            for (from, until) in gaps {
+                let number = number.clone();
+                history.gaps.push(AudioGap { number, from: ms(from), until: ms(until) });
+            }
+        }
+        Self { history, facts, addresses }
+    }
+
+    /// Returns the incidents at a site.
+    pub fn incidents_at(&self, node: u64) -> impl Iterator<Item = &Incident> {
+        let address = self.addresses.get(&node).copied();
+        let is_there = move |it: &&Incident| it.site.is_some_and(|it| Some(it.address) == address);
+        self.history.incidents.iter().filter(is_there)
+    }
+}
+
+fn plan(run: &History, facts: &BTreeMap<String, CallFact>, history: &mut holdline_check::History) {
+    for (number, fact) in facts {
+        let plan = &mut history.call(number).plan;
+        plan.status = Some(if fact.expect == "canceled" { 487 } else { 200 });
+    }
+    for (_, Failover { first, number }) in run.facts("failover") {
+        history.call(&number).plan.first_attempt = Some(first);
+    }
+    for (_, InboundCallFact { number, .. }) in run.facts("inbound-call") {
+        history.call(&number).plan.is_ended_by_switch = true;
+    }
+    let Run { system, transport, planned, .. } = Run::of(run).unwrap_or_default();
+    // This fault shortens the maximum duration of all calls.
+    let has_deadline = planned.iter().any(|fault| fault == super::TIMER_FAULT);
+    let lasted =
+        |call: &Call| Some(call.first_bye()?.0.at.saturating_sub(call.callee()?.sent(ANSWER)?));
+    for call in history.calls.values_mut() {
+        let has_expired = has_deadline && lasted(call).is_some_and(|ms| ms + 100 >= SHORT_CALLS_MS);
+        let is_unpaid = call.bills.iter().any(|bill| bill.status == 402);
+        call.plan.is_ended_by_switch |= has_expired || is_unpaid;
+        call.plan.is_unbilled = system == "kamailio";
+        call.plan.is_over_connection = transport != "udp";
+    }
+}
+
+/// Returns the time of each fault's injection, healing and recovery.
+fn faults(run: &History) -> Vec<(Inject, [u64; 3])> {
+    let healed = run.facts::<Heal>("healed").map(|(op, it)| (Some(it.id), ms(op.time)));
+    let healed: BTreeMap<_, _> = healed.collect();
+    let recovered = run.facts::<Converged>("converged").map(|(op, it)| (it.after, ms(op.time)));
+    let recovered: BTreeMap<_, _> = recovered.collect();
+    let times = |from: u64, id: u64| {
+        let until = healed.get(&Some(id)).copied().unwrap_or(u64::MAX);
+        [from, until, recovered.get(&Some(id)).copied().unwrap_or(until)]
+    };
+    let injected = run.facts::<Inject>("inject");
+    injected.map(|(op, it)| (it.clone(), times(ms(op.time), it.id))).collect()
+}
+
+fn on_lan(run: &History) -> Vec<Incident> {
+    let has_sites = Run::of(run).is_some_and(|run| run.world == SITES);
+    let mut incidents = Vec::new();
+    // The nodes that have recently been silent, and until when.
+    let mut silences: Vec<(Vec<u64>, u64)> = Vec::new();
+    for (Inject { fault, targets, leader, .. }, [from, until, recovered]) in faults(run) {
+        let listed = CONDITIONS.iter().find(|(_, names)| names.contains(&fault.as_str()));
+        let condition = match listed.map(|(condition, _)| *condition) {
+            None => continue,
+            Some(mild @ (Condition::Slow | Condition::Overloaded | Condition::Cut)) => mild,
+            // The fault itself records what happens to each site.
+            Some(_) if has_sites => continue,
+            Some(Condition::Crashed) if leader.is_none_or(|it| targets.contains(&it)) => {
+                Condition::LeaderCrashed
+            }
+            Some(silent @ (Condition::Off | Condition::Unreachable | Condition::Isolated)) => {
+                silences.retain(|(_, at)| at + FLAP_MS > from);
+                let flaps = silences.iter().filter(|(nodes, _)| *nodes == targets).count();
+                silences.push((targets, until.min(from + FLAP_MS)));
+                if flaps >= 2 { Condition::Impaired } else { silent }
+            }
+            Some(other) => other,
+        };
+        incidents.push(Incident { condition, site: None, from, until, recovered });
+    }
+    incidents
+}
+
+fn at_sites(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
+    let mut incidents: Vec<Incident> = Vec::new();
+    for (op, SiteChange { node, state }) in run.facts("site") {
+        let (Some(address), at) = (addresses.get(&node).copied(), ms(op.time)) else { continue };
+        let is_open = |it: &&mut Incident| {
+            it.recovered == u64::MAX && it.site.is_some_and(|site| site.address == address)
+        };
+        if let Some(open) = incidents.iter_mut().find(is_open) {
+            open.until = open.until.min(at);
+            if open.condition == Condition::Unreachable && open.until - open.from <= CUT_MS {
+                open.condition = Condition::Cut;
+            }
+            if state == SiteState::Healthy {
+                open.recovered = at;
+            }
+            continue;
+        }
+        let condition = match state {
+            SiteState::Off => Condition::Off,
+            SiteState::Unreachable => Condition::Unreachable,
+            SiteState::Isolated => Condition::Isolated,
+            SiteState::PathDown => Condition::PathDown,
+            SiteState::Restarting => Condition::Restarting,
+            // The two losses themselves show when the other sites had no leader.
+            SiteState::Healthy | SiteState::Reconnected | SiteState::Leaderless => continue,
+        };
+        let site = Some(Site { address, scope: Scope::Fixed });
+        incidents.push(Incident {
+            condition,
+            site,
+            from: at,
+            until: u64::MAX,
+            recovered: u64::MAX,
+        });
+    }
+    incidents
+}
+
+/// Returns the periods in which a node reported that it was shedding load.
+fn overloads(run: &History) -> Vec<Incident> {
+    let mut harmless = faults(run);
+    harmless.retain(|(inject, _)| HARMLESS.contains(&inject.fault.as_str()));
+    let samples = run.facts::<Overloaded>("overloaded").map(|(op, _)| ms(op.time));
+    let is_excused =
+        |at: &u64| !harmless.iter().any(|(_, [from, _, until])| (from..=until).contains(&at));
+    let incident = |from| {
+        let until = from + OVERLOAD_MS;
+        Incident { condition: Condition::Overloaded, site: None, from, until, recovered: until }
+    };
+    samples.filter(is_excused).map(incident).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::builder::HistoryBuilder;
+    use super::*;
+
+    #[test]
+    fn every_fault_that_excuses_something_exists() {
+        for name in CONDITIONS.iter().flat_map(|(_, names)| *names).chain(&HARMLESS) {
+            assert!(crate::fault::by_name(name).is_some(), "{name}");
+        }
+    }
+
+    #[test]
+    fn only_a_node_that_has_flapped_twice_is_given_more_time() {
+        let pause =
+            |run: HistoryBuilder, id| run.inject(id, "pause-leader").fact("healed", &Heal { id });
+        let history = (1..=3).fold(HistoryBuilder::default(), pause).done();
+        let conditions: Vec<_> = on_lan(&history).iter().map(|it| it.condition).collect();
+        assert_eq!(conditions, [Condition::Off, Condition::Off, Condition::Impaired]);
+    }
+
+    #[test]
+    fn overload_control_excuses_nothing_during_a_stall() {
+        let during = |fault| {
+            let run = HistoryBuilder::default().inject(1, fault);
+            overloads(&run.fact("overloaded", &Overloaded { node: 1 }).done()).len()
+        };
+        assert_eq!([during("stall"), during("slow-disk")], [0, 1]);
+    }
+}
