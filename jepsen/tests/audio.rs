@@ -54,7 +54,7 @@ impl Rig {
         let options = ClusterOptions {
             interface: lan.map(|_| "eth0".into()),
             more: trunk_config("31", caller, RELAY) + &trunk_config("32", callee, "") + more,
-            ..ClusterOptions::shipped()
+            ..ClusterOptions::default()
         };
         let mut cluster = Cluster::prepare_at(site, &options).unwrap();
         for id in 1..=3 {

@@ -320,19 +320,15 @@ impl Network {
         text.replace("NET", &format!("{a}.{b}.{c}")).replace("PORT", &self.port.to_string())
     }
 
-    /// Returns the node file of node `id`. The timeouts outlast the pauses of a busy test machine,
-    /// except that a single node has no election to lose.
+    /// Returns the node file of node `id`.
     fn node_file(self, id: u8, nodes: u8) -> String {
         let [tls, rpc, admin] = [1, 2, 3].map(|offset| self.port + offset);
         let member = |id| format!("{{ id = {id}, rpc = 'NET.1{id}:{rpc}', pop = 'fra' }}, ");
         let (members, key) = ((1..=nodes).map(member).collect::<String>(), "5e".repeat(32));
-        let (election_min, election_max) = if nodes == 1 { (100, 200) } else { (600, 900) };
         self.fill_in(&format!(
             "[node]\nid = {id}\ndata_dir = 'data-{id}'\nthreads = 1\n\
              [cluster]\nname = 'test'\nkey = '{key}'\nmembers = [{members}]\nslots = 6\n\
              failback_delay_ms = 50\nround_trip_ms = 0\n\
-             [cluster.raft]\nelection_min_ms = {election_min}\nelection_max_ms = {election_max}\n\
-             quorum_loss_probe_ms = 1900\nlease_ms = 1500\nlease_request_timeout_ms = 3000\n\
              [sip]\naddresses = ['NET.1{id}:PORT']\n\
              listener = [{{ transport = 'tls', address = 'NET.1{id}:{tls}' }}]\n\
              tls = {{ certificate = 'sip.pem', key = 'sip.pem' }}\n\

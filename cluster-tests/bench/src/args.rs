@@ -178,7 +178,7 @@ impl Args {
 
     /// Returns the production defaults, with the `--raft` settings applied.
     pub(crate) fn cluster(&self) -> ClusterOptions {
-        ClusterOptions { raft: self.raft.clone(), overload: true, ..ClusterOptions::shipped() }
+        ClusterOptions { raft: self.raft.clone(), ..ClusterOptions::default() }
     }
 }
 

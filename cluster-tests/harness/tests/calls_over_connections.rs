@@ -51,7 +51,7 @@ fn over_tcp(options: ClusterOptions) -> ClusterOptions {
     ClusterOptions { caller_over: SipTransport::Tcp, callee_over: SipTransport::Tcp, ..options }
 }
 
-/// Leases expire whenever a leader dies, but the surviving nodes keep their slots, so no takeover
+/// The lease expires during a loss of quorum, but the node keeps its slots, so no takeover
 /// redelivers the response.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn response_received_without_a_lease_is_processed_later() {
@@ -83,10 +83,12 @@ async fn response_received_without_a_lease_is_processed_later() {
     stage.cluster.pass().unwrap();
 }
 
-/// The node is paused for longer than a lease while it is processing calls.
+/// The node is paused for longer than a lease while it is processing a burst of calls. The lease is
+/// that of dedicated hardware, so that there is time for many pauses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_committed_as_the_lease_expires_are_still_sent() {
-    let alone = ClusterOptions { nodes: 1, ..ClusterOptions::shipped() };
+    let raft = vec![("lease_ms".into(), 300)];
+    let alone = ClusterOptions { nodes: 1, raft, overload: false, ..ClusterOptions::default() };
     let mut stage = Stage::open(&over_tcp(alone), 1).await.unwrap();
     let numbers = stage.numbers(400, CalleeScript::answer_after_ms(20)).await.unwrap();
     let to = stage.cluster.sip(1);

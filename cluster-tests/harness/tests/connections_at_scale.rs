@@ -14,6 +14,8 @@ async fn ten_thousand_connections_and_calls_fit_into_memory() {
     let options = ClusterOptions {
         caller_over: SipTransport::Tcp,
         log_level: "warn".into(),
+        // The calls are placed in bursts, and a rejected one is not placed again.
+        overload: false,
         // The connections stay idle for minutes, which is not allowed for unknown sources.
         protection: vec![("allow".into(), format!("[\"{}/24\"]", site.address(0, 0).ip()))],
         ..ClusterOptions::default()

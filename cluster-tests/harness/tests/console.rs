@@ -73,11 +73,6 @@ async fn authorized(admin: &Admin, provider: &Provider, overrides: Value) -> Str
     )
 }
 
-/// Returns options with long timeouts, because a browser on the same host starves the nodes of CPU.
-fn slow_timers() -> ClusterOptions {
-    ClusterOptions { round_trip_ms: Some(420), ..ClusterOptions::default() }
-}
-
 /// Runs a CLI command and returns its output.
 fn run(cluster: &Cluster, line: &str) -> String {
     let output = cluster.operator(&line.split(' ').collect::<Vec<_>>()).output().unwrap();
@@ -147,7 +142,7 @@ async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes half a minute; run with make chaos"]
 async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
-    let mut cluster = Cluster::start(&slow_timers()).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let tokens =
         [0, 1, 2, 3, 4].map(|n| run(&cluster, &format!("token create wall{n} --role operator")));
     let (before, began) = (cluster.node(1).unwrap().usage(), Instant::now());

@@ -89,9 +89,7 @@ pub(crate) async fn call(cluster: &Cluster, through: u64, number: &str) -> Optio
 
 #[tokio::test]
 async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
-    // No leader is killed here, so use long timers to avoid elections on a busy host.
-    let options = ClusterOptions { round_trip_ms: Some(170), ..ClusterOptions::default() };
-    let mut cluster = Cluster::start(&options).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let carriers = [("a", 61), ("b", 62)].map(|(name, host)| {
         let address = cluster.site().address(host, 5060);
         cli(&cluster, &format!("trunk add {name} address={address}"));
@@ -168,7 +166,7 @@ async fn a_million_prefixes_are_applied_at_200_cps() {
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
     let (prefixes, rate) =
         (size("HOLDLINE_DECK_PREFIXES", 1_000_000) as usize, size("HOLDLINE_DECK_CALLS", 200));
-    let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let (dir, site) = (cluster.dir().to_owned(), cluster.site());
     fs::write(dir.join("million.csv"), deck_of(prefixes)).unwrap();
     fs::File::open(dir.join("million.csv")).unwrap().sync_all().unwrap();

@@ -309,7 +309,7 @@ async fn node_exits_after_a_failed_fsync_without_retrying() {
 /// Hangs one node's disk. Existing calls must still end and new ones must succeed.
 async fn hang(leads: bool) {
     // With one thread the whole node would hang, and its peers would simply consider it dead.
-    let options = ClusterOptions { threads: Some(4), ..ClusterOptions::shipped() };
+    let options = ClusterOptions { threads: Some(4), ..ClusterOptions::default() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
     let dir = stage.cluster.dir().to_owned();
     let library = faulty_sync(&dir).unwrap();

@@ -9,7 +9,7 @@ const CALLS: usize = 20;
 
 /// Kills and restarts a follower and then the leader, and verifies both batches.
 async fn kill_in(phase: StagePhase) {
-    let mut stage = Stage::open(&ClusterOptions::shipped(), 1).await.unwrap();
+    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let mut batches = Vec::new();
     for victim in [Victim::Follower, Victim::Leader] {
         let scene = Scene { phase, victim, calls: CALLS };
@@ -70,7 +70,7 @@ async fn cpu_s(stage: &Stage, node: u64) -> f64 {
 /// CPU spent on a dead member is not available for the calls that a survivor has just taken over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_member_causes_no_busy_loop() {
-    let mut stage = Stage::open(&ClusterOptions::shipped(), 1).await.unwrap();
+    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     for leads in [false, true] {
         let leader = stage.cluster.leader().await.unwrap();
         let victim = if leads { leader } else { leader % 3 + 1 };

@@ -68,7 +68,6 @@ async fn connect(stage: &Stage, node: u64) -> TcpStream {
     loop {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::new(caller, 0)).unwrap();
-        // On a busy host, a node may briefly be without its lease.
         match socket.connect(stage.cluster.sip(node)).await {
             Ok(connection) => return connection,
             Err(error) => assert!(tokio::time::Instant::now() < deadline, "{error}"),
@@ -192,7 +191,7 @@ async fn ping(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_failure_closes_no_connection_on_other_nodes() {
-    let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::shipped() };
+    let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let leader = stage.cluster.leader().await.unwrap();
     let mut kept = Vec::new();

@@ -123,7 +123,7 @@ async fn options(from: SocketAddr, to: SocketAddr, rate: u32, seconds: u32) -> O
 async fn options_stay_within_the_limit_when_a_node_dies() {
     const RATE: u32 = 60;
     const SECONDS: u32 = 8;
-    let mut cluster = limited("options", RATE, RATE, ClusterOptions::shipped()).await;
+    let mut cluster = limited("options", RATE, RATE, ClusterOptions::default()).await;
     let begun = Instant::now();
     let prober = |node| {
         let mut from = cluster.site().caller();
@@ -167,7 +167,7 @@ async fn register(mut phone: Phone, to: SocketAddr, end: Instant) -> Outcomes {
 async fn registrations_stay_within_the_limit_when_a_node_dies() {
     const RATE: u32 = 20;
     const PHONES: usize = 12;
-    let with_users = ClusterOptions { registrar: true, ..ClusterOptions::shipped() };
+    let with_users = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut cluster = limited("register", RATE, RATE, with_users).await;
     let users: String =
         (0..PHONES).map(|n| format!("user{n}@users.test,correct horse,acme\n")).collect();
@@ -214,7 +214,7 @@ async fn query_nodes(admin: Admin, end: Instant) -> Outcomes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_requests_stay_within_the_limit_when_a_node_dies() {
     const RATE: u32 = 20;
-    let mut cluster = limited("api", RATE, RATE, ClusterOptions::shipped()).await;
+    let mut cluster = limited("api", RATE, RATE, ClusterOptions::default()).await;
     let begun = Instant::now();
     let end = begun + Duration::from_secs(8);
     let probers: Vec<_> = (1..=3)

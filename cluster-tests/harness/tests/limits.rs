@@ -46,7 +46,7 @@ fn storm(cluster: &Cluster, rate: u32, seconds: u32) -> Vec<Sipp> {
 /// Offers three times the limit across all nodes while the leader is killed twice.
 async fn storm_with_kills(rate: u32, seconds: u32) {
     let burst = 3 * rate;
-    let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     set_limits(&cluster, &one_class(rate, burst));
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), cluster.site().sipp_callee());
     let callee = callee.start(cluster.dir(), "callee").unwrap();

@@ -321,7 +321,7 @@ async fn audio_resumes_after_the_relay_and_then_its_node_are_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run with make chaos"]
 async fn a_reinvite_moves_the_audio_away_from_a_lost_address() {
-    let options = ClusterOptions { address_scope: Some("node"), ..ClusterOptions::shipped() };
+    let options = ClusterOptions { address_scope: Some("node"), ..ClusterOptions::default() };
     let mut rig = Rig::start(&options, &[RELAY, ""], "").await;
     let call = rig.relayed(0, 1, [plain(), plain()]).await;
     let since = rig.clock.now();

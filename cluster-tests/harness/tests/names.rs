@@ -25,7 +25,7 @@ async fn open(server: &NameServer, site: Site, more: &str) -> Cluster {
             "[[trunk]]\nname = \"named\"\naddress = \"carrier.test\"\ntransport = \"udp\"\n{more}\
              [[route]]\nprefix = \"7\"\ntrunks = [\"named\"]\n"
         ),
-        ..ClusterOptions::shipped()
+        ..ClusterOptions::default()
     };
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();

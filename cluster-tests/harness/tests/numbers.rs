@@ -35,8 +35,7 @@ async fn written_bytes(cluster: &Cluster, id: u64) -> f64 {
 
 #[tokio::test]
 async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
-    let options = ClusterOptions { round_trip_ms: Some(170), ..ClusterOptions::default() };
-    let mut cluster = Cluster::start(&options).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let address = cluster.site().address(61, 5060);
     cli(&cluster, &format!("trunk add office address={address} tenant=acme"));
     let office = SippPlan::callee(Scenario::Ours("uas.xml"), address);
@@ -85,7 +84,7 @@ async fn a_million_numbers_are_imported_at_200_cps() {
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
     let (entries, rate) =
         (size("HOLDLINE_NUMBERS", 1_000_000) as usize, size("HOLDLINE_NUMBER_CALLS", 200));
-    let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let (dir, site) = (cluster.dir().to_owned(), cluster.site());
     let file = write_numbers(&cluster, entries);
     // The calls are routed by the table while it is replaced.

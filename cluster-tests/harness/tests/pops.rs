@@ -158,7 +158,7 @@ async fn timers_are_auto_tuned_by_a_rolling_restart_without_losing_calls() {
     let way = |id| (site.front(id), site.node(id, RPC_PORT));
     let ways: Vec<(SocketAddr, SocketAddr)> = (1..=3).map(way).collect();
     let _relay = Relay::start(&ways, one_way).await.unwrap();
-    let options = ClusterOptions { fronts: true, ..ClusterOptions::shipped() };
+    let options = ClusterOptions { fronts: true, ..ClusterOptions::default() };
     let mut stage = Stage::open_at(site, &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
     let mut calls = vec![stage.bring_up(20, 1).await.unwrap()];
@@ -190,7 +190,7 @@ async fn timers_are_auto_tuned_by_a_rolling_restart_without_losing_calls() {
             assert!(to.status.success(), "{to:?}");
             wait_leader(&mut stage.cluster, 1).await;
             for other in [2, 3] {
-                let lease = || kept(&mut stage.cluster, other, "LEASE") >= Some(420);
+                let lease = || kept(&mut stage.cluster, other, "LEASE") > Some(1_500);
                 until("the leader's lease duration is stored", lease).await;
             }
             calls.push(stage.bring_up(20, 1).await.unwrap());

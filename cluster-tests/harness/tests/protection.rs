@@ -113,7 +113,7 @@ async fn flood_is_dropped_without_affecting_calls() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_overloaded_node_rejects_new_calls_first() {
     let protection = vec![("overload_commit_ms".to_owned(), "10".to_owned())];
-    let options = ClusterOptions { overload: true, protection, ..ClusterOptions::default() };
+    let options = ClusterOptions { protection, ..ClusterOptions::default() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
     let dir = stage.cluster.dir().to_owned();
     let library = faulty_sync(&dir).unwrap();

@@ -121,7 +121,8 @@ async fn check_outage(is_restart: bool) {
     let longest = began.elapsed() + Duration::from_secs(1);
     Stage::trigger_all(&stage.caller, &by_caller, Trigger::Forget).await.unwrap();
     Stage::trigger_all(&stage.callee, &by_callee, Trigger::Forget).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    // The nodes probe their calls only after an outage of 5 s.
+    tokio::time::sleep(Duration::from_secs(8)).await;
     if is_restart {
         stage.cluster.start_all().await.unwrap();
     } else {

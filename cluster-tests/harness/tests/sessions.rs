@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(45);
 /// Kills the owner during the calls. All calls must complete and be billed once.
 async fn change_calls(leads: bool) {
     let (calls, rate) = (90, 20);
-    let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let (dir, leading) = (cluster.dir().to_owned(), cluster.leader().await.unwrap());
     let owner = if leads { leading } else { leading % 3 + 1 };
     let site = cluster.site();

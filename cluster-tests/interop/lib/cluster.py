@@ -14,15 +14,6 @@ SHARED_NETWORK = "127.0.41"
 DOMAIN = "ph.example"
 DOMAIN_CONFIG = f'[[domain]]\nname = "{DOMAIN}"\n\n'
 KEY = "41" * 32
-# Prevents spurious elections and takeovers on a busy machine.
-RELAXED_TIMEOUTS = """[cluster.raft]
-heartbeat_ms = 150
-election_min_ms = 700
-election_max_ms = 1400
-lease_ms = 1500
-lease_renew_ms = 300
-quorum_loss_probe_ms = 3000
-"""
 
 
 def addresses(number):
@@ -59,7 +50,7 @@ class Cluster:
     """A cluster of local processes. A node is identified by `host`, the last octet of its address."""
 
     def __init__(self, options, directory, network, hosts, is_sites=False):
-        self.binary, self.relaxed_timeouts = options.binary, options.relaxed_timeouts
+        self.binary = options.binary
         self.directory, self.network, self.hosts = directory, network, hosts
         self.processes = {}
         # Whether each node is in a PoP of its own, so that its address cannot move.
@@ -113,7 +104,6 @@ gossip = "$ip:7421"
 seeds = {json.dumps(seeds)}
 failback_delay_ms = 1000
 
-{RELAXED_TIMEOUTS if self.relaxed_timeouts else ""}
 [sip]
 addresses = {json.dumps(["$ip:5060", *extra_addresses])}
 virtual_ip = "bind"

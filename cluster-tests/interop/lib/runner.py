@@ -223,7 +223,6 @@ def main():
     parser.add_argument("cases", nargs="*", help="case numbers, ranges (01-78) or parts of names (default: all)")
     parser.add_argument("--list", action="store_true", help="print the cases as a Markdown table instead of running them")
     parser.add_argument("--strict", action="store_true", help="treat ABSENT as a failure")
-    parser.add_argument("--relaxed-timeouts", action="store_true", help="use longer Raft and lease timeouts, for a busy machine")
     parser.add_argument("--jobs", type=int, default=4, help="number of cases to run in parallel (default: %(default)s)")
     parser.add_argument("--out", default=os.path.join(tempfile.gettempdir(), "holdline-interop"),
                         help="directory for traces, logs and results (default: %(default)s)")

@@ -16,8 +16,8 @@ from pathlib import Path
 HERE = os.path.dirname(os.path.abspath(__file__))
 HOST = "127.0.0.1"
 SITE = 11
-# The switch has 5 s to move a call. The rest allows for a busy machine.
-MOVE_SECONDS = 8
+# The switch has 8 s to move a call. The rest allows for a busy machine.
+MOVE_SECONDS = 10
 
 
 def wait(condition, seconds):

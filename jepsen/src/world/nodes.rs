@@ -144,11 +144,6 @@ impl World {
     fn prepare_node(&mut self, id: u64, needs: &[Needs]) -> anyhow::Result<()> {
         let dir = self.cluster.dir().to_owned();
         let mut wrapper = self.lan().map(|lan| lan.wrapper(id)).unwrap_or_default();
-        if !wrapper.is_empty() {
-            // Clients share the nodes' cores, with a thread for each pending request. At equal
-            // priority, a backlog of requests starves the nodes, which makes the backlog grow.
-            wrapper.extend(["nice", "-n", "-5"].map(str::to_owned));
-        }
         if needs.contains(&Needs::ClockOffsets) {
             let origin = (id * CLOCK_OFFSET_S).to_string();
             wrapper.extend(["unshare", "-T", "--monotonic"].map(str::to_owned));
@@ -420,7 +415,7 @@ fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
         caller_over,
         relays_media: needs.contains(&Needs::Relay),
         max_call_duration_ms: short.then_some(SHORT_CALLS_MS),
-        ..ClusterOptions::shipped()
+        ..ClusterOptions::default()
     }
 }
 
@@ -466,6 +461,6 @@ group = "carriers"
         caller_over: over,
         callee_over: over,
         more,
-        ..ClusterOptions::shipped()
+        ..ClusterOptions::default()
     })
 }

@@ -17,19 +17,6 @@ use crate::rig::{Load, Rig};
 use crate::stats::{ms, percentile_ms};
 use crate::system::{Ingress, System};
 
-const HEARTBEAT_MS: u64 = 30;
-/// The `[cluster.raft]` timers for a single site.
-const TIMERS_MS: [(&str, u64); 8] = [
-    ("heartbeat_ms", HEARTBEAT_MS),
-    ("election_min_ms", 100),
-    ("election_max_ms", 200),
-    ("quorum_loss_probe_ms", 500),
-    ("lease_ms", 300),
-    ("lease_renew_ms", 60),
-    ("lease_margin_ms", 50),
-    ("lease_request_timeout_ms", 2000),
-];
-
 pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
     let rates = args.list(&args.rates, &[50, 150, 450, 700, 1000], &[50, 150]);
     let lowest = Load { cps: rates[0], ..args.load(6, 4) };
@@ -39,8 +26,9 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
         let measured_ms = ms(Relay::round_trip(site.address(49, RPC_PORT), one_way).await?);
         let links: Vec<_> = (1..=3).map(|id| (site.front(id), site.node(id, RPC_PORT))).collect();
         let _relay = Relay::start(&links, one_way).await?;
-        let options =
-            ClusterOptions { fronts: true, raft: timers(rtt_ms.into()), ..args.cluster() };
+        // Auto-tuning would take effect only after a restart.
+        let round_trip_ms = Some(rtt_ms.into());
+        let options = ClusterOptions { fronts: true, round_trip_ms, ..args.cluster() };
         let system =
             System::holdline(Cluster::prepare_at(site, &options)?, Ingress::Leader).await?;
         let mut rig = Rig::around(system, lowest).await?;
@@ -72,11 +60,4 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
         recorder.record(&json!({ "rtt_ms": rtt_ms }), &sample);
     }
     Ok(())
-}
-
-/// Scales all timers by the same factor, so that the heartbeat interval is two round trips.
-fn timers(rtt_ms: u64) -> Vec<(String, u64)> {
-    let heartbeat_ms = HEARTBEAT_MS.max(rtt_ms * 2);
-    let scaled = TIMERS_MS.map(|(key, ms)| (key.to_owned(), ms * heartbeat_ms / HEARTBEAT_MS));
-    scaled.into_iter().chain([("connect_timeout_ms".to_owned(), 200.max(rtt_ms * 4))]).collect()
 }

@@ -19,7 +19,7 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
     let kills = args.value(args.kills, 5, 2);
     for (victim, owner) in [(Victim::Follower, "follower"), (Victim::Leader, "leader")] {
         let parameters = json!({ "owner": owner, "calls": calls, "kills": kills });
-        let mut stage = Stage::open(&ClusterOptions::shipped(), 1).await?;
+        let mut stage = Stage::open(&ClusterOptions::default(), 1).await?;
         let mut times = Vec::new();
         for kill in 1..=kills {
             let scene = Scene { phase: StagePhase::Talking, victim, calls };

@@ -50,14 +50,11 @@ pub struct ClusterOptions {
     pub log_level: String,
     /// Maximum number of active calls per node.
     pub max_calls: Option<u64>,
-    /// `cluster.round_trip_ms`, from which election and lease timers are derived. Debug builds that
-    /// share CPUs with other tests respond as slowly as distant nodes, so tests raise it. See
-    /// [`Self::shipped`].
+    /// `cluster.round_trip_ms`, for nodes that are far apart.
     pub round_trip_ms: Option<u64>,
     /// Extra keys for `[cluster.raft]`.
     pub raft: Vec<(String, u64)>,
-    /// Enables overload protection. Off by default, because other tests on the host would make
-    /// results unpredictable.
+    /// Enables overload control. Disable it only to place calls faster than the nodes can take them.
     pub overload: bool,
     /// Extra keys for `[protection]`.
     pub protection: Vec<(String, String)>,
@@ -185,9 +182,9 @@ impl Default for ClusterOptions {
             failback_delay_ms: 500,
             log_level: "info".into(),
             max_calls: None,
-            round_trip_ms: Some(60),
+            round_trip_ms: None,
             raft: Vec::new(),
-            overload: false,
+            overload: true,
             protection: Vec::new(),
             storage: Vec::new(),
             fronts: false,
@@ -215,13 +212,6 @@ impl Default for ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// Returns options with the production election and lease timers, for tests that measure
-    /// failover.
-    #[must_use]
-    pub fn shipped() -> Self {
-        Self { round_trip_ms: None, ..Self::default() }
-    }
-
     /// Creates the process handle of node `id` without starting it.
     pub(super) fn node(&self, id: u64, dir: &Path) -> NodeProcess {
         let mut node = NodeProcess::new(id, dir);

@@ -1,6 +1,5 @@
 //! Starts, signals and measures one `holdline node` process.
 
-use std::env;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,12 +20,6 @@ const POLL: Duration = Duration::from_millis(10);
 
 /// Timeout for SIGSTOP to take effect. A thread in disk I/O stops only when the I/O completes.
 const STOPPING: Duration = Duration::from_secs(5);
-
-/// Runs each node in its own session. Linux divides CPU time among sessions first (sched(7),
-/// "autogroup"), so one busy process in another terminal could otherwise starve all nodes until
-/// their leases expire. Signals to the test's process group do not reach such a node; it is killed
-/// when the thread that started it exits.
-const OWN_SESSION: [&str; 4] = ["setpriv", "--pdeathsig", "KILL", "setsid"];
 
 #[derive(Debug)]
 pub struct NodeProcess {
@@ -110,8 +103,7 @@ impl NodeProcess {
         let log = |cause| NodeProcessError::Log { path: self.log.clone(), cause };
         let out = File::options().create(true).append(true).open(&self.log).map_err(log)?;
         let err = out.try_clone().map_err(log)?;
-        let own_session = OWN_SESSION.iter().filter(|_| env::var_os("NEXTEST").is_some()).copied();
-        let mut words = own_session.chain(self.wrapper.iter().map(String::as_str));
+        let mut words = self.wrapper.iter();
         let mut command = match words.next() {
             Some(wrapper) => {
                 let mut command = Command::new(wrapper);

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::browser::Browser;
 use super::provider::Provider;
-use super::{run, slow_timers};
+use super::run;
 
 const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 
@@ -16,7 +16,8 @@ const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 #[ignore = "needs Chromium; run with make chaos"]
 async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_viewer() {
     let pops = ["fra", "ams", "par"].map(Into::into).into();
-    let options = ClusterOptions { pops, address_scope: Some("cluster"), ..slow_timers() };
+    let options =
+        ClusterOptions { pops, address_scope: Some("cluster"), ..ClusterOptions::default() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
     let [ann, vic] = ["ann --role admin", "vic --role viewer"]
@@ -68,8 +69,11 @@ async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_vi
 #[ignore = "needs Chromium; run with make chaos"]
 async fn single_sign_on_over_https_survives_a_hung_node_and_loss_of_quorum() {
     let provider = Provider::start().await;
-    let options =
-        ClusterOptions { more_per_node: provider.section(), admin_token: None, ..slow_timers() };
+    let options = ClusterOptions {
+        more_per_node: provider.section(),
+        admin_token: None,
+        ..ClusterOptions::default()
+    };
     let mut cluster = Cluster::prepare(&options).unwrap();
     cluster.start_all().await.unwrap();
     let mut tab = Browser::start(cluster.dir()).await;

@@ -10,7 +10,7 @@ use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
 
 use super::browser::Browser;
 use super::pages::{confirm, sign_in};
-use super::{run, slow_timers};
+use super::run;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium; run with make chaos"]
@@ -18,7 +18,7 @@ async fn a_customer_is_set_up_with_forms_and_its_calls_are_found_and_priced() {
     // Nothing listens at the sink's address.
     let more =
         "[[sink]]\nname = \"billing\"\ntype = \"https\"\nurl = \"https://127.0.0.1:9/cdrs\"\n";
-    let options = ClusterOptions { nodes: 1, more: more.to_owned(), ..slow_timers() };
+    let options = ClusterOptions { nodes: 1, more: more.to_owned(), ..ClusterOptions::default() };
     let mut stage = Stage::open_at(Site::claim(1).unwrap(), &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
     let ann = run(&stage.cluster, "token create ann --role admin");

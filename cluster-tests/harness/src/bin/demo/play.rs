@@ -56,8 +56,7 @@ pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool
     let site = Site::exactly(NETWORK, NODES)
         .context("another demo or `holdline dev` may be running on these addresses")?;
     let more = audio::config(&site);
-    let options =
-        ClusterOptions { name: "demo".into(), overload: true, more, ..ClusterOptions::shipped() };
+    let options = ClusterOptions { name: "demo".into(), more, ..ClusterOptions::default() };
     let mut stage = Stage::open_at(site, &options, u64::from(seed))?;
     screen.step("Starting three nodes");
     let start = Instant::now();
