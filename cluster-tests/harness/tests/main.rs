@@ -61,6 +61,7 @@ mod sinks;
 mod sipp_calls;
 mod startup_errors;
 mod stats;
+mod takeover;
 mod tenants;
 mod traces;
 mod transfers;

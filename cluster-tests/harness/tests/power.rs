@@ -84,7 +84,7 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
         }
         for id in 1..=3 {
             // The node may already have exited because of the I/O errors.
-            let _killed = cluster.kill(id);
+            let _killed = cluster.power_off(id);
         }
         for volume in &mut volumes {
             volume.unmount().unwrap();

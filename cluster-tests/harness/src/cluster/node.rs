@@ -162,13 +162,18 @@ impl NodeProcess {
     /// Returns the process ID of the node's media relay, if it is running.
     #[must_use]
     pub fn relay_pid(&self) -> Option<u32> {
-        let parent = format!("\nPPid:\t{}\n", self.pid()?);
-        let has = |pid: &u32, file: &str, text: &str| {
-            std::fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|it| it.contains(text))
+        self.children().into_iter().find(|pid| has(*pid, "cmdline", "media-relay"))
+    }
+
+    /// Returns the process IDs of the node's children, such as its relay and its exit monitor.
+    #[must_use]
+    pub fn children(&self) -> Vec<u32> {
+        let Some(parent) = self.pid().map(|pid| format!("\nPPid:\t{pid}\n")) else {
+            return Vec::new();
         };
-        let entries = std::fs::read_dir("/proc").ok()?.flatten();
-        let mut pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        pids.find(|pid| has(pid, "status", &parent) && has(pid, "cmdline", "media-relay"))
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.filter(|pid| has(*pid, "status", &parent)).collect()
     }
 
     #[must_use]
@@ -181,8 +186,9 @@ impl NodeProcess {
         self.child.as_mut().and_then(|child| child.try_wait().ok().flatten())
     }
 
-    /// Sends SIGKILL and waits until the process is reaped, so that its sockets are closed. Returns
-    /// the time just before the signal.
+    /// Crashes the node: sends SIGKILL and waits until the process is reaped, so that its sockets
+    /// are closed. Its exit monitor notifies the other members. Returns the time just before the
+    /// signal.
     pub fn kill(&mut self) -> Result<Instant, NodeProcessError> {
         let wrong = NodeProcessError::WrongState { id: self.id, running: false };
         let mut child = self.child.take().ok_or(wrong)?;
@@ -192,6 +198,20 @@ impl NodeProcess {
         child.kill().map_err(|cause| NodeProcessError::Signal { id, cause })?;
         child.wait().map_err(|cause| NodeProcessError::Signal { id, cause })?;
         Ok(at)
+    }
+
+    /// Ends the node as a power loss does: its exit monitor dies with it, so the other members get
+    /// no exit notice. The kernel still resets its connections, which they must not take for proof.
+    /// Returns the time at which the node stopped.
+    pub fn power_off(&mut self) -> Result<Instant, NodeProcessError> {
+        let at = Instant::now();
+        // The process ID of a node that has exited may belong to another process by now.
+        if self.exited().is_none() {
+            // A running node would replace its children.
+            self.signal(Signal::STOP)?;
+            self.signal_children(Signal::KILL);
+        }
+        self.kill().map(|_| at)
     }
 
     /// Sends SIGKILL to the node's media relay, which is its child process.
@@ -221,6 +241,13 @@ impl NodeProcess {
         Ok(())
     }
 
+    /// Pauses the node and its children, as when the whole host stalls.
+    pub async fn stall(&self) -> Result<(), NodeProcessError> {
+        self.pause().await?;
+        self.signal_children(Signal::STOP);
+        Ok(())
+    }
+
     /// Returns whether all threads are stopped (state `T` in proc(5)).
     pub fn is_paused(&self) -> Result<bool, NodeProcessError> {
         let id = self.id;
@@ -237,8 +264,9 @@ impl NodeProcess {
         Ok(true)
     }
 
-    /// Sends SIGCONT.
+    /// Sends SIGCONT to the node and its children.
     pub fn resume(&self) -> Result<(), NodeProcessError> {
+        self.signal_children(Signal::CONT);
         self.signal(Signal::CONT)
     }
 
@@ -269,6 +297,13 @@ impl NodeProcess {
         self.pid().and_then(usage).unwrap_or_default()
     }
 
+    /// Returns the CPU time that the node and its running children have used.
+    #[must_use]
+    pub fn total_cpu(&self) -> Duration {
+        let pids = self.children().into_iter().chain(self.pid());
+        pids.filter_map(usage).map(|usage| usage.cpu).sum()
+    }
+
     /// The last lines of its log.
     #[must_use]
     pub fn log_tail(&self, lines: usize) -> String {
@@ -286,6 +321,19 @@ impl NodeProcess {
         let failed = |cause: io::Error| NodeProcessError::Signal { id, cause };
         kill_process(Pid::from_child(child), signal).map_err(|errno| failed(errno.into()))
     }
+
+    fn signal_children(&self, signal: Signal) {
+        for pid in self.children().into_iter().filter_map(|pid| Pid::from_raw(pid.try_into().ok()?))
+        {
+            // The child may have exited since it was listed.
+            let _gone = kill_process(pid, signal);
+        }
+    }
+}
+
+/// Returns whether a file of a process in `/proc` contains `text`.
+fn has(pid: u32, file: &str, text: &str) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|it| it.contains(text))
 }
 
 /// Parses a `/proc` stat line, `PID (NAME) STATE …`, and returns whether the state is stopped.
@@ -295,11 +343,8 @@ fn is_stopped(stat: &str) -> bool {
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // The process may have exited already.
-            let _ended = child.kill();
-            let _reaped = child.wait();
-        }
+        // This leaves no child behind, not even a stopped one. It fails if the node is not running.
+        let _ended = self.power_off();
     }
 }
 

@@ -270,9 +270,14 @@ impl Cluster {
         Ok(node.start(&self.program)?)
     }
 
-    /// Kills a node with SIGKILL. Returns the time just before the signal.
+    /// Crashes a node, so that the others get an exit notice. See [`NodeProcess::kill`].
     pub fn kill(&mut self, id: u64) -> Result<Instant, ClusterError> {
         Ok(self.node(id)?.kill()?)
+    }
+
+    /// Ends a node without an exit notice. See [`NodeProcess::power_off`].
+    pub fn power_off(&mut self, id: u64) -> Result<Instant, ClusterError> {
+        Ok(self.node(id)?.power_off()?)
     }
 
     /// Kills a node and empties its data directory, which may be a mount point.

@@ -111,6 +111,12 @@ impl Agent {
         }
     }
 
+    /// Returns the number of connections that the peers have closed or reset. The agent closes none.
+    #[must_use]
+    pub fn closed_connections(&self) -> u64 {
+        self.streams.as_ref().map_or(0, UaStreams::closed)
+    }
+
     /// Executes orders. Returns once their datagrams are sent and all earlier datagrams are in the
     /// ledger.
     pub async fn order(&self, orders: Vec<Order>) -> Result<(), AgentError> {

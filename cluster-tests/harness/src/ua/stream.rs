@@ -13,6 +13,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -62,6 +63,8 @@ struct Inner {
     stop: CancellationToken,
     /// Hashes of all requests ever written. `Some` only if retransmission is disabled.
     sent: Mutex<Option<HashSet<u64>>>,
+    /// The number of established connections that have ended.
+    closed: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -98,7 +101,9 @@ impl UaStreams {
         let (inbox, received) = mpsc::channel(MESSAGES);
         let (table, tasks) = (Mutex::default(), TaskTracker::new());
         let sent = Mutex::default();
-        let inner = Arc::new(Inner { local, over, table, inbox, tasks: tasks.clone(), stop, sent });
+        let closed = AtomicU64::new(0);
+        let inner =
+            Arc::new(Inner { local, over, table, inbox, tasks: tasks.clone(), stop, sent, closed });
         tasks.spawn(accept(Arc::clone(&inner), listener));
         Ok((Self { inner }, received))
     }
@@ -106,6 +111,10 @@ impl UaStreams {
     /// Disables retransmission of requests, even after a connection breaks.
     pub(super) fn never_retransmit(&self) {
         self.inner.sent.lock().get_or_insert_default();
+    }
+
+    pub(super) fn closed(&self) -> u64 {
+        self.inner.closed.load(Ordering::Relaxed)
     }
 
     /// Sends a message to `to`, connecting first if necessary. A message that cannot be sent is
@@ -183,6 +192,7 @@ impl Inner {
             () = self.read(reader, name, queue) => {}
             () = self.write(writer, queued) => {}
         }
+        self.closed.fetch_add(1, Ordering::Relaxed);
     }
 
     async fn read(
