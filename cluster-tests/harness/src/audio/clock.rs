@@ -66,6 +66,12 @@ impl AudioClock {
         Tick::try_from(ticks).unwrap_or(Tick::MAX)
     }
 
+    /// Returns when a tick begins.
+    #[must_use]
+    pub fn time_of(&self, tick: Tick) -> Instant {
+        self.started + PACKET_TIME * tick
+    }
+
     /// Runs `member` until the result is dropped.
     pub(super) fn add<T: Clocked + 'static>(&self, member: T) -> Arc<Mutex<T>> {
         let member = Arc::new(Mutex::new(member));

@@ -118,6 +118,9 @@ mod tests {
         call.two_way_audio().await.unwrap();
         let [at_caller, at_callee] = call.gaps(since);
         assert!(at_caller >= 10 * PACKET_TIME && at_callee.is_zero(), "{:?}", call.gaps(since));
+        let unsent = clock.now() + 100..clock.now() + 200;
+        let gaps = call.callee.stream.gaps(&call.caller.stream, since..unsent.end);
+        assert!(matches!(&gaps[..], [gap] if gap.start < unsent.start && gap.end == unsent.end));
 
         call.caller.stream.send_digit(5);
         assert_eq!(call.callee.stream.digits(1).await.unwrap(), [5]);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -115,11 +116,21 @@ impl AudioStream {
     /// none has arrived in that time, all of it is missing.
     #[must_use]
     pub fn longest_gap(&self, sender: &Self, since: Tick) -> Duration {
+        let latest = self.state.lock().ticks.get(&sender.id).and_then(|it| it.last().copied());
+        let until = latest.filter(|tick| *tick >= since).unwrap_or_else(|| self.now().max(since));
+        let gaps = self.gaps(sender, since..until).into_iter();
+        PACKET_TIME * gaps.map(|gap| gap.end - gap.start).max().unwrap_or(0)
+    }
+
+    /// Returns the runs of `ticks` for which no packet of `sender` has arrived.
+    #[must_use]
+    pub fn gaps(&self, sender: &Self, ticks: Range<Tick>) -> Vec<Range<Tick>> {
         let state = self.state.lock();
-        let ticks = state.ticks.get(&sender.id).into_iter().flat_map(|it| it.range(since..));
-        let mut expected = since;
-        let gaps = ticks.map(|tick| tick - std::mem::replace(&mut expected, tick + 1));
-        PACKET_TIME * gaps.max().unwrap_or_else(|| self.now().saturating_sub(since))
+        let arrived =
+            state.ticks.get(&sender.id).into_iter().flat_map(|it| it.range(ticks.clone()));
+        let mut expected = ticks.start;
+        let gap = |tick: Tick| std::mem::replace(&mut expected, tick + 1)..tick;
+        arrived.copied().chain([ticks.end]).map(gap).filter(|gap| !gap.is_empty()).collect()
     }
 
     /// Returns the number of packets that have arrived from `sender`.

@@ -90,6 +90,8 @@ pub struct ClusterOptions {
     pub caller_certificate: Option<String>,
     /// The transport of the callee's trunk.
     pub callee_over: SipTransport,
+    /// Adds a TCP listener to every node, even if no built-in trunk uses TCP.
+    pub tcp: bool,
     /// Adds a WebSocket listener at [`WS_PORT`] to every node.
     pub web_sockets: bool,
     /// The CPU list for `taskset -c`. With `None`, nodes may use all CPUs.
@@ -202,6 +204,7 @@ impl Default for ClusterOptions {
             caller_over: SipTransport::Udp,
             caller_certificate: None,
             callee_over: SipTransport::Udp,
+            tcp: false,
             web_sockets: false,
             processors: None,
             threads: None,
@@ -458,7 +461,8 @@ impl ClusterOptions {
             }
         }
         for over in [SipTransport::Tcp, SipTransport::Tls] {
-            if [self.caller_over, self.callee_over].contains(&over) {
+            let is_added = self.tcp && over == SipTransport::Tcp;
+            if is_added || [self.caller_over, self.callee_over].contains(&over) {
                 let mixed = over == SipTransport::Tcp && self.has_tls();
                 let address = site.node(id, SIP_PORT + u16::from(mixed));
                 writeln!(text, "\n[[sip.listener]]\naddress = \"{address}\"")?;

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 pub use agent::{Agent, AgentError};
 pub use peer::{
-    Anomaly, CalleeScript, CallerPlan, Draft, InDialog, Kind, Last, Malformed, Order, Trigger,
-    UaMessage, UaMethod, UaRole, UaStartLine, Way, When, audio_address,
+    Anomaly, CalleeScript, CallerPlan, Draft, InDialog, Kind, Last, Malformed, Order,
+    PlannedRequest, Trigger, UaMessage, UaMethod, UaRole, UaStartLine, Way, When, audio_address,
 };
 pub use stream::Over;
 pub use tls::{AUTHORITY, CERTIFICATE, DOMAIN, KEY, UaCertificates};

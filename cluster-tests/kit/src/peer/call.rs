@@ -341,7 +341,9 @@ impl<T: Time> Call<T> {
         let ip = path.host.ip();
         let family = if ip.is_ipv4() { "IP4" } else { "IP6" };
         let has_moved = !is_initial && self.in_dialog().is_some_and(|it| it.changes_port);
-        let port = if has_moved { 40_002 } else { 40_000 };
+        let (Role::Caller(CallerPlan { audio_port, .. })
+        | Role::Callee(CalleeScript { audio_port, .. })) = self.role;
+        let port = if has_moved { audio_port + 2 } else { audio_port };
         format!(
             "v=0\r\no={who} 1 {version} IN {family} {ip}\r\ns=-\r\nc=IN {family} {ip}\r\nt=0 0\r\n\
              m=audio {port} RTP/AVP 0\r\na=rtpmap:0 PCMU/8000\r\n"

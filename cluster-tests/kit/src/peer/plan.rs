@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use super::message::UaMethod;
 
+/// The RTP port of a peer that has no audio.
+const AUDIO_PORT: u16 = 40_000;
+
 /// When a scripted step happens. A [`Trigger`] always makes it happen immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
@@ -49,6 +52,8 @@ pub struct CallerPlan {
     pub duplicate_to: Option<SocketAddr>,
     /// With `None`, any in-dialog request but BYE and OPTIONS is an anomaly.
     pub in_dialog: Option<InDialog>,
+    /// The RTP port in its SDP.
+    pub audio_port: u16,
 }
 
 impl CallerPlan {
@@ -66,6 +71,7 @@ impl CallerPlan {
             in_dialog_to: None,
             duplicate_to: None,
             in_dialog: None,
+            audio_port: AUDIO_PORT,
         }
     }
 
@@ -101,6 +107,8 @@ pub struct CalleeScript {
     pub headers: &'static [(&'static str, &'static str)],
     /// With `None`, any in-dialog request but BYE and OPTIONS is an anomaly.
     pub in_dialog: Option<InDialog>,
+    /// The RTP port in its SDP.
+    pub audio_port: u16,
 }
 
 /// What a peer does in an established call.
@@ -166,6 +174,7 @@ impl CalleeScript {
             hang_up: When::OnTrigger,
             headers: &[],
             in_dialog: None,
+            audio_port: AUDIO_PORT,
         }
     }
 
