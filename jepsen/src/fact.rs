@@ -499,3 +499,38 @@ impl Run {
         history.facts("run").map(|(_, run)| run).next()
     }
 }
+
+/// `:disturbance`: what happened to the cluster from just before a fault that must be harmless until
+/// a few seconds after it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Disturbance {
+    /// The id from [`Inject`].
+    pub id: u64,
+    /// How often the nodes logged the loss of their lease.
+    pub leases_lost: u64,
+    /// The increase of the slots' epochs.
+    pub slots_moved: u64,
+    /// The increase of the Raft term.
+    pub elections: u64,
+    /// The connections of user agents that the nodes closed or reset.
+    pub connections_closed: u64,
+}
+
+/// `:overloaded`: a sample in which a node's overload control limits new calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overloaded {
+    pub node: u64,
+}
+
+/// `:audio`: the audio of one call. Times are nanoseconds since the start of the run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AudioFact {
+    /// The called number.
+    pub number: String,
+    /// When both parties began to send.
+    pub from: u64,
+    /// When they stopped.
+    pub until: u64,
+    /// The start and end of each gap of 100 ms or more, in either direction.
+    pub gaps: Vec<(u64, u64)>,
+}

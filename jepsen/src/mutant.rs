@@ -26,13 +26,13 @@ const fn mutant(
 }
 
 /// All mutants.
-pub const ALL: [Mutant; 14] = [
+pub const ALL: [Mutant; 16] = [
     mutant(
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
         "--fault power-cut-all,power-cut-all",
         // If even the cluster's first entry is lost, the nodes stay down.
-        "ledgers|converge",
+        "harm|converge",
     ),
     mutant(
         "answer-before-commit",
@@ -45,9 +45,16 @@ pub const ALL: [Mutant; 14] = [
         "commands from an earlier epoch are applied",
         "--fault drain,drain,drain,drain --rate 80",
         // A stale admission can create a call that no node serves and no user agent sees.
-        "ledgers|call-leak",
+        "harm|call-leak",
     ),
     mutant("no-lease", "leases never expire", "--fault partition-leader", "fencing"),
+    mutant(
+        "trusts-reset",
+        "the leader takes a reset connection for proof that a node has exited",
+        "--fault partition-reset",
+        "fencing",
+    ),
+    mutant("hangs-up", "the switch hangs up healthy calls", "--fault stall", "harm"),
     mutant(
         "green-while-down",
         "the health stays green while a node is unreachable",
@@ -58,19 +65,19 @@ pub const ALL: [Mutant; 14] = [
         "cdr-on-the-owner-only",
         "only a call's owner stores its CDR",
         "--fault kill-follower",
-        "cdr-once",
+        "harm",
     ),
     mutant(
         "no-gratuitous-arp",
         "no gratuitous ARP is sent when a virtual IP moves",
         "--fault kill-long",
-        "ledgers",
+        "harm",
     ),
     mutant(
         "timer-without-commit",
         "a call at its maximum duration is hung up before the hang-up is committed",
-        // A call must expire in the last tenth of a second of the lease, which a slow setup can miss.
-        "--fault quorum-loss-timer,quorum-loss-timer,quorum-loss-timer",
+        // A call must expire after the quorum is gone, which a slow setup can miss.
+        "--fault quorum-loss-timer,quorum-loss-timer",
         "commit-first",
     ),
     mutant(
@@ -89,7 +96,7 @@ pub const ALL: [Mutant; 14] = [
         "no-tombstone",
         "ended calls leave no tombstone",
         "--fault drop-then-kill,drop-then-kill",
-        "no-481",
+        "protocol",
     ),
     mutant(
         "snapshot-without-tombstones",

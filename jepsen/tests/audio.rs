@@ -203,9 +203,36 @@ async fn round(rig: &mut Rig, calls: &[(u64, Conversation)]) -> Vec<(Row, Vec<Du
         rig.cluster.kill(id).unwrap();
     }
     let (_, call) = calls.iter().find(|(node, _)| *node == survivor).unwrap();
-    call.audio_from(since + 3 * SECOND).await.unwrap();
+    call.audio_from(since + 5 * SECOND).await.unwrap();
     rows.push((NO_QUORUM, rig.gaps(calls, since, |node| node == survivor).await));
     rows
+}
+
+#[test]
+#[ignore = "needs an idle machine; run by make chaos"]
+fn audio_resumes_within_the_promised_time_after_a_power_loss() {
+    const LIMIT_MS: u128 = 2500;
+    for role in ["follower", "leader"] {
+        // A node that fails repeatedly is given more time, so each case has new hosts.
+        in_namespaces(3, async |lan| {
+            let mut rig = Rig::prepare(Some(lan), "");
+            rig.cluster.start_all().await.unwrap();
+            let leader = rig.cluster.leader().await.unwrap();
+            let victim = if role == "leader" { leader } else { leader % 3 + 1 };
+            let call = rig.call(victim).await;
+            let since = rig.clock.now();
+            rig.cluster.power_off(victim).unwrap();
+            let host = Lan::host_name(victim);
+            lan.separate(&host, &lan.others(victim, true)).unwrap();
+            lan.ip(&host, "link set eth1 down").unwrap();
+            call.audio_from(rig.clock.now() + SECOND).await.unwrap();
+            let gaps = call.gaps(since);
+            println!("gap: audio, the holder is the {role} and loses power: {gaps:?}");
+            assert!(gaps.iter().all(|gap| gap.as_millis() <= LIMIT_MS), "{gaps:?}");
+            call.hang_up().await.unwrap();
+            rig.cluster.pass().unwrap();
+        });
+    }
 }
 
 #[test]

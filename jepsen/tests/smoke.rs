@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The faults to inject, in order.
-const FAULTS: &str = "kill-leader,pause-follower,quorum-loss,partition-leader,drop-then-kill";
+const FAULTS: &str = "kill-leader,pause-follower,quorum-loss,partition-leader,drop-then-kill,stall";
 
 fn jepsen(args: &[&str]) -> (bool, String) {
     outcome(Command::new(env!("CARGO_BIN_EXE_jepsen")).args(args))
@@ -85,7 +85,7 @@ fn a_rolling_restart_waits_for_a_node_that_starts_slowly() {
 fn a_node_that_does_not_recover_fails_the_run_without_false_losses() {
     // The first restart fails more often than the harness retries it.
     let (passed, text) = with_start_hook("wipe-in-turn", "[ $n -lt 4 -o $n -gt 17 ] || exit 1");
-    assert!(!passed && text.contains("did not recover") && text.contains(" 0 lost"), "{text}");
+    assert!(!passed && text.contains("did not recover") && text.contains(" 0 harmed"), "{text}");
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn the_calls_of_a_site_that_loses_power_move_to_the_other_sites() {
     }
     // Without an election, the limits leave enough margin for a busy machine.
     let (passed, text) = jepsen(&["sites", "--follower", "--calls", "12", "--out", &dir("sites")]);
-    assert!(passed && text.contains("12 of 12 calls left a lost site"), "{text}");
+    assert!(passed && text.contains("12 left a lost address"), "{text}");
 }
 
 #[test]

@@ -16,6 +16,7 @@ pub(super) struct RunArgs {
     #[arg(long, value_enum, default_value = "calls")]
     workload: Workload,
     /// Faults to inject (comma-separated); `all` for each fault in turn, `mix` for random faults.
+    /// `slow-disk+kill-leader` injects the second fault while the first lasts.
     /// The default for `api-calls` and `events` is to kill the leader and a follower in turn.
     #[arg(long, default_value = "mix", value_delimiter = ',')]
     #[arg(default_value_ifs = for_api_calls("kill-leader,kill-follower"))]
@@ -34,6 +35,10 @@ pub(super) struct RunArgs {
     /// breaks.
     #[arg(long, value_enum, default_value = "udp")]
     transport: SipTransport,
+    /// Give each node an address that no other can take over, as on Kubernetes. Only stalls, cuts,
+    /// slow disks and CPU quotas are available; `jepsen sites` covers the loss of such a node.
+    #[arg(long)]
+    fixed_addresses: bool,
     /// Use loopback addresses even if network namespaces are available.
     #[arg(long)]
     loopback: bool,
@@ -54,11 +59,13 @@ pub(super) fn execute(args: RunArgs) -> anyhow::Result<bool> {
         Network::Lan(lan) => lan.enter("client")?,
         Network::Loopback { why } => println!(
             "jepsen: running on loopback addresses ({why}): partitions, packet loss, delay, \
-             bandwidth limits and gratuitous ARP are SKIPPED"
+             bandwidth limits, NAT and gratuitous ARP are SKIPPED"
         ),
     }
-    let RunArgs { workload, fault: faults, minutes, seed, rate, transport, .. } = args;
-    let request = Request { workload, faults, minutes, seed, rate, transport };
+    let RunArgs {
+        workload, fault: faults, minutes, seed, rate, transport, fixed_addresses, ..
+    } = args;
+    let request = Request { workload, faults, minutes, seed, rate, transport, fixed_addresses };
     let plan = Plan::make(&request, network.word())?;
     for skipped in &plan.skipped {
         println!("jepsen: SKIPPED: {skipped}");

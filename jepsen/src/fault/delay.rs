@@ -13,13 +13,16 @@ use tokio::time::Instant;
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{DelayQueue, Lan, Needs, TO_QUEUE, World, run};
 
-pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("delay", "delay packets between all nodes by 40 ± 5 ms, with reordering"),
-    TargetRole::Any,
-    &[Needs::Lan, Needs::Queue],
-    8000,
-    || Box::new(Delay::new(Lateness::Jitter)),
-);
+pub(super) const SPEC: FaultSpec = FaultSpec {
+    is_background: true,
+    ..FaultSpec::new(
+        ("delay", "delay packets between all nodes by 40 ± 5 ms, with reordering"),
+        TargetRole::Any,
+        &[Needs::Lan, Needs::Queue],
+        8000,
+        || Box::new(Delay::new(Lateness::Jitter)),
+    )
+};
 
 pub(super) const SPEC_LATE: FaultSpec = FaultSpec::new(
     ("late-delivery", "hold a follower's large packets for 45 s, then deliver them"),

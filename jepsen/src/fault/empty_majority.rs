@@ -20,8 +20,8 @@ pub(super) const SPEC: FaultSpec = FaultSpec::new(
 #[derive(Debug)]
 struct EmptyMajority;
 
-/// How long the empty nodes run alone: many election timeouts.
-const ALONE: Duration = Duration::from_millis(1_500);
+/// How long the empty nodes run alone: long enough for several elections.
+const ALONE: Duration = Duration::from_millis(3_000);
 
 #[async_trait]
 impl Fault for EmptyMajority {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, Severity, TargetRole};
 use crate::world::{Needs, World};
 
-pub(super) const SPECS: [FaultSpec; 5] = [
+pub(super) const SPECS: [FaultSpec; 6] = [
     FaultSpec::new(
         ("fsync-error", "fail every fsync of the call owner with EIO; the node must stop"),
         TargetRole::Any,
@@ -30,6 +30,17 @@ pub(super) const SPECS: [FaultSpec; 5] = [
         5000,
         || Box::new(Fsync { order: "delay 200", dies: false }),
     ),
+    FaultSpec {
+        severity: Severity::Mild,
+        is_background: true,
+        ..FaultSpec::new(
+            ("slow-disk", "delay every fsync of one, two or all nodes by 100 ms"),
+            TargetRole::Several,
+            &[Needs::Shim],
+            10_000,
+            || Box::new(Fsync { order: "delay 100", dies: false }),
+        )
+    },
     hangs(
         "fsync-hang",
         "block every fsync of a follower that owns the calls",
@@ -44,7 +55,7 @@ pub(super) const SPECS: [FaultSpec; 5] = [
 
 const fn hangs(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
     let make = || -> Box<dyn Fault> { Box::new(Fsync { order: "hang", dies: false }) };
-    FaultSpec::new((name, about), role, &[Needs::Shim], 8_000, make)
+    FaultSpec::new((name, about), role, &[Needs::Shim], 9_000, make)
 }
 
 #[derive(Debug)]
@@ -60,10 +71,13 @@ fn control(world: &World, node: u64) -> PathBuf {
 #[async_trait]
 impl Fault for Fsync {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let control = control(world, target.node);
-        // Reset the count left by an earlier fault.
-        let _absent = std::fs::remove_file(control.with_extension("count"));
-        Ok(std::fs::write(control, self.order)?)
+        for node in target.nodes(world) {
+            let control = control(world, node);
+            // Reset the count left by an earlier fault.
+            let _absent = std::fs::remove_file(control.with_extension("count"));
+            std::fs::write(control, self.order)?;
+        }
+        Ok(())
     }
 
     fn takes_effect_within(&self) -> Duration {
@@ -78,11 +92,12 @@ impl Fault for Fsync {
         if !self.dies {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        let count = control(world, target.node).with_extension("count");
-        let done = std::fs::metadata(&count).map_or(0, |meta| meta.len());
+        let count = |node| std::fs::metadata(control(world, node).with_extension("count"));
+        let done: Vec<u64> =
+            target.nodes(world).map(|node| count(node).map_or(0, |meta| meta.len())).collect();
         let dead = world.reap(target.node).await?;
-        let detail = format!("{done} fsync calls intercepted; the process exited: {dead}");
-        Ok(Evidence::new(done > 0 && (dead || !self.dies), detail))
+        let detail = format!("{done:?} fsync calls intercepted; the process exited: {dead}");
+        Ok(Evidence::new(!done.contains(&0) && (dead || !self.dies), detail))
     }
 
     fn takes_out(&self, target: FaultTarget) -> Vec<u64> {
@@ -90,6 +105,6 @@ impl Fault for Fsync {
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        Ok(std::fs::write(control(world, target.node), "")?)
+        target.nodes(world).try_for_each(|node| Ok(std::fs::write(control(world, node), "")?))
     }
 }

@@ -1,4 +1,5 @@
-//! Kills a node with SIGKILL.
+//! Crashes a node with SIGKILL. Its exit monitor reports that to the other nodes; see `power` for a
+//! death without notice.
 
 use async_trait::async_trait;
 
@@ -72,7 +73,7 @@ impl Fault for Kill {
         self.delay_arp_probes(world, LONG_DEAD_MS)?;
         self.pid = world.cluster.node(target.node)?.pid();
         if self.mute {
-            Ok(world.hosts()?.set(Rule::Cut, &Lan::host_name(target.node), "client")?)
+            Ok(world.hosts()?.set(Rule::Cut, [(Lan::host_name(target.node), "client".into())])?)
         } else {
             Ok(world.cluster.kill(target.node).map(drop)?)
         }
@@ -106,5 +107,5 @@ impl Fault for Kill {
     }
 }
 
-/// Time limit for a takeover.
-pub(super) const MOVE_LIMIT: std::time::Duration = std::time::Duration::from_secs(3);
+/// Time limit for a takeover: 2.5 s without an exit notice, and 3 s more for a node that flaps.
+pub(super) const MOVE_LIMIT: std::time::Duration = std::time::Duration::from_secs(6);

@@ -23,13 +23,12 @@ impl Fault for Loss {
     async fn inject(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
         let lan = world.hosts()?;
         self.before = lan.dropped(Rule::Lossy)?;
-        let mut hosts: Vec<String> = world.ids().map(Lan::host_name).collect();
-        hosts.push("client".into());
-        for from in &hosts {
-            for to in hosts.iter().filter(|to| *to != from) {
-                lan.set(Rule::Lossy, from, to)?;
-            }
-        }
+        let pairs = world.ids().flat_map(|id| {
+            let own = Lan::host_name(id);
+            let both = move |other: String| [(own.clone(), other.clone()), (other, own.clone())];
+            lan.others(id, true).into_iter().flat_map(both)
+        });
+        lan.set(Rule::Lossy, pairs)?;
         Ok(())
     }
 

@@ -7,6 +7,7 @@ mod clock_at_restart;
 mod clock_jump;
 mod clock_offsets;
 mod clock_rate;
+mod cpu_quota;
 mod delay;
 mod disk_full;
 mod drain;
@@ -46,6 +47,8 @@ pub enum TargetRole {
     Bystander,
     /// A random node, which owns the targeted calls.
     Any,
+    /// One, two or all nodes. The first owns the targeted calls.
+    Several,
 }
 
 /// The selected target of a fault.
@@ -55,6 +58,26 @@ pub struct FaultTarget {
     pub node: u64,
     /// The leader when the target was selected.
     pub leader: u64,
+    /// The number of nodes that are hit, which is 1 except for [`TargetRole::Several`].
+    pub count: usize,
+}
+
+impl FaultTarget {
+    /// Returns the nodes that are hit, starting with the targeted one.
+    pub fn nodes(self, world: &World) -> impl Iterator<Item = u64> + use<> {
+        world.ids_from(self.node).take(self.count)
+    }
+}
+
+/// What a fault may cost, in increasing order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// It must cause no takeover and close no connection.
+    Harmless,
+    /// It may cost a node its lease and its slots, but not a fixed address.
+    Mild,
+    /// A node may be lost.
+    Harsh,
 }
 
 /// The result of verifying that a fault took effect.
@@ -68,6 +91,11 @@ pub struct Evidence {
 /// A fault. The runner calls the methods in the order in which they are declared.
 #[async_trait]
 pub trait Fault: Send {
+    /// Takes measurements before the targeted calls are set up.
+    async fn prepare(&mut self, _world: &mut World) -> anyhow::Result<()> {
+        Ok(())
+    }
+
     /// Starts the fault.
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()>;
 
@@ -118,8 +146,13 @@ pub struct FaultSpec {
     pub needs: &'static [Needs],
     /// The minimum time between injection and healing.
     pub lasts: Duration,
+    /// If this is less than `lasts`, a plan chooses a time between the two for each injection.
+    pub shortest: Duration,
+    pub severity: Severity,
     /// The fault changes the setup of the whole run, so `all` and `mix` exclude it.
     pub standalone: bool,
+    /// All nodes keep serving while the fault lasts, so another can be injected meanwhile.
+    pub is_background: bool,
     make: fn() -> Box<dyn Fault>,
 }
 
@@ -138,7 +171,27 @@ impl FaultSpec {
         make: fn() -> Box<dyn Fault>,
     ) -> Self {
         let lasts = Duration::from_millis(lasts_ms);
-        Self { name, about, role, needs, lasts, standalone: false, make }
+        Self {
+            name,
+            about,
+            role,
+            needs,
+            lasts,
+            shortest: lasts,
+            severity: Severity::Harsh,
+            standalone: false,
+            is_background: false,
+            make,
+        }
+    }
+
+    /// Returns whether `other` can be injected and healed while this fault lasts.
+    #[must_use]
+    pub fn can_overlap(&self, other: &Self) -> bool {
+        let is_shared = |need: &Needs| *need != Needs::Lan && other.needs.contains(need);
+        // These wait for a green status before they end.
+        let waits = [rolling::SPEC.name, wipe::SPEC.name].contains(&other.name);
+        self.is_background && !waits && !self.needs.iter().any(is_shared)
     }
 
     /// Creates the fault without injecting it.
@@ -161,9 +214,11 @@ impl FaultSpec {
 pub fn all() -> Vec<FaultSpec> {
     [
         kill::SPECS.as_slice(),
-        &[pause::SPEC_LEADER, pause::SPEC_FOLLOWER],
+        pause::SPECS.as_slice(),
+        cpu_quota::SPECS.as_slice(),
         quorum_loss::SPECS.as_slice(),
         partition::SPECS.as_slice(),
+        partition::SPECS_BRIEF.as_slice(),
         &[loss::SPEC, delay::SPEC, bandwidth::SPEC],
         partition::SPECS_MTU.as_slice(),
         &[delay::SPEC_LATE],
@@ -184,17 +239,13 @@ pub fn all() -> Vec<FaultSpec> {
 }
 
 /// What this harness does not cover, and where it is tested instead. Reports include this list.
-pub const NOT_COVERED: [(&str, &str); 5] = [
+pub const NOT_COVERED: [(&str, &str); 4] = [
     (
         "membership changes",
         "cluster-tests/harness/tests/membership.rs changes membership under load, without faults",
     ),
     (
-        "re-INVITE",
-        "the crash-point tests in node/call crash the owner at every step of a re-INVITE",
-    ),
-    (
-        "registrations",
+        "a REGISTER during a fault",
         "cluster-tests/harness/tests/registrations.rs kills nodes that have registered phones",
     ),
     (

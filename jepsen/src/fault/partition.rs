@@ -1,18 +1,22 @@
 //! Network partitions, made by dropping frames at the bridge.
 //!
 //! A path MTU black hole is a one-way partition for large packets only: heartbeats and lease requests
-//! still arrive, but entries and proposals do not.
+//! still arrive, but entries and proposals do not. A firewall that sends resets makes a living node
+//! look like one whose process has exited.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use holdline_cluster_tests::cluster::RPC_PORT;
 
-use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, Severity, TargetRole};
 use crate::world::{Lan, Needs, Rule, World};
 
-const CUT_MS: u64 = 5000;
+/// The duration of a partition. It exceeds the time for a takeover, also of a node that flaps.
+const CUT_MS: u64 = 7000;
 
-pub(super) const SPECS: [FaultSpec; 5] = [
+pub(super) const SPECS: [FaultSpec; 6] = [
     spec(
         "partition-leader",
         "partition the leader, which owns the calls, from the other nodes",
@@ -43,7 +47,30 @@ pub(super) const SPECS: [FaultSpec; 5] = [
         TargetRole::Follower,
         || Cut::boxed(Rule::Cut, Shape::In),
     ),
+    spec(
+        "partition-reset",
+        "partition a follower that owns the calls by firewalls that reset TCP connections",
+        TargetRole::Follower,
+        || Box::new(Firewall),
+    ),
 ];
+
+pub(super) const SPECS_BRIEF: [FaultSpec; 2] = [
+    FaultSpec {
+        shortest: Duration::from_millis(100),
+        severity: Severity::Harmless,
+        ..brief("short-cut", "cut one, two or all hosts off for 100 to 500 ms", 500)
+    },
+    brief("long-cut", "cut one, two or all hosts off for 1 s", 1000),
+];
+
+const fn brief(name: &'static str, about: &'static str, lasts_ms: u64) -> FaultSpec {
+    let make = || -> Box<dyn Fault> {
+        Box::new(Cut { rule: Rule::Cut, shape: Shape::Host, is_brief: true, before: 0 })
+    };
+    let spec = FaultSpec::new((name, about), TargetRole::Several, &[Needs::Lan], lasts_ms, make);
+    FaultSpec { severity: Severity::Mild, ..spec }
+}
 
 pub(super) const SPECS_MTU: [FaultSpec; 2] = [
     black_hole("mtu-black-hole", "drop a follower's packets above 600 bytes", TargetRole::Follower),
@@ -55,11 +82,11 @@ pub(super) const SPECS_MTU: [FaultSpec; 2] = [
 ];
 
 /// Time limit for detecting a black hole and moving the slots.
-const BLACK_HOLE_LIMIT: Duration = Duration::from_secs(8);
+const BLACK_HOLE_LIMIT: Duration = Duration::from_secs(12);
 
 const fn black_hole(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
     let make = || Cut::boxed(Rule::Large, Shape::Out);
-    FaultSpec::new((name, about), role, &[Needs::Lan], 15_000, make)
+    FaultSpec::new((name, about), role, &[Needs::Lan], 17_000, make)
 }
 
 const fn spec(
@@ -87,13 +114,15 @@ enum Shape {
 struct Cut {
     rule: Rule,
     shape: Shape,
+    /// Whether it is too short for a takeover.
+    is_brief: bool,
     /// How many frames the rule had dropped in earlier faults.
     before: u64,
 }
 
 impl Cut {
     fn boxed(rule: Rule, shape: Shape) -> Box<dyn Fault> {
-        Box::new(Self { rule, shape, before: 0 })
+        Box::new(Self { rule, shape, is_brief: false, before: 0 })
     }
 }
 
@@ -102,21 +131,23 @@ impl Fault for Cut {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         let lan = world.hosts()?;
         self.before = lan.dropped(self.rule)?;
-        let own = Lan::host_name(target.node);
-        let mut others: Vec<String> =
-            world.ids().filter(|id| *id != target.node).map(Lan::host_name).collect();
-        if self.shape == Shape::Host {
-            others.push("client".into());
-        }
-        for other in others {
-            if self.shape != Shape::In {
-                lan.set(self.rule, &own, &other)?;
-            }
-            if self.shape != Shape::Out {
-                lan.set(self.rule, &other, &own)?;
+        let mut pairs = Vec::new();
+        for id in target.nodes(world) {
+            for other in lan.others(id, self.shape == Shape::Host) {
+                if self.shape != Shape::In {
+                    pairs.push((Lan::host_name(id), other.clone()));
+                }
+                if self.shape != Shape::Out {
+                    pairs.push((other, Lan::host_name(id)));
+                }
             }
         }
-        Ok(())
+        Ok(lan.set(self.rule, pairs)?)
+    }
+
+    fn takes_effect_within(&self) -> Duration {
+        // Raft's heartbeats are more frequent.
+        Duration::from_millis(100)
     }
 
     async fn evidence(
@@ -124,12 +155,18 @@ impl Fault for Cut {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let is_black_hole = self.rule == Rule::Large;
-        let limit = if is_black_hole { BLACK_HOLE_LIMIT } else { super::kill::MOVE_LIMIT };
-        let moved = super::slots_moved(world, target.node, limit).await;
+        let mut detail = String::new();
+        if !self.is_brief {
+            let is_black_hole = self.rule == Rule::Large;
+            let limit = if is_black_hole { BLACK_HOLE_LIMIT } else { super::kill::MOVE_LIMIT };
+            let moved = super::slots_moved(world, target.node, limit).await;
+            if is_black_hole && !moved.took_effect {
+                return Ok(moved);
+            }
+            detail = format!("; {}", moved.detail);
+        }
         let dropped = world.hosts()?.dropped(self.rule)?.saturating_sub(self.before);
-        let detail = format!("{dropped} frames dropped at the bridge; {}", moved.detail);
-        Ok(Evidence::new(dropped > 0 && (moved.took_effect || !is_black_hole), detail))
+        Ok(Evidence::new(dropped > 0, format!("{dropped} frames dropped at the bridge{detail}")))
     }
 
     fn takes_out(&self, target: FaultTarget) -> Vec<u64> {
@@ -142,5 +179,43 @@ impl Fault for Cut {
 
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
         Ok(world.hosts()?.clear(self.rule)?)
+    }
+}
+
+/// Firewalls on all hosts reject the traffic between the target and the other nodes.
+#[derive(Debug)]
+struct Firewall;
+
+#[async_trait]
+impl Fault for Firewall {
+    async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
+        let address = |id| world.cluster.site().node(id, RPC_PORT).ip();
+        let others = || world.ids().filter(|id| *id != target.node);
+        let addresses: Vec<IpAddr> = others().map(address).collect();
+        // The target's firewall comes first, so that a probe is reset and does not time out.
+        world.hosts()?.add_firewall(target.node, &addresses)?;
+        for id in others() {
+            world.hosts()?.add_firewall(id, &[address(target.node)])?;
+        }
+        Ok(())
+    }
+
+    async fn evidence(
+        &mut self,
+        world: &mut World,
+        target: FaultTarget,
+    ) -> anyhow::Result<Evidence> {
+        let moved = super::slots_moved(world, target.node, super::kill::MOVE_LIMIT).await;
+        let resets = world.hosts()?.resets(target.node)?;
+        let detail = format!("{resets} resets sent; {}", moved.detail);
+        Ok(Evidence::new(resets > 0 && moved.took_effect, detail))
+    }
+
+    fn takes_out(&self, target: FaultTarget) -> Vec<u64> {
+        vec![target.node]
+    }
+
+    async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
+        world.ids().try_for_each(|id| Ok(world.hosts()?.remove_firewall(id)?))
     }
 }

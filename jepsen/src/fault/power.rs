@@ -1,4 +1,5 @@
-//! Simulates a power failure on one node or on all nodes: unsynced writes are lost.
+//! Simulates a power failure on one node or on all nodes: the hosts go silent without an exit
+//! notice, and unsynced writes are lost.
 
 use async_trait::async_trait;
 
@@ -10,7 +11,7 @@ pub(super) const SPECS: [FaultSpec; 2] = [
         ("power-cut", "cut the call owner's power, discarding unsynced writes"),
         TargetRole::Any,
         &[Needs::Disk],
-        4000,
+        5000,
         || Box::new(Power { all: false, cut: Vec::new() }),
     ),
     FaultSpec::new(
@@ -32,17 +33,7 @@ struct Power {
 impl Fault for Power {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         self.cut = world.ids().filter(|id| self.all || *id == target.node).collect();
-        let tools =
-            world.tools.clone().ok_or_else(|| anyhow::anyhow!("the C helpers were not built"))?;
-        // Shut down the file systems first. Otherwise the kernel could still flush a killed
-        // process's writes.
-        for id in &self.cut {
-            world.disk(*id)?.cut_power(&tools)?;
-        }
-        for id in &self.cut {
-            world.ensure_dead(*id).await?;
-        }
-        Ok(())
+        world.power_off(&self.cut).await
     }
 
     async fn evidence(
@@ -61,6 +52,6 @@ impl Fault for Power {
     }
 
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
-        self.cut.iter().try_for_each(|id| Ok(world.disk(*id)?.power_on()?))
+        world.power_on(&self.cut)
     }
 }

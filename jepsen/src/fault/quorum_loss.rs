@@ -8,6 +8,9 @@ use async_trait::async_trait;
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
+/// The duration of the fault, in which the remaining node first has a lease, and then has none.
+const LOSS_MS: u64 = 3000;
+
 pub(super) const SPECS: [FaultSpec; 2] = [
     FaultSpec::new(
         (
@@ -16,7 +19,7 @@ pub(super) const SPECS: [FaultSpec; 2] = [
         ),
         TargetRole::Leader,
         &[],
-        1500,
+        LOSS_MS,
         || Box::new(QuorumLoss),
     ),
     FaultSpec {
@@ -28,7 +31,7 @@ pub(super) const SPECS: [FaultSpec; 2] = [
             ),
             TargetRole::Leader,
             &[Needs::ShortCalls],
-            1500,
+            LOSS_MS,
             || Box::new(QuorumLoss),
         )
     },

@@ -21,13 +21,13 @@ pub const TWO_SITES: &str = "power-twice";
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 const BACK_LIMIT: Duration = Duration::from_secs(60);
 /// Time limit for the first re-INVITE after a site is lost.
-const MOVE_LIMIT: Duration = Duration::from_secs(8);
+const MOVE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The other sites must be back to normal this long after a second loss.
-const ELECTION_LIMIT: Duration = Duration::from_secs(5);
+const ELECTION_LIMIT: Duration = Duration::from_secs(8);
 
 /// All faults between sites.
-pub const SPECS: [FaultSpec; 9] = [
+pub const SPECS: [FaultSpec; 10] = [
     spec(("power", "a site loses power, and returns"), &[Needs::Disk], LONG_MS, || {
         Box::new(PowerLoss { is_twice: false, off: Vec::new(), moved: 0 })
     }),
@@ -37,7 +37,7 @@ pub const SPECS: [FaultSpec; 9] = [
             "of five sites, one loses power, and its successor too while it moves the calls",
         ),
         &[Needs::Disk],
-        LONG_MS + 3000,
+        LONG_MS + 8000,
         || Box::new(PowerLoss { is_twice: true, off: Vec::new(), moved: 0 }),
     ),
     spec(
@@ -52,6 +52,12 @@ pub const SPECS: [FaultSpec; 9] = [
     }),
     spec(("cut-2s", "the same for 2 s"), &[], 2000, || Cut::boxed(SiteState::Unreachable)),
     spec(("cut-4s", "the same for 4 s"), &[], 4000, || Cut::boxed(SiteState::Unreachable)),
+    spec(
+        ("cut-6s", "the same for 6 s, so that the site returns while its calls move"),
+        &[],
+        6000,
+        || Cut::boxed(SiteState::Unreachable),
+    ),
     spec(
         ("path", "the path between the leader's site and one other is down"),
         &[],
@@ -80,12 +86,6 @@ pub fn enter(world: &World, node: u64, state: SiteState) {
     world.recorder.fact("nemesis", "site", &SiteChange { node, state });
 }
 
-/// Returns the hosts of the other sites, and that of the user agents if `with_client` is set.
-fn others(world: &World, node: u64, with_client: bool) -> Vec<String> {
-    let sites = world.ids().filter(|id| *id != node).map(Lan::host_name);
-    sites.chain(with_client.then(|| "client".to_owned())).collect()
-}
-
 /// A site goes silent without a FIN, an RST or an ICMP error, and loses its unsynced writes.
 #[derive(Debug)]
 struct PowerLoss {
@@ -105,11 +105,8 @@ impl PowerLoss {
         if self.is_twice {
             self.survivors(world, node).for_each(|id| enter(world, id, SiteState::Leaderless));
         }
-        world.hosts()?.separate(&Lan::host_name(node), &others(world, node, true))?;
-        let tools = world.tools.as_ref().context("the C helpers were not built")?;
-        world.disk(node)?.cut_power(tools)?;
         self.off.push(node);
-        world.ensure_dead(node).await
+        world.power_off(&[node]).await
     }
 }
 
@@ -163,11 +160,8 @@ impl Fault for PowerLoss {
     }
 
     async fn heal(&mut self, world: &mut World, _: FaultTarget) -> anyhow::Result<()> {
-        for node in &self.off {
-            enter(world, *node, SiteState::Restarting);
-            world.disk(*node)?.power_on()?;
-        }
-        Ok(world.hosts()?.clear(Rule::Cut)?)
+        self.off.iter().for_each(|node| enter(world, *node, SiteState::Restarting));
+        world.power_on(&self.off)
     }
 }
 
@@ -187,9 +181,9 @@ impl Cut {
 #[async_trait]
 impl Fault for Cut {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let FaultTarget { node, leader } = target;
+        let FaultTarget { node, leader, .. } = target;
         self.sites = vec![node];
-        let mut from = others(world, node, self.state == SiteState::Unreachable);
+        let mut from = world.hosts()?.others(node, self.state == SiteState::Unreachable);
         if self.state == SiteState::PathDown {
             let follower = world.ids().find(|id| *id != leader).context("no follower")?;
             let other = if node == leader { follower } else { leader };

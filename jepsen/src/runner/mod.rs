@@ -1,4 +1,4 @@
-//! Executes a plan: starts the cluster and the workloads, injects and heals one fault at a time,
+//! Executes a plan: starts the cluster and the workloads, injects and heals the faults,
 //! and records the final state.
 
 mod nemesis;
@@ -9,7 +9,7 @@ mod sites;
 mod target_calls;
 
 pub use peer::{PeerMissing, run_peer};
-pub use plan::{Plan, PlanError, RATE, Request, Workload};
+pub use plan::{Plan, PlanError, RATE, Request, Step, Workload};
 pub use restore::run_restore;
 pub use sites::{SitesRequest, run_sites};
 
@@ -27,11 +27,12 @@ use tokio::time::Instant;
 
 use crate::checker;
 use crate::fact::{Aborted, Converged};
+use crate::fault::Severity;
 use crate::history::{History, Recorder};
 use crate::workload::{
     ADMINISTRATORS, ApiCalls, Calls, Kind, ProbeWorkload, Registers, Stores, administer, consume,
-    final_balances, final_states, limit, make_prepaid, pay, record_media_legs, resources,
-    run_alarms, sample_media, spend, storm, watch_balance, watch_health,
+    final_balances, final_states, limit, make_prepaid, pay, place_lasting_calls, record_media_legs,
+    resources, run_alarms, sample_media, spend, storm, watch_balance, watch_health,
 };
 use crate::world::{Agents, DRAINED, Needs, Network, Stuck, World};
 
@@ -43,6 +44,8 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 const CLEAR_LIMIT: Duration = Duration::from_secs(30);
 /// Time limit for calls to end after the last fault. It exceeds the SIP transaction timeout.
 const END_LIMIT: Duration = Duration::from_secs(45);
+/// Time limit for the audio of an ended call to be recorded.
+const AUDIO_LIMIT: Duration = Duration::from_secs(2);
 /// How long traffic runs before the first resource sample.
 const WARM_UP: Duration = Duration::from_secs(3);
 /// The number of calls placed after the last fault is healed.
@@ -77,9 +80,7 @@ struct Run<'a> {
 pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyhow::Result<History> {
     let recorder = Recorder::default();
     recorder.fact("run", "run", &plan.fact(network.word()));
-    let mut needs: Vec<Needs> = plan.faults.iter().flat_map(|f| f.needs).copied().collect();
-    needs.extend((plan.workload == Workload::Media).then_some(Needs::Relay));
-    needs.dedup();
+    let needs = plan.needs();
     progress(&format!("starting {} nodes ({})", crate::world::NODES, network.word()));
     let world =
         World::open(network, &needs, plan.request.transport, plan.seed, recorder.clone()).await?;
@@ -130,6 +131,11 @@ impl Run<'_> {
             self.rng.fork(),
         ));
         self.own_traffic(&mut traffic)?;
+        let (hang_up, is_ending) = watch::channel(false);
+        let mut lasting = JoinSet::new();
+        if self.plan.needs().contains(&Needs::MoreAgents) {
+            lasting = place_lasting_calls(&self.world, &self.calls, &mut self.rng, &is_ending)?;
+        }
         for number in (1..=ADMINISTRATORS).filter(|_| self.plan.workload == Workload::Configuration)
         {
             let (admins, rng) = (self.world.admins(), self.rng.fork());
@@ -138,31 +144,19 @@ impl Run<'_> {
         tokio::time::sleep(WARM_UP).await;
         resources(&mut self.world, "before").await;
 
-        for (id, spec) in (1..).zip(self.plan.faults.clone()) {
-            let began = Instant::now();
-            if let Err(error) = self.run_fault(id, spec).await {
-                // Only an unresponsive cluster is a verdict on the switch.
-                let Some(Stuck(missing)) = error.downcast_ref().cloned() else {
-                    return Err(error.context(format!("fault {id}, {}", spec.name)));
-                };
-                (self.progress)(&format!("no further faults are injected: {missing}"));
-                let fact = Converged { after: Some(id - 1), ok: false, ms: 0, missing };
-                recorder.fact("nemesis", "converged", &fact);
-                break;
-            }
-            // Skip the pause after the last fault, so that the final state is read before tombstones
-            // expire.
-            if id < self.plan.faults.len() as u64 {
-                tokio::time::sleep(self.pause_after(spec.name, began.elapsed())).await;
-            }
-        }
+        self.run_faults().await?;
 
         (self.progress)("all faults healed; waiting for calls to end");
         traffic.abort_all();
+        hang_up.send_replace(true);
         self.converged(None).await;
         self.calls.cancel_unrung().await?;
         self.fresh().await?;
         self.wait_over().await;
+        // A call that has not ended by now is reported by the checkers.
+        while let Ok(Some(ended)) = tokio::time::timeout(AUDIO_LIMIT, lasting.join_next()).await {
+            ended?.context("cannot place the lasting calls")?;
+        }
         self.calls.give_up();
         // Stop the observers, and let the consumers finish before the ledgers are recorded.
         observers.abort_all();
@@ -194,10 +188,37 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns the pause after a fault. It normally leaves a quarter of the time free of faults.
-    fn pause_after(&self, fault: &str, took: Duration) -> Duration {
+    async fn run_faults(&mut self) -> anyhow::Result<()> {
+        let plan = self.plan;
+        let mut id = 1;
+        for (done, &step) in (1..).zip(&plan.steps) {
+            let began = Instant::now();
+            if let Err(error) = self.run_step(id, step).await {
+                // Only an unresponsive cluster is a verdict on the switch.
+                let Some(Stuck(missing)) = error.downcast_ref().cloned() else {
+                    return Err(error.context(format!("fault {id}, {}", step.fault.name)));
+                };
+                (self.progress)(&format!("no further faults are injected: {missing}"));
+                let fact = Converged { after: Some(id - 1), ok: false, ms: 0, missing };
+                self.world.recorder.fact("nemesis", "converged", &fact);
+                break;
+            }
+            id += step.faults().count() as u64;
+            // Skip the pause after the last fault, so that the final state is read before tombstones
+            // expire.
+            if done < plan.steps.len() {
+                tokio::time::sleep(self.pause_after(step, began.elapsed())).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the pause after a step. It normally leaves a quarter of the time free of faults. A
+    /// milder step includes its pause.
+    fn pause_after(&self, step: Step, took: Duration) -> Duration {
         match self.api_calls {
-            Some(_) if fault.starts_with("kill-") => KILLS_APART.saturating_sub(took),
+            _ if step.severity() < Severity::Harsh => Duration::ZERO,
+            Some(_) if step.fault.name.starts_with("kill-") => KILLS_APART.saturating_sub(took),
             _ => took / 3,
         }
     }
@@ -282,7 +303,7 @@ impl Run<'_> {
         let deadline = Instant::now() + END_LIMIT;
         // Some workloads have calls of their own, which may last for seconds.
         let is_busy = |agent: &Agent| agent.ledger().entries().iter().any(|it| !it.over);
-        let Agents { caller, callee } = &*self.world.agents;
+        let Agents { caller, callee, .. } = &*self.world.agents;
         let has_own_calls = || match self.plan.workload {
             Workload::Balance => is_busy(caller),
             Workload::ApiCalls | Workload::Events => is_busy(caller) || is_busy(callee),
@@ -294,14 +315,14 @@ impl Run<'_> {
     }
 }
 
-/// Places background calls at `rate` CPS until dropped.
+/// Places background calls until dropped, at `rate` CPS unless a fault overrides it.
 async fn background(
     calls: Arc<Calls>,
     to: Vec<(u64, std::net::SocketAddr)>,
     rate: u64,
     mut rng: SplitMix64,
 ) {
-    let apart_us = 1_000_000 / rate.max(1);
+    let mut next = Instant::now();
     loop {
         let (Some(kind), Some(via)) = (Kind::BACKGROUND.choose(&mut rng), to.choose(&mut rng))
         else {
@@ -311,7 +332,10 @@ async fn background(
         if calls.place(kind, via, 1, None).await.is_err() {
             return;
         }
+        let apart_us = 1_000_000 / calls.background_cps(rate).max(1);
         let pause = rng.random_range(apart_us * 2 / 5..=apart_us * 8 / 5);
-        tokio::time::sleep(Duration::from_micros(pause)).await;
+        // After a late timer, the next calls keep up the rate.
+        next += Duration::from_micros(pause);
+        tokio::time::sleep_until(next).await;
     }
 }

@@ -1,5 +1,5 @@
-//! The nemesis: sets up calls in every phase, injects one fault, verifies its effect, heals it, and
-//! waits for the cluster to converge.
+//! The nemesis: sets up calls in every phase, injects a fault, verifies its effect, heals it, and
+//! waits for the cluster to converge. A background fault is injected before that, and healed after it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +11,12 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Run;
+use super::plan::{APART, Step};
 use super::target_calls::{Half, TargetCalls};
 use crate::fact::{Effect, Heal, Inject, Outage};
-use crate::fault::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
+use crate::fault::{Evidence, Fault, FaultSpec, FaultTarget, Severity, TargetRole};
 use crate::runner::Workload;
-use crate::workload::{Kind, Registers, Stores, sample_media};
+use crate::workload::{Calls, Kind, Registers, Stores, Tally, sample_media};
 use crate::world::World;
 
 /// Maximum delay between the first half of the racing requests and the fault.
@@ -31,16 +32,87 @@ const CLIENTS: u64 = 4;
 /// How long the admin API clients run before the fault is injected.
 const CLIENTS_FIRST: Duration = Duration::from_millis(400);
 
+/// A fault between its injection and the recovery.
+struct Active<'a> {
+    id: u64,
+    spec: FaultSpec,
+    fault: Box<dyn Fault>,
+    target: FaultTarget,
+    target_calls: TargetCalls<'a>,
+    /// The admin API clients.
+    clients: JoinSet<()>,
+    /// When the injection began, and when its second step was done.
+    began: Instant,
+    since: Instant,
+}
+
 impl Run<'_> {
-    pub(super) async fn run_fault(&mut self, id: u64, spec: FaultSpec) -> anyhow::Result<()> {
-        let target = self.target(spec.role).await?;
-        let owner = if spec.role == TargetRole::Bystander { target.leader } else { target.node };
-        let planned = self.plan.faults.len();
-        (self.progress)(&format!("fault {id} of {planned}: {} (node {})", spec.name, target.node));
+    /// Injects and heals the faults of a step, whose ids start at `first`.
+    pub(super) async fn run_step(&mut self, first: u64, step: Step) -> anyhow::Result<()> {
+        let before = match step.severity() {
+            Severity::Harmless => {
+                self.calls.reconnect(&self.addresses()).await?;
+                Some(Tally::read(&self.world).await?)
+            }
+            Severity::Mild | Severity::Harsh => None,
+        };
         let calls = Arc::clone(&self.calls);
+        let mut faults = Vec::new();
+        for (id, spec) in (first..).zip(step.faults()) {
+            // The admin API clients move slots, and must know which node may restart.
+            let has_clients = spec.name == step.fault.name && spec.severity != Severity::Harmless;
+            faults.push(self.inject(&calls, id, spec, has_clients).await?);
+        }
+        for active in faults.iter_mut().rev() {
+            tokio::time::sleep_until(active.began + active.spec.lasts).await;
+            let fault = (active.id, active.spec, active.fault.as_mut() as &mut dyn Fault);
+            heal(&mut self.world, fault, active.target, active.since).await?;
+            active.clients.shutdown().await;
+        }
+        let healed = Instant::now();
+        if self.plan.workload == Workload::Admin {
+            self.world.start_dead().await?;
+            self.registers.clear(super::CLEAR_LIMIT).await.map_err(anyhow::Error::msg)?;
+        }
+        for id in (first..).take(faults.len()) {
+            self.converged(Some(id)).await;
+        }
+        if self.plan.workload == Workload::Media && self.world.converge(Duration::ZERO).await.ok {
+            sample_media(&self.world, false).await.context("cannot read the media sockets")?;
+        }
+        for Active { target_calls, .. } in faults {
+            target_calls.finish().await?;
+        }
+        if step.severity() < Severity::Harsh {
+            tokio::time::sleep_until(healed + APART).await;
+        }
+        if let Some(before) = before {
+            let disturbance = Tally::read(&self.world).await?.since(before, first);
+            self.world.recorder.fact("probe", "disturbance", &disturbance);
+        }
+        Ok(())
+    }
+
+    /// Injects a fault, verifies its effect, and lets the targeted calls proceed.
+    async fn inject<'a>(
+        &mut self,
+        calls: &'a Calls,
+        id: u64,
+        spec: FaultSpec,
+        has_clients: bool,
+    ) -> anyhow::Result<Active<'a>> {
+        let mut fault = spec.make();
+        fault.prepare(&mut self.world).await.context("cannot prepare the fault")?;
+        let target = self.target(spec.role).await?;
+        let targets: Vec<u64> = target.nodes(&self.world).collect();
+        let owner = if spec.role == TargetRole::Bystander { target.leader } else { target.node };
+        let FaultSpec { name, lasts, .. } = spec;
+        let planned = self.plan.faults().count();
+        (self.progress)(&format!("fault {id} of {planned}: {name} (nodes {targets:?}, {lasts:?})"));
         let via = (owner, self.world.cluster.sip(owner));
-        let mut target_calls = TargetCalls::set_up(&calls, id, via).await?;
-        let mut clients = self.admin_clients(spec, target).await;
+        let mut target_calls = TargetCalls::set_up(calls, id, via).await?;
+        let clients =
+            if has_clients { self.admin_clients(spec, target).await } else { JoinSet::new() };
         if let Some(stores) = &self.stores {
             stores.hold(&self.world, target.leader, id).await?;
         }
@@ -54,13 +126,11 @@ impl Run<'_> {
             let last = Duration::from_millis(crate::world::SHORT_CALLS_MS);
             tokio::time::sleep(last - EXPIRE_APART * EXPIRING).await;
         }
-        let mut fault = spec.make();
         let recorder = self.world.recorder.clone();
         let began = Instant::now();
         target_calls.send_racing(Half::Before).await?;
         tokio::time::sleep(Duration::from_micros(self.rng.random_range(0..=FLIGHT_US))).await;
-        let (name, targets) = (spec.name.to_owned(), vec![target.node]);
-        let inject = Inject { id, fault: name, targets, leader: Some(target.leader) };
+        let inject = Inject { id, fault: name.into(), targets, leader: Some(target.leader) };
         recorder.fact("nemesis", "inject", &inject);
         let injected = fault.inject(&mut self.world, target).await;
         self.stores.iter().for_each(Stores::release);
@@ -86,19 +156,7 @@ impl Run<'_> {
         recorder.fact("nemesis", "effect", &Effect { id, took_effect, evidence });
 
         target_calls.proceed().await?;
-        tokio::time::sleep_until(began + spec.lasts).await;
-        heal(&mut self.world, (id, spec, fault.as_mut()), target, since).await?;
-        clients.shutdown().await;
-        if self.plan.workload == Workload::Admin {
-            self.world.start_dead().await?;
-            self.registers.clear(super::CLEAR_LIMIT).await.map_err(anyhow::Error::msg)?;
-        }
-        self.converged(Some(id)).await;
-        if self.plan.workload == Workload::Media && self.world.converge(Duration::ZERO).await.ok {
-            sample_media(&self.world, false).await.context("cannot read the media sockets")?;
-        }
-        target_calls.finish().await?;
-        Ok(())
+        Ok(Active { id, spec, fault, target, target_calls, clients, began, since })
     }
 
     /// Starts clients that write and read one register during the fault. The register never belongs
@@ -130,9 +188,11 @@ impl Run<'_> {
             TargetRole::Follower | TargetRole::Bystander => {
                 *others.choose(&mut self.rng).unwrap_or(&leader)
             }
-            TargetRole::Any => *all.choose(&mut self.rng).unwrap_or(&leader),
+            TargetRole::Any | TargetRole::Several => *all.choose(&mut self.rng).unwrap_or(&leader),
         };
-        Ok(FaultTarget { node, leader })
+        let count =
+            if role == TargetRole::Several { self.rng.random_range(1..=all.len()) } else { 1 };
+        Ok(FaultTarget { node, leader, count })
     }
 }
 

@@ -72,10 +72,10 @@ pub async fn run_peer(
     let recorder = Recorder::default();
     recorder.fact("run", "run", &fact(kills, seed));
     let mut nodes = Nodes::start(lan)?;
-    let agents = Arc::new(Agents {
-        caller: Agent::start(nodes.site.caller(), seed.wrapping_mul(2))?,
-        callee: Agent::start(nodes.site.callee(), seed.wrapping_mul(2).wrapping_add(1))?,
-    });
+    let agents = Arc::new(Agents::new(
+        Agent::start(nodes.site.caller(), seed.wrapping_mul(2))?,
+        Agent::start(nodes.site.callee(), seed.wrapping_mul(2).wrapping_add(1))?,
+    ));
     let calls = Arc::new(Calls::new(agents, recorder.clone()).await?);
     let mut rng = SplitMix64::seed_from_u64(seed);
     let mut tasks = JoinSet::new();

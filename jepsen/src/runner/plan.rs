@@ -3,16 +3,23 @@
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::SipTransport;
-use rand::SeedableRng as _;
 use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 
 use crate::fact;
-use crate::fault::{self, FaultSpec};
+use crate::fault::{self, FaultSpec, Severity};
 use crate::workload::Kind;
+use crate::world::Needs;
 
 /// Estimated overhead per fault: call setup before it and recovery after it.
 const AROUND: Duration = Duration::from_secs(6);
+
+/// The time from the end of a mild or harmless fault to the next fault.
+pub(super) const APART: Duration = Duration::from_secs(3);
+
+/// In `mix`, one in this many faults overlaps a background fault.
+const OVERLAP_EVERY: u32 = 4;
 
 /// The default background call rate, in CPS.
 pub const RATE: u64 = 6;
@@ -47,6 +54,7 @@ pub enum Workload {
 pub struct Request {
     pub workload: Workload,
     /// Fault names, each injected at least once; `mix` for random faults; `all` for each in turn.
+    /// `a+b` injects `b` while the background fault `a` lasts.
     pub faults: Vec<String>,
     /// Approximate duration.
     pub minutes: f64,
@@ -55,6 +63,57 @@ pub struct Request {
     pub rate: u64,
     /// The callers' SIP transport.
     pub transport: SipTransport,
+    /// Whether no node can take over another's address. It excludes the harsh faults.
+    pub fixed_addresses: bool,
+}
+
+/// A fault, and possibly a background fault that lasts from before it until after it.
+#[derive(Clone, Copy, Debug)]
+pub struct Step {
+    pub background: Option<FaultSpec>,
+    pub fault: FaultSpec,
+}
+
+impl Step {
+    const fn of(fault: FaultSpec) -> Self {
+        Self { background: None, fault }
+    }
+
+    /// Parses a fault's name, or two that are joined by `+`.
+    fn parse(text: &str) -> Result<Self, PlanError> {
+        let find = |name: &str| fault::by_name(name).ok_or_else(|| PlanError::Unknown(name.into()));
+        let Some((background, name)) = text.split_once('+') else {
+            return find(text).map(Self::of);
+        };
+        let background = find(background)?;
+        let fault = find(name)?;
+        if !background.can_overlap(&fault) {
+            return Err(PlanError::Overlap(text.into()));
+        }
+        Ok(Self { background: Some(background), fault })
+    }
+
+    /// Returns the faults in the order of their injection.
+    pub fn faults(self) -> impl Iterator<Item = FaultSpec> {
+        self.background.into_iter().chain([self.fault])
+    }
+
+    /// Returns what the faults may cost. Two harmless faults can add up to a mild one.
+    #[must_use]
+    pub fn severity(self) -> Severity {
+        let background = self.background.map(|it| it.severity.max(Severity::Mild));
+        self.fault.severity.max(background.unwrap_or(Severity::Harmless))
+    }
+
+    /// Estimates the time until the next step.
+    fn duration(self) -> Duration {
+        let lasts = self.faults().map(|it| it.lasts).max().unwrap_or_default();
+        match self.severity() {
+            Severity::Harmless | Severity::Mild => lasts + APART,
+            // The runner pauses for a further third of the total time.
+            Severity::Harsh => (lasts + AROUND) * 4 / 3,
+        }
+    }
 }
 
 /// The schedule of a run.
@@ -63,7 +122,7 @@ pub struct Plan {
     pub seed: u64,
     pub workload: Workload,
     /// The faults, in order.
-    pub faults: Vec<FaultSpec>,
+    pub steps: Vec<Step>,
     /// Requested faults that are unavailable on this machine, each with the reason.
     pub skipped: Vec<String>,
     /// The request that the plan was made from.
@@ -76,6 +135,14 @@ pub enum PlanError {
     /// A fault name is unknown.
     #[error("unknown fault \"{0}\": run `jepsen list` to see all faults")]
     Unknown(String),
+    /// Two faults cannot overlap.
+    #[error(
+        "the faults in \"{0}\" cannot overlap: the first must be slow-disk, delay or cpu-quota, and the second of another kind"
+    )]
+    Overlap(String),
+    /// A fault can make a node lose its fixed address.
+    #[error("\"{0}\" can lose a node, which --fixed-addresses does not cover: use `jepsen sites`")]
+    Harsh(String),
     /// All requested faults are unavailable.
     #[error("none of the requested faults is available on this machine: {0}")]
     Nothing(String),
@@ -85,52 +152,73 @@ impl Plan {
     /// Makes a plan for the given network (`lan` or `loopback`).
     ///
     /// # Errors
-    /// Fails if a fault is unknown or none is available.
+    /// Fails if a fault is unknown or unsuitable, or none is available.
     pub fn make(request: &Request, network: &str) -> Result<Self, PlanError> {
+        let is_suitable =
+            |step: &Step| !request.fixed_addresses || step.severity() < Severity::Harsh;
         let mut wanted = Vec::new();
         let (mut mix, mut once) = (false, false);
         for name in &request.faults {
             match name.as_str() {
                 "mix" => mix = true,
                 "all" => once = true,
-                name => wanted
-                    .push(fault::by_name(name).ok_or_else(|| PlanError::Unknown(name.to_owned()))?),
+                name => {
+                    let step = Some(Step::parse(name)?).filter(is_suitable);
+                    wanted.push(step.ok_or_else(|| PlanError::Harsh(name.into()))?);
+                }
             }
         }
         if mix || once {
-            wanted = fault::all();
-            wanted.retain(|spec| !spec.standalone);
+            let all = fault::all().into_iter().filter(|spec| !spec.standalone);
+            wanted = all.map(Step::of).filter(is_suitable).collect();
         }
         let mut skipped = Vec::new();
-        wanted.retain(|spec| match spec.available(network) {
-            Ok(()) => true,
-            Err(why) => {
-                skipped.push(format!("{}: {why}", spec.name));
-                false
-            }
+        wanted.retain(|step| {
+            let check = |spec: FaultSpec| {
+                spec.available(network).map_err(|why| format!("{}: {why}", spec.name))
+            };
+            step.faults().try_for_each(check).map_err(|why| skipped.push(why)).is_ok()
         });
         if wanted.is_empty() {
             return Err(PlanError::Nothing(skipped.join("; ")));
         }
         let mut rng = SplitMix64::seed_from_u64(request.seed);
         let budget = Duration::from_secs_f64(request.minutes.max(0.0) * 60.0);
-        let mut faults = Vec::new();
+        let mut steps = Vec::new();
         let mut takes = Duration::ZERO;
-        let mut next = 0;
-        loop {
-            let spec = if mix { wanted.choose(&mut rng) } else { wanted.get(next % wanted.len()) };
-            let Some(spec) = spec else { break };
-            // The runner pauses for a further third of each fault's total time.
-            takes += (spec.lasts + AROUND) * 4 / 3;
-            let complete = mix || faults.len() >= wanted.len();
-            if takes > budget && !faults.is_empty() && complete {
+        for &in_turn in wanted.iter().cycle() {
+            let mut step =
+                if mix { random_step(&wanted, &mut rng).unwrap_or(in_turn) } else { in_turn };
+            let FaultSpec { shortest, lasts, .. } = step.fault;
+            let ms = rng.random_range(shortest.as_millis() as u64..=lasts.as_millis() as u64);
+            step.fault.lasts = Duration::from_millis(ms);
+            takes += step.duration();
+            let complete = mix || steps.len() >= wanted.len();
+            if takes > budget && !steps.is_empty() && complete {
                 break;
             }
-            faults.push(*spec);
-            next += 1;
+            steps.push(step);
         }
         let (seed, workload) = (request.seed, request.workload);
-        Ok(Self { seed, workload, faults, skipped, request: request.clone() })
+        Ok(Self { seed, workload, steps, skipped, request: request.clone() })
+    }
+
+    /// Returns the faults in the order of their injection.
+    pub fn faults(&self) -> impl Iterator<Item = FaultSpec> {
+        self.steps.iter().flat_map(|step| step.faults())
+    }
+
+    /// Returns what the run needs of its environment.
+    #[must_use]
+    pub fn needs(&self) -> Vec<Needs> {
+        let mut needs: Vec<Needs> = self.faults().flat_map(|it| it.needs).copied().collect();
+        needs.extend((self.workload == Workload::Media).then_some(Needs::Relay));
+        needs.extend(self.request.fixed_addresses.then_some(Needs::FixedAddresses));
+        // They place the lasting calls, which a short maximum duration rules out.
+        if !needs.contains(&Needs::ShortCalls) {
+            needs.push(Needs::MoreAgents);
+        }
+        needs
     }
 
     /// Returns the `:run` entry of the history.
@@ -166,18 +254,21 @@ impl Plan {
             Workload::ApiCalls => &["api-calls"],
             Workload::Events => &["api-calls", "events"],
         }));
-        let clocks = self.faults.iter().any(|fault| fault.name.starts_with("clock"));
+        let clocks = self.faults().any(|fault| fault.name.starts_with("clock"));
         if self.workload == Workload::Limits && !clocks {
             checkers.push("limits".into());
         }
         let gone = [crate::checker::QUORUM_LOSS, crate::checker::TIMER_FAULT];
-        if self.faults.iter().any(|fault| gone.contains(&fault.name)) {
+        if self.faults().any(|fault| gone.contains(&fault.name)) {
             checkers.push("commit-first".into());
+        }
+        if self.steps.iter().any(|step| step.severity() == Severity::Harmless) {
+            checkers.push("undisturbed".into());
         }
         fact::Run {
             system: "holdline".into(),
             workloads,
-            planned: self.faults.iter().map(|fault| fault.name.to_owned()).collect(),
+            planned: self.faults().map(|fault| fault.name.to_owned()).collect(),
             phases: Kind::PHASES.iter().map(|kind| kind.phase.to_owned()).collect(),
             seed: self.seed,
             command: self.command(),
@@ -217,29 +308,34 @@ impl Plan {
             RATE => String::new(),
             rate => format!(" --rate {rate}"),
         };
+        let fixed = if self.request.fixed_addresses { " --fixed-addresses" } else { "" };
         format!(
             "cargo run --bin jepsen -- run --workload {workload} --fault {faults} --minutes {minutes} \
-             --seed {seed}{rate}{transport}"
+             --seed {seed}{rate}{transport}{fixed}"
         )
     }
 }
 
+/// Draws one of the `wanted` faults, and sometimes one of them as its background.
+fn random_step(wanted: &[Step], rng: &mut SplitMix64) -> Option<Step> {
+    let fault = wanted.choose(rng)?.fault;
+    let backgrounds: Vec<FaultSpec> =
+        wanted.iter().map(|it| it.fault).filter(|it| it.can_overlap(&fault)).collect();
+    let background = backgrounds.choose(rng).copied();
+    Some(Step { background: background.filter(|_| rng.random_ratio(1, OVERLAP_EVERY)), fault })
+}
+
 /// The checkers that every run requires.
-const CHECKERS: [&str; 15] = [
+const CHECKERS: [&str; 10] = [
     "effect",
-    "ledgers",
-    "no-481",
+    "harm",
     "protocol",
-    "cdr-once",
     "cdr-cursor",
-    "duration",
-    "hang-up",
     "call-leak",
     "one-owner",
     "fencing",
     "tolerance",
     "converge",
-    "liveness",
     "resources",
 ];
 
@@ -275,18 +371,19 @@ mod tests {
             seed: 7,
             rate: 6,
             transport: SipTransport::Udp,
+            fixed_addresses: false,
         }
     }
 
     fn names(plan: &Plan) -> Vec<&str> {
-        plan.faults.iter().map(|fault| fault.name).collect()
+        plan.faults().map(|fault| fault.name).collect()
     }
 
     #[test]
     fn the_same_seed_makes_the_same_plan() {
         let make = || Plan::make(&request(&["mix"], 5.0), "loopback").unwrap();
         assert_eq!(names(&make()), names(&make()));
-        assert!(make().faults.len() > 5, "{:?}", names(&make()));
+        assert!(make().steps.len() > 5, "{:?}", names(&make()));
     }
 
     #[test]
@@ -295,7 +392,37 @@ mod tests {
         assert!(names(&plan).contains(&"kill-leader") && names(&plan).contains(&"drain"));
         assert!(plan.skipped.iter().any(|text| text.starts_with("isolate: requires root")));
         let standalone = fault::all().iter().filter(|spec| spec.standalone).count();
-        assert_eq!(plan.faults.len() + plan.skipped.len() + standalone, fault::all().len());
+        assert_eq!(plan.steps.len() + plan.skipped.len() + standalone, fault::all().len());
+    }
+
+    #[test]
+    fn stalls_vary_in_length_and_fill_the_requested_time() {
+        let plan = Plan::make(&request(&["stall"], 5.0), "loopback").unwrap();
+        let mut ms: Vec<u128> = plan.faults().map(|fault| fault.lasts.as_millis()).collect();
+        ms.sort_unstable();
+        assert!((75..=96).contains(&ms.len()), "{ms:?}");
+        assert!((100..300).contains(&ms[0]) && (800..=1000).contains(&ms[ms.len() - 1]), "{ms:?}");
+        assert!(plan.fact("loopback").checkers.contains(&"undisturbed".to_owned()));
+    }
+
+    #[test]
+    fn a_fault_overlaps_only_a_background_fault_of_another_kind() {
+        let plan = Plan::make(&request(&["slow-disk+kill-leader"], 0.1), "loopback").unwrap();
+        assert_eq!((plan.steps.len(), names(&plan)), (1, vec!["slow-disk", "kill-leader"]));
+        for pair in ["kill-leader+slow-disk", "slow-disk+fsync-hang", "slow-disk+rolling-restart"] {
+            assert!(matches!(Step::parse(pair), Err(PlanError::Overlap(_))), "{pair}");
+        }
+        let mix = Plan::make(&request(&["mix"], 30.0), "loopback").unwrap();
+        assert!(mix.steps.iter().any(|step| step.background.is_some()));
+    }
+
+    #[test]
+    fn fixed_addresses_exclude_the_faults_that_lose_a_node() {
+        let make = |name| {
+            Plan::make(&Request { fixed_addresses: true, ..request(&[name], 0.1) }, "loopback")
+        };
+        assert!(matches!(make("kill-leader"), Err(PlanError::Harsh(_))));
+        assert_eq!(names(&make("all").unwrap()), ["stall", "slow-disk"]);
     }
 
     #[test]

@@ -39,6 +39,8 @@ const SETUP_LIMIT: Duration = Duration::from_secs(30);
 const QUIET: Duration = Duration::from_secs(2);
 /// When the parties act again after the start of the fault. All calls must have moved by then.
 const LATER: Duration = Duration::from_secs(10);
+/// A long fault gives the calls more time, up to this long before its end.
+const BEFORE_END: Duration = Duration::from_secs(6);
 /// Time limit for the last calls to end.
 const END_LIMIT: Duration = Duration::from_secs(12);
 
@@ -67,8 +69,7 @@ impl SitesRequest {
         let transport = self.transport.param();
         let follower = if self.follower { " --follower" } else { "" };
         let phases = [Kind::SITE_ESTABLISHED, Kind::SITE_GAP, Kind::SITE_RINGING, Kind::SITE_NEW];
-        let required =
-            ["kept", "gap", "billed", "new-calls", "on-air", "sources", "call-leak", "tolerance"];
+        let required = ["harm", "on-air", "sources", "call-leak", "tolerance"];
         Run {
             system: "holdline".into(),
             workloads: vec!["calls".into()],
@@ -175,6 +176,7 @@ impl SitesRun<'_> {
         Ok(FaultTarget {
             node: follower.filter(|_| self.request.follower).unwrap_or(leader),
             leader,
+            count: 1,
         })
     }
 
@@ -224,7 +226,7 @@ impl SitesRun<'_> {
     async fn run_fault(&mut self, parties: &Parties) -> anyhow::Result<()> {
         let (spec, recorder) = (self.request.fault, self.world.recorder.clone());
         let (node, leader) = (parties.site, self.world.leader().await?);
-        let (target, mut fault) = (FaultTarget { node, leader }, spec.make());
+        let (target, mut fault) = (FaultTarget { node, leader, count: 1 }, spec.make());
         (self.progress)(&format!(
             "Fault at site {node} (the leader is at site {leader}): {}",
             spec.about
@@ -245,7 +247,8 @@ impl SitesRun<'_> {
             (self.progress)(&format!("The fault ends after {:.0?}", began.elapsed()));
             anyhow::Ok(self.world.converge(CONVERGE_LIMIT).await)
         };
-        let (back, acted) = tokio::join!(nemesis, parties.act(began));
+        let later = began + LATER.max(spec.lasts.saturating_sub(BEFORE_END));
+        let (back, acted) = tokio::join!(nemesis, parties.act(later));
         let (back, ()) = (back?, acted?);
         let ms = u64::try_from(back.took.as_millis())?;
         let converged = Converged { after: Some(1), ok: back.ok, ms, missing: back.missing };
@@ -266,13 +269,13 @@ struct Parties {
 }
 
 impl Parties {
-    /// Hangs up and answers calls during the fault.
-    async fn act(&self, began: Instant) -> Result<(), AgentError> {
+    /// Hangs up and answers calls during the fault: some at once, and some `later`.
+    async fn act(&self, later: Instant) -> Result<(), AgentError> {
         // A third of these calls is hung up by the caller, a third by the callee, and a third by both.
         self.calls.trigger_caller(&self.gap[..CAUGHT * 2 / 3], Trigger::HangUp).await?;
         self.calls.trigger_callee(&self.gap[CAUGHT / 3..], Trigger::HangUp).await?;
         self.calls.trigger_callee(&self.ringing[..CAUGHT / 2], Trigger::Answer).await?;
-        sleep_until(began + LATER).await;
+        sleep_until(later).await;
         // This includes the callees that were released and dialed again.
         self.calls.trigger_callee(&self.ringing, Trigger::Answer).await?;
         self.hang_up(0).await

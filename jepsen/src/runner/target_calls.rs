@@ -13,7 +13,9 @@ use crate::world::Stuck;
 /// The number of calls per phase.
 const CALLS: usize = 6;
 /// Time limit for the calls to reach their phases.
-const SETUP_LIMIT: Duration = Duration::from_secs(8);
+const SETUP_LIMIT: Duration = Duration::from_secs(15);
+/// The interval between the calls that replace rejected ones. Overload control always admits 10 CPS.
+const RETRY_APART: Duration = Duration::from_millis(100);
 
 /// The numbers of the targeted calls, by phase.
 #[derive(Debug)]
@@ -48,7 +50,7 @@ impl<'a> TargetCalls<'a> {
         via: (u64, SocketAddr),
     ) -> anyhow::Result<Self> {
         let place = |kind, count| calls.place(kind, via, count, Some(fault_id));
-        let target_calls = Self {
+        let mut target_calls = Self {
             calls,
             via,
             fault_id,
@@ -59,20 +61,37 @@ impl<'a> TargetCalls<'a> {
             cancel: place(Kind::CANCEL, CALLS).await?,
         };
         let deadline = Instant::now() + SETUP_LIMIT;
-        let ringing: Vec<String> =
-            target_calls.ringing.iter().chain(&target_calls.cancel).cloned().collect();
-        let up: Vec<String> =
-            target_calls.answered.iter().chain(&target_calls.bye).cloned().collect();
-        while !calls.ready(&ringing, &up) {
+        while !target_calls.are_ready() {
             anyhow::ensure!(
                 Instant::now() < deadline,
                 Stuck(format!(
                     "calls were not set up within {SETUP_LIMIT:?}, before fault {fault_id}"
                 ))
             );
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            let is_retrying = target_calls.replace_rejected().await?;
+            tokio::time::sleep(if is_retrying { RETRY_APART } else { RETRY_APART / 10 }).await;
         }
         Ok(target_calls)
+    }
+
+    fn are_ready(&self) -> bool {
+        self.calls.ready(&self.ringing, &self.answered) && self.calls.ready(&self.cancel, &self.bye)
+    }
+
+    /// Replaces one call that got 503, as it may after a slow fault. Returns whether there was one.
+    async fn replace_rejected(&mut self) -> Result<bool, AgentError> {
+        for (kind, numbers) in [
+            (Kind::RINGING, &mut self.ringing),
+            (Kind::ANSWERED, &mut self.answered),
+            (Kind::BYE, &mut self.bye),
+            (Kind::CANCEL, &mut self.cancel),
+        ] {
+            if let Some(number) = numbers.iter_mut().find(|it| self.calls.is_rejected(it)) {
+                *number = self.calls.place(kind, self.via, 1, Some(self.fault_id)).await?.concat();
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Sends half of the INVITE, BYE and CANCEL requests that race with the fault.

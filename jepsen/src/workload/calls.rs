@@ -6,19 +6,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdline_cluster_tests::ua::{
-    AgentError, CalleeScript, CallerPlan, InDialog, Ledger, Order, Trigger, UaRole, When,
+    Agent, AgentError, CalleeScript, CallerPlan, Entry, InDialog, Ledger, Order, PlannedRequest,
+    Trigger, UaMethod, UaRole, When,
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::fact::CallFact;
-use crate::history::kind_text;
-use crate::history::{EntryRecord, OpType, Recorder, StrayRecord, ledger_fact_name};
-use crate::world::Agents;
+use crate::history::{OpType, Recorder, record_ledger};
+use crate::world::{Agents, PHONE_PREFIX};
 
 /// Time after which a call's outcome is recorded as unknown. It exceeds the longest fault plus the
 /// SIP timeouts.
 const CALL_TIMEOUT: Duration = Duration::from_secs(150);
+/// Time limit for a call over a new connection.
+const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// Polling interval for completed calls.
 const POLL: Duration = Duration::from_millis(50);
 
@@ -34,6 +36,39 @@ pub struct Kind {
     cancel: When,
     expect: &'static str,
     in_dialog: Option<InDialog>,
+    parties: Parties,
+}
+
+/// The user agents of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Parties {
+    /// The main caller and callee.
+    Trunks,
+    /// The caller on TCP, if the main caller is not, and the main callee.
+    TcpCaller,
+    /// The main caller, and the phone that has registered at the called node.
+    Phone,
+}
+
+const fn reinvite(after_ms: u64) -> PlannedRequest {
+    let (method, cancel) = (UaMethod::Invite, When::OnTrigger);
+    PlannedRequest { after_ms, method, has_offer: true, cancel, headers: &[] }
+}
+
+/// The re-INVITEs of a lasting call. They come early, because a party does not hang up before it
+/// has sent them all.
+const CALLER_REINVITES: InDialog =
+    InDialog { requests: &[reinvite(1_000), reinvite(4_000)], ..InDialog::ACCEPTS };
+const CALLEE_REINVITES: InDialog =
+    InDialog { requests: &[reinvite(2_500), reinvite(5_500)], ..InDialog::ACCEPTS };
+
+const fn answer_and_reinvite() -> CalleeScript {
+    CalleeScript { in_dialog: Some(CALLEE_REINVITES), ..CalleeScript::answer_after_ms(300) }
+}
+
+/// Returns the RTP port of both parties in a call to the phone at `node`.
+pub(super) const fn audio_port(node: u64) -> u16 {
+    20_000 + 2 * node as u16
 }
 
 const fn answer_movable(after_ms: u64) -> CalleeScript {
@@ -43,7 +78,17 @@ const fn answer_movable(after_ms: u64) -> CalleeScript {
 impl Kind {
     const fn new(phase: &'static str, prefix: &'static str, script: fn() -> CalleeScript) -> Self {
         let (hang_up, cancel) = (When::OnTrigger, When::OnTrigger);
-        Self { phase, prefix, script, hang_up, cancel, expect: "answered", in_dialog: None }
+        let parties = Parties::Trunks;
+        Self {
+            phase,
+            prefix,
+            script,
+            hang_up,
+            cancel,
+            expect: "answered",
+            in_dialog: None,
+            parties,
+        }
     }
 
     /// Answered, then hung up by the caller.
@@ -91,6 +136,24 @@ impl Kind {
     pub const EXPIRING: Self =
         Self::new(crate::checker::EXPIRING, "100", || CalleeScript::answer_after_ms(10));
 
+    /// Both parties send re-INVITEs, and the call stays active until the runner hangs up.
+    pub(super) const LONG: Self = Self {
+        in_dialog: Some(CALLER_REINVITES),
+        ..Self::new("long", "1090", answer_and_reinvite)
+    };
+    /// The same from a caller on TCP.
+    pub(super) const TCP: Self = Self { phase: "tcp", parties: Parties::TcpCaller, ..Self::LONG };
+    /// A call like [`Self::LONG`] to a registered phone, which sends no re-INVITEs.
+    pub(super) const PHONE: Self = Self {
+        in_dialog: Some(CALLER_REINVITES),
+        parties: Parties::Phone,
+        ..Self::new("phone", PHONE_PREFIX, || answer_movable(300))
+    };
+
+    /// Opens a connection.
+    const CONNECT: Self =
+        Self { phase: "tcp", parties: Parties::TcpCaller, hang_up: When::AT_ONCE, ..Self::SHORT };
+
     /// Between sites: stays active until after its site is lost.
     pub const SITE_ESTABLISHED: Self = Self::movable("established", "30", || answer_movable(10));
     /// Between sites: hung up just after its site is lost.
@@ -113,7 +176,9 @@ impl Kind {
         Self { in_dialog: Some(InDialog::ACCEPTS), ..Self::new(phase, prefix, script) }
     }
 
-    const ALL: [Self; 15] = [
+    /// The scenarios whose scripts the main callee needs.
+    const ALL: [Self; 16] = [
+        Self::LONG,
         Self::SITE_ESTABLISHED,
         Self::SITE_GAP,
         Self::SITE_RINGING,
@@ -163,7 +228,26 @@ impl Calls {
     pub async fn new(agents: Arc<Agents>, recorder: Recorder) -> Result<Self, AgentError> {
         let script = |kind: &Kind| Order::Script(kind.prefix.into(), (kind.script)());
         agents.callee.order(Kind::ALL.iter().map(script).collect()).await?;
+        for (node, phone) in (1..).zip(&agents.phones) {
+            let script = CalleeScript { audio_port: audio_port(node), ..(Kind::PHONE.script)() };
+            phone.order(vec![Order::Script(PHONE_PREFIX.into(), script)]).await?;
+        }
         Ok(Self { agents, recorder, open: Mutex::default(), placed: AtomicU64::new(0) })
+    }
+
+    /// Returns the rate of the background calls in CPS, which is `usual` unless a fault overrides it.
+    #[must_use]
+    pub fn background_cps(&self, usual: u64) -> u64 {
+        match self.agents.surge_cps.load(Ordering::Relaxed) {
+            0 => usual,
+            surge => surge,
+        }
+    }
+
+    /// Returns the user agent that places the calls of a scenario.
+    pub(super) fn caller(&self, kind: Kind) -> &Agent {
+        let on_tcp = self.agents.tcp_caller.as_ref().filter(|_| kind.parties == Parties::TcpCaller);
+        on_tcp.unwrap_or(&self.agents.caller)
     }
 
     /// Places calls through a node and returns their numbers.
@@ -181,7 +265,10 @@ impl Calls {
         let mut orders = Vec::with_capacity(count);
         for _ in 0..count {
             let sequence = self.placed.fetch_add(1, Ordering::Relaxed);
-            let number = format!("{}{sequence:06}", kind.prefix);
+            let number = match kind.parties {
+                Parties::Phone => format!("{}{via}{sequence:06}", kind.prefix),
+                Parties::Trunks | Parties::TcpCaller => format!("{}{sequence:06}", kind.prefix),
+            };
             let call = CallFact {
                 number: number.clone(),
                 phase: kind.phase.into(),
@@ -194,12 +281,15 @@ impl Calls {
             self.recorder.invoke(process, "call", &call);
             self.open.lock().push(Open { process, call, since: Instant::now() });
             let Kind { hang_up, cancel, in_dialog, .. } = kind;
-            let plan =
+            let mut plan =
                 CallerPlan { hang_up, cancel, in_dialog, ..CallerPlan::hold(number.clone(), to) };
+            if kind.parties == Parties::Phone {
+                plan.audio_port = audio_port(via);
+            }
             orders.push(Order::Place(plan));
             numbers.push(number);
         }
-        self.agents.caller.order(orders).await?;
+        self.caller(kind).order(orders).await?;
         Ok(numbers)
     }
 
@@ -235,6 +325,32 @@ impl Calls {
         let rings = |number: &String| caller.call(number).is_some_and(|entry| entry.rang());
         let is_up = |number: &String| caller.call(number).is_some_and(|entry| entry.up());
         ringing.iter().all(rings) && up.iter().all(is_up)
+    }
+
+    /// Makes sure that a caller has a working connection to each address. It notices only when it
+    /// sends that an earlier fault has broken one.
+    ///
+    /// # Errors
+    /// Fails if the user agent has stopped.
+    pub async fn reconnect(&self, addresses: &[(u64, SocketAddr)]) -> Result<(), AgentError> {
+        let mut numbers = Vec::new();
+        for via in addresses {
+            numbers.extend(self.place(Kind::CONNECT, *via, 1, None).await?);
+        }
+        let have_responses = |ledger: &Ledger| {
+            numbers.iter().all(|number| ledger.call(number).and_then(Entry::final_status).is_some())
+        };
+        match self.caller(Kind::CONNECT).wait(CONNECT_LIMIT, "responses", have_responses).await {
+            // The checkers report these calls.
+            Err(AgentError::Late { .. }) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    /// Returns whether the main caller's call got 503.
+    #[must_use]
+    pub fn is_rejected(&self, number: &str) -> bool {
+        self.agents.caller.ledger().call(number).and_then(Entry::final_status) == Some(503)
     }
 
     /// Cancels the calls whose caller still waits for ringing before it cancels. A 180 is not
@@ -280,30 +396,18 @@ impl Calls {
 
     /// Records both parties' ledgers, including stray messages.
     pub fn record_ledgers(&self) {
-        for (role, side, ledger) in [
-            (UaRole::Caller, "caller", self.agents.caller.ledger()),
-            (UaRole::Callee, "callee", self.agents.callee.ledger()),
-        ] {
-            for entry in ledger.entries() {
-                let record = EntryRecord::new(entry, &self.recorder);
-                self.recorder.fact(side, ledger_fact_name(role), &record);
-            }
-            for stray in ledger.strays() {
-                let kind = match &stray.what {
-                    Ok(kind) => kind_text(*kind),
-                    Err(fault) => format!("{fault:?}"),
-                };
-                let (at, call_id) = (self.recorder.nanos(stray.at), stray.call_id.clone());
-                let record = StrayRecord { side: side.into(), at, kind, call_id };
-                self.recorder.fact(side, "stray", &record);
-            }
+        for caller in self.agents.callers() {
+            record_ledger(&self.recorder, UaRole::Caller, &caller.ledger());
+        }
+        for callee in self.agents.callees() {
+            record_ledger(&self.recorder, UaRole::Callee, &callee.ledger());
         }
     }
 
     fn look(&self) {
-        let caller = self.agents.caller.ledger();
-        let callee = self.agents.callee.ledger();
-        self.open.lock().retain(|open| match outcome(open, &caller, &callee) {
+        let callers: Vec<_> = self.agents.callers().map(Agent::ledger).collect();
+        let callees: Vec<_> = self.agents.callees().map(Agent::ledger).collect();
+        self.open.lock().retain(|open| match outcome(open, &callers, &callees) {
             Some((ty, error)) => {
                 self.recorder.end(open.process, ty, "call", &open.call, error);
                 false
@@ -321,12 +425,17 @@ fn orders(numbers: &[String], trigger: Trigger) -> Vec<Order> {
 }
 
 /// Returns the completion of a call, or `None` while it is open.
-fn outcome(open: &Open, caller: &Ledger, callee: &Ledger) -> Option<(OpType, Option<String>)> {
+fn outcome(
+    open: &Open,
+    callers: &[MutexGuard<'_, Ledger>],
+    callees: &[MutexGuard<'_, Ledger>],
+) -> Option<(OpType, Option<String>)> {
     if open.since.elapsed() > CALL_TIMEOUT {
         return Some((OpType::Info, Some(format!("still open after {CALL_TIMEOUT:?}"))));
     }
-    let entry = caller.call(&open.call.number)?;
-    let callee_over = callee.calls(&open.call.number).all(|entry| entry.over);
+    let number = &open.call.number;
+    let entry = callers.iter().find_map(|ledger| ledger.call(number))?;
+    let callee_over = callees.iter().all(|ledger| ledger.calls(number).all(|entry| entry.over));
     if !entry.over || !callee_over {
         return None;
     }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use holdline_api::{CallState, CdrView, ClusterHealthView};
 use holdline_cluster_tests::cluster::{Admin, Metrics};
+use holdline_cluster_tests::ua::Agent;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::fact::{Acting, Final, Resources, SITES, Slots};
+use crate::fact::{Acting, Disturbance, Final, Overloaded, Resources, SITES, Slots};
 use crate::history::Recorder;
 use crate::world::World;
 
@@ -46,6 +47,9 @@ impl ProbeWorkload {
                 let slots = gauge(&scrape.body, "holdline_slots_owned");
                 let acting = Acting { node: self.node, lease, slots, requested_at };
                 self.recorder.fact("probe", "acting", &acting);
+                if gauge(&scrape.body, "holdline_overload_active") > 0 {
+                    self.recorder.fact("probe", "overloaded", &Overloaded { node: self.node });
+                }
             }
             if round % SLOTS_EVERY == 0
                 && let Ok(slots) = self.admin.slots().await
@@ -68,6 +72,47 @@ impl ProbeWorkload {
 fn gauge(scrape: &str, name: &str) -> u64 {
     let lines: Vec<&str> = scrape.lines().filter(|line| line.starts_with(name)).collect();
     Metrics::parse(&lines.join("\n")).sum(name, &[]) as u64
+}
+
+/// The totals since the start of the run from which a [`Disturbance`] is computed.
+#[derive(Clone, Copy, Debug)]
+pub struct Tally {
+    leases_lost: u64,
+    epochs: u64,
+    term: u64,
+    connections_closed: u64,
+}
+
+impl Tally {
+    /// Reads the totals of a converged cluster.
+    ///
+    /// # Errors
+    /// Fails if the leader does not respond, or a log cannot be read.
+    pub async fn read(world: &World) -> anyhow::Result<Self> {
+        let admin = world.cluster.admin(world.leader().await?).with_timeout(FINAL_READ_TIMEOUT);
+        // A lapse can be too short for the samples of the metrics.
+        let mut leases_lost = 0;
+        for node in world.cluster.nodes() {
+            let log = fs::read(&node.log)?;
+            leases_lost += String::from_utf8_lossy(&log).matches("lease.lost").count() as u64;
+        }
+        let agents = world.agents.callers().chain(world.agents.callees());
+        let connections_closed = agents.map(Agent::closed_connections).sum();
+        let epochs = admin.slots().await?.iter().map(|slot| slot.epoch).sum();
+        Ok(Self { leases_lost, epochs, term: admin.health().await?.term, connections_closed })
+    }
+
+    /// Returns what has happened since `before`, during fault `id`.
+    #[must_use]
+    pub const fn since(self, before: Self, id: u64) -> Disturbance {
+        Disturbance {
+            id,
+            leases_lost: self.leases_lost.saturating_sub(before.leases_lost),
+            slots_moved: self.epochs.saturating_sub(before.epochs),
+            elections: self.term.saturating_sub(before.term),
+            connections_closed: self.connections_closed.saturating_sub(before.connections_closed),
+        }
+    }
 }
 
 /// Records the resource usage of each node.

@@ -8,9 +8,10 @@
 //! As sites ([`Lan::sites`]), the hosts have a subnet each, and a router takes the place of the data
 //! bridge. Like the Internet, it delays packets and drops those with a foreign source address.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::File;
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns};
@@ -120,7 +121,7 @@ impl Lan {
         for id in 1..=nodes {
             lan.host(&Self::host_name(id), id, 10 + id, &[])?;
         }
-        let agents = ["101", "102", "103", "105", "111", "112", "120"];
+        let agents = ["101", "102", "103", "104", "105", "111", "112", "120"];
         lan.host("client", 0, 100, &agents)?;
         lan.nft(&rules(lan.family()))?;
         Ok(lan)
@@ -191,13 +192,19 @@ impl Lan {
         setns(file, CloneFlags::CLONE_NEWNET).map_err(|errno| failed(errno.into()))
     }
 
-    /// Applies a rule to the frames from one host to another, in that direction only.
+    /// Applies a rule to the frames from the first host of each pair to the second, in one step.
     ///
     /// # Errors
     /// Fails if `nft` fails.
-    pub fn set(&self, rule: Rule, from: &str, to: &str) -> Result<(), LanError> {
-        let element = format!("{{ \"{from}\" . \"{to}\" }}");
-        self.nft(&format!("add element {} chaos {} {element}\n", self.family(), rule.set()))
+    pub fn set(
+        &self,
+        rule: Rule,
+        pairs: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(), LanError> {
+        let element = |(from, to)| format!("\"{from}\" . \"{to}\"");
+        let elements: BTreeSet<String> = pairs.into_iter().map(element).collect();
+        let elements = Vec::from_iter(elements).join(", ");
+        self.nft(&format!("add element {} chaos {} {{ {elements} }}\n", self.family(), rule.set()))
     }
 
     /// Drops all packets between a host and the others, in both directions and in one step.
@@ -205,9 +212,62 @@ impl Lan {
     /// # Errors
     /// Fails if `nft` fails.
     pub fn separate(&self, host: &str, others: &[String]) -> Result<(), LanError> {
-        let both = |other| format!("\"{host}\" . \"{other}\", \"{other}\" . \"{host}\"");
-        let elements = others.iter().map(both).collect::<Vec<_>>().join(", ");
-        self.nft(&format!("add element {} chaos cut {{ {elements} }}\n", self.family()))
+        let both =
+            |other: &String| [(host.to_owned(), other.clone()), (other.clone(), host.to_owned())];
+        self.set(Rule::Cut, others.iter().flat_map(both))
+    }
+
+    /// Returns the hosts of all nodes but one, and that of the user agents if `with_client` is set.
+    #[must_use]
+    pub fn others(&self, node: u64, with_client: bool) -> Vec<String> {
+        let nodes = (1..=self.nodes).filter(|id| *id != node).map(Self::host_name);
+        nodes.chain(with_client.then(|| "client".to_owned())).collect()
+    }
+
+    /// Makes a node's host reset the TCP segments from `sources`, and drop their other packets.
+    ///
+    /// # Errors
+    /// Fails if `nft` fails.
+    pub fn add_firewall(&self, node: u64, sources: &[IpAddr]) -> Result<(), LanError> {
+        let sources = sources.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ");
+        // The first rule lets the resets of the other hosts' firewalls pass.
+        let script = format!(
+            "table ip firewall {{\n counter resets {{ }}\n chain inbound {{\n  \
+             type filter hook input priority 0;\n  tcp flags & rst != 0 accept\n  \
+             ip saddr {{ {sources} }} meta l4proto tcp counter name resets reject with tcp reset\n  \
+             ip saddr {{ {sources} }} drop\n }}\n}}\n"
+        );
+        self.nft_on(&Self::host_name(node), &script)
+    }
+
+    /// Returns the number of resets that a node's firewall has sent.
+    ///
+    /// # Errors
+    /// Fails if the node has no firewall.
+    pub fn resets(&self, node: u64) -> Result<u64, LanError> {
+        self.packets(&Self::host_name(node), "ip firewall resets")
+    }
+
+    /// Removes a node's firewall.
+    ///
+    /// # Errors
+    /// Fails if the node has none.
+    pub fn remove_firewall(&self, node: u64) -> Result<(), LanError> {
+        self.nft_on(&Self::host_name(node), "delete table ip firewall\n")
+    }
+
+    /// Gives the user agents' host a `private` address, whose packets leave from random ports of
+    /// `public`. Only the replies to those packets get back in.
+    ///
+    /// # Errors
+    /// Fails if a command fails.
+    pub fn add_nat(&self, private: IpAddr, public: IpAddr) -> Result<(), LanError> {
+        self.ip("client", &format!("address add {private}/32 dev lo"))?;
+        let script = format!(
+            "table ip phones {{\n chain outbound {{\n  type nat hook postrouting priority 100;\n  \
+             ip saddr {private} snat to {public} random\n }}\n}}\n"
+        );
+        self.nft_on("client", &script)
     }
 
     /// Removes a rule from all pairs of hosts.
@@ -223,9 +283,13 @@ impl Lan {
     /// # Errors
     /// Fails if `nft` fails.
     pub fn dropped(&self, rule: Rule) -> Result<u64, LanError> {
-        let (bridge, family) = (self.namespace("bridge"), self.family());
-        let line = format!("ip netns exec {bridge} nft list counter {family} chaos {}", rule.set());
-        let text = run(&line)?;
+        self.packets("bridge", &format!("{} chaos {}", self.family(), rule.set()))
+    }
+
+    /// Reads an nftables counter, which is given by its family, table and name.
+    fn packets(&self, host: &str, counter: &str) -> Result<u64, LanError> {
+        let namespace = self.namespace(host);
+        let text = run(&format!("ip netns exec {namespace} nft list counter {counter}"))?;
         let mut words = text.split_whitespace().skip_while(|word| *word != "packets");
         Ok(words.nth(1).and_then(|number| number.parse().ok()).unwrap_or(0))
     }
@@ -253,8 +317,11 @@ impl Lan {
     }
 
     fn nft(&self, script: &str) -> Result<(), LanError> {
-        let bridge = self.namespace("bridge");
-        run_with(&format!("ip netns exec {bridge} nft -f -"), script)?;
+        self.nft_on("bridge", script)
+    }
+
+    fn nft_on(&self, host: &str, script: &str) -> Result<(), LanError> {
+        run_with(&format!("ip netns exec {} nft -f -", self.namespace(host)), script)?;
         Ok(())
     }
 

@@ -1,5 +1,7 @@
 //! The test environment: hosts, node processes, user agents, and the tools that faults need.
 
+mod agents;
+mod cgroup;
 mod command;
 mod disk;
 mod lan;
@@ -8,11 +10,13 @@ mod nodes;
 mod queue;
 mod tools;
 
+pub use agents::{Agents, PHONE_PREFIX};
+pub use cgroup::CpuQuota;
 pub use command::{CommandError, has, run};
 pub use disk::Disk;
 pub(crate) use lan::INTERFACE;
 pub use lan::{Lan, Rule};
 pub use network::{FAKETIME, Needs, Network};
-pub use nodes::{Agents, Converge, DRAINED, NODES, SHORT_CALLS_MS, Stuck, World};
+pub use nodes::{Converge, DRAINED, NODES, SHORT_CALLS_MS, Stuck, World};
 pub use queue::{DelayQueue, TO_QUEUE};
 pub use tools::Tools;

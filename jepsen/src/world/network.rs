@@ -28,6 +28,12 @@ pub enum Needs {
     SeparateNetworks,
     /// The media of every call is relayed.
     Relay,
+    /// A cgroup with a CPU quota for each node.
+    CpuQuota,
+    /// No node can take over another's address.
+    FixedAddresses,
+    /// A caller on TCP, and registered phones.
+    MoreAgents,
 }
 
 /// The path of libfaketime on Debian.
@@ -97,7 +103,13 @@ impl Needs {
             Self::FakeTime => {
                 Err("libfaketime is not installed: apt-get install libfaketime".into())
             }
-            Self::ShortCalls | Self::SlowBackfill | Self::SeparateNetworks | Self::Relay => Ok(()),
+            Self::ShortCalls
+            | Self::SlowBackfill
+            | Self::SeparateNetworks
+            | Self::Relay
+            | Self::FixedAddresses
+            | Self::MoreAgents => Ok(()),
+            Self::CpuQuota => super::cgroup::CpuQuota::available(),
             Self::Queue => executable("iptables", "iptables"),
             Self::ClockOffsets => {
                 as_root()?;

@@ -14,9 +14,10 @@ use holdline_cluster_tests::cluster::{
 use holdline_cluster_tests::ua::Agent;
 use tokio::time::Instant;
 
+use super::agents::{self, Agents};
 use super::command::run;
 use super::disk::Disk;
-use super::lan::{CONTROL, INTERFACE, Lan, NETWORK};
+use super::lan::{CONTROL, INTERFACE, Lan, NETWORK, Rule};
 use super::network::{FAKETIME, Needs, Network};
 use super::tools::Tools;
 use crate::history::Recorder;
@@ -40,13 +41,6 @@ const TOKEN: &str = "jepsen-0123456789-jepsen-0123456789";
 pub const SHORT_CALLS_MS: u64 = 3000;
 /// The offset between two hosts' monotonic clocks, in seconds.
 const CLOCK_OFFSET_S: u64 = 100_000;
-
-/// The user agents of both parties.
-#[derive(Debug)]
-pub struct Agents {
-    pub caller: Agent,
-    pub callee: Agent,
-}
 
 /// A cluster, its user agents, and the means to inject faults.
 #[derive(Debug)]
@@ -100,28 +94,29 @@ impl World {
                 (site, options)
             }
             Network::Lan(_) => {
+                let site = Site::made(NETWORK, CONTROL);
                 let options = ClusterOptions {
                     interface: Some(INTERFACE.into()),
                     admin_token: Some(TOKEN.into()),
-                    ..options(needs, caller_over)
+                    ..options(&site, needs, caller_over)
                 };
-                let site = Site::made(NETWORK, CONTROL);
                 let apart = needs.contains(&Needs::SeparateNetworks);
                 (if apart { site.with_nodes_apart() } else { site }, options)
             }
             Network::Loopback { .. } => {
-                let options = options(needs, caller_over);
-                (Site::claim(options.nodes)?, options)
+                let site = Site::claim(NODES.try_into()?)?;
+                let options = options(&site, needs, caller_over);
+                (site, options)
             }
         };
         let cluster = Cluster::prepare_at(site, &options)?;
         let (over, callee_over) = (cluster.over(caller_over)?, cluster.over(options.callee_over)?);
         let is_routed = matches!(&network, Network::Lan(lan) if lan.is_routed());
         let callee = if is_routed { carrier(cluster.site()) } else { cluster.site().callee() };
-        let agents = Agents {
-            caller: Agent::start_over(over, cluster.site().caller(), seed.wrapping_mul(2))?,
-            callee: Agent::start_over(callee_over, callee, seed.wrapping_mul(2).wrapping_add(1))?,
-        };
+        let agents = Agents::new(
+            Agent::start_over(over, cluster.site().caller(), seed.wrapping_mul(2))?,
+            Agent::start_over(callee_over, callee, seed.wrapping_mul(2).wrapping_add(1))?,
+        );
         let tools = needs.iter().any(|need| matches!(need, Needs::Disk | Needs::Shim));
         let tools = if tools { Some(Tools::build(cluster.dir())?) } else { None };
         let agents = Arc::new(agents);
@@ -136,7 +131,21 @@ impl World {
         world.cluster.init().await?;
         let up = world.converge(START_LIMIT).await;
         anyhow::ensure!(up.ok, "the cluster is not ready after {START_LIMIT:?}: {}", up.missing);
+        if needs.contains(&Needs::MoreAgents) {
+            world.add_agents(caller_over, seed).await?;
+        }
         Ok(world)
+    }
+
+    /// Registers the phones, and adds a caller on TCP unless the main one uses connections.
+    async fn add_agents(&mut self, caller_over: SipTransport, seed: u64) -> anyhow::Result<()> {
+        let phones = agents::register_phones(&self.cluster, self.lan(), seed).await;
+        let agents = Arc::get_mut(&mut self.agents).context("the user agents are in use")?;
+        agents.phones = phones.context("cannot register the phones")?;
+        if caller_over == SipTransport::Udp {
+            agents.tcp_caller = Some(agents::start_tcp_caller(self.cluster.site(), seed)?);
+        }
+        Ok(())
     }
 
     /// Sets up the wrapper command, preloaded libraries and disk that the planned faults need on a
@@ -360,7 +369,7 @@ impl World {
         Ok(true)
     }
 
-    /// Kills the node unless it has already exited, for example on an I/O error.
+    /// Crashes the node unless it has already exited, for example on an I/O error.
     ///
     /// # Errors
     /// Fails if there is no such node.
@@ -370,6 +379,46 @@ impl World {
             self.cluster.kill(id)?;
         }
         Ok(())
+    }
+
+    /// Cuts the power of some hosts. Unlike a crash, this sends no exit notice, and on a LAN no
+    /// reset or ICMP error either. The hosts' unsynced writes are lost.
+    ///
+    /// # Errors
+    /// Fails unless a planned fault has [`Needs::Disk`].
+    pub async fn power_off(&mut self, ids: &[u64]) -> anyhow::Result<()> {
+        // A running node would exit on the first I/O error, and its monitor would report that.
+        let mut running = Vec::new();
+        for &id in ids {
+            self.reap(id).await?;
+            if self.cluster.node(id)?.started() {
+                self.cluster.node(id)?.stall().await?;
+                running.push(id);
+            }
+        }
+        let tools = self.tools.as_ref().context("the C helpers were not built")?;
+        for &id in ids {
+            if let Some(lan) = self.lan() {
+                lan.separate(&Lan::host_name(id), &lan.others(id, true))?;
+            }
+            self.disk(id)?.cut_power(tools)?;
+        }
+        for id in running {
+            self.cluster.power_off(id)?;
+        }
+        Ok(())
+    }
+
+    /// Restores the disks and the network of the hosts that lost power, without starting their
+    /// nodes.
+    ///
+    /// # Errors
+    /// Fails if a disk cannot be mounted.
+    pub fn power_on(&self, ids: &[u64]) -> anyhow::Result<()> {
+        for &id in ids {
+            self.disk(id)?.power_on()?;
+        }
+        Ok(self.lan().map_or(Ok(()), |lan| lan.clear(Rule::Cut))?)
     }
 
     /// Copies the data directory of a dead or paused node, for [`World::restore_data`].
@@ -403,7 +452,8 @@ impl World {
 
 /// Returns the node options. Snapshots are frequent, so that a node needs one to catch up after
 /// downtime.
-fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
+fn options(site: &Site, needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
+    let has_more_agents = needs.contains(&Needs::MoreAgents);
     let short = needs.contains(&Needs::ShortCalls);
     let raft: &[(&str, u64)] = if needs.contains(&Needs::SlowBackfill) {
         &[("snapshot_threshold", 60), ("trailing_logs", 20), ("cdr_fetch_bytes_per_s", 5_000)]
@@ -415,6 +465,9 @@ fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
         caller_over,
         relays_media: needs.contains(&Needs::Relay),
         max_call_duration_ms: short.then_some(SHORT_CALLS_MS),
+        address_scope: needs.contains(&Needs::FixedAddresses).then_some("node"),
+        tcp: has_more_agents && caller_over == SipTransport::Udp,
+        more: if has_more_agents { agents::config(site, NODES) } else { String::new() },
         ..ClusterOptions::default()
     }
 }

@@ -5,13 +5,15 @@
 //! relayed, so there is no timer that a takeover could lose. We assign the RSeq, because toward the
 //! caller the responses of all targets and forks form one sequence.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use holdline_leg::header_policy::TimerRewrite;
 use holdline_leg::reply::status_of;
 use holdline_leg::{InviteResponse, RequestKind, Served};
 use holdline_model::{
-    Accepted, CallChange, CallRecord, CalleeAnswer, Early, LegId, LegState, Millis, Phase,
-    ReliableProvisional, Relocation, Step, limits,
+    Accepted, CallChange, CallRecord, CalleeAnswer, CancelCause, Early, LegId, LegState,
+    Millis, Phase, ReliableProvisional, Relocation, Step, limits, mutant,
 };
 use holdline_sip::message::{HeaderName, Message, Method, ParseError, ReceivedRequest};
 
@@ -331,6 +333,7 @@ pub(super) fn answer(cx: &Scope<'_>, callee: Accepted, success: &Message) -> Opt
     let tag = caller_tag(record, callee.attempt, success);
     let caller = cx.view(CALLER).inbound_dialog(invite, &tag, cx.env.hosts());
     let longest = record.terms().map_or(cx.env.options.max_call_duration, |it| it.max_duration);
+    let longest = if mutant::is("hangs-up") { Some(Duration::from_millis(400)) } else { longest };
     let timer = session_timer::to_caller(record, invite, success);
     let session_by = session_timer::expiry(record, cx.now, timer, success);
     let end_by = longest.map(|limit| cx.now + limit);

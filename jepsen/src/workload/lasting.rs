@@ -1,0 +1,158 @@
+//! Background calls that last across faults. Each node's address has three at any time: one over
+//! UDP, one over TCP, and one with audio to a registered phone. All have re-INVITEs.
+
+use std::net::SocketAddr;
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_cluster_tests::audio::{AudioClock, AudioStream, G711, Tick};
+use holdline_cluster_tests::ua::{Agent, Entry, Kind as MessageKind, Order, Trigger, UaMethod};
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::calls::{Calls, Kind, audio_port};
+use crate::fact::AudioFact;
+use crate::history::Recorder;
+use crate::world::{Agents, World};
+
+const TALK_MS: RangeInclusive<u64> = 6_000..=30_000;
+/// The pause after a call, in which its last packets arrive.
+const PAUSE: Duration = Duration::from_millis(500);
+/// Polling interval for the state of a call. Audio follows a new address this much later.
+const POLL: Duration = Duration::from_millis(20);
+/// The shortest gap that is recorded, 100 ms.
+const SHORTEST_GAP: Tick = 5;
+
+/// Places lasting calls until `last` is true, and then hangs up. Each task ends after its last call.
+///
+/// # Errors
+/// Fails if the audio sockets cannot be opened.
+pub fn place_lasting_calls(
+    world: &World,
+    calls: &Arc<Calls>,
+    rng: &mut SplitMix64,
+    last: &watch::Receiver<bool>,
+) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
+    let clock = AudioClock::start()?;
+    let mut tasks = JoinSet::new();
+    for (phone, node) in world.ids().enumerate() {
+        let open = |agent: &Agent| {
+            let address = SocketAddr::new(agent.local().ip(), audio_port(node));
+            AudioStream::bind(&clock, address, G711::Pcmu)
+        };
+        let audio = Audio {
+            clock: clock.clone(),
+            at_caller: open(&world.agents.caller)?,
+            at_phone: open(&world.agents.phones[phone])?,
+            agents: Arc::clone(&world.agents),
+            phone,
+            recorder: world.recorder.clone(),
+            since: None,
+        };
+        for (kind, audio) in [(Kind::LONG, None), (Kind::TCP, None), (Kind::PHONE, Some(audio))] {
+            let via = (node, world.cluster.sip(node));
+            let line = Line { calls: Arc::clone(calls), kind, via, audio, last: last.clone() };
+            tasks.spawn(line.run(rng.fork()));
+        }
+    }
+    Ok(tasks)
+}
+
+/// Places one call after another.
+struct Line {
+    calls: Arc<Calls>,
+    kind: Kind,
+    via: (u64, SocketAddr),
+    audio: Option<Audio>,
+    last: watch::Receiver<bool>,
+}
+
+impl Line {
+    async fn run(mut self, mut rng: SplitMix64) -> anyhow::Result<()> {
+        while !self.is_last() {
+            let talk = Duration::from_millis(rng.random_range(TALK_MS));
+            let number = self.calls.place(self.kind, self.via, 1, None).await?.concat();
+            self.talk(&number, Instant::now() + talk).await?;
+            let talked = self.audio.as_mut().and_then(Audio::stop);
+            sleep(PAUSE).await;
+            if let Some((audio, talked)) = self.audio.as_ref().zip(talked) {
+                audio.record(number, talked);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_last(&self) -> bool {
+        *self.last.borrow()
+    }
+
+    /// Hangs up at `end`. Returns when the caller has sent its BYE, or the call has ended otherwise.
+    async fn talk(&mut self, number: &str, end: Instant) -> anyhow::Result<()> {
+        let has_ended =
+            |entry: &Entry| entry.over || entry.sent(MessageKind::Request(UaMethod::Bye)).is_some();
+        let mut is_hanging_up = false;
+        loop {
+            let caller = self.calls.caller(self.kind);
+            if !is_hanging_up && (Instant::now() >= end || self.is_last()) {
+                caller.order(vec![Order::Trigger(number.to_owned(), Trigger::HangUp)]).await?;
+                is_hanging_up = true;
+            }
+            if caller.ledger().call(number).is_none_or(has_ended) {
+                return Ok(());
+            }
+            if let Some(audio) = &mut self.audio {
+                audio.follow(number);
+            }
+            sleep(POLL).await;
+        }
+    }
+}
+
+/// Both ends of the audio between the main caller and one phone.
+struct Audio {
+    clock: AudioClock,
+    at_caller: AudioStream,
+    at_phone: AudioStream,
+    agents: Arc<Agents>,
+    /// The index of the phone in [`Agents::phones`].
+    phone: usize,
+    recorder: Recorder,
+    /// The first tick at which both ends send, in the current call.
+    since: Option<Tick>,
+}
+
+impl Audio {
+    /// Sends the audio to where each party's latest SDP asks, once both have one.
+    fn follow(&mut self, number: &str) {
+        let remote = |agent: &Agent| agent.ledger().call(number)?.remote_audio;
+        let from_caller = remote(&self.agents.caller);
+        let from_phone = remote(&self.agents.phones[self.phone]);
+        if from_caller.is_some() && from_phone.is_some() {
+            self.at_caller.send_to(from_caller);
+            self.at_phone.send_to(from_phone);
+            self.since.get_or_insert(self.clock.now() + 1);
+        }
+    }
+
+    /// Stops sending, and returns the ticks of the call if it had audio.
+    fn stop(&mut self) -> Option<Range<Tick>> {
+        self.at_caller.send_to(None);
+        self.at_phone.send_to(None);
+        let since = self.since.take()?;
+        Some(since..self.clock.now().max(since))
+    }
+
+    fn record(&self, number: String, talked: Range<Tick>) {
+        let nanos = |tick| self.recorder.nanos(self.clock.time_of(tick));
+        let mut gaps = self.at_caller.gaps(&self.at_phone, talked.clone());
+        gaps.extend(self.at_phone.gaps(&self.at_caller, talked.clone()));
+        gaps.retain(|gap| gap.end - gap.start >= SHORTEST_GAP);
+        let gaps = gaps.iter().map(|gap| (nanos(gap.start), nanos(gap.end))).collect();
+        let audio = AudioFact { number, from: nanos(talked.start), until: nanos(talked.end), gaps };
+        self.recorder.fact("probe", "audio", &audio);
+    }
+}
