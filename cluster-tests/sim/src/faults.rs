@@ -57,6 +57,32 @@ pub enum Fault {
     HangUp(usize),
 }
 
+impl Fault {
+    /// Returns whether the other nodes notice the fault only by a node's silence.
+    const fn is_silent(self) -> bool {
+        matches!(
+            self,
+            Self::CutOneWay(..)
+                | Self::Cut(..)
+                | Self::CutInbound(_)
+                | Self::CutOutbound(_)
+                | Self::Isolate(_)
+                | Self::Unplug(_)
+                | Self::BlackHole(_)
+                | Self::BlackHoleInbound(_)
+                | Self::PowerCut(_)
+                | Self::Pause(_)
+        )
+    }
+}
+
+/// The longest stall and the longest cut that must cause no takeover.
+pub(crate) const STALL_MS: u64 = 1_000;
+pub(crate) const SHORT_CUT_MS: u64 = 500;
+
+/// Silent faults last this much longer, so that most of them reach a takeover.
+const TAKEOVER_MS: u64 = 1_200;
+
 /// A scheduled fault.
 #[derive(Clone, Copy, Debug)]
 pub struct Planned {
@@ -73,7 +99,8 @@ impl fmt::Display for Planned {
     }
 }
 
-/// Schedules faults between `from_ms` and `to_ms`. A quarter of the intervals have no fault.
+/// Schedules faults between `from_ms` and `to_ms`. A quarter of the intervals have no fault,
+/// except perhaps a stall.
 #[must_use]
 pub fn plan(rng: &mut SimRng, nodes: usize, from_ms: u64, to_ms: u64) -> Vec<Planned> {
     let mut planned = Vec::new();
@@ -82,13 +109,28 @@ pub fn plan(rng: &mut SimRng, nodes: usize, from_ms: u64, to_ms: u64) -> Vec<Pla
         let lasts = rng.between(200, 4_000);
         if !rng.chance(250) {
             let fault = one(rng, nodes);
-            let to = (at + lasts).min(to_ms);
+            let to = (at + lasts + if fault.is_silent() { TAKEOVER_MS } else { 0 }).min(to_ms);
             planned.push(Planned { fault, from_ms: at, to_ms: to });
+        }
+        if rng.chance(400) {
+            let from_ms = at + rng.below(lasts);
+            planned.extend(stall(rng, nodes, from_ms).into_iter().filter(|it| it.to_ms <= to_ms));
         }
         // Faults may overlap.
         at += rng.between(lasts / 2, lasts + 1_000);
     }
     planned
+}
+
+/// Pauses any number of nodes for up to a second, or unplugs them for up to half a second.
+fn stall(rng: &mut SimRng, nodes: usize, from_ms: u64) -> Vec<Planned> {
+    let is_cut = rng.chance(500);
+    let to_ms = from_ms + rng.between(100, if is_cut { SHORT_CUT_MS } else { STALL_MS });
+    let first = rng.below(nodes as u64) as usize;
+    let count = 1 + rng.below(nodes as u64) as usize;
+    let fault = if is_cut { Fault::Unplug } else { Fault::Pause };
+    let hit = (first..first + count).map(|node| fault(node % nodes));
+    hit.map(|fault| Planned { fault, from_ms, to_ms }).collect()
 }
 
 /// Limits wall clock steps to one second.

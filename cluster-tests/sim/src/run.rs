@@ -135,11 +135,12 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     run.outcome(plan)
 }
 
-/// Partitions the node with the slow clock for one second in every two.
+/// Partitions the node with the slow clock for three seconds in every five. Its lease lasts
+/// that long, and the others take over after half of it.
 fn repeated_partitions(end: u64) -> Vec<Planned> {
-    let times = (FORMED_MS..end).step_by(2_000);
+    let times = (FORMED_MS..end).step_by(5_000);
     let fault = faults::Fault::Isolate(SLOW);
-    times.map(|from_ms| Planned { fault, from_ms, to_ms: from_ms + 1_000 }).collect()
+    times.map(|from_ms| Planned { fault, from_ms, to_ms: from_ms + 3_000 }).collect()
 }
 
 struct Run {

@@ -47,6 +47,11 @@ fn slow_disks_and_links_impair_no_node() {
 }
 
 #[test]
+fn stalls_and_short_cuts_cause_no_takeover() {
+    play("stalls");
+}
+
+#[test]
 fn a_late_proposal_revives_no_call() {
     play("late-delivery");
 }

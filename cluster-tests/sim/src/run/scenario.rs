@@ -7,7 +7,8 @@ use holdline_model::NodeId;
 use holdline_raft::Impairment;
 
 use super::Run;
-use crate::faults::Fault;
+use crate::faults::{Fault, SHORT_CUT_MS, STALL_MS};
+use crate::world::World;
 
 /// A scripted fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -28,6 +29,8 @@ pub enum Scenario {
     SlowEverywhere,
     /// All nodes restart, all but one without their data, and the cluster must stay down.
     EmptyMajority,
+    /// One, two or all nodes stall or are cut off briefly, which must cause no takeover.
+    Stalls,
 }
 
 impl Run {
@@ -46,6 +49,7 @@ impl Run {
                 (Fault::BlackHoleOneWay(other, follower), follower, false)
             }
             Scenario::LateDelivery => return self.deliver_late(follower),
+            Scenario::Stalls => return self.stall(leader, follower),
             Scenario::SlowEverywhere => return self.slow_down(),
             Scenario::EmptyMajority => return self.empty_majority(follower),
         };
@@ -67,6 +71,31 @@ impl Run {
         self.work(LATE_MS)?;
         if self.world.checker.expired_admissions() == 0 {
             self.world.checker.report("scenario: no late admission was rejected".to_owned());
+        }
+        Ok(())
+    }
+
+    fn stall(&mut self, leader: usize, follower: usize) -> anyhow::Result<()> {
+        let terms_and_epochs = |world: &World| {
+            let epochs: Vec<_> = world.checker.state().slots().iter().map(|it| it.epoch).collect();
+            (world.leaders.elections(), epochs)
+        };
+        let before = terms_and_epochs(&self.world);
+        let all: Vec<_> = (0..self.world.hosts.len()).collect();
+        self.work(1_000)?;
+        for nodes in [vec![follower], vec![leader], vec![leader, follower], all] {
+            let pauses: Vec<_> = nodes.iter().copied().map(Fault::Pause).collect();
+            let cuts: Vec<_> = nodes.iter().copied().map(Fault::Unplug).collect();
+            for (faults, ms) in [(pauses, STALL_MS), (cuts, SHORT_CUT_MS)] {
+                faults.iter().for_each(|fault| self.world.begin(*fault));
+                self.work(ms)?;
+                faults.iter().try_for_each(|fault| self.world.end(*fault))?;
+                self.work(APART_MS)?;
+                if terms_and_epochs(&self.world) != before && !self.failed() {
+                    let what = format!("scenario: {faults:?} caused an election or a takeover");
+                    self.world.checker.report(what);
+                }
+            }
         }
         Ok(())
     }
@@ -138,7 +167,10 @@ impl Run {
 }
 
 /// The time limit for moving the slots of an impaired node.
-const REACTION_MS: u64 = 6_000;
+const REACTION_MS: u64 = 9_000;
+
+/// The time from one stall to the next.
+const APART_MS: u64 = 3_000;
 
 /// How long the state must then hold. It is several times the failback delay.
 const STEADY_MS: u64 = 8_000;

@@ -31,7 +31,7 @@ impl Run {
                 self.cut(&cuts(&outside(nodes)), site, Condition::Isolated, FAULT_MS)?;
             }
             SiteFault::ShortCut => {
-                let ms = self.rng.between(1_000, 4_000);
+                let ms = self.rng.between(1_000, 7_000);
                 self.cut(&cuts(&outside(nodes + USER_AGENTS)), site, Condition::Unreachable, ms)?;
             }
             SiteFault::Path => {
@@ -142,5 +142,6 @@ const FAULT_MS: u64 = 13_000;
 /// How long calls are placed after the fault.
 const TAIL_MS: u64 = 6_000;
 
-/// About how long a successor takes to move a call: three commits and a re-INVITE.
-const MOVE_MS: u64 = 700;
+/// About how long a successor takes to move a call: the 3 s until the address is lost, three commits
+/// and a re-INVITE.
+const MOVE_MS: u64 = 3_700;
