@@ -13,7 +13,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, dialog};
-use holdline_model::media::{CallMedia, DtmfMode, LegMedia, MediaMode, MediaPolicy, SrtpMode};
+use holdline_model::media::{
+    CallMedia, DtmfMode, FormerRelay, LegMedia, MediaMode, MediaPolicy, SrtpMode,
+};
 use holdline_model::{
     CallId, CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Name, Phase, Sdp,
     SlotId, Target, Transport, is_private,
@@ -166,6 +168,8 @@ impl Planner<'_> {
                 legs: Vec::new(),
                 began_direct: !outdated.is_empty(),
                 outdated,
+                former: None,
+                is_pinned: false,
                 timeout: self.env.options.media_timeout,
                 digits: Vec::new(),
             }
@@ -200,8 +204,16 @@ impl Planner<'_> {
     /// Moves the media to this node if its anchor is lost. [`Self::assign`] then finds new ports.
     pub(crate) fn leave_lost_anchor(&self, media: &mut CallMedia) {
         if let Some(home) = successor(self.env, self.record, media) {
-            (media.anchor, media.moves) = (home, media.moves.saturating_add(1));
-            (media.legs, media.outdated) = (Vec::new(), connected(self.record));
+            let former =
+                FormerRelay { anchor: media.anchor, legs: std::mem::take(&mut media.legs) };
+            let has_audio = !self.env.addresses.is_dead(former.anchor)
+                && !former.legs.is_empty()
+                && self.record.vacant_end().is_none();
+            media.moves = media.moves.saturating_add(u32::from(!former.legs.is_empty()));
+            media.former = has_audio.then(|| Box::new(former));
+            media.is_pinned = false;
+            media.anchor = home;
+            media.outdated = connected(self.record);
         }
     }
 
@@ -213,6 +225,9 @@ impl Planner<'_> {
         let before: Vec<_> = media.sockets().collect();
         media.legs.retain(|it| is_open(it.leg));
         media.outdated.retain(|id| record.leg(*id).is_some_and(|leg| !leg.is_leaving()));
+        if media.outdated.is_empty() {
+            media.former = None;
+        }
         let active = || record.legs.iter().filter(|leg| !leg.is_leaving()).map(|leg| leg.id);
         let described = active().map(|leg| peer_sdp(record, leg));
         let described = described.chain([Sdp::in_message(&record.invite)]);
@@ -372,6 +387,30 @@ pub(crate) fn successor(
 ) -> Option<SocketAddr> {
     let is_lost = env.addresses.lost.contains(&media.anchor);
     env.addresses.home.filter(|_| is_lost && record.legs.iter().all(|leg| leg.offer().is_none()))
+}
+
+/// Returns the media of a call that goes back to its former anchor, and stays there. The ends that have
+/// accepted the newer one are now the outdated ones.
+pub(crate) fn return_to_former(record: &CallRecord, media: &CallMedia) -> CallMedia {
+    let mut next = media.clone();
+    if let Some(former) = next.former.take() {
+        next.anchor = former.anchor;
+        next.legs = former.legs;
+        next.moves = media.moves.saturating_add(1);
+        next.outdated = connected(record);
+        next.outdated.retain(|leg| !media.outdated.contains(leg));
+        next.is_pinned = true;
+    }
+    next
+}
+
+/// Returns whether a call is without audio, because this end still sends to an anchor that it has left.
+pub(crate) fn lacks_relay(record: &CallRecord, leg: LegId) -> bool {
+    record.media.as_deref().is_some_and(|media| {
+        media.outdated.contains(&leg)
+            && media.moves > u32::from(media.began_direct)
+            && record.vacant_end().is_none()
+    })
 }
 
 /// Returns the keys with which SDP is rewritten, if this node has a relay.

@@ -89,3 +89,7 @@ pub(crate) fn pause(time: Duration) {
 }
 
 const POLL: Duration = Duration::from_millis(250);
+
+/// A wait is explained after 2 s, and then every 30 s. These are numbers of polls.
+pub(crate) const NOTE_AFTER: u32 = 8;
+pub(crate) const NOTE_EVERY: u32 = 120;

@@ -2,11 +2,13 @@
 //! need not detect a failure. If its addresses cannot follow, it keeps forwarding until the new
 //! owners have moved the calls to their own addresses.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use holdline_cluster::ownership::SlotTable;
-use holdline_model::{CallRecord, Command, Flow, NodeId, SetDraining};
+use holdline_model::{CallId, CallRecord, Command, LegRecord, NodeId, Relocation, SetDraining};
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::Switch;
@@ -28,7 +30,8 @@ pub async fn drain(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
     } else if timeout(ADDRESS_TIMEOUT, drain_addresses(runtime, raft)).await.is_err() {
         warn!(
             event = "node.drain_timed_out",
-            "drain timed out; the other nodes will move the remaining calls off this node's addresses"
+            "drain timed out with calls that could not be moved; they may lose their audio or their \
+             hang-up; next time, run `holdline node drain --wait` first"
         );
     }
     // Keep forwarding until the network has followed the virtual IPs.
@@ -58,8 +61,8 @@ async fn drain_addresses(runtime: &NodeRuntime, raft: &RaftHandle) {
     let mut had_calls = false;
     loop {
         let (state, me) = (raft.state(), runtime.config.node.id);
-        let count = holdline_raft::offload(&runtime.tasks, move || calls_at_address(&state, me));
-        if !matches!(count.await, Ok(Ok(1..))) {
+        let calls = holdline_raft::offload(&runtime.tasks, move || calls_at_address(&state, me));
+        if !matches!(calls.await, Ok(Ok(CallsAtAddress { count: 1.., .. }))) {
             break;
         }
         had_calls = true;
@@ -70,30 +73,92 @@ async fn drain_addresses(runtime: &NodeRuntime, raft: &RaftHandle) {
     }
 }
 
-/// Counts the active calls, of any owner, that have a leg on an address that `node` holds. Reads all
-/// calls, unless the node holds no address.
-pub(crate) fn calls_at_address(state: &StateReader, node: NodeId) -> Result<usize, StateError> {
+/// The active calls, of any owner, that use an address of a draining node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CallsAtAddress {
+    /// The number of calls.
+    pub count: usize,
+    /// Their first legs there, at most 20.
+    pub legs: Vec<StayingLeg>,
+}
+
+/// A leg that keeps a drain from completing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StayingLeg {
+    pub call: CallId,
+    /// The user, or else the trunk.
+    pub party: String,
+    pub peer: SocketAddr,
+    /// `ringing`, `moving`, `rejected`, `unreachable` or `media`.
+    pub reason: &'static str,
+}
+
+/// Finds the calls that use an address that `node` holds. Reads all calls, unless it holds none.
+pub(crate) fn calls_at_address(
+    state: &StateReader,
+    node: NodeId,
+) -> Result<CallsAtAddress, StateError> {
     let slots = state.slots();
     let addresses = SlotTable::new(&slots, &state.nodes()).addresses_of(node);
-    let mut count = 0;
+    let mut found = CallsAtAddress::default();
     for record in slots.iter().filter(|_| !addresses.is_empty()) {
         state.for_each_call(record.slot, |call| {
-            count += usize::from(flows(&call).any(|flow| addresses.contains(&flow.local)));
+            let staying = staying_legs(&call, &addresses);
+            found.count += usize::from(!staying.is_empty());
+            let room = MAX_NAMED_LEGS - found.legs.len();
+            found.legs.extend(staying.into_iter().take(room));
             ControlFlow::Continue(())
         })?;
     }
-    Ok(count)
+    Ok(found)
 }
 
-/// Returns the flows that a call still uses.
-fn flows(call: &CallRecord) -> impl Iterator<Item = Flow> {
-    let legs = call.legs.iter().filter(|leg| call.end.is_none() && !leg.is_leaving());
-    legs.map(|leg| match (&leg.dialog, call.target(leg.id)) {
+/// Returns the legs of a call that use one of `addresses` for signaling or, if none does, for media.
+fn staying_legs(call: &CallRecord, addresses: &BTreeSet<SocketAddr>) -> Vec<StayingLeg> {
+    let legs = || call.legs.iter().filter(|leg| call.end.is_none() && !leg.is_leaving());
+    let flow = |leg: &LegRecord| match (&leg.dialog, call.target(leg.id)) {
         (Some(dialog), _) => dialog.flow,
         (None, Some(target)) => target.flow,
         (None, None) => call.admission.flow,
-    })
+    };
+    let describe = |leg: &LegRecord, reason: &'static str| {
+        let user = call.user_of(leg.id).map(|user| user.as_str().to_owned());
+        let party = user.or_else(|| call.trunk_of(leg.id).map(ToString::to_string));
+        StayingLeg {
+            call: call.call,
+            party: party.unwrap_or_default(),
+            peer: flow(leg).peer,
+            reason,
+        }
+    };
+    let is_there = |leg: &&LegRecord| {
+        leg.local_addresses().chain([flow(leg).local]).any(|local| addresses.contains(&local))
+    };
+    let staying: Vec<_> = legs().filter(is_there).map(|leg| describe(leg, reason(leg))).collect();
+    let is_relayed_there = call.media.as_deref().is_some_and(|media| {
+        addresses.contains(&media.anchor)
+            || media.former.as_ref().is_some_and(|former| addresses.contains(&former.anchor))
+    });
+    if staying.is_empty() && is_relayed_there {
+        return legs().map(|leg| describe(leg, "media")).collect();
+    }
+    staying
 }
+
+/// Returns why a leg's signaling has not left.
+fn reason(leg: &LegRecord) -> &'static str {
+    match leg.relocation {
+        _ if leg.dialog.is_none() => "ringing",
+        Relocation::Pending => "moving",
+        Relocation::Rejected => "rejected",
+        Relocation::None | Relocation::Moved | Relocation::Announced | Relocation::Unreachable => {
+            "unreachable"
+        }
+    }
+}
+
+/// How many of those legs are named.
+const MAX_NAMED_LEGS: usize = 20;
 
 /// How long a stopping node waits for its slots to move. A move may itself wait for calls that are
 /// being set up.
@@ -105,8 +170,8 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_secs(15);
 /// The interval between counts of those calls.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long it keeps forwarding after the last call has left. A leg's new address is committed before
-/// the re-INVITE announces it, so the peer uses the old one for a little longer.
+/// How long it keeps forwarding after the last call has left or ended. The last ACK or BYE follows the
+/// commit, and may have to be retransmitted.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// How long it then waits for peers to close their connections and for their pending requests to

@@ -56,7 +56,7 @@ pub use admin_backend::{
     WebhookApi, is_join_token,
 };
 pub use admin_backend::{EventBatch, EventReader, StreamStart};
-pub use drain::drain;
+pub use drain::{CallsAtAddress, StayingLeg, drain};
 pub use error::ClusterApiError;
 pub use holdline_routing::numbers::{
     HEADER as NUMBER_FILE_HEADER, MAX_FILE_BYTES as MAX_NUMBER_FILE_BYTES, NumberChange,

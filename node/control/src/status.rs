@@ -244,8 +244,8 @@ pub struct MemberStatus {
     pub calls: usize,
     /// How many of `calls` are not answered yet.
     pub ringing: usize,
-    /// While it is draining, the number of active calls with a leg on an address that it holds.
-    pub calls_at_address: usize,
+    /// While it is draining, the calls that use an address that it holds.
+    pub calls_at_address: crate::CallsAtAddress,
     /// The kind of traffic from the member that does not arrive although the member is up.
     pub lost: Option<LostMessages>,
 }

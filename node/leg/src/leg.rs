@@ -163,6 +163,12 @@ impl<T> Leg<T> {
         release_if_empty(&mut self.clients);
     }
 
+    /// Stops testing other flows.
+    pub fn finish_reaching(&mut self) {
+        self.clients.retain(|client| !matches!(client.kind, RequestKind::Reach(_)));
+        release_if_empty(&mut self.clients);
+    }
+
     /// Returns the received requests, oldest first.
     pub fn all_served(&self) -> &[ServerTransaction<T>] {
         &self.servers
@@ -479,7 +485,8 @@ impl<T> ActiveLeg<'_, T> {
         let mut invites_over = Vec::new();
         clients.retain_mut(|client| {
             let kind = client.kind;
-            let flow = if kind.cseq().is_some() { peer.flow_for(client.flow) } else { client.flow };
+            let follows_peer = kind.cseq().is_some() && !matches!(kind, RequestKind::Reach(_));
+            let flow = if follows_peer { peer.flow_for(client.flow) } else { client.flow };
             let drained = client.drain(|bytes| self.out.request(self.view.request_on(flow), bytes));
             if drained.has_timed_out {
                 let is_canceled = matches!(client.cancel, Cancel::Sent);

@@ -38,6 +38,8 @@ pub enum RequestKind {
     Relayed(u32),
     /// A probe or re-INVITE of our own, with its CSeq number.
     Own(u32),
+    /// An OPTIONS that tests another flow than the dialog's, with its CSeq number.
+    Reach(u32),
     /// A BYE, with its CSeq number.
     Bye(u32),
     /// The BYE in a surplus dialog, with a hash of the peer's tag.
@@ -61,6 +63,7 @@ impl RequestKind {
         let kind = match kind {
             "p" => Self::Relayed,
             "q" => Self::Own,
+            "r" => Self::Reach,
             "y" => Self::Bye,
             _ => return None,
         };
@@ -71,7 +74,9 @@ impl RequestKind {
     #[must_use]
     pub const fn cseq(self) -> Option<u32> {
         match self {
-            Self::Relayed(cseq) | Self::Own(cseq) | Self::Bye(cseq) => Some(cseq),
+            Self::Relayed(cseq) | Self::Own(cseq) | Self::Reach(cseq) | Self::Bye(cseq) => {
+                Some(cseq)
+            }
             Self::Invite | Self::Fork(_) => None,
         }
     }
@@ -138,7 +143,8 @@ impl<'a> LegView<'a> {
     /// Returns our Contact for a flow: the advertised form or the name of a working address.
     pub(crate) fn contact_on(&self, flow: Flow, secure: bool) -> OurContact {
         let usable = self.usable(flow);
-        let has_moved = self.record.is_some_and(|leg| leg.relocation != Relocation::None);
+        let has_moved = self.record.is_some_and(|leg| leg.relocation != Relocation::None)
+            || self.dialog().is_some_and(|dialog| dialog.flow.local.ip() != flow.local.ip());
         OurContact { secure, ..self.advertised(usable, has_moved || usable != flow) }
     }
 
@@ -211,7 +217,9 @@ impl<'a> LegView<'a> {
     /// Returns our address as the peer of a dialog knows it.
     #[must_use]
     pub fn contact(&self, dialog: &Dialog) -> OurContact {
-        self.contact_on(dialog.flow, is_sips(&self.admission.to))
+        let announced = self.record.and_then(|leg| leg.contact.as_deref().copied());
+        let local = announced.unwrap_or(dialog.flow.local);
+        self.contact_on(Flow { local, ..dialog.flow }, is_sips(&self.admission.to))
     }
 
     /// Builds the dialog in which we are the UAS (RFC 3261 section 12.1.1).
@@ -335,6 +343,7 @@ impl<'a> LegView<'a> {
             RequestKind::Invite => format!("i{index}"),
             RequestKind::Relayed(cseq) => format!("p{leg}-{cseq}"),
             RequestKind::Own(cseq) => format!("q{leg}-{cseq}"),
+            RequestKind::Reach(cseq) => format!("r{leg}-{cseq}"),
             RequestKind::Bye(cseq) => format!("y{leg}-{cseq}"),
             RequestKind::Fork(hash) => format!("y{index}.{hash:016x}"),
         })
@@ -346,7 +355,10 @@ impl<'a> LegView<'a> {
         self.identifiers.branch(&match kind {
             RequestKind::Invite => format!("a{index}"),
             RequestKind::Fork(hash) => format!("a{index}.{hash:016x}"),
-            RequestKind::Relayed(cseq) | RequestKind::Own(cseq) | RequestKind::Bye(cseq) => {
+            RequestKind::Relayed(cseq)
+            | RequestKind::Own(cseq)
+            | RequestKind::Reach(cseq)
+            | RequestKind::Bye(cseq) => {
                 format!("k{leg}-{cseq}")
             }
         })

@@ -31,6 +31,8 @@ pub(crate) struct ActiveSession {
     last_packet: Option<Instant>,
     /// The limit on silence, and when it began to apply.
     timeout: Option<(Duration, Instant)>,
+    /// See [`Session::watched`].
+    watched: Option<LegId>,
     timeout_reported: Option<Instant>,
     /// When the quality is next reported. `None` if no packet has arrived since the last report.
     quality_due: Option<Instant>,
@@ -54,6 +56,7 @@ impl ActiveSession {
             last_digit: session.digits.iter().map(|it| it.number).max(),
             last_packet: None,
             timeout: None,
+            watched: None,
             timeout_reported: None,
             quality_due: None,
         }
@@ -64,6 +67,7 @@ impl ActiveSession {
         self.moves = session.moves;
         let since = self.timeout.map_or(cx.now, |it| it.1);
         self.timeout = session.timeout.map(|limit| (limit, since));
+        self.watched = session.watched;
         if self.meters.len() > MAX_METERS {
             self.meters.retain(|(leg, _)| session.endpoints.iter().any(|it| it.leg == *leg));
         }
@@ -158,7 +162,8 @@ impl ActiveSession {
 
     fn measure(&mut self, cx: &mut Context, index: usize, media: &Media, packet: &[u8]) {
         let now = cx.now;
-        let is_first = self.last_packet.replace(now).is_none();
+        let is_watched = self.watched.is_none_or(|leg| leg == self.endpoints[index].config.leg);
+        let is_first = is_watched && self.last_packet.replace(now).is_none();
         if self.quality_due.is_none() {
             let intervals = (now - cx.started).as_secs() / QUALITY_INTERVAL_S + 1;
             let aligned = cx.started + Duration::from_secs(intervals * QUALITY_INTERVAL_S);

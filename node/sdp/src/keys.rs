@@ -31,11 +31,11 @@ impl StreamKeys<'_> {
         self.derive("sdes").into_iter().take(SDES_KEY_BYTES).collect()
     }
 
-    /// Returns our credentials. They change with each move, which restarts ICE (RFC 8839 section
-    /// 4.4.1.1.1).
+    /// Returns our credentials. They change with the anchor, which restarts ICE (RFC 8839 section
+    /// 4.4.1.1.1). A peer that has rejected a move still has the right ones when the call returns.
     pub(crate) fn ice(&self) -> IceCredentials {
-        let moves = self.record.media.as_ref().map_or(0, |it| it.moves);
-        let bytes = self.derive(&format!("ice {moves}"));
+        let anchor = self.record.media.as_ref().map(|it| it.anchor.to_string());
+        let bytes = self.derive(&format!("ice {}", anchor.unwrap_or_default()));
         IceCredentials {
             ufrag: hex::encode(&bytes[..4]),
             password: Secret(hex::encode(&bytes[16..])),

@@ -1,12 +1,13 @@
 //! What the relay does for a call, derived from the same SDP that the peers' descriptions are.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use holdline_model::media::{
     CallMedia, Endpoint, Learned, MAX_STREAMS, MediaPolicy, MediaState, Secret, Security, Session,
     SrtpKeys, StreamKind,
 };
-use holdline_model::{CallRecord, LegId, Side, is_private};
+use holdline_model::{CallRecord, LegId, Relocation, Side, is_private};
 use sha2::{Digest as _, Sha256};
 
 use crate::codecs::Payloads;
@@ -18,6 +19,10 @@ use crate::{Offered, SdpError};
 
 /// The lowest port that SDP may name. Those below belong to services, such as DNS.
 const MIN_REMOTE_PORT: u16 = 1024;
+
+/// How long a peer may send no packet while no request reaches it. Its call then ends within 35 s of a BYE
+/// that went to a lost address.
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the session of a call, or `None` if the call has ended or is not relayed.
 #[must_use]
@@ -35,11 +40,18 @@ pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Op
             endpoints.push(endpoint);
         }
     }
+    let is_unreached = |leg: &LegId| {
+        matches!(record.relocation_of(*leg), Relocation::Pending | Relocation::Unreachable)
+    };
+    let watched = record.ends.into_iter().flatten().find(is_unreached);
+    let longest = if watched.is_some() { UNREACHABLE_TIMEOUT } else { Duration::MAX };
+    let timeout = media.timeout.filter(|_| expects_packets(record, media, &peers));
     Some(Session {
         call: record.call,
         moves: media.moves,
         endpoints,
-        timeout: media.timeout.filter(|_| expects_packets(record, media, &peers)),
+        timeout: timeout.map(|limit| limit.min(longest)),
+        watched,
         digits: media.digits.clone(),
         learned: Learned { endpoints: learned.endpoints, quality: learned.quality },
     })

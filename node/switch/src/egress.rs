@@ -1,16 +1,22 @@
 //! Sends a message from the address that the peer knows: directly if this node holds the address,
 //! otherwise through the node that does.
 
+use std::net::SocketAddr;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use holdline_cluster::forward::{Forwarder, MAX_HOPS};
 use holdline_model::{Flow, Millis, NodeId, Transport};
 use holdline_raft::RaftHandle;
-use holdline_routing::Listeners;
+use holdline_routing::{Listeners, Trunk};
 use holdline_sip::message::Message;
 use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
+use tokio::sync::watch;
 
+use crate::active_config::ActiveConfig;
 use crate::deferred_sends::{DeferredSends, Stranded};
 use crate::flows::{FlowLookup, KnownFlow};
+use crate::names::KnownNames;
 use crate::parked_sends::{Listener, ParkedSends};
 use crate::unanswered::UnansweredRequests;
 use crate::{SharedTable, network, next_hop};
@@ -23,6 +29,8 @@ pub(crate) struct Egress {
     pub(crate) forwarder: Forwarder,
     pub(crate) table: SharedTable,
     pub(crate) flows: FlowLookup,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) names: KnownNames,
     pub(crate) deferred: DeferredSends,
     /// Requests from this node's connections that have no response yet.
     pub(crate) unanswered: UnansweredRequests,
@@ -145,10 +153,20 @@ impl Egress {
         {
             return;
         }
-        let next = flow.to(next_hop::find(message, flow));
+        // A trunk listens at its configured address, but its Contact may name a source port.
+        let named = flow.to(next_hop::find(message, flow));
+        let is_configured = named != flow && message.is_request() && self.is_trunk_at(flow.peer);
+        let next = if is_configured { flow } else { named };
         let host = next_hop::target(message).map(|(host, _)| host);
         // The transport counts the outcome.
         let _outcome = streams.dial(next, host.as_deref(), bytes.clone());
+    }
+
+    fn is_trunk_at(&self, peer: SocketAddr) -> bool {
+        let is_there =
+            |trunk: &Trunk| trunk.servers(&self.names).iter().any(|server| server.address == peer);
+        let config = Arc::clone(&self.config.borrow());
+        config.routing.trunks().iter().any(is_there)
     }
 
     /// Sends an in-dialog request whose target is unreachable over the only connection from that

@@ -399,6 +399,8 @@ fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
         forwarder: parts.forwarder.clone(),
         table: SharedTable::default(),
         flows: FlowLookup { state: parts.raft.state(), clock: runtime.clock.clone() },
+        config: parts.config.clone(),
+        names: KnownNames(parts.locator.clone()),
         deferred: DeferredSends::default(),
         unanswered: UnansweredRequests::default(),
         parked: ParkedSends::default(),

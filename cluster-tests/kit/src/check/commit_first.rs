@@ -481,7 +481,7 @@ fn missing_for_request(call: &mut Committed, message: &UaMessage) -> Option<&'st
 }
 
 /// Checks an in-dialog request. Its branch shows whether it is relayed (`p`), the switch's own
-/// (`q`), a BYE (`y`) or the ACK of a 2xx (`k`).
+/// (`q`, or `r` from another address), a BYE (`y`) or the ACK of a 2xx (`k`).
 fn missing_in_dialog(
     call: &Committed,
     message: &UaMessage,
@@ -511,7 +511,7 @@ fn missing_in_dialog(
         ("ACK", ..) => {
             (call.has_rejected || is_renumbered, "the re-INVITE's final response or ACK")
         }
-        ("INVITE" | "OPTIONS" | "UPDATE" | "NOTIFY" | "INFO", 'q', _) => {
+        ("INVITE" | "OPTIONS" | "UPDATE" | "NOTIFY" | "INFO", 'q', _) | ("OPTIONS", 'r', _) => {
             (is_own, "the CSeq of the local request")
         }
         ("INVITE" | "CANCEL" | "UPDATE" | "INFO" | "REFER" | "NOTIFY", 'p', _) => {

@@ -113,6 +113,15 @@ fn node_views(cluster: &ClusterStatus) -> Vec<NodeView> {
     cluster.members.iter().map(|member| node_view(member, cluster)).collect()
 }
 
+fn staying_leg_view(leg: &holdline_control::StayingLeg) -> holdline_api::StayingLegView {
+    holdline_api::StayingLegView {
+        call: leg.call.to_string(),
+        party: leg.party.clone(),
+        peer: leg.peer,
+        reason: leg.reason.to_owned(),
+    }
+}
+
 fn node_view(member: &MemberStatus, cluster: &ClusterStatus) -> NodeView {
     let record = member.record.as_ref();
     NodeView {
@@ -131,7 +140,8 @@ fn node_view(member: &MemberStatus, cluster: &ClusterStatus) -> NodeView {
         slots_owned: member.slots_owned,
         slots_preferred: member.slots_preferred,
         calls: member.calls,
-        calls_at_address: member.calls_at_address,
+        calls_at_address: member.calls_at_address.count,
+        legs_at_address: member.calls_at_address.legs.iter().map(staying_leg_view).collect(),
         address_scope: record.map(|record| record.address_scope.as_str().to_owned()),
         sip: record.map(|record| record.sip.clone()).unwrap_or_default(),
         rpc: record.map(|record| record.rpc.to_string()),

@@ -105,9 +105,12 @@ pub struct NodeView {
     pub slots_preferred: usize,
     /// The number of active calls that it owns.
     pub calls: usize,
-    /// While the node is draining, the number of active calls with a leg on an address that it
-    /// holds; otherwise 0. The drain is complete when this and `slots_owned` are 0.
+    /// While the node is draining, the number of active calls whose signaling or audio uses an
+    /// address that it holds; otherwise 0. The drain is complete when this and `slots_owned` are 0.
     pub calls_at_address: usize,
+    /// The first 20 legs of those calls that have not left.
+    #[serde(default)]
+    pub legs_at_address: Vec<StayingLegView>,
     /// How far the node's SIP addresses can move: `node`, `pop` or `cluster`; `null` if the node
     /// has never started.
     pub address_scope: Option<String>,
@@ -119,6 +122,21 @@ pub struct NodeView {
     /// The address of the admin API.
     #[schema(value_type = Option<String>)]
     pub admin: Option<SocketAddr>,
+}
+
+/// A leg that a draining node still serves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StayingLegView {
+    /// The call id.
+    pub call: String,
+    /// The user, or else the trunk.
+    pub party: String,
+    /// The peer's SIP address.
+    #[schema(value_type = String)]
+    pub peer: SocketAddr,
+    /// `ringing`; `moving` while its re-INVITE is pending; `rejected` if the peer did not accept that;
+    /// `unreachable` if no other node reaches the peer; `media` if only the audio is still relayed here.
+    pub reason: String,
 }
 
 impl ClusterHealthView {

@@ -319,7 +319,7 @@ impl Dialer {
             && !record.is_given_up()
             && let retry @ Some(_) = retry(cx, attempt, &message)
         {
-            let change = Box::new(BranchFailed { attempt, best: None, retry });
+            let change = Box::new(BranchFailed { attempt, best: None, retry, cancels: false });
             let trigger = CallEvent::Response(leg, RequestKind::Invite, message);
             return cx.propose(CallChange::BranchFailed(change), Some(trigger));
         }
@@ -743,7 +743,7 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         // A 6xx speaks for all devices of one party, but not for the other parties of a `Dial`.
         let is_partial = status >= 600 && record.has_rival_party(attempt);
         let best = (earlier.is_none() && record.cancel.is_none() && !is_partial).then_some(failure);
-        let change = BranchFailed { attempt, best, retry: None };
+        let change = BranchFailed { attempt, best, retry: None, cancels: false };
         return cx.propose(CallChange::BranchFailed(Box::new(change)), trigger);
     }
     if let Some(cause) = record.cancel {

@@ -22,7 +22,7 @@ use super::orders::{self, Orders};
 use super::reinvite::{self, Reinvites};
 use super::relay::{self, Relay};
 use super::relocation::{self, Relocator};
-use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
+use super::scope::{CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
 use super::script::{self, Interpreter};
 use super::transfer::{self, Transfers};
 use super::vacancy;
@@ -231,7 +231,8 @@ impl Handlers {
         if method != Method::Bye {
             self.liveness.mark_active(cx.record, leg);
             cx.prefetch(leg, &request.message);
-            if relocation::is_unsettled(cx, leg) && cx.is_from_peer(leg, request.flow) {
+            let needs_flow = relocation::is_unsettled(cx, leg) || relocation::is_draining(cx, leg);
+            if needs_flow && cx.is_from_peer(leg, request.flow) {
                 // A target refresh moves the leg by itself, and must not meet our re-INVITE.
                 let is_refresh = matches!(method, Method::Invite | Method::Update);
                 if !is_refresh
@@ -310,6 +311,12 @@ impl Handlers {
         message: Message,
     ) {
         let status = status_of(&message);
+        if let RequestKind::Reach(_) = kind {
+            if cx.leg(leg).on_response(kind, &message).is_some() && relocation::is_reached(status) {
+                cx.push(CallEvent::Seen(leg, flow));
+            }
+            return;
+        }
         if !matches!(kind, RequestKind::Fork(_)) {
             cx.leg(leg).leg.observe(flow, &message);
         }
@@ -404,7 +411,7 @@ impl Handlers {
             (RequestKind::Invite, Method::Invite) => self.dialer.on_timeout(cx, leg, is_canceled),
             (RequestKind::Invite, _) => gave_up(cx, Unconfirmed::Cancel),
             (RequestKind::Bye(_) | RequestKind::Fork(_), _) => gave_up(cx, Unconfirmed::Bye),
-            (_, Method::Cancel) => {}
+            (RequestKind::Reach(_), _) | (_, Method::Cancel) => {}
             (RequestKind::Own(cseq), Method::Invite) => {
                 cx.push(CallEvent::OfferLost(leg, cseq, 408))
             }
@@ -478,7 +485,8 @@ impl Handlers {
                 }
             }
             CallEvent::OfferLost(leg, cseq, status) => join::on_lost(cx, leg, cseq, status),
-            CallEvent::Seen(leg, flow) => relocation::follow_peer(cx, leg, flow),
+            CallEvent::Seen(leg, flow) => self.relocator.on_seen(cx, leg, flow),
+            CallEvent::Probe(_) => {}
             CallEvent::HangUp => match cx.record.phase {
                 Phase::Inviting => dialer::cancel(cx, CancelCause::Admin, Some(event)),
                 Phase::Answered | Phase::Confirmed => {
@@ -678,6 +686,9 @@ impl Handlers {
                 CallChange::LocalRequest(request) | CallChange::DigitSent(Some(request)),
                 Some(CallEvent::Digit(digit)),
             ) => media::send_digit(cx, request, digit),
+            (CallChange::LocalRequest(request), Some(CallEvent::Probe(flow))) => {
+                relocation::send_probe(cx, request, flow);
+            }
             (CallChange::Early(early), Some(CallEvent::Response(.., message))) => {
                 bridge::relay_to_caller(cx, early.attempt, &message);
             }
@@ -804,7 +815,12 @@ impl Handlers {
         match (commit.moving.contains(&Some(leg)), status) {
             (true, ..300) => {
                 self.join.on_moved(cx, leg);
-                relocated(cx, leg, Relocation::Moved);
+                self.relocator.on_accepted(record, leg);
+                relocated(cx, leg, record.relocation_of(leg));
+            }
+            // The peer's BYE would have arrived, so another agent may have responded.
+            (true, 481) if relocation::is_planned(cx, leg) => {
+                self.relocator.on_failure(cx, leg, status);
             }
             (true, 300..=480 | 482..) => self.relocator.on_failure(cx, leg, status),
             // The caller gave up before the answer, and its CANCEL went to the lost address.
@@ -831,14 +847,19 @@ impl Handlers {
     }
 
     /// Acts on a committed step of a move.
-    fn on_relocated(&mut self, cx: &mut Scope<'_>, &Relocated { leg, state, .. }: &Relocated) {
+    fn on_relocated(&mut self, cx: &mut Scope<'_>, change: &Relocated) {
         let record = cx.record;
-        self.relocator.on_relocated(record, leg);
+        let Relocated { leg, state, .. } = *change;
+        self.relocator.on_relocated(cx, change);
         self.liveness.resume(cx);
-        if !state.has_failed() {
+        cx.leg(leg).leg.finish_reaching();
+        if state == Relocation::Pending {
             return relocation::settle_invites(cx, leg);
         }
         relocated(cx, leg, state);
+        if !state.has_failed() {
+            return;
+        }
         if let Some(dialog) = record.dialog(leg) {
             cx.leg(leg).leg.finish(RequestKind::Own(dialog.own_cseq));
         }
@@ -907,6 +928,7 @@ impl Handlers {
         if cx.is_finished() {
             self.liveness.stop(cx);
             join::on_end(cx);
+            cx.legs.iter_mut().for_each(CallLeg::finish_reaching);
             script::report_end(cx);
         }
     }

@@ -109,7 +109,7 @@ impl Join {
 
 /// Returns whether our re-INVITE must wait. Only one INVITE may be in progress in a dialog (RFC 3261
 /// section 14.1).
-fn is_busy(cx: &Scope<'_>, to: LegId) -> bool {
+pub(super) fn is_busy(cx: &Scope<'_>, to: LegId) -> bool {
     cx.is_relaying_to(to)
         || cx.legs.iter().any(|leg| leg.served(Served::Reinvite).is_some())
         || relocation::is_moving(cx, to)
@@ -202,12 +202,16 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     let may_differ = caller.offers() > 0 || callee.offers() > 0;
     let is_settled = caller.offer().is_none() && callee.offer().is_none();
     let media = record.media.as_deref().filter(|_| !record.is_dialing());
-    [(caller, callee), (callee, caller)].into_iter().filter(|_| is_settled).find(|(to, of)| {
+    [(caller, callee), (callee, caller)].into_iter().find(|(to, of)| {
+        // There is no audio until both have the relay's address, so neither waits for the other.
         let lacks_relay = media.is_some_and(|media| media.outdated.contains(&to.id));
-        to.offers() < limits::MAX_OFFERS
+        to.offer().is_none()
+            && to.offers() < limits::MAX_OFFERS
             && !of.sdp.remote.is_empty()
             && (lacks_relay
-                || (may_differ && to.sdp.is_outdated_by(&record.sdp_to_send(&of.sdp.remote))))
+                || (is_settled
+                    && may_differ
+                    && to.sdp.is_outdated_by(&record.sdp_to_send(&of.sdp.remote))))
     })
 }
 

@@ -15,7 +15,8 @@
 //! is being moved to another address is verified by that re-INVITE.
 //!
 //! If a side could not be moved, its BYE may never arrive. Both sides are then probed for the rest of
-//! the call, which stays as long as either responds.
+//! the call, which stays as long as either responds. A call that has lost its audio is not verified, so
+//! that its silence is not billed.
 
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ use holdline_sip::message::{HeaderName, Message, Method};
 
 use super::scope::{CallEvent, Scope};
 use super::{join, relocation};
+use crate::media::lacks_relay;
 use crate::session_timer;
 
 /// The least number of timeouts on both sides that ends a call after an outage. The first probes
@@ -36,7 +38,11 @@ use crate::session_timer;
 const MIN_SILENT_ROUNDS: u16 = 2;
 
 /// The interval of the probes in a call that could not be moved.
-const STRANDED_INTERVAL: Duration = Duration::from_secs(30);
+const UNMOVED_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The same for a peer whose BYE would go to a dead address. It may keep its dialog until that BYE has
+/// timed out after 32 s, and the other side must be released within 35 s.
+const STRANDED_INTERVAL: Duration = Duration::from_millis(2_500);
 
 /// The probing state of both ends.
 #[derive(Debug, Default)]
@@ -95,8 +101,7 @@ fn schedule(cx: &Scope<'_>, side: Side) -> Option<Schedule> {
     let expires = session_timer::is_ours(record).then_some(cx.env.options.session_expires);
     // Refresh at half the session interval (RFC 4028 section 7.4).
     let usual = alive.map(|it| it.interval).into_iter().chain(expires.map(|it| it / 2)).min();
-    let stranded = relocation::has_failed(record).then_some(STRANDED_INTERVAL);
-    let interval = usual.into_iter().chain(stranded).min()?;
+    let interval = usual.into_iter().chain(unmoved_interval(cx, side)).min()?;
     // The other peer refreshes at the interval of its move, which this one has not accepted.
     let is_rejected = |leg| record.relocation_of(leg) == Relocation::Rejected;
     let refresh_s = expires.map(|it| it.as_secs()).or_else(|| {
@@ -108,6 +113,13 @@ fn schedule(cx: &Scope<'_>, side: Side) -> Option<Schedule> {
     let failures = alive.map_or(1, |it| it.failures.get());
     let failures = if is_excused { failures.max(MIN_SILENT_ROUNDS) } else { failures };
     Some(Schedule { interval, failures, refresh_s, is_excused })
+}
+
+/// Returns the interval at which a side is probed because its call could not be moved.
+fn unmoved_interval(cx: &Scope<'_>, side: Side) -> Option<Duration> {
+    let is_stranded = cx.record.end_leg(side).is_some_and(|leg| relocation::is_stranded(cx, leg));
+    let interval = if is_stranded { STRANDED_INTERVAL } else { UNMOVED_INTERVAL };
+    relocation::has_failed(cx.record).then_some(interval)
 }
 
 impl Liveness {
@@ -132,9 +144,9 @@ impl Liveness {
 
     /// Schedules the probes that a step of a move has interrupted or made necessary.
     pub(super) fn resume(&mut self, cx: &Scope<'_>) {
-        let latest = relocation::has_failed(cx.record).then(|| cx.now + STRANDED_INTERVAL);
-        let is_late = |at: Millis| latest.is_some_and(|latest| at > latest);
         for side in Side::BOTH {
+            let latest = unmoved_interval(cx, side).map(|interval| cx.now + interval);
+            let is_late = |at: Millis| latest.is_some_and(|latest| at > latest);
             if self.watch(side).is_some_and(|it| it.probe_at.is_none_or(is_late)) {
                 self.schedule_next(cx, side);
             }
@@ -181,7 +193,8 @@ impl Liveness {
 
     /// Proposes that the call has survived the outage if either side is up. Returns whether it did.
     pub(super) fn confirm_survival(&mut self, cx: &mut Scope<'_>) -> bool {
-        let is_up = Side::BOTH.into_iter().any(|side| self.is_up(side));
+        let is_mute = cx.record.ends.into_iter().flatten().any(|leg| lacks_relay(cx.record, leg));
+        let is_up = !is_mute && Side::BOTH.into_iter().any(|side| self.is_up(side));
         let Some(until) = self.verifying.take_if(|_| is_up) else { return false };
         for side in Side::BOTH {
             if schedule(cx, side).is_none() {

@@ -4,14 +4,17 @@
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Content, Request, RequestKind};
 use holdline_model::media::{CallMedia, Digit, MAX_DIGITS, PlayedDigit};
-use holdline_model::{CallChange, EndReason, HangupBy, LegId, LocalRequest, Phase, Sdp};
+use holdline_model::{
+    CallChange, EndReason, HangupBy, LegId, LegRecord, LocalRequest, Phase, Relocation, Sdp, Side,
+    limits,
+};
 use holdline_sdp::{check_offer, inspect, receives_events, unusable};
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::liveness::Liveness;
 use super::scope::{CallEvent, Rejection, Scope, TOO_MANY};
-use super::{hangup, relocation};
-use crate::media::{bad_media, reason_phrase, successor};
+use super::{hangup, join, relocation};
+use crate::media::{bad_media, lacks_relay, reason_phrase, return_to_former, successor};
 use crate::{DropReason, RejectReason};
 
 const NO_PORTS: Rejection =
@@ -94,31 +97,75 @@ pub(super) fn play(media: &mut CallMedia, cseq: u32, digit: Digit) {
     media.digits.push(PlayedDigit { number, cseq, digit });
 }
 
-/// Proposes a new anchor if the call's is lost and no leg's move has taken the media along. Returns
-/// whether it did.
+/// Proposes another anchor: a new one if the call's is lost and no leg's move has taken the media along,
+/// or the former one if a peer has declined a planned move. Returns whether it did.
 pub(super) fn act(cx: &mut Scope<'_>) -> bool {
-    let record = cx.record;
-    let is_due = record.phase == Phase::Confirmed
-        && record.media.as_deref().is_some_and(|it| successor(cx.env, record, it).is_some())
-        && cx.env.media.is_some()
-        && record.ends.into_iter().flatten().all(|leg| !relocation::is_moving(cx, leg));
-    if is_due {
-        cx.propose(CallChange::Media, None);
+    let (record, env) = (cx.record, cx.env);
+    let is_relayed = record.phase == Phase::Confirmed && env.media.is_some();
+    let Some(media) = record.media.as_deref().filter(|_| is_relayed) else { return false };
+    let may_return = media.former.as_ref().is_some_and(|it| !env.addresses.is_dead(it.anchor));
+    let mut next = if may_return && has_declined_relay(cx) {
+        return_to_former(record, media)
+    } else if successor(env, record, media).is_some() && may_leave(cx, media) {
+        let mut next = media.clone();
+        if let Some(planner) = cx.planner(record) {
+            planner.leave_lost_anchor(&mut next);
+        }
+        next
+    } else {
+        return false;
+    };
+    if !cx.assign_ports(record, &mut next, 0) && next.former.is_some() {
+        next = CallMedia { is_pinned: true, ..media.clone() };
     }
-    is_due
+    cx.propose_with(CallChange::Media, Some(next), None);
+    true
 }
 
-/// Ends an answered call whose SDP leaves the relay nothing to carry, so that its silence is not
-/// billed. Returns whether it proposed anything.
+/// Returns whether it is time to leave a lost anchor. One that still works is left only when both peers
+/// can be expected to accept a re-INVITE at once.
+fn may_leave(cx: &Scope<'_>, media: &CallMedia) -> bool {
+    let record = cx.record;
+    let mut ends = Side::BOTH.into_iter().filter_map(|side| record.connected_end(side));
+    if cx.env.addresses.is_dead(media.anchor) {
+        return ends.all(|leg| !relocation::is_moving(cx, leg.id));
+    }
+    !media.is_pinned
+        && media.former.is_none()
+        && !record.is_dialing()
+        && ends.all(|leg| relocation::has_followed(cx, leg) && !join::is_busy(cx, leg.id))
+}
+
+/// Returns whether an end will not accept the relay's new address, and no re-INVITE of ours is pending.
+fn has_declined_relay(cx: &Scope<'_>) -> bool {
+    let record = cx.record;
+    let has_declined = |leg: &LegRecord| {
+        lacks_relay(record, leg.id)
+            && (leg.offers() >= limits::MAX_OFFERS || leg.relocation == Relocation::Unreachable)
+            && !relocation::is_moving(cx, leg.id)
+    };
+    record.legs.iter().any(has_declined)
+        && !record.is_dialing()
+        && record.legs.iter().all(|leg| leg.offer().is_none())
+}
+
+/// Ends an answered call whose SDP leaves the relay nothing to carry, or whose peer has not followed the
+/// relay, so that its silence is not billed. Returns whether it proposed anything.
 pub(super) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
     let record = cx.record;
+    // Even a silent emergency call tells the operator where the caller is.
+    if record.admission.demand.is_emergency {
+        return false;
+    }
+    if has_declined_relay(cx) {
+        hangup::end(cx, liveness, (HangupBy::Switch, EndReason::MediaLost.cause(503)), None);
+        return true;
+    }
     let is_settled = record.media.as_deref().is_some_and(|it| it.outdated.is_empty())
         && record.answer.is_some()
         && !record.is_dialing()
         && record.legs.iter().all(|leg| leg.offer().is_none());
-    // Even a silent emergency call tells the operator where the caller is.
-    if !is_settled || cx.agenda.media_checked == record.step || record.admission.demand.is_emergency
-    {
+    if !is_settled || cx.agenda.media_checked == record.step {
         return false;
     }
     let Some((side, error)) = unusable(record) else {

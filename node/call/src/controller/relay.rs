@@ -19,13 +19,14 @@ use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{Content, Request, RequestKind, Served, ServerTransaction};
 use holdline_model::{
     CallChange, CallRecord, Dialog, Exchange, LegId, LocalRequest, Millis, NewTarget, Notice,
-    Phase, Pracked, Relocation, Sdp, Updated, limits,
+    Phase, Pracked, Sdp, Updated, limits,
 };
 use holdline_routing::Trust;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::bridge::is_in_early_dialog;
 use super::join::finish_offer;
+use super::relocation;
 use super::scope::{
     CallEvent, NO_DIALOG, OVERLAPPING, Rejection, Relayed, Scope, TOO_MANY, callee_dialog,
     early_response,
@@ -182,7 +183,7 @@ pub(super) fn check_dialogs(cx: &Scope<'_>, from: LegId, request: &Message) -> O
         return Some((ErrorResponse::BadExtension, RejectReason::BadExtension));
     }
     // The sender would end the call when such a request times out.
-    let is_unreachable = |to| record.relocation_of(to) == Relocation::Unreachable;
+    let is_unreachable = |to| relocation::is_unreachable(cx, to);
     if matches!(request.method(), Method::Invite | Method::Update)
         && record.opposite(from).is_some_and(is_unreachable)
     {

@@ -4,33 +4,57 @@
 //! the unchanged SDP (RFC 3261 section 12.2). A pending INVITE cannot be moved, because its responses
 //! go to the address in its Via. It is canceled, and sent again if the caller can still be reached.
 //!
-//! Invariant: a peer that rejects or ignores the re-INVITE does not end the call. Only a 481 does,
-//! or silence on both ends.
+//! A draining address still works, so a leg leaves it only for a flow that has been shown to work too,
+//! and returns if its peer does not accept the re-INVITE.
+//!
+//! Invariant: a peer that rejects or ignores the re-INVITE does not end a call that has audio. Only a
+//! 481 after a loss does, or silence on both ends.
 
 use holdline_leg::dialog::{listening_flow, request_flow};
-use holdline_leg::{RequestKind, Served};
+use holdline_leg::{Content, Request, RequestKind, Served};
 use holdline_model::{
-    CallChange, CallRecord, CancelCause, Flow, LegId, LegRecord, Millis, Phase, Relocated,
-    Relocation, Side, Target, Transport,
+    BranchFailed, CallChange, CallRecord, CancelCause, Flow, LegId, LegPath, LegRecord,
+    LocalRequest, Millis, Phase, Relocated, Relocation, Side, Target, Transport, is_private,
 };
-use holdline_sip::message::{Message, Uri};
+use holdline_sip::message::{Message, Method, Uri};
 
 use super::bridge::Bridge;
-use super::scope::{Scope, is_bridging};
+use super::scope::{CallEvent, Scope, is_bridging};
 use super::{dialer, join, reinvite};
+use crate::media::lacks_relay;
 
-/// How long a user's device is tried, in multiples of 64 × T1. A device behind a NAT or on a
-/// WebSocket can be reached only after it has reconnected. A trunk is tried for one such period.
-const USER_PERIODS: u64 = 4;
+/// How long a silent peer is tried, in multiples of T1. With the time to detect the loss, its call can
+/// end within 35 s.
+const SILENT_T1S: u64 = 52;
+
+/// The same for a user's device whose audio continues. Behind a NAT or on a WebSocket, it can be reached
+/// only after it has reconnected.
+const SILENT_DEVICE_T1S: u64 = 256;
+
+/// How long a peer is tried from its first request to retry, in multiples of T1. It outlasts a re-INVITE
+/// that the peer has sent to the lost address (64 × T1), and the pause before our next one.
+const BUSY_T1S: u64 = 80;
+
+/// How long a peer behind a NAT has to respond to a probe before it gets the re-INVITE over its old
+/// flow, in multiples of T1.
+const PROBE_T1S: u64 = 4;
+
+/// How long dialing goes on after its address is lost. An answer that has already reached the cluster
+/// may still be on its way to the owner.
+const ANSWER_GRACE_MS: u64 = 200;
 
 /// How many other flows are tried for a silent peer. The limit keeps a device from delaying the
 /// verification of its call, and so its bill, by registering again and again.
 const MAX_FLOWS_TRIED: u8 = 4;
 
-/// The unreplicated state of moving both ends. It exists only while one of them moves or is
-/// unreachable.
+/// The unreplicated state of a call that uses a lost address.
 #[derive(Debug, Default)]
-pub(super) struct Relocator(Option<Box<[Move; 2]>>);
+pub(super) struct Relocator {
+    /// The moves of both ends. They exist only while one of them has to move or is unreachable.
+    moves: Option<Box<[Move; 2]>>,
+    /// When to give up the INVITEs that involve a dead address.
+    redial_at: Option<Millis>,
+}
 
 #[derive(Debug, Default)]
 struct Move {
@@ -43,39 +67,52 @@ struct Move {
     retry_at: Option<Millis>,
     /// The peer has responded with a failure.
     is_rejected: bool,
+    /// The move was given up, so a draining address does not start another.
+    is_over: bool,
     /// When to look for another flow to a silent peer.
     search_at: Option<Millis>,
     /// How many other flows have been tried.
     flows_tried: u8,
+    /// The flows that are being probed, each since when. At most one is added every T2.
+    probed: Vec<(Flow, Millis)>,
+    /// A flow that works and does not depend on a lost address.
+    reached: Option<Flow>,
     /// When the leg next needs attention.
     wake_at: Option<Millis>,
 }
 
 impl Relocator {
     pub(super) fn next_deadline(&self) -> Option<Millis> {
-        self.0.iter().flat_map(|moves| moves.iter()).filter_map(|it| it.wake_at).min()
+        let moves = self.moves.iter().flat_map(|moves| moves.iter());
+        moves.filter_map(|it| it.wake_at).chain(self.redial_at).min()
     }
 
     /// Proposes the next step of a move. Returns `false` if there is none.
     pub(super) fn act(&mut self, cx: &mut Scope<'_>, bridge: &Bridge) -> bool {
         let record = cx.record;
-        if record.is_dialing() && redial(cx) {
+        if !is_dialing_cut(cx) {
+            self.redial_at = None;
+        } else if *self.redial_at.get_or_insert(cx.now.plus_ms(ANSWER_GRACE_MS)) <= cx.now {
+            redial(cx);
             return true;
         }
         let is_open = |leg: &&LegRecord| {
             !leg.is_leaving()
-                && (is_moving(cx, leg.id) || leg.relocation == Relocation::Unreachable)
+                && (is_moving(cx, leg.id)
+                    || is_draining(cx, leg.id)
+                    || leg.relocation == Relocation::Unreachable)
         };
         let ends = record.ends.map(|end| record.leg(end?).filter(is_open));
         if record.answer.is_none() || ends.iter().all(Option::is_none) {
-            self.0 = None;
+            self.moves = None;
             return false;
         }
-        let moves = self.0.get_or_insert_default();
+        let moves = self.moves.get_or_insert_default();
         ends.into_iter().zip(moves.iter_mut()).any(|(leg, state)| {
             state.wake_at = None;
             match leg {
-                Some(leg) if is_at_lost_address(cx, leg.id) => state.leave(cx, bridge, leg),
+                Some(leg) if must_leave(cx, leg.id) => state.leave(cx, leg),
+                Some(leg) if is_draining(cx, leg.id) => state.prepare(cx, bridge, leg),
                 Some(leg) => {
                     state.search(cx, leg)
                         || (leg.relocation == Relocation::Pending
@@ -86,53 +123,144 @@ impl Relocator {
         })
     }
 
-    /// Starts afresh with a leg whose new flow or outcome is committed.
-    pub(super) fn on_relocated(&mut self, record: &CallRecord, leg: LegId) {
+    /// Starts afresh with a leg whose new path or outcome is committed.
+    pub(super) fn on_relocated(&mut self, cx: &Scope<'_>, change: &Relocated) {
+        let Some(state) = self.state(cx.record, change.leg) else { return };
+        // Further flows hardly prolong a call that has no audio.
+        let is_limited = change.state == Relocation::Pending && is_mute(cx, change.leg);
+        let soonest = cx.now.plus_ms(cx.env.options.timers.t2_ms().into());
+        *state = Move {
+            give_up_at: state.give_up_at.filter(|_| is_limited).map(|at| at.max(soonest)),
+            is_over: change.state.has_failed(),
+            flows_tried: state.flows_tried,
+            ..Move::default()
+        };
+    }
+
+    /// Starts afresh with a leg whose peer has accepted the re-INVITE.
+    pub(super) fn on_accepted(&mut self, record: &CallRecord, leg: LegId) {
         if let Some(state) = self.state(record, leg) {
-            *state = Move { flows_tried: state.flows_tried, ..Move::default() };
+            *state = Move::default();
         }
     }
 
     /// Decides whether a re-INVITE that has failed is retried. 408 stands for silence.
     pub(super) fn on_failure(&mut self, cx: &Scope<'_>, leg: LegId, status: u16) {
         let Some(state) = self.state(cx.record, leg) else { return };
-        state.is_rejected = status != 408;
-        state.retry_at = Some(match status {
+        let was_rejected = std::mem::replace(&mut state.is_rejected, status != 408);
+        match status {
             // A 5xx may also be a proxy's way of limiting the rate.
-            491 | 500 | 503 => join::retry_time(cx, leg),
-            408 => cx.now.plus_ms(cx.env.options.timers.t2_ms().into()),
-            _ => *state.give_up_at.insert(cx.now),
-        });
+            491 | 500 | 503 => {
+                state.retry_at = Some(join::retry_time(cx, leg));
+                if !was_rejected {
+                    state.give_up_at = Some(after_t1s(cx, cx.now, BUSY_T1S));
+                }
+            }
+            408 => {
+                state.retry_at = Some(cx.now.plus_ms(cx.env.options.timers.t2_ms().into()));
+                state.search_at = Some(cx.now);
+            }
+            _ => state.give_up_at = Some(cx.now),
+        }
+    }
+
+    /// Handles a flow on which a request, or the response to a probe, has arrived from a leg's peer.
+    pub(super) fn on_seen(&mut self, cx: &mut Scope<'_>, leg: LegId, came: Flow) {
+        let record = cx.record;
+        let is_up = record.answer.is_some() && !cx.is_finished();
+        let is_usable = is_up && !cx.env.addresses.lost.contains(&came.local);
+        let Some(dialog) = record.dialog(leg).filter(|_| is_usable) else { return };
+        let reach = cx.view(leg).reach(cx.env.hosts());
+        let flow = request_flow(&dialog.route_set, &dialog.remote_target, came, reach);
+        let has_changed =
+            flow != dialog.flow || record.relocation_of(leg) == Relocation::Unreachable;
+        let is_planned = is_draining(cx, leg);
+        if !has_changed || !(is_planned || is_unsettled(cx, leg)) || !cx.may_change(leg) {
+            return;
+        }
+        if !is_planned {
+            propose(cx, leg, flow.into(), Relocation::Pending);
+        } else if let Some(state) = self.state(record, leg) {
+            state.reached = Some(flow);
+        }
     }
 
     fn state(&mut self, record: &CallRecord, leg: LegId) -> Option<&mut Move> {
-        Some(record.side_of(leg)?.of_mut(self.0.get_or_insert_default()))
+        Some(record.side_of(leg)?.of_mut(self.moves.get_or_insert_default()))
     }
 }
 
 impl Move {
-    /// Proposes a new local address when it is the leg's turn.
-    fn leave(&mut self, cx: &mut Scope<'_>, bridge: &Bridge, leg: &LegRecord) -> bool {
-        let env = cx.env;
-        let Some(flow) = flow_to_peer(cx, leg.id).filter(|_| env.addresses.home.is_some()) else {
-            return false;
-        };
-        // At an address that still works, a transaction is left to complete.
-        let is_busy = leg.offer().is_some() || bridge.is_unacked(cx.record) || is_relaying(cx);
-        if is_busy && !env.addresses.is_dead(flow.local) {
-            return false;
-        }
+    /// Proposes a new path for a leg that has none that works, when it is the leg's turn.
+    fn leave(&mut self, cx: &mut Scope<'_>, leg: &LegRecord) -> bool {
+        let addresses = &cx.env.addresses;
+        let Some(path) = leg.path().filter(|_| addresses.home.is_some()) else { return false };
         if !self.has_turn(cx, leg.id) {
             return false;
         }
-        match cx.view(leg.id).moved(flow) {
-            // The other end of a link is another call, which any of our addresses reaches.
-            Some(moved) if flow.peer == flow.local => {
-                propose(cx, leg.id, moved.to(moved.local), Relocation::Pending);
-            }
-            Some(flow) => propose(cx, leg.id, flow, Relocation::Pending),
-            None => propose(cx, leg.id, flow, Relocation::Unreachable),
+        let is_working =
+            !addresses.is_dead(path.flow.local) && leg.relocation != Relocation::Unreachable;
+        match is_working.then_some(path.flow).or_else(|| flow_from_home(cx, leg.id)) {
+            Some(flow) => propose(cx, leg.id, flow.into(), Relocation::Pending),
+            None => propose(cx, leg.id, path.flow.into(), Relocation::Unreachable),
         }
+        true
+    }
+
+    /// Proposes the next step away from a draining address: a probe, or a path that is known to work.
+    fn prepare(&mut self, cx: &mut Scope<'_>, bridge: &Bridge, leg: &LegRecord) -> bool {
+        let addresses = &cx.env.addresses;
+        let Some(path) = leg.path().filter(|_| addresses.home.is_some()) else { return false };
+        // At an address that still works, a transaction is left to complete.
+        let is_busy = leg.offer().is_some() || bridge.is_unacked(cx.record) || is_relaying(cx);
+        if is_busy || !self.has_turn(cx, leg.id) {
+            return false;
+        }
+        let reached = self.reached.take().or_else(|| (!self.is_over).then_some(path.flow));
+        if let Some(flow) = reached.filter(|flow| !addresses.lost.contains(&flow.local)) {
+            let is_known = leg.relocation == Relocation::Announced && flow.local == path.contact;
+            let state = if is_known { Relocation::Moved } else { Relocation::Pending };
+            propose(cx, leg.id, flow.into(), state);
+            return true;
+        }
+        if self.is_over {
+            return false;
+        }
+        // Any of our addresses reaches the other end of a link.
+        if let Some(flow) = flow_from_home(cx, leg.id).filter(|it| it.peer == it.local) {
+            propose(cx, leg.id, flow.into(), Relocation::Pending);
+            return true;
+        }
+        // A NAT admits nothing from another address, but lets its peer send there. A firewall that
+        // has dropped our probe may do neither.
+        let is_due = addresses.lost.contains(&path.contact)
+            && !addresses.is_dead(path.flow.local)
+            && may_be_behind_nat(cx, leg.id);
+        if let Some(home) = cx.view(leg.id).moved(path.flow).filter(|_| is_due) {
+            let since = *self.due_since.get_or_insert(cx.now);
+            if self.has_come(cx, after_t1s(cx, since, PROBE_T1S)) {
+                propose(cx, leg.id, LegPath { contact: home.local, ..path }, Relocation::Pending);
+                return true;
+            }
+        }
+        self.probe(cx, leg.id)
+    }
+
+    /// Looks every T2 for a flow that is not being probed, and proposes the CSeq number for its probe.
+    fn probe(&mut self, cx: &mut Scope<'_>, leg: LegId) -> bool {
+        let (now, timers) = (cx.now, cx.env.options.timers);
+        if self.search_at.is_some_and(|at| !self.has_come(cx, at)) {
+            return false;
+        }
+        let next = now.plus_ms(timers.t2_ms().into());
+        self.search_at = Some(next);
+        self.has_come(cx, next);
+        self.probed.retain(|(_, since)| now.since(*since) < timers.transaction_timeout_ms());
+        let is_new = |flow: &Flow| self.probed.iter().all(|(other, _)| other != flow);
+        let Some(flow) = flows_to_probe(cx, leg).into_iter().find(is_new) else { return false };
+        self.probed.push((flow, now));
+        let request = cx.next_request(leg);
+        cx.propose(CallChange::LocalRequest(request), Some(CallEvent::Probe(flow)));
         true
     }
 
@@ -157,26 +285,27 @@ impl Move {
             return false;
         }
         self.flows_tried += 1;
-        propose(cx, leg.id, flow, Relocation::Pending);
+        propose(cx, leg.id, flow.into(), Relocation::Pending);
         true
     }
 
     /// Proposes the re-INVITE that tells the peer our new address, or gives it up.
     fn announce(&mut self, cx: &mut Scope<'_>, bridge: &Bridge, leg: &LegRecord) -> bool {
         let (record, timers) = (cx.record, cx.env.options.timers);
-        let Some(dialog) = leg.dialog.as_deref() else { return false };
+        let Some(path) = leg.path() else { return false };
         // The callee of an API call may have no other end yet.
         let of = record.opposite(leg.id).unwrap_or(leg.id);
-        let periods =
-            if cx.view(leg.id).trunk().as_str() == Target::USERS { USER_PERIODS } else { 1 };
-        let give_up_at = cx.now.plus_ms(periods * timers.transaction_timeout_ms());
+        let may_reconnect = is_user(cx, leg.id) && !is_mute(cx, leg.id);
+        let give_up_at =
+            after_t1s(cx, cx.now, if may_reconnect { SILENT_DEVICE_T1S } else { SILENT_T1S });
         if leg.offer().is_some() {
             self.give_up_at.get_or_insert(give_up_at);
         }
         if self.give_up_at.is_some_and(|at| self.has_come(cx, at)) {
-            let state =
-                if self.is_rejected { Relocation::Rejected } else { Relocation::Unreachable };
-            propose(cx, leg.id, dialog.flow, state);
+            let back = way_back(cx, leg.id).filter(|_| self.is_rejected || is_planned(cx, leg.id));
+            let has_responded = self.is_rejected || back.is_some();
+            let state = if has_responded { Relocation::Rejected } else { Relocation::Unreachable };
+            propose(cx, leg.id, back.unwrap_or(path), state);
             return true;
         }
         // The caller's 2xx supplies the SDP answer that the callee is waiting for.
@@ -226,44 +355,134 @@ impl Move {
     }
 }
 
-fn propose(cx: &mut Scope<'_>, leg: LegId, flow: Flow, state: Relocation) {
-    cx.propose(CallChange::Relocated(Box::new(Relocated { leg, flow, state })), None);
+fn after_t1s(cx: &Scope<'_>, since: Millis, t1s: u64) -> Millis {
+    since.plus_ms(t1s * u64::from(cx.env.options.timers.t1_ms()))
 }
 
-/// Returns a leg's flow with an address at which its peer can be reached from elsewhere. That is not
-/// the source port of a connection that a trunk has opened.
-fn flow_to_peer(cx: &Scope<'_>, leg: LegId) -> Option<Flow> {
+fn propose(cx: &mut Scope<'_>, leg: LegId, path: LegPath, state: Relocation) {
+    cx.propose(CallChange::Relocated(Box::new(Relocated { leg, path, state })), None);
+}
+
+fn is_user(cx: &Scope<'_>, leg: LegId) -> bool {
+    cx.view(leg).trunk().as_str() == Target::USERS
+}
+
+/// Returns whether a leg's peer sends its audio to a relay that is gone.
+fn is_mute(cx: &Scope<'_>, leg: LegId) -> bool {
+    lacks_relay(cx.record, leg)
+        || cx.record.media.as_ref().is_some_and(|media| cx.env.addresses.is_dead(media.anchor))
+}
+
+/// Returns whether a peer is a user's device, which may name its NAT's address in its Contact, or names
+/// a private address that its messages do not come from.
+fn may_be_behind_nat(cx: &Scope<'_>, leg: LegId) -> bool {
+    cx.record.dialog(leg).filter(|dialog| dialog.route_set.is_empty()).is_some_and(|dialog| {
+        let named = Uri::parse(&dialog.remote_target).ok().and_then(|uri| uri.host_ip());
+        is_user(cx, leg) || named.is_some_and(|ip| is_private(ip) && ip != dialog.flow.peer.ip())
+    })
+}
+
+/// Returns the flow from this node's address to where a leg's peer can be reached from elsewhere. That
+/// is not the source port of a connection that a trunk has opened.
+fn flow_from_home(cx: &Scope<'_>, leg: LegId) -> Option<Flow> {
     let view = cx.view(leg);
     let dialog = view.dialog()?;
+    // The other end of a link is another call, which any of our addresses reaches.
+    if dialog.flow.peer == dialog.flow.local {
+        return view.moved(dialog.flow).map(|moved| moved.to(moved.local));
+    }
     let is_accepted = leg == LegId::Inbound
         && matches!(dialog.flow.transport, Transport::Tcp | Transport::Tls)
         && dialog.flow.peer.ip() == view.invite_flow().peer.ip()
-        && view.trunk().as_str() != Target::USERS;
-    Some(if is_accepted { listening_flow(dialog, &*cx.env.names) } else { dialog.flow })
+        && !is_user(cx, leg);
+    view.moved(if is_accepted { listening_flow(dialog, &*cx.env.names) } else { dialog.flow })
+}
+
+/// Returns a connection to the port at which a leg's trunk is configured on the same host, unless `flow`
+/// already leads there. Some stacks name the source port of their connection in their Contact. Another
+/// host of the trunk would not know the dialog.
+fn configured_flow(cx: &Scope<'_>, leg: LegId, flow: Flow) -> Option<Flow> {
+    let trunk = cx.env.routing.trunk(cx.view(leg).trunk())?;
+    let mut servers = trunk.servers(&*cx.env.names);
+    servers.retain(|server| {
+        server.address.ip() == flow.peer.ip()
+            && server.transport.is_secure() == flow.transport.is_secure()
+    });
+    let is_untried = matches!(flow.transport, Transport::Tcp | Transport::Tls)
+        && servers.iter().all(|server| server.address != flow.peer);
+    servers.first().filter(|_| is_untried).map(|server| flow.to(server.address))
+}
+
+/// Returns the flows on which a leg's device is registered, oldest first.
+fn registered_flows(cx: &Scope<'_>, leg: LegId) -> Vec<Flow> {
+    let view = cx.view(leg);
+    let dialog = view.dialog().filter(|dialog| is_user(cx, leg) && dialog.route_set.is_empty());
+    let Some((user, dialog)) = cx.record.user_of(leg).zip(dialog) else { return Vec::new() };
+    let contact = view.target.map_or(&dialog.remote_target, |target| &target.uri);
+    cx.users.flows_of(cx.now, &format!("sip:{user}"), contact, dialog.flow)
 }
 
 /// Returns a flow that is more likely to reach a silent peer than the leg's own. A NAT admits only the
 /// flow on which its device has registered, and a firewall may know only the leg's first address.
 fn other_flow(cx: &Scope<'_>, leg: LegId) -> Option<Flow> {
     let (view, lost) = (cx.view(leg), &cx.env.addresses.lost);
-    let dialog = view.dialog()?;
-    let is_device = view.trunk().as_str() == Target::USERS && dialog.route_set.is_empty();
-    let mut flows = match cx.record.user_of(leg) {
-        Some(user) if is_device => {
-            let contact = view.target.map_or(&dialog.remote_target, |target| &target.uri);
-            cx.users.flows_of(cx.now, &format!("sip:{user}"), contact, dialog.flow)
-        }
-        Some(_) | None => Vec::new(),
-    };
+    let own = view.dialog()?.flow;
+    let mut flows = registered_flows(cx, leg);
     if flows.is_empty() {
-        let Flow { transport, peer, .. } = dialog.flow;
         let allowed = cx.env.routing.local_addresses(view.trunk());
-        let first =
-            cx.env.listeners.address_for(view.invite_flow().local, transport, peer, allowed);
-        flows.extend(first.map(|local| Flow { local, ..dialog.flow }));
+        let first = view.invite_flow().local;
+        let first = cx.env.listeners.address_for(first, own.transport, own.peer, allowed);
+        flows.extend(first.map(|local| Flow { local, ..own }));
     }
     flows.retain(|flow| !lost.contains(&flow.local));
-    flows.last().copied().filter(|_| !flows.contains(&dialog.flow))
+    let newest = flows.last().copied().filter(|_| !flows.contains(&own));
+    newest.or_else(|| configured_flow(cx, leg, own).filter(|flow| !lost.contains(&flow.local)))
+}
+
+/// Returns the flows to which a leg at a draining address could move, best first.
+fn flows_to_probe(cx: &Scope<'_>, leg: LegId) -> Vec<Flow> {
+    let mut flows = registered_flows(cx, leg);
+    flows.retain(|flow| !cx.env.addresses.lost.contains(&flow.local));
+    flows.reverse();
+    // A connection to the host of a device may end at another device behind the same NAT.
+    let from_home =
+        flow_from_home(cx, leg).filter(|flow| !(flow.transport.is_reliable() && is_user(cx, leg)));
+    flows.extend(from_home);
+    flows.extend(from_home.and_then(|flow| configured_flow(cx, leg, flow)));
+    flows
+}
+
+/// Sends a probe whose CSeq number is now committed. A successor does not resend it, but sends its own.
+pub(super) fn send_probe(cx: &mut Scope<'_>, request: &LocalRequest, flow: Flow) {
+    let mut leg = cx.leg(request.to);
+    leg.leg.cseq_committed();
+    let Some(mut dialog) = leg.view.dialog().cloned() else { return };
+    dialog.flow = flow;
+    let options = Request::new(RequestKind::Reach(request.cseq), Method::Options, Content::Empty);
+    leg.send(&dialog, options, None);
+}
+
+/// Returns whether the response to a probe comes from the dialog's peer. A peer may lack OPTIONS, and
+/// responds with 500 if a later request has overtaken the probe. Other failures may be those of a proxy
+/// or of another agent at that address.
+pub(super) const fn is_reached(status: u16) -> bool {
+    matches!(status, 200..=299 | 405 | 500 | 501)
+}
+
+/// Returns the path that a leg had before its pending or failed move, if that still works.
+fn way_back(cx: &Scope<'_>, leg: LegId) -> Option<LegPath> {
+    let addresses = &cx.env.addresses;
+    let former = cx.record.leg(leg)?.former.as_deref().copied();
+    former.filter(|path| !addresses.is_dead(path.flow.local) && !addresses.is_dead(path.contact))
+}
+
+/// Returns whether a leg's pending move is from a draining address, where no request is lost.
+pub(super) fn is_planned(cx: &Scope<'_>, leg: LegId) -> bool {
+    way_back(cx, leg).is_some_and(|path| is_lost(cx, path))
+}
+
+fn is_lost(cx: &Scope<'_>, path: LegPath) -> bool {
+    [path.flow.local, path.contact].iter().any(|address| cx.env.addresses.lost.contains(address))
 }
 
 /// Returns whether a relayed request awaits its response.
@@ -271,25 +490,54 @@ fn is_relaying(cx: &Scope<'_>) -> bool {
     cx.record.ends.into_iter().flatten().any(|leg| cx.is_relaying_to(leg))
 }
 
-/// Returns whether a leg has yet to leave a lost address. One that is unreachable there stays, if
-/// this node has no listener for it.
-fn is_at_lost_address(cx: &Scope<'_>, leg: LegId) -> bool {
+/// Returns whether a leg has nothing to lose by leaving a lost address: its peer sends to a dead one,
+/// misses our re-INVITE, or is unreachable anyway. In that case it stays if this node has no listener for
+/// it.
+fn must_leave(cx: &Scope<'_>, leg: LegId) -> bool {
     let (addresses, listeners) = (&cx.env.addresses, &cx.env.listeners);
-    cx.record.dialog(leg).is_some_and(|dialog| {
-        addresses.lost.contains(&dialog.flow.local)
-            && (cx.record.relocation_of(leg) != Relocation::Unreachable
-                || addresses.moved(listeners, dialog.flow).is_some())
+    let Some(leg) = cx.record.leg(leg) else { return false };
+    leg.path().is_some_and(|path| match leg.relocation == Relocation::Unreachable {
+        true => is_lost(cx, path) && addresses.moved(listeners, path.flow).is_some(),
+        false => {
+            let needs_flow = leg.offer().is_some() || leg.relocation == Relocation::Pending;
+            addresses.is_dead(path.contact) || (needs_flow && addresses.is_dead(path.flow.local))
+        }
     })
 }
 
 /// Returns whether a leg's peer has yet to be told a new address.
 pub(super) fn is_moving(cx: &Scope<'_>, leg: LegId) -> bool {
-    cx.record.relocation_of(leg) == Relocation::Pending || is_at_lost_address(cx, leg)
+    cx.record.relocation_of(leg) == Relocation::Pending || must_leave(cx, leg)
+}
+
+/// Returns whether a leg waits for a flow on which it can leave a lost address. Its peer's requests
+/// arrive in the meantime.
+pub(super) fn is_draining(cx: &Scope<'_>, leg: LegId) -> bool {
+    let record = cx.record.leg(leg).filter(|it| it.relocation != Relocation::Unreachable);
+    record.and_then(LegRecord::path).is_some_and(|path| is_lost(cx, path)) && !is_moving(cx, leg)
+}
+
+/// Returns whether a leg's peer has shown that it can do without the lost addresses, or never used one.
+pub(super) fn has_followed(cx: &Scope<'_>, leg: &LegRecord) -> bool {
+    leg.relocation < Relocation::Pending
+        && leg.path().is_some_and(|path| !cx.env.addresses.lost.contains(&path.contact))
+}
+
+/// Returns whether no flow is known on which a request would reach a leg's peer.
+pub(super) fn is_unreachable(cx: &Scope<'_>, leg: LegId) -> bool {
+    let is_dead = cx.record.dialog(leg).is_some_and(|it| cx.env.addresses.is_dead(it.flow.local));
+    cx.record.relocation_of(leg) == Relocation::Unreachable || (is_dead && !is_moving(cx, leg))
 }
 
 /// Returns whether a leg's silence may only mean that it knows no address of ours.
 pub(super) fn is_unsettled(cx: &Scope<'_>, leg: LegId) -> bool {
-    is_moving(cx, leg) || cx.record.relocation_of(leg).has_failed()
+    is_moving(cx, leg) || is_unreachable(cx, leg) || cx.record.relocation_of(leg).has_failed()
+}
+
+/// Returns whether a leg could not be moved, and its peer's BYE would go to a dead address.
+pub(super) fn is_stranded(cx: &Scope<'_>, leg: LegId) -> bool {
+    let failed = cx.record.leg(leg).filter(|it| it.relocation.has_failed());
+    failed.and_then(|it| it.former.as_ref()).is_some_and(|it| cx.env.addresses.is_dead(it.contact))
 }
 
 /// Returns whether either end of a call could not be moved.
@@ -300,74 +548,73 @@ pub(super) fn has_failed(record: &CallRecord) -> bool {
         .any(|leg| record.relocation_of(leg).has_failed())
 }
 
-/// Moves an unsettled leg to the flow on which a request from its peer has arrived.
-pub(super) fn follow_peer(cx: &mut Scope<'_>, leg: LegId, came: Flow) {
-    let Some(dialog) =
-        cx.record.dialog(leg).filter(|_| cx.record.answer.is_some() && !cx.is_finished())
-    else {
-        return;
-    };
-    let reach = cx.view(leg).reach(cx.env.hosts());
-    let flow = request_flow(&dialog.route_set, &dialog.remote_target, came, reach);
-    let has_changed =
-        flow != dialog.flow || cx.record.relocation_of(leg) == Relocation::Unreachable;
-    if has_changed
-        && is_unsettled(cx, leg)
-        && !cx.env.addresses.lost.contains(&came.local)
-        && cx.may_change(leg)
-    {
-        propose(cx, leg, flow, Relocation::Pending);
-    }
-}
-
 /// Acknowledges the 2xx responses that a peer may still be sending to a dead address, and stops our
 /// requests from there. A peer ignores an ACK that it does not expect.
 pub(super) fn settle_invites(cx: &mut Scope<'_>, id: LegId) {
     let (record, addresses) = (cx.record, &cx.env.addresses);
-    let own =
-        record.dialog(id).map(|it| it.own_cseq).filter(|cseq| *cseq > 0).map(RequestKind::Own);
+    let offered = record.leg(id).and_then(|it| it.session.as_ref()?.offer_cseq);
     let relayed = record.opposite(id).and_then(|from| record.leg(from)?.reinvite());
     let relayed = relayed.filter(|it| it.exchange.to == id && it.is_pending());
     let is_any_dead = addresses.lost.iter().any(|it| addresses.is_dead(*it));
-    let has_offered = record.leg(id).is_some_and(|it| it.session.is_some());
     let mut leg = cx.leg(id);
-    if let Some(kind) = own {
+    if let Some(kind) = offered.map(RequestKind::Own) {
         let is_pending = leg.leg.is_proceeding(kind).is_some();
         leg.leg.finish(kind);
         if is_pending {
             leg.ack_blindly(kind);
-        } else if has_offered && is_any_dead {
+        } else if is_any_dead {
             leg.ack(kind, None, None);
         }
+    }
+    if let Some(dialog) = record.dialog(id) {
+        leg.leg.finish(RequestKind::Own(dialog.own_cseq));
     }
     if let Some(relayed) = relayed.filter(|_| is_any_dead) {
         leg.ack_blindly(RequestKind::Relayed(relayed.exchange.sent_cseq));
     }
 }
 
-/// Proposes what happens to dialing that involves a dead address. Returns `false` if it is
-/// unaffected.
-fn redial(cx: &mut Scope<'_>) -> bool {
-    let (record, env) = (cx.record, cx.env);
-    if env.addresses.lost.is_empty() || record.cancel.is_some() {
-        return false;
+/// Returns the pending targets whose responses go to a dead address.
+fn cut_targets(cx: &Scope<'_>) -> Vec<u16> {
+    cx.record.pending().filter(|attempt| cx.view(LegId::Outbound(*attempt)).is_cut()).collect()
+}
+
+/// Returns whether a caller that waits for the answer is left without a way to receive it.
+fn is_caller_lost(cx: &Scope<'_>) -> bool {
+    let record = cx.record;
+    record.phase == Phase::Inviting
+        && record.leg(LegId::Inbound).is_some()
+        && cx.view(LegId::Inbound).is_cut()
+        && !(is_bridging(record) && is_caller_reachable(cx))
+}
+
+/// Returns whether dialing cannot go on as it is, because of a dead address.
+fn is_dialing_cut(cx: &Scope<'_>) -> bool {
+    let is_open = cx.record.is_dialing() && cx.record.cancel.is_none();
+    is_open
+        && !cx.env.addresses.lost.is_empty()
+        && (!cut_targets(cx).is_empty() || is_caller_lost(cx))
+}
+
+/// Proposes what happens to dialing for which [`is_dialing_cut`] holds.
+fn redial(cx: &mut Scope<'_>) {
+    let record = cx.record;
+    let goes_on = !is_caller_lost(cx) && !record.is_given_up();
+    let cut = cut_targets(cx);
+    // A target that rings at a live address may be answering right now, so it is left alone.
+    let is_live = |attempt: u16| !cut.contains(&attempt) && record.asleep(attempt).is_none();
+    if let Some(attempt) = cut.first().copied().filter(|_| goes_on && record.pending().any(is_live))
+    {
+        let change = BranchFailed { attempt, best: None, retry: None, cancels: true };
+        return cx.propose(CallChange::BranchFailed(Box::new(change)), None);
     }
-    let is_dead = |leg: &LegRecord| cx.view(leg.id).is_cut();
-    let is_cut = record.legs.iter().any(|leg| leg.pending_target().is_some() && is_dead(leg));
-    let is_caller_cut =
-        record.phase == Phase::Inviting && record.leg(LegId::Inbound).is_some_and(is_dead);
-    let goes_on = is_bridging(record) && (!is_caller_cut || is_caller_reachable(cx));
-    if !is_cut && (goes_on || !is_caller_cut) {
-        return false;
-    }
-    let may_redial = goes_on && !record.is_given_up() && record.may_redial();
+    let may_redial = goes_on && is_bridging(record) && record.may_redial();
     let targets = if may_redial { moved_targets(cx) } else { Vec::new() };
     if targets.is_empty() {
         dialer::cancel(cx, CancelCause::AddressLost, None);
     } else {
         cx.propose(CallChange::Redial(targets), None);
     }
-    true
 }
 
 /// Returns whether the caller is likely to accept a response from another address. A connection

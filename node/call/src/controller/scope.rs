@@ -88,8 +88,10 @@ pub(crate) enum CallEvent {
     Gone(LegId, u16),
     /// Our own re-INVITE with this CSeq number could not be sent (430), or got no response (408).
     OfferLost(LegId, u32, u16),
-    /// A request from the peer of a leg that is being moved has arrived on this flow.
+    /// A message from the peer of a leg that has to move has arrived on this flow.
     Seen(LegId, Flow),
+    /// The trigger of a probe that tests whether this flow reaches a peer.
+    Probe(Flow),
     /// An administrator hangs up.
     HangUp,
     /// The engine has routed a REFER that the switch carries out.
@@ -577,7 +579,9 @@ impl<'a> Scope<'a> {
         next.change(change, self.now, CdrId::default());
         let planner = self.planner(&next)?;
         let mut media = next.media.as_deref().cloned().or_else(|| planner.start())?;
-        if matches!(change, C::Relocated(_) | C::Redial(_) | C::Dial(_) | C::Media) {
+        // A draining anchor goes on relaying until the peers have followed.
+        let is_useless = planner.env.addresses.is_dead(media.anchor) || media.legs.is_empty();
+        if is_useless && matches!(change, C::Relocated(_) | C::Redial(_) | C::Dial(_)) {
             planner.leave_lost_anchor(&mut media);
         }
         if let C::OfferAnswered(answer) = change {

@@ -1,5 +1,6 @@
 //! One peer of a run, and its view of the call.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -21,6 +22,8 @@ pub(crate) struct Party {
     pub(crate) ledger: Ledger<Duration>,
     pub(crate) is_dead: bool,
     pub(crate) ignores: Option<Ignores>,
+    /// The addresses to which this peer has sent.
+    pub(crate) opened: BTreeSet<SocketAddr>,
     /// Whether the current owner has received a response from this peer.
     pub(crate) reached_owner: bool,
 }
@@ -77,6 +80,7 @@ impl Party {
             ledger: Ledger::default(),
             is_dead: false,
             ignores: None,
+            opened: BTreeSet::new(),
             reached_owner: false,
         }
     }
@@ -96,7 +100,11 @@ impl Party {
     pub(crate) fn receives(&self, from: SocketAddr, message: &UaMessage) -> bool {
         let is_reinvite =
             Kind::of(message) == Kind::Request(UaMethod::Invite) && message.tag("to").is_some();
-        let is_ignored = self.ignores.is_some_and(|it| it == Ignores::Everything || is_reinvite);
+        let is_ignored = self.ignores.is_some_and(|it| match it {
+            Ignores::Reinvites => is_reinvite,
+            Ignores::Unsolicited => !self.opened.contains(&from),
+            Ignores::Everything => true,
+        });
         !self.is_dead && (from == address(NodeId(1)) || !is_ignored)
     }
 

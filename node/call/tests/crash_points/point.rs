@@ -82,6 +82,8 @@ pub(crate) struct Point {
     pub(crate) commit_ms: u64,
     /// Delay from an owner's crash to the transfer of its slots.
     pub(crate) takeover_ms: u64,
+    /// Further delay until the owner's address counts as lost, because nothing proves its death.
+    pub(crate) silent_ms: u64,
     /// Datagrams lost per 1,000. Half as many are duplicated. Loss and jitter apply only with a
     /// nonzero seed.
     pub(crate) loss: u64,
@@ -101,6 +103,7 @@ impl Point {
             in_flight: InFlight::Lost,
             commit_ms: 3,
             takeover_ms: 600,
+            silent_ms: 0,
             loss: 0,
             seed: 0,
             mutant: Mutant::None,
@@ -117,13 +120,14 @@ impl Point {
     pub(crate) fn text(&self) -> String {
         let faults: Vec<String> = self.faults.iter().map(|fault| fault_text(*fault)).collect();
         format!(
-            "{},{:?},{},{:?},{},{},{},{},{:?}{}",
+            "{},{:?},{},{:?},{},{},{},{},{},{:?}{}",
             self.script.name,
             self.flavor,
             if faults.is_empty() { "None".to_owned() } else { faults.join("+") },
             self.in_flight,
             self.commit_ms,
             self.takeover_ms,
+            self.silent_ms,
             self.loss,
             self.seed,
             self.mutant,
@@ -145,6 +149,7 @@ impl Point {
         let in_flight = if next()? == "Kept" { InFlight::Kept } else { InFlight::Lost };
         let commit_ms = next()?.parse().ok()?;
         let takeover_ms = next()?.parse().ok()?;
+        let silent_ms = next()?.parse().ok()?;
         let loss = next()?.parse().ok()?;
         let seed = next()?.parse().ok()?;
         let mutant_text = next()?;
@@ -157,6 +162,7 @@ impl Point {
             in_flight,
             commit_ms,
             takeover_ms,
+            silent_ms,
             loss,
             seed,
             mutant,

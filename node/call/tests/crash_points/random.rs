@@ -33,7 +33,7 @@ fn random_faults_give_a_consistent_result() {
 fn a_successor_does_not_reject_a_reinvite_that_its_predecessor_relayed() {
     let mut found = SweepResults::default();
     for seed in 1..=300 {
-        let point = format!("race_reinvite_glare,Sipp,Handover:14,Kept,150,300,60,{seed},None");
+        let point = format!("race_reinvite_glare,Sipp,Handover:14,Kept,150,300,0,60,{seed},None");
         let run = run(&Point::parse(&point).expect("a valid point"));
         found.note(&run, &run.violations);
     }

@@ -19,8 +19,8 @@ const BYE: Kind = Kind::Request(UaMethod::Bye);
 
 /// How soon a peer learns that the other has hung up, if both accept the move.
 const PROMPTLY: Duration = Duration::from_secs(10);
-/// The same otherwise: the BYE times out after 32 s, and the next probes find that out.
-const EVENTUALLY: Duration = Duration::from_secs(100);
+/// The same otherwise: the BYE times out after 32 s, and the next probe finds that out.
+const EVENTUALLY: Duration = Duration::from_secs(35);
 /// How soon a successor sends what its predecessor has committed.
 const RESEND: Duration = Duration::from_millis(100);
 /// The tolerance of the billed duration.
@@ -50,8 +50,8 @@ impl Dialog<'_> {
         self.entry.sent(BYE).into_iter().chain(self.entry.received(BYE)).min()
     }
 
-    fn is_reachable(&self) -> bool {
-        !self.party.is_firewalled()
+    fn is_reachable(&self, world: &World) -> bool {
+        !self.party.is_firewalled() || !world.has_lost_address()
     }
 
     fn has_timed_out(&self, method: UaMethod) -> bool {
@@ -70,7 +70,7 @@ pub(crate) fn violations(world: &World) -> Vec<String> {
     let is_stuck =
         dialogs.iter().any(|it| it.has_timed_out(UaMethod::Invite)) || lacks_sdp_answer(world);
     let mut found = Vec::new();
-    for dialog in dialogs.iter().filter(|it| it.is_reachable()) {
+    for dialog in dialogs.iter().filter(|it| it.is_reachable(world)) {
         let name = &dialog.party.name;
         let anomalies = dialog.entry.anomalies.iter();
         let anomalies = anomalies.filter(|it| !is_excused(world, dialog, it, is_stuck));
@@ -113,18 +113,18 @@ fn has_late_reinvite(world: &World) -> bool {
     plans.flat_map(|it| it.requests).any(|it| it.method == UaMethod::Invite && !it.has_offer)
 }
 
-/// Returns whether both peers accepted the move, and had time to exchange SDP before the call ended.
+/// Returns whether a peer that does not accept the move has lost the relay that it knew.
+fn loses_audio(world: &World) -> bool {
+    let is_first_lost = world.losses.len() == world.takeovers as usize && world.takeovers > 0;
+    world.script().relays && world.script().moves != Some(Moves::Always) && is_first_lost
+}
+
+/// Returns whether the peers must have audio, and had time to exchange SDP before the call ended.
 pub(crate) fn has_settled(world: &World) -> bool {
     let settled_at = world.taken_over_at + PROMPTLY;
     let mut entries = world.parties.iter().flat_map(|party| party.ledger.entries());
-    // A peer whose re-INVITE went to the lost address rejects ours, and never learns the relay's new one.
-    let is_stuck = world.parties.iter().any(|party| {
-        let mut dialogs = party.ledger.entries().iter().map(|entry| Dialog { party, entry });
-        dialogs.any(|it| it.has_timed_out(UaMethod::Invite))
-    });
-    let lacks_audio = is_stuck && world.script().relays;
-    world.script().moves == Some(Moves::Always)
-        && !lacks_audio
+    !(world.script().moves == Some(Moves::Never) && world.has_lost_address())
+        && !loses_audio(world)
         && !world.consensus.cdrs.is_empty()
         && !lacks_sdp_answer(world)
         && (world.takeovers == 0 || entries.all(|it| it.sent(BYE).is_none_or(|at| at > settled_at)))
@@ -182,12 +182,18 @@ fn ending_violation(
     let answered_at = since_start(cdr.answered_at?.0);
     let billed_until = answered_at + Duration::from_millis(cdr.duration_ms);
     let ends: Vec<_> = dialogs.iter().filter(|it| it.was_established()).collect();
-    let outage = world.takeover_delay() * world.takeovers;
+    let takeovers = world.takeover_delay() * world.takeovers;
+    let outage = takeovers + world.silent_delay() * world.takeovers;
+    let first_loss = world.losses.first().copied();
     let last_loss = world.losses.last().copied().unwrap_or_default();
     if world.script().moves == Some(Moves::Never) && world.has_lost_address() {
-        let is_late = billed_until > last_loss.max(answered_at) + outage + BILLING_ERROR;
+        let is_late = billed_until > last_loss.max(answered_at) + takeovers + BILLING_ERROR;
         return is_late
             .then(|| format!("billed until {billed_until:?}, although both ends were gone"));
+    }
+    if loses_audio(world) && cdr.cause.text.contains(EndReason::MediaLost.text()) {
+        let is_late = billed_until > last_loss.max(answered_at) + takeovers + BILLING_ERROR;
+        return is_late.then(|| format!("billed until {billed_until:?}, although it was silent"));
     }
     // A party that is replaced leaves early, but two must stay, unless a script runs the call.
     let needed = if world.script().is_programmed() { 1 } else { ends.len().min(2) };
@@ -198,14 +204,19 @@ fn ending_violation(
         let is_dropped = ends.len() > 1 && !lacks_sdp_answer(world);
         return is_dropped.then(|| format!("the switch ended the call: {:?}", cdr.cause));
     };
-    let is_prompt = world.script().moves == Some(Moves::Always) && !is_stuck;
+    let is_prompt =
+        world.losses.is_empty() || (world.script().moves == Some(Moves::Always) && !is_stuck);
     let deadline =
         hung_up_at.max(world.taken_over_at) + if is_prompt { PROMPTLY } else { EVENTUALLY };
-    let mut reachable = ends.iter().filter(|it| it.is_reachable());
+    let mut reachable = ends.iter().filter(|it| it.is_reachable(world));
     if let Some(late) = reachable.find(|it| it.ended_at().is_none_or(|at| at > deadline)) {
         let (name, at) = (&late.party.name, late.ended_at());
         return Some(format!("{name} got the BYE of {hung_up_at:?} at {at:?}"));
     }
-    (is_prompt && billed_until.abs_diff(hung_up_at) > BILLING_ERROR + outage)
+    let error = BILLING_ERROR + outage;
+    // A peer that has not been up since the loss dates the end back to it.
+    let since = first_loss.filter(|_| !is_prompt).map_or(hung_up_at, |at| at.min(hung_up_at));
+    let until = if is_prompt { hung_up_at + error } else { deadline };
+    (!(since.saturating_sub(error)..=until).contains(&billed_until))
         .then(|| format!("billed until {billed_until:?} instead of {hung_up_at:?}"))
 }

@@ -84,6 +84,8 @@ pub(crate) enum Moves {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ignores {
     Reinvites,
+    /// A NAT admits only the addresses to which the peer has sent.
+    Unsolicited,
     /// A firewall knows only the first address, or the peer is gone.
     Everything,
 }
@@ -111,7 +113,7 @@ pub(crate) const NUMBER: &str = "+4930123";
 
 /// Returns the script with this name.
 pub(crate) fn script(name: &str) -> &'static Script {
-    let lists = [&SCRIPTS, &RELOCATIONS, &RELAYED, &RELAYED_RELOCATIONS];
+    let lists = [&SCRIPTS, &RELOCATIONS, &RELAYED, &RELAYED_RELOCATIONS, &DRAINS];
     lists
         .into_iter()
         .flat_map(|list| list.iter())
@@ -236,6 +238,11 @@ fn rejecting(status: u16, caller: CallerPlan, hang_up: When) -> Script {
 fn ignoring(ignoring: &[(usize, Ignores)], script: Script) -> Script {
     let moves = if ignoring.len() < 2 { Moves::Partly } else { Moves::Never };
     Script { moves: Some(moves), ignoring: ignoring.to_vec(), ..script }
+}
+
+/// A call to a user's only device, which is behind a NAT.
+fn behind_nat(script: Script) -> Script {
+    Script { ignoring: vec![(1, Ignores::Unsolicited)], relays: true, ..moving(fork(script)) }
 }
 
 fn connects(ends: [usize; 2], script: Script) -> Script {
@@ -702,4 +709,13 @@ scripts! {
     relayed_move_replace: relayed("move_replace"),
     relayed_move_changes_sdp: relayed("move_changes_sdp"),
     relayed_move_rejected_491: relayed("move_rejected_491"),
+}
+
+scripts! {
+    DRAINS in [drained];
+    drain_relayed: relayed("move_caller_hangs_up"),
+    drain_rejected: relayed("move_rejected_488"),
+    drain_firewalled: relayed("move_firewalled"),
+    drain_nat_caller_hangs_up: behind_nat(call(hangs_up(20_000), &[RINGS_LONG])),
+    drain_nat_callee_hangs_up: behind_nat(call(waits(), &[CalleeScript { hang_up: When::ms(20_000), ..RINGS_LONG }])),
 }

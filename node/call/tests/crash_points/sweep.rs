@@ -14,6 +14,9 @@ pub(crate) use self::{address_lost as relayed_address_lost, every_point as every
 /// Maximum number of failing points to print. One bug usually fails many.
 const MAX_PRINTED: usize = 3;
 
+/// How long after the takeover the address of a silent node counts as lost.
+const SILENT_MS: u64 = 3_000;
+
 /// Replays the point in `HOLDLINE_CRASH_POINT` and prints its trace. If the variable is unset,
 /// checks that replay is deterministic.
 #[test]
@@ -150,11 +153,13 @@ pub(crate) fn two_owners_die(script: &'static Script) {
     found.report(script.name);
 }
 
-/// Loses the owner's address at every point: by a crash, by a partition that heals, or by a drain.
+/// Loses the owner's address at every point: by a crash, by a partition that heals, or by a drain. The
+/// successor learns of the loss with its slots, 3 s later, or not at all if the partition heals first.
 pub(crate) fn address_lost(script: &'static Script) {
     let mut found = SweepResults::default();
-    for (flavor, commit_ms) in [(Flavor::Rfc, 3), (Flavor::Proxied, 150)] {
-        let point = Point { commit_ms, ..Point::new(script, flavor) };
+    let cases = [(Flavor::Rfc, 3, 0), (Flavor::Proxied, 150, 0), (Flavor::Rfc, 3, SILENT_MS)];
+    for (flavor, commit_ms, silent_ms) in cases {
+        let point = Point { commit_ms, silent_ms, ..Point::new(script, flavor) };
         let baseline = run(&point);
         found.compare(&baseline, &baseline);
         let inputs = 1..=baseline.counts.inputs;
@@ -169,11 +174,30 @@ pub(crate) fn address_lost(script: &'static Script) {
 /// Loses the first owner's address after each commit, and then the second owner's at every point.
 pub(crate) fn two_addresses_lost(script: &'static Script) {
     let mut found = SweepResults::default();
-    let point = Point::new(script, Flavor::Rfc);
-    let baseline = run(&point);
-    for first in (1..=baseline.counts.decisions).map(Fault::BeforeDecision) {
+    let baseline = run(&Point::new(script, Flavor::Rfc));
+    for k in 1..=baseline.counts.decisions {
+        // Alternating covers both orders of events without doubling the runs.
+        let silent_ms = if k % 2 == 0 { SILENT_MS } else { 0 };
+        let point = Point { silent_ms, ..baseline.point.clone() };
+        let first = Fault::BeforeDecision(k);
         let counts = run(&Point { faults: vec![first], ..point.clone() }).second_counts;
         for second in crashes_within(counts) {
+            found.compare(&run(&Point { faults: vec![first, second], ..point.clone() }), &baseline);
+        }
+    }
+    found.report(script.name);
+}
+
+/// Drains the first owner at every input after the admission, and then crashes its successor at every
+/// step of the move.
+pub(crate) fn drained(script: &'static Script) {
+    let mut found = SweepResults::default();
+    let point = Point::new(script, Flavor::Rfc);
+    let baseline = run(&point);
+    for first in (2..=baseline.counts.inputs).map(Fault::Handover) {
+        let once = run(&Point { faults: vec![first], ..point.clone() });
+        found.compare(&once, &baseline);
+        for second in crashes_within(once.second_counts) {
             found.compare(&run(&Point { faults: vec![first, second], ..point.clone() }), &baseline);
         }
     }

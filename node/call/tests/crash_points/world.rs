@@ -4,7 +4,7 @@
 mod addresses;
 mod faults;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -62,6 +62,8 @@ enum Due {
     Sweep,
     LimitTick,
     InService,
+    /// A node has been silent for so long that its address counts as lost.
+    Failed(NodeId),
     /// A partitioned node's address works again.
     Returns(NodeId),
 }
@@ -79,8 +81,10 @@ pub(crate) struct World {
     pub(crate) session: Option<holdline_model::media::Session>,
     /// The node that holds the call's address, or `None` between a crash and the takeover.
     holder: Option<NodeId>,
-    /// The addresses that calls must leave, and when each of them stopped working.
+    /// The addresses that calls must leave.
     addresses: Addresses,
+    /// The addresses that do not work, whether or not the owner knows, and when each stopped working.
+    down: BTreeSet<SocketAddr>,
     pub(crate) losses: Vec<Duration>,
     network: LossyNetwork,
     pub(crate) parties: Vec<Party>,
@@ -90,7 +94,7 @@ pub(crate) struct World {
     commit_first: CommitFirst,
     relay: Relay,
     pub(crate) takeovers: u32,
-    /// When the last owner took over.
+    /// When the last owner took over, or learned of the loss if that was later.
     pub(crate) taken_over_at: Duration,
     /// The most retransmissions that were reordered at one takeover.
     pub(crate) retransmissions: usize,
@@ -123,6 +127,7 @@ impl World {
             consensus,
             holder: Some(NodeId(1)),
             addresses: Addresses::default(),
+            down: BTreeSet::new(),
             losses: Vec::new(),
             network: LossyNetwork::new(point.seed, point.loss),
             parties: Party::all(script, point.flavor),
@@ -175,6 +180,10 @@ impl World {
 
     pub(crate) const fn takeover_delay(&self) -> Duration {
         Duration::from_millis(self.point.takeover_ms)
+    }
+
+    pub(crate) const fn silent_delay(&self) -> Duration {
+        Duration::from_millis(self.point.silent_ms)
     }
 
     /// Returns whether the run drops datagrams.
@@ -294,6 +303,7 @@ impl World {
                 self.at(LIMIT_TICK_MS, Due::LimitTick);
             }
             Due::InService => self.in_service(),
+            Due::Failed(node) => self.declare_failed(node),
             Due::Returns(node) => self.restore_address(node),
             Due::Sweep => {
                 self.consensus.apply(&Command::Sweep(Sweep { up_to: Millis(self.now) }));
@@ -307,7 +317,7 @@ impl World {
             return self.flag(format!("a peer sent a message to the unknown address {to}"));
         };
         self.topology.record_received(&self.parties[party].name, &to.ip().to_string(), &bytes);
-        let Some(node) = self.holder.filter(|_| !self.addresses.is_dead(to)) else { return };
+        let Some(node) = self.holder.filter(|_| !self.down.contains(&to)) else { return };
         let message = Message::parse(bytes).expect("the switch can parse a peer's message");
         let (slot, is_response) = (slot_of(&message), !message.is_request());
         self.stimulate(node, Input::Sip { flow: Flow::udp(to, from), message, slot });
@@ -331,6 +341,7 @@ impl World {
         while let Some(datagram) = self.parties[index].endpoint.poll() {
             let (from, to, bytes) =
                 (self.parties[index].endpoint.path.source, datagram.to, datagram.bytes);
+            self.parties[index].opened.insert(to);
             self.relay.peer_sent(UaMessage::parse(&bytes).expect("a peer's message is valid"));
             let arrives = self.transmit(|| Due::ToSwitch(from, to, bytes.clone()));
             self.trace.push(TraceEntry::Peer { at: self.now, from, to, bytes, arrives });
@@ -406,7 +417,7 @@ impl World {
         if fault == Some(Fault::LostSend(k)) {
             return self.at(BEFORE_RESEND_MS, Due::Kill(id));
         }
-        if !self.addresses.is_dead(from) {
+        if !self.down.contains(&from) {
             self.transmit(|| Due::ToPeer(from, to, Box::new(message.clone())));
         }
         if fault == Some(Fault::AfterSend(k)) {

@@ -14,6 +14,7 @@ mod bounds;
 mod cancel;
 mod carrier_registration;
 mod commit_before_send;
+mod drain;
 mod early_dialogs;
 mod emergency;
 mod failover;

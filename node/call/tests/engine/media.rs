@@ -12,14 +12,14 @@ use super::driver::*;
 
 const CALLEE: LegId = LegId::Outbound(0);
 
-fn sdp(ip: &str) -> String {
+pub(super) fn sdp(ip: &str) -> String {
     format!(
         "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\n\
          m=audio 4000 RTP/AVP 0 101\r\na=rtpmap:101 telephone-event/8000\r\n"
     )
 }
 
-fn relay() -> MediaPolicy {
+pub(super) fn relay() -> MediaPolicy {
     MediaPolicy { mode: MediaMode::Relay, ..MediaPolicy::default() }
 }
 
@@ -32,7 +32,7 @@ fn configure(engine: &mut CallEngine, policy: &MediaPolicy, pairs: u16) {
     engine.set_media(MediaRelay { keys: Arc::default(), ports: 20_000..=19_999 + 2 * pairs });
 }
 
-fn world(policy: &MediaPolicy, pairs: u16) -> World {
+pub(super) fn world(policy: &MediaPolicy, pairs: u16) -> World {
     let mut world = World::new();
     configure(&mut world.engine, policy, pairs);
     world
@@ -45,7 +45,7 @@ fn dial(world: &mut World, id: &str, number: &str, offer: &str) -> Sent {
 }
 
 /// Sets up a call, and returns the 200 to the caller.
-fn connect(world: &mut World) -> Message {
+pub(super) fn connect(world: &mut World) -> Message {
     let invite = dial(world, "1", "+1555", &sdp("192.0.2.10"));
     world.respond(&invite, 200, &sdp("198.51.100.1"));
     let ok = world.expect_sent("200 INVITE > caller").message();
@@ -53,7 +53,7 @@ fn connect(world: &mut World) -> Message {
     ok
 }
 
-fn body(sent: &Sent) -> String {
+pub(super) fn body(sent: &Sent) -> String {
     String::from_utf8(sent.message().body().to_vec()).unwrap()
 }
 

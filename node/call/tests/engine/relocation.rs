@@ -6,23 +6,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::{Addresses, Input};
-use holdline_model::{Flow, LegId, Relocation, Transport};
+use holdline_model::media::{MediaReport, MediaReports, Observed};
+use holdline_model::{Command, EndReason, Flow, LegId, Relocation, Transport};
 use holdline_routing::{DialogKeepalive, Routing};
 use holdline_sip::message::Message;
 
+use super::drain::{drain, reply};
 use super::driver::*;
+use super::media;
 use super::registrar_world::{self, CARRIER, addr, aor, from_carrier};
 
 const FORGER: &str = "198.51.100.66:5060";
 const LEGS: [LegId; 2] = [LegId::Inbound, LegId::Outbound(0)];
 
-fn lose_address(world: &mut World, is_draining: bool) {
-    let (lost, draining) = ([switch()].into(), is_draining.then(switch).into_iter().collect());
-    world.input(Input::Addresses(Arc::new(Addresses {
-        lost,
-        draining,
-        home: Some(second_address()),
-    })));
+fn lost_address(is_draining: bool) -> Input {
+    let draining = is_draining.then(switch).into_iter().collect();
+    let home = Some(second_address());
+    Input::Addresses(Arc::new(Addresses { lost: [switch()].into(), draining, home }))
+}
+
+pub(super) fn lose_address(world: &mut World, is_draining: bool) {
+    world.input(lost_address(is_draining));
+}
+
+/// Loses the address of a call that is ringing, and waits until that has an effect.
+fn lose_address_while_ringing(world: &mut World) {
+    lose_address(world, false);
+    world.pass(200);
 }
 
 /// Returns the re-INVITEs to the caller and the callee of an established call whose address is lost.
@@ -49,7 +59,7 @@ fn respond(world: &mut World, side: usize, request: &Message, status: u16, sdp: 
     world.receive_over(flow, lines.collect::<String>());
 }
 
-fn states(world: &World) -> [Relocation; 2] {
+pub(super) fn states(world: &World) -> [Relocation; 2] {
     LEGS.map(|leg| world.record().relocation_of(leg))
 }
 
@@ -194,7 +204,7 @@ fn a_ringing_callee_is_released_and_dialed_again() {
     let mut world = World::new();
     let first = world.ringing();
     world.pass(1_000);
-    lose_address(&mut world, false);
+    lose_address_while_ringing(&mut world);
     let sent = world.sent();
     let summaries: Vec<_> = sent.iter().map(Sent::summary).collect();
     assert_eq!(summaries, ["CANCEL > target0", "BYE > target0", "INVITE > target0"]);
@@ -217,7 +227,7 @@ fn a_ringing_call_whose_caller_had_a_connection_ends_unbilled() {
     world.receive(target(0), response(&ours, 180, ""));
     world.pass(1_000);
     world.sent();
-    lose_address(&mut world, false);
+    lose_address_while_ringing(&mut world);
     assert_eq!(world.summaries(), ["CANCEL > target0", "BYE > target0", "503 INVITE > caller"]);
     assert_eq!(world.cdr().duration_ms, 0);
 }
@@ -231,7 +241,7 @@ fn a_call_rings_on_at_a_draining_address_and_moves_after_the_answer() {
     let sent = world.sent();
     assert_eq!(sent.iter().map(|it| it.flow.local).collect::<Vec<_>>(), [switch(); 2]);
     world.receive(caller(), request_from_caller("ACK", 1, &sent[0].message(), ""));
-    assert_eq!(world.summaries(), ["INVITE > caller", "INVITE > target0"]);
+    assert_eq!(world.summaries(), ["OPTIONS > caller", "OPTIONS > target0"]);
 }
 
 #[test]
@@ -349,7 +359,7 @@ fn after_an_outage_both_sides_of_a_call_that_cannot_be_moved_are_probed() {
 fn a_caller_that_gave_up_while_ringing_is_billed_only_until_its_481() {
     let mut world = World::new();
     world.ringing();
-    lose_address(&mut world, false);
+    lose_address_while_ringing(&mut world);
     let again = world.expect_sent("INVITE > target0").message();
     respond(&mut world, 1, &again, 200, SDP);
     world.pass(1_000);
@@ -390,7 +400,7 @@ fn the_ack_for_a_released_callee_matches_the_response_that_it_must_have_sent() {
     for (to_bye, is_in_transaction) in [(481, true), (200, false)] {
         let mut world = World::new();
         let first = world.ringing();
-        lose_address(&mut world, false);
+        lose_address_while_ringing(&mut world);
         let bye = world.expect_sent("BYE > target0").message();
         respond(&mut world, 1, &bye, to_bye, "");
         let ack = world.expect_sent("ACK > target0").message();
@@ -446,8 +456,7 @@ fn both_peers_get_the_new_session_interval_once_even_if_only_one_leg_moves() {
 #[test]
 fn the_switch_refreshes_the_session_of_a_peer_that_rejected_the_move() {
     let mut world = timed_call(switch());
-    lose_address(&mut world, true);
-    let [to_caller, to_callee] = world.expect(["INVITE > caller", "INVITE > target0"]);
+    let [to_caller, to_callee] = drain(&mut world);
     accept_with_timer(&mut world, &to_caller, 1_800);
     respond(&mut world, 1, &to_callee.message(), 488, "");
     for _ in 0..2 {
@@ -465,8 +474,7 @@ fn a_rejected_move_brings_a_slow_keepalive_forward() {
     let alive = DialogKeepalive { interval: Duration::from_secs(900), failures: NonZeroU16::MIN };
     world.engine.set_routing(super::keepalive::routing_with_keepalive(alive));
     world.up();
-    lose_address(&mut world, true);
-    let [to_caller, to_callee] = world.expect(["INVITE > caller", "INVITE > target0"]);
+    let [to_caller, to_callee] = drain(&mut world);
     respond(&mut world, 0, &to_caller.message(), 200, SDP);
     respond(&mut world, 1, &to_callee.message(), 488, "");
     world.pass(30_000);
@@ -477,7 +485,7 @@ fn a_rejected_move_brings_a_slow_keepalive_forward() {
 fn a_released_callee_is_not_released_again_when_the_second_call_ends() {
     let mut world = World::new();
     world.ringing();
-    lose_address(&mut world, false);
+    lose_address_while_ringing(&mut world);
     let sent = world.expect(["CANCEL > target0", "BYE > target0", "INVITE > target0"]);
     for (request, status) in sent.iter().zip([200, 200, 180]) {
         respond(&mut world, 1, &request.message(), status, "");
@@ -576,4 +584,125 @@ fn a_late_offer_call_ends_if_its_move_brings_no_sdp_answer() {
         world.pass(32_000);
         assert!(world.cdr().rating.is_ack_missing);
     }
+}
+
+#[test]
+fn an_answer_that_arrives_just_after_the_loss_is_kept() {
+    let mut world = World::new();
+    let ours = world.ringing();
+    lose_address(&mut world, false);
+    world.pass(150);
+    world.receive(target(0), response(&ours, 200, SDP));
+    world.pass(1_000);
+    let sent = world.summaries();
+    assert_eq!(sent[..2], ["200 INVITE > caller", "ACK > target0"]);
+    assert!(!sent.iter().any(|it| it.starts_with("CANCEL") || it.starts_with("BYE")), "{sent:?}");
+    assert_eq!(world.record().targets.len(), 1);
+}
+
+#[test]
+fn a_device_that_rings_at_a_live_address_is_not_dialed_again() {
+    for has_successor in [false, true] {
+        let mut world = registrar_world::World::new();
+        let [cut, live] = ["203.0.113.5:1000", "203.0.113.6:2000"].map(addr);
+        world.state.bind(aor("bob"), switch(), &[(cut, 1_000), (live, 1_000)]);
+        let binding = &mut world.state.locations.get_mut(&aor("bob")).unwrap().bindings[1];
+        binding.flow.local = second_address();
+        "sip:bob@192.168.1.7".clone_into(&mut binding.contact);
+        world.state.put_user(aor("bob"), "acme", "replicates the change");
+        let world: &mut World = &mut world;
+        world.receive(addr(CARRIER), from_carrier("INVITE", "bob", "1"));
+        let invites = world.sent().split_off(1);
+        invites.iter().for_each(|invite| reply(world, invite, 180, ""));
+        world.pass(1_000);
+        world.sent();
+        world.decide = if has_successor { Decide::Withhold } else { Decide::Commit };
+        lose_address_while_ringing(world);
+        if has_successor {
+            world.expect([]);
+            world.commit_held_unnotified();
+            world.replace_engine(|engine| engine.handle(START, lost_address(false)));
+            world.pass(100);
+        }
+        world.expect(["CANCEL > 203.0.113.5:1000", "BYE > 203.0.113.5:1000"]);
+        reply(world, invites.iter().find(|it| it.to == live).unwrap(), 200, SDP);
+        assert_eq!(world.summaries()[..2], ["200 INVITE > target0", "ACK > 203.0.113.6:2000"]);
+    }
+}
+
+#[test]
+fn a_trunk_whose_contact_names_a_source_port_is_reached_at_its_configured_address() {
+    let mut world = World::new();
+    let source = SocketAddr::new(caller().ip(), 49_152);
+    let flow = Flow { transport: Transport::Tcp, ..Flow::udp(switch(), source) };
+    let invite = invite("1").replace("Record-Route: <sip:192.0.2.10;lr>\r\n", "");
+    world.receive_over(flow, invite.replace("alice@192.0.2.10:5060", "alice@192.0.2.10:49152"));
+    let ours = world.sent().pop().unwrap().message();
+    world.receive(target(0), response(&ours, 200, SDP));
+    let ok = world.sent().remove(0).message();
+    world.receive_over(flow, request_from_caller("ACK", 1, &ok, ""));
+    lose_address(&mut world, false);
+    let first = world.expect_sent("INVITE > 192.0.2.10:49152");
+    world.input(Input::Unsent { message: first.message() });
+    let again = world.expect_sent("INVITE > caller");
+    assert_eq!((again.flow.transport, again.flow.local), (Transport::Tcp, second_address()));
+    reply(&mut world, &again, 200, SDP);
+    assert_eq!(states(&world)[0], Relocation::Moved);
+}
+
+#[test]
+fn a_relayed_call_whose_peer_does_not_follow_ends_and_its_silence_is_not_billed() {
+    for (status, within_ms) in [(None, 26_000), (Some(488), 0)] {
+        let mut world = media::world(&media::relay(), 8);
+        media::connect(&mut world);
+        for _ in 0..10 {
+            world.pass(1_000);
+            world.in_service();
+        }
+        world.skip(4_500);
+        lose_address(&mut world, false);
+        let [to_caller, to_callee] = world.expect(["INVITE > caller", "INVITE > target0"]);
+        world.in_service();
+        reply(&mut world, &to_callee, 200, &media::sdp("198.51.100.1"));
+        // The callee's packets reach the new relay.
+        let observed = Observed::Quality { legs: Vec::new(), idle_ms: Some(0) };
+        let reports = vec![MediaReport { call: world.call(), moves: 1, observed }];
+        world.state.apply(&Command::Media(MediaReports { at: world.now, reports }));
+        status.inspect(|status| reply(&mut world, &to_caller, *status, ""));
+        world.pass(within_ms);
+        assert!(world.summaries().contains(&"BYE > target0".to_owned()), "{status:?}");
+        assert!(world.cdr().cause.text.contains(EndReason::MediaLost.text()));
+        assert_eq!(world.cdr().duration_ms, 10_000);
+    }
+}
+
+#[test]
+fn a_peer_that_rejected_the_move_is_found_to_have_left_within_seconds() {
+    let mut world = World::new();
+    let [to_caller, to_callee] = moving(&mut world);
+    respond(&mut world, 1, &to_callee, 200, SDP);
+    respond(&mut world, 0, &to_caller, 488, "");
+    for status in [200, 200, 481] {
+        world.pass(2_500);
+        let probe = world.expect_sent("OPTIONS > caller");
+        reply(&mut world, &probe, status, "");
+    }
+    world.expect(["BYE > target0"]);
+}
+
+#[test]
+fn a_move_outlasts_a_reinvite_that_the_peer_has_sent_to_the_lost_address() {
+    let mut world = World::new();
+    let [to_caller, to_callee] = moving(&mut world);
+    let timed_out_at = world.now.plus_ms(32_000);
+    respond(&mut world, 0, &to_caller, 200, SDP);
+    respond(&mut world, 1, &to_callee, 491, "");
+    for _ in 0..400 {
+        for invite in world.sent().iter().filter(|it| it.summary() == "INVITE > target0") {
+            let (status, sdp) = if world.now < timed_out_at { (491, "") } else { (200, SDP) };
+            reply(&mut world, invite, status, sdp);
+        }
+        world.pass(100);
+    }
+    assert_eq!(states(&world), [Relocation::Moved; 2]);
 }

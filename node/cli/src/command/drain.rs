@@ -5,8 +5,11 @@ use holdline_api::NodeView;
 
 use crate::error::CliError;
 use crate::output::Console;
-use crate::repeat::WaitArgs;
+use crate::repeat::{NOTE_AFTER, NOTE_EVERY, WaitArgs};
 use crate::target::ClusterTarget;
+
+/// How many of the legs that a drain waits for fit in a message.
+const MAX_NAMED: usize = 5;
 
 /// Drains or undrains nodes. All requests are sent before the wait, so that slots do not move
 /// between these nodes.
@@ -37,6 +40,7 @@ pub(crate) fn run(
             }
         }
     }
+    let mut polls = 0_u32;
     wait.until(|| {
         let members = client.fetch(api::cluster_health())?.members;
         for node in &mut nodes {
@@ -45,7 +49,12 @@ pub(crate) fn run(
             };
             node.clone_from(now);
         }
-        Ok(nodes.iter().find_map(|node| pending(node, draining)))
+        let missing = nodes.iter().find_map(|node| pending(node, draining));
+        polls += 1;
+        if let Some(missing) = missing.as_ref().filter(|_| polls % NOTE_EVERY == NOTE_AFTER) {
+            output.note(&format!("waiting: {missing}"));
+        }
+        Ok(missing)
     })?;
     for node in &nodes {
         if target.is_json() {
@@ -64,7 +73,15 @@ pub(super) fn pending(node: &NodeView, draining: bool) -> Option<String> {
     if !has_moved {
         return Some(format!("node {id} owns {owned} slots"));
     }
-    (calls > 0).then(|| format!("{calls} calls still use an address of node {id}"))
+    let named =
+        node.legs_at_address.iter().take(MAX_NAMED).map(|leg| {
+            format!("{} at {} in call {} ({})", leg.party, leg.peer, leg.call, leg.reason)
+        });
+    let mut named: Vec<String> = named.collect();
+    if node.legs_at_address.len() > MAX_NAMED {
+        named.push("and more".to_owned());
+    }
+    (calls > 0).then(|| format!("{calls} calls still use node {id}: {}", named.join(", ")))
 }
 
 fn summary(node: &NodeView, draining: bool, wait: WaitArgs) -> String {

@@ -16,7 +16,7 @@ use super::{drain, selftest, status};
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
-use crate::repeat::WaitArgs;
+use crate::repeat::{NOTE_AFTER, NOTE_EVERY, WaitArgs};
 use crate::target::ClusterTarget;
 
 #[derive(Debug, clap::Args)]
@@ -300,10 +300,6 @@ fn obstacle(health: &ClusterHealthView, out: Option<&NodeView>) -> Option<String
     let needs_spare = out.is_none_or(|node| node.alive && node.voter);
     (needs_spare && health.failure_tolerance == 0).then(|| "failure tolerance is 0".to_owned())
 }
-
-/// A wait is explained after 2 s, and then every 30 s.
-const NOTE_AFTER: u32 = 8;
-const NOTE_EVERY: u32 = 120;
 
 #[cfg(test)]
 mod tests {

@@ -457,7 +457,7 @@ impl NodeApi {
             slots_preferred: slots.iter().filter(|slot| slot.preferred_owner == *node).count(),
             calls: 0,
             ringing: 0,
-            calls_at_address: 0,
+            calls_at_address: crate::CallsAtAddress::default(),
         };
         let members = status.members.iter().map(member).collect();
         ClusterStatus {

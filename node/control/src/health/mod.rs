@@ -214,7 +214,7 @@ fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
                 reason(
                     HealthStatus::Yellow,
                     "draining",
-                    match (member.slots_owned, member.calls_at_address) {
+                    match (member.slots_owned, member.calls_at_address.count) {
                         (0, 0) => format!("node {node} is drained"),
                         (0, calls) => format!("node {node} is draining: {calls} calls use it"),
                         (slots, _) => {

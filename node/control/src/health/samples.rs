@@ -155,7 +155,7 @@ fn member(id: u8) -> MemberStatus {
         slots_owned: 2,
         slots_preferred: 2,
         calls: if id == 3 { 1 } else { 2 },
-        calls_at_address: 0,
+        calls_at_address: crate::CallsAtAddress::default(),
         ringing: 0,
         lost: None,
         impairment: None,

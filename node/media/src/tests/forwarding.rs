@@ -166,3 +166,18 @@ fn silence_times_out_from_when_the_limit_applies() {
     assert_eq!(timeouts(&rig), 2);
     assert_eq!(rig.reports.last(), Some(&Observed::TimedOut { idle_ms: Some(12_000) }));
 }
+
+#[test]
+fn only_the_packets_of_a_watched_leg_count_against_the_timeout() {
+    let mut rig = Rig::new(|it| {
+        it.timeout = Some(Duration::from_secs(10));
+        it.watched = Some(LEGS[A]);
+    });
+    rig.wait(5_000);
+    rig.send(A, &audio(1));
+    rig.wait(9_000);
+    rig.send(B, &audio(1));
+    assert_eq!(rig.count(|it| matches!(it, Observed::TimedOut { .. })), 0);
+    rig.wait(1_000);
+    assert_eq!(rig.reports.last(), Some(&Observed::TimedOut { idle_ms: Some(10_000) }));
+}

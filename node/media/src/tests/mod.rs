@@ -71,6 +71,7 @@ fn session() -> Session {
         moves: 0,
         endpoints: vec![endpoint(A), endpoint(B)],
         timeout: None,
+        watched: None,
         digits: Vec::new(),
         learned: Learned::default(),
     }

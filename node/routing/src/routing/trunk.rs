@@ -142,6 +142,19 @@ impl Trunk {
         })
     }
 
+    /// Returns the known addresses of the next hop for calls to the trunk.
+    #[must_use]
+    pub fn servers(&self, names: &dyn Names) -> Vec<ServerAddress> {
+        match self.next() {
+            (TrunkAddress::Socket(address), transport) => {
+                vec![ServerAddress { transport, address: *address }]
+            }
+            (TrunkAddress::Name(host), _) => {
+                names.location(host).map(|found| found.addresses().collect()).unwrap_or_default()
+            }
+        }
+    }
+
     /// Returns the next hop: the proxy if there is one, otherwise the trunk.
     pub(crate) fn next(&self) -> (&TrunkAddress, Transport) {
         match &self.proxy {

@@ -57,6 +57,8 @@ pub(crate) fn call(
         moves: 0,
         legs: vec![leg(A, 30_000, &caller), leg(B, 31_000, &callee), leg(C, 32_000, &callee)],
         outdated: Vec::new(),
+        former: None,
+        is_pinned: false,
         began_direct: false,
         timeout: Some(std::time::Duration::from_secs(60)),
         digits: Vec::new(),

@@ -16,7 +16,7 @@ use holdline_model::media::{
 };
 use holdline_model::{
     Accepted, CallChange, CallRecord, CalleeAnswer, CdrId, Controller, CseqShift, Dialog, Early,
-    Exchange, LegId, LegState, Millis, Reinviting, Side, Transport,
+    Exchange, LegId, LegState, Millis, Reinviting, Relocation, Side, Transport,
 };
 use holdline_sdp::{Offered, Role, SdpError, check_offer, inspect, peer_sdp, receives_events};
 use proptest::prelude::*;
@@ -279,10 +279,24 @@ fn hold_is_a_direction_and_suspends_the_timeout() {
 }
 
 #[test]
+fn the_silence_of_an_unreachable_end_times_out_sooner() {
+    let mut call = answered(plain_call(ASTERISK), ASTERISK);
+    let limit = |call: &CallRecord| {
+        let session = session(call);
+        (session.timeout.map(|it| it.as_secs()), session.watched)
+    };
+    assert_eq!(limit(&call), (Some(60), None));
+    call.legs.iter_mut().find(|leg| leg.id == B).unwrap().relocation = Relocation::Unreachable;
+    assert_eq!(limit(&call), (Some(30), Some(B)));
+}
+
+#[test]
 fn a_move_changes_the_version_and_the_ice_credentials() {
     let mut call = call(ASTERISK, Transport::Wss, [any_policy(), any_policy()]);
     let before = endpoint(&call, B, 0).ice;
     (media(&mut call).moves, media(&mut call).began_direct) = (2, true);
+    assert_eq!(endpoint(&call, B, 0).ice, before, "the call is back at its first anchor");
+    media(&mut call).anchor = "10.0.0.2:5060".parse().unwrap();
     let offer = rewrite(&call, B, ASTERISK, Role::Offer);
     assert_eq!(lines(&offer, "o="), ["asterisk 77 7 IN IP4 pbx.example.net"]);
     assert_ne!(endpoint(&call, B, 0).ice, before);

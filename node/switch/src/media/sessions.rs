@@ -153,6 +153,7 @@ mod tests {
                 moves,
                 endpoints: Vec::new(),
                 timeout: None,
+                watched: None,
                 digits: Vec::new(),
                 learned: Default::default(),
             };

@@ -247,7 +247,9 @@ impl TraceTap {
     fn comment(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
         match event {
             // A failure was already recorded when it was proposed.
-            Event::Relocated { call, outcome: Relocation::Moved, .. } => {
+            Event::Relocated {
+                call, outcome: Relocation::Moved | Relocation::Announced, ..
+            } => {
                 self.remark(now, *call, "the peer accepted our new address".to_owned());
             }
             Event::Ordered { call, result: Err(error), .. } => {
@@ -369,8 +371,8 @@ impl TraceTap {
 
 /// Explains a change that moves a call away from a lost address.
 fn describe_move(change: &CallChange) -> Option<String> {
-    let (Flow { local, peer, .. }, state) = match change {
-        CallChange::Relocated(it) => (it.flow, it.state),
+    let (peer, local, state) = match change {
+        CallChange::Relocated(it) => (it.path.flow.peer, it.path.contact, it.state),
         CallChange::Redial(_) => return Some("our address is lost: dialing again".to_owned()),
         _ => return None,
     };

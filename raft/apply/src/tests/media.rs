@@ -25,6 +25,8 @@ fn media(legs: &[LegId]) -> CallMedia {
         moves: 0,
         legs: legs.iter().map(leg).collect(),
         outdated: Vec::new(),
+        former: None,
+        is_pinned: false,
         began_direct: false,
         timeout: Some(Duration::from_secs(60)),
         digits: Vec::new(),

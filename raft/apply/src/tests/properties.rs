@@ -66,7 +66,12 @@ fn dialing() -> impl Strategy<Value = CallChange> {
             CallChange::Attempt(Box::new(Attempt { index, targets, best: None, cancels: false }))
         }),
         index().prop_map(|attempt| {
-            CallChange::BranchFailed(Box::new(BranchFailed { attempt, best: None, retry: None }))
+            CallChange::BranchFailed(Box::new(BranchFailed {
+                attempt,
+                best: None,
+                retry: None,
+                cancels: false,
+            }))
         }),
         (index(), any::<Option<u32>>()).prop_map(|(attempt, rseq)| {
             CallChange::Early(Early {

@@ -203,6 +203,9 @@ impl CallRecord {
 
     /// Records the failure of one branch of a parallel fork.
     pub(crate) fn branch_failed(&mut self, change: &BranchFailed) {
+        if change.cancels && self.is_pending(change.attempt) {
+            self.update_leg(LegId::Outbound(change.attempt), |leg| leg.state = LegState::Canceling);
+        }
         self.legs.retain(|leg| leg.pending_target() != Some(change.attempt));
         self.best = change.best.clone().map(Box::new).or(self.best.take());
         change.add_retry(self);

@@ -138,7 +138,7 @@ impl CallRecord {
             && accepted.as_ref().is_some_and(|offer| offer.session_s.is_some())
         {
             // Each peer that keeps the timer refreshes it, so it runs if either has kept it.
-            let of_other = answer.session_by.filter(|_| other == Some(Relocation::Moved));
+            let of_other = answer.session_by.filter(|_| other.is_some_and(Relocation::is_accepted));
             answer.session_by = of_other.max(change.session_by);
         }
         let Controller::Join(side) = self.controller else { return };

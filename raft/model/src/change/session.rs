@@ -17,6 +17,13 @@ impl LegRecord {
             (Some(_), None) => self.session.get_or_insert_default().early_target = target.cloned(),
             (None, _) => {}
         }
+        // The peer has opened a flow to the address that it was given.
+        let local = self.dialog.as_ref().map(|dialog| dialog.flow.local);
+        if self.contact.take_if(|contact| Some(**contact) == local).is_some()
+            && self.relocation == Relocation::Announced
+        {
+            self.relocation = Relocation::Moved;
+        }
     }
 
     /// Records a request of our own, so that later requests are relayed with higher CSeq numbers.
@@ -39,20 +46,30 @@ impl LegRecord {
 
     pub(crate) fn offering(&mut self, offer: &Offer) {
         self.local_request_sent(&offer.request);
-        self.session.get_or_insert_default().offer = Some(offer.clone());
+        let session = self.session.get_or_insert_default();
+        session.offer = Some(offer.clone());
+        session.offer_cseq = Some(offer.request.cseq);
     }
 
     /// Records a step of a move. Our own re-INVITE from the previous flow is abandoned.
     pub(crate) fn relocated(&mut self, change: &Relocated) {
-        let Some(dialog) = &mut self.dialog else { return };
-        (dialog.flow, self.relocation) = (change.flow, change.state);
+        let Relocated { path, state, .. } = *change;
+        let Some((before, dialog)) = self.path().zip(self.dialog.as_mut()) else { return };
+        dialog.flow = path.flow;
+        self.relocation = state;
+        self.contact = (path.contact != path.flow.local).then(|| Box::new(path.contact));
+        if state == Relocation::Pending {
+            self.former.get_or_insert_with(|| Box::new(before));
+        } else {
+            self.former.take_if(|former| **former == path);
+        }
         if let Some(session) = &mut self.session {
             // The peer may have accepted it, and must not be sent an older version (RFC 3264 section 8).
             if let Some(offer) = session.offer.take() {
                 self.sdp.owns_origin |= offer.sdp != self.sdp.local;
                 self.sdp.local = offer.sdp;
             }
-            session.offers = if change.state.has_failed() { limits::MAX_OFFERS } else { 0 };
+            session.offers = if state.has_failed() { limits::MAX_OFFERS } else { 0 };
         }
     }
 
@@ -69,7 +86,10 @@ impl LegRecord {
             return None;
         }
         if self.relocation == Relocation::Pending {
-            (self.relocation, session.offers) = (Relocation::Moved, 1);
+            self.relocation =
+                if self.contact.is_some() { Relocation::Announced } else { Relocation::Moved };
+            self.former = None;
+            session.offers = 1;
         }
         self.retarget(change.target.as_ref());
         self.accepted_invite();

@@ -360,6 +360,8 @@ pub struct BranchFailed {
     pub best: Option<BranchFailure>,
     /// A copy of the target that takes its place in the round, such as one with credentials.
     pub retry: Option<Target>,
+    /// Whether the target has sent no final response, and so needs a CANCEL.
+    pub cancels: bool,
 }
 
 /// A provisional response from a target.

@@ -78,8 +78,8 @@ pub struct OfferAnswered {
 pub struct Relocated {
     /// The leg that moves.
     pub leg: LegId,
-    /// The flow for requests to its peer from now on.
-    pub flow: Flow,
+    /// Its path from now on.
+    pub path: crate::LegPath,
     /// The new state of the move.
     pub state: crate::Relocation,
 }

@@ -68,7 +68,7 @@ pub struct Dialog {
     pub remote_target: String,
     /// The Route values in sending order, each a name-addr.
     pub route_set: Vec<String>,
-    /// The flow for requests to the peer. Its local address is the one that the peer knows.
+    /// The flow for requests to the peer. See also [`crate::LegPath`].
     pub flow: Flow,
     /// Whether the peer has sent an Allow header without REFER.
     pub lacks_refer: bool,

@@ -1,8 +1,11 @@
 //! The record of a leg: one SIP dialog, or the INVITE that may create one.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::Flow;
 use crate::record::{Dialog, LegId, Offer, Reinvite, ReliableProvisional, Sdp, SessionState};
 
 /// The state of a leg. An outbound leg whose INVITE has failed is removed from its call.
@@ -30,8 +33,10 @@ pub enum Relocation {
     /// The leg has never had to move.
     #[default]
     None,
-    /// The peer has accepted the new address.
+    /// The peer has accepted the new address, and is reached from there.
     Moved,
+    /// The peer has accepted the new address, but has so far been reached only from the old one.
+    Announced,
     /// The leg has a new address, which the peer has yet to accept.
     Pending,
     /// The peer has rejected the re-INVITE, so its requests may still go to the lost address.
@@ -42,8 +47,14 @@ pub enum Relocation {
 
 impl Relocation {
     /// All states, from best to worst.
-    pub const ALL: [Self; 5] =
-        [Self::None, Self::Moved, Self::Pending, Self::Rejected, Self::Unreachable];
+    pub const ALL: [Self; 6] = [
+        Self::None,
+        Self::Moved,
+        Self::Announced,
+        Self::Pending,
+        Self::Rejected,
+        Self::Unreachable,
+    ];
 
     /// Returns the name used in the API and in metrics.
     #[must_use]
@@ -51,16 +62,38 @@ impl Relocation {
         match self {
             Self::None => "none",
             Self::Moved => "moved",
+            Self::Announced => "announced",
             Self::Pending => "pending",
             Self::Rejected => "rejected",
             Self::Unreachable => "unreachable",
         }
     }
 
+    /// Returns whether the peer has accepted a new address.
+    #[must_use]
+    pub const fn is_accepted(self) -> bool {
+        matches!(self, Self::Moved | Self::Announced)
+    }
+
     /// Returns whether the move was given up.
     #[must_use]
     pub const fn has_failed(self) -> bool {
         matches!(self, Self::Rejected | Self::Unreachable)
+    }
+}
+
+/// How requests travel in a dialog, in both directions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LegPath {
+    /// The flow for our requests.
+    pub flow: Flow,
+    /// The local address in our Contact, to which the peer sends its requests.
+    pub contact: SocketAddr,
+}
+
+impl From<Flow> for LegPath {
+    fn from(flow: Flow) -> Self {
+        Self { flow, contact: flow.local }
     }
 }
 
@@ -83,6 +116,10 @@ pub struct LegRecord {
     pub session: Option<Box<SessionState>>,
     /// Whether the leg has had to leave its first local address.
     pub relocation: Relocation,
+    /// The local address in our Contact, if it is not that of the dialog's flow.
+    pub contact: Option<Box<SocketAddr>>,
+    /// The path before a move that the peer has not accepted. The peer still uses it.
+    pub former: Option<Box<LegPath>>,
 }
 
 /// The last provisional response to our INVITE.
@@ -110,9 +147,31 @@ impl LegRecord {
     /// Returns a leg whose INVITE has no response yet.
     #[must_use]
     pub fn new(id: LegId) -> Self {
-        let (early, dialog, ack, session) = (None, None, None, None);
-        let (sdp, relocation) = (Sdp::default(), Relocation::None);
-        Self { id, state: LegState::Inviting, early, dialog, ack, sdp, session, relocation }
+        Self {
+            id,
+            state: LegState::Inviting,
+            early: None,
+            dialog: None,
+            ack: None,
+            sdp: Sdp::default(),
+            session: None,
+            relocation: Relocation::None,
+            contact: None,
+            former: None,
+        }
+    }
+
+    /// Returns the path of the confirmed dialog.
+    #[must_use]
+    pub fn path(&self) -> Option<LegPath> {
+        let flow = self.dialog.as_ref()?.flow;
+        Some(LegPath { flow, contact: self.contact.as_deref().copied().unwrap_or(flow.local) })
+    }
+
+    /// Returns the local addresses on which the confirmed dialog depends, with repetitions.
+    pub fn local_addresses(&self) -> impl Iterator<Item = SocketAddr> + use<> {
+        let paths = self.path().into_iter().chain(self.former.as_deref().copied());
+        paths.flat_map(|path| [path.flow.local, path.contact])
     }
 
     /// Returns the index of the target if our INVITE may still be answered.

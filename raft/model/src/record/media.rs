@@ -94,12 +94,24 @@ pub struct CallMedia {
     pub legs: Vec<LegMedia>,
     /// The ends of the call that were last sent an earlier anchor's address, or none of the relay's.
     pub outdated: Vec<LegId>,
+    /// What a planned move has left, until all ends have accepted the new address. Its ports stay
+    /// reserved, so that the call can return to them.
+    pub former: Option<Box<FormerRelay>>,
+    /// Whether a planned move has failed. Only the loss of the anchor then moves the call.
+    pub is_pinned: bool,
     /// Whether the call began with direct media. Its peers then keep seeing the original `o=` address.
     pub began_direct: bool,
     /// How long the call may be without packets. `None` means that there is no limit.
     pub timeout: Option<Duration>,
     /// The latest digits that arrived by INFO or by the API and are played as RTP events, oldest first.
     pub digits: Vec<PlayedDigit>,
+}
+
+/// An earlier anchor of a call, and its ports there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerRelay {
+    pub anchor: SocketAddr,
+    pub legs: Vec<LegMedia>,
 }
 
 /// The relay's side of one leg.
@@ -123,9 +135,9 @@ impl CallMedia {
         self.legs.iter().find(|it| it.leg == id)
     }
 
-    /// Returns the local RTP addresses of all streams.
+    /// Returns the local RTP addresses of all streams, including those at [`Self::former`].
     pub fn sockets(&self) -> impl Iterator<Item = SocketAddr> + '_ {
-        let legs = self.legs.iter();
+        let legs = self.legs.iter().chain(self.former.iter().flat_map(|former| &former.legs));
         legs.flat_map(|leg| leg.ports.iter().map(|port| SocketAddr::new(leg.address, *port)))
     }
 }

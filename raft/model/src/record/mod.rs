@@ -57,7 +57,7 @@ pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::EndReason;
 pub use holdline_types::{Ha1, LegId, RateTerms};
 pub use interim::InterimRecord;
-pub use leg::{AckBody, EarlyState, LegRecord, LegState, Relocation};
+pub use leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
 pub use location::{
     Binding, FormerContact, LocationRecord, PushAddress, RegistrarTotals, SleepingDevice,
 };

@@ -42,7 +42,7 @@ impl Outage {
         };
         // A leg gets its new address before the peer has accepted it.
         let is_cut = |leg: &LegRecord| {
-            leg.dialog.as_ref().is_some_and(|it| self.addresses.contains(&it.flow.local))
+            leg.local_addresses().any(|address| self.addresses.contains(&address))
                 || (leg.relocation >= Relocation::Pending && !self.addresses.is_empty())
         };
         let is_covered = self.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot))

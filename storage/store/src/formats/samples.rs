@@ -301,12 +301,15 @@ fn leg(id: LegId, state: LegState, ack: fn(Bytes) -> AckBody) -> LegRecord {
         ack: Some(Box::new(ack(Bytes::from_static(b"ACK")))),
         sdp: Sdp { local, remote, owns_origin: true },
         relocation: Relocation::Moved,
+        contact: Some(Box::new(addr(5070))),
+        former: Some(Box::new(new_target().flow.into())),
         session: Some(Box::new(SessionState {
             reinvite: Some(reinvite(22)),
             previous: Some(reinvite(21)),
             early_target: Some(new_target()),
             reliable: vec![reliable],
             offer: Some(offer()),
+            offer_cseq: Some(8),
             offers: 2,
         })),
     }

@@ -35,20 +35,36 @@ impl World {
         if self.script().moves.is_none() {
             return;
         }
-        self.addresses.lost.insert(address(node));
         if is_draining {
             self.addresses.draining.insert(address(node));
         } else {
+            self.down.insert(address(node));
             self.losses.push(Duration::from_millis(self.now - START));
+        }
+        if is_draining || self.point.silent_ms == 0 {
+            self.addresses.lost.insert(address(node));
+        } else {
+            self.at(self.point.takeover_ms + self.point.silent_ms, Due::Failed(node));
+        }
+    }
+
+    /// Announces the loss of an address, unless it has returned.
+    pub(super) fn declare_failed(&mut self, node: NodeId) {
+        if self.down.contains(&address(node)) {
+            self.note(format!("the address of node {node} is lost"));
+            self.addresses.lost.insert(address(node));
+            self.taken_over_at = Duration::from_millis(self.now - START);
+            self.publish_addresses();
         }
     }
 
     /// Returns whether the call's first address is dead, and has not returned.
     pub(crate) fn has_lost_address(&self) -> bool {
-        self.addresses.is_dead(address(NodeId(1)))
+        self.down.contains(&address(NodeId(1)))
     }
 
     pub(super) fn restore_address(&mut self, node: NodeId) {
+        self.down.remove(&address(node));
         if self.addresses.lost.remove(&address(node)) {
             self.publish_addresses();
         }

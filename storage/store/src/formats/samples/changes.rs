@@ -87,7 +87,12 @@ const fn early(response: Bytes) -> Early {
 }
 
 fn dialing_changes() -> Vec<(&'static str, CallChange)> {
-    let failed = BranchFailed { attempt: 2, best: Some(best()), retry: attempt().targets.pop() };
+    let failed = BranchFailed {
+        attempt: 2,
+        best: Some(best()),
+        retry: attempt().targets.pop(),
+        cancels: true,
+    };
     vec![
         ("branch_failed", CallChange::BranchFailed(Box::new(failed))),
         ("merged", CallChange::Merged(77)),
@@ -101,7 +106,7 @@ fn dialing_changes() -> Vec<(&'static str, CallChange)> {
             "relocated",
             CallChange::Relocated(Box::new(Relocated {
                 leg: EXCHANGE.from,
-                flow: new_target().flow,
+                path: new_target().flow.into(),
                 state: Relocation::Pending,
             })),
         ),

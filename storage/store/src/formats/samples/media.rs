@@ -25,12 +25,15 @@ pub(super) fn call_media() -> Arc<CallMedia> {
         networks: vec!["10.1.0.0/16".parse().unwrap()],
     });
     let (address, advertised) = (addr(0).ip(), [198, 51, 100, 1].into());
+    let legs = vec![LegMedia { leg: LEG, address, advertised, ports: vec![20_000], policy }];
     Arc::new(CallMedia {
         tenant: "acme".into(),
         anchor: addr(5060),
         moves: 2,
-        legs: vec![LegMedia { leg: LEG, address, advertised, ports: vec![20_000], policy }],
+        legs: legs.clone(),
         outdated: vec![LegId::Inbound],
+        former: Some(Box::new(FormerRelay { anchor: addr(5070), legs })),
+        is_pinned: true,
         began_direct: true,
         timeout: Some(Duration::from_secs(60)),
         digits: vec![PlayedDigit { number: 4, cseq: 9, digit: DIGIT }],

@@ -1,0 +1,198 @@
+//! Moving calls away from a draining address, which works until they have left.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use holdline_call::{Addresses, Input};
+use holdline_model::media::CallMedia;
+use holdline_model::{Flow, Relocation};
+use holdline_sip::message::Message;
+
+use super::driver::*;
+use super::media::{self, body};
+use super::relocation::{lose_address, states};
+
+const OLD_RELAY: &str = "c=IN IP4 192.0.2.1\r\n";
+const NEW_RELAY: &str = "c=IN IP4 192.0.2.2\r\n";
+
+/// Delivers a response on the flow of its request.
+pub(super) fn reply(world: &mut World, request: &Sent, status: u16, sdp: &str) {
+    let text = String::from_utf8(response(&request.message(), status, sdp).to_vec()).unwrap();
+    let text = text.replace(&format!("bob@{}", target(0)), &request.to.to_string());
+    world.receive_over(request.flow, text);
+}
+
+fn accept(world: &mut World, invite: &Sent) {
+    reply(world, invite, 200, &media::sdp(&invite.to.ip().to_string()));
+}
+
+/// Drains the address of an established call whose peers respond to the probes. Returns the re-INVITEs.
+pub(super) fn drain(world: &mut World) -> [Sent; 2] {
+    lose_address(world, true);
+    for probe in world.expect(["OPTIONS > caller", "OPTIONS > target0"]) {
+        assert_eq!(probe.flow.local, second_address());
+        reply(world, &probe, 200, "");
+    }
+    world.expect(["INVITE > caller", "INVITE > target0"])
+}
+
+/// Returns a relayed call, and the 200 to its caller.
+fn relayed() -> (World, Message) {
+    let mut world = media::world(&media::relay(), 8);
+    let ok = media::connect(&mut world);
+    (world, ok)
+}
+
+fn relay_of(world: &World) -> CallMedia {
+    world.record().media.as_deref().unwrap().clone()
+}
+
+/// Accepts the first round of re-INVITEs, and returns the second.
+fn accept_new_contact(world: &mut World, invites: &[Sent]) -> [Sent; 2] {
+    for invite in invites {
+        assert!(body(invite).contains(OLD_RELAY) && relay_of(world).anchor == switch());
+        assert!(invite.message().contact_uri().unwrap().contains(&second_address().to_string()));
+        accept(world, invite);
+    }
+    let mut sent = world.sent();
+    sent.retain(|it| it.summary().starts_with("INVITE"));
+    assert!(sent.iter().all(|it| body(it).contains(NEW_RELAY)));
+    sent.try_into().unwrap()
+}
+
+#[test]
+fn the_relay_moves_once_both_peers_have_followed_and_both_are_told_at_once() {
+    let (mut world, _) = relayed();
+    let first = drain(&mut world);
+    for invite in accept_new_contact(&mut world, &first) {
+        assert!(relay_of(&world).former.is_some(), "the old ports are kept");
+        accept(&mut world, &invite);
+    }
+    world.pass(100_000);
+    world.expect(["ACK > caller", "ACK > target0"]);
+    assert_eq!((relay_of(&world).anchor, relay_of(&world).former), (second_address(), None));
+    assert_eq!(states(&world), [Relocation::Moved; 2]);
+}
+
+#[test]
+fn a_trunk_that_no_other_address_reaches_stays_with_its_audio() {
+    let (mut world, ok) = relayed();
+    let before = relay_of(&world);
+    lose_address(&mut world, true);
+    let [to_caller, _] = world.expect(["OPTIONS > caller", "OPTIONS > target0"]);
+    reply(&mut world, &to_caller, 200, "");
+    let invite = world.expect_sent("INVITE > caller");
+    accept(&mut world, &invite);
+    world.sent();
+    world.pass(200_000);
+    assert!(world.summaries().iter().all(|it| it == "OPTIONS > target0"));
+    assert_eq!((relay_of(&world), states(&world)), (before, [Relocation::Moved, Relocation::None]));
+    world.receive_over(invite.flow, request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!(world.expect_sent("BYE > target0").flow.local, switch());
+}
+
+#[test]
+fn a_peer_that_does_not_accept_the_move_stays_with_its_audio() {
+    for status in [Some(488), Some(481), None] {
+        let (mut world, _) = relayed();
+        let before = relay_of(&world);
+        let [to_caller, to_callee] = drain(&mut world);
+        accept(&mut world, &to_caller);
+        status.inspect(|status| reply(&mut world, &to_callee, *status, ""));
+        world.pass(26_000);
+        assert_eq!(states(&world), [Relocation::Moved, Relocation::Rejected], "{status:?}");
+        assert_eq!(world.dialogs().map(|it| it.flow.local), [second_address(), switch()]);
+        assert_eq!(relay_of(&world), before);
+        assert!(world.state.cdrs.is_empty());
+    }
+}
+
+#[test]
+fn the_relay_returns_to_its_ports_if_a_peer_rejects_the_new_ones() {
+    let (mut world, _) = relayed();
+    let before = relay_of(&world);
+    let first = drain(&mut world);
+    let [to_caller, to_callee] = accept_new_contact(&mut world, &first);
+    reply(&mut world, &to_callee, 488, "");
+    accept(&mut world, &to_caller);
+    let back = world.expect_sent("INVITE > caller");
+    assert!(body(&back).contains(OLD_RELAY));
+    accept(&mut world, &back);
+    world.pass(100_000);
+    world.expect(["ACK > caller"]);
+    assert_eq!(relay_of(&world), CallMedia { moves: 2, is_pinned: true, ..before });
+}
+
+/// Drains a relayed call whose caller is behind a NAT, until nothing more can be moved. Returns the 200
+/// to the caller, and our first INVITE to the callee.
+fn drained_behind_nat() -> (World, Message, Message) {
+    let mut world = media::world(&media::relay(), 8);
+    let invite = invite_to("1", "+1555", &media::sdp("192.168.1.7"))
+        .replace("Record-Route: <sip:192.0.2.10;lr>\r\n", "")
+        .replace("alice@192.0.2.10:5060", "alice@192.168.1.7:5060");
+    world.receive(caller(), invite);
+    let ours = world.expect_sent("INVITE > target0");
+    accept(&mut world, &ours);
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+
+    lose_address(&mut world, true);
+    let [_, probe] = world.expect(["OPTIONS > caller", "OPTIONS > target0"]);
+    reply(&mut world, &probe, 200, "");
+    let to_callee = world.expect_sent("INVITE > target0");
+    accept(&mut world, &to_callee);
+    world.pass(2_000);
+    let to_caller = world.expect_sent("INVITE > caller");
+    assert_eq!(to_caller.flow.local, switch());
+    let second = accept_new_contact(&mut world, &[to_caller]);
+    assert_eq!(second.each_ref().map(|it| it.flow.local), [switch(), second_address()]);
+    second.iter().for_each(|invite| accept(&mut world, invite));
+    world.pass(100_000);
+    world.sent();
+    assert_eq!(states(&world), [Relocation::Announced, Relocation::Moved]);
+    assert_eq!(relay_of(&world).anchor, second_address());
+    (world, ok, ours.message())
+}
+
+#[test]
+fn a_peer_behind_nat_gets_its_bye_over_the_old_flow() {
+    let (mut world, _, invite) = drained_behind_nat();
+    let flow = Flow::udp(second_address(), target(0));
+    world.receive_over(flow, request_from_callee("BYE", 1, &invite));
+    assert_eq!(world.expect_sent("BYE > caller").flow.local, switch());
+}
+
+#[test]
+fn a_peer_behind_nat_has_left_once_it_has_sent_to_the_new_address() {
+    let (mut world, ok, _) = drained_behind_nat();
+    let flow = Flow::udp(second_address(), caller());
+    world.receive_over(flow, request_from_caller("OPTIONS", 2, &ok, ""));
+    world.expect(["200 OPTIONS > caller"]);
+    assert_eq!((states(&world), world.dialogs()[0].flow), ([Relocation::Moved; 2], flow));
+    let left: Vec<SocketAddr> = world.record().legs[0].local_addresses().collect();
+    assert_eq!(left, [second_address(); 2]);
+}
+
+#[test]
+fn a_peer_behind_nat_keeps_its_call_if_the_draining_node_stops() {
+    let (mut world, ok, _) = drained_behind_nat();
+    lose_address(&mut world, false);
+    world.pass(200_000);
+    assert!(world.summaries().iter().all(|it| it == "OPTIONS > caller"));
+    let flow = Flow::udp(second_address(), caller());
+    world.receive_over(flow, request_from_caller("BYE", 2, &ok, ""));
+    world.expect(["200 BYE > caller", "BYE > target0"]);
+}
+
+#[test]
+fn a_peer_behind_nat_is_called_back_if_its_new_address_is_drained_next() {
+    let (mut world, ..) = drained_behind_nat();
+    let lost = BTreeSet::from([second_address()]);
+    let addresses = Addresses { draining: lost.clone(), lost, home: Some(switch()) };
+    world.input(Input::Addresses(Arc::new(addresses)));
+    let invite = world.expect_sent("INVITE > caller");
+    assert!(invite.message().contact_uri().unwrap().contains(&switch().to_string()));
+    accept(&mut world, &invite);
+    assert!(world.record().legs[0].local_addresses().all(|local| local == switch()));
+}
