@@ -117,7 +117,7 @@ address = "$ip:5080"
 transport = "ws"
 
 [admin]
-listen = "$ip:8060"
+listen = "{self.admin_address(host)}"
 
 [log]
 format = "text"
@@ -141,6 +141,10 @@ reserve_bytes = 0
 
     def node_id(self, host):
         return self.hosts.index(host) + 1
+
+    def admin_address(self, host):
+        """Returns a loopback address, which needs neither TLS nor a configured token."""
+        return f"127.{self.network.partition('.')[2]}.{host}:8060"
 
     def live_host(self):
         return next(host for host in self.hosts if self.processes[host].poll() is None)
@@ -174,13 +178,13 @@ reserve_bytes = 0
     def get(self, host, path, timeout=5):
         with open(self.token_file(host)) as file:
             headers = {"Authorization": f"Bearer {file.read().strip()}"}
-        request = urllib.request.Request(f"http://{self.network}.{host}:8060{path}", headers=headers)
+        request = urllib.request.Request(f"http://{self.admin_address(host)}{path}", headers=headers)
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=timeout) as response:
             return response.read().decode()
 
     def command(self, host, *args):
         """Runs a CLI command against a node."""
-        target = ["--url", f"http://{self.network}.{host}:8060", "--token-file", self.token_file(host)]
+        target = ["--url", f"http://{self.admin_address(host)}", "--token-file", self.token_file(host)]
         return subprocess.run([self.binary, *target, *args], capture_output=True, text=True)
 
     def wait_ready(self, host, timeout=60):

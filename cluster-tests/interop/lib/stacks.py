@@ -32,6 +32,7 @@ def wait(condition, seconds):
 
 class Program:
     """A process with its own directory. The runner closes it like any other peer."""
+    host = HOST
 
     def __init__(self, t, name, port, transport):
         self.name, self.port, self.transport, self.inbox = name, port, transport, []
@@ -53,7 +54,7 @@ class Program:
 
     def is_listening(self):
         with socket.socket() as probe:
-            return probe.connect_ex((HOST, self.port)) == 0
+            return probe.connect_ex((self.host, self.port)) == 0
 
     def read(self, timeout):
         return False
@@ -96,21 +97,25 @@ class Baresip(Phone):
     EVENTS = {"incoming": "CALL_INCOMING", "connected": "CALL_ESTABLISHED", "ended": "CALL_CLOSED"}
 
     def account(self):
-        return f"<sip:{self.port}@{HOST};transport={self.transport}>;regint=0;audio_codecs=PCMA"
+        return f"<sip:{self.port}@{self.host};transport={self.transport}>;regint=0;audio_codecs=PCMA"
+
+    def audio_source(self):
+        return "aubridge,sink"
 
     def launch(self):
         self.control, self.events = None, ""
         self.write("accounts", self.account() + "\n")
-        self.write("config", f"""sip_listen {HOST}:{self.port}
-net_interface {HOST}
+        self.write("config", f"""sip_listen {self.host}:{self.port}
+net_interface {self.host}
 module_path /usr/lib/baresip/modules
 module g711.so
 module aubridge.so
+module aufile.so
 module_tmp account.so
 module_app menu.so
 module_app ctrl_tcp.so
-ctrl_tcp_listen {HOST}:{self.port + 2}
-audio_source aubridge,sink
+ctrl_tcp_listen {self.host}:{self.port + 2}
+audio_source {self.audio_source()}
 audio_player aubridge,sink
 audio_alert aubridge,alert
 """)
@@ -118,7 +123,7 @@ audio_alert aubridge,alert
 
     def is_listening(self):
         try:
-            self.control = socket.create_connection((HOST, self.port + 2))
+            self.control = socket.create_connection((self.host, self.port + 2))
         except OSError:
             return False
         self.control.setblocking(False)
@@ -147,10 +152,10 @@ register_only_when_network_is_up=0
 sip_port={self.port}
 sip_tcp_port={self.port}
 sip_tls_port=0
-bind_address={HOST}
+bind_address={self.host}
 use_ipv6=0
 guess_hostname=0
-contact=sip:{self.port}@{HOST}
+contact=sip:{self.port}@{self.host}
 inc_timeout=120
 [rtp]
 audio_rtp_port=-1
