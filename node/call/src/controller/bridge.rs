@@ -12,8 +12,8 @@ use holdline_leg::header_policy::TimerRewrite;
 use holdline_leg::reply::status_of;
 use holdline_leg::{InviteResponse, RequestKind, Served};
 use holdline_model::{
-    Accepted, CallChange, CallRecord, CalleeAnswer, CancelCause, Early, LegId, LegState,
-    Millis, Phase, ReliableProvisional, Relocation, Step, limits, mutant,
+    Accepted, CallChange, CallRecord, CalleeAnswer, Early, LegId, LegState, Millis, Phase,
+    ReliableProvisional, Relocation, Step, limits, mutant,
 };
 use holdline_sip::message::{HeaderName, Message, Method, ParseError, ReceivedRequest};
 

@@ -371,7 +371,7 @@ impl Standalone {
             RequestKind::Invite => self.target_responded(cx, id, message),
             RequestKind::Relayed(cseq) => self.relay_response(cx, (id, cseq), message),
             RequestKind::Own(_) => self.notified(cx, status),
-            RequestKind::Bye(_) | RequestKind::Fork(_) => {}
+            RequestKind::Bye(_) | RequestKind::Fork(_) | RequestKind::Reach(_) => {}
         }
     }
 
