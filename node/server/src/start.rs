@@ -1,12 +1,13 @@
 //! Creates the components of a node, each after those that it depends on.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdline_cluster::forward::{self, Forwarder};
 use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
 use holdline_control::{ControlParts, NodeApi, alarms};
-use holdline_raft::{RaftHandle, RaftNode};
+use holdline_raft::{Lease, RaftHandle, RaftNode};
 use holdline_switch::media::Relay;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_switch::{Sources, Switch, SwitchParts};
@@ -107,9 +108,19 @@ pub(crate) async fn start<M: Machine>(
         raft_threads,
     );
 
+    let watchdog = decline_lease_if_stalled(Arc::clone(&api), raft.lease());
+    tasks.spawn_on(halt.clone().run_until_cancelled_owned(watchdog), raft_threads);
     let certificates = open_admin(machine, runtime, (&api, &parts), &links).await?;
     let handle = NodeHandle { api, certificates, exit_notice };
     Ok(RunningNode { raft, switch, revocations, stopping, handle })
+}
+
+/// Runs on Raft's threads, which would otherwise keep the lease of a node that serves no call.
+async fn decline_lease_if_stalled(api: Arc<NodeApi>, lease: Lease) {
+    loop {
+        lease.set_loop_stalled(api.stalled().is_some());
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
 }
 
 /// Starts the admin server, and the alarms, which watch its certificate. Returns all certificates

@@ -1,4 +1,4 @@
-//! Detects a loop of the node that has stopped running, for `/livez` and systemd's watchdog.
+//! Detects a loop of the node that has stopped running, for the lease, `/livez` and systemd's watchdog.
 //!
 //! Every watched loop wakes up at least once a second, with or without a quorum or traffic.
 
@@ -53,7 +53,8 @@ impl Pulses {
     }
 }
 
-/// Far longer than a lease, so the other nodes have taken over by then, and a restart costs nothing.
+/// Far longer than a shard needs to load or drop its calls. The node then gives up its lease, so the
+/// others have taken over when it is restarted.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use holdline_limit::LimitState;
 use holdline_model::{
     AdmitNode, MemberState, NodeAddress, NodeId, NodeRecord, NodeUp, Rejection, Removal,
-    RemoveNode, Reply, Roster, RosterEntry, SetDraining, SetFailed, SetManualPromotion, State,
-    TransferReason, limits,
+    RemoveNode, Reply, Roster, RosterEntry, SetDraining, SetFailed, SetManualPromotion, SlotRecord,
+    State, TransferReason, limits,
 };
 
 use crate::outcome::out_of_bounds;
@@ -161,8 +161,12 @@ pub(crate) fn set_failed<S: LimitState>(
         // Calls of any slot can have legs at its addresses, and at those that it held for others.
         let mut scope = state.nodes()?;
         scope.retain(|it| it.removed.is_none() && node.shares_addresses_with(it));
-        if set.failed && scope.iter().all(|it| it.failed) {
-            let addresses = scope.into_iter().flat_map(|it| it.sip).collect();
+        let has_left = |slot: &SlotRecord| {
+            slot.preferred_owner == node.node && scope.iter().all(|it| it.node != slot.owner)
+        };
+        if set.failed && (scope.iter().all(|it| it.failed) || state.slots()?.iter().any(has_left)) {
+            let addresses =
+                scope.into_iter().filter(|it| it.failed).flat_map(|it| it.sip).collect();
             outage::interrupted(state, (Vec::new(), addresses), set.since..set.at, actions)?;
         }
     }

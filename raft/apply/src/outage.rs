@@ -14,6 +14,10 @@ use holdline_model::{
 
 use crate::{Action, ApplyOutcome};
 
+/// A longer gap between two `InService` commands is an outage of the whole cluster. It exceeds their
+/// interval plus the takeover of a distant leader that has lost power.
+const SERVICE_GAP_MS: u64 = 5_000;
+
 /// Applies `InService`.
 pub(crate) fn in_service<S: LimitState>(
     state: &mut S,
@@ -23,7 +27,7 @@ pub(crate) fn in_service<S: LimitState>(
     let mut history = history(state)?;
     let since = std::mem::replace(&mut history.in_service_at, at);
     // The leader proposes nothing while there are no calls, so a gap alone is no outage.
-    let is_long = |from: Millis| at.since(from) > limits::OUTAGE_MS;
+    let is_long = |from: Millis| at.since(from) > SERVICE_GAP_MS;
     if is_long(since)
         && state
             .limits(|table| table.calls_after(None).any(|(_, call)| is_long(call.started_at)))?

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use holdline_cluster::ownership::{NodeState, Presence, has_quorum};
-use holdline_model::{Command, NodeId, SetFailed};
+use holdline_model::{Command, Incarnation, NodeId, SetFailed};
 use holdline_raft::Impairment;
 
 use super::{LeaderLoop, UpSince};
@@ -31,11 +31,11 @@ impl Outage {
 }
 
 impl LeaderLoop {
-    /// `dead_since` has the time at which this leader found each dead node dead.
+    /// `dead_since` has the time at which this leader found the run of each dead node dead.
     pub(super) async fn record_failures(
         &self,
         up: &mut UpSince,
-        dead_since: &mut BTreeMap<NodeId, Instant>,
+        dead_since: &mut BTreeMap<NodeId, (Incarnation, Instant)>,
     ) {
         // The command names the run that was read first, so a restart cannot inherit a verdict.
         let records = self.state.nodes();
@@ -46,13 +46,15 @@ impl LeaderLoop {
         for &NodeState { node, verdict, .. } in &nodes {
             let Some(record) = records.iter().find(|record| record.node == node) else { continue };
             let now = self.clock.monotonic();
+            dead_since.retain(|dead, (run, _)| *dead != node || *run == record.incarnation);
             let failed_for = match verdict {
                 Presence::Alive => {
                     dead_since.remove(&node);
                     record.failed.then_some(Duration::ZERO)
                 }
                 Presence::Dead if !record.failed => {
-                    let outage = self.outage(node, now - *dead_since.entry(node).or_insert(now));
+                    let (_, since) = *dead_since.entry(node).or_insert((record.incarnation, now));
+                    let outage = self.outage(node, now - since);
                     outage.is_failure().then_some(outage.unreachable_for.max(outage.dead_for))
                 }
                 Presence::Suspect | Presence::Dead => None,
@@ -78,8 +80,9 @@ impl LeaderLoop {
     }
 }
 
-/// Outlasts a cut of four seconds, and leaves time to move a site's calls within eight.
-const UNREACHABLE_LIMIT: Duration = Duration::from_millis(4_500);
+/// Outlasts a cut of four seconds and the reconnection after it, and leaves time to move a site's calls
+/// within eight.
+const UNREACHABLE_LIMIT: Duration = Duration::from_millis(5_250);
 
 /// The wait for a node that some member still reaches. It gives leadership time to leave a broken
 /// path, and a stalled disk time to recover.
@@ -98,8 +101,8 @@ mod tests {
             dead_for: ms(dead_for),
         };
         assert!(Outage { is_proven: true, ..Outage::default() }.is_failure());
-        assert!(!after(4_000, 2_450).is_failure(), "a cut of four seconds");
-        assert!(after(4_500, 2_950).is_failure());
+        assert!(!after(5_000, 3_450).is_failure(), "a cut of four seconds");
+        assert!(after(5_250, 3_700).is_failure());
         assert!(!after(0, 4_000).is_failure(), "a broken path to the leader");
         assert!(after(0, 5_000).is_failure());
     }

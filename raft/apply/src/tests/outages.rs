@@ -36,10 +36,10 @@ fn a_gap_in_service_is_an_outage_unless_the_cluster_was_idle() {
     let mut cluster = Cluster::with_call();
     cluster.run(&Command::InService(Millis(7_000)));
     assert_eq!(cluster.outages(), []);
-    cluster.run(&Command::InService(Millis(10_001)));
+    cluster.run(&Command::InService(Millis(12_001)));
     assert_eq!(
         cluster.outages(),
-        [Outage { since: Millis(7_000), until: Millis(10_001), slots: None, addresses: vec![] }]
+        [Outage { since: Millis(7_000), until: Millis(12_001), slots: None, addresses: vec![] }]
     );
 }
 

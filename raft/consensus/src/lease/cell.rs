@@ -36,6 +36,7 @@ struct Cell {
     safe: AtomicBool,
     /// Why this node has declined to hold a lease, if it has.
     declined: Mutex<Option<Impairment>>,
+    is_loop_stalled: AtomicBool,
     pending: PendingSyncs,
     /// A disk has stalled if a sync takes longer than this.
     sync_limit: Duration,
@@ -52,6 +53,7 @@ impl Lease {
                 wall_ahead: AtomicI64::new(0),
                 safe: AtomicBool::new(false),
                 declined: Mutex::new(None),
+                is_loop_stalled: AtomicBool::new(false),
                 pending,
                 sync_limit,
             }),
@@ -105,6 +107,11 @@ impl Lease {
         std::mem::replace(&mut *self.cell.declined.lock(), cause)
     }
 
+    /// Declines leases while a loop that serves calls is stuck, which Raft's threads cannot notice.
+    pub fn set_loop_stalled(&self, is_stalled: bool) {
+        self.cell.is_loop_stalled.store(is_stalled, Ordering::Release);
+    }
+
     /// Returns whether this node must not hold a lease, because it has declined or its disk has
     /// stalled.
     #[must_use]
@@ -116,7 +123,10 @@ impl Lease {
     pub(crate) fn declined(&self) -> Option<Impairment> {
         let cause = *self.cell.declined.lock();
         let is_stalled = self.cell.pending.oldest() > Some(self.cell.sync_limit);
-        cause.or(is_stalled.then_some(Impairment::DiskStalled))
+        let is_loop_stalled = self.cell.is_loop_stalled.load(Ordering::Acquire);
+        cause
+            .or(is_stalled.then_some(Impairment::DiskStalled))
+            .or(is_loop_stalled.then_some(Impairment::LoopStalled))
     }
 
     pub(crate) fn set_safe(&self, safe: bool) {

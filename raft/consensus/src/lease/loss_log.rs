@@ -66,6 +66,7 @@ impl LossLog {
             _ if now < end => "the machine was paused, or its clock was stepped",
             _ if is_late => "the renewal ran late: the process was paused or short of CPU",
             Some(Impairment::DiskStalled) => "this node's disk has stalled",
+            Some(Impairment::LoopStalled) => "a loop that serves calls has stalled",
             _ => self.obstacle.unwrap_or("the leader's grant was too short or arrived too late"),
         })
     }

@@ -7,7 +7,7 @@ use holdline_model::{Incarnation, NodeId};
 use super::calls;
 use super::cluster::{Cluster, eventually};
 use super::connectivity::leased;
-use crate::{Liveness, clock};
+use crate::{Impairment, Liveness, clock};
 
 /// Announces a run of `node`, and waits until every node has applied that.
 async fn announce(cluster: &Cluster, node: NodeId, incarnation: Incarnation) {
@@ -81,4 +81,14 @@ async fn a_closed_port_is_no_proof() {
     let leader = cluster.handle(cluster.leader().await);
     let _fence = eventually("a fence", || leader.fence(node)).await;
     assert!(!lease.is_valid(clock::now()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_calls_are_stuck_resigns_and_loses_its_lease() {
+    let cluster = leased(3).await;
+    let old = cluster.leader().await;
+    cluster.handle(old).lease().set_loop_stalled(true);
+    let new = cluster.handle(cluster.leader_of_the_others(old).await);
+    let _fence = eventually("a fence", || new.fence(old)).await;
+    assert_eq!(new.impairments().get(&old), Some(&Impairment::LoopStalled));
 }

@@ -20,6 +20,8 @@ pub enum Impairment {
     LargePacketsLost { peer: NodeId },
     /// The binary can parse no stored version of the cluster configuration.
     ConfigUnreadable,
+    /// A loop that serves calls has stopped, although Raft's threads still run.
+    LoopStalled,
 }
 
 impl Impairment {
@@ -37,6 +39,7 @@ impl Impairment {
                  (ping -M do -s 1472), and that ICMP is not filtered"
             }
             Self::ConfigUnreadable => "upgrade its binary",
+            Self::LoopStalled => "restart it",
         }
     }
 }
@@ -47,6 +50,7 @@ impl fmt::Display for Impairment {
             Self::DiskStalled => f.write_str("cannot sync its log because its disk has stalled"),
             Self::InterfaceDown => f.write_str("has a SIP interface that is down"),
             Self::ConfigUnreadable => f.write_str("cannot parse the cluster configuration"),
+            Self::LoopStalled => f.write_str("has stopped processing calls"),
             Self::ApplyStalled => f.write_str("is not keeping up with the replicated log"),
             Self::LargePacketsLost { peer } => {
                 write!(
