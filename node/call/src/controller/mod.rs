@@ -222,6 +222,11 @@ impl Call {
     /// Handles one input, and then all events and deadlines until the call has to wait.
     pub(crate) fn handle(&mut self, ctx: &mut Ctx<'_>, input: CallInput) -> CallFate {
         let is_tick = matches!(input, CallInput::Tick);
+        let hung_up = if let CallInput::Request(leg, request) = &input {
+            Some(*leg).filter(|_| *request.message.method() == Method::Bye)
+        } else {
+            None
+        };
         if let CallInput::Decided(step, outcome) = input {
             if self.decided(ctx, step, outcome) == CallFate::Forget {
                 return CallFate::Forget;
@@ -232,6 +237,9 @@ impl Call {
         }
         let (mut cx, handlers) = self.split(ctx);
         run(&mut cx, handlers);
+        if hung_up.is_some_and(|leg| !cx.has_queued_bye(leg)) {
+            cx.agenda.has_ignored_bye = true;
+        }
         self.legs.retain(|leg| !leg.is_idle() || self.record.leg(leg.id).is_some());
         if let Some(capacity) = &mut self.capacity {
             capacity.follow(&self.record, self.legs.iter().map(Leg::stored_bytes).sum());

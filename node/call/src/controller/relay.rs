@@ -100,6 +100,7 @@ impl Relay {
         let mut leg = cx.leg(from);
         let is_same = |it: &&ServerTransaction<Relayed>| {
             it.cseq() == cseq
+                && it.request.message.method() == message.method()
                 && (is_invite || it.request.message.top_via().branch == message.top_via().branch)
         };
         match leg.leg.served(key).filter(is_same).map(ServerTransaction::is_pending) {

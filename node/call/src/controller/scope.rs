@@ -328,6 +328,9 @@ pub(super) struct Agenda {
     /// When the call last caught up with an event that had to wait. A peer can cause such events, and
     /// talk on while they delay its BYE, so the BYE counts from this time at the earliest.
     pub(super) busy_until: Millis,
+    /// A BYE has had no effect. A redelivered copy has the same time of arrival, although the call went
+    /// on, so that time no longer counts.
+    pub(super) has_ignored_bye: bool,
     pub(super) caller_wait: CallerWait,
     changes: [Meter; 2],
 }
@@ -518,6 +521,14 @@ impl<'a> Scope<'a> {
         })
     }
 
+    /// Returns whether a BYE from a leg waits for its commit or behind one.
+    pub(super) fn has_queued_bye(&self, from: LegId) -> bool {
+        let deciding = self.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
+        deciding.chain(self.out.waiting.get(&self.record.call)).any(|event| {
+            matches!(event, CallEvent::Request(leg, _) if *leg == from) && event.bye().is_some()
+        })
+    }
+
     /// Lets the remaining events wait until the call is no longer blocked.
     pub(super) fn park(&mut self) {
         let call = self.record.call;
@@ -610,7 +621,8 @@ impl<'a> Scope<'a> {
         let arrived = if matches!(change, CallChange::Admit(_)) {
             Some(self.agenda.caller_wait.since)
         } else {
-            let bye = trigger.as_ref().and_then(CallEvent::bye);
+            let bye =
+                trigger.as_ref().and_then(CallEvent::bye).filter(|_| !self.agenda.has_ignored_bye);
             bye.and_then(Message::arrived).map(|at| at.max(self.agenda.busy_until))
         };
         // The limit bounds the error if the first node's clock was wrong.

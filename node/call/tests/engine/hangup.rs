@@ -82,6 +82,36 @@ fn a_caller_pays_for_the_time_that_its_own_requests_delay_its_bye() {
 }
 
 #[test]
+fn a_bye_with_the_branch_and_cseq_of_an_earlier_request_ends_the_call() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    let info = request_from_caller("INFO", 2, &ok, "");
+    world.receive(caller(), info.clone());
+    let relayed = world.expect_sent("INFO > target0");
+    world.respond(&relayed, 200, "");
+    world.expect_sent("200 INFO > caller");
+    let bye = info.replacen("INFO ", "BYE ", 1).replace("CSeq: 2 INFO", "CSeq: 2 BYE");
+    world.receive(caller(), bye);
+    world.expect(["200 BYE > caller", "BYE > target0"]);
+}
+
+#[test]
+fn a_bye_that_its_call_has_dropped_is_billed_until_its_redelivery() {
+    let mut world = World::with(|options| options.max_waiting = std::num::NonZeroUsize::MIN);
+    let (_, ok) = world.up();
+    world.decide = Decide::Withhold;
+    for (method, cseq) in [("INFO", 5_000), ("INFO", 10_000), ("BYE", 10_001)] {
+        world.receive(caller(), request_from_caller(method, cseq, &ok, ""));
+    }
+    world.decide = Decide::Commit;
+    world.commit_held();
+    world.pass(4_000);
+    let bye = request_from_caller("BYE", 10_001, &ok, "");
+    world.receive_queued(Flow::udp(switch(), caller()), bye, START);
+    assert_eq!(world.cdr().duration_ms, 4_000);
+}
+
+#[test]
 fn the_callees_bye_follows_the_callers_route_set() {
     let mut world = World::new();
     let (invite, _) = world.up();
