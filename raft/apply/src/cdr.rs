@@ -4,10 +4,10 @@ use holdline_limit::LimitState;
 use holdline_model::balance::Reservation;
 use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::{
-    Aor, CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, CdrProgram,
-    ChargedParty, Dismissal, Disposition, EndReason, Epoch, HangupBy, LegId, Millis, OwnerSpan,
-    Rating, RouteDecision, ScriptChange, Side, SlotRecord, Target, TransferKind, TrunkAttempt,
-    limits,
+    Aor, CallChange, CallCommand, CallRecord, CancelCause, Cause, Cdr, CdrDetails, CdrId,
+    CdrProgram, ChargedParty, Dismissal, Disposition, EndReason, Epoch, HangupBy, LegId, Millis,
+    OwnerSpan, Rating, RouteDecision, ScriptChange, Side, SlotRecord, Target, TransferKind,
+    TrunkAttempt, limits,
 };
 
 use crate::LogPosition;
@@ -342,7 +342,11 @@ fn rating(
         return Rating::new(decision, cost_rate, duration_ms);
     }
     let party = callee.and_then(|leg| record.charged_party(leg));
+    // A caller can have its call replaced at will, but cannot cause a takeover.
+    let is_replaced_by_caller =
+        record.cancel == Some(CancelCause::Replaced) && record.epoch == record.admit_epoch;
     let is_paid = matches!(by, HangupBy::Caller | HangupBy::Admin)
+        || is_replaced_by_caller
         || record.program.is_some()
         || party.is_some_and(|it| it.charge.kind != TransferKind::Forward);
     let Rating { billed_seconds, price, .. } = Rating::new(decision, None, u64::from(is_paid));

@@ -288,6 +288,23 @@ fn a_cancel_that_races_the_answer_pays_for_the_first_increment() {
 }
 
 #[test]
+fn a_late_answer_to_a_replaced_call_is_paid_unless_its_owner_has_failed() {
+    for (has_failed, expected) in
+        [(false, "rated 60 0.1300 0.0150"), (true, "rated 0 0.0000 0.0150")]
+    {
+        let mut world = Setup::default().world();
+        let sent = world.ringing();
+        if has_failed {
+            world.take_over_with(Setup::default().routing());
+        }
+        world.is_served = Some(false);
+        world.receive_over(Flow::udp(second_address(), caller()), invite("1"));
+        world.receive(target(0), response(&sent, 200, SDP));
+        assert_eq!(amounts(world.cdr()), expected);
+    }
+}
+
+#[test]
 fn a_number_with_punctuation_is_recorded_and_priced_as_it_is_routed() {
     for dialed in ["+8-8(2)1234567", "%2B8%38.21234567"] {
         let mut world = Setup::default().world();
