@@ -386,7 +386,10 @@ impl Shard {
     fn input(&mut self, input: ToShard) {
         match held_inputs::slot_of(&input) {
             Some(slot) if self.served_epoch(slot).is_none() || self.held.queue.contains(&slot) => {
-                self.held.push(self.parts.egress.uptime(), slot, input);
+                let engine = &self.parts.engine;
+                let may_exist =
+                    |call| engine.epoch(slot).is_none() || engine.record(call).is_some();
+                self.held.push(self.parts.egress.uptime(), slot, input, may_exist);
             }
             Some(_) | None => self.handle(input),
         }

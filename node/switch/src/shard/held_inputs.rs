@@ -8,9 +8,11 @@
 //! Invariant: held inputs are bounded in size and age, and messages that anybody can send cannot
 //! displace those of existing calls.
 
+use std::collections::BTreeMap;
+
 use holdline_call::Input;
 use holdline_model::limits::TOMBSTONE_MS;
-use holdline_model::{CallIdentifier, IdentifierKind, Millis, SlotId, WaitQueue};
+use holdline_model::{CallId, CallIdentifier, Millis, SlotId, WaitQueue};
 use holdline_sip::message::{Message, Method};
 
 use super::ToShard;
@@ -21,23 +23,46 @@ use crate::report::dropped;
 #[derive(Debug)]
 pub(super) struct HeldInputs {
     pub(super) queue: WaitQueue<SlotId, ToShard>,
+    /// The bytes that each call has received since the queue became half full.
+    reserved: BTreeMap<CallId, usize>,
 }
 
 impl HeldInputs {
     pub(super) fn new() -> Self {
-        Self { queue: WaitQueue::new("slot", usize::MAX).max_bytes(MAX_BYTES, bytes_of) }
+        let queue = WaitQueue::new("slot", usize::MAX).max_bytes(MAX_BYTES, bytes_of);
+        Self { queue, reserved: BTreeMap::new() }
     }
 
-    /// Queues an input, or drops and counts it.
-    pub(super) fn push(&mut self, now: Millis, slot: SlotId, input: ToShard) {
+    /// Queues an input, or drops and counts it. `may_exist` is false for a call that is known to be over.
+    pub(super) fn push(
+        &mut self,
+        now: Millis,
+        slot: SlotId,
+        input: ToShard,
+        may_exist: impl Fn(CallId) -> bool,
+    ) {
         let message = received(&input);
-        let may_use_reserve = message.is_none_or(has_call_identifier);
         let max_age_ms =
             if message.is_some_and(is_new_request) { MAX_NEW_MS } else { TOMBSTONE_MS };
-        let has_capacity = may_use_reserve || self.queue.bytes() < MAX_BYTES / 2;
+        let has_capacity = if self.queue.bytes() < MAX_BYTES / 2 {
+            self.reserved.clear();
+            true
+        } else {
+            message.is_none_or(|message| self.reserve(message, may_exist))
+        };
         if !has_capacity || self.queue.push_until(slot, input, now.plus_ms(max_age_ms)).is_err() {
             dropped("slot_queue_full");
         }
+    }
+
+    /// Returns whether a message may use the second half of the queue, and charges it to its call. The
+    /// dispatcher has checked the signature.
+    fn reserve(&mut self, message: &Message, may_exist: impl Fn(CallId) -> bool) -> bool {
+        let call = identifier_of(message).filter(CallIdentifier::is_signed).map(|it| it.call);
+        let Some(call) = call.filter(|call| may_exist(*call)) else { return false };
+        let used = self.reserved.entry(call).or_default();
+        *used = used.saturating_add(OVERHEAD_BYTES + message.bytes().len());
+        *used <= MAX_CALL_BYTES
     }
 
     /// Drops the inputs that are too old, and returns the slots that still have some.
@@ -77,11 +102,6 @@ const fn received(input: &ToShard) -> Option<&Message> {
     }
 }
 
-/// Returns whether a message names a call. The dispatcher has checked the signature.
-fn has_call_identifier(message: &Message) -> bool {
-    identifier_of(message).is_some_and(|it| it.kind != IdentifierKind::Stateless)
-}
-
 fn bytes_of(input: &ToShard) -> usize {
     let message = match input {
         ToShard::Engine(Input::Unsent { message }) => Some(message),
@@ -93,26 +113,33 @@ fn bytes_of(input: &ToShard) -> usize {
 /// The limit per shard: about 20,000 messages.
 const MAX_BYTES: usize = 32 << 20;
 
+/// The share of one call in the second half of the queue: about ten messages.
+const MAX_CALL_BYTES: usize = 16 << 10;
+
 /// The memory that an input takes in addition to the text of its message.
 const OVERHEAD_BYTES: usize = 1 << 10;
 
 /// How long a new request waits. A caller that has had no response may have left without a CANCEL,
 /// and one that is still waiting retransmits.
-const MAX_NEW_MS: u64 = 2_000;
+pub(super) const MAX_NEW_MS: u64 = 2_000;
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::{CallId, Flow};
+    use holdline_model::Flow;
 
     use super::*;
 
     const SLOT: SlotId = SlotId(1);
 
-    /// Returns a request, which is in a dialog of ours if it is a BYE.
-    fn request(method: &str) -> ToShard {
+    /// Returns a To tag of a call. The queue does not check signatures.
+    fn tag(nonce: u64, suffix: &str) -> String {
+        format!(";tag=hl{}{suffix}", CallId { slot: SLOT, nonce })
+    }
+
+    const SIGNED: &str = "-0000000000000000a";
+
+    fn request(method: &str, tag: &str) -> ToShard {
         let flow = Flow::udp("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:5060".parse().unwrap());
-        let call = CallId { slot: SLOT, nonce: 7 };
-        let tag = if method == "BYE" { format!(";tag=hl{call}-{:016}a", 0) } else { String::new() };
         let text = format!(
             "{method} sip:h SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.7;branch=z9hG4bK1\r\n\
              From: <sip:a@h>;tag=1\r\nTo: <sip:b@h>{tag}\r\nCall-ID: c\r\nCSeq: 1 {method}\r\n\
@@ -129,8 +156,8 @@ mod tests {
     #[test]
     fn a_new_request_waits_briefly_and_other_messages_for_the_life_of_a_transaction() {
         let mut held = HeldInputs::new();
-        for method in ["BYE", "INVITE", "CANCEL"] {
-            held.push(Millis(0), SLOT, request(method));
+        for (method, tag) in [("BYE", tag(7, SIGNED).as_str()), ("INVITE", ""), ("CANCEL", "")] {
+            held.push(Millis(0), SLOT, request(method, tag), |_| true);
         }
         assert_eq!(held.expire(Millis(1_999)), [SLOT]);
         assert_eq!(methods(&held), ["BYE", "INVITE", "CANCEL"]);
@@ -140,14 +167,24 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_new_requests_leaves_capacity_for_the_messages_of_calls() {
-        let mut held = HeldInputs::new();
-        for method in ["REGISTER", "BYE"] {
-            for _ in 0..MAX_BYTES / OVERHEAD_BYTES {
-                held.push(Millis(0), SLOT, request(method));
-            }
+    fn a_flood_leaves_capacity_for_the_messages_of_other_calls() {
+        const OVER: u64 = 100;
+        // No tag, a public one, that of one active call, and those of many calls that are over.
+        let floods: [fn(u64) -> String; 4] = [
+            |_| String::new(),
+            |it| tag(it % OVER, "r"),
+            |_| tag(1, SIGNED),
+            |it| tag(OVER + it, SIGNED),
+        ];
+        for flood in floods {
+            let mut held = HeldInputs::new();
+            let mut push = |method, tag: String| {
+                held.push(Millis(0), SLOT, request(method, &tag), |call| call.nonce < OVER);
+            };
+            (0..30_000).for_each(|index| push("INFO", flood(index)));
+            push("BYE", tag(7, SIGNED));
+            assert_eq!(methods(&held).last(), Some(&"BYE"), "{}", flood(0));
+            assert!(held.queue.bytes() < MAX_BYTES / 2 + 2 * MAX_CALL_BYTES, "{}", flood(0));
         }
-        let byes = methods(&held).into_iter().filter(|method| *method == "BYE").count();
-        assert!(byes > 10_000 && held.queue.bytes() <= MAX_BYTES, "{byes} of {}", held.queue.len());
     }
 }
