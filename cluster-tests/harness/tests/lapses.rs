@@ -1,5 +1,6 @@
 //! Messages that reach a node while it is stalled or has no lease.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
@@ -7,7 +8,9 @@ use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{
     CalleeScript, CallerPlan, Entry, Kind, Last, Trigger, UaMethod, When,
 };
-use tokio::time::sleep;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpSocket, TcpStream, UdpSocket};
+use tokio::time::{sleep, timeout};
 
 use crate::until;
 
@@ -96,5 +99,67 @@ async fn a_failure_over_tcp_reaches_the_successor_of_a_stalled_node() {
     stage.cluster.node(follower).unwrap().resume().unwrap();
     let is_busy = |call: &Entry| call.final_status() == Some(486);
     Stage::all(&stage.caller, &numbers, LIMIT, "the callers receive 486", is_busy).await.unwrap();
+    stage.cluster.pass().unwrap();
+}
+
+/// Returns an INVITE. Those for one number are attempts at the same call.
+fn invite(number: &str, transport: &str, from: SocketAddr) -> String {
+    let (id, port) = (number.trim_start_matches('+'), from.port());
+    format!(
+        "INVITE sip:{number}@switch SIP/2.0\r\nVia: SIP/2.0/{transport} {from};branch=z9hG4bK{id}-{port}\r\n\
+         From: <sip:100@trunk>;tag=t\r\nTo: <sip:{number}@switch>\r\nCall-ID: {id}@trunk\r\n\
+         CSeq: 1 INVITE\r\nContact: <sip:100@{from}>\r\nMax-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invite_that_its_caller_has_abandoned_during_a_stall_rings_no_callee() {
+    let mut stage = with_fixed_addresses(SipTransport::Udp).await;
+    let follower = stage.cluster.leader().await.unwrap() % 3 + 1;
+    let numbers = stage.numbers(2, CalleeScript::ring_only()).await.unwrap();
+    let socket = UdpSocket::bind((stage.cluster.site().caller().ip(), 0)).await.unwrap();
+    let (from, to) = (socket.local_addr().unwrap(), stage.cluster.sip(follower));
+    stage.cluster.node(follower).unwrap().pause().await.unwrap();
+    socket.send_to(invite(&numbers[0], "UDP", from).as_bytes(), to).await.unwrap();
+    sleep(Duration::from_millis(2_500)).await;
+    stage.cluster.node(follower).unwrap().resume().unwrap();
+    stage.place(vec![CallerPlan::hold(&numbers[1], to)]).await.unwrap();
+    Stage::all(&stage.caller, &numbers[1..], LIMIT, "a later call rings", Entry::rang)
+        .await
+        .unwrap();
+    assert!(stage.callee.ledger().call(&numbers[0]).is_none());
+    stage.cluster.pass().unwrap();
+}
+
+/// Sends an INVITE over a new connection from the trunk.
+async fn invite_over_tcp(stage: &Stage, node: u64, number: &str) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((stage.cluster.site().caller().ip(), 0).into()).unwrap();
+    let mut stream = socket.connect(stage.cluster.sip(node)).await.unwrap();
+    let invite = invite(number, "TCP", stream.local_addr().unwrap());
+    stream.write_all(invite.as_bytes()).await.unwrap();
+    stream
+}
+
+/// The retry waits for a quorum, so it has had no response either when the first attempt is read.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invite_that_is_read_from_a_connection_after_a_stall_does_not_replace_its_retry() {
+    let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let leader = stage.cluster.leader().await.unwrap();
+    let stalled = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let numbers = stage.numbers(1, CalleeScript::ring_only()).await.unwrap();
+    for id in stalled {
+        stage.cluster.node(id).unwrap().pause().await.unwrap();
+    }
+    let abandoned = invite_over_tcp(&stage, stalled[0], &numbers[0]).await;
+    let _retry = invite_over_tcp(&stage, leader, &numbers[0]).await;
+    sleep(Duration::from_millis(700)).await;
+    for id in stalled {
+        stage.cluster.node(id).unwrap().resume().unwrap();
+    }
+    let mut responses = BufReader::new(abandoned).lines();
+    let first = timeout(LIMIT, responses.next_line()).await.unwrap().unwrap().unwrap();
+    assert!(first.starts_with("SIP/2.0 482"), "{first}");
     stage.cluster.pass().unwrap();
 }

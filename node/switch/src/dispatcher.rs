@@ -15,7 +15,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdline_call::{Input, Keepalives, RejectedCall};
@@ -185,7 +185,8 @@ impl Dispatcher {
             }
             FromStream::Packet(Packet { flow, bytes, arrived }) => {
                 if self.protection.screen().passes(flow.transport, flow.peer, &bytes) {
-                    self.receive(&table, flow, bytes, 0, self.protection.clock.at(arrived));
+                    let arrived = self.protection.clock.at(self.earliest_arrival(&bytes, arrived));
+                    self.receive(&table, flow, bytes, 0, arrived);
                 }
             }
             FromStream::Unsent(UnsentMessage { flow, bytes, is_unreachable }) => {
@@ -194,6 +195,15 @@ impl Dispatcher {
                 }
             }
         }
+    }
+
+    /// Dates an INVITE that was read from a connection just after a stall to the start of that stall.
+    /// Its caller may have left, and it must not look more recent than the caller's retry. A BYE keeps
+    /// its time, because the call may have lasted until then.
+    fn earliest_arrival(&self, bytes: &Bytes, read_at: Instant) -> Instant {
+        let stalled =
+            bytes.starts_with(b"INVITE ").then(|| self.raft.stalls(READ_AFTER_STALL).total);
+        stalled.and_then(|stalled| read_at.checked_sub(stalled)).unwrap_or(read_at)
     }
 
     /// Notifies a call that its request could not be sent. The call may belong to another node: a
@@ -303,8 +313,7 @@ impl Dispatcher {
             }
         };
         let owner = table.ownership(slot).map(|ownership| ownership.owner);
-        // A response that stays here can be lost only with its connection.
-        if hops == 0 && (message.is_request() || owner != Some(self.me)) {
+        if hops == 0 {
             self.egress.unanswered.track(self.egress.uptime(), flow, &message);
         }
         if hops == 0 && is_initial(&message, &Method::Invite) {
@@ -460,6 +469,9 @@ impl Dispatcher {
         }
     }
 }
+
+/// How long it may take to read the connections after a stall.
+const READ_AFTER_STALL: Duration = Duration::from_millis(200);
 
 /// For how long after the end of the lease a ping still gets 200.
 const BRIEF_LAPSE: Duration = Duration::from_millis(1_500);

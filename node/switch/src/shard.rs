@@ -552,6 +552,7 @@ impl Shard {
             self.timer_hold.extend(self.parts.egress.uptime());
         }
         match self.check_overload(now, &input) {
+            None if self.is_abandoned(now, &input) => report::dropped("stale"),
             None => self.feed(now, input),
             Some(retry_after) => {
                 let _span = call_span::enter_input(self.parts.egress.me, &input);
@@ -560,6 +561,15 @@ impl Shard {
                 self.drain(now);
             }
         }
+    }
+
+    /// Returns whether an input is a new call that has waited too long, here or at another node. A
+    /// caller that is still there retransmits it.
+    fn is_abandoned(&self, now: Millis, input: &Input) -> bool {
+        let Input::Sip { flow, message, .. } = input else { return false };
+        !flow.transport.is_reliable()
+            && message.arrived().is_some_and(|at| now.since(at) >= held_inputs::MAX_NEW_MS)
+            && self.parts.engine.new_call(now, input).is_some()
     }
 
     fn tick(&mut self) {

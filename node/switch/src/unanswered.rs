@@ -4,7 +4,7 @@
 //! Over a connection the peer sends it only once (RFC 3261 section 17.1.2.2). The node that read
 //! the request therefore redelivers it to the call's current owner on the UDP retransmission
 //! schedule. Owners recognize duplicates. The same holds for a final response to an INVITE, which is
-//! redelivered until its ACK is sent, because the node that it was forwarded to may die.
+//! redelivered until its ACK is sent, because its slot may move or its owner die.
 //!
 //! Invariant: tracked requests are bounded in number, size and time. An excess request is delivered
 //! only once.
@@ -59,6 +59,10 @@ impl UnansweredRequests {
         let key = if message.is_request() { self.key(message) } else { self.ack_key(message) };
         let bytes = message.bytes().len();
         let mut queue = self.queue.lock();
+        if *message.method() == Method::Cancel {
+            // A copy of the INVITE that follows its CANCEL would ring the callee.
+            queue.pop(&self.key_as(message, &Method::Invite));
+        }
         if queue.contains(&key) {
             return;
         }
@@ -115,9 +119,12 @@ impl UnansweredRequests {
     /// Returns the transaction key. A response has the branch, Call-ID and CSeq of its request (RFC
     /// 3261 section 17.1.3).
     fn key(&self, message: &Message) -> u64 {
+        self.key_as(message, message.method())
+    }
+
+    fn key_as(&self, message: &Message, method: &Method) -> u64 {
         let branch = message.top_via().branch;
-        let cseq = message.cseq();
-        self.keys.hash_one((branch, message.call_id(), cseq.number, cseq.method.as_str()))
+        self.keys.hash_one((branch, message.call_id(), message.cseq().number, method.as_str()))
     }
 
     /// Returns the key that a final response shares with its ACK, which may have another branch.
@@ -214,5 +221,15 @@ mod tests {
         assert_eq!(requests.due(now.plus_ms(500)).len(), 1);
         requests.answered(message("ACK sip:h SIP/2.0", "ACK").bytes());
         assert!(requests.is_empty());
+    }
+
+    #[test]
+    fn a_canceled_invite_is_not_redelivered() {
+        let (requests, now) = (UnansweredRequests::default(), Millis(7));
+        let cancel = message("CANCEL sip:h SIP/2.0", "CANCEL");
+        requests.track(now, flow(Transport::Tcp), &message("INVITE sip:h SIP/2.0", "INVITE"));
+        requests.track(now, flow(Transport::Tcp), &cancel);
+        let due: Vec<_> = requests.due(now.plus_ms(500)).into_iter().map(|it| it.1).collect();
+        assert_eq!(due, [cancel.bytes().clone()]);
     }
 }
