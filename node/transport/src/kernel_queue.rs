@@ -62,16 +62,18 @@ impl KernelStamp {
         stamp
     }
 
-    /// Returns how long the datagram has waited. `None` if the wall clock has stepped meanwhile.
-    pub(crate) fn waited(self) -> Option<Duration> {
-        since_epoch().checked_sub(self.arrived?).filter(|waited| *waited < MAX_WAIT)
+    /// Returns how long the datagram has waited, which is at most `limit`. A longer time shows that the
+    /// wall clock has stepped or drifted, and gives `None`.
+    pub(crate) fn waited(self, limit: Duration) -> Option<Duration> {
+        since_epoch().checked_sub(self.arrived?).filter(|waited| *waited <= limit)
     }
 }
 
 impl SocketBacklog {
-    /// Records a datagram that was just read. Returns the number of drops since the previous one.
-    pub(crate) fn read(&self, stamp: KernelStamp) -> u32 {
-        if let Some(waited) = stamp.waited() {
+    /// Records a datagram that was just read. Returns the number of drops since the previous one. See
+    /// [`KernelStamp::waited`] for `limit`.
+    pub(crate) fn read(&self, stamp: KernelStamp, limit: Duration) -> u32 {
+        if let Some(waited) = stamp.waited(limit) {
             let waited_ns = u64::try_from(waited.as_nanos()).unwrap_or(NONE);
             self.least_ns.fetch_min(waited_ns, Ordering::Relaxed);
         }
@@ -115,14 +117,13 @@ fn since_epoch() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// A longer wait is taken for a step of the wall clock. It is the lifetime of a SIP transaction.
-const MAX_WAIT: Duration = Duration::from_secs(32);
-
 const NONE: u64 = u64::MAX;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(1);
 
     #[test]
     fn take_returns_the_minimum_delay_and_resets_it() {
@@ -130,7 +131,7 @@ mod tests {
         assert_eq!(backlog.take(), KernelQueues::default());
         for ms in [300, 100, 200] {
             let arrived = since_epoch().checked_sub(Duration::from_millis(ms));
-            assert_eq!(backlog.read(KernelStamp { arrived, dropped: None }), 0);
+            assert_eq!(backlog.read(KernelStamp { arrived, dropped: None }, LIMIT), 0);
         }
         let least = backlog.take().least_wait;
         let expected = Duration::from_millis(100)..Duration::from_millis(200);
@@ -141,9 +142,9 @@ mod tests {
     #[test]
     fn a_step_of_the_wall_clock_counts_as_no_delay() {
         let backlog = SocketBacklog::default();
-        let step = Duration::from_secs(3_600);
+        let step = LIMIT * 2;
         for arrived in [since_epoch().checked_add(step), since_epoch().checked_sub(step)] {
-            backlog.read(KernelStamp { arrived, dropped: None });
+            backlog.read(KernelStamp { arrived, dropped: None }, LIMIT);
         }
         assert_eq!(backlog.take().least_wait, Duration::ZERO);
     }
@@ -151,7 +152,8 @@ mod tests {
     #[test]
     fn drops_are_counted_correctly_when_the_kernel_counter_wraps() {
         let backlog = SocketBacklog::default();
-        let dropped = |count| backlog.read(KernelStamp { arrived: None, dropped: Some(count) });
+        let dropped =
+            |count| backlog.read(KernelStamp { arrived: None, dropped: Some(count) }, LIMIT);
         assert_eq!((dropped(3), dropped(3), dropped(u32::MAX)), (3, 0, u32::MAX - 3));
         backlog.take();
         assert_eq!(dropped(1), 2);

@@ -12,13 +12,13 @@ use tokio::io::unix::{AsyncFd, AsyncFdReadyGuard};
 use tokio::io::{Interest, Ready};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::counters::DatagramCounters;
 use crate::icmp::{may_be_deferred, next_error};
-use crate::kernel_queue::{KernelStamp, SocketBacklog};
+use crate::kernel_queue::SocketBacklog;
 use crate::receive_many::{BatchSize, receive_many};
 use crate::{Datagram, SocketOptions};
 
@@ -26,6 +26,7 @@ use crate::{Datagram, SocketOptions};
 pub(crate) struct Receiver {
     pub(crate) local: SocketAddr,
     pub(crate) socket: Arc<AsyncFd<UdpSocket>>,
+    pub(crate) opened_at: Instant,
     pub(crate) options: SocketOptions,
     pub(crate) batches: mpsc::Sender<Vec<Datagram>>,
     pub(crate) counters: Arc<DatagramCounters>,
@@ -39,11 +40,22 @@ impl Receiver {
     /// Runs until `stop` is cancelled or the consumer is dropped.
     pub(crate) async fn run(self) {
         let mut stopped = pin!(self.stop.cancelled());
+        let mut idle = tokio::time::interval(IDLE_CHECK);
+        idle.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // No queued datagram is older than this.
+        let mut empty_at = self.opened_at;
+        let mut idle_at = empty_at;
         loop {
             let ready = tokio::select! {
                 biased;
                 () = &mut stopped => return,
                 ready = self.socket.ready(Interest::READABLE | Interest::ERROR) => ready,
+                _ = idle.tick() => {
+                    // After a stall, a timer can fire before the socket is known to be readable. Only
+                    // the previous check therefore shows that it was empty.
+                    empty_at = empty_at.max(std::mem::replace(&mut idle_at, Instant::now()));
+                    continue;
+                }
             };
             let mut batch = Vec::new();
             let outcome = ready.and_then(|mut ready| {
@@ -51,7 +63,7 @@ impl Receiver {
                     self.take_errors();
                     ready.clear_ready_matching(Ready::ERROR);
                 }
-                self.read(&mut ready, &mut batch)
+                self.read(&mut ready, &mut batch, &mut empty_at)
             });
             if !self.deliver(batch) {
                 return;
@@ -67,6 +79,7 @@ impl Receiver {
         &self,
         ready: &mut AsyncFdReadyGuard<'_, UdpSocket>,
         batch: &mut Vec<Datagram>,
+        empty_at: &mut Instant,
     ) -> io::Result<()> {
         // The extra byte distinguishes a datagram of exactly the maximum size from a truncated one.
         let size = BatchSize {
@@ -74,14 +87,20 @@ impl Receiver {
             bytes: self.options.max_datagram_bytes.saturating_add(1),
         };
         let read = ready.try_io(|socket| {
+            let began = Instant::now();
             let (count, first) = receive_many(socket, self.local, size, |peer, payload, stamp| {
-                batch.extend(self.accept(peer, payload, stamp));
+                batch.extend(self.accept(peer, payload, stamp.waited(empty_at.elapsed())));
             })?;
-            self.counters.dropped_by_kernel.increment(self.backlog.read(first).into());
+            let dropped = self.backlog.read(first, empty_at.elapsed());
+            self.counters.dropped_by_kernel.increment(dropped.into());
             // A partial batch means that the socket is empty, so skip the system call that would
             // confirm it. This is safe because a new datagram makes the socket ready again, and so
             // does an error that ends a batch early.
-            if count < size.datagrams { Err(ErrorKind::WouldBlock.into()) } else { Ok(()) }
+            if count < size.datagrams {
+                *empty_at = began;
+                return Err(ErrorKind::WouldBlock.into());
+            }
+            Ok(())
         });
         read.unwrap_or(Ok(()))
     }
@@ -97,7 +116,12 @@ impl Receiver {
         }
     }
 
-    fn accept(&self, peer: SocketAddr, payload: &[u8], stamp: KernelStamp) -> Option<Datagram> {
+    fn accept(
+        &self,
+        peer: SocketAddr,
+        payload: &[u8],
+        waited: Option<Duration>,
+    ) -> Option<Datagram> {
         if payload.is_empty() {
             self.counters.dropped_empty.increment(1);
             return None;
@@ -108,7 +132,7 @@ impl Receiver {
         }
         self.counters.received.increment(1);
         self.counters.received_bytes.increment(payload.len() as u64);
-        let arrived = Instant::now().into_std().checked_sub(stamp.waited().unwrap_or_default());
+        let arrived = Instant::now().into_std().checked_sub(waited.unwrap_or_default());
         Some(Datagram { local: self.local, peer, bytes: Bytes::copy_from_slice(payload), arrived })
     }
 
@@ -139,6 +163,9 @@ impl Receiver {
         }
     }
 }
+
+/// How often an idle socket is noted as empty. Twice this bounds the effect of a wrong wall clock.
+const IDLE_CHECK: Duration = Duration::from_millis(100);
 
 /// Prevents a busy loop on a broken socket.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);

@@ -204,6 +204,7 @@ impl Sockets {
         stop: &CancellationToken,
     ) -> Result<(SocketAddr, BoundPort), BindError> {
         let failed = |source| BindError::Io { addr, source };
+        let opened_at = tokio::time::Instant::now();
         let socket = open(addr, self.inner.options).map_err(failed)?;
         let local = socket.local_addr().map_err(failed)?;
         let socket = Arc::new(readable(socket).map_err(failed)?);
@@ -211,6 +212,7 @@ impl Sockets {
         let receiver = Receiver {
             local,
             socket: Arc::clone(&socket),
+            opened_at,
             options: self.inner.options,
             batches: self.inner.batches.clone(),
             counters: Arc::clone(&self.inner.counters),
