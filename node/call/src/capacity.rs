@@ -43,6 +43,7 @@ pub struct CallCapacity {
     /// Usage per originator. Originators without calls have no entry.
     originators: Mutex<BTreeMap<Originator, Usage>>,
     pub(crate) relocations: TrunkPacer,
+    pub(crate) stranded_probes: TrunkPacer,
 }
 
 /// The user, trunk or tenant that placed a call.

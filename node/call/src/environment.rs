@@ -1,5 +1,6 @@
 //! The read-only environment of an engine: options, routing, DNS results and listeners.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
@@ -11,6 +12,10 @@ use holdline_routing::{
 };
 
 use crate::{CallCapacity, CallOptions, EmergencyRate};
+
+/// The most probes per second and trunk for legs that could not be moved. Each costs a commit, and they
+/// go on for as long as their calls.
+const MAX_STRANDED_PROBE_RATE: NonZeroU32 = NonZeroU32::new(100).expect("it is not zero");
 
 /// What an engine must know of the node's media relay.
 #[derive(Clone, Debug)]
@@ -89,8 +94,18 @@ impl Environment {
 
     /// Reserves the time at which a leg of `trunk` may be moved.
     pub(crate) fn reserve_relocation(&self, now: Millis, trunk: &Name) -> Millis {
+        self.capacity.relocations.reserve(now, trunk, self.relocation_rate(trunk))
+    }
+
+    /// Reserves the time at which a leg of `trunk` that could not be moved may be probed.
+    pub(crate) fn reserve_stranded_probe(&self, now: Millis, trunk: &Name) -> Millis {
+        let rate = self.relocation_rate(trunk).min(MAX_STRANDED_PROBE_RATE);
+        self.capacity.stranded_probes.reserve(now, trunk, rate)
+    }
+
+    fn relocation_rate(&self, trunk: &Name) -> NonZeroU32 {
         let own = self.routing.trunk(trunk).and_then(|it| it.policy.relocation_rate);
-        self.capacity.relocations.reserve(now, trunk, own.unwrap_or(self.options.relocation_rate))
+        own.unwrap_or(self.options.relocation_rate)
     }
 
     /// Returns the trunk to which traffic on `flow` belongs.

@@ -168,6 +168,7 @@ impl Planner<'_> {
                 legs: Vec::new(),
                 began_direct: !outdated.is_empty(),
                 outdated,
+                watched: Vec::new(),
                 former: None,
                 is_pinned: false,
                 timeout: self.env.options.media_timeout,

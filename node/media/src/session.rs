@@ -28,11 +28,12 @@ pub(crate) struct ActiveSession {
     meters: Vec<(LegId, Meter)>,
     /// The number of the latest digit that has been played or skipped.
     last_digit: Option<u32>,
-    last_packet: Option<Instant>,
+    /// When the latest packet of each leg arrived.
+    arrivals: Vec<(LegId, Instant)>,
     /// The limit on silence, and when it began to apply.
     timeout: Option<(Duration, Instant)>,
     /// See [`Session::watched`].
-    watched: Option<LegId>,
+    watched: Vec<LegId>,
     timeout_reported: Option<Instant>,
     /// When the quality is next reported. `None` if no packet has arrived since the last report.
     quality_due: Option<Instant>,
@@ -54,9 +55,9 @@ impl ActiveSession {
             endpoints: Vec::new(),
             meters: totals.map(|(leg, totals)| (*leg, Meter::resume(*totals))).collect(),
             last_digit: session.digits.iter().map(|it| it.number).max(),
-            last_packet: None,
+            arrivals: Vec::new(),
             timeout: None,
-            watched: None,
+            watched: Vec::new(),
             timeout_reported: None,
             quality_due: None,
         }
@@ -70,6 +71,7 @@ impl ActiveSession {
         self.watched = session.watched;
         if self.meters.len() > MAX_METERS {
             self.meters.retain(|(leg, _)| session.endpoints.iter().any(|it| it.leg == *leg));
+            self.arrivals.retain(|(leg, _)| session.endpoints.iter().any(|it| it.leg == *leg));
         }
         let mut previous = std::mem::take(&mut self.endpoints);
         for config in session.endpoints {
@@ -162,8 +164,12 @@ impl ActiveSession {
 
     fn measure(&mut self, cx: &mut Context, index: usize, media: &Media, packet: &[u8]) {
         let now = cx.now;
-        let is_watched = self.watched.is_none_or(|leg| leg == self.endpoints[index].config.leg);
-        let is_first = is_watched && self.last_packet.replace(now).is_none();
+        let leg = self.endpoints[index].config.leg;
+        let is_first = self.arrivals.is_empty();
+        match self.arrivals.iter_mut().find(|it| it.0 == leg) {
+            Some(arrival) => arrival.1 = now,
+            None => self.arrivals.push((leg, now)),
+        }
         if self.quality_due.is_none() {
             let intervals = (now - cx.started).as_secs() / QUALITY_INTERVAL_S + 1;
             let aligned = cx.started + Duration::from_secs(intervals * QUALITY_INTERVAL_S);
@@ -190,9 +196,16 @@ impl ActiveSession {
         cx.outbox.outputs.push(Output::Report(report));
     }
 
+    /// Returns when the session was last known to carry a conversation.
+    fn last_packet(&self) -> Option<Instant> {
+        let of = |leg: &LegId| self.arrivals.iter().find(|it| it.0 == *leg).map(|it| it.1);
+        let latest = || self.arrivals.iter().map(|it| it.1).max();
+        self.watched.iter().map(of).min().unwrap_or_else(latest)
+    }
+
     fn timeout_due(&self) -> Option<Instant> {
         let (limit, since) = self.timeout?;
-        let expiry = self.last_packet.map_or(since, |it| it.max(since)).checked_add(limit)?;
+        let expiry = self.last_packet().map_or(since, |it| it.max(since)).checked_add(limit)?;
         Some(self.timeout_reported.map_or(expiry, |it| expiry.max(it + TIMEOUT_REPEAT)))
     }
 
@@ -201,7 +214,7 @@ impl ActiveSession {
         let now = cx.now;
         let mut observed = Vec::new();
         let next = self.endpoints.iter_mut().filter_map(|it| it.tick(cx, &mut observed)).min();
-        let idle = self.last_packet.map(|it| (now - it).as_millis());
+        let idle = self.last_packet().map(|it| (now - it).as_millis());
         let idle_ms = idle.map(|it| it.try_into().unwrap_or(u32::MAX));
         if self.quality_due.take_if(|due| *due <= now).is_some() {
             let legs = self.meters.iter().map(|(leg, meter)| (*leg, meter.totals()));

@@ -7,7 +7,7 @@ use holdline_model::media::{
     CallMedia, Endpoint, Learned, MAX_STREAMS, MediaPolicy, MediaState, Secret, Security, Session,
     SrtpKeys, StreamKind,
 };
-use holdline_model::{CallRecord, LegId, Relocation, Side, is_private};
+use holdline_model::{CallRecord, LegId, Side, is_private};
 use sha2::{Digest as _, Sha256};
 
 use crate::codecs::Payloads;
@@ -40,11 +40,9 @@ pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Op
             endpoints.push(endpoint);
         }
     }
-    let is_unreached = |leg: &LegId| {
-        matches!(record.relocation_of(*leg), Relocation::Pending | Relocation::Unreachable)
-    };
-    let watched = record.ends.into_iter().flatten().find(is_unreached);
-    let longest = if watched.is_some() { UNREACHABLE_TIMEOUT } else { Duration::MAX };
+    // The packets of one end prove nothing while the other still sends to another address.
+    let watched = [media.watched.as_slice(), media.outdated.as_slice()].concat();
+    let longest = if media.watched.is_empty() { Duration::MAX } else { UNREACHABLE_TIMEOUT };
     let timeout = media.timeout.filter(|_| expects_packets(record, media, &peers));
     Some(Session {
         call: record.call,

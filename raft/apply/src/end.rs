@@ -78,9 +78,7 @@ pub(crate) fn estimate<S: LimitState>(
         let silent = media::silent_since(record, ending.at);
         ending.at = outage.map_or(silent, |at| at.min(silent)).max(last_packet).min(ending.at);
     } else if let Some(at) = outage {
-        // The packets of the party that has followed the relay were not delivered.
-        let is_one_way = end.cause.text.as_str() == EndReason::MediaLost.text();
-        ending.at = if is_one_way { at } else { at.max(last_packet) }.min(ending.at);
+        ending.at = at.max(last_packet).min(ending.at);
         ending.cause = EndReason::EndEstimated.cause_with(end.cause.status, &end.cause.text);
     }
     Ok(())

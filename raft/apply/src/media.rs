@@ -121,7 +121,7 @@ fn put_quality(known: &mut Vec<(LegId, MediaQuality)>, leg: LegId, quality: Medi
 /// Returns the part of a command's media that exceeds a limit.
 pub(crate) fn out_of_bounds(media: &CallMedia) -> Option<&'static str> {
     let former = media.former.as_ref().map_or(0, |former| former.legs.len());
-    if media.legs.len().max(media.outdated.len()).max(former) > MAX_LEGS {
+    if media.legs.len().max(media.outdated.len()).max(media.watched.len()).max(former) > MAX_LEGS {
         Some("number of media legs")
     } else if media.legs.iter().any(|leg| leg.ports.len() > usize::from(MAX_STREAMS)) {
         Some("number of media streams")

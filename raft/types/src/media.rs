@@ -131,8 +131,9 @@ pub struct Session {
     pub endpoints: Vec<Endpoint>,
     /// How long the session may be silent. `None` before the answer, on hold, and without a limit.
     pub timeout: Option<Duration>,
-    /// The only leg whose packets count against `timeout`, because its BYE may not arrive.
-    pub watched: Option<LegId>,
+    /// The legs that may have left unnoticed. If there are any, the session counts as silent since the
+    /// first of them fell silent, for `timeout` and in its reports.
+    pub watched: Vec<LegId>,
     /// The latest digits that are played as RTP events, oldest first.
     pub digits: Vec<PlayedDigit>,
     pub learned: Learned,

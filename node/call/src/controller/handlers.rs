@@ -59,6 +59,8 @@ pub(super) struct Commit {
     notified: Option<LegId>,
     /// The ends whose move was pending.
     moving: [Option<LegId>; 2],
+    /// The ends that had yet to accept the relay's new address.
+    muted: [Option<LegId>; 2],
     /// The legs that had a BYE due or sent, or whose 2xx had been acknowledged.
     released: Vec<LegId>,
     acked: [Option<LegId>; 2],
@@ -94,6 +96,7 @@ impl Commit {
             was_transferring,
             notified,
             moving,
+            muted: record.ends.map(|end| end.filter(|id| relocation::awaits_relay(record, *id))),
             released,
             acked,
         }
@@ -454,7 +457,9 @@ impl Handlers {
                 }
                 (RequestKind::Relayed(cseq), _) => relay::commit_response(cx, leg, cseq, message),
                 (RequestKind::Own(_), _) if *message.method() == Method::Invite => {
-                    join::on_response(cx, (leg, kind), message);
+                    if !media::on_late_acceptance(cx, (leg, kind), &message) {
+                        join::on_response(cx, (leg, kind), message);
+                    }
                 }
                 _ => liveness::on_refreshed(cx, leg, &message),
             },
@@ -777,6 +782,9 @@ impl Handlers {
                 }
                 self.on_offer_answered(cx, it, commit);
             }
+            (CallChange::Media, _, Some((leg, kind, message))) => {
+                join::finish_offer(cx, (leg, kind), &message);
+            }
             (CallChange::Relocated(it), ..) => self.on_relocated(cx, it),
             (CallChange::Link(_), ..) => cx.agenda.attempts = cx.record.attempts.to_vec(),
             (CallChange::Notify(it), ..) => {
@@ -812,11 +820,14 @@ impl Handlers {
                 self.bridge.mark_acked(cx);
             }
         }
-        match (commit.moving.contains(&Some(leg)), status) {
+        let was_moving = commit.moving.contains(&Some(leg));
+        match (was_moving || commit.muted.contains(&Some(leg)), status) {
             (true, ..300) => {
                 self.join.on_moved(cx, leg);
                 self.relocator.on_accepted(record, leg);
-                relocated(cx, leg, record.relocation_of(leg));
+                if was_moving {
+                    relocated(cx, leg, record.relocation_of(leg));
+                }
             }
             // The peer's BYE would have arrived, so another agent may have responded.
             (true, 481) if relocation::is_planned(cx, leg) => {
@@ -867,7 +878,8 @@ impl Handlers {
             let state = record.end_leg(side).map(|leg| record.relocation_of(leg));
             state == Some(Relocation::Unreachable) && !self.liveness.is_up(side)
         };
-        if Side::BOTH.into_iter().all(is_gone) {
+        // The relay's packets show whether the peers of a relayed call are gone.
+        if record.media.is_none() && Side::BOTH.into_iter().all(is_gone) {
             cx.push(CallEvent::Gone(leg, 408));
         }
     }

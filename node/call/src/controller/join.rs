@@ -202,16 +202,12 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     let may_differ = caller.offers() > 0 || callee.offers() > 0;
     let is_settled = caller.offer().is_none() && callee.offer().is_none();
     let media = record.media.as_deref().filter(|_| !record.is_dialing());
-    [(caller, callee), (callee, caller)].into_iter().find(|(to, of)| {
-        // There is no audio until both have the relay's address, so neither waits for the other.
+    [(caller, callee), (callee, caller)].into_iter().filter(|_| is_settled).find(|(to, of)| {
         let lacks_relay = media.is_some_and(|media| media.outdated.contains(&to.id));
-        to.offer().is_none()
-            && to.offers() < limits::MAX_OFFERS
+        to.offers() < limits::MAX_OFFERS
             && !of.sdp.remote.is_empty()
             && (lacks_relay
-                || (is_settled
-                    && may_differ
-                    && to.sdp.is_outdated_by(&record.sdp_to_send(&of.sdp.remote))))
+                || (may_differ && to.sdp.is_outdated_by(&record.sdp_to_send(&of.sdp.remote))))
     })
 }
 

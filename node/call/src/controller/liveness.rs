@@ -69,6 +69,8 @@ struct Schedule {
 struct Watch {
     /// When the next probe is due.
     probe_at: Option<Millis>,
+    /// `probe_at` is the side's turn among the stranded legs of its trunk.
+    has_turn: bool,
     /// The CSeq number of the latest probe.
     cseq: Option<u32>,
     /// Consecutive probes that timed out.
@@ -237,13 +239,27 @@ impl Liveness {
             {
                 // The pending request makes a probe redundant.
                 self.schedule_next(cx, side);
-            } else {
+            } else if self.has_turn(cx, side, leg.id) {
                 let request = cx.next_request(leg.id);
                 cx.propose(CallChange::LocalRequest(request), None);
                 return true;
             }
         }
         false
+    }
+
+    /// Returns whether a probe that is due may be sent. One of a stranded leg may be postponed to its turn.
+    fn has_turn(&mut self, cx: &Scope<'_>, side: Side, leg: LegId) -> bool {
+        let Some(watch) = self.watch(side) else { return true };
+        if std::mem::take(&mut watch.has_turn) || !relocation::is_stranded(cx, leg) {
+            return true;
+        }
+        let turn = cx.env.reserve_stranded_probe(cx.now, cx.view(leg).trunk());
+        if turn > cx.now {
+            watch.probe_at = Some(turn);
+            watch.has_turn = true;
+        }
+        turn <= cx.now
     }
 
     /// Sends a probe whose CSeq number is now committed.

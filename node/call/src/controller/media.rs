@@ -6,7 +6,6 @@ use holdline_leg::{Content, Request, RequestKind};
 use holdline_model::media::{CallMedia, Digit, MAX_DIGITS, PlayedDigit};
 use holdline_model::{
     CallChange, EndReason, HangupBy, LegId, LegRecord, LocalRequest, Phase, Relocation, Sdp, Side,
-    limits,
 };
 use holdline_sdp::{check_offer, inspect, receives_events, unusable};
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
@@ -14,7 +13,7 @@ use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 use super::liveness::Liveness;
 use super::scope::{CallEvent, Rejection, Scope, TOO_MANY};
 use super::{hangup, join, relocation};
-use crate::media::{bad_media, lacks_relay, reason_phrase, return_to_former, successor};
+use crate::media::{bad_media, reason_phrase, return_to_former, successor};
 use crate::{DropReason, RejectReason};
 
 const NO_PORTS: Rejection =
@@ -103,8 +102,7 @@ pub(super) fn act(cx: &mut Scope<'_>) -> bool {
     let (record, env) = (cx.record, cx.env);
     let is_relayed = record.phase == Phase::Confirmed && env.media.is_some();
     let Some(media) = record.media.as_deref().filter(|_| is_relayed) else { return false };
-    let may_return = media.former.as_ref().is_some_and(|it| !env.addresses.is_dead(it.anchor));
-    let mut next = if may_return && has_declined_relay(cx) {
+    let mut next = if relocation::may_return(cx) && has_declined_relay(cx) {
         return_to_former(record, media)
     } else if successor(env, record, media).is_some() && may_leave(cx, media) {
         let mut next = media.clone();
@@ -113,12 +111,61 @@ pub(super) fn act(cx: &mut Scope<'_>) -> bool {
         }
         next
     } else {
-        return false;
+        return watch(cx, media);
     };
     if !cx.assign_ports(record, &mut next, 0) && next.former.is_some() {
         next = CallMedia { is_pinned: true, ..media.clone() };
     }
     cx.propose_with(CallChange::Media, Some(next), None);
+    true
+}
+
+/// Proposes which ends the relay watches: those that no request reaches, and whose BYE may be lost too.
+/// Returns whether that has changed.
+fn watch(cx: &mut Scope<'_>, media: &CallMedia) -> bool {
+    let ends = Side::BOTH.into_iter().filter_map(|side| cx.record.connected_end(side));
+    let watched: Vec<LegId> =
+        ends.map(|leg| leg.id).filter(|leg| relocation::is_unreachable(cx, *leg)).collect();
+    let has_changed = watched != media.watched;
+    if has_changed {
+        cx.propose_with(CallChange::Media, Some(CallMedia { watched, ..media.clone() }), None);
+    }
+    has_changed
+}
+
+/// Handles a 2xx with which a peer accepts a planned move of the relay after it was given up. Returns
+/// whether it proposed where that peer now sends its audio.
+pub(super) fn on_late_acceptance(
+    cx: &mut Scope<'_>,
+    (id, kind): (LegId, RequestKind),
+    response: &Message,
+) -> bool {
+    let record = cx.record;
+    let is_late = record.leg(id).is_some_and(|leg| {
+        leg.relocation == Relocation::Rejected
+            && !leg.is_leaving()
+            && leg.offer().is_none()
+            && leg.session.as_ref().is_some_and(|it| it.offer_cseq == kind.cseq())
+    });
+    let is_accepted = is_late && response.status().is_some_and(|status| status < 300);
+    let Some(mut media) = record.media.as_deref().filter(|_| is_accepted).cloned() else {
+        return false;
+    };
+    match media.outdated.contains(&id) {
+        true if media.former.is_some() => {
+            media.outdated.retain(|leg| *leg != id);
+            if media.outdated.is_empty() {
+                media.former = None;
+            }
+        }
+        false if media.is_pinned && cx.may_change(id) => {
+            media.outdated.push(id);
+            media.moves = media.moves.saturating_add(1);
+        }
+        true | false => return false,
+    }
+    let trigger = CallEvent::Response(id, kind, response.clone());
+    cx.propose_with(CallChange::Media, Some(media), Some(trigger));
     true
 }
 
@@ -140,9 +187,7 @@ fn may_leave(cx: &Scope<'_>, media: &CallMedia) -> bool {
 fn has_declined_relay(cx: &Scope<'_>) -> bool {
     let record = cx.record;
     let has_declined = |leg: &LegRecord| {
-        lacks_relay(record, leg.id)
-            && (leg.offers() >= limits::MAX_OFFERS || leg.relocation == Relocation::Unreachable)
-            && !relocation::is_moving(cx, leg.id)
+        relocation::has_declined_relay(record, leg) && !relocation::is_moving(cx, leg.id)
     };
     record.legs.iter().any(has_declined)
         && !record.is_dialing()

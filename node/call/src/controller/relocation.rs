@@ -15,6 +15,7 @@ use holdline_leg::{Content, Request, RequestKind, Served};
 use holdline_model::{
     BranchFailed, CallChange, CallRecord, CancelCause, Flow, LegId, LegPath, LegRecord,
     LocalRequest, Millis, Phase, Relocated, Relocation, Side, Target, Transport, is_private,
+    limits,
 };
 use holdline_sip::message::{Message, Method, Uri};
 
@@ -25,15 +26,19 @@ use crate::media::lacks_relay;
 
 /// How long a silent peer is tried, in multiples of T1. With the time to detect the loss, its call can
 /// end within 35 s.
-const SILENT_T1S: u64 = 52;
+const SILENT_T1S: u64 = 50;
 
-/// The same for a user's device whose audio continues. Behind a NAT or on a WebSocket, it can be reached
+/// The same for a user's device whose audio is direct. Behind a NAT or on a WebSocket, it can be reached
 /// only after it has reconnected.
 const SILENT_DEVICE_T1S: u64 = 256;
 
 /// How long a peer is tried from its first request to retry, in multiples of T1. It outlasts a re-INVITE
 /// that the peer has sent to the lost address (64 × T1), and the pause before our next one.
 const BUSY_T1S: u64 = 80;
+
+/// How long a peer has to accept the relay's new address while the old one still works, in multiples of
+/// T1. The call has no audio in the meantime.
+const RELAY_T1S: u64 = 4;
 
 /// How long a peer behind a NAT has to respond to a probe before it gets the re-INVITE over its old
 /// flow, in multiples of T1.
@@ -67,6 +72,8 @@ struct Move {
     retry_at: Option<Millis>,
     /// The peer has responded with a failure.
     is_rejected: bool,
+    /// `give_up_at` has been postponed for a busy peer, which happens once.
+    is_extended: bool,
     /// The move was given up, so a draining address does not start another.
     is_over: bool,
     /// When to look for another flow to a silent peer.
@@ -115,8 +122,7 @@ impl Relocator {
                 Some(leg) if is_draining(cx, leg.id) => state.prepare(cx, bridge, leg),
                 Some(leg) => {
                     state.search(cx, leg)
-                        || (leg.relocation == Relocation::Pending
-                            && state.announce(cx, bridge, leg))
+                        || (is_moving(cx, leg.id) && state.announce(cx, bridge, leg))
                 }
                 None => false,
             }
@@ -126,11 +132,14 @@ impl Relocator {
     /// Starts afresh with a leg whose new path or outcome is committed.
     pub(super) fn on_relocated(&mut self, cx: &Scope<'_>, change: &Relocated) {
         let Some(state) = self.state(cx.record, change.leg) else { return };
-        // Further flows hardly prolong a call that has no audio.
-        let is_limited = change.state == Relocation::Pending && is_mute(cx, change.leg);
-        let soonest = cx.now.plus_ms(cx.env.options.timers.t2_ms().into());
+        // A relayed call may have no audio, so further flows prolong its move only a little.
+        let is_limited = change.state == Relocation::Pending && cx.record.media.is_some();
+        let grace_ms =
+            if state.flows_tried <= MAX_FLOWS_TRIED { cx.env.options.timers.t2_ms() } else { 0 };
+        let soonest = cx.now.plus_ms(grace_ms.into());
         *state = Move {
             give_up_at: state.give_up_at.filter(|_| is_limited).map(|at| at.max(soonest)),
+            is_extended: state.is_extended && is_limited,
             is_over: change.state.has_failed(),
             flows_tried: state.flows_tried,
             ..Move::default()
@@ -147,12 +156,12 @@ impl Relocator {
     /// Decides whether a re-INVITE that has failed is retried. 408 stands for silence.
     pub(super) fn on_failure(&mut self, cx: &Scope<'_>, leg: LegId, status: u16) {
         let Some(state) = self.state(cx.record, leg) else { return };
-        let was_rejected = std::mem::replace(&mut state.is_rejected, status != 408);
+        state.is_rejected = status != 408;
         match status {
             // A 5xx may also be a proxy's way of limiting the rate.
             491 | 500 | 503 => {
                 state.retry_at = Some(join::retry_time(cx, leg));
-                if !was_rejected {
+                if !may_return(cx) && !std::mem::replace(&mut state.is_extended, true) {
                     state.give_up_at = Some(after_t1s(cx, cx.now, BUSY_T1S));
                 }
             }
@@ -178,11 +187,15 @@ impl Relocator {
         if !has_changed || !(is_planned || is_unsettled(cx, leg)) || !cx.may_change(leg) {
             return;
         }
-        if !is_planned {
-            propose(cx, leg, flow.into(), Relocation::Pending);
-        } else if let Some(state) = self.state(record, leg) {
-            state.reached = Some(flow);
+        match self.state(record, leg) {
+            Some(state) if is_planned => {
+                state.reached = Some(flow);
+                return;
+            }
+            Some(state) => state.flows_tried = state.flows_tried.saturating_add(1),
+            None => {}
         }
+        propose(cx, leg, flow.into(), Relocation::Pending);
     }
 
     fn state(&mut self, record: &CallRecord, leg: LegId) -> Option<&mut Move> {
@@ -282,6 +295,9 @@ impl Move {
             return false;
         };
         if !self.has_turn(cx, leg.id) {
+            // The peer is not given up before this flow has been tried.
+            let tried_at = self.turn.map(|at| at.plus_ms(cx.env.options.timers.t2_ms().into()));
+            self.give_up_at = self.give_up_at.and(self.give_up_at.max(tried_at));
             return false;
         }
         self.flows_tried += 1;
@@ -295,15 +311,18 @@ impl Move {
         let Some(path) = leg.path() else { return false };
         // The callee of an API call may have no other end yet.
         let of = record.opposite(leg.id).unwrap_or(leg.id);
-        let may_reconnect = is_user(cx, leg.id) && !is_mute(cx, leg.id);
-        let give_up_at =
-            after_t1s(cx, cx.now, if may_reconnect { SILENT_DEVICE_T1S } else { SILENT_T1S });
+        let t1s = match record.media {
+            Some(_) if may_return(cx) => RELAY_T1S,
+            None if is_user(cx, leg.id) => SILENT_DEVICE_T1S,
+            Some(_) | None => SILENT_T1S,
+        };
+        let give_up_at = after_t1s(cx, cx.now, t1s);
         if leg.offer().is_some() {
             self.give_up_at.get_or_insert(give_up_at);
         }
         if self.give_up_at.is_some_and(|at| self.has_come(cx, at)) {
             let back = way_back(cx, leg.id).filter(|_| self.is_rejected || is_planned(cx, leg.id));
-            let has_responded = self.is_rejected || back.is_some();
+            let has_responded = self.is_rejected || is_planned(cx, leg.id);
             let state = if has_responded { Relocation::Rejected } else { Relocation::Unreachable };
             propose(cx, leg.id, back.unwrap_or(path), state);
             return true;
@@ -365,12 +384,6 @@ fn propose(cx: &mut Scope<'_>, leg: LegId, path: LegPath, state: Relocation) {
 
 fn is_user(cx: &Scope<'_>, leg: LegId) -> bool {
     cx.view(leg).trunk().as_str() == Target::USERS
-}
-
-/// Returns whether a leg's peer sends its audio to a relay that is gone.
-fn is_mute(cx: &Scope<'_>, leg: LegId) -> bool {
-    lacks_relay(cx.record, leg)
-        || cx.record.media.as_ref().is_some_and(|media| cx.env.addresses.is_dead(media.anchor))
 }
 
 /// Returns whether a peer is a user's device, which may name its NAT's address in its Contact, or names
@@ -478,7 +491,29 @@ fn way_back(cx: &Scope<'_>, leg: LegId) -> Option<LegPath> {
 
 /// Returns whether a leg's pending move is from a draining address, where no request is lost.
 pub(super) fn is_planned(cx: &Scope<'_>, leg: LegId) -> bool {
-    way_back(cx, leg).is_some_and(|path| is_lost(cx, path))
+    way_back(cx, leg).is_some_and(|path| is_lost(cx, path)) || may_return(cx)
+}
+
+/// Returns whether the relay has left an anchor that still works, and can go back there.
+pub(super) fn may_return(cx: &Scope<'_>) -> bool {
+    let former = cx.record.media.as_ref().and_then(|media| media.former.as_ref());
+    former.is_some_and(|former| !cx.env.addresses.is_dead(former.anchor))
+}
+
+/// Returns whether a leg's peer lacks the relay's new address, and has been given up.
+pub(super) fn has_declined_relay(record: &CallRecord, leg: &LegRecord) -> bool {
+    // A new anchor resets the count, so a peer that has rejected an earlier move is asked once more.
+    let is_over = leg.relocation == Relocation::Unreachable
+        || (leg.relocation == Relocation::Rejected && leg.offers() >= limits::MAX_OFFERS);
+    is_over && lacks_relay(record, leg.id)
+}
+
+/// Returns whether a leg's peer has yet to accept the relay's new address. While a party is dialed, the
+/// re-INVITE that joins it has that address.
+pub(super) fn awaits_relay(record: &CallRecord, leg: LegId) -> bool {
+    lacks_relay(record, leg)
+        && !record.is_dialing()
+        && record.leg(leg).is_some_and(|leg| !has_declined_relay(record, leg))
 }
 
 fn is_lost(cx: &Scope<'_>, path: LegPath) -> bool {
@@ -505,9 +540,11 @@ fn must_leave(cx: &Scope<'_>, leg: LegId) -> bool {
     })
 }
 
-/// Returns whether a leg's peer has yet to be told a new address.
+/// Returns whether a leg's peer has yet to be told a new address, for its requests or its audio.
 pub(super) fn is_moving(cx: &Scope<'_>, leg: LegId) -> bool {
-    cx.record.relocation_of(leg) == Relocation::Pending || must_leave(cx, leg)
+    cx.record.relocation_of(leg) == Relocation::Pending
+        || must_leave(cx, leg)
+        || awaits_relay(cx.record, leg)
 }
 
 /// Returns whether a leg waits for a flow on which it can leave a lost address. Its peer's requests

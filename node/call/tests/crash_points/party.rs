@@ -103,6 +103,10 @@ impl Party {
         let is_ignored = self.ignores.is_some_and(|it| match it {
             Ignores::Reinvites => is_reinvite,
             Ignores::Unsolicited => !self.opened.contains(&from),
+            Ignores::OtherRelays => {
+                let first = format!("c=IN IP4 {}\r\n", address(NodeId(1)).ip());
+                is_reinvite && !String::from_utf8_lossy(&message.body).contains(&first)
+            }
             Ignores::Everything => true,
         });
         !self.is_dead && (from == address(NodeId(1)) || !is_ignored)

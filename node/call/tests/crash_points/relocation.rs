@@ -11,7 +11,7 @@ use holdline_kit::peer::{Anomaly, Entry, Kind, UaMethod, UaRole};
 use holdline_model::{Cdr, Disposition, EndReason};
 
 use super::party::Party;
-use super::script::Moves;
+use super::script::{Ignores, Moves};
 use super::world::{START, World};
 
 const ACK: Kind = Kind::Request(UaMethod::Ack);
@@ -116,14 +116,18 @@ fn has_late_reinvite(world: &World) -> bool {
 /// Returns whether a peer that does not accept the move has lost the relay that it knew.
 fn loses_audio(world: &World) -> bool {
     let is_first_lost = world.losses.len() == world.takeovers as usize && world.takeovers > 0;
-    world.script().relays && world.script().moves != Some(Moves::Always) && is_first_lost
+    // Only this peer lets a drain move the relay to the node that then crashes.
+    let has_left = world.parties.iter().any(|it| it.ignores == Some(Ignores::OtherRelays));
+    let is_lost = is_first_lost || (has_left && !world.losses.is_empty());
+    world.script().relays && world.script().moves != Some(Moves::Always) && is_lost
 }
 
 /// Returns whether the peers must have audio, and had time to exchange SDP before the call ended.
 pub(crate) fn has_settled(world: &World) -> bool {
     let settled_at = world.taken_over_at + PROMPTLY;
     let mut entries = world.parties.iter().flat_map(|party| party.ledger.entries());
-    !(world.script().moves == Some(Moves::Never) && world.has_lost_address())
+    let are_gone = world.script().moves == Some(Moves::Never) && world.has_lost_address();
+    !are_gone
         && !loses_audio(world)
         && !world.consensus.cdrs.is_empty()
         && !lacks_sdp_answer(world)

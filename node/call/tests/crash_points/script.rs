@@ -86,6 +86,8 @@ pub(crate) enum Ignores {
     Reinvites,
     /// A NAT admits only the addresses to which the peer has sent.
     Unsolicited,
+    /// Re-INVITEs that name another relay than the first node's.
+    OtherRelays,
     /// A firewall knows only the first address, or the peer is gone.
     Everything,
 }
@@ -716,6 +718,7 @@ scripts! {
     drain_relayed: relayed("move_caller_hangs_up"),
     drain_rejected: relayed("move_rejected_488"),
     drain_firewalled: relayed("move_firewalled"),
+    drain_relay_ignored: Script { relays: true, ..ignoring(&[(1, Ignores::OtherRelays)], call(hangs_up(20_000), &[RINGS_LONG])) },
     drain_nat_caller_hangs_up: behind_nat(call(hangs_up(20_000), &[RINGS_LONG])),
     drain_nat_callee_hangs_up: behind_nat(call(waits(), &[CalleeScript { hang_up: When::ms(20_000), ..RINGS_LONG }])),
 }

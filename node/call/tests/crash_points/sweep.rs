@@ -15,7 +15,7 @@ pub(crate) use self::{address_lost as relayed_address_lost, every_point as every
 const MAX_PRINTED: usize = 3;
 
 /// How long after the takeover the address of a silent node counts as lost.
-const SILENT_MS: u64 = 3_000;
+const SILENT_MS: u64 = 3_700;
 
 /// Replays the point in `HOLDLINE_CRASH_POINT` and prints its trace. If the variable is unset,
 /// checks that replay is deterministic.
@@ -154,7 +154,7 @@ pub(crate) fn two_owners_die(script: &'static Script) {
 }
 
 /// Loses the owner's address at every point: by a crash, by a partition that heals, or by a drain. The
-/// successor learns of the loss with its slots, 3 s later, or not at all if the partition heals first.
+/// successor learns of the loss with its slots, 3.7 s later, or not at all if the partition heals first.
 pub(crate) fn address_lost(script: &'static Script) {
     let mut found = SweepResults::default();
     let cases = [(Flavor::Rfc, 3, 0), (Flavor::Proxied, 150, 0), (Flavor::Rfc, 3, SILENT_MS)];

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use holdline_call::{Addresses, Input};
 use holdline_model::media::CallMedia;
-use holdline_model::{Flow, Relocation};
+use holdline_model::{Flow, LegId, Relocation};
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -100,7 +100,7 @@ fn a_peer_that_does_not_accept_the_move_stays_with_its_audio() {
         let [to_caller, to_callee] = drain(&mut world);
         accept(&mut world, &to_caller);
         status.inspect(|status| reply(&mut world, &to_callee, *status, ""));
-        world.pass(26_000);
+        world.pass(25_000);
         assert_eq!(states(&world), [Relocation::Moved, Relocation::Rejected], "{status:?}");
         assert_eq!(world.dialogs().map(|it| it.flow.local), [second_address(), switch()]);
         assert_eq!(relay_of(&world), before);
@@ -108,20 +108,46 @@ fn a_peer_that_does_not_accept_the_move_stays_with_its_audio() {
     }
 }
 
-#[test]
-fn the_relay_returns_to_its_ports_if_a_peer_rejects_the_new_ones() {
+/// Drains a relayed call whose callee responds to the relay's new address with `status`, or not at all,
+/// until the relay is back. Returns that re-INVITE.
+fn returned(status: Option<u16>) -> (World, Sent) {
     let (mut world, _) = relayed();
     let before = relay_of(&world);
     let first = drain(&mut world);
     let [to_caller, to_callee] = accept_new_contact(&mut world, &first);
-    reply(&mut world, &to_callee, 488, "");
+    status.inspect(|status| reply(&mut world, &to_callee, *status, ""));
     accept(&mut world, &to_caller);
+    world.pass(if matches!(status, Some(481 | 488)) { 0 } else { 2_000 });
     let back = world.expect_sent("INVITE > caller");
     assert!(body(&back).contains(OLD_RELAY));
     accept(&mut world, &back);
-    world.pass(100_000);
     world.expect(["ACK > caller"]);
     assert_eq!(relay_of(&world), CallMedia { moves: 2, is_pinned: true, ..before });
+    (world, to_callee)
+}
+
+#[test]
+fn the_relay_returns_to_its_ports_within_two_seconds_if_a_peer_declines_the_new_ones() {
+    for status in [Some(488), Some(481), Some(491), Some(408), None] {
+        let (mut world, _) = returned(status);
+        world.pass(25_000);
+        world.expect([]);
+        assert!(world.state.cdrs.is_empty(), "{status:?}");
+    }
+}
+
+#[test]
+fn a_peer_that_accepts_the_new_ports_too_late_is_given_the_old_ones_again() {
+    let (mut world, to_callee) = returned(None);
+    world.decide = Decide::Withhold;
+    accept(&mut world, &to_callee);
+    world.expect([]);
+    world.decide = Decide::Commit;
+    world.commit_held();
+    let [_, back] = world.expect(["ACK > target0", "INVITE > target0"]);
+    assert!(body(&back).contains(OLD_RELAY));
+    accept(&mut world, &back);
+    assert!(relay_of(&world).outdated.is_empty());
 }
 
 /// Drains a relayed call whose caller is behind a NAT, until nothing more can be moved. Returns the 200
@@ -180,6 +206,7 @@ fn a_peer_behind_nat_keeps_its_call_if_the_draining_node_stops() {
     lose_address(&mut world, false);
     world.pass(200_000);
     assert!(world.summaries().iter().all(|it| it == "OPTIONS > caller"));
+    assert_eq!(relay_of(&world).watched, [LegId::Inbound], "its BYE may go to the old address");
     let flow = Flow::udp(second_address(), caller());
     world.receive_over(flow, request_from_caller("BYE", 2, &ok, ""));
     world.expect(["200 BYE > caller", "BYE > target0"]);

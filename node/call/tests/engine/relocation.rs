@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::{Addresses, Input};
-use holdline_model::media::{MediaReport, MediaReports, Observed};
-use holdline_model::{Command, EndReason, Flow, LegId, Relocation, Transport};
+use holdline_model::{EndReason, Flow, LegId, Outage, Relocation, Transport};
 use holdline_routing::{DialogKeepalive, Routing};
 use holdline_sip::message::Message;
 
@@ -652,7 +651,7 @@ fn a_trunk_whose_contact_names_a_source_port_is_reached_at_its_configured_addres
 
 #[test]
 fn a_relayed_call_whose_peer_does_not_follow_ends_and_its_silence_is_not_billed() {
-    for (status, within_ms) in [(None, 26_000), (Some(488), 0)] {
+    for (status, within_ms) in [(None, 25_000), (Some(488), 0)] {
         let mut world = media::world(&media::relay(), 8);
         media::connect(&mut world);
         for _ in 0..10 {
@@ -664,10 +663,6 @@ fn a_relayed_call_whose_peer_does_not_follow_ends_and_its_silence_is_not_billed(
         let [to_caller, to_callee] = world.expect(["INVITE > caller", "INVITE > target0"]);
         world.in_service();
         reply(&mut world, &to_callee, 200, &media::sdp("198.51.100.1"));
-        // The callee's packets reach the new relay.
-        let observed = Observed::Quality { legs: Vec::new(), idle_ms: Some(0) };
-        let reports = vec![MediaReport { call: world.call(), moves: 1, observed }];
-        world.state.apply(&Command::Media(MediaReports { at: world.now, reports }));
         status.inspect(|status| reply(&mut world, &to_caller, *status, ""));
         world.pass(within_ms);
         assert!(world.summaries().contains(&"BYE > target0".to_owned()), "{status:?}");
@@ -705,4 +700,114 @@ fn a_move_outlasts_a_reinvite_that_the_peer_has_sent_to_the_lost_address() {
         world.pass(100);
     }
     assert_eq!(states(&world), [Relocation::Moved; 2]);
+}
+
+#[test]
+fn a_peer_cannot_prolong_a_move_in_which_it_declines_the_relay() {
+    for changes_port in [false, true] {
+        let mut world = media::world(&media::relay(), 8);
+        let ok = media::connect(&mut world);
+        lose_address(&mut world, false);
+        let mut statuses = [491, 408].into_iter().cycle();
+        for second in 0..70 {
+            for invite in world.sent().iter().filter(|it| it.summary().starts_with("INVITE")) {
+                match invite.to == target(0) {
+                    true => reply(&mut world, invite, 200, &media::sdp("198.51.100.1")),
+                    false => reply(&mut world, invite, statuses.next().unwrap(), ""),
+                }
+            }
+            if changes_port && world.state.cdrs.is_empty() {
+                let from = SocketAddr::new(caller().ip(), 6_000 + second);
+                let flow = Flow { transport: Transport::Tcp, ..Flow::udp(second_address(), from) };
+                let options = request_from_caller("OPTIONS", 2 + u32::from(second), &ok, "");
+                world.receive_over(flow, options);
+            }
+            world.pass(1_000);
+        }
+        assert!(world.cdr().cause.text.contains(EndReason::MediaLost.text()), "{changes_port}");
+    }
+}
+
+#[test]
+fn a_leg_at_a_live_address_is_offered_the_new_relay_again_after_a_503() {
+    let mut world = media::world(&media::relay(), 8);
+    let ok = media::connect(&mut world);
+    let contact = format!("Contact: <sip:{}>\r\nMax-Forwards", caller());
+    let update = request_from_caller("UPDATE", 2, &ok, "").replace("Max-Forwards", &contact);
+    world.receive_over(Flow::udp(second_address(), caller()), update);
+    let relayed = world.expect_sent("UPDATE > target0");
+    reply(&mut world, &relayed, 200, "");
+    lose_address(&mut world, false);
+    let mut rejections = 0;
+    for _ in 0..300 {
+        for invite in world.sent().iter().filter(|it| it.summary().starts_with("INVITE")) {
+            if invite.to == caller() && rejections < 6 {
+                rejections += 1;
+                reply(&mut world, invite, 503, "");
+            } else {
+                reply(&mut world, invite, 200, &media::sdp(&invite.to.ip().to_string()));
+            }
+        }
+        world.pass(100);
+    }
+    let relay = world.record().media.as_deref().unwrap();
+    assert_eq!((rejections, relay.anchor, relay.outdated.len()), (6, second_address(), 0));
+    assert!(world.state.cdrs.is_empty());
+}
+
+#[test]
+fn the_probes_of_legs_that_were_not_moved_are_paced() {
+    let mut world = three_calls();
+    lose_address(&mut world, false);
+    world.pass(300);
+    for invite in world.sent() {
+        let (status, sdp) = if invite.to == caller() { (488, "") } else { (200, SDP) };
+        reply(&mut world, &invite, status, sdp);
+    }
+    world.pass(2_400);
+    world.sent();
+    for _ in 0..3 {
+        world.pass(100);
+        world.expect(["OPTIONS > caller"]);
+    }
+}
+
+#[test]
+fn a_peer_is_not_given_up_while_another_flow_waits_for_its_turn() {
+    let mut world = World::with(|options| options.relocation_rate = NonZeroU32::MIN);
+    for id in 0..40 {
+        let source = SocketAddr::new(caller().ip(), 49_152);
+        let flow = Flow { transport: Transport::Tcp, ..Flow::udp(switch(), source) };
+        let invite = invite(&id.to_string()).replace("192.0.2.10;lr", "192.0.2.10:49152;lr");
+        world.receive_over(flow, invite);
+        let ours = world.sent().pop().unwrap().message();
+        world.receive(target(0), response(&ours, 200, SDP));
+        let ok = world.sent().remove(0).message();
+        world.receive_over(flow, request_from_caller("ACK", 1, &ok, ""));
+    }
+    lose_address(&mut world, false);
+    for _ in 0..100 {
+        for invite in world.sent().iter().filter(|it| it.summary().starts_with("INVITE")) {
+            if invite.to.port() == 5060 {
+                reply(&mut world, invite, 200, SDP);
+            }
+        }
+        assert!(world.state.calls.values().all(|call| !call.relocation().has_failed()));
+        world.pass(1_000);
+    }
+    assert!(world.state.calls.values().all(|call| call.relocation() == Relocation::Moved));
+}
+
+#[test]
+fn an_outage_of_another_address_does_not_affect_a_call_that_is_being_moved() {
+    let mut world = World::new();
+    moving(&mut world);
+    let outage = |address| Outage {
+        since: START,
+        until: world.now,
+        slots: Some(Vec::new()),
+        addresses: vec![address],
+    };
+    assert!(outage(switch()).affects(world.record()));
+    assert!(!outage(addr("192.0.2.3:5060")).affects(world.record()));
 }

@@ -168,15 +168,13 @@ fn silence_times_out_from_when_the_limit_applies() {
 }
 
 #[test]
-fn only_the_packets_of_a_watched_leg_count_against_the_timeout() {
-    let mut rig = Rig::new(|it| {
-        it.timeout = Some(Duration::from_secs(10));
-        it.watched = Some(LEGS[A]);
-    });
+fn a_session_is_silent_since_the_last_packet_of_a_watched_leg() {
+    let mut rig = Rig::new(|it| it.timeout = Some(Duration::from_secs(10)));
     rig.wait(5_000);
     rig.send(A, &audio(1));
     rig.wait(9_000);
     rig.send(B, &audio(1));
+    rig.put(|it| it.watched = LEGS.to_vec());
     assert_eq!(rig.count(|it| matches!(it, Observed::TimedOut { .. })), 0);
     rig.wait(1_000);
     assert_eq!(rig.reports.last(), Some(&Observed::TimedOut { idle_ms: Some(10_000) }));

@@ -71,7 +71,7 @@ fn session() -> Session {
         moves: 0,
         endpoints: vec![endpoint(A), endpoint(B)],
         timeout: None,
-        watched: None,
+        watched: Vec::new(),
         digits: Vec::new(),
         learned: Learned::default(),
     }

@@ -57,6 +57,7 @@ pub(crate) fn call(
         moves: 0,
         legs: vec![leg(A, 30_000, &caller), leg(B, 31_000, &callee), leg(C, 32_000, &callee)],
         outdated: Vec::new(),
+        watched: Vec::new(),
         former: None,
         is_pinned: false,
         began_direct: false,

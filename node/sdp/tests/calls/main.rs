@@ -285,9 +285,13 @@ fn the_silence_of_an_unreachable_end_times_out_sooner() {
         let session = session(call);
         (session.timeout.map(|it| it.as_secs()), session.watched)
     };
-    assert_eq!(limit(&call), (Some(60), None));
-    call.legs.iter_mut().find(|leg| leg.id == B).unwrap().relocation = Relocation::Unreachable;
-    assert_eq!(limit(&call), (Some(30), Some(B)));
+    assert_eq!(limit(&call), (Some(60), vec![]));
+    call.legs.iter_mut().for_each(|leg| leg.relocation = Relocation::Pending);
+    assert_eq!(limit(&call), (Some(60), vec![]), "a move may be a planned one");
+    media(&mut call).watched = vec![B];
+    assert_eq!(limit(&call), (Some(30), vec![B]));
+    (media(&mut call).watched, media(&mut call).outdated) = (Vec::new(), vec![A]);
+    assert_eq!(limit(&call), (None, vec![A]));
 }
 
 #[test]

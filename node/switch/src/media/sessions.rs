@@ -153,7 +153,7 @@ mod tests {
                 moves,
                 endpoints: Vec::new(),
                 timeout: None,
-                watched: None,
+                watched: Vec::new(),
                 digits: Vec::new(),
                 learned: Default::default(),
             };

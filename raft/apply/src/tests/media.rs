@@ -25,6 +25,7 @@ fn media(legs: &[LegId]) -> CallMedia {
         moves: 0,
         legs: legs.iter().map(leg).collect(),
         outdated: Vec::new(),
+        watched: Vec::new(),
         former: None,
         is_pinned: false,
         began_direct: false,

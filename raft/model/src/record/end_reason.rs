@@ -58,7 +58,7 @@ end_reasons! {
     MediaTimeout = "media timeout",
     /// The relay could not carry the session to which the parties had agreed, so Holdline hung up at once (status 488).
     UnusableMedia = "unusable media: <cause>",
-    /// The relay's address was lost, and a party did not accept the new one, so the call had no audio (status 503). It is billed to the start of the outage.
+    /// The relay's address was lost, and a party did not accept the new one, so the call had no audio (status 503). It is billed to the start of the outage, or to that party's last packet.
     MediaLost = "a party did not accept the new media address",
     /// The caller did not acknowledge the 2xx response within 32 s (status 408). The answered time is billed.
     AckTimeout = "ACK timeout",

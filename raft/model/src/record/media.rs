@@ -94,6 +94,8 @@ pub struct CallMedia {
     pub legs: Vec<LegMedia>,
     /// The ends of the call that were last sent an earlier anchor's address, or none of the relay's.
     pub outdated: Vec<LegId>,
+    /// The ends that no request reaches. Only their packets show that they are still in the call.
+    pub watched: Vec<LegId>,
     /// What a planned move has left, until all ends have accepted the new address. Its ports stay
     /// reserved, so that the call can return to them.
     pub former: Option<Box<FormerRelay>>,

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CallRecord, Keyed, Keyspace, LegRecord, Millis, Relocation, SlotId};
+use crate::{CallRecord, Keyed, Keyspace, LegRecord, Millis, SlotId};
 
 /// When the cluster was last known to serve its calls, and its recent outages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,10 +40,8 @@ impl Outage {
         let Some(answer) = record.answer.as_ref().filter(|_| record.end.is_none()) else {
             return false;
         };
-        // A leg gets its new address before the peer has accepted it.
         let is_cut = |leg: &LegRecord| {
             leg.local_addresses().any(|address| self.addresses.contains(&address))
-                || (leg.relocation >= Relocation::Pending && !self.addresses.is_empty())
         };
         let is_covered = self.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot))
             || record.legs.iter().any(is_cut);

@@ -32,6 +32,7 @@ pub(super) fn call_media() -> Arc<CallMedia> {
         moves: 2,
         legs: legs.clone(),
         outdated: vec![LegId::Inbound],
+        watched: vec![LEG],
         former: Some(Box::new(FormerRelay { anchor: addr(5070), legs })),
         is_pinned: true,
         began_direct: true,
