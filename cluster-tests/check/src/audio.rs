@@ -1,18 +1,23 @@
 //! Checks that relayed audio stops for no longer than promised.
 
 use crate::history::AudioGap;
-use crate::incident::{BRIEF_MS, Condition, ELECTION_MS, Incident, Incidents, TAKEOVER_MS};
+use crate::incident::{
+    CRASH_MS, Condition, ELECTION_MS, FLAPPING_MS, HANDOVER_MS, Incident, Incidents, TAKEOVER_MS,
+};
 use crate::report::{Allowance, Finding, Harm};
 
-/// The longest gap without a fault, and after the crash of a follower.
+/// The longest gap without a fault.
 const GAP_MS: u64 = 500;
-/// The longest gap in a planned move, and after the crash of the leader.
-const MOVE_GAP_MS: u64 = 1_000;
 
 pub(crate) fn check(gap: &AudioGap, incidents: &Incidents) -> Option<Finding> {
     let during = || incidents.during(gap.from, gap.until).filter(|it| it.from <= gap.until);
-    let promised = during().map(|it| promised_ms(it, gap, incidents)).fold(0, u64::saturating_add);
-    let (lasted, promised) = (gap.until.saturating_sub(gap.from), promised.max(GAP_MS));
+    // A stall or a cut adds its duration to a takeover.
+    let longest = |is_mild: bool| {
+        let incidents_of_kind = during().filter(|it| it.is_mild() == is_mild);
+        incidents_of_kind.map(|it| promised_ms(it, gap, incidents)).max().unwrap_or(0)
+    };
+    let promised = longest(false).max(GAP_MS).saturating_add(longest(true));
+    let lasted = gap.until.saturating_sub(gap.from);
     let is_outage = during().any(|it| incidents.is_outage(it) && gap.until <= it.recovered);
     (lasted > promised).then(|| {
         let detail =
@@ -23,13 +28,14 @@ pub(crate) fn check(gap: &AudioGap, incidents: &Incidents) -> Option<Finding> {
 
 fn promised_ms(incident: &Incident, gap: &AudioGap, incidents: &Incidents) -> u64 {
     match incident.condition {
-        Condition::Overloaded => 0,
-        Condition::Slow | Condition::Cut => BRIEF_MS + GAP_MS,
+        Condition::Slow | Condition::Overloaded => 0,
+        Condition::Stalled | Condition::Cut => incident.until - incident.from,
         // This is the failback.
-        _ if gap.from >= incident.until => MOVE_GAP_MS,
+        _ if gap.from >= incident.until => HANDOVER_MS,
         _ if incident.is_loss() => incidents.moved_by() - incident.from,
-        Condition::Crashed => GAP_MS,
-        Condition::LeaderCrashed | Condition::Restarting => MOVE_GAP_MS,
+        Condition::Crashed => CRASH_MS,
+        Condition::Flapping => FLAPPING_MS,
+        Condition::LeaderCrashed | Condition::Restarting => HANDOVER_MS,
         _ if incident.strands_address() => (incident.until - incident.from).saturating_add(GAP_MS),
         _ if incident.site.is_some() => ELECTION_MS,
         _ => TAKEOVER_MS,

@@ -222,9 +222,14 @@ impl Case<'_> {
 
     fn ack(&self) -> Option<Finding> {
         let callee = self.call.callee().filter(|callee| callee.received(ACK).is_none())?;
-        let answered = callee.sent(ANSWER)?;
-        let lossy = [Condition::Lossy, Condition::Cut, Condition::Unreachable];
-        let allowance = self.has(&lossy, answered, answered).then_some(Allowance::AckLost);
+        // Each retransmission of the 200 must get another ACK.
+        let last = callee.events.iter().rfind(|it| (it.way, it.kind) == (Way::Sent, ANSWER))?.at;
+        let is_lossy = |it: &Incident| {
+            matches!(it.condition, Condition::Lossy | Condition::Cut | Condition::Unreachable)
+                && last <= it.until
+        };
+        let allowance =
+            self.incidents.during(last, last).any(is_lossy).then_some(Allowance::AckLost);
         let allowance = allowance.or(self.is_interrupted().then_some(Allowance::Interrupted));
         self.harm(Harm::NoAck, "the callee received no ACK".to_owned(), allowance)
     }
@@ -310,9 +315,17 @@ impl Case<'_> {
         if is_stranded && self.call.plan.unmovable == Some(role) {
             return Some((bye.at.max(self.incidents.moved_by()) + UNMOVED_MS, Allowance::Unmoved));
         }
+        self.deadline(bye)
+    }
+
+    fn deadline(&self, bye: Event) -> Option<(u64, Allowance)> {
         let delay = self.incidents.delay(bye)?;
-        let is_election = delay.cause == Cause::Election;
-        Some((delay.until, if is_election { Allowance::Election } else { Allowance::ByeLost }))
+        let allowance = match delay.cause {
+            Cause::Election => Allowance::Election,
+            Cause::Takeover | Cause::Site => Allowance::ByeLost,
+            Cause::Outage => Allowance::Outage,
+        };
+        Some((delay.until, allowance))
     }
 
     /// When one end hangs up, the other gets a BYE.
@@ -400,8 +413,11 @@ impl Case<'_> {
                 .any(|it| !it.is_mild() && it.from <= billed_until + IN_SERVICE_MS + BILL_MS);
         let is_disturbed = self.incidents.during(billed_until, bye.at).any(|it| !it.is_mild());
         let allowance = match self.bye_deadline() {
-            // The switch has ended the call in time, and its BYE was held up.
-            _ if bye.way == Way::Received && is_disturbed => Some(Allowance::ByeLost),
+            // The switch has ended the call in time, and a fault has held its BYE up.
+            _ if bye.way == Way::Received => {
+                let due = self.deadline(Event { at: billed_until + BILL_MS, ..bye });
+                due.filter(|(until, _)| bye.at <= *until).map(|(_, allowance)| allowance)
+            }
             Some(_) if is_dated_back => Some(Allowance::EndEstimated),
             _ if is_disturbed && bill.ends_with_increment && shortage <= UNPAID_MS + BILL_MS => {
                 Some(Allowance::MoneyRanOut)
@@ -445,7 +461,12 @@ impl Case<'_> {
         let placed = self.call.placed().unwrap_or_default();
         let may_move_twice = self.incidents.iter().filter(|it| it.strands_address()).count() > 1;
         let is_interrupted = match *anomaly {
-            Anomaly::NoSdp(ACK) => return dialog.received(BYE).map(|_| Allowance::AckWithoutSdp),
+            // This ACK only precedes the BYE of a call that has already ended.
+            Anomaly::NoSdp(ACK) => {
+                let ended = self.ended_at().min(dialog.received(BYE)?);
+                let is_over = ended <= dialog.received(ACK)? + IN_FLIGHT_MS;
+                return is_over.then_some(Allowance::AckWithoutSdp);
+            }
             // A node rejects an INVITE before it could know that it is a copy.
             Anomaly::Unexpected(Kind::Response(503, UaMethod::Other)) => {
                 let mut faults = self.incidents.during(placed, self.ended_at());

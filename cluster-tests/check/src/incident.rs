@@ -10,14 +10,18 @@ pub type Event = LedgerEvent<u64>;
 
 /// A message that was sent this long before a fault may still have been in progress.
 pub(crate) const IN_FLIGHT_MS: u64 = 1_000;
-/// The longest stall or cut that must cause no takeover.
-pub(crate) const BRIEF_MS: u64 = 1_000;
+/// A virtual IP is served again this long after a follower has crashed, or after a failback began.
+pub(crate) const CRASH_MS: u64 = 500;
+/// The same after the crash of the leader, or in a planned move.
+pub(crate) const HANDOVER_MS: u64 = 1_000;
 /// A virtual IP is served again this long after its node has gone silent.
 pub(crate) const TAKEOVER_MS: u64 = 2_500;
+/// The same for a node that keeps flapping.
+pub(crate) const FLAPPING_MS: u64 = TAKEOVER_MS + 3_000;
 /// The same between distant sites, where an election takes as long.
 pub(crate) const ELECTION_MS: u64 = 5_000;
-/// A fixed address is not given up after a cut of up to 4 s, whose end is recorded a little late.
-const SILENCE_MS: u64 = 4_200;
+/// A fixed address is not given up after a silence that is this short.
+const SILENCE_MS: u64 = 4_000;
 /// Calls have left a fixed address this long after its node has gone silent, or has crashed.
 const MOVE_MS: u64 = 8_000;
 const CRASH_MOVE_MS: u64 = 2_000;
@@ -27,17 +31,22 @@ pub(crate) const DISCOVERY_MS: u64 = 2_000;
 const REJECT_MS: u64 = 3_500;
 /// All sites take new calls this long after a path fails.
 const PATH_MS: u64 = 10_000;
-/// The longest interval between retransmissions of a BYE (timer T2), plus the time to relay it.
-const RETRANSMIT_MS: u64 = 4_500;
+/// When a BYE is retransmitted. After the last of these, the interval is 4 s (timer T2).
+const RETRANSMISSIONS_MS: [u64; 4] = [500, 1_500, 3_500, 7_500];
+const T2_MS: u64 = 4_000;
+/// The time to commit and relay a request on one LAN. Between sites it is twice that.
+const RELAY_MS: u64 = 500;
 
 /// What a fault does to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// Nodes stall for up to a second, or are short of CPU time, or have slow disks or links.
+    /// Nodes are short of CPU time, or have slow disks or links.
     Slow,
+    /// Nodes stall for up to a second.
+    Stalled,
     /// More calls are offered than the cluster can take.
     Overloaded,
-    /// Nodes are cut off from everything for up to a second at a time.
+    /// Nodes are cut off from everything for up to a second.
     Cut,
     /// A follower's process ends, and its exit monitor reports that.
     Crashed,
@@ -53,7 +62,9 @@ pub enum Condition {
     PathDown,
     /// A node is drained, or stopped in order and started again.
     Restarting,
-    /// A node works so badly or so intermittently that it takes longer to replace than a dead one.
+    /// A node goes silent for the third time in two minutes, so the others wait longer.
+    Flapping,
+    /// A node works so badly that it takes longer to replace than a dead one.
     Impaired,
     /// Packets are lost at random, also those of the parties.
     Lossy,
@@ -81,8 +92,10 @@ pub struct Site {
 #[derive(Clone, Copy, Debug)]
 pub struct Incident {
     pub condition: Condition,
-    /// The affected node. On one LAN it is `None`, and the incident may touch any call.
+    /// The affected node. It is `None` on one LAN.
     pub site: Option<Site>,
+    /// On one LAN, the address of the affected node. With `None`, it may be any.
+    pub address: Option<IpAddr>,
     pub from: u64,
     /// When the fault was healed, or `u64::MAX`.
     pub until: u64,
@@ -97,7 +110,10 @@ impl Incident {
 
     /// Returns whether the cluster must ride the incident out without any takeover.
     pub(crate) const fn is_mild(&self) -> bool {
-        matches!(self.condition, Condition::Slow | Condition::Overloaded | Condition::Cut)
+        matches!(
+            self.condition,
+            Condition::Slow | Condition::Stalled | Condition::Overloaded | Condition::Cut
+        )
     }
 
     /// Returns whether no other node can serve the address meanwhile.
@@ -126,7 +142,7 @@ impl Incident {
 /// Why a message may be late, from the least to the most severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
-    /// It reaches a healthy site, which has to wait for a leader.
+    /// It reaches a healthy node, which may have to wait for a leader.
     Election,
     /// It may be lost until the next node serves its address.
     Takeover,
@@ -228,8 +244,13 @@ impl Incidents {
     /// any two that overlap may cost the quorum.
     pub(crate) fn is_outage(&self, incident: &Incident) -> bool {
         let is_severe = |it: &&Incident| it.site.is_none() && !it.is_mild();
-        let is_concurrent =
-            |it: &&Incident| it.from < incident.recovered && incident.from < it.recovered;
+        let is_concurrent = |it: &&Incident| match (it.condition, incident.condition) {
+            // A rolling restart waits for each node.
+            (Condition::Restarting, Condition::Restarting) => {
+                it.from < incident.until && incident.from < it.until
+            }
+            _ => it.from < incident.recovered && incident.from < it.recovered,
+        };
         matches!(incident.condition, Condition::Impaired | Condition::Lossy | Condition::NoQuorum)
             || (is_severe(&incident)
                 && self.iter().filter(is_severe).filter(is_concurrent).count() > 1)
@@ -252,25 +273,42 @@ impl Incidents {
     }
 
     fn delay_by(&self, incident: &Incident, event: Event) -> Option<Delay> {
-        let resumes = |cause, at: u64| {
-            Some(Delay { cause, until: at.max(event.at).saturating_add(RETRANSMIT_MS) })
+        let is_here = match incident.site {
+            Some(site) => site.address == event.peer.ip(),
+            None => incident.address.is_none_or(|address| address == event.peer.ip()),
+        };
+        let relay_ms = if incident.site.is_some() { 2 * RELAY_MS } else { RELAY_MS };
+        // The exchange completes with the first retransmission after service has resumed.
+        let resumes = |cause: Cause, at: u64| {
+            let waited = at.checked_sub(event.at)?;
+            let next = RETRANSMISSIONS_MS.into_iter().find(|ms| *ms >= waited);
+            let next = next.unwrap_or(waited.saturating_add(T2_MS));
+            let cause = if is_here || cause == Cause::Outage { cause } else { Cause::Election };
+            Some(Delay { cause, until: next.saturating_add(event.at + relay_ms) })
         };
         // The successor serves the address after the takeover, until failback interrupts it again.
         let takeover = |cause, ms: u64| {
-            let is_served = (incident.from + ms..incident.until).contains(&event.at);
-            resumes(cause, incident.from + ms).filter(|_| !is_served)
+            let failback =
+                resumes(cause, event.at + CRASH_MS).filter(|_| event.at >= incident.until);
+            resumes(cause, incident.from + ms).or(failback)
         };
-        let is_here = incident.is_at(event.peer.ip());
         match incident.condition {
-            Condition::Slow | Condition::Overloaded => None,
-            Condition::Cut => resumes(Cause::Takeover, event.at + BRIEF_MS),
+            Condition::Slow | Condition::Stalled | Condition::Overloaded => None,
+            Condition::Cut => resumes(Cause::Takeover, incident.until),
             _ if self.is_outage(incident) => resumes(Cause::Outage, incident.recovered),
             // A planned move between fixed addresses makes before it breaks.
             Condition::Restarting if incident.strands_address() => None,
-            Condition::Restarting => resumes(Cause::Takeover, event.at),
+            Condition::Restarting => {
+                resumes(Cause::Takeover, event.at.max(incident.from) + HANDOVER_MS)
+            }
+            Condition::Flapping => takeover(Cause::Outage, FLAPPING_MS),
+            Condition::Crashed if incident.site.is_none() => takeover(Cause::Takeover, CRASH_MS),
+            Condition::LeaderCrashed if incident.site.is_none() => {
+                takeover(Cause::Takeover, HANDOVER_MS)
+            }
             _ if incident.site.is_none() => takeover(Cause::Takeover, TAKEOVER_MS),
-            Condition::PathDown if is_here => takeover(Cause::Site, PATH_MS),
             _ if !is_here => takeover(Cause::Election, ELECTION_MS),
+            Condition::PathDown => takeover(Cause::Site, PATH_MS),
             _ if incident.is_loss() => {
                 let until = self.moved_by().max(event.at) + DISCOVERY_MS;
                 Some(Delay { cause: Cause::Site, until })

@@ -36,12 +36,13 @@ impl Run {
     }
 
     fn incident(mut self, condition: C, site: Option<Site>, from: u64, until: u64) -> Self {
-        let new = Incident { condition, site, from, until, recovered: until + 4_000 };
+        let address = Some(address(1)).filter(|_| site.is_none());
+        let new = Incident { condition, site, address, from, until, recovered: until + 4_000 };
         self.0.incidents = self.0.incidents.iter().copied().chain([new]).collect();
         self
     }
 
-    /// Adds a fault of 10 s on one LAN.
+    /// Adds a fault of 10 s at node 1, on one LAN.
     fn lan(self, condition: C, from: u64) -> Self {
         self.incident(condition, None, from, from + 10_000)
     }
@@ -111,6 +112,9 @@ fn a_first_response_takes_at_most_four_seconds_except_in_an_outage_or_an_electio
     after(7_500).lan(C::NoQuorum, 0).allows(&[(H::SlowResponse, A::Outage)]);
     after(7_500).lan(C::NoQuorum, 2_000).harms(&[H::SlowResponse]);
     after(7_500).lan(C::Off, 0).lan(C::Crashed, 500).allows(&[(H::SlowResponse, A::Outage)]);
+    after(7_500).lan(C::Restarting, 0).lan(C::Restarting, 10_000).harms(&[H::SlowResponse]);
+    after(7_500).lan(C::Flapping, 0).allows(&[(H::SlowResponse, A::Outage)]);
+    after(31_500).lan(C::Flapping, 0).harms(&[H::SlowResponse]);
     after(4_500).site(2, C::Off, 0, 16_000).allows(&[(H::SlowResponse, A::Election)]);
 }
 
@@ -186,6 +190,20 @@ fn a_call_is_billed_until_its_bye_was_sent_unless_the_bye_was_lost() {
     late_bye(23_500, 23_490).lan(C::Off, 12_000).harms(&[H::Overbilled]);
     late_bye(23_500, 23_490).site(2, C::Off, 19_900, 16_000).harms(&[H::Overbilled]);
     late_bye(23_500, 23_490).lan(C::Off, 19_900).allows(&[(H::Overbilled, A::ByeLost)]);
+    late_bye(23_500, 23_490).lan(C::NoQuorum, 19_900).allows(&[(H::Overbilled, A::Outage)]);
+    // Service had resumed for an earlier retransmission.
+    for (condition, from) in [(C::Crashed, 19_900), (C::LeaderCrashed, 19_900), (C::Off, 8_000)] {
+        late_bye(23_500, 23_490).lan(condition, from).harms(&[H::Overbilled]);
+    }
+    let brief = |condition, at| late_bye(at, at - 10).incident(condition, None, 19_900, 20_900);
+    brief(C::Cut, 21_500).allows(&[(H::Overbilled, A::ByeLost)]);
+    brief(C::Cut, 23_500).harms(&[H::Overbilled]);
+    brief(C::Stalled, 21_500).harms(&[H::Overbilled]);
+    let at_node_2 = |it: &mut Call| {
+        let caller = CALLER.replace("20000>BYE", "20000>BYE@2").replace("20010", "23500");
+        it.caller = Some(dialog("1", UaRole::Caller, &caller));
+    };
+    late_bye(23_500, 23_490).with(at_node_2).lan(C::Off, 19_900).harms(&[H::Overbilled]);
     late_bye(23_500, 25_000).lan(C::Off, 19_900).harms(&[H::Overbilled]);
 }
 
@@ -198,6 +216,13 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
     estimated(17_000).lost(18_000).allows(&[(H::Underbilled, A::EndEstimated)]);
     estimated(15_000).lost(18_000).harms(&[H::Underbilled]);
     let unpaid = |ms| late_bye(20_010, ms).with(|it| it.bills[0].ends_with_increment = true);
+    let cut = |ms| {
+        let caller = "0>INVITE, 20<200 INVITE, 20>ACK, 20010<BYE";
+        run(caller, &[CALLEE], Some(ms)).with(|it| it.plan.is_ended_by_switch = true)
+    };
+    cut(17_000).lan(C::Off, 17_000).allows(&[(H::Underbilled, A::ByeLost)]);
+    cut(5_000).lan(C::Off, 17_000).harms(&[H::Underbilled]);
+    cut(5_000).lan(C::Off, 5_000).harms(&[H::Underbilled]);
     unpaid(17_000).harms(&[H::Underbilled]);
     unpaid(17_000).lan(C::Off, 16_500).allows(&[(H::Underbilled, A::MoneyRanOut)]);
     unpaid(15_000).lan(C::Off, 14_500).harms(&[H::Underbilled]);
@@ -262,6 +287,8 @@ fn an_ack_is_missing_only_if_packets_were_lost() {
     let unacked = || run(CALLER, &[&CALLEE.replace("22<ACK, ", "")], Some(20_000));
     unacked().lan(C::Crashed, 0).harms(&[H::NoAck]);
     unacked().lan(C::Lossy, 0).allows(&[(H::NoAck, A::AckLost)]);
+    let repeated = CALLEE.replace("22<ACK", "12000>200 INVITE");
+    run(CALLER, &[&repeated], Some(20_000)).lan(C::Lossy, 0).harms(&[H::NoAck]);
     // The CDR of such a call is still checked.
     let unbilled = unacked().lan(C::Lossy, 0).with(|it| it.bills.clear());
     assert_eq!(check(&unbilled.0).by_harm(), [(H::WrongCdr, 1)].into());
@@ -275,7 +302,11 @@ fn an_anomaly_is_excused_only_by_the_fault_that_causes_it() {
     timeout().site(2, C::Off, 19_900, 16_000).harms(&[H::Protocol]);
     timeout().lost(19_900).allows(&[(H::Protocol, A::Interrupted)]);
     saw(Anomaly::CSeqBackwards).lost(19_900).harms(&[H::Protocol]);
-    saw(Anomaly::NoSdp(ACK)).allows(&[(H::Protocol, A::AckWithoutSdp)]);
+    saw(Anomaly::NoSdp(ACK)).harms(&[H::Protocol]);
+    let at_the_end = run(CALLER, &[&CALLEE.replace("22<ACK", "20010<ACK")], Some(20_000));
+    at_the_end
+        .with(|it| it.callees[0].anomalies.push(Anomaly::NoSdp(ACK)))
+        .allows(&[(H::Protocol, A::AckWithoutSdp)]);
     let copy = || saw(Anomaly::Unexpected(Kind::Response(503, UaMethod::Other)));
     copy().harms(&[H::Protocol]);
     copy().lan(C::Crashed, 0).allows(&[(H::Protocol, A::CopyRejected)]);
@@ -295,12 +326,17 @@ fn audio_stops_for_no_longer_than_its_fault_allows() {
         (C::Crashed, 500),
         (C::LeaderCrashed, 1_000),
         (C::Restarting, 1_000),
-        (C::Slow, 1_500),
+        (C::Slow, 500),
         (C::Off, 2_500),
+        (C::Flapping, 5_500),
     ] {
         silent(limit).lan(condition, 5_000).harms(&[]);
         silent(limit + 1).lan(condition, 5_000).harms(&[H::Silent]);
     }
+    let stalled = |ms| silent(ms).incident(C::Stalled, None, 5_000, 5_700);
+    stalled(1_200).harms(&[]);
+    stalled(1_201).harms(&[H::Silent]);
+    silent(1_001).lan(C::Slow, 4_000).lan(C::LeaderCrashed, 5_000).harms(&[H::Silent]);
     silent(9_000).lan(C::NoQuorum, 5_000).allows(&[(H::Silent, A::Outage)]);
     silent(14_001).lan(C::NoQuorum, 5_000).harms(&[H::Silent]);
 }

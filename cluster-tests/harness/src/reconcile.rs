@@ -145,7 +145,14 @@ pub fn reconcile(
     let incident = |it: &Downtime| {
         let until = it.until.map_or(u64::MAX, ms);
         let recovered = until.saturating_add(RECOVERY_MS);
-        Incident { condition: it.condition, site: None, from: ms(it.from), until, recovered }
+        Incident {
+            condition: it.condition,
+            site: None,
+            address: None,
+            from: ms(it.from),
+            until,
+            recovered,
+        }
     };
     history.incidents = downtime.iter().map(incident).collect();
 

@@ -172,8 +172,8 @@ impl Run {
         self.until(FORMED_MS)?;
         if let Some(scenario) = plan.scenario {
             let condition = match scenario {
-                Scenario::SlowEverywhere => Condition::Slow,
-                Scenario::Stalls => Condition::Cut,
+                // `Stalls` records each of its faults.
+                Scenario::SlowEverywhere | Scenario::Stalls => Condition::Slow,
                 Scenario::EmptyMajority => Condition::NoQuorum,
                 _ => Condition::Impaired,
             };

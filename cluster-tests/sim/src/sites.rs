@@ -101,5 +101,12 @@ const RETURN_MS: u64 = 4_000;
 /// Returns an incident that lasts from `from` to `until`, which may be `u64::MAX`.
 #[must_use]
 pub const fn incident(condition: Condition, site: Option<Site>, from: u64, until: u64) -> Incident {
-    Incident { condition, site, from, until, recovered: until.saturating_add(RETURN_MS) }
+    Incident {
+        condition,
+        site,
+        address: None,
+        from,
+        until,
+        recovered: until.saturating_add(RETURN_MS),
+    }
 }

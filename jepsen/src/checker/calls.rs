@@ -16,11 +16,12 @@ use crate::history::{History, edn, pairs};
 use crate::world::SHORT_CALLS_MS;
 
 /// What each fault on one LAN does. A fault that is not listed excuses nothing.
-const CONDITIONS: [(Condition, &[&str]); 11] = [
+const CONDITIONS: [(Condition, &[&str]); 12] = [
     (
         Condition::Slow,
-        &["stall", "cpu-quota", "slow-disk", "delay", "fsync-delay-leader", "fsync-delay-follower"],
+        &["cpu-quota", "slow-disk", "delay", "fsync-delay-leader", "fsync-delay-follower"],
     ),
+    (Condition::Stalled, &["stall"]),
     (Condition::Overloaded, &["overload"]),
     (Condition::Cut, &["short-cut", "long-cut"]),
     (
@@ -31,15 +32,8 @@ const CONDITIONS: [(Condition, &[&str]); 11] = [
             "kill-bystander",
             "kill-random",
             "kill-long",
-            "clock-at-restart",
-            "clock-at-restart-leader",
             "clock-offsets",
-            "clock-rate",
-            "rollback-to-snapshot",
-            "rollback-to-snapshot-leader",
             "stale-virtual-ip",
-            "fsync-error",
-            "bit-rot",
         ],
     ),
     (
@@ -55,7 +49,22 @@ const CONDITIONS: [(Condition, &[&str]); 11] = [
     ),
     (Condition::Unreachable, &["isolate", "drop-then-kill"]),
     (Condition::Isolated, &["partition-leader", "partition-follower", "partition-reset"]),
-    (Condition::Restarting, &["drain", "rolling-restart", "wipe-in-turn"]),
+    // These end a node's process at some time after their injection.
+    (
+        Condition::Restarting,
+        &[
+            "drain",
+            "rolling-restart",
+            "wipe-in-turn",
+            "clock-at-restart",
+            "clock-at-restart-leader",
+            "clock-rate",
+            "rollback-to-snapshot",
+            "rollback-to-snapshot-leader",
+            "fsync-error",
+            "bit-rot",
+        ],
+    ),
     (
         Condition::Impaired,
         &[
@@ -82,8 +91,11 @@ const HARMLESS: [&str; 4] = ["stall", "short-cut", "long-cut", "cpu-quota"];
 const OVERLOAD_MS: u64 = 1_000;
 /// A node is given more time if it has gone silent twice within this period.
 const FLAP_MS: u64 = 120_000;
-/// A cut of 1 s is recorded as at most this long.
-const CUT_MS: u64 = 1_200;
+/// How long overload control may still be active after a fault. It starts late and backs off slowly.
+const CALM_MS: u64 = 3_000;
+/// The faults that must not cost a site its address, even if the harness is late to heal them.
+const SHORT_CUTS: [&str; 4] = ["cut-1s", "cut-2s", "cut-4s", "isolate-2s"];
+const SHORT_CUT_MS: u64 = 4_000;
 
 /// The calls of a run.
 #[derive(Debug)]
@@ -109,7 +121,7 @@ impl Calls {
         let address = |fact: &CallFact| history.calls.get(&fact.number).and_then(Call::invite);
         let addresses = facts.values().filter_map(|it| Some((it.via, address(it)?.peer.ip())));
         let addresses: BTreeMap<u64, IpAddr> = addresses.collect();
-        let incidents = on_lan(run).into_iter().chain(at_sites(run, &addresses));
+        let incidents = on_lan(run, &addresses).into_iter().chain(at_sites(run, &addresses));
         history.incidents = incidents.chain(overloads(run)).collect();
         for (_, AudioFact { number, gaps, .. }) in run.facts("audio") {
             for (from, until) in gaps {
@@ -167,16 +179,25 @@ fn faults(run: &History) -> Vec<(Inject, [u64; 3])> {
     injected.map(|(op, it)| (it.clone(), times(ms(op.time), it.id))).collect()
 }
 
-fn on_lan(run: &History) -> Vec<Incident> {
+fn on_lan(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
     let has_sites = Run::of(run).is_some_and(|run| run.world == SITES);
     let mut incidents = Vec::new();
     // The nodes that have recently been silent, and until when.
     let mut silences: Vec<(Vec<u64>, u64)> = Vec::new();
     for (Inject { fault, targets, leader, .. }, [from, until, recovered]) in faults(run) {
+        let address = match targets[..] {
+            [node] => addresses.get(&node).copied(),
+            _ => None,
+        };
         let listed = CONDITIONS.iter().find(|(_, names)| names.contains(&fault.as_str()));
         let condition = match listed.map(|(condition, _)| *condition) {
             None => continue,
-            Some(mild @ (Condition::Slow | Condition::Overloaded | Condition::Cut)) => mild,
+            Some(
+                mild @ (Condition::Slow
+                | Condition::Stalled
+                | Condition::Overloaded
+                | Condition::Cut),
+            ) => mild,
             // The fault itself records what happens to each site.
             Some(_) if has_sites => continue,
             Some(Condition::Crashed) if leader.is_none_or(|it| targets.contains(&it)) => {
@@ -186,16 +207,18 @@ fn on_lan(run: &History) -> Vec<Incident> {
                 silences.retain(|(_, at)| at + FLAP_MS > from);
                 let flaps = silences.iter().filter(|(nodes, _)| *nodes == targets).count();
                 silences.push((targets, until.min(from + FLAP_MS)));
-                if flaps >= 2 { Condition::Impaired } else { silent }
+                if flaps >= 2 { Condition::Flapping } else { silent }
             }
             Some(other) => other,
         };
-        incidents.push(Incident { condition, site: None, from, until, recovered });
+        incidents.push(Incident { condition, site: None, address, from, until, recovered });
     }
     incidents
 }
 
 fn at_sites(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
+    let fault = run.facts::<Inject>("inject").next().map(|(_, it)| it.fault).unwrap_or_default();
+    let longest = if SHORT_CUTS.contains(&fault.as_str()) { SHORT_CUT_MS } else { u64::MAX };
     let mut incidents: Vec<Incident> = Vec::new();
     for (op, SiteChange { node, state }) in run.facts("site") {
         let (Some(address), at) = (addresses.get(&node).copied(), ms(op.time)) else { continue };
@@ -203,10 +226,7 @@ fn at_sites(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
             it.recovered == u64::MAX && it.site.is_some_and(|site| site.address == address)
         };
         if let Some(open) = incidents.iter_mut().find(is_open) {
-            open.until = open.until.min(at);
-            if open.condition == Condition::Unreachable && open.until - open.from <= CUT_MS {
-                open.condition = Condition::Cut;
-            }
+            open.until = open.until.min(at).min(open.from.saturating_add(longest));
             if state == SiteState::Healthy {
                 open.recovered = at;
             }
@@ -214,6 +234,7 @@ fn at_sites(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
         }
         let condition = match state {
             SiteState::Off => Condition::Off,
+            SiteState::Unreachable if fault == "cut-1s" => Condition::Cut,
             SiteState::Unreachable => Condition::Unreachable,
             SiteState::Isolated => Condition::Isolated,
             SiteState::PathDown => Condition::PathDown,
@@ -225,6 +246,7 @@ fn at_sites(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
         incidents.push(Incident {
             condition,
             site,
+            address: None,
             from: at,
             until: u64::MAX,
             recovered: u64::MAX,
@@ -233,22 +255,34 @@ fn at_sites(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
     incidents
 }
 
-/// Returns the periods in which a node reported that it was shedding load.
+/// Returns the periods in which a node shed load on account of a fault that may cause that.
 fn overloads(run: &History) -> Vec<Incident> {
-    let mut harmless = faults(run);
-    harmless.retain(|(inject, _)| HARMLESS.contains(&inject.fault.as_str()));
+    let mut causes = faults(run);
+    causes.retain(|(inject, _)| !HARMLESS.contains(&inject.fault.as_str()));
     let samples = run.facts::<Overloaded>("overloaded").map(|(op, _)| ms(op.time));
-    let is_excused =
-        |at: &u64| !harmless.iter().any(|(_, [from, _, until])| (from..=until).contains(&at));
+    let is_excused = |at: &u64| {
+        causes
+            .iter()
+            .any(|(_, [from, _, until])| (*from..=until.saturating_add(CALM_MS)).contains(at))
+    };
     let incident = |from| {
         let until = from + OVERLOAD_MS;
-        Incident { condition: Condition::Overloaded, site: None, from, until, recovered: until }
+        Incident {
+            condition: Condition::Overloaded,
+            site: None,
+            address: None,
+            from,
+            until,
+            recovered: until,
+        }
     };
     samples.filter(is_excused).map(incident).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use holdline_check::example::address;
+
     use super::super::builder::HistoryBuilder;
     use super::*;
 
@@ -264,16 +298,31 @@ mod tests {
         let pause =
             |run: HistoryBuilder, id| run.inject(id, "pause-leader").fact("healed", &Heal { id });
         let history = (1..=3).fold(HistoryBuilder::default(), pause).done();
-        let conditions: Vec<_> = on_lan(&history).iter().map(|it| it.condition).collect();
-        assert_eq!(conditions, [Condition::Off, Condition::Off, Condition::Impaired]);
+        let conditions: Vec<_> =
+            on_lan(&history, &BTreeMap::new()).iter().map(|it| it.condition).collect();
+        assert_eq!(conditions, [Condition::Off, Condition::Off, Condition::Flapping]);
     }
 
     #[test]
-    fn overload_control_excuses_nothing_during_a_stall() {
-        let during = |fault| {
-            let run = HistoryBuilder::default().inject(1, fault);
-            overloads(&run.fact("overloaded", &Overloaded { node: 1 }).done()).len()
+    fn overload_control_excuses_calls_only_until_shortly_after_a_fault_that_is_not_harmless() {
+        let at = |fault, ms| {
+            let run =
+                HistoryBuilder::default().at(100).inject(1, fault).fact("healed", &Heal { id: 1 });
+            overloads(&run.at(ms).fact("overloaded", &Overloaded { node: 1 }).done()).len()
         };
-        assert_eq!([during("stall"), during("slow-disk")], [0, 1]);
+        assert_eq!([at("stall", 100), at("stall", 1_000)], [0, 0]);
+        assert_eq!([0, 1_000, 4_000].map(|ms| at("kill-leader", ms)), [0, 1, 0]);
+    }
+
+    #[test]
+    fn a_short_cut_that_is_healed_late_is_no_loss() {
+        let is_loss = |fault| {
+            let change = |state| SiteChange { node: 1, state };
+            let run = HistoryBuilder::default().inject(1, fault);
+            let run = run.fact("site", &change(SiteState::Unreachable)).at(6_000);
+            let run = run.fact("site", &change(SiteState::Reconnected)).done();
+            at_sites(&run, &[(1, address(1))].into())[0].is_loss()
+        };
+        assert_eq!([is_loss("cut-4s"), is_loss("cut-7s")], [false, true]);
     }
 }

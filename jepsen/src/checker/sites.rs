@@ -40,7 +40,7 @@ pub fn silences(history: &History, site: u64) -> Vec<(u64, u64)> {
 fn down_ms(incident: &Incident, from: u64, until: u64) -> u64 {
     let end = match incident.condition {
         Condition::Off | Condition::Restarting => incident.recovered,
-        Condition::Unreachable | Condition::Cut | Condition::Slow => incident.until,
+        Condition::Unreachable | Condition::Cut | Condition::Stalled => incident.until,
         _ => return 0,
     };
     until.min(end).saturating_sub(from.max(incident.from))

@@ -124,7 +124,7 @@ impl NodeProcess {
             .map_err(|cause| NodeProcessError::Start { program: program.to_owned(), cause })?;
         self.watch.0.store(child.id(), Ordering::Relaxed);
         self.child = Some(child);
-        self.set_down(false);
+        self.set_down(None);
         Ok(())
     }
 
@@ -134,15 +134,16 @@ impl NodeProcess {
         self.downtime.lock().clone()
     }
 
-    fn set_down(&self, is_down: bool) {
+    /// Begins a period of downtime unless one is open, or ends it.
+    fn set_down(&self, condition: Option<Condition>) {
         let mut downtime = self.downtime.lock();
         let now = Instant::now();
-        match (downtime.last_mut().filter(|last| last.until.is_none()), is_down) {
-            (Some(open), false) => open.until = Some(now),
-            (None, true) => {
-                downtime.push(Downtime { condition: Condition::Off, from: now, until: None });
+        match (downtime.last_mut().filter(|last| last.until.is_none()), condition) {
+            (Some(open), None) => open.until = Some(now),
+            (None, Some(condition)) => {
+                downtime.push(Downtime { condition, from: now, until: None })
             }
-            (Some(_), true) | (None, false) => {}
+            (Some(_), Some(_)) | (None, None) => {}
         }
     }
 
@@ -193,7 +194,8 @@ impl NodeProcess {
         let wrong = NodeProcessError::WrongState { id: self.id, running: false };
         let mut child = self.child.take().ok_or(wrong)?;
         let at = Instant::now();
-        self.set_down(true);
+        // The tests share a busy machine, so a crash is given as long as a power loss.
+        self.set_down(Some(Condition::Off));
         let id = self.id;
         child.kill().map_err(|cause| NodeProcessError::Signal { id, cause })?;
         child.wait().map_err(|cause| NodeProcessError::Signal { id, cause })?;
@@ -243,6 +245,7 @@ impl NodeProcess {
 
     /// Pauses the node and its children, as when the whole host stalls.
     pub async fn stall(&self) -> Result<(), NodeProcessError> {
+        self.set_down(Some(Condition::Stalled));
         self.pause().await?;
         self.signal_children(Signal::STOP);
         Ok(())
@@ -272,6 +275,7 @@ impl NodeProcess {
 
     /// Sends SIGTERM and waits up to `limit` for the process to exit.
     pub async fn terminate(&mut self, limit: Duration) -> Result<ExitStatus, NodeProcessError> {
+        self.set_down(Some(Condition::Restarting));
         self.signal(Signal::TERM)?;
         self.wait_exit(limit).await
     }
@@ -314,7 +318,7 @@ impl NodeProcess {
     }
 
     fn signal(&self, signal: Signal) -> Result<(), NodeProcessError> {
-        self.set_down(signal != Signal::CONT);
+        self.set_down((signal != Signal::CONT).then_some(Condition::Off));
         let id = self.id;
         let child =
             self.child.as_ref().ok_or(NodeProcessError::WrongState { id, running: false })?;

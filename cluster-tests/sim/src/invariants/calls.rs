@@ -65,9 +65,10 @@ pub fn on_lan(planned: &Planned) -> Option<Incident> {
     let condition = match planned.fault {
         Fault::HangUp(_) => return None,
         Fault::Delay(_) | Fault::Disorder(_) | Fault::SlowDisk(..) => Condition::Slow,
-        Fault::Pause(_) if is_brief => Condition::Slow,
+        Fault::Pause(_) if is_brief => Condition::Stalled,
         Fault::Unplug(_) if is_brief => Condition::Cut,
-        Fault::Kill(_) | Fault::DiskFails(_) => Condition::Crashed,
+        // Any node may be the leader.
+        Fault::Kill(_) | Fault::DiskFails(_) => Condition::LeaderCrashed,
         // A step of the wall clock looks like a pause.
         Fault::PowerCut(_) | Fault::Pause(_) | Fault::WallJump(..) => Condition::Off,
         Fault::Unplug(_) => Condition::Unreachable,
@@ -84,7 +85,15 @@ pub fn on_lan(planned: &Planned) -> Option<Incident> {
         Fault::Loss(_) => Condition::Lossy,
         Fault::Blackout | Fault::EmptyMajority(_) => Condition::NoQuorum,
     };
-    Some(incident(condition, None, planned.from_ms, planned.to_ms))
+    let address = match planned.fault {
+        Fault::Kill(node)
+        | Fault::PowerCut(node)
+        | Fault::Pause(node)
+        | Fault::Unplug(node)
+        | Fault::Isolate(node) => Some(config::sip_address(node).ip()),
+        _ => None,
+    };
+    Some(Incident { address, ..incident(condition, None, planned.from_ms, planned.to_ms) })
 }
 
 /// Describes each harm, and the calls that are still active although the run is over.

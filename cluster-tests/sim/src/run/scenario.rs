@@ -7,7 +7,8 @@ use holdline_model::NodeId;
 use holdline_raft::Impairment;
 
 use super::Run;
-use crate::faults::{Fault, SHORT_CUT_MS, STALL_MS};
+use crate::faults::{Fault, Planned, SHORT_CUT_MS, STALL_MS};
+use crate::invariants::calls::on_lan;
 use crate::world::World;
 
 /// A scripted fault.
@@ -87,7 +88,11 @@ impl Run {
             let pauses: Vec<_> = nodes.iter().copied().map(Fault::Pause).collect();
             let cuts: Vec<_> = nodes.iter().copied().map(Fault::Unplug).collect();
             for (faults, ms) in [(pauses, STALL_MS), (cuts, SHORT_CUT_MS)] {
-                faults.iter().for_each(|fault| self.world.begin(*fault));
+                let from_ms = self.world.now_ms();
+                for fault in faults.iter().copied() {
+                    self.incidents.extend(on_lan(&Planned { fault, from_ms, to_ms: from_ms + ms }));
+                    self.world.begin(fault);
+                }
                 self.work(ms)?;
                 faults.iter().try_for_each(|fault| self.world.end(*fault))?;
                 self.work(APART_MS)?;

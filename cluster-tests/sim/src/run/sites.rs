@@ -127,8 +127,8 @@ impl Run {
 
     /// Ends all incidents that are open.
     pub(super) fn close(&mut self) {
-        for it in &mut self.incidents {
-            *it = incident(it.condition, it.site, it.from, it.until.min(self.world.now_ms()));
+        for it in self.incidents.iter_mut().filter(|it| it.until == u64::MAX) {
+            *it = incident(it.condition, it.site, it.from, self.world.now_ms());
         }
     }
 }
