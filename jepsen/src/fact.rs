@@ -516,6 +516,14 @@ pub struct Disturbance {
     pub connections_closed: u64,
 }
 
+/// `:overrun`: a stall or cut lasted too long to be harmless, so it has no [`Disturbance`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overrun {
+    /// The id from [`Inject`].
+    pub id: u64,
+    pub ms: u64,
+}
+
 /// `:overloaded`: a sample in which a node's overload control limits new calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overloaded {

@@ -12,7 +12,8 @@ pub struct Mutant {
     pub about: &'static str,
     /// The `jepsen run` arguments that expose the bug.
     pub run: &'static str,
-    /// The checker that must detect the bug, or several separated by `|`.
+    /// The checker that must detect the bug, or the kind of harm that it must cause. Alternatives are
+    /// separated by `|`.
     pub checker: &'static str,
 }
 
@@ -32,7 +33,7 @@ pub const ALL: [Mutant; 16] = [
         "log entries are acknowledged before they are synced",
         "--fault power-cut-all,power-cut-all",
         // If even the cluster's first entry is lost, the nodes stay down.
-        "harm|converge",
+        "WrongCdr|Dropped|converge",
     ),
     mutant(
         "answer-before-commit",
@@ -45,7 +46,7 @@ pub const ALL: [Mutant; 16] = [
         "commands from an earlier epoch are applied",
         "--fault drain,drain,drain,drain --rate 80",
         // A stale admission can create a call that no node serves and no user agent sees.
-        "harm|call-leak",
+        "Failed|Dropped|Stranded|RungTwice|BilledTwice|WrongCdr|call-leak",
     ),
     mutant("no-lease", "leases never expire", "--fault partition-leader", "fencing"),
     mutant(
@@ -54,7 +55,7 @@ pub const ALL: [Mutant; 16] = [
         "--fault partition-reset",
         "fencing",
     ),
-    mutant("hangs-up", "the switch hangs up healthy calls", "--fault stall", "harm"),
+    mutant("hangs-up", "the switch hangs up healthy calls", "--fault stall", "Dropped"),
     mutant(
         "green-while-down",
         "the health stays green while a node is unreachable",
@@ -65,13 +66,13 @@ pub const ALL: [Mutant; 16] = [
         "cdr-on-the-owner-only",
         "only a call's owner stores its CDR",
         "--fault kill-follower",
-        "harm",
+        "WrongCdr",
     ),
     mutant(
         "no-gratuitous-arp",
         "no gratuitous ARP is sent when a virtual IP moves",
         "--fault kill-long",
-        "harm",
+        "Failed",
     ),
     mutant(
         "timer-without-commit",

@@ -70,7 +70,7 @@ async fn a_node_without_a_quorum_rejects_only_calls_that_it_never_admitted() {
     let cut = Instant::now();
     trunk.until("OPTIONS", "1", "503").await;
     let rejection = trunk.send("INVITE", during).await.unwrap();
-    assert!(cut.elapsed() < Duration::from_secs(5), "{:?}", cut.elapsed());
+    assert!(cut.elapsed() < Duration::from_millis(3_500), "{:?}", cut.elapsed());
     assert!(rejection.starts_with("SIP/2.0 503") && rejection.contains("Retry-After: 1\r\n"));
     assert_eq!(trunk.send("INVITE", before).await, None, "its callee is ringing");
 

@@ -73,7 +73,7 @@ pub enum SiteFault {
     PowerTwice,
     /// A site is cut off from the others, but not from the user agents.
     Isolate,
-    /// A site is cut off from everything for one to seven seconds.
+    /// A site is cut off from everything for one to eight seconds.
     ShortCut,
     /// The path between two sites is down.
     Path,

@@ -2,7 +2,7 @@
 //! leader is elected and no connection closes. Under overload, no node loses its lease either.
 
 use super::{CheckResult, Checker, Finding};
-use crate::fact::{Disturbance, Inject};
+use crate::fact::{Disturbance, Inject, Overrun};
 use crate::history::History;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -27,8 +27,9 @@ fn check(history: &History) -> CheckResult {
         }
     }
     let lapses: u64 = all.iter().map(|(_, seen)| seen.leases_lost).sum();
+    let overruns = history.facts::<Overrun>("overrun").count();
     let summary = format!(
-        "{} of {} faults disturbed the cluster; {lapses} leases lapsed",
+        "{} of {} faults disturbed the cluster; {lapses} leases lapsed; {overruns} more lasted too long",
         findings.len(),
         all.len()
     );

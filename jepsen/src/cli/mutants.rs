@@ -67,7 +67,7 @@ pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
 }
 
 /// Runs the mutant's scenario with or without the bug, and returns the names of the checkers that
-/// failed.
+/// failed, and of the kinds of harm.
 fn run_mutant(
     own: &Path,
     switch: &Path,
@@ -104,5 +104,6 @@ fn run_mutant(
             _ => None,
         }
     };
-    Ok(results.iter().filter_map(failed).collect())
+    let harms = json.get("harms").and_then(Value::as_object).context("the report has no harms")?;
+    Ok(results.iter().filter_map(failed).chain(harms.keys().cloned()).collect())
 }

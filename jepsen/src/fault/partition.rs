@@ -82,11 +82,11 @@ pub(super) const SPECS_MTU: [FaultSpec; 2] = [
 ];
 
 /// Time limit for detecting a black hole and moving the slots.
-const BLACK_HOLE_LIMIT: Duration = Duration::from_secs(12);
+const BLACK_HOLE_LIMIT: Duration = Duration::from_secs(9);
 
 const fn black_hole(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
     let make = || Cut::boxed(Rule::Large, Shape::Out);
-    FaultSpec::new((name, about), role, &[Needs::Lan], 17_000, make)
+    FaultSpec::new((name, about), role, &[Needs::Lan], 15_000, make)
 }
 
 const fn spec(

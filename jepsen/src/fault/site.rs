@@ -53,9 +53,9 @@ pub const SPECS: [FaultSpec; 10] = [
     spec(("cut-2s", "the same for 2 s"), &[], 2000, || Cut::boxed(SiteState::Unreachable)),
     spec(("cut-4s", "the same for 4 s"), &[], 4000, || Cut::boxed(SiteState::Unreachable)),
     spec(
-        ("cut-6s", "the same for 6 s, so that the site returns while its calls move"),
+        ("cut-7s", "the same for 7 s, so that the site returns while its calls move"),
         &[],
-        6000,
+        7000,
         || Cut::boxed(SiteState::Unreachable),
     ),
     spec(

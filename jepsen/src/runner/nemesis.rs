@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::Run;
 use super::plan::{APART, Step};
 use super::target_calls::{Half, TargetCalls};
-use crate::fact::{Effect, Heal, Inject, Outage};
-use crate::fault::{Evidence, Fault, FaultSpec, FaultTarget, Severity, TargetRole};
+use crate::fact::{Effect, Heal, Inject, Outage, Overrun};
+use crate::fault::{self, Evidence, Fault, FaultSpec, FaultTarget, Severity, TargetRole};
 use crate::runner::Workload;
 use crate::workload::{Calls, Kind, Registers, Stores, Tally, sample_media};
 use crate::world::World;
@@ -27,6 +27,8 @@ const EXPIRING: u32 = 10;
 const EXPIRE_APART: Duration = Duration::from_millis(25);
 /// Polling interval for the effect of a fault.
 const POLL: Duration = Duration::from_millis(20);
+/// How late the harness may end a stall or cut of the longest kind.
+const LATE: Duration = Duration::from_millis(100);
 /// The number of admin API clients during a fault.
 const CLIENTS: u64 = 4;
 /// How long the admin API clients run before the fault is injected.
@@ -44,6 +46,16 @@ struct Active<'a> {
     /// When the injection began, and when its second step was done.
     began: Instant,
     since: Instant,
+}
+
+impl Active<'_> {
+    /// Reports a stall or cut that lasted longer than any that must be harmless.
+    fn overrun(&self, healed: Instant) -> Option<Overrun> {
+        let longest = fault::by_name(self.spec.name).filter(|it| it.shortest < it.lasts)?.lasts;
+        let lasted = healed - self.since;
+        let ms = u64::try_from(lasted.as_millis()).ok()?;
+        (lasted > longest + LATE).then_some(Overrun { id: self.id, ms })
+    }
 }
 
 impl Run<'_> {
@@ -70,6 +82,7 @@ impl Run<'_> {
             active.clients.shutdown().await;
         }
         let healed = Instant::now();
+        let overrun = faults.first().and_then(|active| active.overrun(healed));
         if self.plan.workload == Workload::Admin {
             self.world.start_dead().await?;
             self.registers.clear(super::CLEAR_LIMIT).await.map_err(anyhow::Error::msg)?;
@@ -86,7 +99,10 @@ impl Run<'_> {
         if step.severity() < Severity::Harsh {
             tokio::time::sleep_until(healed + APART).await;
         }
-        if let Some(before) = before {
+        if let Some(overrun) = overrun {
+            (self.progress)(&format!("  the harness let it last {} ms", overrun.ms));
+            self.world.recorder.fact("nemesis", "overrun", &overrun);
+        } else if let Some(before) = before {
             let disturbance = Tally::read(&self.world).await?.since(before, first);
             self.world.recorder.fact("probe", "disturbance", &disturbance);
         }

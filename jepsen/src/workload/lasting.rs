@@ -1,7 +1,7 @@
 //! Background calls that last across faults. Each node's address has three at any time: one over
 //! UDP, one over TCP, and one with audio to a registered phone. All have re-INVITEs.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +50,7 @@ pub fn place_lasting_calls(
             at_phone: open(&world.agents.phones[phone])?,
             agents: Arc::clone(&world.agents),
             phone,
+            relays: world.ids().map(|id| world.cluster.sip(id).ip()).collect(),
             recorder: world.recorder.clone(),
             since: None,
         };
@@ -120,25 +121,29 @@ struct Audio {
     agents: Arc<Agents>,
     /// The index of the phone in [`Agents::phones`].
     phone: usize,
+    /// The nodes' addresses. The parties share a host, but behind a NAT they could reach only these.
+    relays: Vec<IpAddr>,
     recorder: Recorder,
-    /// The first tick at which both ends send, in the current call.
+    /// The first tick after the current call was answered.
     since: Option<Tick>,
 }
 
 impl Audio {
-    /// Sends the audio to where each party's latest SDP asks, once both have one.
+    /// Sends the audio of an answered call to the relays in the parties' latest SDP.
     fn follow(&mut self, number: &str) {
-        let remote = |agent: &Agent| agent.ledger().call(number)?.remote_audio;
-        let from_caller = remote(&self.agents.caller);
-        let from_phone = remote(&self.agents.phones[self.phone]);
-        if from_caller.is_some() && from_phone.is_some() {
-            self.at_caller.send_to(from_caller);
-            self.at_phone.send_to(from_phone);
-            self.since.get_or_insert(self.clock.now() + 1);
+        if self.agents.caller.ledger().call(number).and_then(Entry::final_status) != Some(200) {
+            return;
         }
+        let relay = |agent: &Agent| {
+            let remote = agent.ledger().call(number)?.remote_audio;
+            remote.filter(|address| self.relays.contains(&address.ip()))
+        };
+        self.at_caller.send_to(relay(&self.agents.caller));
+        self.at_phone.send_to(relay(&self.agents.phones[self.phone]));
+        self.since.get_or_insert(self.clock.now() + 1);
     }
 
-    /// Stops sending, and returns the ticks of the call if it had audio.
+    /// Stops sending, and returns the ticks of the call if it was answered.
     fn stop(&mut self) -> Option<Range<Tick>> {
         self.at_caller.send_to(None);
         self.at_phone.send_to(None);
@@ -154,5 +159,60 @@ impl Audio {
         let gaps = gaps.iter().map(|gap| (nanos(gap.start), nanos(gap.end))).collect();
         let audio = AudioFact { number, from: nanos(talked.start), until: nanos(talked.end), gaps };
         self.recorder.fact("probe", "audio", &audio);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_cluster_tests::cluster::Site;
+
+    use super::*;
+
+    /// Calls a phone directly, and returns the gaps in the audio if these hosts count as relays.
+    async fn gaps(relays: fn(&Site) -> Vec<IpAddr>) -> Vec<(u64, u64)> {
+        let site = Site::claim(0).unwrap();
+        let start = |address, seed| Agent::start(address, seed).unwrap();
+        let mut agents = Agents::new(start(site.caller(), 1), start(site.callee(), 2));
+        agents.phones.push(start(site.phones(), 3));
+        let agents = Arc::new(agents);
+        let recorder = Recorder::default();
+        let calls = Arc::new(Calls::new(Arc::clone(&agents), recorder.clone()).await.unwrap());
+        let clock = AudioClock::start().unwrap();
+        let open = |host: SocketAddr| {
+            AudioStream::bind(&clock, SocketAddr::new(host.ip(), audio_port(1)), G711::Pcmu)
+                .unwrap()
+        };
+        let audio = Audio {
+            at_caller: open(site.caller()),
+            at_phone: open(site.phones()),
+            clock: clock.clone(),
+            agents,
+            phone: 0,
+            relays: relays(&site),
+            recorder: recorder.clone(),
+            since: None,
+        };
+        let (hang_up, last) = watch::channel(false);
+        let line =
+            Line { calls, kind: Kind::PHONE, via: (1, site.phones()), audio: Some(audio), last };
+        // The line is polled first, so it places one call.
+        let (ended, _) = tokio::join!(line.run(SplitMix64::seed_from_u64(1)), async {
+            hang_up.send_replace(true)
+        });
+        ended.unwrap();
+        let history = recorder.history();
+        let audio: Vec<_> = history.facts::<AudioFact>("audio").collect();
+        audio[0].1.gaps.clone()
+    }
+
+    #[tokio::test]
+    async fn a_call_that_is_not_relayed_is_silent() {
+        let (relayed, direct) = tokio::join!(
+            gaps(|site| vec![site.caller().ip(), site.phones().ip()]),
+            gaps(|_| Vec::new())
+        );
+        let is_long = |(from, until): &&(u64, u64)| until - from > 3_000_000_000;
+        assert_eq!(relayed.iter().filter(is_long).count(), 0, "{relayed:?}");
+        assert_eq!(direct.iter().filter(is_long).count(), 2, "{direct:?}");
     }
 }

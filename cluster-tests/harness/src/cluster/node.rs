@@ -269,8 +269,9 @@ impl NodeProcess {
 
     /// Sends SIGCONT to the node and its children.
     pub fn resume(&self) -> Result<(), NodeProcessError> {
+        self.signal(Signal::CONT)?;
         self.signal_children(Signal::CONT);
-        self.signal(Signal::CONT)
+        Ok(())
     }
 
     /// Sends SIGTERM and waits up to `limit` for the process to exit.

@@ -172,7 +172,7 @@ impl Run {
 }
 
 /// The time limit for moving the slots of an impaired node.
-const REACTION_MS: u64 = 9_000;
+const REACTION_MS: u64 = 7_500;
 
 /// The time from one stall to the next.
 const APART_MS: u64 = 3_000;

@@ -31,7 +31,7 @@ impl Run {
                 self.cut(&cuts(&outside(nodes)), site, Condition::Isolated, FAULT_MS)?;
             }
             SiteFault::ShortCut => {
-                let ms = self.rng.between(1_000, 7_000);
+                let ms = self.rng.between(1_000, 8_000);
                 self.cut(&cuts(&outside(nodes + USER_AGENTS)), site, Condition::Unreachable, ms)?;
             }
             SiteFault::Path => {
@@ -142,6 +142,6 @@ const FAULT_MS: u64 = 13_000;
 /// How long calls are placed after the fault.
 const TAIL_MS: u64 = 6_000;
 
-/// About how long a successor takes to move a call: the 3 s until the address is lost, three commits
+/// About how long a successor takes to move a call: the 3.7 s until the address is lost, three commits
 /// and a re-INVITE.
-const MOVE_MS: u64 = 3_700;
+const MOVE_MS: u64 = 4_400;
