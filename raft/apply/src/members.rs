@@ -122,7 +122,7 @@ pub(crate) fn node_up<S: LimitState>(
             owned.push(slot.slot);
         }
     }
-    outage::interrupted(state, (owned, abandoned), up.at..up.at, actions)?;
+    outage::interrupted(state, (owned, abandoned), None, up.at, actions)?;
     assert_slots(state)?;
     Ok(Ok(Reply::Done))
 }
@@ -167,7 +167,7 @@ pub(crate) fn set_failed<S: LimitState>(
         if set.failed && (scope.iter().all(|it| it.failed) || state.slots()?.iter().any(has_left)) {
             let addresses =
                 scope.into_iter().filter(|it| it.failed).flat_map(|it| it.sip).collect();
-            outage::interrupted(state, (Vec::new(), addresses), set.since..set.at, actions)?;
+            outage::interrupted(state, (Vec::new(), addresses), Some(set.since), set.at, actions)?;
         }
     }
     Ok(Ok(Reply::Done))

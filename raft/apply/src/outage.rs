@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::ops::Range;
 
 use holdline_limit::LimitState;
 use holdline_model::{
@@ -39,13 +38,14 @@ pub(crate) fn in_service<S: LimitState>(
     Ok(Ok(Reply::Done))
 }
 
-/// Records an outage of `slots` and `addresses` that began with `period` or at the last `InService`,
-/// whichever is earlier, however short it seems.
-/// After a restart, the cluster clock may not have counted the time in which all nodes were down.
+/// Records an outage of `slots` and `addresses` since the last `InService`, or since `silent_since` if
+/// that is earlier, however short it seems. After a restart, the cluster clock may not have counted
+/// the time in which all nodes were down.
 pub(crate) fn interrupted<S: LimitState>(
     state: &mut S,
     (slots, addresses): (Vec<SlotId>, Vec<SocketAddr>),
-    period: Range<Millis>,
+    silent_since: Option<Millis>,
+    at: Millis,
     actions: &mut Vec<Action>,
 ) -> Result<(), S::Error> {
     if (slots.is_empty() && addresses.is_empty())
@@ -54,8 +54,8 @@ pub(crate) fn interrupted<S: LimitState>(
         return Ok(());
     }
     let mut history = history(state)?;
-    let since = history.in_service_at.min(period.start);
-    let outage = Outage { since, until: period.end.max(since), slots: Some(slots), addresses };
+    let since = silent_since.map_or(history.in_service_at, |it| it.min(history.in_service_at));
+    let outage = Outage { since, until: at.max(since), slots: Some(slots), addresses };
     add(&mut history, outage, actions);
     state.put_keyed(&[], &history)
 }
@@ -80,7 +80,7 @@ pub(crate) fn taken_over<S: LimitState>(
     let is_ongoing = |it: &Outage| it.slots.is_some() && it.since == history.in_service_at;
     if !left_behind.is_empty() || history.outages.last().is_some_and(is_ongoing) {
         let dead = left_behind.iter().filter(|home| home.failed).flat_map(|home| home.sip.clone());
-        interrupted(state, (vec![slot.slot], dead.collect()), at..at, actions)?;
+        interrupted(state, (vec![slot.slot], dead.collect()), None, at, actions)?;
     }
     Ok(())
 }
