@@ -542,7 +542,9 @@ impl Shard {
         if holder == *me {
             return ports.is_open(flow.transport, flow.local);
         }
+        // A node that has crashed is recorded as failed only after its slots have moved.
         self.state.node(holder).is_some_and(|record| !record.failed)
+            && !self.parts.raft.has_exited(holder)
     }
 
     fn engine(&mut self, now: Millis, input: Input) {

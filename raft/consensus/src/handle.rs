@@ -182,7 +182,7 @@ impl RaftHandle {
         let follows = acked.is_some_and(|acked| quorum_age(acked, now, limit).is_some());
         let mut contacts = self.shared.failure_detector.contacts(now);
         for (node, contact) in &mut contacts.nodes {
-            contact.has_exited = self.exit_of(*node).is_some();
+            contact.has_exited = self.has_exited(*node);
             if contact.has_exited {
                 contact.verdict = Liveness::Dead;
             }
@@ -201,6 +201,12 @@ impl RaftHandle {
             tracing::info!(event = "peer.exited", %node, "a member's process has exited");
             self.shared.exit_received.notify_one();
         }
+    }
+
+    /// Returns whether this node has proof that the current run of `node` has exited.
+    #[must_use]
+    pub fn has_exited(&self, node: NodeId) -> bool {
+        self.exit_of(node).is_some()
     }
 
     /// Returns the exit of the run of `node` that the state names. The `lease` module explains why
