@@ -5,8 +5,8 @@ use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{LegEvent, RequestKind, Served};
 use holdline_model::{
     CallChange, CallRecord, CancelCause, Cause, CdrId, Dial, Disposition, EndReason, Flow,
-    HangupBy, LegId, LegState, Millis, OfferAnswered, Phase, Relocated, Relocation, ScriptChange,
-    Side, Step, TransferKind, mutant,
+    HangupBy, LegId, LegRecord, LegState, Millis, OfferAnswered, Phase, Relocated, Relocation,
+    ScriptChange, Side, Step, TransferKind, mutant,
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
@@ -45,6 +45,8 @@ pub(super) struct Handlers {
     orders: Orders,
     /// The call may have changed its owner before it was confirmed.
     has_moved_in_setup: bool,
+    /// How many legs were at a dead address when the messages of a takeover were last sent.
+    dead_legs: u8,
 }
 
 /// The circumstances of a commit that the changed record no longer shows.
@@ -153,6 +155,7 @@ impl Handlers {
         self.has_moved_in_setup = matches!(record.phase, Phase::Inviting | Phase::Answered)
             || record.epoch != record.admit_epoch;
         self.relay.taken_over(cx);
+        self.dead_legs = dead_legs(cx);
         if !record.invite.is_empty() {
             let message = Message::parse(record.invite.clone())?;
             if record.pending().next().is_some() {
@@ -166,22 +169,7 @@ impl Handlers {
         }
         self.dialer.recover(cx, resend_at);
         for leg in &record.legs {
-            // The peer retransmits its 2xx until it has the ACK, but the ACK is sent unprompted
-            // where it was just released, carries SDP or must precede a BYE.
-            let is_recent = match leg.state {
-                LegState::Connected => {
-                    let is_first = record.is_placed() && record.end_leg(Side::Caller).is_none();
-                    record.phase != Phase::Confirmed || leg.ack.is_some() || is_first
-                }
-                LegState::Releasing => {
-                    record.answer.is_none()
-                        || record.side_of(leg.id).is_none()
-                        || self.is_ack_in_doubt(cx)
-                }
-                LegState::Joining => true,
-                LegState::Inviting | LegState::Canceling | LegState::Closed => false,
-            };
-            if is_recent && self.may_ack(cx, leg.id) {
+            if self.needs_ack(cx, leg) {
                 dialer::ack(cx, leg.id, Some(resend_at));
             }
             if leg.state == LegState::Releasing {
@@ -197,6 +185,60 @@ impl Handlers {
         }
         self.liveness.start(cx, true);
         Ok(())
+    }
+
+    /// Returns whether a successor acknowledges a leg's 2xx unprompted. The peer retransmits the 2xx until
+    /// it has the ACK, but that is not waited for if the ACK was just released, carries SDP or must precede
+    /// a BYE.
+    fn needs_ack(&self, cx: &Scope<'_>, leg: &LegRecord) -> bool {
+        let record = cx.record;
+        let is_recent = match leg.state {
+            LegState::Connected => {
+                let is_first = record.is_placed() && record.end_leg(Side::Caller).is_none();
+                record.phase != Phase::Confirmed || leg.ack.is_some() || is_first
+            }
+            LegState::Releasing => {
+                record.answer.is_none()
+                    || record.side_of(leg.id).is_none()
+                    || self.is_ack_in_doubt(cx)
+            }
+            LegState::Joining => true,
+            LegState::Inviting | LegState::Canceling | LegState::Closed => false,
+        };
+        is_recent && self.may_ack(cx, leg.id)
+    }
+
+    /// Repeats the ACKs, 2xx responses and NOTIFY of a takeover if they went through a silent node whose
+    /// address has now been declared dead. The move's re-INVITE must not overtake them.
+    pub(super) fn repeat_after_loss(&mut self, cx: &mut Scope<'_>) {
+        let (record, now) = (cx.record, cx.now);
+        let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
+        if self.relay.since_takeover(now).is_none_or(|ms| ms >= timeout_ms) {
+            return;
+        }
+        let dead = dead_legs(cx);
+        if std::mem::replace(&mut self.dead_legs, dead) >= dead {
+            return;
+        }
+        let invite = cx.state(LegId::Inbound).and_then(|leg| leg.served(Served::Invite));
+        let unacked = invite.filter(|it| it.awaits_ack()).map(|it| it.request.clone());
+        // The stored messages were parsed at the takeover, so these cannot fail.
+        match unacked.filter(|_| record.answer.is_some()) {
+            Some(_) if cx.is_finished() => self.hangup.release(cx, LegId::Inbound, None),
+            Some(invite) => _ = self.bridge.recover(cx, invite, now),
+            None => {}
+        }
+        for leg in &record.legs {
+            if self.needs_ack(cx, leg) {
+                dialer::ack(cx, leg.id, None);
+            }
+            if !cx.is_finished() && leg.reinvite().is_some_and(|it| !it.is_pending()) {
+                _ = reinvite::recover(cx, leg.id, now);
+            }
+        }
+        if !cx.is_finished() {
+            transfer::send_notify(cx, None);
+        }
     }
 
     /// Handles a request that has matched a leg (RFC 3261 section 12.2.2).
@@ -1078,6 +1120,14 @@ impl Handlers {
         }
         is_due
     }
+}
+
+fn dead_legs(cx: &Scope<'_>) -> u8 {
+    let is_dead = |leg: &&LegRecord| {
+        let path = leg.path().unwrap_or_else(|| cx.view(leg.id).invite_flow().into());
+        cx.env.addresses.is_dead(path.flow.local)
+    };
+    u8::try_from(cx.record.legs.iter().filter(is_dead).count()).unwrap_or(u8::MAX)
 }
 
 /// Stops retransmitting the 2xx, and sends the callee an ACK that has waited for the SDP answer.

@@ -169,7 +169,16 @@ pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, trigger: Option<CallEven
     let record = cx.record;
     let number = record.next_party();
     party.targets.truncate(record.spare_targets());
-    party.targets.iter_mut().for_each(|target| target.party = number);
+    let env = cx.env;
+    for target in &mut party.targets {
+        target.party = number;
+        // The party may have been routed before its address was lost.
+        if target.asleep.is_none() && env.addresses.is_dead(target.flow.local) {
+            let allowed = env.routing.local_addresses(&target.trunk);
+            let moved = env.addresses.moved_within(&env.listeners, target.flow, allowed);
+            target.flow = moved.unwrap_or(target.flow);
+        }
+    }
     if !party.targets.is_empty() {
         return cx.propose(CallChange::Dial(Box::new(party)), trigger);
     }

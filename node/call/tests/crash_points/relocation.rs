@@ -51,7 +51,7 @@ impl Dialog<'_> {
     }
 
     fn is_reachable(&self, world: &World) -> bool {
-        !self.party.is_firewalled() || !world.has_lost_address()
+        !self.party.is_firewalled() || world.losses.is_empty()
     }
 
     fn has_timed_out(&self, method: UaMethod) -> bool {

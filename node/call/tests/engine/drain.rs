@@ -154,7 +154,7 @@ fn a_peer_that_accepts_the_new_ports_too_late_is_given_the_old_ones_again() {
 /// to the caller, and our first INVITE to the callee.
 fn drained_behind_nat() -> (World, Message, Message) {
     let mut world = media::world(&media::relay(), 8);
-    let invite = invite_to("1", "+1555", &media::sdp("192.168.1.7"))
+    let invite = invite_to("1", "+1555", &media::sdp("192.0.2.10"))
         .replace("Record-Route: <sip:192.0.2.10;lr>\r\n", "")
         .replace("alice@192.0.2.10:5060", "alice@192.168.1.7:5060");
     world.receive(caller(), invite);

@@ -625,7 +625,7 @@ fn a_device_that_rings_at_a_live_address_is_not_dialed_again() {
         }
         world.expect(["CANCEL > 203.0.113.5:1000", "BYE > 203.0.113.5:1000"]);
         reply(world, invites.iter().find(|it| it.to == live).unwrap(), 200, SDP);
-        assert_eq!(world.summaries()[..2], ["200 INVITE > target0", "ACK > 203.0.113.6:2000"]);
+        world.expect(["200 INVITE > target0"]);
     }
 }
 
@@ -643,6 +643,7 @@ fn a_trunk_whose_contact_names_a_source_port_is_reached_at_its_configured_addres
     lose_address(&mut world, false);
     let first = world.expect_sent("INVITE > 192.0.2.10:49152");
     world.input(Input::Unsent { message: first.message() });
+    world.pass(10);
     let again = world.expect_sent("INVITE > caller");
     assert_eq!((again.flow.transport, again.flow.local), (Transport::Tcp, second_address()));
     reply(&mut world, &again, 200, SDP);
@@ -658,7 +659,7 @@ fn a_relayed_call_whose_peer_does_not_follow_ends_and_its_silence_is_not_billed(
             world.pass(1_000);
             world.in_service();
         }
-        world.skip(4_500);
+        world.skip(5_500);
         lose_address(&mut world, false);
         let [to_caller, to_callee] = world.expect(["INVITE > caller", "INVITE > target0"]);
         world.in_service();
@@ -810,4 +811,18 @@ fn an_outage_of_another_address_does_not_affect_a_call_that_is_being_moved() {
     };
     assert!(outage(switch()).affects(world.record()));
     assert!(!outage(addr("192.0.2.3:5060")).affects(world.record()));
+}
+
+#[test]
+fn an_answer_that_went_through_a_silent_node_is_repeated_before_the_move() {
+    let mut world = World::new();
+    world.answered();
+    world.take_over();
+    world.pass(3_700);
+    world.sent();
+    lose_address(&mut world, false);
+    world.pass(10);
+    let ok = world.expect_sent("200 INVITE > caller");
+    assert_eq!(ok.flow.local, second_address());
+    assert!(ok.message().contact_uri().unwrap().contains(&second_address().to_string()));
 }
