@@ -45,8 +45,10 @@ pub(super) struct Handlers {
     orders: Orders,
     /// The call may have changed its owner before it was confirmed.
     has_moved_in_setup: bool,
-    /// How many legs were at a dead address when the messages of a takeover were last sent.
-    dead_legs: u8,
+    /// How many addresses were dead when the messages of a takeover were last sent.
+    dead_addresses: u8,
+    /// The last re-INVITE that a previous owner sent on each leg, by CSeq. Its ACK may be missing.
+    inherited_offers: Box<[(LegId, u32)]>,
 }
 
 /// The circumstances of a commit that the changed record no longer shows.
@@ -155,7 +157,9 @@ impl Handlers {
         self.has_moved_in_setup = matches!(record.phase, Phase::Inviting | Phase::Answered)
             || record.epoch != record.admit_epoch;
         self.relay.taken_over(cx);
-        self.dead_legs = dead_legs(cx);
+        self.dead_addresses = dead_addresses(cx);
+        self.inherited_offers =
+            record.legs.iter().filter_map(|leg| Some((leg.id, offer_cseq(leg)?))).collect();
         if !record.invite.is_empty() {
             let message = Message::parse(record.invite.clone())?;
             if record.pending().next().is_some() {
@@ -216,9 +220,15 @@ impl Handlers {
         if self.relay.since_takeover(now).is_none_or(|ms| ms >= timeout_ms) {
             return;
         }
-        let dead = dead_legs(cx);
-        if std::mem::replace(&mut self.dead_legs, dead) >= dead {
+        let dead = dead_addresses(cx);
+        if std::mem::replace(&mut self.dead_addresses, dead) >= dead || !has_dead_leg(cx) {
             return;
+        }
+        for &(id, cseq) in &self.inherited_offers {
+            // The move acknowledges a leg's latest re-INVITE itself.
+            if record.leg(id).is_some_and(|leg| offer_cseq(leg) != Some(cseq)) {
+                cx.leg(id).ack(RequestKind::Own(cseq), None, None);
+            }
         }
         let invite = cx.state(LegId::Inbound).and_then(|leg| leg.served(Served::Invite));
         let unacked = invite.filter(|it| it.awaits_ack()).map(|it| it.request.clone());
@@ -1122,12 +1132,21 @@ impl Handlers {
     }
 }
 
-fn dead_legs(cx: &Scope<'_>) -> u8 {
-    let is_dead = |leg: &&LegRecord| {
+fn offer_cseq(leg: &LegRecord) -> Option<u32> {
+    leg.session.as_ref()?.offer_cseq
+}
+
+fn dead_addresses(cx: &Scope<'_>) -> u8 {
+    let addresses = &cx.env.addresses;
+    let dead = addresses.lost.iter().filter(|it| addresses.is_dead(**it));
+    u8::try_from(dead.count()).unwrap_or(u8::MAX)
+}
+
+fn has_dead_leg(cx: &Scope<'_>) -> bool {
+    cx.record.legs.iter().any(|leg| {
         let path = leg.path().unwrap_or_else(|| cx.view(leg.id).invite_flow().into());
         cx.env.addresses.is_dead(path.flow.local)
-    };
-    u8::try_from(cx.record.legs.iter().filter(is_dead).count()).unwrap_or(u8::MAX)
+    })
 }
 
 /// Stops retransmitting the 2xx, and sends the callee an ACK that has waited for the SDP answer.
