@@ -372,6 +372,14 @@ impl<T> ActiveLeg<'_, T> {
         self.leg.acks.extend(later.map(|at| (at, dialog.flow, bytes.clone())));
     }
 
+    /// Stops what [`Self::ack_blindly`] began, since responses reach us after all. The real ACK may need SDP.
+    fn stop_blind_acks(&mut self, kind: RequestKind) {
+        if let Some(dialog) = self.view.dialog().filter(|_| !self.leg.acks.is_empty()) {
+            let blind = self.view.success_ack(kind, dialog, None);
+            self.leg.acks.retain(|(.., bytes)| *bytes != blind);
+        }
+    }
+
     /// Acknowledges a failure over the transport that the INVITE used (section 17.1.1.3).
     pub fn ack_failure(&mut self, kind: RequestKind, failure: &Message, resend_at: Option<Millis>) {
         let mut flow = self.view.invite_flow();
@@ -405,6 +413,9 @@ impl<T> ActiveLeg<'_, T> {
         if let Cancel::Wanted(reason) = &client.cancel {
             let reason = reason.clone();
             self.cancel(kind, reason, None);
+        }
+        if was_pending && matches!(kind, RequestKind::Relayed(_)) {
+            self.stop_blind_acks(kind);
         }
         self.drain_clients();
         Some(was_pending)

@@ -225,8 +225,8 @@ impl Handlers {
             return;
         }
         for &(id, cseq) in &self.inherited_offers {
-            // The move acknowledges a leg's latest re-INVITE itself.
-            if record.leg(id).is_some_and(|leg| offer_cseq(leg) != Some(cseq)) {
+            // A leg that moves has its latest re-INVITE acknowledged by the move.
+            if record.leg(id).is_some_and(|leg| leg.is_leaving() || offer_cseq(leg) != Some(cseq)) {
                 cx.leg(id).ack(RequestKind::Own(cseq), None, None);
             }
         }

@@ -108,7 +108,7 @@ fn lacks_sdp_answer(world: &World) -> bool {
         && world.consensus.cdrs.first().is_some_and(has_timed_out)
 }
 
-fn has_late_reinvite(world: &World) -> bool {
+pub(crate) fn has_late_reinvite(world: &World) -> bool {
     let plans = world.script().callers.iter().flat_map(|(_, plan)| &plan.in_dialog);
     plans.flat_map(|it| it.requests).any(|it| it.method == UaMethod::Invite && !it.has_offer)
 }

@@ -26,6 +26,7 @@ use super::network::LossyNetwork;
 use super::node::{self, Counts, DOMAIN, ModelNode, Stimulus, address};
 use super::party::{Party, source};
 use super::point::{Fault, Mutant, Point};
+use super::relocation::has_late_reinvite;
 use super::script::{Injection, NUMBER, Script};
 use super::trace::TraceEntry;
 
@@ -395,6 +396,12 @@ impl World {
         };
         let early = self.commit_first.sent(&self.at_first_address(&message));
         let early = early.filter(|it| !is_rewritten(self.script(), *it, &message));
+        // A re-INVITE was acknowledged blindly, in case its 2xx had gone to the lost address. It had not.
+        let may_follow_blind_ack = !self.losses.is_empty()
+            && has_late_reinvite(self)
+            && message.cseq().1 == UaMethod::Ack
+            && message.has_sdp();
+        let early = early.filter(|it| !(may_follow_blind_ack && *it == CommitViolation::Altered));
         let relayed = self.relay.node_sent(id, to, &message).filter(|it| match it {
             // The relay rewrites SDP. The verdict follows the audio instead.
             RelayViolation::ChangedSdp | RelayViolation::ChangedBody => {
