@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt};
 use holdline_call::{Addresses, Input};
+use holdline_cluster::forward::Forwarder;
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{
     Command, Epoch, Name, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
@@ -50,6 +51,7 @@ pub(crate) struct SlotReconciler {
     pub(crate) state: StateReader,
     pub(crate) lease: Lease,
     pub(crate) table: SharedTable,
+    pub(crate) forwarder: Forwarder,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
     pub(crate) virtual_ips: VirtualIps,
     /// The addresses that carry media sessions.
@@ -324,6 +326,13 @@ impl SlotReconciler {
         }
         for addr in known.lost.difference(lost).filter(is_announced) {
             info!(event = "address.restored", %addr, "the address is in service again");
+        }
+        let was_dead =
+            |addr: &SocketAddr| known.lost.contains(addr) && !known.draining.contains(addr);
+        for addr in lost.difference(&found.draining) {
+            if !was_dead(addr) {
+                self.forwarder.discard_from(*addr);
+            }
         }
         // An address that no member has is retired, and its loss needs no attention.
         let of_members = lost.iter().filter(|addr| table.holder_of(**addr).is_some()).count();

@@ -348,6 +348,7 @@ impl Switch {
             state: parts.raft.state(),
             lease: parts.raft.lease(),
             table: self.egress.table.clone(),
+            forwarder: parts.forwarder.clone(),
             shards: self.shards.clone(),
             virtual_ips,
             media_addresses,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -135,6 +136,14 @@ impl Forwarder {
     /// for [`Self::ingress`].
     pub fn egress(&self, node: NodeId, flow: Flow, bytes: Bytes, hops: u8) -> ForwardOutcome {
         self.forward(node, Direction::Egress, flow, bytes, hops, None)
+    }
+
+    /// Drops the queued messages that were to leave from an address that is now dead. If its node
+    /// returned, they would arrive after the CANCEL or re-INVITE that has superseded them.
+    pub fn discard_from(&self, address: SocketAddr) {
+        for link in self.inner.links.load().values() {
+            link.channels.discard_from(address);
+        }
     }
 
     /// Returns a request that could not be sent to the node that owns its call.

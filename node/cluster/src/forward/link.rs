@@ -4,6 +4,8 @@
 //!
 //! Datagrams that the stream had accepted when it failed are lost. They count as sent, as with UDP.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_metrics::Counter;
@@ -20,7 +22,7 @@ use tracing::{debug, info, warn};
 
 use super::generated::forward_client::ForwardClient;
 use super::wire::{DatagramBatch, SenderAndReceiver, StreamHello};
-use super::{ForwardOptions, ForwardPeer, ForwardedDatagram};
+use super::{Direction, ForwardOptions, ForwardPeer, ForwardedDatagram};
 
 /// A gRPC client for one peer.
 pub(super) type PeerClient = ForwardClient<InterceptedService<Channel, RpcCredentials>>;
@@ -38,6 +40,8 @@ pub(super) struct QueuedDatagram {
 pub(super) struct PeerChannels {
     options: ForwardOptions,
     current: Mutex<Option<(NodeAddress, Channel)>>,
+    /// When each SIP address was last declared dead, if queued datagrams can be that old.
+    dead: Mutex<BTreeMap<SocketAddr, Instant>>,
 }
 
 /// Runs the stream to one peer.
@@ -64,7 +68,20 @@ enum StreamEnd {
 
 impl PeerChannels {
     pub(super) fn new(options: ForwardOptions) -> Self {
-        Self { options, current: Mutex::default() }
+        Self { options, current: Mutex::default(), dead: Mutex::default() }
+    }
+
+    /// Makes the queued datagrams that would leave from `address` stale.
+    pub(super) fn discard_from(&self, address: SocketAddr) {
+        let mut dead = self.dead.lock();
+        dead.retain(|_, since| since.elapsed() <= self.options.stale_after);
+        dead.insert(address, Instant::now());
+    }
+
+    fn is_discarded(&self, queued: &QueuedDatagram) -> bool {
+        let ForwardedDatagram { direction, flow, .. } = &queued.datagram;
+        *direction == Direction::Egress
+            && self.dead.lock().get(&flow.local).is_some_and(|since| queued.since <= *since)
     }
 
     /// Returns a client for the peer at `rpc`, without connecting.
@@ -233,9 +250,11 @@ impl PeerStream {
         }
     }
 
-    /// Drops and counts a datagram that its sender has retransmitted by now.
+    /// Drops and counts a datagram that its sender has retransmitted or given up by now.
     fn unless_stale(&self, queued: QueuedDatagram) -> Option<QueuedDatagram> {
-        if queued.since.elapsed() > self.channels.options.stale_after {
+        if queued.since.elapsed() > self.channels.options.stale_after
+            || self.channels.is_discarded(&queued)
+        {
             self.stale.increment(1);
             return None;
         }

@@ -277,6 +277,21 @@ async fn stale_datagrams_are_not_sent() {
 }
 
 #[tokio::test]
+async fn queued_messages_from_an_address_that_is_declared_dead_are_not_sent() {
+    let stale_after = Duration::from_secs(600);
+    let (one, ..) = forwarder(ForwardOptions { stale_after, ..options(1) });
+    let rpc = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    set_peer(&one, 2, rpc, false);
+    one.egress(NodeId(2), flow(), Bytes::from_static(b"superseded"), 0);
+    ingress(&one, "received");
+    one.discard_from(local());
+    let mut two = serve_at(&options(2), rpc).await;
+    one.egress(NodeId(2), flow(), Bytes::from_static(b"later"), 0);
+    set_peer(&one, 2, rpc, true);
+    assert_eq!(two.payloads(2).await, ["received", "later"]);
+}
+
+#[tokio::test]
 async fn the_stream_follows_a_change_of_address() {
     let mut first = serve(&options(2)).await;
     let mut second = serve(&options(2)).await;
