@@ -198,12 +198,15 @@ impl Case<'_> {
     /// Returns whether a callee has answered, but was dialed too shortly before the loss of its
     /// address for its provisional response to be committed.
     fn is_unknown(&self, leg: &Dialog) -> bool {
+        // Once the address is back, a retransmission of the 200 may still get a BYE.
         let is_just_before = |invite: &Event| {
-            self.incidents.loss_of(*invite).is_some_and(|it| it.from <= invite.at + IN_FLIGHT_MS)
+            self.incidents.loss_of(*invite).is_some_and(|loss| {
+                loss.from <= invite.at + IN_FLIGHT_MS
+                    && leg.received(BYE).is_none_or(|at| at >= loss.until)
+            })
         };
         leg.role == UaRole::Callee
             && leg.final_status() == Some(200)
-            && leg.received(BYE).is_none()
             && !self.is_connected(leg)
             && leg.events.first().is_some_and(is_just_before)
     }

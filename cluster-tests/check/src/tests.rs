@@ -173,6 +173,8 @@ fn a_callee_is_rung_twice_or_hung_up_on_only_if_its_address_is_lost() {
     let unknown = || after("6<INVITE, 3000>200 INVITE");
     let (hung_up, left) = ((H::CalleeHungUp, A::UnknownCallee), (H::Stranded, A::UnknownCallee));
     unknown().lost(500).allows(&[hung_up, left, redialed]);
+    let found_later = after("6<INVITE, 3000>200 INVITE, 17000<BYE").site(1, C::Off, 500, 16_000);
+    found_later.allows(&[hung_up, left, redialed]);
     assert!(unknown().lost(2_000).found().contains(&(H::Stranded, None)));
 }
 

@@ -108,7 +108,7 @@ impl Workload {
         let number = format!("{kind}{:06}", self.placed);
         let talk = match self.rng.below(4) {
             0 => self.rng.between(0, 300),
-            2 | 3 if self.has_sites => self.rng.between(6_000, 14_000),
+            2 | 3 if self.has_sites => self.rng.between(9_000, 17_000),
             3 => self.rng.between(3_000, 9_000),
             _ => self.rng.between(300, 3_000),
         };

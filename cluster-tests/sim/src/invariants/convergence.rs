@@ -1,4 +1,4 @@
-//! Invariants after healing: all nodes are up and hold their leases, there is one leader, every
+//! Invariants after healing: all nodes are ready and hold their leases, there is one leader, every
 //! node has the whole log and all CDRs, and every slot is on its preferred owner.
 
 use crate::host::Host;
@@ -26,7 +26,8 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         }
         let local = host.within(|started, _| started.api.local());
         let Some(local) = local else { return Some(format!("{} is not up", host.id)) };
-        if !local.lease_held || local.slots_recovering > 0 || local.addresses_missing > 0 {
+        let is_serving = local.is_ready && local.lease_held;
+        if !is_serving || local.slots_recovering > 0 || local.addresses_missing > 0 {
             return Some(format!("{} is not ready: {local:?}", host.id));
         }
         if let Some(missing) = crate::decks::missing(host) {
