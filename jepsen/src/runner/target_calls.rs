@@ -14,8 +14,11 @@ use crate::world::Stuck;
 const CALLS: usize = 6;
 /// Time limit for the calls to reach their phases.
 const SETUP_LIMIT: Duration = Duration::from_secs(15);
-/// The interval between the calls that replace rejected ones. Overload control always admits 10 CPS.
-const RETRY_APART: Duration = Duration::from_millis(100);
+/// The interval between two calls. A burst would start overload control in an unoptimized node.
+const SETUP_APART: Duration = Duration::from_millis(20);
+/// The same for calls that replace rejected ones. With the background calls, this stays below the
+/// 10 CPS that overload control always admits, so that it can end.
+const RETRY_APART: Duration = Duration::from_millis(200);
 
 /// The numbers of the targeted calls, by phase.
 #[derive(Debug)]
@@ -49,7 +52,14 @@ impl<'a> TargetCalls<'a> {
         fault_id: u64,
         via: (u64, SocketAddr),
     ) -> anyhow::Result<Self> {
-        let place = |kind, count| calls.place(kind, via, count, Some(fault_id));
+        let place = async |kind, count: usize| {
+            let mut numbers = Vec::new();
+            for _ in 0..count {
+                numbers.extend(calls.place(kind, via, 1, Some(fault_id)).await?);
+                tokio::time::sleep(SETUP_APART).await;
+            }
+            Ok::<_, AgentError>(numbers)
+        };
         let mut target_calls = Self {
             calls,
             via,
@@ -69,7 +79,7 @@ impl<'a> TargetCalls<'a> {
                 ))
             );
             let is_retrying = target_calls.replace_rejected().await?;
-            tokio::time::sleep(if is_retrying { RETRY_APART } else { RETRY_APART / 10 }).await;
+            tokio::time::sleep(if is_retrying { RETRY_APART } else { SETUP_APART }).await;
         }
         Ok(target_calls)
     }

@@ -56,11 +56,11 @@ const fn reinvite(after_ms: u64) -> PlannedRequest {
 }
 
 /// The re-INVITEs of a lasting call. They come early, because a party does not hang up before it
-/// has sent them all.
+/// has sent them all. The caller's is the last, so that its BYE crosses none.
 const CALLER_REINVITES: InDialog =
-    InDialog { requests: &[reinvite(1_000), reinvite(4_000)], ..InDialog::ACCEPTS };
-const CALLEE_REINVITES: InDialog =
     InDialog { requests: &[reinvite(2_500), reinvite(5_500)], ..InDialog::ACCEPTS };
+const CALLEE_REINVITES: InDialog =
+    InDialog { requests: &[reinvite(1_000), reinvite(4_000)], ..InDialog::ACCEPTS };
 
 const fn answer_and_reinvite() -> CalleeScript {
     CalleeScript { in_dialog: Some(CALLEE_REINVITES), ..CalleeScript::answer_after_ms(300) }
