@@ -7,8 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use holdline_api as api;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::{Evidence, Fault, FaultSpec, FaultTarget, Severity, TargetRole};
 use crate::world::{CpuQuota, Needs, World};
@@ -32,8 +31,6 @@ const CAPACITY_CPS: u64 = 60;
 const TIMES: u64 = 3;
 /// How long the need is measured, after the load has had a second to settle.
 const MEASURE_FOR: Duration = Duration::from_secs(8);
-/// Time limit for overload control to admit all calls again.
-const CALM_LIMIT: Duration = Duration::from_secs(30);
 
 /// The need is measured at the usual load, which other faults would disturb, so `mix` omits these.
 const fn spec(
@@ -107,15 +104,7 @@ impl Fault for Quota {
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
         world.agents.surge_cps.store(0, Ordering::Relaxed);
         self.groups.clear();
-        // If a node still rejects calls after that time, the checkers report it.
-        let deadline = Instant::now() + CALM_LIMIT;
-        for (_, admin) in world.admins() {
-            while admin.fetch(api::show_protection()).await.is_ok_and(|it| it.overload.limited)
-                && Instant::now() < deadline
-            {
-                sleep(Duration::from_millis(200)).await;
-            }
-        }
+        world.wait_until_admitting().await;
         Ok(())
     }
 }

@@ -151,6 +151,7 @@ impl Run<'_> {
         hang_up.send_replace(true);
         self.converged(None).await;
         self.calls.cancel_unrung().await?;
+        self.world.wait_until_admitting().await;
         self.fresh().await?;
         self.wait_over().await;
         // A call that has not ended by now is reported by the checkers.
@@ -251,8 +252,11 @@ impl Run<'_> {
     /// Starts the tasks that sample each node.
     fn probes(&self) -> JoinSet<()> {
         let mut probes = watch_health(&self.world);
+        // Frequent samples cost more CPU time than the calls, and would inflate a measured quota.
+        let is_harmless = self.plan.steps.iter().all(|step| step.severity() == Severity::Harmless);
         for (node, admin) in self.world.admins() {
-            probes.spawn(ProbeWorkload::new(node, admin, self.world.recorder.clone()).watch());
+            let probe = ProbeWorkload::new(node, admin, self.world.recorder.clone());
+            probes.spawn(probe.watch(!is_harmless));
         }
         probes
     }

@@ -37,8 +37,8 @@ impl ProbeWorkload {
         Self { node, admin, recorder }
     }
 
-    /// Records samples until dropped.
-    pub async fn watch(self) {
+    /// Records samples until dropped: often enough to follow a takeover, if the run has any.
+    pub async fn watch(self, has_takeovers: bool) {
         let mut seen = None;
         for round in 0_u64.. {
             let requested_at = self.recorder.nanos(Instant::now());
@@ -62,7 +62,7 @@ impl ProbeWorkload {
                     seen = Some(slots);
                 }
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(if has_takeovers { PAUSE } else { PAUSE * 6 }).await;
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use holdline_api::ClusterHealthView;
+use holdline_api::{ClusterHealthView, show_protection};
 use holdline_cluster_tests::cluster::{
     Admin, Cluster, ClusterOptions, FakeClocks, SIP_PORT, SipTransport, Site, unsettled,
 };
@@ -28,6 +28,8 @@ pub const NODES: u64 = 3;
 const POLL: Duration = Duration::from_millis(50);
 /// Time limit for the cluster to become ready.
 const START_LIMIT: Duration = Duration::from_secs(60);
+/// Time limit for overload control to end after its cause. It normally takes 3 s.
+const CALM_LIMIT: Duration = Duration::from_secs(15);
 /// The suffix of [`Converge::missing`] for a drained node.
 pub const DRAINED: &str = "is drained";
 /// The suffix of [`Converge::missing`] for a node that had to be started.
@@ -296,6 +298,19 @@ impl World {
                 return Converge { ok: missing.is_empty(), took, missing };
             }
             tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Waits a limited time until no node's overload control is active. If one still is, the
+    /// checkers report the calls that it rejects.
+    pub async fn wait_until_admitting(&self) {
+        let deadline = Instant::now() + CALM_LIMIT;
+        for (_, admin) in self.admins() {
+            while admin.fetch(show_protection()).await.is_ok_and(|it| it.overload.limited)
+                && Instant::now() < deadline
+            {
+                tokio::time::sleep(POLL * 4).await;
+            }
         }
     }
 
