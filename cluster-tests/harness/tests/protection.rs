@@ -127,14 +127,14 @@ async fn an_overloaded_node_rejects_new_calls_first() {
     let held = stage.bring_up(5, 1).await.unwrap();
     fs::write(&slow, "40").unwrap();
     let script = CalleeScript::answer_after_ms(20);
-    let numbers = stage.numbers(500, script).await.unwrap();
+    let numbers = stage.numbers(650, script).await.unwrap();
     let plan = |it: &String| CallerPlan::hold(it, stage.cluster.sip(1)).hang_up_after_ms(200);
     // The CPS limit starts near the highest rate seen, which on a busy host is above the steady
-    // load. Only a burst is sure to exceed it.
-    let mut burst = Some(numbers[..50].iter().map(plan).collect());
+    // load, and a light load passes anyway. Only a large burst is sure to exceed both.
+    let mut burst = Some(numbers[..200].iter().map(plan).collect());
     let admin = stage.cluster.admin(1);
     let is_limited = async || admin.fetch(api::show_protection()).await.unwrap().overload.limited;
-    for (place, number) in numbers[50..].iter().enumerate() {
+    for (place, number) in numbers[200..].iter().enumerate() {
         stage.place(vec![plan(number)]).await.unwrap();
         tokio::time::sleep(Duration::from_millis(20)).await;
         if burst.is_some() && place % 10 == 9 && is_limited().await {
@@ -148,7 +148,7 @@ async fn an_overloaded_node_rejects_new_calls_first() {
         .unwrap();
     let status =
         |number: &String| stage.caller.ledger().call(number).and_then(Entry::final_status).unwrap();
-    let late = numbers.iter().skip(450).filter(|number| status(number) == 503).count();
+    let late = numbers.iter().skip(600).filter(|number| status(number) == 503).count();
     assert!(late < 10, "{late} of the last 50 calls were still rejected");
     let (rejected, admitted): (Vec<String>, Vec<String>) =
         numbers.into_iter().partition(|number| status(number) == 503);

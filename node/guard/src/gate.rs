@@ -95,6 +95,17 @@ impl AdmissionGate {
         Err(self.reject())
     }
 
+    /// Returns true if the gate is open, but has a rate.
+    #[must_use]
+    pub fn is_limiting(&self) -> bool {
+        self.period_ns.load(Ordering::Relaxed) > 0 && !self.closed.load(Ordering::Relaxed)
+    }
+
+    /// Admits a new call in addition to the rate.
+    pub fn admit(&self) {
+        self.admitted.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Rejects a new call regardless of the rate.
     pub fn reject(&self) -> GateClosed {
         let nth = self.rejected.fetch_add(1, Ordering::Relaxed);

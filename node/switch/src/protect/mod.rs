@@ -94,6 +94,8 @@ pub struct Protection {
     pub dropped: AtomicU64,
     pub tops: TopTalkers,
     pub gate: AdmissionGate,
+    /// Counts the calls that pass as [`LIGHT_LOAD`].
+    light_load: Mutex<Meter>,
     pub allowances: Allowances,
     pub(crate) pressure: Pressure,
     /// The overload state and the delays that caused it.
@@ -125,6 +127,7 @@ impl Protection {
             challenged: EmergencyLimiter::default(),
             emergency_bypass: Default::default(),
             throttle_logs: Mutex::default(),
+            light_load: Mutex::default(),
             registered: OnceLock::new(),
             identifier_key: OnceLock::new(),
             dropped: AtomicU64::new(0),
@@ -151,11 +154,20 @@ impl Protection {
         delay: Duration,
     ) -> Result<(), GateClosed> {
         let bypasses = emergency.is_some_and(|it| self.may_bypass(Bypass::Overload, it, source));
-        let is_late = delay >= MAX_DELAY && !bypasses && self.config.load().overload.is_some();
-        let entered = if is_late {
+        let now_ns = self.clock.elapsed_ns();
+        let is_controlled = !bypasses && self.config.load().overload.is_some();
+        let is_light = || {
+            self.gate.is_limiting()
+                && delay < LIGHT_LOAD_DELAY
+                && self.light_load.lock().take(now_ns, LIGHT_LOAD)
+        };
+        let entered = if is_controlled && delay >= MAX_DELAY {
             Err(self.gate.reject())
+        } else if is_controlled && is_light() {
+            self.gate.admit();
+            Ok(())
         } else {
-            self.gate.enter(self.clock.elapsed_ns(), bypasses)
+            self.gate.enter(now_ns, bypasses)
         };
         if entered.is_err() {
             holdline_metrics::overload_calls_rejected_total().increment(1);
@@ -266,6 +278,13 @@ impl Protection {
 /// The delay at which new calls are rejected whatever their rate. It bounds the backlog while the rate
 /// is still too high, or if the node cannot serve even the lowest one. A stall of 1 s stays below it.
 const MAX_DELAY: Duration = Duration::from_secs(2);
+
+/// The calls that pass in addition to the controller's rate. That rate derives from recent traffic, so
+/// it is low on a quiet node. If such a node is slow, its calls are not the cause, and are served late.
+const LIGHT_LOAD: MeterRate = MeterRate::new(50, 100);
+
+/// The delay from which even a light load is limited.
+const LIGHT_LOAD_DELAY: Duration = Duration::from_millis(1_500);
 
 /// The maximum number of bans in the cluster, limited by what gossip can carry.
 pub(crate) const MAX_BANS: usize = 128;

@@ -327,3 +327,21 @@ fn a_node_that_is_two_seconds_behind_admits_only_emergency_calls() {
     assert!(enters(None, 1_999) && !enters(None, 2_000));
     assert!(enters(Some(&"acme".into()), 2_000));
 }
+
+#[test]
+fn a_slow_node_serves_a_light_load_late_instead_of_rejecting_it() {
+    let (protection, _events) = protection();
+    let overload = Some(holdline_guard::OverloadOptions::default());
+    protection.configure(&ProtectionConfig { overload, ..config() }, &[]);
+    protection.gate.set(Some(1));
+    let passed = |calls: usize, delay_ms| {
+        let delay = Duration::from_millis(delay_ms);
+        (0..calls).filter(|_| protection.enter([192, 0, 2, 1].into(), None, delay).is_ok()).count()
+    };
+    assert!(passed(20, 1_500) < 10, "the node is too far behind");
+    protection.gate.close(true);
+    assert_eq!(passed(20, 800), 0, "the disk is full");
+    protection.gate.close(false);
+    assert_eq!(passed(90, 800), 90);
+    assert!(passed(1_000, 800) < 300, "a heavy load is limited");
+}
