@@ -17,7 +17,7 @@ use crate::handle::{RaftHandle, RaftShared};
 use crate::lease::Liveness;
 use crate::membership::CAUGHT_UP;
 use crate::network::peers::Lane;
-use crate::reachability::Detours;
+use crate::reachability::{Detours, UNREACHABLE_AFTER};
 use crate::wire::PeerReport;
 
 impl RaftHandle {
@@ -28,11 +28,15 @@ impl RaftHandle {
     }
 
     /// Returns whether this node has no lease and has reached no quorum for 1.5 s, or no leader for
-    /// longer than an election takes.
+    /// longer than an election takes. The time in which this node has just been stalled does not count.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         let now = clock::now();
-        !self.shared.lease.is_valid(now) && self.shared.peers.reachability().is_cut_off(now)
+        if self.shared.lease.is_valid(now) {
+            return false;
+        }
+        let stalled = self.shared.evidence().stalls_within(UNREACHABLE_AFTER, now).total;
+        self.shared.peers.reachability().is_cut_off(now.checked_sub(stalled).unwrap_or(now))
     }
 
     /// Returns whether `node` has steadily reached as many voters as this node. A mere preference

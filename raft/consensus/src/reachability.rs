@@ -217,7 +217,7 @@ impl PeerContact {
 
 /// The silence after which a member is unreachable. It covers a probe interval and two of the
 /// longest supported round trips, and is not scaled, because callers do not wait longer on a WAN.
-const UNREACHABLE_AFTER: Duration = Duration::from_millis(1_500);
+pub(crate) const UNREACHABLE_AFTER: Duration = Duration::from_millis(1_500);
 
 /// How long a repaired path must work before leadership may return to one of its ends.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
