@@ -18,6 +18,8 @@ const BILL_MS: u64 = 1_000;
 const UNMOVED_MS: u64 = 35_000;
 /// How long a takeover may keep a call up, unbilled, after its money has run out.
 const UNPAID_MS: u64 = 3_000;
+/// The cluster clock resumes this long after its last save if it cannot time an outage.
+const CLOCK_SAVE_MS: u64 = 5_000;
 
 pub(crate) fn check(call: &Call, incidents: &Incidents, report: &mut Report) {
     let case = Case { call, incidents };
@@ -382,6 +384,16 @@ impl Case<'_> {
             .filter(|_| bill.disposition != expected)
     }
 
+    /// Returns the allowance for an error in the billed duration, if the call spanned an outage that
+    /// the cluster could not time. `limit` returns the error that such an outage can cause.
+    fn untimed(&self, error: u64, limit: impl Fn(&Incident) -> u64) -> Option<Allowance> {
+        let talk = self.call.connected()?..self.ended_at();
+        let is_spanned =
+            |it: &&Incident| it.condition == Condition::ClocksReset && talk.contains(&it.from);
+        let mut spanned = self.incidents.iter().filter(is_spanned);
+        spanned.any(|it| error - BILL_MS <= limit(it)).then_some(Allowance::OutageUntimed)
+    }
+
     /// Billing starts no earlier than the callee's answer, and ends with the first BYE.
     fn overbilled(&self) -> Option<Finding> {
         let (bye, _) = self.call.first_bye()?;
@@ -401,7 +413,7 @@ impl Case<'_> {
         self.harm(
             Harm::Overbilled,
             format!("{excess} ms after the BYE at {} ms", bye.at),
-            allowance,
+            allowance.or(self.untimed(excess, |_| CLOCK_SAVE_MS)),
         )
     }
 
@@ -428,6 +440,7 @@ impl Case<'_> {
             _ => None,
         };
         let detail = format!("{shortage} ms before the BYE at {} ms", bye.at);
+        let allowance = allowance.or(self.untimed(shortage, |it| it.until - it.from));
         self.harm(Harm::Underbilled, detail, allowance)
     }
 }

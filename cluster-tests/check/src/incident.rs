@@ -69,6 +69,8 @@ pub enum Condition {
     /// Packets are lost at random, also those of the parties.
     Lossy,
     NoQuorum,
+    /// All nodes restart, and their system clocks do not show how long they were down.
+    ClocksReset,
 }
 
 /// Who can take over a site's address.
@@ -243,6 +245,7 @@ impl Incidents {
     /// Returns whether the cluster may be without service on account of an incident. On one LAN,
     /// any two that overlap may cost the quorum.
     pub(crate) fn is_outage(&self, incident: &Incident) -> bool {
+        use Condition::{ClocksReset, Impaired, Lossy, NoQuorum};
         let is_severe = |it: &&Incident| it.site.is_none() && !it.is_mild();
         let is_concurrent = |it: &&Incident| match (it.condition, incident.condition) {
             // A rolling restart waits for each node.
@@ -251,7 +254,7 @@ impl Incidents {
             }
             _ => it.from < incident.recovered && incident.from < it.recovered,
         };
-        matches!(incident.condition, Condition::Impaired | Condition::Lossy | Condition::NoQuorum)
+        matches!(incident.condition, Impaired | Lossy | NoQuorum | ClocksReset)
             || (is_severe(&incident)
                 && self.iter().filter(is_severe).filter(is_concurrent).count() > 1)
     }

@@ -45,6 +45,8 @@ pub enum Allowance {
     EndEstimated,
     /// The money ran out during a takeover, and the rest of the call is free.
     MoneyRanOut,
+    /// The call spanned a restart of all nodes whose duration their clocks did not show.
+    OutageUntimed,
     /// The only ACK was dropped, and the call ended before the 200 was retransmitted.
     AckLost,
     /// There was no quorum, a node was impaired, or packets were lost at random.

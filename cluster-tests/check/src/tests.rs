@@ -231,6 +231,17 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
 }
 
 #[test]
+fn an_outage_that_the_clocks_do_not_show_counts_as_up_to_five_seconds() {
+    let billed = |ms, condition| late_bye(20_010, ms).incident(condition, None, 5_000, 8_000);
+    billed(25_990, C::ClocksReset).allows(&[(H::Overbilled, A::OutageUntimed)]);
+    billed(25_991, C::ClocksReset).harms(&[H::Overbilled]);
+    billed(15_980, C::ClocksReset).allows(&[(H::Underbilled, A::OutageUntimed)]);
+    billed(15_979, C::ClocksReset).harms(&[H::Underbilled]);
+    billed(22_000, C::NoQuorum).harms(&[H::Overbilled]);
+    late_bye(20_010, 22_000).incident(C::ClocksReset, None, 0, 10).harms(&[H::Overbilled]);
+}
+
+#[test]
 fn the_other_party_learns_of_a_hang_up_in_time() {
     late_bye(24_001, 20_000).harms(&[H::Stranded]);
     late_bye(27_500, 20_000).lan(C::Crashed, 19_900).harms(&[H::Stranded]);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::CdrsQuery;
+use holdline_check::Condition;
 use holdline_cluster_tests::cluster::{ClusterOptions, FakeClocks, Site};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
@@ -15,10 +16,7 @@ use crate::configuration::{cli, write};
 const LIMIT: Duration = Duration::from_secs(30);
 const DAY_MS: i64 = 86_400_000;
 
-/// Tolerance for CDR durations. On a busy host, a BYE may have to wait for a leader election.
-const BILLED_WITHIN: Duration = Duration::from_secs(10);
-
-/// How long a machine is suspended. It must be well above `BILLED_WITHIN`.
+/// How long a machine is suspended.
 const STILL: Duration = Duration::from_secs(20);
 
 /// Starts three nodes, each with its own fake clocks.
@@ -47,6 +45,7 @@ pub(crate) async fn open_with(
 
 /// Kills all nodes, and restarts them with their clocks `ahead_ms` ahead.
 pub(crate) async fn restart_all(stage: &mut Stage, clocks: &[FakeClocks], ahead_ms: i64) {
+    let from = Instant::now();
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
     }
@@ -55,6 +54,7 @@ pub(crate) async fn restart_all(stage: &mut Stage, clocks: &[FakeClocks], ahead_
         stage.cluster.restart(id).unwrap();
     }
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
+    stage.declare_since(Condition::ClocksReset, from);
 }
 
 /// Ends the calls and checks that each has one CDR with the correct duration.
@@ -62,7 +62,6 @@ async fn end(stage: &Stage, numbers: Vec<String>) {
     stage.hang_up(&numbers).await.unwrap();
     let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
-    assert!(verdict.duration_error < BILLED_WITHIN, "{verdict:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -136,6 +136,11 @@ impl Stage {
         self.faults.push(Downtime { condition, from: Instant::now(), until: None });
     }
 
+    /// Tells the checkers of a fault that began at `from` and is over now.
+    pub fn declare_since(&mut self, condition: Condition, from: Instant) {
+        self.faults.push(Downtime { condition, from, until: Some(Instant::now()) });
+    }
+
     /// Waits up to `limit` until the ledger entry of every call satisfies `met`.
     pub async fn all(
         agent: &Agent,
