@@ -181,12 +181,14 @@ fn faults(run: &History) -> Vec<(Inject, [u64; 3])> {
 
 fn on_lan(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
     let has_sites = Run::of(run).is_some_and(|run| run.world == SITES);
+    // This workload drains nodes during each fault, so the target may hold any address.
+    let has_drains = Run::of(run).is_some_and(|run| run.workloads.iter().any(|it| it == "admin"));
     let mut incidents = Vec::new();
     // The nodes that have recently been silent, and until when.
     let mut silences: Vec<(Vec<u64>, u64)> = Vec::new();
     for (Inject { fault, targets, leader, .. }, [from, until, recovered]) in faults(run) {
         let address = match targets[..] {
-            [node] => addresses.get(&node).copied(),
+            [node] if !has_drains => addresses.get(&node).copied(),
             _ => None,
         };
         let listed = CONDITIONS.iter().find(|(_, names)| names.contains(&fault.as_str()));
@@ -301,6 +303,16 @@ mod tests {
         let conditions: Vec<_> =
             on_lan(&history, &BTreeMap::new()).iter().map(|it| it.condition).collect();
         assert_eq!(conditions, [Condition::Off, Condition::Off, Condition::Flapping]);
+    }
+
+    #[test]
+    fn a_fault_affects_the_address_of_another_node_only_while_nodes_are_drained() {
+        let affected = |workload: &str| {
+            let run = Run { workloads: vec![workload.into()], ..Run::default() };
+            let run = HistoryBuilder::default().fact("run", &run).inject(1, "pause-leader").done();
+            on_lan(&run, &[(1, address(1))].into())[0].address
+        };
+        assert_eq!([affected("calls"), affected("admin")], [Some(address(1)), None]);
     }
 
     #[test]

@@ -25,8 +25,8 @@ pub(super) const SPECS: [FaultSpec; 2] = [
     }),
 ];
 
-/// Under overload, the nodes get the CPU time that this rate needs. Overload control always admits
-/// 10 CPS per node, so it must not be less.
+/// Under overload, the nodes get the CPU time that this rate needs. With less, the capacity would be
+/// below the rate that overload control always admits.
 const BASE_CPS: u64 = 30;
 /// The offered load as a multiple of the admitted load: the least, and what the harness aims for.
 const TIMES: f64 = 3.0;
