@@ -11,6 +11,7 @@ use holdline_cluster_tests::cluster::{
     ADMIN_PORT, Cluster, ClusterOptions, GOSSIP_PORT, RPC_PORT, SIP_PORT, SipTransport, Site,
 };
 use holdline_cluster_tests::peers::NameServer;
+use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{Anomaly, InDialog, Kind, UaMethod};
 use rustix::process::{Pid, Signal, kill_process};
@@ -281,5 +282,39 @@ async fn a_node_without_a_quorum_notifies_systemd_and_reloads_on_sighup() {
     assert_eq!(node.log_tail(usize::MAX).matches("certificate.reloaded").count(), 2);
     assert!(node.terminate(LIMIT).await.unwrap().success());
     notified(&socket, "STOPPING=1").await;
+    cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_process_of_a_container_forwards_sigterm_and_outlasts_a_crash() {
+    if !rustix::process::geteuid().is_root() {
+        return report_skip("a node in a PID namespace", "it needs root").unwrap();
+    }
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let child_of = |pid: u32| {
+        let processes = fs::read_dir("/proc").unwrap().flatten();
+        let mut children = processes.filter(|process| {
+            let status = fs::read_to_string(process.path().join("status")).unwrap_or_default();
+            status.contains(&format!("\nPPid:\t{pid}\n"))
+        });
+        children.find_map(|child| child.file_name().to_str()?.parse::<u32>().ok()).unwrap()
+    };
+    let exits = |cluster: &Cluster| {
+        let first = cluster.nodes().next().unwrap();
+        first.log_tail(usize::MAX).matches("peer.exited").count()
+    };
+    assert!(cluster.node(3).unwrap().terminate(LIMIT).await.unwrap().success());
+    for (signal, code, reported) in [(Signal::KILL, 137, 2), (Signal::TERM, 0, 3)] {
+        let wrapper = ["unshare", "--pid", "--fork", "--kill-child"];
+        cluster.node(3).unwrap().wrapper = wrapper.map(Into::into).into();
+        cluster.restart(3).unwrap();
+        cluster.wait_healthy(LIMIT).await.unwrap();
+        let node = cluster.node(3).unwrap();
+        let first = child_of(node.pid().unwrap());
+        let target = if signal == Signal::KILL { child_of(first) } else { first };
+        kill_process(Pid::from_raw(target.try_into().unwrap()).unwrap(), signal).unwrap();
+        assert_eq!(node.wait_exit(LIMIT).await.unwrap().code(), Some(code));
+        until("the exit notice", async || exits(&cluster) == reported).await;
+    }
     cluster.pass().unwrap();
 }

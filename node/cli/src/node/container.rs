@@ -9,8 +9,6 @@ use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
-use crate::child;
-
 /// Returns whether this process is the first of its PID namespace.
 pub(super) fn is_first_process() -> bool {
     std::process::id() == 1
@@ -19,7 +17,7 @@ pub(super) fn is_first_process() -> bool {
 /// Runs this command line again as a child, and forwards signals to it. Returns its exit code once
 /// its own children have exited too.
 pub(super) fn run() -> io::Result<ExitCode> {
-    let mut command = Command::new(child::program()?);
+    let mut command = Command::new(std::env::current_exe()?);
     // In the terminal's process group, the node would get Ctrl-C twice, and abort its drain.
     command.arg0("holdline").args(std::env::args_os().skip(1)).process_group(0);
     let node = Pid::from_raw(command.spawn()?.id().cast_signed());
