@@ -13,6 +13,7 @@
 //! | `allowances` | leased rate-limit tokens for requests that are not calls |
 //! | `token_leases` | the task that leases those tokens |
 //! | `disk` | guards against a full disk |
+//! | `light_load` | lets a light load pass overload control |
 //! | `overload` | converts delays into a CPS limit for new calls |
 //!
 //! Invariant: in-dialog requests, responses to our requests, and emergency calls from known callers
@@ -24,6 +25,7 @@ pub mod disk;
 mod emergency;
 #[cfg(test)]
 mod fail2ban;
+mod light_load;
 #[cfg(test)]
 mod numbers;
 pub(crate) mod overload;
@@ -58,6 +60,7 @@ use crate::clock::Clock;
 use allowances::Allowances;
 use ban_sync::BanEvent;
 use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
+use light_load::LightLoad;
 use pressure::Pressure;
 use source_limiters::SourceLimiters;
 use tops::TopTalkers;
@@ -94,8 +97,7 @@ pub struct Protection {
     pub dropped: AtomicU64,
     pub tops: TopTalkers,
     pub gate: AdmissionGate,
-    /// Counts the calls that pass as [`LIGHT_LOAD`].
-    light_load: Mutex<Meter>,
+    light_load: Mutex<LightLoad>,
     pub allowances: Allowances,
     pub(crate) pressure: Pressure,
     /// The overload state and the delays that caused it.
@@ -156,14 +158,11 @@ impl Protection {
         let bypasses = emergency.is_some_and(|it| self.may_bypass(Bypass::Overload, it, source));
         let now_ns = self.clock.elapsed_ns();
         let is_controlled = !bypasses && self.config.load().overload.is_some();
-        let is_light = || {
-            self.gate.is_limiting()
-                && delay < LIGHT_LOAD_DELAY
-                && self.light_load.lock().take(now_ns, LIGHT_LOAD)
-        };
+        let is_light =
+            is_controlled && self.light_load.lock().passes(now_ns, self.gate.is_limiting(), delay);
         let entered = if is_controlled && delay >= MAX_DELAY {
             Err(self.gate.reject())
-        } else if is_controlled && is_light() {
+        } else if is_light {
             self.gate.admit();
             Ok(())
         } else {
@@ -278,13 +277,6 @@ impl Protection {
 /// The delay at which new calls are rejected whatever their rate. It bounds the backlog while the rate
 /// is still too high, or if the node cannot serve even the lowest one. A stall of 1 s stays below it.
 const MAX_DELAY: Duration = Duration::from_secs(2);
-
-/// The calls that pass in addition to the controller's rate. That rate derives from recent traffic, so
-/// it is low on a quiet node. If such a node is slow, its calls are not the cause, and are served late.
-const LIGHT_LOAD: MeterRate = MeterRate::new(50, 100);
-
-/// The delay from which even a light load is limited.
-const LIGHT_LOAD_DELAY: Duration = Duration::from_millis(1_500);
 
 /// The maximum number of bans in the cluster, limited by what gossip can carry.
 pub(crate) const MAX_BANS: usize = 128;
