@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::{Scene, Stage, Victim};
-use holdline_cluster_tests::ua::{Entry, InDialog, Kind, Trigger, UaMethod};
+use holdline_cluster_tests::ua::{Entry, InDialog, Kind, Trigger, UaMethod, Way};
 use tokio::time::sleep;
 
 use crate::until;
@@ -88,10 +88,17 @@ async fn calls_leave_the_fixed_address_of_a_crashed_node_within_two_seconds() {
     for victim in [Victim::Follower, Victim::Leader] {
         let node = stage.choose(victim).await.unwrap();
         let numbers = stage.bring_up_with(50, node, Some(InDialog::ACCEPTS)).await.unwrap();
+        // The ACKs are committed lazily. Without them, the successor would retransmit each 200.
+        let admin = stage.cluster.admin(node);
+        until("the calls are confirmed", async || {
+            admin.calls().await.unwrap().iter().all(|call| call.state == "confirmed")
+        })
+        .await;
         let died = stage.cluster.kill(node).unwrap();
-        // The only ACK that a party receives from now on confirms its move.
         let has_moved = |entry: &Entry| {
-            entry.events.iter().any(|it| it.at > died && it.kind == Kind::Request(UaMethod::Ack))
+            let mut received = entry.events.iter().filter(|it| it.way == Way::Received);
+            received.any(|it| it.at > died && it.kind == Kind::Request(UaMethod::Invite))
+                && received.any(|it| it.kind == Kind::Request(UaMethod::Ack))
         };
         for agent in [&stage.caller, &stage.callee] {
             Stage::all(agent, &numbers, LIMIT, "all legs have moved", has_moved).await.unwrap();
