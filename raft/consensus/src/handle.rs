@@ -182,8 +182,7 @@ impl RaftHandle {
         let follows = acked.is_some_and(|acked| quorum_age(acked, now, limit).is_some());
         let mut contacts = self.shared.failure_detector.contacts(now);
         for (node, contact) in &mut contacts.nodes {
-            contact.has_exited = self.has_exited(*node);
-            if contact.has_exited {
+            if self.has_exited(*node) {
                 contact.verdict = Liveness::Dead;
             }
             if !follows {
@@ -243,8 +242,8 @@ impl RaftHandle {
     /// Returns `None` unless this node is a leader with a quorum and considers `node` dead or
     /// stuck. Read the epochs that the move expects *before* this call.
     pub fn fence(&self, node: NodeId) -> Option<Fence> {
-        let contact = *self.contacts().nodes.get(&node)?;
-        contact.verdict.lease_expired().then(|| self.set_fence(node, contact.has_exited))?
+        let verdict = self.contacts().nodes.get(&node)?.verdict;
+        verdict.lease_expired().then(|| self.set_fence(node, self.has_exited(node)))?
     }
 
     /// Fences a live node, possibly this one, during a planned slot move. Its current lease runs

@@ -73,10 +73,9 @@ impl LeaderLoop {
     }
 
     fn outage(&self, node: NodeId, dead_for: Duration) -> Outage {
-        let has_exited = self.raft.contacts().nodes.get(&node).is_some_and(|it| it.has_exited);
         let is_down = self.raft.impairments().get(&node) == Some(&Impairment::InterfaceDown);
         let unreachable_for = self.raft.unreachable_for(node);
-        Outage { is_proven: has_exited || is_down, unreachable_for, dead_for }
+        Outage { is_proven: self.raft.has_exited(node) || is_down, unreachable_for, dead_for }
     }
 }
 

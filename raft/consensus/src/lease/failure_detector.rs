@@ -85,8 +85,6 @@ pub struct Contacts {
 pub struct NodeContact {
     pub contact: Contact,
     pub verdict: Liveness,
-    /// Whether the node's host has reported that its process has exited.
-    pub has_exited: bool,
 }
 
 impl FailureDetector {
@@ -392,7 +390,6 @@ impl FailureDetector {
         let was_absent = state.absent_at.is_some_and(|at| now < at + self.rules.dead_after());
         let classify = |node, contact: &Contact| NodeContact {
             contact: *contact,
-            has_exited: false,
             verdict: match self.classify(node, contact, since, now) {
                 Liveness::Dead if was_absent => Liveness::Suspect,
                 verdict => verdict,
