@@ -9,6 +9,7 @@ use std::time::Duration;
 use holdline_api as api;
 use holdline_cluster_tests::cluster::{
     ADMIN_PORT, Cluster, ClusterOptions, GOSSIP_PORT, RPC_PORT, SIP_PORT, SipTransport, Site,
+    children_of,
 };
 use holdline_cluster_tests::peers::NameServer;
 use holdline_cluster_tests::report_skip;
@@ -291,14 +292,6 @@ async fn the_first_process_of_a_container_forwards_sigterm_and_outlasts_a_crash(
         return report_skip("a node in a PID namespace", "it needs root").unwrap();
     }
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let child_of = |pid: u32| {
-        let processes = fs::read_dir("/proc").unwrap().flatten();
-        let mut children = processes.filter(|process| {
-            let status = fs::read_to_string(process.path().join("status")).unwrap_or_default();
-            status.contains(&format!("\nPPid:\t{pid}\n"))
-        });
-        children.find_map(|child| child.file_name().to_str()?.parse::<u32>().ok()).unwrap()
-    };
     let exits = |cluster: &Cluster| {
         let first = cluster.nodes().next().unwrap();
         first.log_tail(usize::MAX).matches("peer.exited").count()
@@ -310,8 +303,8 @@ async fn the_first_process_of_a_container_forwards_sigterm_and_outlasts_a_crash(
         cluster.restart(3).unwrap();
         cluster.wait_healthy(LIMIT).await.unwrap();
         let node = cluster.node(3).unwrap();
-        let first = child_of(node.pid().unwrap());
-        let target = if signal == Signal::KILL { child_of(first) } else { first };
+        let first = children_of(node.pid().unwrap())[0];
+        let target = if signal == Signal::KILL { children_of(first)[0] } else { first };
         kill_process(Pid::from_raw(target.try_into().unwrap()).unwrap(), signal).unwrap();
         assert_eq!(node.wait_exit(LIMIT).await.unwrap().code(), Some(code));
         until("the exit notice", async || exits(&cluster) == reported).await;

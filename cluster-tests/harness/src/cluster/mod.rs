@@ -23,7 +23,7 @@ pub use config::{
     WS_PORT, v6_port,
 };
 pub use metrics::Metrics;
-pub use node::{NodeProcess, NodeProcessError, ProcessWatch, Usage};
+pub use node::{NodeProcess, NodeProcessError, ProcessWatch, Usage, children_of};
 pub use preload::{FakeClocks, faulty_sync};
 pub use running::{Cluster, ClusterError};
 pub use site::{Site, SiteTaken};

@@ -169,12 +169,7 @@ impl NodeProcess {
     /// Returns the process IDs of the node's children, such as its relay and its exit monitor.
     #[must_use]
     pub fn children(&self) -> Vec<u32> {
-        let Some(parent) = self.pid().map(|pid| format!("\nPPid:\t{pid}\n")) else {
-            return Vec::new();
-        };
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        pids.filter(|pid| has(*pid, "status", &parent)).collect()
+        self.pid().map(children_of).unwrap_or_default()
     }
 
     #[must_use]
@@ -344,6 +339,15 @@ fn has(pid: u32, file: &str, text: &str) -> bool {
 /// Parses a `/proc` stat line, `PID (NAME) STATE …`, and returns whether the state is stopped.
 fn is_stopped(stat: &str) -> bool {
     stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with('T'))
+}
+
+/// Returns the process IDs of the children of a process.
+#[must_use]
+pub fn children_of(pid: u32) -> Vec<u32> {
+    let parent = format!("\nPPid:\t{pid}\n");
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter(|pid| has(*pid, "status", &parent)).collect()
 }
 
 impl Drop for NodeProcess {
