@@ -175,7 +175,7 @@ pub struct Resources {
 }
 
 /// `:final`: a node's state at the end of the run, which must be equal on all nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Final {
     pub node: u64,
     /// The applied log index.

@@ -44,6 +44,8 @@ pub struct Plan {
     pub status: Option<u16>,
     /// Whether the scenario makes the switch end the call, as an administrator or a limit does.
     pub is_ended_by_switch: bool,
+    /// Whether it was placed after the cluster had recovered, so that no fault excuses any harm.
+    pub is_fresh: bool,
     /// Whether the system under test writes no CDRs.
     pub is_unbilled: bool,
     /// Whether the caller uses TCP or TLS, so that a ringing call cannot outlive its address.

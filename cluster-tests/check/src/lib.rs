@@ -37,6 +37,10 @@ pub fn check(history: &History) -> Report {
     report
         .findings
         .extend(history.gaps.iter().filter_map(|it| audio::check(it, &history.incidents)));
+    for finding in &mut report.findings {
+        let is_fresh = history.calls.get(&finding.number).is_some_and(|call| call.plan.is_fresh);
+        finding.allowance.take_if(|_| is_fresh);
+    }
     report
 }
 

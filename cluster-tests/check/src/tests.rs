@@ -87,6 +87,13 @@ fn a_good_call_needs_no_allowance() {
 }
 
 #[test]
+fn no_fault_excuses_a_call_that_was_placed_after_the_recovery() {
+    let shed = || run("0>INVITE, 5<503 INVITE, 5>ACK", &[], None).lan(C::Overloaded, 0);
+    shed().allows(&[(H::Failed, A::Overload)]);
+    shed().with(|it| it.plan.is_fresh = true).harms(&[H::Failed]);
+}
+
+#[test]
 fn a_call_that_the_switch_hangs_up_is_dropped_under_any_fault_unless_that_was_ordered() {
     let cut = || {
         let callee = "6<INVITE, 10>200 INVITE, 22<ACK, 410<BYE";

@@ -8,8 +8,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_api as api;
+use holdline_check::cluster::{Span, excess};
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
-use holdline_cluster_tests::limited::{Span, excess, ms_since, one_class, set_limits};
+use holdline_cluster_tests::limited::{ms_since, one_class, set_limits};
 use holdline_cluster_tests::phone::Phone;
 use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;
@@ -45,10 +46,8 @@ impl Storm {
         let span_ms = ends().max().unwrap() - ends().min().unwrap();
         let due = u64::from(rate) * span_ms / 1_000 + u64::from(burst);
         let (passed, rejected) = (self.passed.len(), self.rejected);
-        eprintln!(
-            "{passed} of {due} allowed in {span_ms} ms, {rejected} rejected, worst excess {worst}"
-        );
-        assert!(worst <= 0, "rate x time + burst was exceeded by {worst}");
+        eprintln!("{passed} of {due} allowed in {span_ms} ms, {rejected} rejected");
+        assert_eq!(worst, None, "rate x time + burst was exceeded");
         assert!(
             passed as u64 * 100 >= due * least_per_cent,
             "only {passed} of the {due} allowed requests passed"

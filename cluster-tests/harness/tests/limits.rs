@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use holdline_api::CdrView;
+use holdline_check::cluster::{Span, excess};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
-use holdline_cluster_tests::limited::{Span, excess, ms_since, one_class, set_limits};
+use holdline_cluster_tests::limited::{ms_since, one_class, set_limits};
 use holdline_cluster_tests::sipp::{Scenario, Sipp, SippPlan};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Kind, Order, UaMethod, When};
@@ -83,20 +84,14 @@ async fn storm_with_kills(rate: u32, seconds: u32) {
     assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
     let admitted = admitted(&cdrs);
     let (rate, burst) = (u64::from(rate), u64::from(burst));
-    let worst = excess(&admitted, rate, burst, NODES_APART_MS);
-    let worst_by_callers = excess(&answered, rate, burst, PROGRAMS_APART_MS);
+    assert_eq!(excess(&admitted, rate, burst, NODES_APART_MS), None, "according to the CDRs");
+    assert_eq!(excess(&answered, rate, burst, PROGRAMS_APART_MS), None, "according to the callers");
     let span_ms = admitted.last().unwrap().1 - admitted[0].0;
     let due = rate * span_ms / 1_000 + burst;
     let used = admitted.len() as u64 * 1_000 / due;
     eprintln!(
-        "{offered} offered, {} admitted of {due} allowed in {span_ms} ms ({used} per mille); \
-         worst excess {worst} by CDRs, {worst_by_callers} by callers",
+        "{offered} offered, {} admitted of {due} allowed in {span_ms} ms ({used} per mille)",
         admitted.len()
-    );
-    assert!(worst <= 0, "according to the CDRs, rate x time + burst was exceeded by {worst}");
-    assert!(
-        worst_by_callers <= 0,
-        "according to the callers, rate x time + burst was exceeded by {worst_by_callers}"
     );
     assert!(used >= 980, "only {used} per mille of the {due} allowed calls were admitted");
     let taken_over = cdrs.iter().filter(|cdr| cdr.takeovers > 0).count();

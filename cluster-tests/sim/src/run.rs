@@ -336,11 +336,12 @@ impl Run {
             let cdrs = calls::cdrs(&state)?;
             let all = planned.iter().filter_map(calls::on_lan).chain(incidents.iter().copied());
             let World { caller, callees: [callee, backup], layout, unready, .. } = &world;
-            let history = calls::history([caller, callee, backup], &cdrs, *layout, all.collect());
+            let mut history =
+                calls::history([caller, callee, backup], &cdrs, *layout, all.collect());
+            for number in &fresh {
+                history.call(number).plan.is_fresh = true;
+            }
             report = holdline_check::check(&history);
-            // The cluster had converged before these calls, so no fault excuses anything.
-            let after = report.findings.iter_mut().filter(|it| fresh.contains(&it.number));
-            after.for_each(|finding| finding.allowance = None);
             violations.extend(calls::violations(&history, &report, &state)?);
             let charges = world.checker.charges();
             violations.extend(invariants::balance::violations(&state, &cdrs, charges)?);

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_check::cluster::Owners;
 use holdline_cluster_tests::ua::Order;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tempfile::TempDir;
@@ -40,8 +41,7 @@ pub struct World {
     pub callees: [UserAgent; 2],
     pub leaders: Leaders,
     pub tolerance: Tolerance,
-    /// Whether clock drift may make leases overlap, which disables the `owner` invariant.
-    pub lease_unsafe: bool,
+    owners: Owners,
     /// The times at which [`World::probe`] found a node not ready, each with that node.
     pub unready: Vec<(u64, usize)>,
     now_ms: u64,
@@ -116,7 +116,7 @@ impl World {
             callees,
             leaders: Leaders::default(),
             tolerance: Tolerance::default(),
-            lease_unsafe: false,
+            owners: Owners::default(),
             unready: Vec::new(),
             now_ms: 0,
             restart_at: BTreeMap::new(),
@@ -252,16 +252,14 @@ impl World {
                 let mine = slots.into_iter().filter(|slot| slot.owner == me);
                 let acting = mine.filter_map(|slot| {
                     let reason = slot.history.last()?.reason;
-                    Some(Acting { host: host.id, slot: slot.slot, epoch: slot.epoch, reason })
+                    Some(Acting { node: me, slot: slot.slot, epoch: slot.epoch, reason })
                 });
                 acting.collect::<Vec<_>>()
             }));
         }
-        let acting: Vec<Acting> = acting.into_iter().flatten().collect();
-        for violation in owner::violations(&acting) {
-            if !self.lease_unsafe {
-                self.checker.report(format!("{} ms: {violation}", self.now_ms));
-            }
+        for violation in owner::violations(&mut self.owners, acting.into_iter().flatten().collect())
+        {
+            self.checker.report(format!("{} ms: owner: {violation}", self.now_ms));
         }
     }
 

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use holdline_api::{BalanceView, CdrView};
-use holdline_check::cluster::Settled;
+use holdline_check::cluster::Funds;
 use holdline_cluster_tests::ua::UaRole;
 use holdline_model::Money;
 
@@ -41,6 +41,12 @@ fn money(text: &str) -> Money {
     text.parse().unwrap_or(Money(i128::MIN / 2))
 }
 
+fn funds(view: &BalanceView) -> Funds {
+    let [balance, overrun, reserved] =
+        [&view.balance, &view.overrun, &view.reserved].map(|it| money(it));
+    Funds { balance, overrun, reserved, calls: view.reserving_calls }
+}
+
 fn check(history: &History) -> CheckResult {
     let Some((_, prepaid)) = history.facts::<Prepaid>("prepaid").next() else {
         return CheckResult::idle(CHECKER.name, "no prepaid tenant");
@@ -51,17 +57,10 @@ fn check(history: &History) -> CheckResult {
     let overrun: Money = cdrs.iter().filter_map(|(_, it)| it.overrun.as_deref()).map(money).sum();
     let (paid, mut findings) = top_ups(history);
     let finals: Vec<_> = history.facts::<BalanceView>("final-balance").collect();
-    for (op, last) in &finals {
-        let (balance, reserved) = (money(&last.balance), money(&last.reserved));
-        let found = Settled { balance, overrun: money(&last.overrun), reserved };
-        if found != Settled::expected(paid, charged, overrun) {
-            let detail = format!(
-                "top-ups are {paid}, prices {charged} and overruns {overrun}, but a node has the \
-                 balance {}, the overrun {} and {} reserved",
-                last.balance, last.overrun, last.reserved
-            );
-            findings.push(Finding::new(detail, &[*op]));
-        }
+    let expected = Funds::settled(paid, charged, overrun);
+    for (op, last) in finals.iter().filter(|(_, last)| funds(last) != expected) {
+        let detail = format!("the top-ups and CDRs leave {expected:?}, but a node has {last:?}");
+        findings.push(Finding::new(detail, &[*op]));
     }
     let increment = money(&prepaid.increment);
     findings.extend(overspent(history, increment));
@@ -105,7 +104,7 @@ fn top_ups(history: &History) -> (Money, Vec<Finding>) {
 fn overspent(history: &History, increment: Money) -> Option<Finding> {
     let mut samples = history.facts::<BalanceView>("balance").chain(history.facts("final-balance"));
     samples.find_map(|(op, it)| {
-        let excess = money(&it.reserved) - money(&it.balance) - money(&it.overrun);
+        let excess = funds(&it).overspent(Money::ZERO);
         let calls = it.reserving_calls;
         (excess > increment.scaled(calls.into(), 1)).then(|| {
             Finding::new(format!("overspent by {excess} with {calls} active calls"), &[op])
@@ -149,7 +148,8 @@ mod tests {
 
     fn view(balance: &str, reserved: &str, overrun: &str) -> BalanceView {
         let [balance, reserved, overrun] = [balance, reserved, overrun].map(str::to_owned);
-        BalanceView { balance, reserved, overrun, reserving_calls: 2, ..BalanceView::default() }
+        let reserving_calls = if reserved == "0" { 0 } else { 2 };
+        BalanceView { balance, reserved, overrun, reserving_calls, ..BalanceView::default() }
     }
 
     /// Returns a run with one acknowledged top-up of 1, which the ledger has `times`, and one call that
@@ -179,6 +179,10 @@ mod tests {
         assert_eq!(with(view("0.25", "0", "0")), Verdict::Valid);
         assert_eq!(with(view("0.250000000001", "0", "0")), Verdict::Invalid);
         assert_eq!(with(view("0.25", "0.01", "0")), Verdict::Invalid);
+        assert_eq!(
+            with(BalanceView { reserving_calls: 1, ..view("0.25", "0", "0") }),
+            Verdict::Invalid
+        );
     }
 
     #[test]

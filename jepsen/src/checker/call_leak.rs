@@ -34,16 +34,7 @@ mod tests {
     #[test]
     fn detects_a_leaked_call() {
         let with = |active_calls| {
-            let last = Final {
-                node: 1,
-                applied: 1,
-                active_calls,
-                call_records: active_calls,
-                slots: Vec::new(),
-                cdrs: Vec::new(),
-                digest: String::new(),
-                drained: Vec::new(),
-            };
+            let last = Final { active_calls, ..Final::default() };
             check(&HistoryBuilder::default().fact("final", &last).done()).verdict
         };
         assert_eq!(with(0), Verdict::Valid);

@@ -144,6 +144,7 @@ fn plan(run: &History, facts: &BTreeMap<String, CallFact>, history: &mut holdlin
     for (number, fact) in facts {
         let plan = &mut history.call(number).plan;
         plan.status = Some(if fact.expect == "canceled" { 487 } else { 200 });
+        plan.is_fresh = fact.phase == super::FRESH;
     }
     for (_, Failover { first, number }) in run.facts("failover") {
         history.call(&number).plan.first_attempt = Some(first);

@@ -66,16 +66,7 @@ mod tests {
     use super::*;
 
     fn state(node: u64, applied: u64) -> Final {
-        Final {
-            node,
-            applied,
-            active_calls: 0,
-            call_records: 0,
-            slots: vec![(0, 1, 1)],
-            cdrs: vec!["1.0".into()],
-            digest: "d".into(),
-            drained: Vec::new(),
-        }
+        Final { node, applied, ..Final::default() }
     }
 
     #[test]

@@ -44,10 +44,6 @@ pub fn report(history: &History) -> Report {
 
 fn check(history: &History, calls: &Calls) -> Report {
     let mut report = holdline_check::check(&calls.history);
-    for finding in &mut report.findings {
-        let is_fresh = calls.facts.get(&finding.number).is_some_and(|it| it.phase == FRESH);
-        finding.allowance.take_if(|_| is_fresh);
-    }
     // Between sites, a successor cannot know which of its predecessor's dialogs still exist.
     if calls.history.incidents.iter().all(|incident| incident.site.is_none()) {
         report.findings.extend(strays(history, calls));

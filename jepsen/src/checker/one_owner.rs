@@ -1,8 +1,7 @@
 //! Checks that all nodes and all CDRs agree on the owner of each slot in each epoch.
 
-use std::collections::BTreeMap;
-
 use holdline_api::CdrView;
+use holdline_check::cluster::Owners;
 
 use super::{CheckResult, Checker, Finding};
 use crate::fact::{Final, Slots};
@@ -12,23 +11,15 @@ pub(super) const CHECKER: Checker =
     Checker { name: "one-owner", about: "a slot has one owner in each epoch", check };
 
 fn check(history: &History) -> CheckResult {
-    let mut owners: BTreeMap<(u64, u64), (u64, &HistoryOp)> = BTreeMap::new();
+    let mut owners = Owners::default();
     let mut findings = Vec::new();
-    let mut note = |op, slot: u64, owner: u64, epoch: u64| {
-        let (known, first) = *owners.entry((slot, epoch)).or_insert((owner, op));
-        if known != owner {
-            let detail =
-                format!("slot {slot}, epoch {epoch}: owned by both node {known} and node {owner}");
-            findings.push(Finding::new(detail, &[first, op]));
-        }
+    let mut note = |op: &HistoryOp, slot: u64, owner: u64, epoch: u64| {
+        findings.extend(owners.record(slot, owner, epoch).map(|it| Finding::new(it, &[op])));
     };
-    for (op, seen) in history.facts::<Slots>("slots") {
-        for (slot, owner, epoch) in seen.slots {
-            note(op, slot, owner, epoch);
-        }
-    }
-    for (op, seen) in history.facts::<Final>("final") {
-        for (slot, owner, epoch) in seen.slots {
+    let samples = history.facts::<Slots>("slots").map(|(op, it)| (op, it.slots));
+    for (op, slots) in samples.chain(history.facts::<Final>("final").map(|(op, it)| (op, it.slots)))
+    {
+        for (slot, owner, epoch) in slots {
             note(op, slot, owner, epoch);
         }
     }
@@ -41,10 +32,10 @@ fn check(history: &History) -> CheckResult {
             note(op, slot, owner.node, owner.epoch);
         }
     }
-    if owners.is_empty() {
+    if owners.0.is_empty() {
         return CheckResult::idle(CHECKER.name, "no slot samples");
     }
-    CheckResult::of(CHECKER.name, format!("{} slot epochs", owners.len()), findings)
+    CheckResult::of(CHECKER.name, format!("{} slot epochs", owners.0.len()), findings)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! therefore idle in runs with clock faults.
 
 use holdline_api::CdrView;
+use holdline_check::cluster::excess;
 use holdline_cluster_tests::ua::UaRole;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -28,12 +29,11 @@ fn check(history: &History) -> CheckResult {
         return CheckResult::idle(CHECKER.name, "CDR timestamps are unreliable under clock faults");
     }
     let of_class = |cdr: &CdrView| cdr.number().starts_with(&limit.prefix);
-    let mut admitted: Vec<(u64, &HistoryOp)> = history
+    let admitted: Vec<(u64, &HistoryOp)> = history
         .facts::<CdrView>("cdr")
         .filter(|(_, cdr)| of_class(cdr))
         .filter_map(|(op, cdr)| Some((ms(&cdr.admitted_at)?, op)))
         .collect();
-    admitted.sort_by_key(|(at, _)| *at);
     let rejected = dialogs(history, UaRole::Caller)
         .filter(|(_, it)| it.number.starts_with(&limit.prefix) && it.final_status() == Some(503))
         .count();
@@ -43,13 +43,15 @@ fn check(history: &History) -> CheckResult {
         let verdict = Verdict::Unknown;
         return CheckResult { checker: CHECKER.name, verdict, summary, findings: Vec::new() };
     }
-    let findings = worst(&limit, &admitted).map(|(excess, from, to)| {
-        let span = to.0 - from.0;
+    let spans: Vec<_> = admitted.iter().map(|(at, _)| (*at, *at)).collect();
+    let findings = excess(&spans, limit.rate, limit.burst, APART_MS).map(|(calls, (from, to))| {
+        let span = to - from;
         let detail = format!(
-            "{excess} calls more than {}/s x {span} ms + {} were admitted within {span} ms",
+            "{calls} calls more than {}/s x {span} ms + {} were admitted within {span} ms",
             limit.rate, limit.burst
         );
-        Finding::new(detail, &[set, from.1, to.1])
+        let ends = admitted.iter().filter(|(at, _)| [from, to].contains(at)).map(|(_, op)| *op);
+        Finding::new(detail, &ends.chain([set]).collect::<Vec<_>>())
     });
     CheckResult::of(CHECKER.name, summary, findings.into_iter().collect())
 }
@@ -57,25 +59,6 @@ fn check(history: &History) -> CheckResult {
 /// Maximum offset between two nodes' views of the limiter clock, caused by the latency of their
 /// first log entries. A window may be this much longer than its CDR timestamps suggest.
 const APART_MS: u64 = 250;
-
-/// The number of excess calls, and the first and last admission of the window.
-type Window<'a> = (u64, (u64, &'a HistoryOp), (u64, &'a HistoryOp));
-
-/// Returns the window that exceeds the limit by the most calls, if any does.
-fn worst<'a>(limit: &Limit, admitted: &[(u64, &'a HistoryOp)]) -> Option<Window<'a>> {
-    let mut worst: Option<Window<'a>> = None;
-    for (position, from) in admitted.iter().enumerate() {
-        for (count, to) in (1_u64..).zip(admitted.iter().skip(position)) {
-            // Counted in thousandths of a call to avoid rounding.
-            let allowed = limit.rate * (to.0 - from.0 + APART_MS) + limit.burst * 1_000;
-            let excess = (count * 1_000).saturating_sub(allowed).div_ceil(1_000);
-            if excess > worst.as_ref().map_or(0, |(most, ..)| *most) {
-                worst = Some((excess, *from, *to));
-            }
-        }
-    }
-    worst
-}
 
 /// Parses an RFC 3339 timestamp into Unix milliseconds.
 fn ms(text: &str) -> Option<u64> {
@@ -103,24 +86,10 @@ mod tests {
         builder
     }
 
-    fn verdict(rate: u64, burst: u64, times_ms: &[u64]) -> Verdict {
-        check(&builder(rate, burst, times_ms).done()).verdict
-    }
-
     #[test]
-    fn accepts_the_limit_and_detects_one_call_more() {
-        assert_eq!(verdict(1, 2, &[0, 0, 1_000, 2_000]), Verdict::Valid);
-        assert_eq!(
-            verdict(1, 2, &[0, 0, 750, 2_000]),
-            Verdict::Valid,
-            "clock offset between nodes is tolerated"
-        );
-        assert_eq!(verdict(1, 2, &[0, 0, 749, 2_000]), Verdict::Invalid);
-        assert_eq!(
-            verdict(1, 2, &[0, 1_000, 2_000, 2_000, 2_000]),
-            Verdict::Invalid,
-            "in any window"
-        );
+    fn tolerates_the_clock_offset_between_nodes() {
+        let verdict = |at| check(&builder(1, 2, &[0, 0, at]).done()).verdict;
+        assert_eq!([verdict(750), verdict(749)], [Verdict::Valid, Verdict::Invalid]);
     }
 
     #[test]

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use futures::FutureExt as _;
-use holdline_check::cluster::Settled;
+use holdline_check::cluster::Funds;
 use holdline_model::balance::{Account, LedgerEntry, TopUp};
 use holdline_model::{Cdr, Money};
 use holdline_storage::StateReader;
@@ -70,10 +70,14 @@ fn account(state: &StateReader) -> anyhow::Result<Account> {
     Ok(state.limits(|table| table.accounts().get(&TENANT.into()).cloned())?.unwrap_or_default())
 }
 
+fn funds(account: &Account) -> Funds {
+    let Account { overrun, reserved, reservations: calls, .. } = *account;
+    Funds { balance: account.balance(), overrun, reserved, calls }
+}
+
 /// Returns the amount that is spent or reserved beyond the highest credit limit, and not flagged.
 fn excess(account: &Account) -> Money {
-    let highest_limit = Money::ONE.scaled(9, 100);
-    (account.reserved - account.balance() - account.overrun - highest_limit).max(Money::ZERO)
+    funds(account).overspent(Money::ONE.scaled(9, 100))
 }
 
 /// Returns the violations in the state after all calls have ended.
@@ -89,13 +93,8 @@ pub(crate) fn violations(
     let charged: Money = ratings().filter_map(|it| it.price).sum();
     let overrun: Money = ratings().map(|it| it.overrun).sum();
     let mut violations = Vec::new();
-    let expected = Settled::expected(paid, charged, overrun);
-    let found = Settled {
-        balance: account.balance(),
-        overrun: account.overrun,
-        reserved: account.reserved,
-    };
-    if found != expected || account.reservations != 0 {
+    let expected = Funds::settled(paid, charged, overrun);
+    if funds(&account) != expected {
         violations.push(format!("balance: expected {expected:?}, but {account:?}"));
     }
     if charges.is_overspent(&account) {

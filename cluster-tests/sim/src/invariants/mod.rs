@@ -3,7 +3,7 @@
 //! | module | invariant | checked |
 //! |---|---|---|
 //! | `leader` | election safety | every step |
-//! | `owner` | one active owner per slot and epoch, and per slot outside planned moves | every step |
+//! | `owner` | one owner per slot and epoch, and one active owner per slot outside planned moves | every step |
 //! | `committed` | applied entries are durable on a majority; equal applied index, equal state | every write |
 //! | `CommitFirst` (kit) | no message precedes its commit; retransmissions are identical | every datagram |
 //! | `sequence` | CSeq and SDP versions never decrease | every datagram |

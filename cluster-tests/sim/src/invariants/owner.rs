@@ -1,4 +1,4 @@
-//! Invariant: a slot has one active owner per epoch and, outside a planned move, one active owner
+//! Invariant: a slot has one owner per epoch and, outside a planned move, one active owner
 //! at all.
 //!
 //! A node is an active owner while it holds its lease and its local slot table assigns the slot to
@@ -7,14 +7,13 @@
 
 use std::collections::BTreeMap;
 
-use holdline_model::{Epoch, SlotId, TransferReason};
-
-use crate::net::HostId;
+use holdline_check::cluster::Owners;
+use holdline_model::{Epoch, NodeId, SlotId, TransferReason};
 
 /// A node that is currently serving a slot.
 #[derive(Clone, Copy, Debug)]
 pub struct Acting {
-    pub host: HostId,
+    pub node: NodeId,
     pub slot: SlotId,
     pub epoch: Epoch,
     /// The reason for the slot's last transfer.
@@ -22,25 +21,17 @@ pub struct Acting {
 }
 
 /// Returns the violations among the active owners at one instant.
-#[must_use]
-pub fn violations(acting: &[Acting]) -> Vec<String> {
-    let mut newest: BTreeMap<SlotId, Acting> = BTreeMap::new();
+pub fn violations(owners: &mut Owners, mut acting: Vec<Acting>) -> Vec<String> {
+    acting.sort_by_key(|it| it.epoch);
+    let mut earlier = BTreeMap::new();
     let mut violations = Vec::new();
-    for one in acting {
-        let Some(other) = newest.get(&one.slot).copied() else {
-            newest.insert(one.slot, *one);
-            continue;
-        };
-        let later = if one.epoch > other.epoch { *one } else { other };
-        if one.epoch == other.epoch {
-            let (slot, epoch) = (one.slot, one.epoch);
-            let hosts = (other.host, one.host);
-            violations.push(format!("owner: {hosts:?} both serve slot {slot} in epoch {epoch}"));
-        } else if later.reason == TransferReason::Failure {
-            let (slot, hosts) = (one.slot, (other.host, one.host));
-            violations.push(format!("owner: {hosts:?} both serve slot {slot} after a takeover"));
+    for Acting { node, slot, epoch, reason } in acting {
+        violations.extend(owners.record(slot.0.into(), node.0, epoch.0));
+        if let Some(other) = earlier.insert(slot, node)
+            && reason == TransferReason::Failure
+        {
+            violations.push(format!("nodes {other} and {node} serve slot {slot} after a takeover"));
         }
-        newest.insert(one.slot, later);
     }
     violations
 }
@@ -49,16 +40,16 @@ pub fn violations(acting: &[Acting]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn acting(host: usize, epoch: u64, reason: TransferReason) -> Acting {
-        Acting { host: HostId(host), slot: SlotId(3), epoch: Epoch(epoch), reason }
-    }
-
     #[test]
     fn two_owners_are_allowed_only_during_a_planned_move() {
-        let formed = acting(0, 1, TransferReason::Formed);
-        assert!(violations(&[formed]).is_empty());
-        assert_eq!(violations(&[formed, acting(1, 1, TransferReason::Formed)]).len(), 1);
-        assert_eq!(violations(&[acting(1, 2, TransferReason::Failure), formed]).len(), 1);
-        assert!(violations(&[formed, acting(1, 2, TransferReason::Drain)]).is_empty());
+        let reason = TransferReason::Formed;
+        let formed = Acting { node: NodeId(1), slot: SlotId(3), epoch: Epoch(1), reason };
+        let with = |epoch, reason| {
+            let other = Acting { node: NodeId(2), epoch: Epoch(epoch), reason, ..formed };
+            violations(&mut Owners::default(), vec![other, formed]).len()
+        };
+        assert_eq!(with(1, TransferReason::Formed), 1);
+        assert_eq!(with(2, TransferReason::Failure), 1);
+        assert_eq!(with(2, TransferReason::Drain), 0);
     }
 }
