@@ -17,12 +17,23 @@ use crate::peer::syntax::param;
 #[derive(Clone, Debug, Default)]
 pub struct Topology {
     secrets: BTreeMap<String, Secret>,
+    /// Tags that several parties choose, and that therefore identify none of them.
+    shared_tags: &'static [&'static str],
 }
 
 #[derive(Clone, Debug)]
 struct Secret {
     whose: BTreeSet<String>,
-    what: &'static str,
+    what: What,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum What {
+    Address,
+    Branch,
+    CallId,
+    Tag,
+    Agent,
 }
 
 /// Minimum length of a tracked value. Shorter values would match by accident.
@@ -37,12 +48,18 @@ const IDENTITIES: [&str; 6] =
 const REFERENCES: [&str; 2] = ["Refer-To", "Referred-By"];
 
 impl Topology {
+    /// Creates a checker that accepts these tags in a message to any party.
+    #[must_use]
+    pub const fn sharing(shared_tags: &'static [&'static str]) -> Self {
+        Self { secrets: BTreeMap::new(), shared_tags }
+    }
+
     /// Records a message received from party `whose`. `ours` is our address as that party sees it.
     pub fn record_received(&mut self, whose: &str, ours: &str, bytes: &[u8]) {
         let Some(message) = Head::parse(bytes) else { return };
         let is_request = !message.start.starts_with("SIP/2.0 ");
         let is_redirection = message.is_redirection();
-        let mut learn = |what: &'static str, secret: &str| {
+        let mut learn = |what: What, secret: &str| {
             if secret.len() >= MIN_LENGTH && !ours.contains(secret) && !secret.contains(ours) {
                 let secret = self.secrets.entry(secret.to_owned());
                 let secret = secret.or_insert(Secret { whose: BTreeSet::new(), what });
@@ -54,9 +71,9 @@ impl Topology {
                 "Via" => {
                     let branch = param(value, "branch").unwrap_or_default();
                     if !branch.starts_with(OUR_BRANCH) {
-                        learn("branch", branch);
+                        learn(What::Branch, branch);
                         let host = value.split(' ').nth(1).unwrap_or_default();
-                        learn("address (Via)", host_of(host));
+                        learn(What::Address, host_of(host));
                     }
                 }
                 "Contact" if is_redirection => {}
@@ -65,13 +82,13 @@ impl Topology {
                         let uri = uri.1.split('>').next().unwrap_or_default();
                         let host = uri.split('@').next_back().unwrap_or_default();
                         let host = host.trim_start_matches("sip:").trim_start_matches("sips:");
-                        learn("address (Contact or Record-Route)", host_of(host));
+                        learn(What::Address, host_of(host));
                     }
                 }
-                "Call-ID" if !value.starts_with(OUR_PREFIX) => learn("Call-ID", value),
-                "From" if is_request => learn("tag", own_tag(value)),
-                "To" if !is_request => learn("tag", own_tag(value)),
-                "User-Agent" | "Server" => learn("agent", value),
+                "Call-ID" if !value.starts_with(OUR_PREFIX) => learn(What::CallId, value),
+                "From" if is_request => learn(What::Tag, own_tag(value)),
+                "To" if !is_request => learn(What::Tag, own_tag(value)),
+                "User-Agent" | "Server" => learn(What::Agent, value),
                 _ => {}
             }
         }
@@ -83,10 +100,11 @@ impl Topology {
         let message = Head::parse(bytes)?;
         let is_redirection = message.is_redirection();
         for (secret, Secret { whose, what }) in &self.secrets {
-            if whose.contains(to) || secret == to {
+            let is_shared = *what == What::Tag && self.shared_tags.contains(&secret.as_str());
+            if whose.contains(to) || secret == to || is_shared {
                 continue;
             }
-            let is_address = what.starts_with("address");
+            let is_address = *what == What::Address;
             let in_start = contains(message.start, secret);
             let mut fields = message.fields.iter();
             let found = fields.find(|(name, value)| {
@@ -99,7 +117,7 @@ impl Topology {
             });
             if in_start || found.is_some() {
                 let place = found.map_or("the start line", |(name, _)| name);
-                return Some(format!("{what} {secret} of {whose:?} leaked to {to} in {place}"));
+                return Some(format!("{what:?} {secret} of {whose:?} leaked to {to} in {place}"));
             }
         }
         None
@@ -192,16 +210,24 @@ mod tests {
     fn a_clean_message_passes_and_each_kind_of_leak_is_detected() {
         assert_eq!(leak("X-Other: 110.2.0.1 callersx 10.2.0.11"), None);
         for (field, what) in [
-            ("Via: SIP/2.0/UDP 10.2.0.1:5060;branch=z9hG4bKx", "address (Via) 10.2.0.1"),
-            ("Via: SIP/2.0/UDP x;branch=z9hG4bKproxy", "branch z9hG4bKproxy"),
-            ("Record-Route: <sip:10.2.0.9;lr>", "address (Via) 10.2.0.9"),
-            ("Contact: <sip:10.2.0.7>", "address (Contact or Record-Route) 10.2.0.7"),
-            ("X-Call: first@leg", "Call-ID first@leg"),
-            ("Refer-To: <sip:c?Replaces=x%3Bto-tag%3Dcallers>", "tag callers"),
-            ("User-Agent: Phone/1.0", "agent Phone/1.0"),
+            ("Via: SIP/2.0/UDP 10.2.0.1:5060;branch=z9hG4bKx", "Address 10.2.0.1"),
+            ("Via: SIP/2.0/UDP x;branch=z9hG4bKproxy", "Branch z9hG4bKproxy"),
+            ("Record-Route: <sip:10.2.0.9;lr>", "Address 10.2.0.9"),
+            ("Contact: <sip:10.2.0.7>", "Address 10.2.0.7"),
+            ("X-Call: first@leg", "CallId first@leg"),
+            ("Refer-To: <sip:c?Replaces=x%3Bto-tag%3Dcallers>", "Tag callers"),
+            ("User-Agent: Phone/1.0", "Agent Phone/1.0"),
         ] {
             let found = leak(field).unwrap_or_else(|| panic!("leak not detected: {field}"));
             assert!(found.starts_with(what), "{found}");
         }
+    }
+
+    #[test]
+    fn a_shared_tag_hides_no_other_leak() {
+        let mut topology = Topology::sharing(&["callers"]);
+        topology.record_received("caller", "10.1.0.1", CALLER_INVITE.as_bytes());
+        assert_eq!(topology.find_leak("callee", b"BYE\r\nX: callers\r\n\r\n"), None);
+        assert!(topology.find_leak("callee", b"BYE\r\nX: callers first@leg\r\n\r\n").is_some());
     }
 }

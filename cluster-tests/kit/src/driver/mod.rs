@@ -157,7 +157,8 @@ impl World {
             owner: NodeId(1),
             suspended: false,
             sent: Vec::new(),
-            topology: Topology::default(),
+            // Both targets may use the same tag.
+            topology: Topology::sharing(&["callee", "other"]),
             build: Box::new(build),
         };
         world.input(world.state.gained(SLOT));
@@ -247,12 +248,8 @@ impl World {
         assert!(is_ours, "messages must be sent from the call's address");
         // Any other address belongs to one of these parties after a move.
         let known = [caller(), target(0), target(1)].contains(&flow.peer);
-        // Both targets may use the same tag.
-        let is_shared =
-            |leak: &str| leak.starts_with("tag callee ") || leak.starts_with("tag other ");
         let leak = self.topology.find_leak(&flow.peer.ip().to_string(), bytes);
-        let leak = leak.filter(|leak| known && !is_shared(leak));
-        assert_eq!(leak, None, "{}", String::from_utf8_lossy(bytes));
+        assert_eq!(leak.filter(|_| known), None, "{}", String::from_utf8_lossy(bytes));
     }
 
     /// Applies the withheld proposals and reports the results to the engine. Asserts that the
