@@ -140,8 +140,7 @@ async fn calls_are_unaffected_by_attacks() {
         sleep(Duration::from_secs(1)).await;
         stage.hang_up(&numbers).await.unwrap();
         calls += numbers.len();
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
+        stage.expect_unharmed(numbers).await.unwrap();
         assert!(attacks.iter().all(|attack| !attack.is_finished()), "an attacker task has exited");
         if Instant::now() > end {
             break;

@@ -240,8 +240,7 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     assert_eq!(stage.cluster.any_admin().unwrap().calls().await.unwrap().len(), 0);
     let fresh = stage.bring_up(5, 3).await.unwrap();
     stage.hang_up(&fresh).await.unwrap();
-    let verdict = stage.verify_answered(fresh).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(fresh).await.unwrap();
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
     restore_again(stage, &restore, &new).await;
@@ -313,7 +312,6 @@ async fn node_removed_before_the_backup_can_be_a_member_of_the_restored_cluster(
     stage.cluster.kill(3).unwrap();
     calls.extend(stage.bring_up(20, 1).await.unwrap());
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.verify_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(calls).await.unwrap();
     stage.cluster.pass().unwrap();
 }

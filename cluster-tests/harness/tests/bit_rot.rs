@@ -84,10 +84,7 @@ async fn corrupt_write_ahead_log_is_detected_and_the_node_rejoins_as_a_learner()
         "{log_text}"
     );
     stage.hang_up(&held).await.unwrap();
-    for numbers in [over, held] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([over, held].concat()).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -122,10 +119,7 @@ async fn rolled_back_disk_is_detected_and_the_node_rejoins_as_a_learner() {
     let note = note(&mut stage.cluster, 2);
     assert!(note.contains("reverted to a snapshot"), "{note}");
     stage.hang_up(&held).await.unwrap();
-    for numbers in [over, held] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([over, held].concat()).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -150,8 +144,7 @@ async fn corrupt_sst_file_is_found_by_the_scrub_and_the_node_rejoins_as_a_learne
     wait_recovered(&mut stage, 3, &over).await;
     let note = note(&mut stage.cluster, 3);
     assert!(note.contains(&table), "{table} is not named: {note}");
-    let verdict = stage.verify_answered(over).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(over).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -178,8 +171,7 @@ async fn corrupt_snapshot_is_detected_and_rebuilt() {
     assert!(log_text.contains(&damaged) && log_text.contains("checksum mismatch"), "{log_text}");
     assert!(log_text.contains("building a new one"), "{log_text}");
     assert!(!snapshots.join(&damaged).exists(), "the damaged snapshot must be deleted");
-    let verdict = stage.verify_answered(over).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(over).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

@@ -51,8 +51,7 @@ async fn calls_pass_through_every_node_and_either_party_can_hang_up() {
     stage.place(plans).await.unwrap();
     stage.wait_over(&numbers).await.unwrap();
     assert_eq!(record(&stage, &numbers[0]).await.hangup_by, "callee");
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
 }
@@ -89,8 +88,7 @@ async fn early_media_and_late_offers_pass_through() {
     let early = Kind::Response(183, UaMethod::Invite);
     let received = |call: &Entry| call.received(early).is_some();
     Stage::all(&stage.caller, &numbers, LIMIT, "183", received).await.unwrap();
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
 }
@@ -205,8 +203,7 @@ async fn in_dialog_request_to_another_node_gets_its_response_from_that_node() {
     };
     stage.place(numbers.iter().map(plan).collect()).await.unwrap();
     stage.wait_over(&numbers).await.unwrap();
-    let verdict = stage.verify_answered(numbers.clone()).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers.clone()).await.unwrap();
     assert_no_anomalies(&stage);
     for number in &numbers {
         let owners = record(&stage, number).await.owners;

@@ -129,8 +129,7 @@ async fn trunk_is_authenticated_by_its_certificate() {
     let numbers = stage.bring_up(5, 2).await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
     assert!(stage.cdrs_of(&numbers).await.unwrap().iter().all(|cdr| cdr.trunk_in == "caller"));
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

@@ -60,8 +60,7 @@ pub(crate) async fn restart_all(stage: &mut Stage, clocks: &[FakeClocks], ahead_
 /// Ends the calls and checks that each has one CDR with the correct duration.
 async fn end(stage: &Stage, numbers: Vec<String>) {
     stage.hang_up(&numbers).await.unwrap();
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

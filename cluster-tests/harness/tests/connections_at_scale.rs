@@ -45,8 +45,7 @@ async fn ten_thousand_connections_and_calls_fit_into_memory() {
     for numbers in numbers.chunks(BATCH) {
         stage.hang_up(numbers).await.unwrap();
     }
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

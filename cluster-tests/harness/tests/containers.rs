@@ -237,8 +237,7 @@ async fn nodes_with_the_same_environment_found_a_cluster_and_scale_it() {
     cluster.restart(4).unwrap();
     has_joined_as(cluster, 5).await;
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.verify_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(calls).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

@@ -132,10 +132,7 @@ async fn node_with_a_full_disk_gives_its_calls_to_other_nodes() {
     stage.hang_up(&held).await.unwrap();
     stage.hang_up(&elsewhere).await.unwrap();
     stage.cluster.check_alive().unwrap();
-    for numbers in [held, elsewhere] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([held, elsewhere].concat()).await.unwrap();
     let (here, there) = (admin.cdrs().await.unwrap(), stage.cluster.admin(2).cdrs().await.unwrap());
     assert_eq!(here.len(), there.len(), "the full node must have all CDRs");
 
@@ -170,8 +167,7 @@ async fn on_volumes(options: &ClusterOptions) -> Option<(Stage, Vec<Volume>)> {
 /// Ends the calls, checks their CDRs and finishes the test.
 async fn bill(mut stage: Stage, volumes: Vec<Volume>, calls: Vec<String>) {
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.verify_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(calls).await.unwrap();
     stage.cluster.check_alive().unwrap();
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
@@ -222,8 +218,7 @@ async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
         alarms.body.contains("more disk space for a snapshot")
     })
     .await;
-    let verdict = stage.verify_answered(held[..30].to_vec()).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(held[..30].to_vec()).await.unwrap();
     ["most", "all"].iter().for_each(|name| volumes[0].empty(name).unwrap());
     let snapshots = || {
         let files = fs::read_dir(volumes[0].path().join("snapshots")).unwrap().flatten();
@@ -301,8 +296,7 @@ async fn node_exits_after_a_failed_fsync_without_retrying() {
     fs::remove_file(&trigger).unwrap();
     stage.cluster.restart(2).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
-    let verdict = stage.verify_answered(held).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(held).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -358,10 +352,7 @@ async fn hang(leads: bool) {
     stage.hang_up(&first).await.unwrap();
     fs::remove_file(&trigger).unwrap();
     stage.cluster.wait_healthy(Duration::from_secs(60)).await.unwrap();
-    for numbers in [held, first, after] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([held, first, after].concat()).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

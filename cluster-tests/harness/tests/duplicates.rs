@@ -46,8 +46,7 @@ async fn a_copy_gets_482_while_the_first_address_is_served_even_by_a_successor()
         Stage::all(agent, &numbers, LIMIT, "all calls established", Entry::up).await.unwrap();
     }
     stage.hang_up(&numbers).await.unwrap();
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

@@ -128,8 +128,7 @@ async fn idle_connections_do_not_lock_out_other_clients() {
     assert!(!crowd.is_finished());
     for numbers in [held, during] {
         stage.hang_up(&numbers).await.unwrap();
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
+        stage.expect_unharmed(numbers).await.unwrap();
     }
     crowd.abort();
     let metrics = stage.cluster.admin(1).metrics().await.unwrap();

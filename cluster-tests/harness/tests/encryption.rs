@@ -148,8 +148,7 @@ async fn encrypted_directory_contains_no_number_or_call_id() {
     let after = stage.cdrs_of(&finished).await.unwrap();
     assert_eq!(after.len(), cdrs.len());
     stage.hang_up(&up).await.unwrap();
-    let verdict = stage.verify_answered(up).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(up).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

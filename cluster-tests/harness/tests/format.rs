@@ -132,8 +132,7 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
     register(&stage.cluster, "8001", 2).await;
 
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.verify_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(calls).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -202,8 +201,7 @@ async fn the_upgrade_command_goes_back_resumes_and_keeps_all_calls() {
     assert!(output.ends_with(&format!("all 3 nodes run {new}\nformat 2\n")), "{output}");
 
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.verify_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(calls).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

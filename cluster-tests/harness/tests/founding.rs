@@ -100,8 +100,7 @@ async fn an_empty_majority_stays_down_until_its_volumes_are_mounted() {
     }
     volumes.iter().for_each(|(node, volume)| mount(cluster, *node, volume));
     cluster.start_all().await.unwrap();
-    let verdict = stage.verify_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(calls).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

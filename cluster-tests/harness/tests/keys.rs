@@ -100,8 +100,7 @@ async fn traffic_between_nodes_cannot_be_read_or_replayed() {
     })
     .await;
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.verify_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(calls).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -182,7 +181,6 @@ async fn key_rotation_survives_kills_and_locks_out_a_removed_node() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.verify_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(calls).await.unwrap();
     stage.cluster.pass().unwrap();
 }

@@ -141,10 +141,7 @@ async fn node_joins_takes_its_share_and_leaves_during_calls() {
     all.extend(traffic(&mut stage, 4, 20, apart).await);
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
-    for numbers in [all, held] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([all, held].concat()).await.unwrap();
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
     // If restarted, it exits immediately. Its ID is never reused.
     stage.cluster.restart(4).unwrap();
@@ -183,10 +180,7 @@ async fn new_node_replaces_the_leader() {
     let again = traffic(&mut stage, old, 20, Duration::from_millis(15)).await;
     stage.wait_over(&again).await.unwrap();
     stage.hang_up(&held).await.unwrap();
-    for numbers in [again, held] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([again, held].concat()).await.unwrap();
     // A node that announces the replaced node's address is its only listed owner.
     let cluster = &mut stage.cluster;
     cluster.prepare_join(5, &by(cluster, other)).unwrap();
@@ -298,10 +292,7 @@ async fn node_that_lost_its_data_rejoins_as_a_learner_and_is_promoted() {
     let more = traffic(&mut stage, 3, 20, Duration::from_millis(15)).await;
     stage.wait_over(&more).await.unwrap();
     stage.hang_up(&held).await.unwrap();
-    for numbers in [more, held] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([more, held].concat()).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

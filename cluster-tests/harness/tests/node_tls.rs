@@ -83,10 +83,7 @@ async fn calls_fail_over_with_node_certificates_and_unauthenticated_peers_are_re
     assert!(log_text.contains("reports that node 4 was removed from the cluster"), "{log_text}");
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
-    for numbers in [all, held] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([all, held].concat()).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

@@ -42,10 +42,7 @@ async fn drain_and_undrain_under_load_fail_no_call() {
     all.extend(traffic(&mut stage, 2, 40, apart).await);
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
-    for numbers in [all, held] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([all, held].concat()).await.unwrap();
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
     let cdrs = stage.cdrs().await.unwrap();
     let reasons = |reason: &str| {
@@ -105,8 +102,7 @@ async fn a_drain_waits_until_calls_that_ring_over_connections_are_answered() {
     Stage::all(&stage.caller, &numbers, LIMIT, "all calls established", Entry::up).await.unwrap();
     wait_slots(&mut stage.cluster, 2, "the slots have moved", |slots| slots == 0).await;
     stage.hang_up(&numbers).await.unwrap();
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -127,10 +123,7 @@ async fn restarted_node_gets_its_slots_and_address_back_during_calls() {
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     let last = all.last().cloned().unwrap();
-    for numbers in [all, held] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([all, held].concat()).await.unwrap();
     let cdrs = stage.cdrs().await.unwrap();
     let newest = cdrs.iter().find(|cdr| cdr.number() == last).unwrap();
     assert!(newest.owners.iter().all(|owner| owner.node == victim), "{:?}", newest.owners);
@@ -153,10 +146,7 @@ async fn sleeper(victim: Victim) {
     stage.cluster.node(node).unwrap().resume().unwrap();
     stage.hang_up(&after).await.unwrap();
     stage.wait_over(&during).await.unwrap();
-    for numbers in [during, after] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([during, after].concat()).await.unwrap();
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
     let cdrs = stage.cdrs().await.unwrap();
     assert!(cdrs.iter().all(|cdr| cdr.takeovers >= 1), "{cdrs:#?}");
@@ -172,8 +162,7 @@ async fn sleeper(victim: Victim) {
     .await;
     let again = stage.bring_up(10, node).await.unwrap();
     stage.hang_up(&again).await.unwrap();
-    let verdict = stage.verify_answered(again).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(again).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -217,10 +206,7 @@ async fn minority_sends_nothing_and_recovers_when_the_quorum_returns() {
     }
     stage.hang_up(&numbers).await.unwrap();
     stage.hang_up(&held).await.unwrap();
-    for numbers in [numbers, held] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([numbers, held].concat()).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

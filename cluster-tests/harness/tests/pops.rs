@@ -51,10 +51,7 @@ async fn witness_keeps_the_quorum_and_the_leader_is_in_the_best_live_pop() {
     stage.cluster.restart(1).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     stage.hang_up(&last).await.unwrap();
-    for numbers in [held, more, during, last] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([held, more, during, last].concat()).await.unwrap();
     wait_matrix(&stage.cluster).await;
     stage.cluster.pass().unwrap();
 }
@@ -89,8 +86,7 @@ async fn a_lost_address_is_left_alone_and_serves_calls_again_before_failback() {
     numbers.extend(stage.bring_up(10, 1).await.unwrap());
     assert!(is_taken_over(&survivor.health().await.unwrap()), "node 1 only forwards");
     stage.hang_up(&numbers).await.unwrap();
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -106,8 +102,7 @@ async fn a_rolling_restart_of_one_node_pops_loses_no_established_call() {
         stage.cluster.wait_healthy(LIMIT).await.unwrap();
     }
     stage.hang_up(&numbers).await.unwrap();
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -206,8 +201,7 @@ async fn timers_are_auto_tuned_by_a_rolling_restart_without_losing_calls() {
         if place != 2 {
             stage.hang_up(&numbers).await.unwrap();
         }
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
+        stage.expect_unharmed(numbers).await.unwrap();
     }
     stage.cluster.pass().unwrap();
 }

@@ -42,10 +42,7 @@ async fn all_gone_at_once(
         // No call is lost, and each has exactly one CDR.
         stage.wait_over(&over).await.unwrap();
         stage.hang_up(&held).await.unwrap();
-        for numbers in [over, held] {
-            let verdict = stage.verify_answered(numbers).await.unwrap();
-            assert!(verdict.clean(), "{verdict:#?}");
-        }
+        stage.expect_unharmed([over, held].concat()).await.unwrap();
     }
     stage
 }

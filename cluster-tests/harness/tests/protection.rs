@@ -102,8 +102,7 @@ async fn flood_is_dropped_without_affecting_calls() {
     assert_eq!(banned(&stage.cluster.admin(1)).await, Vec::<String>::new());
     for numbers in [held, during] {
         stage.hang_up(&numbers).await.unwrap();
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
+        stage.expect_unharmed(numbers).await.unwrap();
     }
     stage.cluster.pass().unwrap();
 }
@@ -162,9 +161,6 @@ async fn an_overloaded_node_rejects_new_calls_first() {
     assert!(protection.calls_rejected >= rejected.len() as u64, "{protection:?}");
     stage.wait_over(&admitted).await.unwrap();
     stage.hang_up(&held).await.unwrap();
-    for numbers in [held, admitted] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([held, admitted].concat()).await.unwrap();
     stage.cluster.pass().unwrap();
 }

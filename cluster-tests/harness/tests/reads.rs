@@ -81,8 +81,7 @@ async fn isolated_node_rejects_reads_or_reports_their_age() {
     stage.cluster.start_all().await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
     assert_eq!(stage.cluster.admin(2).calls().await.unwrap().len(), 0);
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

@@ -142,8 +142,7 @@ async fn user_registered_on_one_node_is_immediately_callable_on_another() {
         stage.place(vec![plan.hang_up_after_ms(100)]).await.unwrap();
     }
     stage.wait_over(&users).await.unwrap();
-    let verdict = stage.verify_answered(users).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(users).await.unwrap();
     assert!(
         read_barriers(&stage).await > 0.0,
         "no call arrived before its REGISTER was applied, so the race was not tested"
@@ -196,8 +195,7 @@ async fn call_all(stage: &mut Stage, users: &[String], to: SocketAddr) {
     let plan = |user: &String| CallerPlan::hold(user.clone(), to).hang_up_after_ms(200);
     stage.place(users.iter().map(plan).collect()).await.unwrap();
     stage.wait_over(users).await.unwrap();
-    let verdict = stage.verify_answered(users.to_vec()).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(users.to_vec()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

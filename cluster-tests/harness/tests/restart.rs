@@ -54,10 +54,7 @@ async fn calls_deadlines_and_cdrs_survive_a_full_restart() {
     let verdict =
         stage.verify(&Batch::new(ended_by_deadline, Expect::EndedBySwitch)).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
-    for numbers in [finished, ended_by_bye, ringing] {
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
-    }
+    stage.expect_unharmed([finished, ended_by_bye, ringing].concat()).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -86,8 +83,7 @@ async fn byes_sent_while_all_nodes_are_down_are_answered_after_the_restart() {
     Stage::trigger_all(&stage.caller, &numbers, Trigger::HangUp).await.unwrap();
     stage.cluster.start_all().await.unwrap();
     stage.wait_over(&numbers).await.unwrap();
-    let verdict = stage.verify_answered(numbers).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(numbers).await.unwrap();
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
     stage.cluster.pass().unwrap();
 }
@@ -139,7 +135,6 @@ async fn check_outage(is_restart: bool) {
         assert!((TALK / 2..longest).contains(&billed), "{cdr:?}");
     }
     stage.hang_up(&survivors).await.unwrap();
-    let verdict = stage.verify_answered(survivors).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(survivors).await.unwrap();
     stage.cluster.pass().unwrap();
 }

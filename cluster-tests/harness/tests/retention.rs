@@ -118,8 +118,7 @@ async fn expired_cdrs_are_purged_identically_on_every_node() {
     // Taken before the first call ends, so no CDR may be purged within a minute of this instant.
     let ended = Instant::now();
     stage.hang_up(&old).await.unwrap();
-    let verdict = stage.verify_answered(old.clone()).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
+    stage.expect_unharmed(old.clone()).await.unwrap();
     tokio::time::sleep_until(ended + KEEP / 2).await;
     let young = stage.bring_up(5, 2).await.unwrap();
     stage.hang_up(&young).await.unwrap();

@@ -66,8 +66,7 @@ async fn garbage_datagrams_do_not_affect_calls() {
     }
     for numbers in [held, during] {
         stage.hang_up(&numbers).await.unwrap();
-        let verdict = stage.verify_answered(numbers).await.unwrap();
-        assert!(verdict.clean(), "{verdict:#?}");
+        stage.expect_unharmed(numbers).await.unwrap();
     }
     let counted = malformed(&stage).await - before;
     assert!(counted >= 100.0, "only {counted} malformed datagrams were counted");

@@ -75,6 +75,12 @@ impl Stage {
         self.verify(&Batch::new(numbers, Expect::Answered)).await
     }
 
+    /// Fails unless all these calls were answered, and none was harmed.
+    pub async fn expect_unharmed(&self, numbers: Vec<String>) -> Result<(), StageError> {
+        let verdict = self.verify_answered(numbers).await?;
+        if verdict.clean() { Ok(()) } else { Err(StageError::Harmed(Box::new(verdict))) }
+    }
+
     /// Checks a batch. Waits for the CDRs, because a follower may apply the end of a call
     /// shortly after the parties see it.
     pub async fn verify(&self, batch: &Batch) -> Result<Verdict, StageError> {

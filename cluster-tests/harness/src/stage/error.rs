@@ -1,4 +1,5 @@
 use crate::cluster::ClusterError;
+use crate::reconcile::Verdict;
 use crate::ua::AgentError;
 
 #[derive(thiserror::Error)]
@@ -15,6 +16,8 @@ pub enum StageError {
         /// The ledger entry of the first pending call.
         first: String,
     },
+    #[error("calls were harmed: {0:#?}")]
+    Harmed(Box<Verdict>),
 }
 
 debug_as_display!(StageError);
