@@ -76,10 +76,8 @@ fn is_silent(handle: &RaftHandle, leader: NodeId, now: Instant) -> bool {
 
 /// Returns whether this node leads, but has reached no quorum for as long as its followers wait.
 fn has_lost_quorum(handle: &RaftHandle, now: Instant) -> bool {
-    let RaftShared { observer, failure_detector, peers, .. } = &*handle.shared;
-    let Some(at) = observer.quorum_acked().or_else(|| failure_detector.leader_since()) else {
-        return false;
-    };
+    let RaftShared { failure_detector, peers, .. } = &*handle.shared;
+    let Some(at) = handle.shared.last_quorum() else { return false };
     let delay = peers.tuning().election_delay() + handle.shared.evidence().stalls(at, now).total;
     now >= at + delay && failure_detector.is_quorum_silent(now)
 }

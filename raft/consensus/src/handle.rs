@@ -63,6 +63,11 @@ impl RaftShared {
     pub(crate) const fn evidence(&self) -> &Evidence {
         self.failure_detector.evidence()
     }
+
+    /// Returns when this node last had a quorum as the leader. Its election counts as one.
+    pub(crate) fn last_quorum(&self) -> Option<Instant> {
+        self.observer.quorum_acked().or_else(|| self.failure_detector.leader_since())
+    }
 }
 
 /// Prevents a node from getting a lease while it exists. See [`RaftHandle::fence`].

@@ -135,8 +135,7 @@ impl RaftService {
     /// Returns when this leader last had a quorum, unless it has resigned.
     fn served_at(&self) -> Option<Instant> {
         let term = self.handle.shared.leadership.borrow().term;
-        let at = self.observer.quorum_acked().or_else(|| self.failure_detector.leader_since());
-        at.filter(|_| !self.peers.pause().is_transferring(term))
+        self.handle.shared.last_quorum().filter(|_| !self.peers.pause().is_transferring(term))
     }
 
     fn decide_lease(&self, from: NodeId, request: wire::LeaseRenewal) -> LeaseResponse {
