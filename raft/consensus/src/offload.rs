@@ -31,6 +31,15 @@ pub async fn offload<T: Send + 'static>(
     tasks.spawn_blocking(move || span.in_scope(work)).await
 }
 
+/// Runs `work` on this thread. If it `may_be_slow`, another thread takes over this worker's tasks
+/// meanwhile, except on a current-thread runtime.
+pub(crate) fn in_place<T>(may_be_slow: bool, work: impl FnOnce() -> T) -> T {
+    if !may_be_slow || Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
+        return work();
+    }
+    tokio::task::block_in_place(work)
+}
+
 /// Runs one short step of a backlog of database writes like [`offload`], then sleeps for twice as
 /// long as the step took. It does not use [`low_priority`], because commits queue behind a write
 /// and would then wait for a low-priority thread.

@@ -4,6 +4,10 @@
 //! applied log ID. Only after that write do proposers get their replies and subscribers
 //! their actions.
 //!
+//! Apply shares its threads with the heartbeats and the lease. The frequent commands are quick, and a
+//! backlog of them yields after each batch. Any other command may touch thousands of records, so it
+//! first hands the thread's tasks to another thread, which would cost too much for every call.
+//!
 //! Invariant: a storage error or an undecodable entry stops Raft (see [`crate::RaftHandle::fatal`])
 //! and leaves the applied index before that entry. A command that decodes but is invalid gets a
 //! rejection as its reply.
@@ -14,6 +18,7 @@ use std::sync::Arc;
 use futures::{Stream, TryStreamExt};
 use holdline_apply::{Action, apply_proposal};
 use holdline_metrics::{Counter, Histogram};
+use holdline_model::Command;
 use holdline_storage::{StateBatch, StateStore};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -21,6 +26,7 @@ use openraft::{EntryPayload, OptionalSend};
 
 use crate::applied::{AppliedEffect, Publisher};
 use crate::clock;
+use crate::offload::in_place;
 use crate::store::decode;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::store::snapshot::{SnapshotBuilder, Snapshots};
@@ -47,6 +53,8 @@ struct ApplyWork {
     last: LogId,
     entries: usize,
     commands: usize,
+    /// Whether one of the commands is not known to be quick.
+    may_be_slow: bool,
     replies: Vec<(ApplyResponder<TypeConfig>, Replies)>,
     actions: Vec<Action>,
 }
@@ -64,13 +72,21 @@ impl StateMachine {
 
     fn begin(&self, last: LogId) -> ApplyWork {
         let batch = self.state.batch();
-        ApplyWork { batch, last, entries: 0, commands: 0, replies: Vec::new(), actions: Vec::new() }
+        ApplyWork {
+            batch,
+            last,
+            entries: 0,
+            commands: 0,
+            may_be_slow: false,
+            replies: Vec::new(),
+            actions: Vec::new(),
+        }
     }
 
     /// Writes the batch, replies to the proposers, and publishes the actions.
     fn finish(&self, work: ApplyWork) -> io::Result<()> {
         let mark = to_bytes(&work.last)?;
-        work.batch.commit(&mark).map_err(io::Error::other)?;
+        in_place(work.may_be_slow, || work.batch.commit(&mark)).map_err(io::Error::other)?;
         self.entries.increment(work.entries as u64);
         self.commands.increment(work.commands as u64);
         for (responder, replies) in work.replies {
@@ -107,8 +123,10 @@ impl ApplyWork {
     fn apply(&mut self, batch: &CommandBatch) -> io::Result<Replies> {
         let index = self.last.index;
         let proposal = decode::proposal(index, batch)?;
-        let replies = apply_proposal(&mut self.batch, index, &proposal, &mut self.actions)
-            .map_err(io::Error::other)?;
+        let may_be_slow = !proposal.commands.iter().all(|(_, command)| is_quick(command));
+        self.may_be_slow |= may_be_slow;
+        let apply = || apply_proposal(&mut self.batch, index, &proposal, &mut self.actions);
+        let replies = in_place(may_be_slow, apply).map_err(io::Error::other)?;
         match &replies {
             Some(replies) => self.commands += replies.len(),
             None => {
@@ -117,6 +135,18 @@ impl ApplyWork {
         }
         Ok(Replies(replies))
     }
+}
+
+/// Returns whether a command comes with the traffic, and changes only a few records.
+const fn is_quick(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Call(_)
+            | Command::Register(_)
+            | Command::Standalone(_)
+            | Command::Media(_)
+            | Command::LeaseTokens(_)
+    )
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -180,5 +210,79 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             "the newest snapshot is corrupt; building a new one"
         );
         self.snapshots.build_if_space(&self.state).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::sync_channel;
+    use std::time::Duration;
+
+    use holdline_model::{GroupId, Millis, NodeId, Sweep};
+    use holdline_storage::engine::{
+        Durability, EngineBatch, EngineError, KeyRange, Read, ScanOrder, Visit,
+    };
+    use holdline_storage::{Engine, MemoryEngine, SnapshotStore, Table};
+    use openraft::impls::leader_id_adv::LeaderId;
+    use tokio_util::task::TaskTracker;
+
+    use super::*;
+    use crate::types::LogEntry;
+
+    /// An engine whose writes block until another task has run.
+    #[derive(Debug)]
+    struct SlowToWrite(MemoryEngine);
+
+    impl Read for SlowToWrite {
+        fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
+            self.0.get(table, key)
+        }
+
+        fn scan(
+            &self,
+            table: Table,
+            range: KeyRange<'_>,
+            direction: ScanOrder,
+            visit: Visit<'_>,
+        ) -> Result<(), EngineError> {
+            self.0.scan(table, range, direction, visit)
+        }
+    }
+
+    impl Engine for SlowToWrite {
+        fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
+            let (ran, has_run) = sync_channel(1);
+            TaskTracker::new().spawn(async move { ran.send(()).unwrap() });
+            has_run.recv_timeout(Duration::from_secs(10)).expect("another task runs");
+            self.0.write(batch, durability)
+        }
+
+        fn view(&self) -> Box<dyn Read + '_> {
+            self.0.view()
+        }
+
+        fn flush_state(&self) -> Result<(), EngineError> {
+            self.0.flush_state()
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_bulk_command_does_not_block_the_only_thread_of_the_lease() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let store = SnapshotStore::open(directory.path()).unwrap();
+        let engine = Arc::new(SlowToWrite(MemoryEngine::new()));
+        let state = Arc::new(StateStore::open(engine, GroupId(0), &store).unwrap());
+        let snapshots = Snapshots::new(store, GroupId(0), TaskTracker::new());
+        let mut machine = StateMachine::new(Arc::clone(&state), snapshots, Publisher::default());
+        let sweep = holdline_codec::encode_command(&Command::Sweep(Sweep { up_to: Millis(0) }));
+        let commands = vec![(1, sweep.unwrap().into())];
+        let batch = CommandBatch { commands, ..CommandBatch::default() };
+        let id = LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, 1);
+        let entry: EntryResponder<TypeConfig> =
+            (LogEntry::new(id, EntryPayload::Normal(batch)), None);
+        let entries = futures::stream::iter([io::Result::Ok(entry)]);
+        let applied = TaskTracker::new().spawn(async move { machine.apply(entries).await });
+        applied.await.unwrap().unwrap();
+        assert!(state.applied().is_some());
     }
 }
