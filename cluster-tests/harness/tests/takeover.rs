@@ -1,12 +1,14 @@
 //! When a node is taken over: at once after a crash, after its lease without proof of its death,
 //! and never for a stall.
 
+use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::{Scene, Stage, Victim};
 use holdline_cluster_tests::ua::{Entry, InDialog, Kind, Trigger, UaMethod, Way};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::sleep;
 
 use crate::until;
@@ -58,6 +60,29 @@ async fn a_crash_is_taken_over_at_once_and_a_power_loss_after_the_lease() {
     // On a busy machine, the last renewal may have been late.
     assert!(power_loss > SILENCE * 2 / 3, "{power_loss:?}");
     stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_exit_monitor_that_dies_is_replaced_by_one_that_reports_a_crash() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let node = &*cluster.node(3).unwrap();
+    let is_monitor = |pid: &u32| {
+        fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it.trim() == "holdline-exit")
+    };
+    let monitor = || node.children().into_iter().find(is_monitor);
+    until("the first monitor runs", async || monitor().is_some()).await;
+    let first = monitor().unwrap();
+    kill_process(Pid::from_raw(first.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
+    until("another monitor runs", async || monitor().is_some_and(|pid| pid != first)).await;
+    assert!(node.log_tail(usize::MAX).contains("node.exit_monitor_failed"));
+    // The node has passed the notice to that monitor by the time it responds.
+    cluster.settle().await.unwrap();
+    let other = cluster.node(1).unwrap().log.clone();
+    let is_reported = || fs::read_to_string(&other).unwrap().contains("peer.exited");
+    assert!(!is_reported(), "the death of a monitor is no proof");
+    cluster.kill(3).unwrap();
+    until("the exit notice", async || is_reported()).await;
+    cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

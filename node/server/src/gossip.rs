@@ -103,6 +103,7 @@ impl MemberAddresses {
         let listen = self.config.cluster.gossip;
         let own = self.config.cluster.advertise.with_port(listen.port());
         let mut applied = self.raft.subscribe();
+        let mut datagram: Option<Vec<u8>> = None;
         loop {
             let mut others = seeds(&self.config, &self.raft);
             others.retain(|it| *it != own && it.socket() != Some(listen));
@@ -110,9 +111,14 @@ impl MemberAddresses {
             let mut to = self.raft.names().resolve_all(&named).await;
             self.gossip.set_contacts(to.clone());
             to.extend(others.iter().filter_map(NodeAddress::socket));
-            let datagram = run.encrypt(&self.keyring);
+            if !datagram.as_ref().is_some_and(|it| self.keyring.is_current(it)) {
+                datagram = run.encrypt(&self.keyring);
+            }
             let from = listen.ip();
-            self.notice.send_replace(datagram.map(|datagram| ExitNotice { datagram, from, to }));
+            let notice = datagram.clone().map(|datagram| ExitNotice { datagram, from, to });
+            if *self.notice.borrow() != notice {
+                self.notice.send_replace(notice);
+            }
             let changed = applied.changed(|action| matches!(action, Action::NodeChanged(_)));
             let _unchanged = timeout(REFRESH_INTERVAL, changed).await;
         }

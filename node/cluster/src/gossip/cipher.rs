@@ -50,6 +50,12 @@ impl GossipKeyring {
         self.cluster.get().is_some()
     }
 
+    /// Returns whether a datagram is encrypted with the active key.
+    #[must_use]
+    pub fn is_current(&self, datagram: &[u8]) -> bool {
+        self.all.load().first().is_some_and(|cipher| cipher.decrypt(datagram).is_ok())
+    }
+
     pub(super) fn encrypt(&self, plain: &[u8]) -> Option<Vec<u8>> {
         self.all.load().first()?.encrypt(plain)
     }
@@ -154,6 +160,8 @@ mod tests {
             assert_eq!(both.decrypt(&keyring.encrypt(b"x").unwrap()).unwrap(), b"x");
         }
         assert!(old.decrypt(&both.encrypt(b"x").unwrap()).is_ok());
+        assert!(both.is_current(&old.encrypt(b"x").unwrap()));
+        assert!(!both.is_current(&new.encrypt(b"x").unwrap()), "it is only accepted");
         both.set(&keys[1..]);
         assert!(new.decrypt(&both.encrypt(b"x").unwrap()).is_ok());
         assert!(both.decrypt(&old.encrypt(b"x").unwrap()).is_err());
