@@ -12,6 +12,7 @@ mod document;
 mod events;
 mod export;
 mod idempotency;
+mod leases;
 mod limits;
 mod numbers;
 mod plan;

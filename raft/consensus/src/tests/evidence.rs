@@ -90,5 +90,6 @@ async fn a_leader_whose_calls_are_stuck_resigns_and_loses_its_lease() {
     cluster.handle(old).lease().set_loop_stalled(true);
     let new = cluster.handle(cluster.leader_of_the_others(old).await);
     let _fence = eventually("a fence", || new.fence(old)).await;
+    assert!(!cluster.handle(old).lease().may_hold_addresses(clock::now()));
     assert_eq!(new.impairments().get(&old), Some(&Impairment::LoopStalled));
 }
