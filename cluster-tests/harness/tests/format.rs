@@ -10,6 +10,7 @@ use std::time::Duration;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, built_binary};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
+use holdline_cluster_tests::ua::InDialog;
 use holdline_storage::engine::{KeyRange, Read as _, ScanOrder, Table};
 use holdline_storage::{RocksEngine, RocksOptions};
 use tokio::time::{Instant, sleep};
@@ -202,6 +203,38 @@ async fn the_upgrade_command_goes_back_resumes_and_keeps_all_calls() {
 
     stage.hang_up(&calls).await.unwrap();
     stage.expect_unharmed(calls).await.unwrap();
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_upgrade_command_restarts_no_fixed_address_that_a_call_still_uses() {
+    let options = ClusterOptions { address_scope: Some("node"), ..ClusterOptions::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let new = format!("{OLD}+next");
+    let rejects = InDialog { status: 488, ..InDialog::ACCEPTS };
+    let mut calls = Vec::new();
+    for id in 1..=3 {
+        calls.extend(stage.bring_up_with(1, id, Some(rejects)).await.unwrap());
+    }
+    let args = ["upgrade", &new, "--timeout", "8s", "--exec", "exit 9"];
+    let output = stage.cluster.operator(&args).output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    for words in ["timed out", "still use node", "(rejected)", "it is back in service"] {
+        assert!(errors.contains(words), "{words}: {output:?}");
+    }
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
+    stage.hang_up(&calls).await.unwrap();
+
+    let mut moving = Vec::new();
+    for id in 1..=3 {
+        moving.extend(stage.bring_up_with(2, id, Some(InDialog::ACCEPTS)).await.unwrap());
+    }
+    let (output, restarted) = upgrade(&mut stage.cluster, &[&new, "--yes"], 0).await;
+    assert_eq!(restarted.len(), 3, "{output}");
+    stage.hang_up(&moving).await.unwrap();
+    calls.extend(moving);
+    let verdict = stage.verify_answered(calls).await.unwrap();
+    assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
 
