@@ -37,6 +37,9 @@ const CANCEL_GRACE_MS: u64 = 1_000;
 /// delay. Ringing is committed lazily, so the target must get the chance to repeat it.
 const PROGRESS_GRACE_MS: u64 = 2_000;
 
+/// A node that has fallen silent has returned after this time, or its address is dead.
+const SILENT_NODE_MS: u64 = 8_000;
+
 /// The maximum number of challenges accepted from one target of one party.
 const MAX_CHALLENGES: usize = 3;
 
@@ -77,7 +80,7 @@ pub(super) struct Dialer {
     pub(super) waker: Waker,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Branch {
     attempt: u16,
     /// When to fail over if the target has not responded at all.
@@ -85,11 +88,51 @@ struct Branch {
     /// When to fail over if the target has sent nothing but 100 Trying.
     slow_at: Option<Millis>,
     report: TrunkReport,
+    /// The provisional response with the target's early dialog. The record drops it when the leg is
+    /// canceled.
+    early: Option<Bytes>,
+    /// The target was released without a way to receive its responses.
+    is_released: bool,
 }
 
 impl Branch {
+    fn new(record: &CallRecord, attempt: u16) -> Self {
+        let early = record.early_of(attempt);
+        let early = early.map(|it| if it.response.is_empty() { &it.ringing } else { &it.response });
+        Self { attempt, early: early.cloned(), ..Self::default() }
+    }
+
     fn deadline(&self) -> Option<Millis> {
         self.silent_at.into_iter().chain(self.slow_at).min()
+    }
+
+    /// Ends a leg whose responses go to a dead address. Its target may be ringing or may have answered,
+    /// so it gets both a CANCEL and, if its early dialog is known, a BYE.
+    fn release_blindly(
+        &mut self,
+        cx: &mut Scope<'_>,
+        reason: CancelReason,
+        resend_at: Option<Millis>,
+    ) {
+        if std::mem::replace(&mut self.is_released, true) {
+            return;
+        }
+        let (record, attempt) = (cx.record, self.attempt);
+        let early = self.early.take().and_then(|it| Message::parse(it).ok());
+        let early = early.filter(|it| it.to().tag.is_some());
+        let dialog = early.and_then(|early| callee_dialog(record, attempt, &early, cx.env.hosts()));
+        let is_old = record.end.as_ref().is_some_and(|end| cx.now.since(end.at) > SILENT_NODE_MS);
+        let mut leg = cx.leg(LegId::Outbound(attempt));
+        // The CANCEL of a call that ended before the loss has arrived. There are many such tombstones, so
+        // their retransmissions stay paced.
+        if !(is_old && leg.leg.is_canceled(RequestKind::Invite)) {
+            leg.leg.finish(RequestKind::Invite);
+            leg.resume_proceeding();
+            leg.cancel(RequestKind::Invite, reason, resend_at);
+        }
+        if let Some(dialog) = dialog {
+            leg.hang_up_fork(dialog, true, resend_at);
+        }
     }
 }
 
@@ -154,12 +197,7 @@ impl Dialer {
         for leg in record.legs.iter().filter(|leg| leg.state == LegState::Canceling) {
             let LegId::Outbound(attempt) = leg.id else { continue };
             cx.leg(leg.id).resume_proceeding();
-            self.branches.push(Branch {
-                attempt,
-                silent_at: None,
-                slow_at: None,
-                report: TrunkReport::default(),
-            });
+            self.branches.push(Branch::new(record, attempt));
         }
         if record.is_dialing() && record.is_given_up() {
             // A target may have just answered. It retransmits its 2xx within T2, so wait that long.
@@ -200,7 +238,7 @@ impl Dialer {
         }
         let report = trunk_outcome::attempt_sent(cx, attempt, sent_at);
         let slow_at = progress_deadline(cx, attempt, resend_at).filter(|_| !is_resumed);
-        self.branches.push(Branch { attempt, silent_at, slow_at, report });
+        self.branches.push(Branch { silent_at, slow_at, report, ..Branch::new(record, attempt) });
     }
 
     /// Stores the destination of a target's redirect until the response is handled.
@@ -226,6 +264,9 @@ impl Dialer {
                 branch.silent_at = None;
             }
             branch.slow_at.take_if(|_| status > 100);
+            if (101..200).contains(&status) && message.to().tag.is_some() {
+                branch.early = Some(message.bytes().clone());
+            }
             if is_pending {
                 branch.report.on_response(cx, attempt, message);
             }
@@ -444,6 +485,15 @@ impl Dialer {
         (self.ringing, self.waker) = (Vec::new(), Waker::default());
     }
 
+    /// Releases the targets that were given up before their address was declared dead. Their CANCEL has
+    /// gone through the silent node, or awaits a provisional response that cannot arrive.
+    pub(super) fn release_cut(&mut self, cx: &mut Scope<'_>) {
+        let mut unreleased = self.branches.iter().filter(|branch| !branch.is_released);
+        if unreleased.any(|branch| cx.view(LegId::Outbound(branch.attempt)).is_cut()) {
+            self.cancel_unwanted(cx, None);
+        }
+    }
+
     /// Cancels the legs that are no longer wanted, and drops the INVITE transactions that are over.
     pub(super) fn cancel_unwanted(&mut self, cx: &mut Scope<'_>, resend_at: Option<Millis>) {
         let (record, mut is_any_ringing) = (cx.record, false);
@@ -458,7 +508,10 @@ impl Dialer {
                 | LegState::Closed => false,
             };
             if cx.view(id).is_cut() && record.leg(id).is_some_and(is_unwanted) {
-                release_blindly(cx, attempt, (self.reason_for(record, id), resend_at));
+                let reason = self.reason_for(record, id);
+                if let Some(branch) = self.branch(attempt) {
+                    branch.release_blindly(cx, reason, resend_at);
+                }
                 continue;
             }
             let is_proceeding = cx.leg(id).leg.is_proceeding(RequestKind::Invite);
@@ -605,33 +658,6 @@ fn round_after_slow(cx: &Scope<'_>, attempt: u16) -> Option<u16> {
 /// Returns whether a target's provisional response is still worth committing.
 fn is_uncommitted(record: &CallRecord, Early { attempt, .. }: &Early) -> bool {
     record.is_pending(*attempt) && record.early_of(*attempt).is_none() && record.cancel.is_none()
-}
-
-/// Ends a leg whose responses go to a dead address. Its target may be ringing or may have answered,
-/// so it gets both a CANCEL and, if its early dialog is known, a BYE.
-fn release_blindly(
-    cx: &mut Scope<'_>,
-    attempt: u16,
-    (reason, resend_at): (CancelReason, Option<Millis>),
-) {
-    let (record, id) = (cx.record, LegId::Outbound(attempt));
-    let early = record
-        .early_of(attempt)
-        .map(|it| if it.response.is_empty() { &it.ringing } else { &it.response });
-    let early =
-        early.and_then(|it| Message::parse(it.clone()).ok()).filter(|it| it.to().tag.is_some());
-    let dialog = early.and_then(|early| callee_dialog(record, attempt, &early, cx.env.hosts()));
-    let mut leg = cx.leg(id);
-    let is_running = leg.leg.sent().any(|(_, method)| *method != Method::Invite);
-    if is_running || leg.leg.is_canceled(RequestKind::Invite) {
-        return;
-    }
-    leg.leg.finish(RequestKind::Invite);
-    leg.resume_proceeding();
-    leg.cancel(RequestKind::Invite, reason, resend_at);
-    if let Some(dialog) = dialog {
-        leg.hang_up_fork(dialog, true, resend_at);
-    }
 }
 
 /// Proposes that dialing is canceled, unless that would change nothing.

@@ -459,7 +459,10 @@ fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
         CallInput::Verify { outage_until, at } => handlers.liveness.verify(cx, outage_until, at),
         CallInput::Event(event) => cx.push(event),
         CallInput::Tick => tick(cx, handlers),
-        CallInput::Resume => handlers.repeat_after_loss(cx),
+        CallInput::Resume => {
+            handlers.repeat_after_loss(cx);
+            handlers.dialer.release_cut(cx);
+        }
         CallInput::Decided(..) => {}
     }
 }

@@ -639,6 +639,8 @@ scripts! {
     move_late_offer: moving(call(CallerPlan { late_offer: true, ..hangs_up(20_000) }, &[RINGS_LONG])),
     move_busy: moving(call(waits(), &[responds(486, 1_500)])),
     move_cancel: race(moving(call(cancels(1_000), &[RINGS]))),
+    // The ring timeout passes before the address is declared dead, and no provisional response is committed.
+    move_never_rings: moving(call(waits(), &[CalleeScript { trying: true, ring: None, ..RINGS }])),
     move_fork: moving(fork(call(hangs_up(20_000), &[RINGS, RINGS_LONG]))),
     move_reinvite: moving(call(
         sends(&[PlannedRequest { after_ms: 1_000, ..HOLD }], 50_000),

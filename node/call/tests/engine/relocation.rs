@@ -826,3 +826,51 @@ fn an_answer_that_went_through_a_silent_node_is_repeated_before_the_move() {
     assert_eq!(ok.flow.local, second_address());
     assert!(ok.message().contact_uri().unwrap().contains(&second_address().to_string()));
 }
+
+/// Returns the INVITE of a call that reaches its ring timeout after a takeover, while its address is
+/// silent but not yet dead. `status` is the callee's provisional response.
+fn timed_out_in_silence(status: u16) -> (World, Message) {
+    let mut world = World::with(|options| options.answer_timeout = Duration::from_secs(5));
+    let ours = world.inviting();
+    world.receive(target(0), response(&ours, status, ""));
+    world.pass(4_000);
+    world.take_over();
+    world.pass(3_700);
+    assert_eq!(world.cdr().cause.status, 408);
+    world.sent();
+    (world, ours)
+}
+
+#[test]
+fn a_callee_that_was_given_up_before_it_rang_is_canceled_once_its_address_is_dead() {
+    let (mut world, ours) = timed_out_in_silence(100);
+    lose_address(&mut world, false);
+    let [cancel] = world.expect(["CANCEL > target0"]);
+    assert_eq!(cancel.flow.local, second_address());
+    assert_eq!(values(&cancel.message(), "Via"), values(&ours, "Via"));
+    world.pass(30_000);
+    assert!(!world.summaries().contains(&"INVITE > target0".to_owned()));
+}
+
+#[test]
+fn a_callee_that_was_canceled_through_a_silent_node_is_released_once() {
+    let (mut world, _) = timed_out_in_silence(180);
+    lose_address(&mut world, false);
+    world.expect(["CANCEL > target0", "BYE > target0"]);
+    lose_address(&mut world, false);
+    world.expect([]);
+}
+
+#[test]
+fn the_cancels_of_calls_that_ended_before_the_loss_are_not_sent_in_a_burst() {
+    let mut world = World::new();
+    let ours = world.ringing();
+    world.receive(caller(), cancel("1"));
+    world.receive(target(0), response(&ours, 487, ""));
+    world.pass(10_000);
+    world.take_over();
+    world.pass(3_700);
+    world.sent();
+    lose_address(&mut world, false);
+    world.expect([]);
+}
