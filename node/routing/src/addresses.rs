@@ -14,6 +14,9 @@ pub struct Addresses {
     pub lost: BTreeSet<SocketAddr>,
     /// Those of `lost` that still work, because their node is draining.
     pub draining: BTreeSet<SocketAddr>,
+    /// The addresses that have stayed with their node when it lost its slots, and are not lost. That
+    /// node forwards their traffic, unless it is silent and has yet to be declared failed.
+    pub forwarded: BTreeSet<SocketAddr>,
     /// An address that this node holds and that is not lost.
     pub home: Option<SocketAddr>,
 }

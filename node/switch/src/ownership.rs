@@ -311,7 +311,8 @@ impl SlotReconciler {
     async fn follow_addresses(&self, known: &mut Arc<Addresses>) {
         let table = self.table.load();
         let (lost, home) = (table.lost().clone(), table.home_of(self.me));
-        let found = Addresses { lost, draining: table.draining().clone(), home };
+        let draining = table.draining().clone();
+        let found = Addresses { lost, draining, forwarded: table.forwarded().clone(), home };
         if **known == found {
             return;
         }

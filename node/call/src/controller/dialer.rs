@@ -229,15 +229,20 @@ impl Dialer {
         let has_next = usize::from(record.round().end) < record.targets.len();
         let (leg, mut silent_at) = (LegId::Outbound(attempt), None);
         let is_resumed = record.early_of(attempt).is_some() || cx.view(leg).is_cut();
+        // The target may be ringing, and its responses lost with a silent node. It is then neither blamed
+        // nor abandoned before the address is declared dead.
+        let is_forwarded = cx.env.addresses.forwarded.contains(&cx.view(leg).invite_flow().local);
+        let timed_from =
+            resend_at.map(|at| if is_forwarded { at.plus_ms(SILENT_NODE_MS) } else { at });
         if is_resumed {
             cx.leg(leg).resume_proceeding();
         } else {
             cx.leg(leg).invite(invite, record.is_branch(attempt), resend_at);
             silent_at =
-                has_next.then(|| resend_at.unwrap_or(cx.now) + cx.env.options.target_timeout);
+                has_next.then(|| timed_from.unwrap_or(cx.now) + cx.env.options.target_timeout);
         }
         let report = trunk_outcome::attempt_sent(cx, attempt, sent_at);
-        let slow_at = progress_deadline(cx, attempt, resend_at).filter(|_| !is_resumed);
+        let slow_at = progress_deadline(cx, attempt, timed_from).filter(|_| !is_resumed);
         self.branches.push(Branch { silent_at, slow_at, report, ..Branch::new(record, attempt) });
     }
 

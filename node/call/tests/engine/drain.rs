@@ -216,7 +216,8 @@ fn a_peer_behind_nat_keeps_its_call_if_the_draining_node_stops() {
 fn a_peer_behind_nat_is_called_back_if_its_new_address_is_drained_next() {
     let (mut world, ..) = drained_behind_nat();
     let lost = BTreeSet::from([second_address()]);
-    let addresses = Addresses { draining: lost.clone(), lost, home: Some(switch()) };
+    let home = Some(switch());
+    let addresses = Addresses { draining: lost.clone(), lost, home, ..Addresses::default() };
     world.input(Input::Addresses(Arc::new(addresses)));
     let invite = world.expect_sent("INVITE > caller");
     assert!(invite.message().contact_uri().unwrap().contains(&switch().to_string()));

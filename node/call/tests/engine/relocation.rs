@@ -21,7 +21,8 @@ const LEGS: [LegId; 2] = [LegId::Inbound, LegId::Outbound(0)];
 fn lost_address(is_draining: bool) -> Input {
     let draining = is_draining.then(switch).into_iter().collect();
     let home = Some(second_address());
-    Input::Addresses(Arc::new(Addresses { lost: [switch()].into(), draining, home }))
+    let addresses = Addresses { lost: [switch()].into(), draining, home, ..Addresses::default() };
+    Input::Addresses(Arc::new(addresses))
 }
 
 pub(super) fn lose_address(world: &mut World, is_draining: bool) {
@@ -873,4 +874,28 @@ fn the_cancels_of_calls_that_ended_before_the_loss_are_not_sent_in_a_burst() {
     world.sent();
     lose_address(&mut world, false);
     world.expect([]);
+}
+
+#[test]
+fn the_silence_of_our_own_address_is_not_taken_for_that_of_a_trunk() {
+    for is_lost in [true, false] {
+        let mut world = World::new();
+        world.receive(caller(), invite_to("1", "+4930123", SDP));
+        let ours = world.expect_sent("INVITE > target0").message();
+        world.receive(target(0), response(&ours, 100, ""));
+        world.pass(9_000);
+        let (forwarded, home) = ([switch()].into(), Some(second_address()));
+        let silent =
+            Input::Addresses(Arc::new(Addresses { forwarded, home, ..Addresses::default() }));
+        world.replace_engine(|engine| engine.handle(START, silent));
+        world.pass(5_000);
+        assert!(world.sent().iter().all(|it| it.to != target(1)));
+        if is_lost {
+            lose_address_while_ringing(&mut world);
+            world.expect(["CANCEL > target0", "INVITE > target0"]);
+        } else {
+            world.pass(5_500);
+            assert!(world.summaries().contains(&"INVITE > target1".to_owned()));
+        }
+    }
 }

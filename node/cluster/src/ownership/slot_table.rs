@@ -64,6 +64,8 @@ struct SlotTableState {
     lost: BTreeSet<SocketAddr>,
     /// The lost addresses whose node still runs.
     draining: BTreeSet<SocketAddr>,
+    /// The addresses that are not lost, although the owner of their slots is outside their scope.
+    forwarded: BTreeSet<SocketAddr>,
     listeners: BTreeMap<NodeId, Vec<Listener>>,
 }
 
@@ -193,6 +195,12 @@ impl SlotTable {
         &self.inner.draining
     }
 
+    /// Returns the addresses that are not lost, but depend on a node that has lost its slots.
+    #[must_use]
+    pub fn forwarded(&self) -> &BTreeSet<SocketAddr> {
+        &self.inner.forwarded
+    }
+
     /// Returns the address to which `node` moves calls from lost addresses. It prefers one of its
     /// own, which no failback takes away.
     #[must_use]
@@ -236,6 +244,7 @@ impl SlotTableState {
         let stays = is_fixed || (is_member && owner.is_some());
         let holder = follower.or(stays.then_some(home.node));
         let is_lost = follower.is_none() && (!is_member || home.failed || home.draining);
+        let is_forwarded = owner.is_some() && follower.is_none() && !is_lost;
         for addr in home.sip.iter().copied() {
             let first = self.first_announcers.entry(addr).or_insert(home.node);
             *first = home.node.min(*first);
@@ -251,6 +260,7 @@ impl SlotTableState {
             }
             self.lost.extend(is_lost.then_some(addr));
             self.draining.extend((is_lost && holder.is_some() && !home.failed).then_some(addr));
+            self.forwarded.extend(is_forwarded.then_some(addr));
             self.fixed.extend(is_fixed.then_some(addr));
             self.closing.extend((is_fixed && home.draining).then_some(addr));
         }
@@ -440,6 +450,8 @@ mod tests {
         let table = owned_by(3, &sites("aab", AddressScope::Pop));
         assert_eq!(table.holder_of(addr(FIRST)), Some(NodeId(1)));
         assert!(table.lost().is_empty() && !table.rejects_new_calls(addr(FIRST)));
+        assert!(table.forwarded().iter().eq([&addr(FIRST)]));
+        assert!(owned_by(2, &sites("aab", AddressScope::Pop)).forwarded().is_empty());
     }
 
     #[test]
