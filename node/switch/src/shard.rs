@@ -8,6 +8,7 @@
 //! Invariant: the lease is checked on every wake-up, before the engine runs. Without a valid lease
 //! the engine is suspended and sends nothing, and its messages wait (`held_inputs`).
 
+mod backlog;
 mod held_inputs;
 mod timer_hold;
 
@@ -34,6 +35,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use self::backlog::Backlog;
 use self::held_inputs::HeldInputs;
 use self::timer_hold::TimerHold;
 use crate::active_config::{self, ActiveConfig};
@@ -128,8 +130,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         decided_to: to,
         decided,
         proposed: BTreeMap::new(),
-        last_commit: Duration::ZERO,
-        serving_since: Millis::default(),
+        backlog: Backlog::default(),
         last_token: 0,
         suspended: false,
         valid_since: None,
@@ -186,10 +187,7 @@ struct Shard {
     /// Proposals in flight, by token. The map is bounded because the engine limits its calls and
     /// REGISTERs, and each has at most one.
     proposed: BTreeMap<u64, (ProposedFor, Instant)>,
-    /// How long the latest proposal took to get its outcome.
-    last_commit: Duration,
-    /// When the lease last returned, or a slot was last gained.
-    serving_since: Millis,
+    backlog: Backlog,
     last_token: u64,
     suspended: bool,
     /// When the lease was regained, while the engine is still suspended.
@@ -306,7 +304,7 @@ impl Shard {
             let now = self.parts.clock.now();
             self.feed(now, Input::Suspended(suspended));
             if !suspended {
-                self.serving_since = now;
+                self.backlog.restart(now);
                 self.timer_hold.extend(self.parts.egress.uptime());
             }
         }
@@ -367,7 +365,7 @@ impl Shard {
         let Some((proposed, since)) = self.proposed.remove(&decided.token) else { return };
         let now = self.parts.clock.now();
         let took = nanos(self.parts.clock.monotonic(), since);
-        self.last_commit = Duration::from_nanos(took);
+        self.backlog.decided(now, Duration::from_nanos(took));
         self.parts.protection.pressure.in_flight.fetch_sub(1, Ordering::Relaxed);
         if let Ok(reply) = &decided.outcome {
             self.parts.protection.pressure.committed(took);
@@ -456,7 +454,7 @@ impl Shard {
                 self.feed(now, Input::Standalone { slot, records: standalone });
                 let took = self.parts.clock.monotonic().saturating_duration_since(seen);
                 report::recovered(slot, epoch, count, took);
-                self.serving_since = now;
+                self.backlog.restart(now);
                 self.release_held();
             }
         }
@@ -619,14 +617,13 @@ impl Shard {
         Some(Duration::from_secs(closed.retry_after_s.into()))
     }
 
-    /// Returns how far this shard is behind: how long a new call has waited, or how long commits take.
-    /// A lapse, a takeover and commits that have stopped altogether are faults, and do not count.
+    /// Returns how far this shard is behind for a new call.
     fn delay(&self, now: Millis, arrived: Option<Millis>) -> Duration {
         let waited = arrived.map_or(Duration::ZERO, |at| now - at);
         let oldest = self.proposed.values().next().map_or(Duration::ZERO, |(_, since)| {
             self.parts.clock.monotonic().saturating_duration_since(*since)
         });
-        waited.max(oldest.min(self.last_commit)).min(now - self.serving_since)
+        self.backlog.delay(now, waited, oldest, self.parts.protection.is_loaded())
     }
 
     /// Records the queue delay, if any inputs were taken.

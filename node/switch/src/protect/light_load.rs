@@ -34,9 +34,13 @@ impl LightLoad {
             self.heavy_until_ns = now_ns.saturating_add(CALM_NS);
         }
         is_limiting
-            && now_ns >= self.heavy_until_ns
+            && !self.is_heavy(now_ns)
             && delay < MAX_DELAY
             && self.passed.take(now_ns, ALLOWANCE)
+    }
+
+    pub(super) const fn is_heavy(&self, now_ns: u64) -> bool {
+        now_ns < self.heavy_until_ns
     }
 }
 

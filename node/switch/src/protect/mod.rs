@@ -174,6 +174,12 @@ impl Protection {
         entered
     }
 
+    /// Returns whether calls may be the cause of slow commits: many are offered, or the controller has
+    /// found a lasting overload.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.gate.is_limiting() || self.light_load.lock().is_heavy(self.clock.elapsed_ns())
+    }
+
     /// Counts an emergency call. Returns false if it exceeds its rate and is treated as ordinary.
     fn may_bypass(&self, bypass: Bypass, tenant: &Name, source: IpAddr) -> bool {
         let [screen, overload, limits] = &self.emergency_bypass;

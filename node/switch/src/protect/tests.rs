@@ -329,6 +329,24 @@ fn a_node_that_is_two_seconds_behind_admits_only_emergency_calls() {
 }
 
 #[test]
+fn a_node_is_loaded_while_it_limits_calls_or_many_are_offered() {
+    let (protection, _events) = protection();
+    let overload = Some(holdline_guard::OverloadOptions::default());
+    protection.configure(&ProtectionConfig { overload, ..config() }, &[]);
+    let is_loaded_by = |calls: usize| {
+        for _ in 0..calls {
+            _ = protection.enter([192, 0, 2, 1].into(), None, Duration::ZERO);
+        }
+        protection.is_loaded()
+    };
+    assert!(!is_loaded_by(50));
+    protection.gate.set(Some(1));
+    assert!(is_loaded_by(0));
+    protection.gate.set(None);
+    assert!(is_loaded_by(1_000));
+}
+
+#[test]
 fn a_slow_node_serves_a_light_load_late_instead_of_rejecting_it() {
     let (protection, _events) = protection();
     let overload = Some(holdline_guard::OverloadOptions::default());
