@@ -6,7 +6,7 @@ use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole, Way};
 use holdline_model::limits::IN_SERVICE_MS;
 use holdline_model::{Disposition, HangupBy, Relocation};
 
-use crate::history::{ACK, ANSWER, BYE, CANCEL, Call, Dialog, bye_of, released};
+use crate::history::{ACK, ANSWER, BYE, CANCEL, Call, Dialog, INVITE, bye_of, released};
 use crate::incident::{Cause, Condition, DISCOVERY_MS, Event, IN_FLIGHT_MS, Incident, Incidents};
 use crate::report::{Allowance, Finding, Harm, Report};
 
@@ -20,6 +20,8 @@ const UNMOVED_MS: u64 = 35_000;
 const UNPAID_MS: u64 = 3_000;
 /// The cluster clock resumes this long after its last save if it cannot time an outage.
 const CLOCK_SAVE_MS: u64 = 5_000;
+/// A slow link delivers a datagram at most this long after one that was sent later.
+const REORDER_MS: u64 = 200;
 
 pub(crate) fn check(call: &Call, incidents: &Incidents, report: &mut Report) {
     let case = Case { call, incidents };
@@ -466,6 +468,23 @@ impl Case<'_> {
         self.was_stranded(self.set_up_at()) || self.events().filter(|it| it.kind == BYE).any(is_hit)
     }
 
+    /// Returns whether the only request that a party got out of order is a re-INVITE, which a BYE may
+    /// have overtaken on a slow link.
+    fn is_overtaken(&self, dialog: &Dialog) -> bool {
+        let is_new = |it: &&Event| it.way == Way::Received && !it.repeat;
+        let received = dialog.events.iter().filter(is_new);
+        let mut from_bye = received.skip_while(|it| it.kind != BYE);
+        let Some(bye) = from_bye.next() else { return false };
+        let is_slow = |it: &Incident| {
+            it.condition == Condition::Slow
+                && it.from <= bye.at
+                && bye.at <= it.until.saturating_add(REORDER_MS)
+        };
+        dialog.anomalies.iter().filter(|it| **it == Anomaly::CSeqBackwards).count() == 1
+            && from_bye.any(|it| it.kind == INVITE && it.at <= bye.at + REORDER_MS)
+            && self.incidents.iter().any(is_slow)
+    }
+
     fn anomaly(&self, dialog: &Dialog, anomaly: &Anomaly) -> Finding {
         let detail = format!("the {:?} saw {anomaly:?}", dialog.role);
         let allowance = self.excuse(dialog, anomaly);
@@ -487,6 +506,9 @@ impl Case<'_> {
             Anomaly::Unexpected(Kind::Response(503, UaMethod::Other)) => {
                 let mut faults = self.incidents.during(placed, self.ended_at());
                 return faults.next().map(|_| Allowance::CopyRejected);
+            }
+            Anomaly::CSeqBackwards if self.is_overtaken(dialog) => {
+                return Some(Allowance::Reordered);
             }
             // Such a callee hangs up, perhaps after the address has returned.
             Anomaly::NoAck | Anomaly::DoesNotExist(UaMethod::Bye) if self.is_unknown(dialog) => {

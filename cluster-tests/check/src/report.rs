@@ -77,6 +77,8 @@ pub enum Allowance {
     StrayCancel,
     /// A copy of an INVITE got 503 instead of 482 during a fault.
     CopyRejected,
+    /// The network delivered a BYE ahead of the re-INVITE that was sent just before it.
+    Reordered,
     /// A call with a late offer ended before its SDP answer, so the callee's ACK had none.
     AckWithoutSdp,
 }

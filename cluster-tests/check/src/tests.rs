@@ -333,6 +333,19 @@ fn an_anomaly_is_excused_only_by_the_fault_that_causes_it() {
 }
 
 #[test]
+fn a_reinvite_follows_the_bye_only_if_a_slow_link_has_reordered_them() {
+    let late = |at: u64| {
+        let callee = format!("{CALLEE}, {at}<INVITE, {at}>500 INVITE");
+        let backwards = |call: &mut Call| call.callees[0].anomalies.push(Anomaly::CSeqBackwards);
+        run(CALLER, &[&callee], Some(20_000)).with(backwards)
+    };
+    late(20_040).lan(C::Slow, 19_000).allows(&[(H::Protocol, A::Reordered)]);
+    late(20_040).harms(&[H::Protocol]);
+    late(20_040).lan(C::Slow, 9_000).harms(&[H::Protocol]);
+    late(20_510).lan(C::Slow, 19_000).harms(&[H::Protocol]);
+}
+
+#[test]
 fn audio_stops_for_no_longer_than_its_fault_allows() {
     let silent = |ms: u64| {
         let mut run = good();
