@@ -12,6 +12,10 @@
 //! The `reconnect` delay after a failed connection is applied here. openraft backs off only when
 //! the first append is pulled from it, and that happens only once a connection exists.
 //!
+//! A new leader's first append leads it straight to the end of the follower's log. If that append is
+//! lost, openraft falls back to a binary search, which takes a round trip or two for each doubling
+//! of the log. The next stream therefore asks the follower for a sample of its log ([`LogSearch`]).
+//!
 //! Invariant: a response is passed on only for an append that was sent, because openraft counts it as
 //! contact with the follower, on which leases depend. A withheld append that is superseded gets none.
 
@@ -48,6 +52,39 @@ const CATCH_UP_ENTRIES: usize = 256;
 /// How often a delayed stream checks whether a quorum follower is late.
 const POLL_INTERVAL: Duration = Duration::from_millis(8);
 
+/// An index that no log reaches.
+const BEYOND_ANY_LOG: u64 = u64::MAX / 2;
+
+/// How far the leader has got in finding the last entry that it shares with a follower.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LogSearch {
+    /// openraft knows where to try next.
+    Guided,
+    /// An append has failed, and openraft has forgotten that.
+    Blind,
+    Done,
+}
+
+impl LogSearch {
+    /// Returns the state after a stream has yielded a response, or has failed (`None`).
+    const fn after(self, response: Option<&AppendResult<TypeConfig>>) -> Self {
+        match (self, response) {
+            (Self::Done, _) | (_, Some(Ok(Some(_)))) => Self::Done,
+            (_, Some(Ok(None))) => self,
+            (_, Some(Err(_))) => Self::Guided,
+            (_, None) => Self::Blind,
+        }
+    }
+}
+
+/// Turns an append with entries into one that changes nothing, and that every follower rejects with
+/// a sample of its log.
+fn request_sample(request: AppendRequest) -> AppendRequest {
+    let Some(first) = request.entries.first() else { return request };
+    let prev_log_id = Some(LogId::new(first.log_id.leader_id, BEYOND_ANY_LOG));
+    AppendRequest { vote: request.vote, prev_log_id, entries: Vec::new(), leader_commit: None }
+}
+
 /// Opens the stream. It ends when `input` ends, or when the follower rejects an append or fails to
 /// respond in time.
 pub(super) fn open<'s, S>(
@@ -59,7 +96,14 @@ where
 {
     Box::pin(async move {
         link.back_off().await;
+        let mut is_blind = link.search == LogSearch::Blind;
+        let input = input.map(move |request| {
+            if std::mem::take(&mut is_blind) { request_sample(request) } else { request }
+        });
         let opened = connect(link, input).await;
+        if opened.is_err() {
+            link.search = link.search.after(None);
+        }
         link.failed_at = opened.as_ref().err().map(|_| clock::now());
         let (responses, pending) = opened?;
         let limit = link.peers.tuning().append_timeout;
@@ -223,17 +267,18 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
 }
 
 fn incoming(
-    link: &MemberNetwork,
+    link: &mut MemberNetwork,
     responses: Streaming<AppendOutcome>,
     pending: PendingAppends,
     limit: Duration,
 ) -> AppendOutcomes<'_> {
     let open = link.peers.followers().opened(link.target, &pending);
-    let start = Some(Box::new((responses, pending, open)));
+    let start = Some(Box::new((link, responses, pending, open)));
     Box::pin(stream::unfold(start, move |state| async move {
         let mut state = state?;
-        let (responses, pending, _open) = &mut *state;
+        let (link, responses, pending, _open) = &mut *state;
         let outcome = next_response(link, responses, pending, limit).await.transpose()?;
+        link.search = link.search.after(outcome.as_ref().ok());
         let goes_on = matches!(outcome, Ok(Ok(_)));
         Some((outcome, goes_on.then_some(state)))
     }))

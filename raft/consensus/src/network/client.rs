@@ -27,6 +27,7 @@ use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tonic::{Code, Response, Status};
 
 use crate::clock;
+use crate::network::append_stream::LogSearch;
 use crate::network::exchange::ExchangePool;
 use crate::network::peers::{Lane, MemberClient, Peers};
 use crate::network::{append_stream, snapshot_stream};
@@ -59,6 +60,7 @@ impl Network {
             lane,
             single: ExchangePool::new(),
             failed_at: None,
+            search: LogSearch::Guided,
         }
     }
 }
@@ -91,6 +93,7 @@ pub(crate) struct MemberNetwork {
     single: ExchangePool<Append, AppendOutcome>,
     /// When opening the last append stream failed, or `None` if it succeeded.
     pub(super) failed_at: Option<Instant>,
+    pub(super) search: LogSearch,
 }
 
 impl MemberNetwork {

@@ -186,3 +186,22 @@ async fn a_new_leader_does_not_search_the_log_of_a_voter() {
     // Each step of a search sends eight entries, and the last 16 are not searched.
     assert!(sent < 24, "{sent} entries were sent");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_does_not_search_the_log_of_a_voter_that_missed_its_election() {
+    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
+    let old = cluster.leader().await;
+    for number in 0..400 {
+        cluster.handle(old).propose(&calls::admit(number)).await.unwrap();
+    }
+    for node in cluster.running() {
+        cluster.has_call(node, 399).await;
+    }
+    cluster.isolate(old, true);
+    let new = cluster.handle(cluster.leader_of_the_others(old).await);
+    new.propose(&calls::admit(400)).await.unwrap();
+    cluster.isolate(old, false);
+    cluster.has_call(old, 400).await;
+    let sent = new.shared.peers.entries_sent().load(std::sync::atomic::Ordering::Relaxed);
+    assert!(sent < 24, "{sent} entries were sent");
+}
