@@ -3,11 +3,15 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use holdline_rpc::{Connect, OTHER_KEY};
 use rustls::CertificateError;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -33,7 +37,7 @@ impl NodeTls {
         let generation = self.revocations.generation();
         let client = self.tls.plain_client().ok_or_else(|| io::Error::other("no certificate"))?;
         let name = ServerName::try_from(self.server_name()).map_err(io::Error::other)?;
-        let stream = TcpStream::connect(address).await?;
+        let stream = first_to_finish(|| TcpStream::connect(address)).await?;
         stream.set_nodelay(true)?;
         let secured = TlsConnector::from(client).connect(name, stream).await.map_err(|error| {
             // Only a TLS error counts as a rejected peer; a network error does not.
@@ -57,5 +61,45 @@ impl NodeTls {
                 Err(io::Error::new(io::ErrorKind::PermissionDenied, rejection.to_string()))
             }
         }
+    }
+}
+
+/// Starts an attempt every [`ATTEMPT_INTERVAL`], and returns the first outcome. The kernel retransmits
+/// a lost SYN only after a second, so one attempt would not notice in time that a cut has ended.
+async fn first_to_finish<F: Future>(mut attempt: impl FnMut() -> F) -> F::Output {
+    let mut attempts = FuturesUnordered::new();
+    loop {
+        if attempts.len() < MAX_ATTEMPTS {
+            attempts.push(attempt());
+        }
+        if let Ok(Some(outcome)) = timeout(ATTEMPT_INTERVAL, attempts.next()).await {
+            return outcome;
+        }
+    }
+}
+
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// These attempts last until the kernel retransmits the SYN of the first.
+const MAX_ATTEMPTS: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_attempt_that_gets_no_response_does_not_hold_up_a_later_one() {
+        let mut started = 0_u32;
+        let attempt = || {
+            started += 1;
+            let number = started;
+            async move {
+                if number < 3 {
+                    std::future::pending::<()>().await;
+                }
+                number
+            }
+        };
+        assert_eq!(first_to_finish(attempt).await, 3);
     }
 }
