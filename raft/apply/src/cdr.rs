@@ -6,7 +6,7 @@ use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallRecord, CancelCause, Cause, Cdr, CdrDetails, CdrId,
     CdrProgram, ChargedParty, Dismissal, Disposition, EndReason, Epoch, HangupBy, LegId, Millis,
-    OwnerSpan, Rating, RouteDecision, ScriptChange, Side, SlotRecord, Target, TransferKind,
+    Money, OwnerSpan, Rating, RouteDecision, ScriptChange, Side, SlotRecord, Target, TransferKind,
     TrunkAttempt, limits,
 };
 
@@ -122,7 +122,7 @@ pub(crate) fn compose(
     let duration_ms = answered_at.map_or(0, |answered| ending.at.since(answered));
     let decision = record.terms().map(|terms| &terms.decision);
     let is_own = |it: &&TrunkAttempt| record.charged_party(LegId::Outbound(it.target)).is_none();
-    Cdr {
+    waive_if_abandoned(Cdr {
         id: CdrId { index: position.index, position: position.position },
         call: record.call,
         tenant: admission.tenant.clone(),
@@ -166,7 +166,18 @@ pub(crate) fn compose(
                 ending.by,
             )
         },
+    })
+}
+
+/// Bills nothing for an attempt that its caller had left because of our failure. The caller pays for
+/// its next attempt. The cost stays, because the carrier bills this one too.
+fn waive_if_abandoned(mut cdr: Cdr) -> Cdr {
+    if EndReason::Abandoned.is_in(&cdr.cause) {
+        cdr.duration_ms = 0;
+        cdr.rating.billed_seconds = cdr.rating.billed_seconds.and(Some(0));
+        cdr.rating.price = cdr.rating.price.and(Some(Money::ZERO));
     }
+    cdr
 }
 
 /// Writes a CDR. Every CDR passes through here, exactly once. Its price is charged to the tenant, for
@@ -224,7 +235,7 @@ pub(crate) fn of_parties<'a>(
         let anchor = record.scripted_side().map_or(Side::Caller, Side::other);
         let other = record.opposite(party.leg()).or(record.end_leg(anchor));
         cdr.details.media = ending.media(record, [other, Some(party.leg())]);
-        cdr
+        waive_if_abandoned(cdr)
     })
 }
 

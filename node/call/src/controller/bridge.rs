@@ -17,7 +17,7 @@ use holdline_model::{
 };
 use holdline_sip::message::{HeaderName, Message, Method, ParseError, ReceivedRequest};
 
-use super::copies::{self, CallerWait};
+use super::copies;
 use super::dialer::is_superseded;
 use super::scope::{CallEvent, Scope, caller_tag, is_bridging};
 use crate::{DropReason, session_timer};
@@ -115,7 +115,7 @@ impl Bridge {
             send_trying(cx);
         }
         if wait.has_lost_response(invite.message.arrived().unwrap_or(cx.now)) {
-            cx.agenda.caller_wait = CallerWait::new(wait.since, false);
+            cx.agenda.caller_wait.forget_responses();
         }
     }
 
@@ -376,7 +376,10 @@ pub(super) fn on_ack(cx: &mut Scope<'_>, ack: ReceivedRequest) -> bool {
     match cx.record.phase {
         // There is no 2xx to acknowledge yet (section 13.2.2.4).
         Phase::Inviting => cx.out.dropped(DropReason::StrayAck),
-        Phase::Answered => cx.push(CallEvent::Request(CALLER, ack)),
+        Phase::Answered => {
+            cx.agenda.caller_wait.on_ack(ack.message.arrived().unwrap_or(cx.now));
+            cx.push(CallEvent::Request(CALLER, ack));
+        }
         Phase::Confirmed | Phase::Finished => {}
     }
     was_awaited && cx.record.leg(CALLER).is_some_and(|leg| leg.state == LegState::Releasing)

@@ -6,8 +6,12 @@
 //!
 //! Whether a response has reached the caller cannot be known. In doubt the copy wins: a caller that is
 //! still there loses nothing by that, but a rejected retry fails its call while the callee rings.
+//!
+//! A retry with a new Call-ID cannot be recognized, so both attempts may be answered. The first is
+//! then *abandoned*, and is not billed: a fault has delayed its first response, and its caller
+//! rejects or ignores the answer. A caller cannot cause that fault, so it cannot make free calls.
 
-use holdline_model::{CallChange, CallRecord, CancelCause, Millis, Step};
+use holdline_model::{CallChange, CallRecord, CancelCause, Cause, EndReason, Millis, Step};
 
 use super::dialer;
 use super::scope::{Scope, is_bridging};
@@ -19,6 +23,9 @@ const MIN_WAIT_MS: u64 = 400;
 /// A response that left less than this before a request arrived may have crossed it.
 const ROUND_TRIP_MS: u64 = 250;
 
+/// A caller that has left sends its BYE right after its ACK. This allows for one retransmission.
+const AT_ONCE_MS: u64 = 600;
+
 /// How long the caller has waited for its first response. It is not replicated.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CallerWait {
@@ -27,18 +34,29 @@ pub(super) struct CallerWait {
     responded_at: Option<Millis>,
     /// Whether the network is known to have worked after that response.
     is_confirmed: bool,
+    /// Whether a previous owner admitted the call.
+    is_inherited: bool,
+    /// Whether a takeover or a lapse has kept the caller waiting for so long that it may have left.
+    may_have_left: bool,
+    /// When the first ACK of the answer arrived.
+    acked_at: Option<Millis>,
 }
 
 impl CallerWait {
     /// Starts the wait for an INVITE, or one that is already over.
     pub(super) fn new(since: Millis, is_over: bool) -> Self {
-        Self { since, responded_at: is_over.then_some(since), is_confirmed: is_over }
+        Self {
+            since,
+            responded_at: is_over.then_some(since),
+            is_confirmed: is_over,
+            ..Self::default()
+        }
     }
 
     /// Derives the wait from the record. An owner responds before it proposes a second change. Without
     /// one, it may have stopped right after the admission.
     pub(super) fn of(record: &CallRecord) -> Self {
-        Self::new(record.admission.at, record.step > Step(1))
+        Self { is_inherited: true, ..Self::new(record.admission.at, record.step > Step(1)) }
     }
 
     /// Returns when the first response left that the caller should have. The cut that has since cost
@@ -52,6 +70,25 @@ impl CallerWait {
         self.responded_at.is_some_and(|at| arrived.since(at) > ROUND_TRIP_MS)
     }
 
+    /// Continues the wait as if nothing had been sent.
+    pub(super) const fn forget_responses(&mut self) {
+        (self.responded_at, self.is_confirmed) = (None, false);
+    }
+
+    pub(super) fn on_ack(&mut self, arrived: Millis) {
+        self.acked_at = self.acked_at.or(Some(arrived));
+    }
+
+    /// Returns whether the caller's BYE is its immediate reaction to the answer.
+    pub(super) fn is_at_once(&self, answered_at: Millis, bye_at: Millis) -> bool {
+        bye_at.since(self.acked_at.unwrap_or(answered_at)) <= AT_ONCE_MS
+    }
+
+    /// Returns the cause for a call whose caller has not taken up the answer.
+    pub(super) fn cause_if_unwanted(&self, cause: Cause) -> Cause {
+        if self.may_have_left { EndReason::Abandoned.cause(cause.status) } else { cause }
+    }
+
     fn is_retry(&self, arrived: Millis, resumed_at: Millis) -> bool {
         let responded_at = self.responded_at(resumed_at).unwrap_or(arrived);
         responded_at.min(arrived).since(self.since) >= MIN_WAIT_MS
@@ -62,6 +99,9 @@ impl CallerWait {
 /// Notes a response to the caller's INVITE. `is_relayed` means that it came from a target.
 pub(super) fn on_response(cx: &mut Scope<'_>, is_relayed: bool) {
     let wait = &mut cx.agenda.caller_wait;
+    let is_interrupted = wait.is_inherited || cx.env.resumed_at > wait.since;
+    wait.may_have_left |=
+        is_interrupted && !wait.is_confirmed && cx.now.since(wait.since) >= MIN_WAIT_MS;
     wait.responded_at = wait.responded_at(cx.env.resumed_at).or(Some(cx.now));
     wait.is_confirmed |= is_relayed;
 }

@@ -677,6 +677,9 @@ pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<Cal
 pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent>) {
     let response = Message::parse(fail.response.clone()).ok();
     fail.q850 = response.and_then(|it| q850_of(&it)).or(cx.agenda.q850);
+    if fail.is_answered_late && fail.by == HangupBy::Caller {
+        fail.cause = cx.agenda.caller_wait.cause_if_unwanted(fail.cause);
+    }
     let ends_call = cx.record.phase == Phase::Inviting && !cx.record.outlasts_dialing();
     // The API client that placed the call has the role of its caller.
     if fail.by == HangupBy::Admin && ends_call && cx.record.is_placed() {

@@ -106,7 +106,11 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
                 true => (HangupBy::Caller, EndReason::CallerHangup),
                 false => (HangupBy::Callee, EndReason::CalleeHangup),
             };
-            let mut end = with_byes(cx, by, reason.cause(200), Some(leg));
+            let cause = match shows_unwanted_answer(cx, leg, &request.message) {
+                true => cx.agenda.caller_wait.cause_if_unwanted(reason.cause(200)),
+                false => reason.cause(200),
+            };
+            let mut end = with_byes(cx, by, cause, Some(leg));
             for (other, number) in &mut end.byes {
                 // The relayed BYE takes its translated CSeq number in the other dialog, but leaves one
                 // for a retry.
@@ -120,6 +124,24 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
         // no effect (section 9.2).
         _ => cx.reply_ok(&request),
     }
+}
+
+/// Returns whether a BYE shows that the caller has not taken up the answer: it hangs up at once, or
+/// has ignored the answer until the callee hangs up.
+fn shows_unwanted_answer(cx: &Scope<'_>, leg: LegId, bye: &Message) -> bool {
+    if leg != LegId::Inbound {
+        return awaits_ack(cx);
+    }
+    let arrived = bye.arrived().filter(|_| !cx.agenda.has_ignored_bye).unwrap_or(cx.now);
+    let bye_at = arrived.max(cx.agenda.busy_until);
+    let answer = cx.record.answer.as_ref();
+    answer.is_some_and(|answer| cx.agenda.caller_wait.is_at_once(answer.at, bye_at))
+}
+
+/// Returns whether our 2xx to the caller is still being retransmitted.
+fn awaits_ack(cx: &Scope<'_>) -> bool {
+    let invite = cx.state(LegId::Inbound).and_then(|leg| leg.served(Served::Invite));
+    cx.record.phase == Phase::Answered && invite.is_some_and(|it| it.awaits_ack())
 }
 
 /// Handles a peer that has lost its dialog or has stopped responding (section 12.2.1.2). An early
@@ -187,6 +209,7 @@ pub(super) fn end(
     if by != HangupBy::Admin && !ack_timed_out && !has_hung_up && liveness.confirm_survival(cx) {
         return trigger.into_iter().for_each(|trigger| cx.push(trigger));
     }
+    let cause = if ack_timed_out { cx.agenda.caller_wait.cause_if_unwanted(cause) } else { cause };
     let end = with_byes(cx, by, cause, without_dialog);
     let end = End { ack_timed_out, is_ack_missing: ack_timed_out || end.is_ack_missing, ..end };
     cx.propose(CallChange::End(end), trigger);
@@ -197,11 +220,8 @@ fn with_byes(cx: &mut Scope<'_>, by: HangupBy, cause: Cause, except: Option<LegI
     let ends = cx.record.ends.into_iter().flatten().filter(|leg| Some(*leg) != except);
     let byes = ends.map(|leg| (leg, cx.next_request(leg).cseq)).collect();
     // A callee may hang up before an ACK can arrive, and a previous owner may have received it.
-    let invite = cx.state(LegId::Inbound).and_then(|leg| leg.served(Served::Invite));
-    let is_ack_missing = cx.record.phase == Phase::Answered
-        && invite.is_some_and(|it| it.awaits_ack())
-        && by != HangupBy::Callee
-        && cx.agenda.epoch == cx.record.epoch;
+    let is_ack_missing =
+        awaits_ack(cx) && by != HangupBy::Callee && cx.agenda.epoch == cx.record.epoch;
     End { byes, is_ack_missing, ..End::new(by, cause) }
 }
 

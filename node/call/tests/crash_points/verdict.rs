@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use holdline_kit::money::cents;
 use holdline_kit::peer::Media;
 use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole};
-use holdline_model::{Disposition, HangupBy, Money, limits};
+use holdline_model::{Disposition, EndReason, HangupBy, Money, limits};
 
 use super::limit::Limit;
 use super::node::Counts;
@@ -58,6 +58,7 @@ pub(crate) struct Run {
     pub(crate) outcome: Outcome,
     pub(crate) duration_ms: u64,
     is_ack_missing: bool,
+    is_abandoned: bool,
     pub(crate) counts: Counts,
     pub(crate) second_counts: Counts,
     pub(crate) takeovers: u32,
@@ -92,6 +93,7 @@ pub(crate) fn run(point: &Point) -> Run {
             .rfind(|it| it.details.kind.is_none())
             .map_or(0, |cdr| cdr.duration_ms),
         is_ack_missing: world.consensus.cdrs.iter().any(|cdr| cdr.rating.is_ack_missing),
+        is_abandoned: world.consensus.cdrs.iter().any(|cdr| EndReason::Abandoned.is_in(&cdr.cause)),
         counts: world.counts(),
         second_counts: world.second_counts(),
         takeovers: world.takeovers,
@@ -149,7 +151,9 @@ pub(crate) fn against(run: &Run, baseline: &Run) -> Vec<String> {
     // A successor retransmits the 2xx for T2 even after the ACK timeout, and the callee stays up.
     let resent_ms = if baseline.is_ack_missing { 4_000 * u64::from(run.takeovers) } else { 0 };
     let allowed_ms = allowed_duration_error_ms(run) + resent_ms;
-    if error_ms > allowed_ms {
+    // A caller that ignores the answer is not billed if the fault has delayed its first response.
+    let is_waived = run.is_abandoned && baseline.is_ack_missing;
+    if error_ms > allowed_ms && !is_waived {
         violations.push(format!(
             "{} ms billed instead of {}: error {error_ms} ms, tolerance {allowed_ms} ms",
             run.duration_ms, baseline.duration_ms
@@ -368,7 +372,7 @@ fn cdr_violations(world: &World, outcome: &Outcome) -> Vec<String> {
         {
             violations.push(format!("the CDR is wrong: {cdr:?}"));
         }
-        if cdr.cause == holdline_model::EndReason::AckTimeout.cause(408)
+        if cdr.cause == EndReason::AckTimeout.cause(408)
             && (cdr.duration_ms == 0 || !cdr.rating.is_ack_missing)
         {
             violations.push(format!("a missing ACK is not billed or not flagged: {cdr:?}"));

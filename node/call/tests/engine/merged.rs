@@ -231,3 +231,28 @@ fn a_retry_waits_for_the_line_of_the_call_that_it_replaces_also_across_a_takeove
     assert_eq!(from_second(&mut world), ADMITTED);
     assert_eq!(world.cdr().disposition, Disposition::Canceled);
 }
+
+#[test]
+fn a_replacement_completes_whichever_of_its_commits_the_owner_dies_at() {
+    for (rounds, is_committed) in (0..7).flat_map(|rounds| [(rounds, false), (rounds, true)]) {
+        let mut world = with_one_line();
+        world.ringing();
+        world.is_served = Some(false);
+        world.decide = Decide::Withhold;
+        world.receive_over(Flow::udp(second_address(), caller()), copy());
+        for _ in 0..rounds {
+            world.commit_held();
+            world.pass(600);
+        }
+        if is_committed {
+            world.commit_held_unnotified();
+        }
+        world.take_over();
+        world.receive_over(Flow::udp(second_address(), caller()), copy());
+        world.pass(10_000);
+        let active = world.state.calls.values().filter(|call| call.end.is_none());
+        let addresses: Vec<_> = active.map(|call| call.admission.flow.local).collect();
+        assert_eq!(addresses, [second_address()], "{rounds} {is_committed}");
+        assert_eq!((world.cdr().disposition, world.cdr().duration_ms), (Disposition::Canceled, 0));
+    }
+}

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use holdline_call::{Event, RejectReason, TestedCall};
+use holdline_call::{Event, Input, RejectReason, TestedCall};
 use holdline_kit::driver::{self, *};
 use holdline_model::{
     CdrCommand, CdrId, Command, Disposition, Flow, InterimRecord, Millis, Money, Pricing,
@@ -301,6 +301,83 @@ fn a_late_answer_to_a_replaced_call_is_paid_unless_its_owner_has_failed() {
         world.receive_over(Flow::udp(second_address(), caller()), invite("1"));
         world.receive(target(0), response(&sent, 200, SDP));
         assert_eq!(amounts(world.cdr()), expected);
+    }
+}
+
+/// Admits a call whose owner is cut off for `ms` before it can respond. Returns its ringing INVITE.
+fn ring_after_cut(world: &mut World, ms: u64, is_taken_over: bool) -> Sent {
+    world.decide = Decide::Withhold;
+    world.receive(caller(), invite_to("1", "+1555", SDP));
+    world.input(Input::Suspended(true));
+    world.decide = Decide::Commit;
+    world.commit_held();
+    world.skip(ms);
+    if is_taken_over {
+        world.take_over_with(Setup::default().routing());
+    } else {
+        world.input(Input::Suspended(false));
+    }
+    world.pass(100);
+    let sent = world.expect_sent("INVITE > target0");
+    world.respond(&sent, 180, "");
+    sent
+}
+
+/// Answers a call, whose caller sends its ACK after `ack_ms`, and its BYE `bye_ms` later.
+fn answer_and_hang_up(world: &mut World, sent: &Sent, ack_ms: u64, bye_ms: u64) {
+    world.respond(sent, 200, SDP);
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.pass(ack_ms);
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    world.pass(bye_ms);
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+}
+
+/// How a call ends, and whether that shows a caller that has left.
+type Ending = (fn(&mut World, &Sent), bool);
+
+#[test]
+fn an_attempt_that_its_caller_left_during_a_cut_costs_only_the_operator() {
+    let endings: [Ending; 6] = [
+        (|world, sent| answer_and_hang_up(world, sent, 200, 0), true),
+        // The answer was stuck in a connection.
+        (|world, sent| answer_and_hang_up(world, sent, 3_000, 0), true),
+        (|world, sent| answer_and_hang_up(world, sent, 200, 700), false),
+        (
+            |world, sent| {
+                world.receive(caller(), cancel("1"));
+                world.respond(sent, 200, SDP);
+            },
+            true,
+        ),
+        (
+            |world, sent| {
+                world.respond(sent, 200, SDP);
+                world.pass(33_000);
+            },
+            true,
+        ),
+        (
+            |world, sent| {
+                world.respond(sent, 200, SDP);
+                world.pass(5_000);
+                world.receive(target(0), request_from_callee("BYE", 1, &sent.message()));
+            },
+            true,
+        ),
+    ];
+    for (index, (end, has_left)) in endings.into_iter().enumerate() {
+        for cut_ms in [100, 500, 1_000, 2_000, 4_000, 7_000] {
+            for is_taken_over in [false, true] {
+                let mut world = Setup::default().world();
+                let sent = ring_after_cut(&mut world, cut_ms, is_taken_over);
+                end(&mut world, &sent);
+                let (cdr, case) = (world.cdr(), (index, cut_ms, is_taken_over));
+                let is_free = cdr.duration_ms == 0 && cdr.rating.price == Some(Money::ZERO);
+                assert_eq!(is_free, has_left && cut_ms > 100, "{case:?}");
+                assert!(cdr.rating.cost > Some(Money::ZERO), "{case:?}");
+            }
+        }
     }
 }
 

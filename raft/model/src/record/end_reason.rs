@@ -72,6 +72,8 @@ end_reasons! {
     EndEstimated = "end time estimated after an outage: <cause>",
     /// The caller sent the INVITE again to another address, because the first was no longer served (status 487). The retry has its own CDR.
     Replaced = "replaced by a retry at another address",
+    /// A takeover or a lapse of the lease delayed the first response, and the caller had left when the callee answered (status 200, 408 or 487). `duration_ms` and the price are 0, but the cost is not.
+    Abandoned = "abandoned by the caller during a failover",
     /// The call was not yet answered when its SIP address was lost, and could not continue from another (status 503).
     AddressLost = "SIP address lost before the answer",
     /// The caller abandoned the call before it was answered (status 487).
