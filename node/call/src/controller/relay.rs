@@ -18,8 +18,8 @@ use holdline_leg::digest::is_challenge;
 use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{Content, Request, RequestKind, Served, ServerTransaction};
 use holdline_model::{
-    CallChange, CallRecord, Dialog, Exchange, LegId, LocalRequest, Millis, NewTarget, Notice,
-    Phase, Pracked, Sdp, Updated, limits,
+    CallChange, CallRecord, Dialog, Exchange, LegId, LegRecord, LocalRequest, Millis, NewTarget,
+    Notice, Phase, Pracked, Sdp, Updated, limits,
 };
 use holdline_routing::Trust;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
@@ -86,6 +86,9 @@ impl Relay {
         request: &ReceivedRequest,
     ) -> bool {
         let (message, cseq) = (&request.message, request.message.cseq().number);
+        if is_superseded(cx, from, message) {
+            return true;
+        }
         if let Some((.., error)) = self.rejected.iter().find(|it| (it.0, it.1) == (from, cseq)) {
             // Repeat the rejection even if its cause is gone, because the sender may have it.
             cx.out.reply(request, error.status(), reply::reject(message, request.flow, *error));
@@ -172,6 +175,21 @@ impl Relay {
         self.rejected.truncate(MAX_REJECTED);
         cx.out.reject(request, rejection);
     }
+}
+
+/// Returns whether a re-INVITE has waited in the cluster while its sender went on to another re-INVITE or
+/// to a BYE. Its transaction is then over (section 14.1), and a 500 would contradict the response that
+/// an earlier copy got.
+fn is_superseded(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
+    let t1_ms = u64::from(cx.env.options.timers.t1_ms());
+    let has_waited = request.arrived().is_some_and(|at| cx.now.since(at) >= t1_ms);
+    let state = cx.state(from);
+    let served = state.and_then(|leg| leg.served(Served::Reinvite)).map(ServerTransaction::cseq);
+    let committed = cx.record.leg(from).and_then(LegRecord::reinvite).map(|it| it.exchange.cseq);
+    let last = state.filter(|_| cx.is_finished()).map(|leg| leg.peer.seen_cseq);
+    has_waited
+        && *request.method() == Method::Invite
+        && served.max(committed).max(last) > Some(request.cseq().number)
 }
 
 /// Runs the checks common to all relayed requests.

@@ -1,6 +1,6 @@
 //! Session changes and other relayed in-dialog requests.
 
-use holdline_model::{CallChange, Exchange, HangupBy, LegId};
+use holdline_model::{CallChange, Exchange, Flow, HangupBy, LegId};
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -68,6 +68,39 @@ fn a_late_copy_of_a_completed_reinvite_is_absorbed_before_its_ack_is_committed()
     world.expect_sent("INVITE > target0");
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
     assert_eq!(world.summaries(), Vec::<String>::new());
+}
+
+#[test]
+fn a_copy_of_a_reinvite_that_waited_while_its_sender_went_on_is_absorbed() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    let arrived = world.now;
+    for cseq in 2..=4 {
+        world.receive(caller(), request_from_caller("INVITE", cseq, &ok, SDP));
+        let relayed = world.expect_sent("INVITE > target0");
+        world.respond(&relayed, 491, "");
+        world.receive(caller(), request_from_caller("ACK", cseq, &ok, ""));
+        world.pass(2_500);
+        world.sent();
+    }
+    let flow = Flow::udp(switch(), caller());
+    let copy = request_from_caller("INVITE", 2, &ok, SDP);
+    world.receive_queued(flow, copy.clone(), arrived);
+    world.expect([]);
+    world.take_over();
+    world.sent();
+    world.receive_queued(flow, copy.clone(), arrived);
+    world.expect([]);
+    // A request that its sender has sent out of order is still rejected.
+    world.receive(caller(), copy);
+    world.expect(["500 INVITE > caller"]);
+
+    let arrived = world.now;
+    world.receive(caller(), request_from_caller("BYE", 6, &ok, ""));
+    world.skip(500);
+    world.sent();
+    world.receive_queued(flow, request_from_caller("INVITE", 5, &ok, SDP), arrived);
+    world.expect([]);
 }
 
 #[test]
