@@ -46,6 +46,8 @@ pub struct Peer {
     pub is_withheld: bool,
     /// The connection on which its latest message arrived.
     pub connection: Option<Flow>,
+    /// When that message reached the cluster.
+    connection_at: Millis,
     /// The highest CSeq number received from it.
     pub seen_cseq: u32,
     /// The highest CSeq number sent to it.
@@ -108,8 +110,9 @@ impl<T> Leg<T> {
     /// Records the flow and the privacy request of a message from the peer.
     pub fn observe(&mut self, flow: Flow, message: &Message) {
         self.peer.is_withheld |= is_withheld(message);
-        if flow.transport.is_reliable() {
+        if flow.transport.is_reliable() && self.peer.is_latest(message) {
             self.peer.connection = Some(flow);
+            self.peer.connection_at = message.arrived().unwrap_or(self.peer.connection_at);
         }
     }
 
@@ -207,6 +210,13 @@ impl<T> Leg<T> {
 }
 
 impl Peer {
+    /// Returns whether no later message has arrived over a connection. A message that was queued or
+    /// redelivered may name a connection that the peer has since replaced.
+    #[must_use]
+    pub fn is_latest(&self, message: &Message) -> bool {
+        message.arrived().is_none_or(|at| at >= self.connection_at)
+    }
+
     /// Returns the flow for an in-dialog request: the peer's latest connection if that has the same
     /// transport and host as `recorded`.
     fn flow_for(&self, recorded: Flow) -> Flow {
@@ -567,10 +577,11 @@ impl<T> ActiveLeg<'_, T> {
 
     /// Handles a retransmission of a received request. One that arrives over a connection means
     /// that the previous connection broke, so responses follow it.
-    pub fn on_retransmission(&mut self, key: Served, flow: Flow) {
+    pub fn on_retransmission(&mut self, key: Served, request: &ReceivedRequest) {
+        let is_latest = self.leg.peer.is_latest(&request.message);
         let Some(server) = self.leg.served_mut(key) else { return };
-        if flow.transport.is_reliable() {
-            server.reply_to = flow;
+        if request.flow.transport.is_reliable() && is_latest {
+            server.reply_to = request.flow;
         }
         server.on_retransmission(self.env.now);
         self.drain_servers();

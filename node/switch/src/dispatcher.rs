@@ -197,12 +197,12 @@ impl Dispatcher {
         }
     }
 
-    /// Dates an INVITE that was read from a connection just after a stall to the start of that stall.
-    /// Its caller may have left, and it must not look more recent than the caller's retry. A BYE keeps
+    /// Dates a message that was read from a connection just after a stall to the start of that stall.
+    /// It must not look more recent than what its sender has since sent elsewhere. A BYE keeps
     /// its time, because the call may have lasted until then.
     fn earliest_arrival(&self, bytes: &Bytes, read_at: Instant) -> Instant {
         let stalled =
-            bytes.starts_with(b"INVITE ").then(|| self.raft.stalls(READ_AFTER_STALL).total);
+            (!bytes.starts_with(b"BYE ")).then(|| self.raft.stalls(READ_AFTER_STALL).total);
         stalled.and_then(|stalled| read_at.checked_sub(stalled)).unwrap_or(read_at)
     }
 

@@ -99,11 +99,10 @@ impl Bridge {
 
     /// Handles a retransmission of the INVITE.
     pub(super) fn on_retransmission(&mut self, cx: &mut Scope<'_>, invite: &ReceivedRequest) {
-        let (flow, wait) = (invite.flow, cx.agenda.caller_wait);
+        let wait = cx.agenda.caller_wait;
         let mut caller = cx.leg(CALLER);
-        caller.leg.peer.connection =
-            Some(flow).filter(|it| it.transport.is_reliable()).or(caller.leg.peer.connection);
-        caller.on_retransmission(Served::Invite, flow);
+        caller.leg.observe(invite.flow, &invite.message);
+        caller.on_retransmission(Served::Invite, invite);
         let has_responded = caller.leg.served(Served::Invite).is_none_or(|it| it.has_responded());
         if cx.record.step == Step(0) && !cx.is_finished() {
             // Without a 100 the caller keeps retransmitting, so a new owner would still receive the

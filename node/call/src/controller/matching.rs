@@ -52,13 +52,15 @@ impl Call {
     }
 
     /// Returns whether such a request restarts the INVITE as a new transaction (RFC 3263 section
-    /// 4.3): both use connections, the connections differ, and the number of Vias is the same.
+    /// 4.3): both use connections, the connections differ, and the number of Vias is the same. The first
+    /// attempt may be delivered after the second, and must not replace it.
     pub(crate) fn is_restart(&self, env: &Environment, request: &ReceivedRequest) -> bool {
         let (before, flow) = (self.caller_flow(), request.flow);
         let vias =
             |request: &ReceivedRequest| request.message.header_values(HeaderName::Via).count();
         before.transport.is_reliable()
             && flow != before
+            && self.leg(LegId::Inbound).is_some_and(|leg| leg.peer.is_latest(&request.message))
             && self.invite().is_some_and(|invite| vias(invite) == vias(request))
             && self.is_from(env, flow, LegId::Inbound, None)
     }
@@ -120,8 +122,9 @@ impl Call {
         message: Message,
     ) -> Option<Message> {
         let record = &self.record;
+        let arrived = message.arrived();
         let message = screen_in_dialog(env, LegView::of(record, from).trunk(), message)?;
-        filter_headers(message, || {
+        let filtered = filter_headers(message, || {
             let trust = |leg: Option<LegId>| {
                 let trunk = leg.and_then(|leg| record.trunk_of(leg));
                 trunk.map_or(Trust::Untrusted, |name| env.routing.trust_in(record, name))
@@ -132,7 +135,8 @@ impl Call {
             let is_withheld = shown.is_some_and(|dialog| is_anonymous(&dialog.local))
                 || self.leg(from).is_some_and(|leg| leg.peer.is_withheld);
             TrustBoundary { from: trust(Some(from)), to: trust(to), is_withheld }
-        })
+        });
+        Some(filtered?.with_arrival(arrived))
     }
 
     fn leg(&self, id: LegId) -> Option<&CallLeg> {

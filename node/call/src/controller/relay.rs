@@ -108,7 +108,7 @@ impl Relay {
         };
         match leg.leg.served(key).filter(is_same).map(ServerTransaction::is_pending) {
             Some(true) if committed.is_some() => leg.respond_with(key, 100),
-            Some(_) => leg.on_retransmission(key, request.flow),
+            Some(_) => leg.on_retransmission(key, request),
             // A late copy of a completed re-INVITE is absorbed.
             None => return committed.is_some_and(|it| !it.is_pending()),
         }

@@ -694,10 +694,8 @@ impl CallEngine {
                     return;
                 }
                 let (id, ReceivedRequest { flow, message }) = (call.record().call, request);
-                let arrived = message.arrived();
                 match call.filter(&self.env, leg, message) {
                     Some(message) => {
-                        let message = message.with_arrival(arrived);
                         _ = self.feed(
                             now,
                             id,

@@ -1,7 +1,7 @@
 //! Transport-specific behavior: reliable transports need no retransmission, responses use the
 //! request's connection, and our Via and Contact name the transport.
 
-use holdline_model::{Flow, Transport};
+use holdline_model::{Flow, Millis, Transport};
 use holdline_sip::message::HeaderName;
 
 use super::driver::{
@@ -123,6 +123,32 @@ fn requests_use_the_new_connection_of_a_peer_that_reconnects() {
     let sent = world.sent();
     let bye = sent.iter().find(|sent| sent.flow.transport == Transport::Tcp).unwrap();
     assert_eq!(bye.flow, again);
+}
+
+#[test]
+fn a_late_delivery_from_an_earlier_connection_does_not_replace_the_current_one() {
+    let earlier = Flow { peer: "192.0.2.10:50001".parse().unwrap(), ..flow_over(Transport::Tcp) };
+    let copy = over(Transport::Tcp, &invite("1"));
+    let first_attempt = copy.replace("z9hG4bKcaller1", "z9hG4bKfirst");
+    for late in [copy, first_attempt] {
+        let (mut world, out) = inviting(Transport::Tcp, Transport::Udp);
+        world.receive_queued(earlier, late, Millis(world.now.0 - 1));
+        world.sent();
+        world.receive(target(0), response(&out, 200, SDP));
+        let ok = world.sent().remove(0);
+        assert_eq!(ok.flow.peer.to_string(), FLOW);
+        assert_eq!(ok.message().top_via().branch, Some("z9hG4bKcaller1"));
+
+        let ack = over(Transport::Tcp, &request_from_caller("ACK", 1, &ok.message(), ""));
+        let arrived = world.now;
+        world.pass(100);
+        world.receive_over(flow_over(Transport::Tcp), ack.clone());
+        world.receive_queued(earlier, ack, arrived);
+        world.sent();
+        world.input(holdline_call::Input::HangUp { call: world.call() });
+        let bye = world.sent().into_iter().find(|sent| sent.flow.transport == Transport::Tcp);
+        assert_eq!(bye.unwrap().flow.peer.to_string(), FLOW);
+    }
 }
 
 #[test]

@@ -251,7 +251,7 @@ impl Standalone {
     fn initial(&mut self, cx: &mut Ctx<'_>, request: ReceivedRequest) {
         let key = Served::Other(request.message.cseq().number);
         if self.state(LegId::Inbound).is_some_and(|leg| leg.served(key).is_some()) {
-            return self.leg(cx, LegId::Inbound).on_retransmission(key, request.flow);
+            return self.leg(cx, LegId::Inbound).on_retransmission(key, &request);
         }
         let content = request.message.clone();
         self.leg(cx, LegId::Inbound).serve(key, request, None);
@@ -289,7 +289,7 @@ impl Standalone {
         let state = &*self.leg(cx, leg).leg;
         let (is_known, seen) = (state.served(key).is_some(), state.peer.seen_cseq);
         if is_known {
-            return self.leg(cx, leg).on_retransmission(key, request.flow);
+            return self.leg(cx, leg).on_retransmission(key, &request);
         }
         // An equal number is the retransmission of a request that a previous owner received.
         let rejection = match self.subscription_state() {
