@@ -163,3 +163,33 @@ async fn an_invite_that_is_read_from_a_connection_after_a_stall_does_not_replace
     assert!(first.starts_with("SIP/2.0 482"), "{first}");
     stage.cluster.pass().unwrap();
 }
+
+/// The responses leave from the successor, so the node that has read the BYEs never sees them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_lost_its_address_stops_redelivering_what_its_successor_has_received() {
+    let caller_over = SipTransport::Tcp;
+    let options =
+        ClusterOptions { caller_over, failback_delay_ms: 600_000, ..ClusterOptions::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let leader = stage.cluster.leader().await.unwrap();
+    let follower = leader % 3 + 1;
+    let numbers = stage.bring_up(5, follower).await.unwrap();
+    stage.caller.never_retransmit();
+    stage.cluster.node(follower).unwrap().pause().await.unwrap();
+    stage.hang_up_callers(&numbers).await.unwrap();
+    let admin = stage.cluster.admin(leader);
+    let has_moved =
+        async || admin.calls().await.unwrap().iter().all(|it| it.owner != Some(follower));
+    until("the slots move", has_moved).await;
+    stage.cluster.node(follower).unwrap().resume().unwrap();
+    stage.wait_over(&numbers).await.unwrap();
+    // The queue is reported every 100 ms.
+    sleep(Duration::from_millis(300)).await;
+    let admin = stage.cluster.admin(follower);
+    let is_done = async || {
+        let metrics = admin.metrics().await.unwrap();
+        metrics.sum("holdline_sip_queued_messages", &["reason=\"response\""]) < 0.5
+    };
+    timeout(LIMIT, until("the redelivery ends", is_done)).await.unwrap();
+    stage.cluster.pass().unwrap();
+}

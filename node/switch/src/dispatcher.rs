@@ -254,6 +254,9 @@ impl Dispatcher {
                 Direction::Ingress => self.receive(&table, flow, bytes, hops, arrived),
                 Direction::Egress => self.egress.send(flow, bytes, hops),
                 Direction::Unsent => self.unsent(&table, flow, bytes, hops),
+                // The address has come back meanwhile, so the sender may be returning the message.
+                Direction::Adopted if table.holder_of(flow.local) == Some(self.me) => {}
+                Direction::Adopted => self.egress.unanswered.forget(bytes),
             }
         }
     }
@@ -313,9 +316,7 @@ impl Dispatcher {
             }
         };
         let owner = table.ownership(slot).map(|ownership| ownership.owner);
-        if hops == 0 {
-            self.egress.unanswered.track(self.egress.uptime(), flow, &message);
-        }
+        let next = self.track(table, flow, &message, hops).or(owner);
         if hops == 0 && is_initial(&message, &Method::Invite) {
             let is_cut_off = !self.lease.is_valid(self.protection.clock.monotonic())
                 && self.is_cut_off(table, flow);
@@ -326,8 +327,8 @@ impl Dispatcher {
                 InviteAction::Reject => return self.reject(flow, message, "no_quorum"),
             }
         }
-        match owner {
-            Some(owner) if owner == self.me => {
+        match next {
+            Some(node) if node == self.me => {
                 let shard = shard_of(slot, self.shards.len());
                 self.to_shard(shard, Input::Sip { flow, message, slot });
             }
@@ -337,9 +338,24 @@ impl Dispatcher {
                 // connection is about to close, and the caller retries on a new one.
                 dropped("slot_moved");
             }
-            Some(owner) => self.egress.to_owner(owner, flow, &message, hops),
+            Some(node) => self.egress.to_owner(node, flow, &message, hops),
             None => dropped("unknown_slot"),
         }
+    }
+
+    /// Tracks a message for redelivery if this node has read it from a connection, or holds that
+    /// connection's address. Returns the node that must adopt it, if the address has moved away.
+    fn track(&self, table: &SlotTable, flow: Flow, message: &Message, hops: u8) -> Option<NodeId> {
+        if !flow.transport.is_reliable() {
+            return None;
+        }
+        let holder = table.holder_of(flow.local);
+        let is_tracked = (hops == 0 || holder == Some(self.me))
+            && self.egress.unanswered.track(self.egress.uptime(), flow, message);
+        if is_tracked && hops > 0 {
+            self.forwarder.adopted(flow, message.bytes());
+        }
+        holder.filter(|holder| is_tracked && *holder != self.me)
     }
 
     /// Returns whether new requests on this flow must get 503. At an address that can move, another

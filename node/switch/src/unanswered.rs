@@ -6,6 +6,9 @@
 //! schedule. Owners recognize duplicates. The same holds for a final response to an INVITE, which is
 //! redelivered until its ACK is sent, because its slot may move or its owner die.
 //!
+//! Only the holder of the connection's address sees the response. When the address moves, the new
+//! holder therefore *adopts* the message, and the previous one forgets it.
+//!
 //! Invariant: tracked requests are bounded in number, size and time. An excess request is delivered
 //! only once.
 
@@ -47,16 +50,17 @@ impl Default for UnansweredRequests {
 }
 
 impl UnansweredRequests {
-    /// Tracks a message if it came over a connection and expects a response or an ACK.
-    pub(crate) fn track(&self, now: Millis, flow: Flow, message: &Message) {
+    /// Tracks a message if it came over a connection and expects a response or an ACK. Returns whether
+    /// it is tracked.
+    pub(crate) fn track(&self, now: Millis, flow: Flow, message: &Message) -> bool {
         let is_answered = match message.status() {
             None => *message.method() != Method::Ack,
             Some(status) => status >= 200 && *message.method() == Method::Invite,
         };
         if !is_answered || !flow.transport.is_reliable() {
-            return;
+            return false;
         }
-        let key = if message.is_request() { self.key(message) } else { self.ack_key(message) };
+        let key = self.tracking_key(message);
         let bytes = message.bytes().len();
         let mut queue = self.queue.lock();
         if *message.method() == Method::Cancel {
@@ -64,7 +68,7 @@ impl UnansweredRequests {
             queue.pop(&self.key_as(message, &Method::Invite));
         }
         if queue.contains(&key) {
-            return;
+            return true;
         }
         let timers = TimerConfig::default();
         let mut client = NonInviteClient::new(now, timers, false, message.bytes().clone());
@@ -73,7 +77,14 @@ impl UnansweredRequests {
         // Other requests end with their transaction.
         let window = if *message.method() == Method::Invite { INVITE_WINDOW_MS } else { u64::MAX };
         let request = UnansweredRequest { flow, bytes, arrived: message.arrived(), client };
-        let _untracked = queue.push_until(key, request, now.plus_ms(window));
+        queue.push_until(key, request, now.plus_ms(window)).is_ok()
+    }
+
+    /// Stops tracking a message that another node has adopted.
+    pub(crate) fn forget(&self, bytes: Bytes) {
+        if let Ok(message) = Message::parse(bytes) {
+            self.queue.lock().pop(&self.tracking_key(&message));
+        }
     }
 
     /// Stops tracking a message when its ACK, a final response, or any response to an INVITE is sent.
@@ -114,6 +125,10 @@ impl UnansweredRequests {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.lock().is_empty()
+    }
+
+    fn tracking_key(&self, message: &Message) -> u64 {
+        if message.is_request() { self.key(message) } else { self.ack_key(message) }
     }
 
     /// Returns the transaction key. A response has the branch, Call-ID and CSeq of its request (RFC

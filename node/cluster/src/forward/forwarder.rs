@@ -151,6 +151,14 @@ impl Forwarder {
         self.forward(node, Direction::Unsent, flow, bytes, 0, None)
     }
 
+    /// Notifies all peers that this node redelivers a message that one of them has read from a
+    /// connection. If the notice is lost, that peer forwards the message again.
+    pub fn adopted(&self, flow: Flow, bytes: &Bytes) {
+        for node in self.inner.links.load().keys() {
+            self.forward(*node, Direction::Adopted, flow, bytes.clone(), 0, None);
+        }
+    }
+
     fn forward(
         &self,
         node: NodeId,

@@ -15,6 +15,8 @@ pub enum Direction {
     Egress,
     /// The sending node could not send this request of a call that the receiving node owns.
     Unsent,
+    /// The sending node now holds the address of this message from a connection, and redelivers it.
+    Adopted,
 }
 
 /// A datagram in transit between nodes.
