@@ -193,3 +193,29 @@ async fn a_node_that_has_lost_its_address_stops_redelivering_what_its_successor_
     timeout(LIMIT, until("the redelivery ends", is_done)).await.unwrap();
     stage.cluster.pass().unwrap();
 }
+
+/// By then the cluster would have forgotten a call that the caller had completed through another node.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes 40 s; run with make chaos"]
+async fn an_invite_that_is_read_from_a_connection_after_a_long_pause_rings_no_callee() {
+    let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let leader = stage.cluster.leader().await.unwrap();
+    let follower = leader % 3 + 1;
+    let numbers = stage.numbers(1, CalleeScript::ring_only()).await.unwrap();
+    stage.cluster.node(follower).unwrap().pause().await.unwrap();
+    let _connection = invite_over_tcp(&stage, follower, &numbers[0]).await;
+    sleep(Duration::from_secs(32)).await;
+    stage.cluster.node(follower).unwrap().resume().unwrap();
+    let is_decided = async || {
+        let mut rejected = 0.0;
+        for id in 1..=3 {
+            let metrics = stage.cluster.admin(id).metrics().await.unwrap();
+            rejected += metrics.sum("holdline_sip_requests_rejected_total", &[]);
+        }
+        rejected > 0.5 || stage.callee.ledger().call(&numbers[0]).is_some()
+    };
+    until("the INVITE is handled", is_decided).await;
+    assert!(stage.callee.ledger().call(&numbers[0]).is_none());
+    stage.cluster.pass().unwrap();
+}

@@ -590,8 +590,8 @@ impl Shard {
         self.drain(now);
     }
 
-    /// Counts a new call. Returns the Retry-After value if it is rejected, by overload control or
-    /// because its address is going out of service.
+    /// Counts a new call. Returns the Retry-After value if it is rejected, by overload control,
+    /// because its address is going out of service, or because it may be the copy of a forgotten call.
     fn check_overload(&self, now: Millis, input: &Input) -> Option<Duration> {
         let call = self.parts.engine.new_call(now, input)?;
         let protection = &self.parts.protection;
@@ -604,6 +604,12 @@ impl Shard {
         let is_exempt = call.is_emergency && !table.lost().contains(&flow.local);
         if table.rejects_new_calls(flow.local) && !is_exempt {
             return Some(DRAIN_RETRY_AFTER);
+        }
+        // Its age is only an upper bound, and a caller that is still there does not retransmit it.
+        if flow.transport.is_reliable()
+            && message.arrived().is_some_and(|at| now.since(at) >= MAX_NEW_CALL_AGE_MS)
+        {
+            return Some(Duration::from_secs(1));
         }
         let source = flow.peer.ip();
         let is_known = || {
@@ -790,6 +796,10 @@ const CONFIG_WAIT: Duration = Duration::from_millis(250);
 /// The Retry-After value at an address that is going out of service. It is short, because a restart
 /// is, and peers avoid the address for that long.
 const DRAIN_RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// An older INVITE from a connection may belong to a call that was completed through another node, and
+/// whose tombstone has expired. The margin covers the difference between the nodes' clocks.
+const MAX_NEW_CALL_AGE_MS: u64 = holdline_model::limits::TOMBSTONE_MS - 2_000;
 
 /// The resolution of the engine's timers.
 const TIMER_GRAIN: Duration = Duration::from_millis(1);

@@ -152,8 +152,8 @@ impl UnansweredRequests {
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long an INVITE is redelivered. A node that was paused can read an INVITE late, when the caller
-/// has already completed that call over a new connection. Only the call's tombstone then absorbs the
-/// copies, without a response, so they must stop well before it expires.
+/// has already completed that call over a new connection. The call's tombstone then absorbs the
+/// copies without a response. After it has expired, they would be rejected.
 const INVITE_WINDOW_MS: u64 = holdline_model::limits::TOMBSTONE_MS / 2;
 
 /// The maximum number of tracked requests.
