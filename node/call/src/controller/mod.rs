@@ -499,6 +499,8 @@ fn run(cx: &mut Scope<'_>, handlers: &mut Handlers) {
         if cx.agenda.is_blocked() {
             return cx.park();
         }
+        let next_waiting = cx.out.waiting.get(&cx.record.call).next();
+        let may_delay_bye = next_waiting.is_some_and(|event| event.bye().is_none());
         match cx.pop() {
             Some(event) => match handlers::query_for(cx, &event) {
                 Some(query) => wait_for(cx, handlers, query, event),
@@ -506,6 +508,10 @@ fn run(cx: &mut Scope<'_>, handlers: &mut Handlers) {
             },
             None if handlers.act_on_deadline(cx) => {}
             None => return,
+        }
+        // An event that needs no commit, such as a retransmission, delays nothing.
+        if may_delay_bye && cx.agenda.is_blocked() {
+            cx.agenda.busy_until = cx.now;
         }
     }
 }

@@ -142,7 +142,7 @@ impl CallEvent {
         }
     }
 
-    fn bye(&self) -> Option<&Message> {
+    pub(super) fn bye(&self) -> Option<&Message> {
         let Self::Request(_, request) = self else { return None };
         Some(&request.message).filter(|message| *message.method() == Method::Bye)
     }
@@ -325,8 +325,8 @@ pub(super) struct Agenda {
     pub(super) q850: Option<u8>,
     /// The last step at which the relay was found able to carry the call.
     pub(super) media_checked: Step,
-    /// When the call last caught up with an event that had to wait. A peer can cause such events, and
-    /// talk on while they delay its BYE, so the BYE counts from this time at the earliest.
+    /// When an event that had to wait last blocked the call again, or a query ended. A peer can cause
+    /// both, and talk on while they delay its BYE, so the BYE counts from this time at the earliest.
     pub(super) busy_until: Millis,
     /// A BYE has had no effect. A redelivered copy has the same time of arrival, although the call went
     /// on, so that time no longer counts.
@@ -506,11 +506,7 @@ impl<'a> Scope<'a> {
 
     /// Returns the oldest event of this call.
     pub(super) fn pop(&mut self) -> Option<CallEvent> {
-        let waited = self.out.waiting.pop(&self.record.call);
-        if waited.as_ref().is_some_and(|event| event.bye().is_none()) {
-            self.agenda.busy_until = self.now;
-        }
-        waited.or_else(|| self.out.events.pop_front())
+        self.out.waiting.pop(&self.record.call).or_else(|| self.out.events.pop_front())
     }
 
     /// Returns whether a provisional response to an INVITE waits for a commit or behind one.

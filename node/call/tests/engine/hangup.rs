@@ -66,6 +66,24 @@ fn the_wait_of_a_bye_for_an_earlier_commit_and_for_its_own_is_not_billed() {
 }
 
 #[test]
+fn a_retransmitted_ack_ahead_of_the_bye_does_not_lengthen_the_bill() {
+    let mut world = World::new();
+    let (_, ok) = world.answered();
+    let arrived = world.now.plus_ms(500);
+    world.decide = Decide::Withhold;
+    for _transmission in 0..2 {
+        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    }
+    world.skip(3_000);
+    let bye = request_from_caller("BYE", 2, &ok, "");
+    world.receive_queued(Flow::udp(switch(), caller()), bye, arrived);
+    while !world.held.is_empty() {
+        world.commit_held();
+    }
+    assert_eq!(world.cdr().duration_ms, 500);
+}
+
+#[test]
 fn a_caller_pays_for_the_time_that_its_own_requests_delay_its_bye() {
     let mut world = World::new();
     let (_, ok) = world.up();
