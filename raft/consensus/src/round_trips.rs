@@ -52,10 +52,12 @@ impl LatestRoundTrips {
 }
 
 impl RoundTrips {
-    /// Returns the minimum recent round-trip time to each member that has responded.
+    /// Returns the minimum recent round-trip time to each member that has responded twice. A single
+    /// sample may span a stall of either node.
     pub(crate) fn best(&self) -> BTreeMap<NodeId, Duration> {
         let all = self.0.lock();
-        all.iter().filter_map(|(node, known)| Some((*node, known.latest.best()?))).collect()
+        let measured = all.iter().filter(|(_, it)| it.latest.times.iter().flatten().count() > 1);
+        measured.filter_map(|(node, known)| Some((*node, known.latest.best()?))).collect()
     }
 
     /// Returns when each member last responded, omitting those that never have.
@@ -112,6 +114,16 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stall_during_the_first_probe_is_not_reported_as_a_round_trip() {
+        let round_trips = RoundTrips::default();
+        let near = Duration::from_millis(1);
+        round_trips.took(NodeId(2), Duration::from_millis(2_500));
+        assert_eq!(round_trips.best(), BTreeMap::new());
+        round_trips.took(NodeId(2), near);
+        assert_eq!(round_trips.best(), BTreeMap::from([(NodeId(2), near)]));
+    }
 
     #[test]
     fn the_minimum_of_the_last_sixteen_samples_is_reported() {
