@@ -44,25 +44,22 @@ async fn control(
     control.interval(protection.clock.elapsed_ns(), MinDelays::default(), protection.gate.counts());
     while protection.config.load().overload == Some(options) {
         let began = protection.clock.monotonic();
-        let mut lags_ns = [0; TICKS];
-        for lag_ns in &mut lags_ns {
+        let mut least_lag_ns = u64::MAX;
+        for _ in 0..TICKS {
             let before = protection.clock.monotonic();
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(TICK) => {}
             }
-            let slept_ns = nanos(protection.clock.monotonic(), before);
-            let tick_ns = u64::try_from(TICK.as_nanos()).unwrap_or(u64::MAX);
-            *lag_ns = slept_ns.saturating_sub(tick_ns);
+            least_lag_ns = least_lag_ns.min(nanos(protection.clock.monotonic(), before + TICK));
         }
-        let least_lag_ns = lags_ns.into_iter().min().unwrap_or(0);
         let mut load = load(protection, ports.kernel_queues(), least_lag_ns);
         let has_proposals = protection.pressure.in_flight.load(Ordering::Relaxed) > 0;
-        load.stalled_ns = if has_proposals && load.commit_ns == 0 {
-            nanos(protection.clock.monotonic(), began)
-        } else {
-            lags_ns.into_iter().filter(|lag_ns| *lag_ns >= MIN_STALL_NS).sum()
-        };
+        let interval = protection.clock.monotonic().saturating_duration_since(began);
+        // Raft's thread measures the stalls. A late timer on this one may be the overload itself.
+        let is_waiting = has_proposals && load.commit_ns == 0;
+        let stalled = if is_waiting { interval } else { raft.stalls(interval).total };
+        load.stalled_ns = u64::try_from(stalled.as_nanos()).unwrap_or(u64::MAX);
         let farthest = raft.round_trips().into_values().max().unwrap_or_default();
         control.set_round_trip(u64::try_from(farthest.as_nanos()).unwrap_or(u64::MAX));
         let before = control.state();
@@ -121,9 +118,6 @@ fn float(count: u64) -> f64 {
 /// The period of the timer whose lag is measured. An interval has `TICKS` periods.
 const TICK: Duration = Duration::from_millis(20);
 const TICKS: usize = 5;
-
-/// The timer lag from which the node counts as stalled.
-const MIN_STALL_NS: u64 = 100_000_000;
 
 /// How often to check whether overload control has been enabled.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

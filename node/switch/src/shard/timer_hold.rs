@@ -2,6 +2,7 @@
 //!
 //! After a stall or a lapse of the lease, a timeout can be overdue although its response arrived in
 //! time. That response is then still in a socket or a queue, and other tasks must run to deliver it.
+//! The same is true if only this shard has not run, so the process's stall history is not enough.
 //!
 //! Invariant: a shard that never catches up still runs its timers after [`MAX_HOLD_MS`].
 
