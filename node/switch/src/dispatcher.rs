@@ -87,9 +87,12 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
     let mut redelivery = tokio::time::interval(unanswered::POLL_INTERVAL);
     redelivery.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stopped = pin!(stop.cancelled());
+    // The messages and events since the sockets' queue was empty, or since the last yield.
+    let mut handled = 0;
     loop {
         if sources.sockets.is_empty() {
             watch.idle();
+            handled = 0;
         }
         tokio::select! {
             biased;
@@ -98,17 +101,14 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
                 dispatcher.pulse.beat();
                 dispatcher.redeliver();
             }
-            Some(mut batch) = sources.sockets.recv() => {
+            Some(mut batch) = sources.sockets.recv(), if handled < TURN => {
+                handled += batch.len();
                 dispatcher.screen_batch(&mut batch, &mut watch, !sources.sockets.is_empty());
                 let table = dispatcher.table.load();
                 let clock = &dispatcher.protection.clock;
                 for Datagram { local, peer, bytes, arrived } in batch {
                     let arrived = clock.at(arrived.unwrap_or_else(|| clock.monotonic()));
                     dispatcher.receive(&table, Flow::udp(local, peer), bytes, 0, arrived);
-                }
-                if !sources.sockets.is_empty() {
-                    // Yield, so that a flood cannot starve other tasks.
-                    tokio::task::yield_now().await;
                 }
             }
             reserved = dispatcher.backlog.reserve(&dispatcher.shards), if !dispatcher.backlog.is_empty() => {
@@ -122,7 +122,13 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
             Some(event) = next(&mut sources.streams), if dispatcher.backlog.is_empty() => {
                 dispatcher.stream_event(event);
             }
-            else => return,
+            () = std::future::ready(()), if handled >= TURN => handled = 2 * TURN,
+        }
+        handled += 1;
+        if handled > 2 * TURN {
+            // Yield, so that a flood cannot starve other tasks.
+            tokio::task::yield_now().await;
+            handled = 0;
         }
     }
 }
@@ -485,6 +491,10 @@ impl Dispatcher {
         }
     }
 }
+
+/// While datagrams are waiting, this many alternate with as many events from the other sources. A
+/// message from a connection or from another node therefore does not wait for a flood to end.
+const TURN: usize = 128;
 
 /// How long it may take to read the connections after a stall.
 const READ_AFTER_STALL: Duration = Duration::from_millis(200);

@@ -10,6 +10,7 @@
 
 mod backlog;
 mod held_inputs;
+mod new_invites;
 mod timer_hold;
 
 use std::collections::BTreeMap;
@@ -37,6 +38,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::backlog::Backlog;
 use self::held_inputs::HeldInputs;
+use self::new_invites::NewInvites;
 use self::timer_hold::TimerHold;
 use crate::active_config::{self, ActiveConfig};
 use crate::applications::{Applications, Fetched};
@@ -138,6 +140,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         publish_counts_at,
         catch_up,
         held: HeldInputs::new(),
+        new_invites: NewInvites::new(),
         timer_hold: TimerHold::default(),
         replies: PendingReplies::default(),
         fetches: FuturesUnordered::new(),
@@ -199,6 +202,7 @@ struct Shard {
     /// Requests that are waiting for a read barrier.
     catch_up: CatchUp,
     held: HeldInputs,
+    new_invites: NewInvites,
     timer_hold: TimerHold,
     replies: PendingReplies,
     /// The requests to applications in flight, which their client limits.
@@ -237,6 +241,7 @@ impl Shard {
                 Some((fetch, fetched)) = self.fetches.next() => ready.push(self.fetched(&fetch, fetched)),
                 caught_up = self.catch_up.ready() => ready = caught_up,
                 () = &mut timer => {}
+                () = std::future::ready(()), if self.new_invites.since().is_some() => {}
             }
             self.await_config().await;
             self.measure(!inputs.is_empty());
@@ -247,9 +252,7 @@ impl Shard {
                 self.outcome(outcome);
             }
             self.release_held();
-            for input in inputs.drain(..).chain(ready.drain(..).map(ToShard::Engine)) {
-                self.input(input);
-            }
+            self.inputs(inputs.drain(..).chain(ready.drain(..).map(ToShard::Engine)));
             self.tick();
             self.parts.tap.hand_over();
             self.parts.egress.send_all(&mut self.outbox);
@@ -265,7 +268,9 @@ impl Shard {
     /// run for over a hundred iterations, which would delay the sockets and the dispatcher on a host with few
     /// cores.
     fn has_more(&self) -> bool {
-        !self.parts.inputs.is_empty() || !self.decided.is_empty()
+        !self.parts.inputs.is_empty()
+            || !self.decided.is_empty()
+            || self.new_invites.since().is_some()
     }
 
     /// Returns how long to sleep. The time is bounded, because there is no notification when a
@@ -349,6 +354,7 @@ impl Shard {
             self.parts.trunk_calls.send_replace(calls.clone());
         }
         report::queue(self.held.queue.report());
+        report::queue(self.new_invites.queue.report());
         self.parts.engine.wait_reports().into_iter().for_each(report::queue);
     }
 
@@ -378,6 +384,20 @@ impl Shard {
         }
         let outcome = decided.outcome.map_err(|_| Undecided);
         self.feed(now, proposed.decided(outcome));
+    }
+
+    /// Handles the inputs of one iteration, and the new INVITEs whose turn has come.
+    fn inputs(&mut self, inputs: impl Iterator<Item = ToShard>) {
+        let now = self.parts.clock.now();
+        let at = self.parts.clock.monotonic();
+        for input in inputs {
+            if let Some(input) = self.new_invites.offer(now, at, input) {
+                self.input(input);
+            }
+        }
+        while let Some(input) = self.new_invites.next() {
+            self.input(input);
+        }
     }
 
     /// Handles an input, unless it has to wait for its slot or behind an input that does.
@@ -546,7 +566,9 @@ impl Shard {
     }
 
     fn engine(&mut self, now: Millis, input: Input) {
+        // A new INVITE may be late although the shard has caught up with all other messages.
         if let Input::Sip { message, .. } = &input
+            && !held_inputs::is_new_request(message)
             && message.arrived().is_some_and(|at| now.since(at) >= timer_hold::LATE_MS)
         {
             self.timer_hold.extend(self.parts.egress.uptime());
@@ -632,9 +654,10 @@ impl Shard {
         self.backlog.delay(now, waited, oldest, self.parts.protection.is_loaded())
     }
 
-    /// Records the queue delay, if any inputs were taken.
+    /// Records the queue delay, if any inputs were taken or new INVITEs are waiting.
     fn measure(&mut self, taken: bool) {
-        if taken {
+        self.parts.watch.deferred_since = self.new_invites.since();
+        if taken || self.new_invites.since().is_some() {
             let now = self.parts.clock.monotonic();
             let left = !self.parts.inputs.is_empty();
             self.parts.watch.taken(&self.parts.protection.pressure, now, left);

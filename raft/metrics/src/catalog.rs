@@ -158,7 +158,8 @@ declare_metrics! {
         /// because no response or ACK had been sent.
         sip_requests_redelivered_total(): Counter;
         /// Messages that are queued. `reason` names what they wait for: `shard` (space in a shard's
-        /// queue), `slot` (the lease, or the calls of a slot), `dns` (a lookup), `proposal` (the call's
+        /// queue), `turn` (a new INVITE, for the messages of active calls),
+        /// `slot` (the lease, or the calls of a slot), `dns` (a lookup), `proposal` (the call's
         /// pending commit), `order` (the commit of an API request that changes a call), `apply`, `device` and `registered` (this node to apply the log),
         /// `tokens` and `limit` (a rate limit), `lease` (the lease, to act on a commit), `address` (a listener
         /// to reopen), `certificate` (a STIR/SHAKEN certificate) or `response` (to a request from a connection).

@@ -31,6 +31,8 @@ pub(crate) struct QueueWatch {
     queue: usize,
     /// When the queue was last seen empty, or `None` while its consumer is idle.
     since: Option<Instant>,
+    /// When the consumer took the oldest item that it has yet to handle.
+    pub(crate) deferred_since: Option<Instant>,
 }
 
 impl Pressure {
@@ -46,12 +48,12 @@ impl Pressure {
 
     /// Returns the watch for the dispatcher's queue.
     pub(crate) const fn dispatcher() -> QueueWatch {
-        QueueWatch { queue: 0, since: None }
+        QueueWatch { queue: 0, since: None, deferred_since: None }
     }
 
     /// Returns the watch for a shard's queue.
     pub(crate) const fn shard(index: usize) -> QueueWatch {
-        QueueWatch { queue: index + 1, since: None }
+        QueueWatch { queue: index + 1, since: None, deferred_since: None }
     }
 
     /// Records the latency of a commit.
@@ -91,7 +93,8 @@ impl Pressure {
 impl QueueWatch {
     /// Records that a batch was taken at `now`. `left` is whether items remain in the queue.
     pub(crate) fn taken(&mut self, pressure: &Pressure, now: Instant, left: bool) {
-        let waited = self.since.map_or(0, |since| nanos(now, since));
+        let oldest = self.since.into_iter().chain(self.deferred_since).min();
+        let waited = oldest.map_or(0, |since| nanos(now, since));
         pressure.note(self.queue, waited);
         // The queue is empty, so any later item arrives after `now`.
         if !left || self.since.is_none() {
@@ -165,6 +168,10 @@ mod tests {
         pressure.take();
         watch.taken(&pressure, at(75), false);
         assert_eq!(pressure.take().queue_ns, 25_000_000, "the time to process one batch");
+        watch.idle();
+        watch.deferred_since = Some(at(75));
+        watch.taken(&pressure, at(175), false);
+        assert_eq!(pressure.take().queue_ns, 100_000_000, "an item was taken, but not handled");
     }
 
     #[test]
