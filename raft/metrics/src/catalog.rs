@@ -685,7 +685,8 @@ declare_metrics! {
         /// Size of the SIP trace files on disk.
         trace_disk_bytes(): Gauge;
         /// Trace entries that were dropped. `reason` is the limit that was reached (`queue`,
-        /// `memory`, `length` or `disk`), or `unknown_source` for requests from unknown sources.
+        /// `memory`, `length` or `disk`), `unknown_source` for requests from unknown sources, or
+        /// `overload` for calls that an overloaded node rejected.
         trace_dropped_total(reason): Counter;
         /// SIP messages sent to a HEP collector.
         hep_sent_total(collector): Counter;

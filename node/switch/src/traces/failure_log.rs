@@ -55,14 +55,18 @@ impl FailureLog {
             None => self.unknown.take(now_ns, UNKNOWN),
         };
         let Some(Ok(line)) = may_log.then(|| self.lines.try_reserve()) else {
-            self.suppressed += 1;
-            holdline_metrics::call_failure_logs_suppressed_total().increment(1);
-            return;
+            return self.suppress();
         };
         self.recent.truncate(RECENT - 1);
         self.recent.push_front(call);
         let suppressed = std::mem::take(&mut self.suppressed);
         line.send(FailedCall { call, from: from.cloned(), ending: ending.clone(), suppressed });
+    }
+
+    /// Counts a failed call that is not logged.
+    pub(super) fn suppress(&mut self) {
+        self.suppressed += 1;
+        holdline_metrics::call_failure_logs_suppressed_total().increment(1);
     }
 }
 

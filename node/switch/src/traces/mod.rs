@@ -4,6 +4,7 @@
 //! | module | purpose | runs on |
 //! |---|---|---|
 //! | `tap` | observes a shard's inputs and outputs | the shard |
+//! | `shed_sample` | selects the traced calls among those rejected for overload | the shard |
 //! | `failure_log` | logs one line per failed call | a task, since logging may block |
 //! | `recording` | runs the recorder five times a second | one task |
 //! | `disk` | writes the ring | a thread, so that a hung disk blocks nothing |
@@ -18,6 +19,7 @@ mod disk;
 mod erasure;
 mod failure_log;
 mod recording;
+mod shed_sample;
 pub(crate) mod tap;
 
 use std::io;

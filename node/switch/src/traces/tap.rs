@@ -13,16 +13,18 @@ use holdline_model::limit::LimitRejection;
 use holdline_model::media::MediaState;
 use holdline_model::program::{CallError, Fetch, NewCall, Order};
 use holdline_model::{
-    Aor, CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Relocation, Reply,
-    SlotId,
+    Aor, CallChange, CallCommand, CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind,
+    Millis, Name, Relocation, Reply, SlotId,
 };
-use holdline_sip::message::Method;
+use holdline_sip::message::{Message, Method};
 use holdline_trace::{
     AdmittedCall, CallEnding, Handover, LegQuality, Observation, TraceEvent, UnplacedCall,
+    count_dropped,
 };
 
 use super::Traces;
 use super::failure_log::FailureLog;
+use super::shed_sample::ShedSample;
 use crate::active_config::ActiveConfig;
 
 /// The trace tap of one shard.
@@ -35,6 +37,9 @@ pub(crate) struct TraceTap {
     has_message: bool,
     /// The reason for the rejection that is about to be sent.
     rejection: Option<&'static str>,
+    /// Whether the message that is about to be sent is a rejection outside the sample.
+    skips_next: bool,
+    shed: ShedSample,
     failures: FailureLog,
 }
 
@@ -57,6 +62,8 @@ impl TraceTap {
             batch: Vec::new(),
             has_message: false,
             rejection: None,
+            skips_next: false,
+            shed: ShedSample::default(),
             failures: FailureLog::new(traces.failed.clone()),
         }
     }
@@ -68,9 +75,11 @@ impl TraceTap {
     /// Observes an input before the engine handles it.
     pub(crate) fn input(&mut self, now: Millis, input: &Input) {
         (self.has_message, self.rejection) = (false, None);
+        self.skips_next = false;
         match input {
             // The call's trace already has this message as a sent one.
             Input::Sip { flow, message, .. } if is_loopback_request(*flow, message) => {}
+            Input::Sip { message, .. } if self.shed.skips_acks(now) && acks_rejection(message) => {}
             Input::Sip { flow, message, .. }
                 if matches!(
                     message.method(),
@@ -93,6 +102,9 @@ impl TraceTap {
     }
 
     pub(crate) fn sent(&mut self, now: Millis, engine: &CallEngine, flow: Flow, bytes: &Bytes) {
+        if std::mem::take(&mut self.skips_next) {
+            return;
+        }
         if let Some(cause) = self.rejection.take()
             && let Some((trace, status)) = self.traces.reader.keys.rejected_invite(flow, bytes)
         {
@@ -184,6 +196,11 @@ impl TraceTap {
         match event {
             // A merged request that apply detected was already recorded when it was decided.
             Event::RequestRejected { reason: RejectReason::Merged, .. } if !self.has_message => {}
+            Event::RequestRejected { reason: RejectReason::Overload, method: "INVITE", .. }
+                if self.has_message =>
+            {
+                self.overloaded(now);
+            }
             // A rejection by a limit was already recorded when it was decided.
             Event::RequestRejected { reason, method: "INVITE", .. }
                 if !matches!(
@@ -240,6 +257,22 @@ impl TraceTap {
                 }
             }
             _ => self.comment(now, engine, event),
+        }
+    }
+
+    /// Notes that the INVITE that was just observed is rejected for overload. Outside the sample, the
+    /// INVITE and its response are not traced.
+    fn overloaded(&mut self, now: Millis) {
+        if self.shed.takes(now) {
+            self.rejection = Some(RejectReason::Overload.as_str());
+            return;
+        }
+        self.has_message = false;
+        self.skips_next = true;
+        self.failures.suppress();
+        if self.config.shared.trace.enabled {
+            self.batch.pop();
+            count_dropped("overload", 1);
         }
     }
 
@@ -341,9 +374,7 @@ impl TraceTap {
     }
 
     fn unsent(&mut self, now: Millis, branch: Option<&str>, reason: &str) {
-        if let Some(token) =
-            branch.and_then(|it| holdline_model::CallIdentifier::from_branch(it.as_bytes()))
-        {
+        if let Some(token) = branch.and_then(|it| CallIdentifier::from_branch(it.as_bytes())) {
             self.remark(now, token.call, reason.to_owned());
         }
     }
@@ -367,6 +398,13 @@ impl TraceTap {
             self.batch.push((now, observation()));
         }
     }
+}
+
+/// Returns whether a message is the ACK of a stateless rejection.
+fn acks_rejection(message: &Message) -> bool {
+    let tag = message.to().tag.filter(|_| *message.method() == Method::Ack);
+    let identifier = tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()));
+    identifier.is_some_and(|it| it.kind == IdentifierKind::Stateless)
 }
 
 /// Explains a change that moves a call away from a lost address.
