@@ -1,14 +1,15 @@
 //! Gives every node a CPU quota, as a container runtime does, derived from its measured need.
 //!
-//! A quota also makes the capacity small enough for the harness to offer a multiple of it. That
-//! capacity is the rate that the nodes admit. It cannot be derived from the quota, because a call costs
-//! less in a larger batch.
+//! A quota also makes the capacity small enough for the harness to offer a multiple of it. The capacity
+//! cannot be derived from the quota, because a call costs less in a larger batch. It is measured instead:
+//! the load rises until the nodes fall behind, and the capacity is the highest rate that they admitted.
+//! After a pause, the load steps to three times that rate and stays there.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{Evidence, Fault, FaultSpec, FaultTarget, Severity, TargetRole};
 use crate::world::{CpuQuota, Needs, World};
@@ -20,7 +21,7 @@ pub(super) const SPECS: [FaultSpec; 2] = [
             Box::new(Quota { share: 1.5, ..Quota::default() })
         })
     },
-    spec("overload", "offer three times the calls that a CPU quota allows", 25_000, || {
+    spec("overload", "offer three times the calls that a CPU quota allows", 30_000, || {
         Box::new(Quota { share: 1.0, base_cps: BASE_CPS, ..Quota::default() })
     }),
 ];
@@ -28,14 +29,20 @@ pub(super) const SPECS: [FaultSpec; 2] = [
 /// Under overload, the nodes get the CPU time that this rate needs. With less, the capacity would be
 /// below the rate that overload control always admits.
 const BASE_CPS: u64 = 30;
-/// The offered load as a multiple of the admitted load: the least, and what the harness aims for.
+/// The offered load as a multiple of the capacity: the least, and what the harness aims for, because
+/// its calls are random.
 const TIMES: f64 = 3.0;
-const AIM: f64 = 3.5;
-/// The most that the harness offers.
-const MOST_CPS: u64 = 900;
-/// The offered load is adjusted after each round. The evidence covers the second half of them.
+const AIM: f64 = 3.2;
+/// While the capacity is measured, the load grows by this factor after each round.
+const GROWTH: f64 = 1.4;
 const ROUND: Duration = Duration::from_secs(2);
-const ROUNDS: usize = 10;
+const MAX_ROUNDS: usize = 12;
+/// The nodes have fallen behind when they admit less than this share of a round's calls.
+const BEHIND: f64 = 0.75;
+/// How long the overload lasts before it is verified.
+const STEADY: Duration = Duration::from_secs(10);
+/// If the overload reveals a higher capacity, it is raised, up to this many steps in total.
+const MAX_STEPS: usize = 3;
 /// How long the need is measured, after the load has had a second to settle.
 const MEASURE_FOR: Duration = Duration::from_secs(8);
 
@@ -59,6 +66,8 @@ struct Quota {
     /// Each node's quota, in cores.
     cores: Vec<f64>,
     groups: Vec<CpuQuota>,
+    /// The highest sustained rate of admitted calls, in CPS.
+    capacity: f64,
     /// The rates under overload.
     load: Load,
 }
@@ -77,13 +86,37 @@ impl Load {
         let admitted = calls.iter().filter(|call| call.rang()).count();
         Self { offered: calls.len() as f64, admitted: admitted as f64 }
     }
+}
 
-    fn per_second_since(self, before: Self, time: Duration) -> Self {
-        Self {
-            offered: (self.offered - before.offered) / time.as_secs_f64(),
-            admitted: (self.admitted - before.admitted) / time.as_secs_f64(),
-        }
+/// Sets the rate of the background calls, and returns the rates that the caller sees during `time`.
+async fn offer(world: &mut World, cps: f64, time: Duration) -> Load {
+    world.agents.surge_cps.store(cps as u64, Ordering::Relaxed);
+    let before = Load::totals(world);
+    let began = Instant::now();
+    sleep(time).await;
+    let seconds = began.elapsed().as_secs_f64();
+    let after = Load::totals(world);
+    Load {
+        offered: (after.offered - before.offered) / seconds,
+        admitted: (after.admitted - before.admitted) / seconds,
     }
+}
+
+/// Raises the load from `cps` until the nodes fall behind. Returns the highest rate that they admitted
+/// over two rounds, because a single one may only have filled their queues.
+async fn measure_capacity(world: &mut World, mut cps: f64) -> f64 {
+    let mut capacity = 0.0_f64;
+    let mut previous = 0.0_f64;
+    for _ in 0..MAX_ROUNDS {
+        let Load { offered, admitted } = offer(world, cps, ROUND).await;
+        capacity = capacity.max(previous.midpoint(admitted));
+        if previous > 0.0 && admitted < offered * BEHIND {
+            break;
+        }
+        previous = admitted;
+        cps *= GROWTH;
+    }
+    capacity
 }
 
 #[async_trait]
@@ -112,19 +145,17 @@ impl Fault for Quota {
         if self.base_cps == 0 {
             return Ok(());
         }
-        let mut totals = vec![Load::totals(world)];
-        let mut capacity = self.base_cps as f64;
-        for round in 0..ROUNDS {
-            let cps = ((capacity * AIM) as u64).clamp(self.base_cps, MOST_CPS);
-            world.agents.surge_cps.store(cps, Ordering::Relaxed);
-            sleep(ROUND).await;
-            totals.push(Load::totals(world));
-            // Overload control oscillates, so a single round says little.
-            let admitted = totals[round + 1].per_second_since(totals[round], ROUND).admitted;
-            capacity = capacity.midpoint(admitted);
+        self.capacity = measure_capacity(world, 2.0 * self.base_cps as f64).await;
+        // A step from the usual load is harder than one from a limit that has already settled.
+        world.agents.surge_cps.store(0, Ordering::Relaxed);
+        world.wait_until_admitting().await;
+        for _ in 0..MAX_STEPS {
+            self.load = offer(world, self.capacity * AIM, STEADY).await;
+            self.capacity = self.capacity.max(self.load.admitted);
+            if self.load.offered >= self.capacity * TIMES {
+                break;
+            }
         }
-        let half = ROUND * (ROUNDS / 2) as u32;
-        self.load = totals[ROUNDS].per_second_since(totals[ROUNDS / 2], half);
         Ok(())
     }
 
@@ -136,16 +167,20 @@ impl Fault for Quota {
         let throttled: Vec<u64> =
             self.groups.iter().map(CpuQuota::throttled).collect::<Result<_, _>>()?;
         let Load { offered, admitted } = self.load;
-        let is_overloaded = offered >= admitted * TIMES;
+        let is_overloaded = offered >= self.capacity * TIMES;
         let mut detail =
             format!("quotas of {:.2?} cores; throttled in {throttled:?} periods", self.cores);
         if self.base_cps > 0 {
+            let capacity = self.capacity;
+            detail += &format!("; a capacity of {capacity:.0} CPS");
             detail += &format!("; {offered:.0} CPS offered and {admitted:.0} admitted");
         }
         Ok(Evidence::new(throttled.iter().any(|count| *count > 0) && is_overloaded, detail))
     }
 
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
+        // The targeted calls may only just have proceeded.
+        sleep(ROUND).await;
         world.agents.surge_cps.store(0, Ordering::Relaxed);
         self.groups.clear();
         world.wait_until_admitting().await;
