@@ -23,11 +23,12 @@ fn check(history: &History) -> CheckResult {
     let progress = if must_dial { Progress::Dialed } else { Progress::Placed };
     let all = requested(history);
     let (mut findings, mut connected) = (altered_requests(history), 0);
+    let of_call = Finding::of_calls(history);
     for (number, request) in &all {
         let is_connected = calls.calls.get(&request.parties[1]).is_some_and(is_billed);
         connected += usize::from(!request.ids.is_empty() && is_connected);
         for problem in problems(&calls, request, progress) {
-            findings.push(Finding::of_call(format!("call {number} {problem}"), history, number));
+            findings.push(of_call(format!("call {number} {problem}"), number));
         }
     }
     if findings.is_empty() && connected == 0 {

@@ -78,16 +78,13 @@ fn result(name: &'static str, history: &History, is_its: fn(Harm) -> bool) -> Ch
         return CheckResult::idle(name, "no calls");
     }
     report.findings.retain(|finding| is_its(finding.harm));
+    let of_call = Finding::of_calls(history);
     let finding = |finding: &holdline_check::Finding| {
         let context = calls.facts.get(&finding.number).map(|it| {
             let fault = it.fault_id.map(|id| format!(", fault {id}")).unwrap_or_default();
             format!(" ({}, node {}{fault})", it.phase, it.via)
         });
-        Finding::of_call(
-            format!("{finding}{}", context.unwrap_or_default()),
-            history,
-            &finding.number,
-        )
+        of_call(format!("{finding}{}", context.unwrap_or_default()), finding.number.as_str())
     };
     CheckResult::of(name, report.to_string(), report.harms().map(finding).collect())
 }

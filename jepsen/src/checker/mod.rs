@@ -204,11 +204,19 @@ impl Finding {
         Self { detail: detail.into(), lines: ops.iter().map(|op| op.index).collect() }
     }
 
-    /// Returns a finding with all entries that refer to the call to `number`.
-    fn of_call(detail: String, history: &History, number: &str) -> Self {
-        let number = edn::Value::Text(number.to_owned());
-        let lines = history.ops.iter().filter(|op| op.value.field("number") == Some(&number));
-        Self { detail, lines: lines.map(|op| op.index).collect() }
+    /// Returns a function that makes a finding from a detail and a called number, with all entries
+    /// that refer to that call. It indexes the history once, because thousands of calls may be harmed.
+    fn of_calls(history: &History) -> impl Fn(String, &str) -> Self {
+        let mut lines = std::collections::HashMap::<&str, Vec<u64>>::new();
+        for op in &history.ops {
+            if let Some(edn::Value::Text(number)) = op.value.field("number") {
+                lines.entry(number.as_str()).or_default().push(op.index);
+            }
+        }
+        move |detail: String, number: &str| Self {
+            detail,
+            lines: lines.get(number).cloned().unwrap_or_default(),
+        }
     }
 }
 
