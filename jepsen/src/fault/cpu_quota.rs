@@ -160,7 +160,8 @@ impl Fault for Quota {
     }
 
     fn takes_effect_within(&self) -> Duration {
-        Duration::from_secs(10)
+        // A sufficient quota throttles only an occasional burst.
+        Duration::from_secs(25)
     }
 
     async fn evidence(&mut self, _: &mut World, _: FaultTarget) -> anyhow::Result<Evidence> {
