@@ -34,6 +34,8 @@ pub(super) struct CallerWait {
     responded_at: Option<Millis>,
     /// Whether the network is known to have worked after that response.
     is_confirmed: bool,
+    /// The same, but a retransmission does not reset it, because the caller can send one at will.
+    was_confirmed: bool,
     /// Whether a previous owner admitted the call.
     is_inherited: bool,
     /// Whether a takeover or a lapse has kept the caller waiting for so long that it may have left.
@@ -49,6 +51,7 @@ impl CallerWait {
             since,
             responded_at: is_over.then_some(since),
             is_confirmed: is_over,
+            was_confirmed: is_over,
             ..Self::default()
         }
     }
@@ -84,11 +87,6 @@ impl CallerWait {
         bye_at.since(self.acked_at.unwrap_or(answered_at)) <= AT_ONCE_MS
     }
 
-    /// Returns the cause for a call whose caller has not taken up the answer.
-    pub(super) fn cause_if_unwanted(&self, cause: Cause) -> Cause {
-        if self.may_have_left { EndReason::Abandoned.cause(cause.status) } else { cause }
-    }
-
     fn is_retry(&self, arrived: Millis, resumed_at: Millis) -> bool {
         let responded_at = self.responded_at(resumed_at).unwrap_or(arrived);
         responded_at.min(arrived).since(self.since) >= MIN_WAIT_MS
@@ -101,9 +99,20 @@ pub(super) fn on_response(cx: &mut Scope<'_>, is_relayed: bool) {
     let wait = &mut cx.agenda.caller_wait;
     let is_interrupted = wait.is_inherited || cx.env.resumed_at > wait.since;
     wait.may_have_left |=
-        is_interrupted && !wait.is_confirmed && cx.now.since(wait.since) >= MIN_WAIT_MS;
+        is_interrupted && !wait.was_confirmed && cx.now.since(wait.since) >= MIN_WAIT_MS;
     wait.responded_at = wait.responded_at(cx.env.resumed_at).or(Some(cx.now));
     wait.is_confirmed |= is_relayed;
+    wait.was_confirmed |= is_relayed;
+}
+
+/// Returns the cause for a call whose caller has not taken up the answer. A caller can put off the
+/// timeout of its ACK by restarting its INVITE, so a call that has outlasted one timeout is billed.
+pub(super) fn cause_if_unwanted(cx: &Scope<'_>, cause: Cause) -> Cause {
+    let timers = cx.env.options.timers;
+    let most_ms = timers.transaction_timeout_ms() + u64::from(timers.t2_ms());
+    let is_short = cx.record.answer.as_ref().is_none_or(|it| cx.now.since(it.at) <= most_ms);
+    let is_abandoned = cx.agenda.caller_wait.may_have_left && is_short;
+    if is_abandoned { EndReason::Abandoned.cause(cause.status) } else { cause }
 }
 
 /// Handles [`crate::Input::InviteCopied`].

@@ -678,7 +678,7 @@ pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent
     let response = Message::parse(fail.response.clone()).ok();
     fail.q850 = response.and_then(|it| q850_of(&it)).or(cx.agenda.q850);
     if fail.is_answered_late && fail.by == HangupBy::Caller {
-        fail.cause = cx.agenda.caller_wait.cause_if_unwanted(fail.cause);
+        fail.cause = super::copies::cause_if_unwanted(cx, fail.cause);
     }
     let ends_call = cx.record.phase == Phase::Inviting && !cx.record.outlasts_dialing();
     // The API client that placed the call has the role of its caller.
@@ -960,7 +960,12 @@ fn failed_with(BranchFailure { attempt, status, response }: BranchFailure) -> Fa
     let (by, cause) = match Message::parse(response.clone()) {
         Ok(message) if message.status() == Some(status) => {
             let status = relayed_status(status);
-            (HangupBy::Callee, Cause { status, text: reason_of(&message).into() })
+            let cause = Cause { status, text: reason_of(&message).into() };
+            // Apply waives the price for this text, so a peer must not choose it.
+            match EndReason::Abandoned.is_in(&cause) {
+                true => (HangupBy::Callee, EndReason::PartyFailed.cause_with(status, status)),
+                false => (HangupBy::Callee, cause),
+            }
         }
         Ok(message) if matches!(message.status(), Some(300..=399 | 485)) => {
             (HangupBy::Callee, EndReason::NotForwarded.cause(status))

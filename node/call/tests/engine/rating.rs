@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use holdline_call::{Event, Input, RejectReason, TestedCall};
 use holdline_kit::driver::{self, *};
 use holdline_model::{
-    CdrCommand, CdrId, Command, Disposition, Flow, InterimRecord, Millis, Money, Pricing,
-    PurgeCdrs, State as _,
+    CdrCommand, CdrId, Command, Disposition, EndReason, Flow, InterimRecord, Millis, Money,
+    Pricing, PurgeCdrs, State as _, Transport,
 };
 use holdline_routing::{
     RateDeck, RedirectPolicy, Route, Routing, SellTerms, TrunksView, UnpricedPolicy,
@@ -379,6 +380,50 @@ fn an_attempt_that_its_caller_left_during_a_cut_costs_only_the_operator() {
             }
         }
     }
+}
+
+#[test]
+fn a_retransmitted_invite_does_not_make_a_call_that_rang_in_time_free() {
+    let mut world = Setup::default().world();
+    world.receive(caller(), invite("1"));
+    let sent = world.expect_sent("INVITE > target0");
+    world.respond(&sent, 180, "");
+    world.pass(1_000);
+    world.take_over_with(Setup::default().routing());
+    world.receive(caller(), invite("1"));
+    answer_and_hang_up(&mut world, &sent, 20_000, 0);
+    assert_eq!(world.cdr().duration_ms, 20_000);
+}
+
+#[test]
+fn a_caller_that_puts_off_the_timeout_of_its_ack_is_billed() {
+    let flow = |port| Flow {
+        transport: Transport::Tcp,
+        ..Flow::udp(switch(), SocketAddr::new(caller().ip(), port))
+    };
+    let restart = |port: u16| invite("1").replace("z9hG4bKcaller1", &format!("z9hG4bK{port}"));
+    let mut world = Setup::default().world();
+    world.receive_over(flow(50_000), restart(50_000));
+    let sent = world.expect_sent("INVITE > target0");
+    world.pass(1_000);
+    world.take_over_with(Setup::default().routing());
+    world.respond(&sent, 200, SDP);
+    for port in 50_001..50_004 {
+        world.pass(20_000);
+        world.receive_over(flow(port), restart(port));
+    }
+    world.pass(33_000);
+    assert!(world.cdr().duration_ms > 60_000);
+    assert!(world.cdr().rating.price > Some(Money::ZERO));
+}
+
+#[test]
+fn a_reason_phrase_cannot_pass_for_an_abandoned_attempt() {
+    let mut world = World::new();
+    let busy = String::from_utf8(response(&world.inviting(), 486, "").to_vec()).unwrap();
+    let fields = busy.split_once("\r\n").unwrap().1;
+    world.receive(target(0), format!("SIP/2.0 486 {}\r\n{fields}", EndReason::Abandoned.text()));
+    assert!(!EndReason::Abandoned.is_in(&world.cdr().cause));
 }
 
 #[test]
