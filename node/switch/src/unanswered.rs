@@ -70,6 +70,11 @@ impl UnansweredRequests {
         if queue.contains(&key) {
             return true;
         }
+        // A callee can vary one response without limit, and get no ACK for any of them.
+        let is_half_full = queue.len() >= MAX_REQUESTS / 2 || queue.bytes() >= MAX_BYTES / 2;
+        if is_half_full && !message.is_request() {
+            return false;
+        }
         let timers = TimerConfig::default();
         let mut client = NonInviteClient::new(now, timers, false, message.bytes().clone());
         // Discard the first transmission, which the sender has already made.
@@ -236,6 +241,20 @@ mod tests {
         assert_eq!(requests.due(now.plus_ms(500)).len(), 1);
         requests.answered(message("ACK sip:h SIP/2.0", "ACK").bytes());
         assert!(requests.is_empty());
+    }
+
+    #[test]
+    fn responses_that_get_no_ack_leave_capacity_for_requests() {
+        let (requests, now) = (UnansweredRequests::default(), Millis(7));
+        let response = message("SIP/2.0 200 OK", "INVITE");
+        let text = std::str::from_utf8(response.bytes()).unwrap();
+        for number in 0..MAX_REQUESTS {
+            let varied = text.replace("Call-ID: ", &format!("Call-ID: {number}-"));
+            let varied = Message::parse(varied.into_bytes().into()).unwrap();
+            requests.track(now, flow(Transport::Tcp), &varied);
+        }
+        assert_eq!(requests.queue.lock().len(), MAX_REQUESTS / 2);
+        assert!(requests.track(now, flow(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE")));
     }
 
     #[test]
