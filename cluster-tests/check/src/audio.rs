@@ -28,7 +28,7 @@ pub(crate) fn check(gap: &AudioGap, incidents: &Incidents) -> Option<Finding> {
 
 fn promised_ms(incident: &Incident, gap: &AudioGap, incidents: &Incidents) -> u64 {
     match incident.condition {
-        Condition::Slow | Condition::Overloaded => 0,
+        Condition::Slow | Condition::Reordering | Condition::Overloaded => 0,
         Condition::Stalled | Condition::Cut => incident.until - incident.from,
         // This is the failback.
         _ if gap.from >= incident.until => HANDOVER_MS,

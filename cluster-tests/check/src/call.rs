@@ -475,14 +475,14 @@ impl Case<'_> {
         let received = dialog.events.iter().filter(is_new);
         let mut from_bye = received.skip_while(|it| it.kind != BYE);
         let Some(bye) = from_bye.next() else { return false };
-        let is_slow = |it: &Incident| {
-            it.condition == Condition::Slow
+        let reorders = |it: &Incident| {
+            it.condition == Condition::Reordering
                 && it.from <= bye.at
                 && bye.at <= it.until.saturating_add(REORDER_MS)
         };
         dialog.anomalies.iter().filter(|it| **it == Anomaly::CSeqBackwards).count() == 1
             && from_bye.any(|it| it.kind == INVITE && it.at <= bye.at + REORDER_MS)
-            && self.incidents.iter().any(is_slow)
+            && self.incidents.iter().any(reorders)
     }
 
     fn anomaly(&self, dialog: &Dialog, anomaly: &Anomaly) -> Finding {

@@ -42,6 +42,8 @@ const RELAY_MS: u64 = 500;
 pub enum Condition {
     /// Nodes are short of CPU time, or have slow disks or links.
     Slow,
+    /// The links to the parties deliver datagrams late and out of order.
+    Reordering,
     /// Nodes stall for up to a second.
     Stalled,
     /// More calls are offered than the cluster can take.
@@ -114,7 +116,11 @@ impl Incident {
     pub(crate) const fn is_mild(&self) -> bool {
         matches!(
             self.condition,
-            Condition::Slow | Condition::Stalled | Condition::Overloaded | Condition::Cut
+            Condition::Slow
+                | Condition::Reordering
+                | Condition::Stalled
+                | Condition::Overloaded
+                | Condition::Cut
         )
     }
 
@@ -296,7 +302,10 @@ impl Incidents {
             resumes(cause, incident.from + ms).or(failback)
         };
         match incident.condition {
-            Condition::Slow | Condition::Stalled | Condition::Overloaded => None,
+            Condition::Slow
+            | Condition::Reordering
+            | Condition::Stalled
+            | Condition::Overloaded => None,
             Condition::Cut => resumes(Cause::Takeover, incident.until),
             _ if self.is_outage(incident) => resumes(Cause::Outage, incident.recovered),
             // A planned move between fixed addresses makes before it breaks.

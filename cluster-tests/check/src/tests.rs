@@ -339,10 +339,10 @@ fn a_reinvite_follows_the_bye_only_if_a_slow_link_has_reordered_them() {
         let backwards = |call: &mut Call| call.callees[0].anomalies.push(Anomaly::CSeqBackwards);
         run(CALLER, &[&callee], Some(20_000)).with(backwards)
     };
-    late(20_040).lan(C::Slow, 19_000).allows(&[(H::Protocol, A::Reordered)]);
-    late(20_040).harms(&[H::Protocol]);
-    late(20_040).lan(C::Slow, 9_000).harms(&[H::Protocol]);
-    late(20_510).lan(C::Slow, 19_000).harms(&[H::Protocol]);
+    late(20_040).lan(C::Reordering, 19_000).allows(&[(H::Protocol, A::Reordered)]);
+    late(20_040).lan(C::Slow, 19_000).harms(&[H::Protocol]);
+    late(20_040).lan(C::Reordering, 9_000).harms(&[H::Protocol]);
+    late(20_510).lan(C::Reordering, 19_000).harms(&[H::Protocol]);
 }
 
 #[test]

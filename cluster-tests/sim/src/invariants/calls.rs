@@ -64,7 +64,8 @@ pub fn on_lan(planned: &Planned) -> Option<Incident> {
     let is_brief = planned.to_ms - planned.from_ms <= 1_000;
     let condition = match planned.fault {
         Fault::HangUp(_) => return None,
-        Fault::Delay(_) | Fault::Disorder(_) | Fault::SlowDisk(..) => Condition::Slow,
+        Fault::Delay(_) | Fault::Disorder(_) => Condition::Reordering,
+        Fault::SlowDisk(..) => Condition::Slow,
         Fault::Pause(_) if is_brief => Condition::Stalled,
         Fault::Unplug(_) if is_brief => Condition::Cut,
         // Any node may be the leader.
