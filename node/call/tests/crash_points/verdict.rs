@@ -152,7 +152,7 @@ pub(crate) fn against(run: &Run, baseline: &Run) -> Vec<String> {
     let resent_ms = if baseline.is_ack_missing { 4_000 * u64::from(run.takeovers) } else { 0 };
     let allowed_ms = allowed_duration_error_ms(run) + resent_ms;
     // A caller that ignores the answer is not billed if the fault has delayed its first response.
-    let is_waived = run.is_abandoned && baseline.is_ack_missing;
+    let is_waived = run.is_abandoned && run.duration_ms == 0 && baseline.is_ack_missing;
     if error_ms > allowed_ms && !is_waived {
         violations.push(format!(
             "{} ms billed instead of {}: error {error_ms} ms, tolerance {allowed_ms} ms",
