@@ -168,7 +168,9 @@ impl Fault for Quota {
         let throttled: Vec<u64> =
             self.groups.iter().map(CpuQuota::throttled).collect::<Result<_, _>>()?;
         let Load { offered, admitted } = self.load;
-        let is_overloaded = offered >= self.capacity * TIMES;
+        // Nodes that admit next to nothing would otherwise be overloaded by the usual load.
+        let is_measured = self.capacity >= self.base_cps as f64;
+        let is_overloaded = is_measured && offered >= self.capacity * TIMES;
         let mut detail =
             format!("quotas of {:.2?} cores; throttled in {throttled:?} periods", self.cores);
         if self.base_cps > 0 {
