@@ -136,7 +136,9 @@ impl Consensus {
     pub fn gained(&self, slot: SlotId) -> Input {
         let calls = self.calls.iter().filter(|(call, _)| call.slot == slot);
         let calls = calls.map(|(_, record)| record.clone()).collect();
-        Input::Gained { slot, epoch: self.slots[&slot].epoch, calls }
+        let record = &self.slots[&slot];
+        let reason = record.history.last().map_or(TransferReason::Formed, |span| span.reason);
+        Input::Gained { slot, epoch: record.epoch, reason, calls }
     }
 
     /// Adds or replaces a user.

@@ -51,6 +51,8 @@ pub(crate) struct Environment {
     pub(crate) utc_offset: UtcOffset,
     /// When the lease last returned.
     pub(crate) resumed_at: Millis,
+    /// When that lapse began, if the engine had slots then.
+    pub(crate) lapsed_at: Option<Millis>,
 }
 
 impl Environment {
@@ -73,6 +75,7 @@ impl Environment {
             capacity: Arc::default(),
             utc_offset: UtcOffset::default(),
             resumed_at: Millis::default(),
+            lapsed_at: None,
         }
     }
 

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use holdline_model::{CallId, CallRecord, Epoch, Flow, Millis, Outage, Reply, SlotId, Step};
+use holdline_model::{
+    CallId, CallRecord, Epoch, Flow, Millis, Outage, Reply, SlotId, Step, TransferReason,
+};
 use holdline_sip::message::{Message, ParseError};
 
 use holdline_routing::{Addresses, TrunksView};
@@ -57,6 +59,8 @@ pub enum Input {
         slot: SlotId,
         /// The ownership epoch, which fences every proposal.
         epoch: Epoch,
+        /// Why the slot has changed its owner.
+        reason: TransferReason,
         /// All calls committed in the slot when ownership began, including tombstones.
         calls: Vec<CallRecord>,
     },

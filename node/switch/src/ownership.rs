@@ -262,7 +262,7 @@ impl SlotReconciler {
                 SlotChange::Lost { slot } => self.lose(slot).await,
                 SlotChange::Gained { slot, epoch, reason } => {
                     count_change(slot, epoch, reason);
-                    gains.push((slot, epoch));
+                    gains.push((slot, epoch, reason));
                 }
             }
         }
@@ -271,15 +271,17 @@ impl SlotReconciler {
     }
 
     /// Passes each gained slot to its shard as soon as its calls are loaded.
-    async fn gain(&self, gains: &[(SlotId, Epoch)]) {
+    async fn gain(&self, gains: &[(SlotId, Epoch, TransferReason)]) {
         let seen = self.clock.monotonic();
         self.take_addresses().await;
         // Report the addresses now, because loading the calls can take long.
         self.follow_lease();
         // Load as many slots at once as there are shards. Each load occupies a core, and the slots
         // that are already loaded have messages to process.
-        let reads: Vec<_> =
-            gains.iter().map(|(slot, epoch)| self.read(*slot, *epoch, seen)).collect();
+        let reads: Vec<_> = gains
+            .iter()
+            .map(|(slot, epoch, reason)| self.read(*slot, *epoch, *reason, seen))
+            .collect();
         let mut reads = stream::iter(reads).buffered(self.shards.len().max(1));
         while let Some(read) = reads.next().await {
             if let Some((slot, gain)) = read {
@@ -356,7 +358,13 @@ impl SlotReconciler {
 
     /// Loads a slot's calls. A read error stops the node, because the calls would otherwise be lost
     /// silently.
-    async fn read(&self, slot: SlotId, epoch: Epoch, seen: Instant) -> Option<(SlotId, ToShard)> {
+    async fn read(
+        &self,
+        slot: SlotId,
+        epoch: Epoch,
+        reason: TransferReason,
+        seen: Instant,
+    ) -> Option<(SlotId, ToShard)> {
         let state = self.state.clone();
         let read = move || {
             state.calls_of_slot(slot).and_then(|calls| Ok((calls, state.standalone_of_slot(slot)?)))
@@ -364,7 +372,7 @@ impl SlotReconciler {
         let read = holdline_raft::offload(&self.tasks, read).await;
         match read {
             Ok(Ok((calls, standalone))) => {
-                Some((slot, ToShard::Gained { slot, epoch, calls, standalone, seen }))
+                Some((slot, ToShard::Gained { slot, epoch, reason, calls, standalone, seen }))
             }
             Ok(Err(error)) => {
                 error!(event = "slot.read_failed", %slot, %error, "cannot read the slot's calls");

@@ -77,6 +77,7 @@ pub enum ToShard {
     Gained {
         slot: SlotId,
         epoch: Epoch,
+        reason: holdline_model::TransferReason,
         calls: Vec<CallRecord>,
         standalone: Vec<holdline_model::StandaloneRecord>,
         /// When this node saw the change of owner.
@@ -467,10 +468,10 @@ impl Shard {
                 self.feed(now, Input::InviteCopied { call, copy, arrived, is_served });
             }
             ToShard::Listeners(listeners) => self.parts.engine.set_listeners(listeners),
-            ToShard::Gained { slot, epoch, calls, standalone, seen } => {
+            ToShard::Gained { slot, epoch, reason, calls, standalone, seen } => {
                 debug_assert!(calls.iter().all(|record| record.call.slot == slot), "slot {slot}");
                 let count = calls.len();
-                self.feed(now, Input::Gained { slot, epoch, calls });
+                self.feed(now, Input::Gained { slot, epoch, reason, calls });
                 self.feed(now, Input::Standalone { slot, records: standalone });
                 let took = self.parts.clock.monotonic().saturating_duration_since(seen);
                 report::recovered(slot, epoch, count, took);

@@ -26,6 +26,12 @@ const ROUND_TRIP_MS: u64 = 250;
 /// A caller that has left sends its BYE right after its ACK. This allows for one retransmission.
 const AT_ONCE_MS: u64 = 600;
 
+/// The longest that an owner without a fault takes to admit a call and send 100 Trying.
+const ADMISSION_MS: u64 = 1_000;
+
+/// A cut precedes the lapse that it causes by at most the lease, which is shorter than this by default.
+const LEASE_MS: u64 = 3_000;
+
 /// How long the caller has waited for its first response. It is not replicated.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CallerWait {
@@ -36,8 +42,8 @@ pub(super) struct CallerWait {
     is_confirmed: bool,
     /// The same, but a retransmission does not reset it, because the caller can send one at will.
     was_confirmed: bool,
-    /// Whether a previous owner admitted the call.
-    is_inherited: bool,
+    /// Whether a fault began so soon after the INVITE that the caller may have had no 100 Trying.
+    is_interrupted: bool,
     /// Whether a takeover or a lapse has kept the caller waiting for so long that it may have left.
     may_have_left: bool,
     /// When the first ACK of the answer arrived.
@@ -59,7 +65,13 @@ impl CallerWait {
     /// Derives the wait from the record. An owner responds before it proposes a second change. Without
     /// one, it may have stopped right after the admission.
     pub(super) fn of(record: &CallRecord) -> Self {
-        Self { is_inherited: true, ..Self::new(record.admission.at, record.step > Step(1)) }
+        Self::new(record.admission.at, record.step > Step(1))
+    }
+
+    /// Notes a fault that began after `served_until`. An owner that worked on for a while after the
+    /// INVITE has responded to it.
+    pub(super) fn note_fault(&mut self, served_until: Millis) {
+        self.is_interrupted |= served_until.since(self.since) <= ADMISSION_MS;
     }
 
     /// Returns when the first response left that the caller should have. The cut that has since cost
@@ -97,9 +109,11 @@ impl CallerWait {
 /// Notes a response to the caller's INVITE. `is_relayed` means that it came from a target.
 pub(super) fn on_response(cx: &mut Scope<'_>, is_relayed: bool) {
     let wait = &mut cx.agenda.caller_wait;
-    let is_interrupted = wait.is_inherited || cx.env.resumed_at > wait.since;
+    if let Some(lapsed_at) = cx.env.lapsed_at.filter(|_| cx.env.resumed_at > wait.since) {
+        wait.note_fault(Millis(lapsed_at.0.saturating_sub(LEASE_MS)));
+    }
     wait.may_have_left |=
-        is_interrupted && !wait.was_confirmed && cx.now.since(wait.since) >= MIN_WAIT_MS;
+        wait.is_interrupted && !wait.was_confirmed && cx.now.since(wait.since) >= MIN_WAIT_MS;
     wait.responded_at = wait.responded_at(cx.env.resumed_at).or(Some(cx.now));
     wait.is_confirmed |= is_relayed;
     wait.was_confirmed |= is_relayed;

@@ -193,6 +193,11 @@ impl Call {
         (Scope { now, env, users, out: ctx.out, record, legs, agenda }, handlers)
     }
 
+    /// Notes that the previous owner of a recovered call failed at some time after `served_until`.
+    pub(crate) fn note_fault(&mut self, served_until: Millis) {
+        self.agenda.caller_wait.note_fault(served_until);
+    }
+
     /// Returns the record as last committed.
     pub(crate) const fn record(&self) -> &CallRecord {
         &self.record

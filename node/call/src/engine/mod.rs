@@ -245,7 +245,9 @@ impl CallEngine {
     #[expect(clippy::too_many_lines, reason = "it is one exhaustive match over the inputs")]
     pub fn handle(&mut self, now: Millis, input: Input) {
         match input {
-            Input::Gained { slot, epoch, calls } => self.gained(now, slot, epoch, calls),
+            Input::Gained { slot, epoch, reason, calls } => {
+                self.gained(now, slot, epoch, reason, calls);
+            }
             Input::Standalone { slot, records } => {
                 if let Some(epoch) = self.slots.get(&slot) {
                     self.standalone.recover(now, *epoch, records);
@@ -450,6 +452,7 @@ impl CallEngine {
         }
         let Some(Suspension { since, to_run, fetched }) = self.suspension.take() else { return };
         self.env.resumed_at = now;
+        self.env.lapsed_at = since;
         let mut missed = self.missed.take(&());
         // Handle lost ownership first, so that earlier commits send nothing for a slot that has a
         // new owner.
@@ -487,7 +490,14 @@ impl CallEngine {
         }
     }
 
-    fn gained(&mut self, now: Millis, slot: SlotId, epoch: Epoch, calls: Vec<CallRecord>) {
+    fn gained(
+        &mut self,
+        now: Millis,
+        slot: SlotId,
+        epoch: Epoch,
+        reason: holdline_model::TransferReason,
+        calls: Vec<CallRecord>,
+    ) {
         match self.slots.get(&slot) {
             Some(known) if *known > epoch => {
                 self.dropped(DropReason::OldEpoch);
@@ -498,7 +508,7 @@ impl CallEngine {
             Some(_) | None => self.lost(slot),
         }
         self.slots.insert(slot, epoch);
-        self.recover(now, slot, epoch, calls);
+        self.recover(now, slot, epoch, reason, calls);
         self.verify_slot(now, slot);
         match &mut self.suspension {
             Some(suspension) => suspension.to_run.push(slot),

@@ -14,7 +14,9 @@ use std::cmp::Reverse;
 use std::num::NonZeroU32;
 
 use holdline_model::hash::mix;
-use holdline_model::{CallId, CallRecord, Epoch, LegState, Millis, Outage, Phase, SlotId, limits};
+use holdline_model::{
+    CallId, CallRecord, Epoch, LegState, Millis, Outage, Phase, SlotId, TransferReason, limits,
+};
 
 use super::CallEngine;
 use crate::controller::{Call, CallInput};
@@ -112,6 +114,9 @@ impl LeaseGaps {
 /// The total time without a lease after which calls are probed: a quarter of Timer F.
 const MAX_LEASE_GAPS_MS: u64 = 8_000;
 
+/// The longest that a node is silent before its slots are taken over, if no outage is recorded.
+const MAX_TAKEOVER_MS: u64 = 7_000;
+
 /// The shortest period over which a call rate is estimated.
 const MIN_SPAN_MS: u64 = 2_000;
 
@@ -155,12 +160,30 @@ impl CallEngine {
         }
     }
 
+    /// Returns until when a call's previous owner is known to have worked, or `None` if it has handed
+    /// the call over without a fault.
+    fn served_until(
+        &self,
+        now: Millis,
+        record: &CallRecord,
+        reason: TransferReason,
+    ) -> Option<Millis> {
+        let is_covered = |outage: &&Outage| {
+            outage.until >= record.admission.at
+                && outage.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot))
+        };
+        let recorded = self.outages.iter().filter(is_covered).map(|outage| outage.since).min();
+        let is_planned = matches!(reason, TransferReason::Drain | TransferReason::Failback);
+        recorded.or((!is_planned).then_some(Millis(now.0.saturating_sub(MAX_TAKEOVER_MS))))
+    }
+
     /// Rebuilds the calls of a slot that are not yet in the call table.
     pub(crate) fn recover(
         &mut self,
         now: Millis,
         slot: SlotId,
         epoch: Epoch,
+        reason: TransferReason,
         mut records: Vec<CallRecord>,
     ) {
         records.retain(|record| !self.calls.contains(record.call) && !is_swept(record, now));
@@ -177,8 +200,10 @@ impl CallEngine {
                     first.next()
                 }
             };
+            let served_until = self.served_until(now, &record, reason);
             match Call::recover(&mut self.split(now).1, record, epoch, resend_at) {
-                Ok(call) => {
+                Ok(mut call) => {
+                    served_until.into_iter().for_each(|at| call.note_fault(at));
                     let resent = call.has_resends();
                     self.insert(call);
                     self.event(Event::Recovered { call: id, resent });

@@ -10,7 +10,7 @@ use holdline_call::{Event, Input, RejectReason, TestedCall};
 use holdline_kit::driver::{self, *};
 use holdline_model::{
     CdrCommand, CdrId, Command, Disposition, EndReason, Flow, InterimRecord, Millis, Money,
-    Pricing, PurgeCdrs, State as _, Transport,
+    Pricing, PurgeCdrs, State as _, TransferReason, Transport,
 };
 use holdline_routing::{
     RateDeck, RedirectPolicy, Route, Routing, SellTerms, TrunksView, UnpricedPolicy,
@@ -393,6 +393,30 @@ fn a_retransmitted_invite_does_not_make_a_call_that_rang_in_time_free() {
     world.receive(caller(), invite("1"));
     answer_and_hang_up(&mut world, &sent, 20_000, 0);
     assert_eq!(world.cdr().duration_ms, 20_000);
+}
+
+#[test]
+fn a_call_is_billed_if_no_fault_can_have_kept_its_100_from_the_caller() {
+    let planned = [TransferReason::Drain, TransferReason::Failback].map(|it| (1_200, Some(it)));
+    let late = [(8_500, Some(TransferReason::Failure)), (4_500, None)];
+    for (after_ms, reason) in planned.into_iter().chain(late) {
+        let mut world = Setup::default().world();
+        world.receive(caller(), invite("1"));
+        let sent = world.expect_sent("INVITE > target0");
+        world.respond(&sent, 100, "");
+        world.pass(after_ms);
+        if let Some(reason) = reason {
+            let calls = vec![world.record().clone()];
+            world.input(Input::Lost { slot: SLOT });
+            world.input(Input::Gained { slot: SLOT, epoch: world.epoch, reason, calls });
+        } else {
+            world.input(Input::Suspended(true));
+            world.skip(1_000);
+            world.input(Input::Suspended(false));
+        }
+        answer_and_hang_up(&mut world, &sent, 25_000, 0);
+        assert_eq!(world.cdr().duration_ms, 25_000, "{reason:?}");
+    }
 }
 
 #[test]

@@ -119,7 +119,12 @@ fn the_read_barrier_queue_is_bounded() {
 }
 
 fn gained_anew() -> Input {
-    Input::Gained { slot: SLOT, epoch: Epoch(9), calls: Vec::new() }
+    Input::Gained {
+        slot: SLOT,
+        epoch: Epoch(9),
+        reason: holdline_model::TransferReason::Failure,
+        calls: Vec::new(),
+    }
 }
 
 const NEW: &str = "a new password";

@@ -280,10 +280,20 @@ fn gaining_a_slot_with_the_same_or_an_older_epoch_keeps_current_state() {
     world.receive(target(0), response(&invite, 200, SDP));
     world.sent();
     let epoch = world.epoch;
-    world.input(Input::Gained { slot: SLOT, epoch, calls: calls.clone() });
+    world.input(Input::Gained {
+        slot: SLOT,
+        epoch,
+        reason: holdline_model::TransferReason::Failure,
+        calls: calls.clone(),
+    });
     let call = world.call();
     assert_eq!(world.engine.record(call).map(|record| record.phase), Some(Phase::Answered));
-    world.input(Input::Gained { slot: SLOT, epoch: Epoch(0), calls });
+    world.input(Input::Gained {
+        slot: SLOT,
+        epoch: Epoch(0),
+        reason: holdline_model::TransferReason::Failure,
+        calls,
+    });
     assert!(world.events.contains(&Event::Dropped { reason: DropReason::OldEpoch }));
     assert_eq!(world.engine.record(call).map(|record| record.phase), Some(Phase::Answered));
 }
@@ -297,7 +307,12 @@ fn gaining_a_slot_with_a_newer_epoch_replaces_current_state() {
     let calls: Vec<CallRecord> = world.state.calls.values().cloned().collect();
     let epoch = world.epoch.next();
     world.held.clear();
-    world.input(Input::Gained { slot: SLOT, epoch, calls });
+    world.input(Input::Gained {
+        slot: SLOT,
+        epoch,
+        reason: holdline_model::TransferReason::Failure,
+        calls,
+    });
     world.receive(caller(), cancel("1"));
     assert_eq!(world.held.len(), 1);
     assert_eq!(world.held[0].epoch, epoch);

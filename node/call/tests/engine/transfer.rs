@@ -142,7 +142,12 @@ fn the_replaced_call_may_be_owned_by_another_node() {
     let record = calls.find(|record| record.admission.call_id == to_carol.call_id()).unwrap();
     let own = world.state.calls.values().filter(|it| it.call != record.call).cloned().collect();
     world.input(Input::Lost { slot: SLOT });
-    world.input(Input::Gained { slot: SLOT, epoch: world.epoch, calls: own });
+    world.input(Input::Gained {
+        slot: SLOT,
+        epoch: world.epoch,
+        reason: holdline_model::TransferReason::Failure,
+        calls: own,
+    });
     let directory = world.state.directory(IDENTIFIER_KEY);
     let (options, key) = (RegistrarOptions::default(), NonceKey::new(NONCE_KEY));
     extend(&mut world.engine, |it| it.with_registrar(options, key, directory));

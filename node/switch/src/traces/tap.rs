@@ -89,7 +89,7 @@ impl TraceTap {
                 self.observe(now, || Observation::Received(*flow, message.bytes().clone()));
                 self.has_message = true;
             }
-            Input::Gained { slot, epoch, calls } => self.gained(now, *slot, *epoch, calls),
+            Input::Gained { slot, epoch, calls, .. } => self.gained(now, *slot, *epoch, calls),
             Input::Lost { slot } => self.observe(now, || Observation::Lost(*slot)),
             Input::Unsent { message } => {
                 self.unsent(now, message.top_via().branch, "cannot connect to the peer");
