@@ -78,6 +78,8 @@ struct Watch {
     /// The peer responded to UPDATE with 405 or 501.
     no_update: bool,
     verification: Verification,
+    /// When the side counts as silent, if a re-INVITE of ours has taken the place of its first probe.
+    silent_at: Option<Millis>,
     /// The number of probes after the last outage that timed out. They do not count as `missed`.
     silent_rounds: u16,
     /// The side has sent a request, or responded to a relayed one, since the last outage.
@@ -170,6 +172,7 @@ impl Liveness {
             let watch = side.of_mut(&mut self.watches).get_or_insert_default();
             (watch.probe_at, watch.verification) = (Some(at), Verification::Probing);
             (watch.silent_rounds, watch.is_active) = (0, false);
+            watch.silent_at = None;
         }
     }
 
@@ -180,7 +183,7 @@ impl Liveness {
         }
     }
 
-    /// Notes that an end is vacant. It shows nothing, so the other one alone verifies the call.
+    /// Notes that an end is vacant or silent. It shows nothing, so the other one alone verifies the call.
     pub(super) fn stop_verifying(&mut self, side: Side) {
         let probing = self.watch(side).filter(|it| it.verification == Verification::Probing);
         probing.into_iter().for_each(|it| it.verification = Verification::Silent);
@@ -208,13 +211,20 @@ impl Liveness {
     }
 
     pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
-        let probes = self.watches.iter().flatten().filter_map(|watch| watch.probe_at);
-        probes.min().filter(|_| record.phase == Phase::Confirmed)
+        let watches = self.watches.iter().flatten();
+        let deadlines = watches.flat_map(|watch| [watch.probe_at, watch.silent_at]).flatten();
+        deadlines.min().filter(|_| record.phase == Phase::Confirmed)
     }
 
     /// Concludes a verification, or proposes the CSeq number for a probe that is due. Returns
     /// `false` if there is nothing to do.
     pub(super) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
+        for side in Side::BOTH {
+            let due = self.watch(side).and_then(|it| it.silent_at.take_if(|at| *at <= cx.now));
+            if due.is_some() && self.is_up(side.other()) {
+                self.stop_verifying(side);
+            }
+        }
         let is_settled = |side| self.is_up(side) || self.verification(side) == Verification::Silent;
         if Side::BOTH.into_iter().all(is_settled) && self.confirm_survival(cx) {
             return true;
@@ -237,7 +247,14 @@ impl Liveness {
                 || leg.offer().is_some()
                 || relocation::is_moving(cx, leg.id)
             {
-                // The pending request makes a probe redundant.
+                // The pending request makes a probe redundant. A peer that ignores our re-INVITE gets no
+                // more time than for a probe, or a late 481 would make the whole move free.
+                let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
+                let is_asked =
+                    leg.offer().is_some() && self.verification(side) == Verification::Probing;
+                if let Some(watch) = self.watch(side).filter(|_| is_asked) {
+                    watch.silent_at.get_or_insert(now.plus_ms(timeout_ms));
+                }
                 self.schedule_next(cx, side);
             } else if self.has_turn(cx, side, leg.id) {
                 let request = cx.next_request(leg.id);

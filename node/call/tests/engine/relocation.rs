@@ -899,3 +899,26 @@ fn the_silence_of_our_own_address_is_not_taken_for_that_of_a_trunk() {
         }
     }
 }
+
+#[test]
+fn a_481_shortens_the_bill_only_within_32_s_of_an_ignored_move() {
+    for (after_ms, is_dated_back) in [(30_000, true), (37_000, false)] {
+        let mut world = World::new();
+        world.up();
+        world.pass(1_000);
+        world.in_service();
+        world.skip(5_500);
+        lose_address(&mut world, false);
+        let [_, to_callee] = world.expect(["INVITE > caller", "INVITE > target0"]);
+        world.in_service();
+        reply(&mut world, &to_callee, 200, SDP);
+        for _ in 0..after_ms / 1_000 {
+            world.pass(1_000);
+            world.in_service();
+        }
+        let probe = world.sent().into_iter().rfind(|it| it.summary() == "OPTIONS > caller");
+        reply(&mut world, &probe.unwrap(), 481, "");
+        let expected = if is_dated_back { 1_000 } else { 6_500 + after_ms };
+        assert_eq!(world.cdr().duration_ms, expected);
+    }
+}
