@@ -223,6 +223,20 @@ async fn the_upgrade_command_restarts_no_fixed_address_that_a_call_still_uses() 
         assert!(errors.contains(words), "{words}: {output:?}");
     }
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
+
+    // No command calls such a node drained.
+    let printed = |args: &[&str]| {
+        String::from_utf8(stage.cluster.operator(args).output().unwrap().stdout).unwrap()
+    };
+    printed(&["node", "drain", "2"]);
+    crate::until("status names the call", async || printed(&["status"]).contains("(rejected)"))
+        .await;
+    for args in [&["status"][..], &["doctor"], &["node", "drain", "2"]] {
+        let text = printed(args);
+        assert!(text.contains(" in call ") && !text.contains("is drained"), "{args:?}: {text}");
+    }
+    printed(&["node", "undrain", "2"]);
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     stage.hang_up(&calls).await.unwrap();
 
     let mut moving = Vec::new();

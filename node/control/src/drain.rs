@@ -3,6 +3,7 @@
 //! owners have moved the calls to their own addresses.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -22,14 +23,15 @@ pub async fn drain(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
     if raft.leadership().borrow().members.len() < 2 {
         return;
     }
+    let mut calls = CallsAtAddress::default();
     if timeout(DRAIN_TIMEOUT, drain_slots(runtime, raft, switch)).await.is_err() {
         warn!(
             event = "node.drain_timed_out",
             "drain timed out; the other nodes will take over the remaining slots"
         );
-    } else if timeout(ADDRESS_TIMEOUT, drain_addresses(runtime, raft)).await.is_err() {
+    } else if timeout(ADDRESS_TIMEOUT, drain_addresses(runtime, raft, &mut calls)).await.is_err() {
         warn!(
-            event = "node.drain_timed_out",
+            event = "node.drain_timed_out", %calls,
             "drain timed out with calls that could not be moved; they may lose their audio or their \
              hang-up; next time, run `holdline node drain --wait` first"
         );
@@ -56,19 +58,18 @@ async fn drain_slots(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) 
     let _ended = progress.wait_for(|progress| progress.slots == 0).await;
 }
 
-/// Waits until no call uses an address that stayed with this node.
-async fn drain_addresses(runtime: &NodeRuntime, raft: &RaftHandle) {
-    let mut had_calls = false;
+/// Waits until no call uses an address that stayed with this node. `last` receives the last calls that did.
+async fn drain_addresses(runtime: &NodeRuntime, raft: &RaftHandle, last: &mut CallsAtAddress) {
     loop {
         let (state, me) = (raft.state(), runtime.config.node.id);
         let calls = holdline_raft::offload(&runtime.tasks, move || calls_at_address(&state, me));
-        if !matches!(calls.await, Ok(Ok(CallsAtAddress { count: 1.., .. }))) {
-            break;
+        match calls.await {
+            Ok(Ok(calls)) if calls.count > 0 => *last = calls,
+            _ => break,
         }
-        had_calls = true;
         sleep(POLL_INTERVAL).await;
     }
-    if had_calls {
+    if last.count > 0 {
         sleep(LINGER).await;
     }
 }
@@ -80,6 +81,19 @@ pub struct CallsAtAddress {
     pub count: usize,
     /// Their first legs there, at most 20.
     pub legs: Vec<StayingLeg>,
+}
+
+impl fmt::Display for CallsAtAddress {
+    /// Writes the number of calls, and their first few legs.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.count, if self.count == 1 { "call" } else { "calls" })?;
+        for (place, leg) in self.legs.iter().take(MAX_SHOWN_LEGS).enumerate() {
+            let StayingLeg { call, party, peer, reason } = leg;
+            let separator = if place == 0 { ':' } else { ',' };
+            write!(f, "{separator} {party} at {peer} in call {call} ({reason})")?;
+        }
+        f.write_str(if self.legs.len() > MAX_SHOWN_LEGS { ", and more" } else { "" })
+    }
 }
 
 /// A leg that keeps a drain from completing.
@@ -159,6 +173,9 @@ fn reason(leg: &LegRecord) -> &'static str {
 
 /// How many of those legs are named.
 const MAX_NAMED_LEGS: usize = 20;
+
+/// How many of them fit in a message.
+const MAX_SHOWN_LEGS: usize = 4;
 
 /// How long a stopping node waits for its slots to move. A move may itself wait for calls that are
 /// being set up.

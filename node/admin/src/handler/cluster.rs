@@ -60,7 +60,7 @@ pub(crate) async fn cluster_health(
     let api = &options.api;
     let verdict = api.health().await?;
     let cluster = api.cluster().await?.with_down(&verdict.down);
-    Ok(Json(health_view(verdict, &cluster, &api.local())))
+    Ok(Json(health_view(verdict.with_calls(&cluster), &cluster, &api.local())))
 }
 
 /// Combines the verdict with the responding node's details.

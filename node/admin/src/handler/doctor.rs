@@ -26,7 +26,7 @@ pub(crate) async fn doctor(
     let cluster = options.api.cluster().await?;
     let checks = join_all(cluster.members.iter().map(|it| options.api.checkup(it.node)));
     let (health, responses) = join(options.api.health(), checks).await;
-    let health = health?;
+    let health = health?.with_calls(&cluster);
     let cluster = cluster.with_down(&health.down);
     let advisories = health.advisories.iter().map(|it| FindingView {
         nodes: vec![it.node.unwrap_or(cluster.served_by.0)],

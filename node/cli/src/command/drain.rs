@@ -91,6 +91,8 @@ fn summary(node: &NodeView, draining: bool, wait: WaitArgs) -> String {
             "node {id} {}",
             if draining { "is drained and can be stopped" } else { "is back in service" }
         )
+    } else if let Some(calls) = pending(node, true).filter(|_| draining && node.slots_owned == 0) {
+        format!("draining node {id}: {calls}; follow with: holdline status --watch")
     } else if draining {
         let (slots, calls) = (node.slots_owned, node.calls);
         format!(

@@ -59,7 +59,7 @@ pub(super) fn summary(health: &ClusterHealthView) -> Markup {
 }
 
 fn state(node: &NodeView) -> Markup {
-    let (tone, word) = match (node.alive, node.draining, node.slots_owned) {
+    let (tone, word) = match (node.alive, node.draining, node.slots_owned + node.calls_at_address) {
         (false, ..) if node.impairment.is_some() => (Tone::Bad, "impaired"),
         (false, ..) => (Tone::Bad, "down"),
         (true, true, 0) => (Tone::Warn, "drained"),

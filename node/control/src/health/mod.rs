@@ -54,6 +54,22 @@ pub struct HealthVerdict {
     pub failure_tolerance: usize,
 }
 
+impl HealthVerdict {
+    /// Adds the calls that still use a draining node. The leader does not count them for its verdict,
+    /// because that reads all calls, so `cluster` must come from [`crate::NodeApi::cluster`].
+    #[must_use]
+    pub fn with_calls(mut self, cluster: &ClusterStatus) -> Self {
+        for member in cluster.members.iter().filter(|member| member.calls_at_address.count > 0) {
+            let counted = draining(member);
+            let is_same = |it: &&mut Reason| it.code == counted.code && it.node == counted.node;
+            if let Some(known) = self.reasons.iter_mut().find(is_same) {
+                *known = counted;
+            }
+        }
+        self
+    }
+}
+
 /// Finds the problems that show in one node's view of the cluster. For the complete picture, see
 /// `verdict`.
 #[must_use]
@@ -210,21 +226,7 @@ fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
                 .about(node),
             );
         } else if is_draining(member) {
-            reasons.push(
-                reason(
-                    HealthStatus::Yellow,
-                    "draining",
-                    match (member.slots_owned, member.calls_at_address.count) {
-                        (0, 0) => format!("node {node} is drained"),
-                        (0, calls) => format!("node {node} is draining: {calls} calls use it"),
-                        (slots, _) => {
-                            format!("node {node} is draining, and still owns {slots} slots")
-                        }
-                    },
-                    &format!("when maintenance is finished, run holdline node undrain {node}"),
-                )
-                .about(node),
-            );
+            reasons.push(draining(member));
         }
         if let (true, Some(lag)) = (member.alive, member.log_lag)
             && lag > MAX_LOG_LAG
@@ -275,6 +277,21 @@ fn traffic_lost(here: NodeId, member: &MemberStatus, lost: LostMessages) -> Reas
         format!("node {node} is up, but its {what} ({way} port {port}) does not reach node {here}");
     let next_step = format!("allow {way} port {port} between all nodes, in both directions");
     reason(HealthStatus::Yellow, code, detail, &next_step).about(node)
+}
+
+fn draining(member: &MemberStatus) -> Reason {
+    let (node, calls) = (member.node, &member.calls_at_address);
+    let detail = match (member.slots_owned, calls.count) {
+        (0, 0) => format!("node {node} is drained"),
+        (0, _) => format!("node {node} is draining, and is still used by {calls}"),
+        (slots, _) => format!("node {node} is draining, and still owns {slots} slots"),
+    };
+    let next_step = if calls.count > 0 {
+        format!("before you stop it, wait for these calls with holdline node drain {node} --wait")
+    } else {
+        format!("when maintenance is finished, run holdline node undrain {node}")
+    };
+    reason(HealthStatus::Yellow, "draining", detail, &next_step).about(node)
 }
 
 fn is_draining(member: &MemberStatus) -> bool {
