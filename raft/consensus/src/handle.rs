@@ -199,9 +199,11 @@ impl RaftHandle {
 
     /// Records proof that a run of `node` has exited, which ends its lease and its leadership at
     /// once. Only an authenticated statement from that node's host is proof. It may be late or
-    /// repeated.
+    /// repeated. That of another run is ignored, so that a replay cannot displace the proof.
     pub fn record_exit(&self, node: NodeId, incarnation: Incarnation) {
-        if self.shared.evidence().exited(node, incarnation, clock::now()) {
+        let is_current =
+            self.shared.reader.node(node).is_some_and(|record| record.incarnation == incarnation);
+        if is_current && self.shared.evidence().exited(node, incarnation, clock::now()) {
             tracing::info!(event = "peer.exited", %node, "a member's process has exited");
             self.shared.exit_received.notify_one();
         }

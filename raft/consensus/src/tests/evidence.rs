@@ -68,6 +68,9 @@ async fn the_exit_of_an_earlier_run_proves_nothing() {
     leader.record_exit(node, Incarnation(7));
     assert!(leader.fence(node).is_none());
     assert_ne!(leader.contacts().nodes[&node].verdict, Liveness::Dead);
+    leader.record_exit(node, Incarnation(8));
+    leader.record_exit(node, Incarnation(7));
+    assert!(leader.has_exited(node), "a replay has displaced the proof");
 }
 
 /// Killing a node closes its port, so the leader's probes fail at once.
