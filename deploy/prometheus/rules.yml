@@ -100,7 +100,7 @@ groups:
         annotations:
           summary: "The p99 commit latency of {{ $labels.instance }} exceeds 250 ms."
           description: "Check disk latency on the nodes, and the round-trip times in `holdline pop list`."
-      # The alarm node_stalling ignores short stalls, and cannot be raised if the nodes are too slow to keep a quorum.
+      # The alarm node_stalling cannot be raised if the nodes are too slow to keep a quorum.
       - alert: HoldlineNodeStarved
         expr: rate(holdline_process_stall_seconds_sum[5m]) > 0.25 or rate(holdline_process_throttled_seconds_total[5m]) > 0.5
         for: 15m

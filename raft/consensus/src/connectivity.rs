@@ -46,6 +46,13 @@ impl RaftHandle {
         self.shared.peers.reachability().is_well_connected(node, clock::now())
     }
 
+    /// Returns the duration of a full lease. The leader's setting applies, once it has granted one.
+    #[must_use]
+    pub fn lease_duration(&self) -> Duration {
+        let granted = self.shared.peers.reachability().full_lease();
+        granted.unwrap_or(self.shared.peers.tuning().lease)
+    }
+
     /// Returns for how long no member has reached `node`, as far as this node knows. The time in which
     /// this node was stalled does not count.
     #[must_use]

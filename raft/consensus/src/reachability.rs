@@ -115,6 +115,10 @@ impl Reachability {
         self.grant = Some(grant);
     }
 
+    pub(crate) fn full_lease(&self) -> Option<Duration> {
+        self.grant.map(|grant| grant.full_lease)
+    }
+
     /// Returns this node's response to a probe.
     pub(crate) fn report(&self, term: u64, is_leader: bool, now: Instant) -> PeerReport {
         let is_leaderless = !is_leader && now >= self.leader_contact + self.leaderless_after;

@@ -34,7 +34,7 @@ pub(super) async fn run(
         let stalls = watches_stalls.then(|| StallVitals {
             stalls: api.raft.stalls(stalls::WINDOW),
             throttled: throttling.update(Duration::from_millis(now.0), cgroup::throttled),
-            lease: api.node_config.cluster.raft.lease,
+            lease: api.raft.lease_duration(),
         });
         let vitals = vitals(&api, &certificates, dropped_per_s, stalls);
         let mut report = std::pin::pin!(report(&api, &vitals));

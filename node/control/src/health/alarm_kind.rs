@@ -131,10 +131,10 @@ alarm_kinds! {
         => "Follow the next step that the alarm states. The node recovers by itself.";
     NodeStalling "node_stalling" Warning, blocks_restart = false:
         "In the last five minutes, a node's process stalled for at least half of its lease (750 ms \
-            by default), or was throttled by a CPU limit at least 25% of the time. The alarm clears \
+            by default), or was stalled or throttled at least 25% of the time. The alarm clears \
             below 40% of the lease and 15% of the time. It is an advisory."
         => "Remove the CPU limit, and check the host for steal time and swapping. If the stalls \
-            cannot be avoided, raise `cluster.raft.lease_ms`. See [Watch stalls and CPU \
+            cannot be avoided, raise `cluster.raft.lease_ms` on all nodes. See [Watch stalls and CPU \
             throttling](../how-to/monitor.md#watch-stalls-and-cpu-throttling).";
     CdrCopiesLow "cdr_copies_low" Warning, blocks_restart = true:
         "Fewer members than a quorum have a range of CDRs, because the others are new or were \

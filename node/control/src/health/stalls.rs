@@ -1,8 +1,8 @@
 //! Decides when stalls and CPU throttling raise `node_stalling`.
 //!
 //! A stall costs a takeover only if it lasts nearly as long as the lease, so its threshold follows the
-//! lease, and shorter stalls raise nothing however frequent they are. A CPU limit mostly causes pauses
-//! that are too short to count as stalls, and therefore has a threshold of its own.
+//! lease. Shorter stalls count by their share of the time. So does a CPU limit, which mostly causes
+//! pauses that are too short to count as stalls.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(crate) const WINDOW: Duration = Duration::from_secs(300);
 /// stalls of up to 500 ms that are common on virtual machines do not even keep the alarm active.
 const STALL: Thresholds = Thresholds { raise: 50, clear: 40 };
 
-/// Percentages of [`WINDOW`], for the time at the CPU limit.
+/// Percentages of [`WINDOW`], for the time in stalls or at the CPU limit.
 const THROTTLED: Thresholds = Thresholds { raise: 25, clear: 15 };
 
 /// The minimum interval between two readings of the cgroup's files.
@@ -38,7 +38,7 @@ pub struct StallVitals {
     pub stalls: Stalls,
     /// The time that the node has spent at its CPU limit.
     pub throttled: Duration,
-    /// The node's lease, after auto-tuning.
+    /// The duration of the leases that the leader grants.
     pub lease: Duration,
 }
 
@@ -64,7 +64,7 @@ impl StallVitals {
             "remove or raise the limit: resources.limits.cpu on Kubernetes, or CPUQuota in systemd"
         } else {
             "check the host for steal time, swapping and busy processes (`vmstat 1`); if the \
-             stalls cannot be avoided, raise cluster.raft.lease_ms"
+             stalls cannot be avoided, raise cluster.raft.lease_ms on all nodes"
         };
         let minutes = WINDOW.as_secs() / 60;
         let cause = format!("within {minutes} minutes, node {node} {}", measured.join(" and "));
@@ -78,7 +78,7 @@ impl StallVitals {
 
     fn reaches(&self, stall_percent: u32, throttled_percent: u32) -> bool {
         self.stalls.longest * 100 >= self.lease * stall_percent
-            || self.throttled * 100 >= WINDOW * throttled_percent
+            || self.throttled.max(self.stalls.total) * 100 >= WINDOW * throttled_percent
     }
 }
 
@@ -114,7 +114,7 @@ mod tests {
 
     fn vitals(longest_ms: u64, throttled_s: u64) -> StallVitals {
         let longest = Duration::from_millis(longest_ms);
-        let count = if longest.is_zero() { 0 } else { 100 };
+        let count = if longest.is_zero() { 0 } else { 10 };
         StallVitals {
             stalls: Stalls { count, longest, total: longest * count },
             throttled: Duration::from_secs(throttled_s),
@@ -140,6 +140,15 @@ mod tests {
     }
 
     #[test]
+    fn short_stalls_raise_the_alarm_if_they_take_a_quarter_of_the_time() {
+        let longest = Duration::from_millis(500);
+        for (count, raises) in [(149, false), (150, true)] {
+            let stalls = Stalls { count, longest, total: longest * count };
+            assert_eq!(StallVitals { stalls, ..vitals(0, 0) }.finding(NodeId(2)).is_some(), raises);
+        }
+    }
+
+    #[test]
     fn the_threshold_for_stalls_follows_the_lease() {
         let raises = |longest_ms, lease_ms| {
             let lease = Duration::from_millis(lease_ms);
@@ -155,7 +164,7 @@ mod tests {
         assert_eq!(
             stalled.cause,
             "within 5 minutes, node 2 stalled for up to 800 ms of its 1500 ms lease \
-             (stalls: 100, 80000 ms in total)"
+             (stalls: 10, 8000 ms in total)"
         );
         assert!(stalled.next_step.contains("steal time"), "{stalled:?}");
 
