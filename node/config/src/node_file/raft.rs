@@ -14,13 +14,14 @@ pub(super) fn read(table: &Table<'_>) -> Option<RaftTuning> {
         heartbeat_ms: ty::timeout() => raft.heartbeat;
         /// How long a node may be silent before others take over its calls or its leadership. A node
         /// that crashes is taken over at once. On dedicated hardware that never stalls, 300 shortens
-        /// the outage after a power loss.
-        lease_ms: ty::timeout() => raft.lease;
+        /// the outage after a power loss. It must exceed five times `heartbeat_ms` and three times
+        /// `lease_renew_ms`, and should be the same on all nodes.
+        lease_ms: ty::millis(1..=59_999) => raft.lease;
         /// The interval at which a node renews its lease.
         lease_renew_ms: ty::timeout() => raft.lease_renew;
         /// The extra time that the leader waits after a lease expires before it declares the node
         /// dead. It covers clock drift.
-        lease_margin_ms: ty::timeout() => raft.lease_margin;
+        lease_margin_ms: ty::millis(1..=5_000) => raft.lease_margin;
         /// How long a proposal with an unknown outcome is retried before it is reported as undecided.
         propose_timeout_ms: ty::timeout() => raft.propose_timeout;
         /// The maximum number of queued proposals on a node. Further proposals are rejected.

@@ -200,6 +200,8 @@ fn raft_timeouts_and_the_log_filter_are_validated() {
     let raft = error("[sip]", "[cluster.raft]\nheartbeat_ms = 300\n[sip]");
     assert!(raft.starts_with("node.toml:12:1: cluster.raft: "), "{raft}");
     assert!(raft.contains("heartbeat_ms") && raft.contains("lease_ms"), "{raft}");
+    let margin = error("[sip]", "[cluster.raft]\nlease_margin_ms = 86400000\n[sip]");
+    assert!(margin.contains("lease_margin_ms"), "{margin}");
     for level in ["loud", "", "info,"] {
         let log = error("[admin]", &format!("[log]\nlevel = {level:?}\n[admin]"));
         assert!(log.contains("log.level: ") && log.contains("is not a log level"), "{log}");
