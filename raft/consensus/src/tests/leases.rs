@@ -82,6 +82,7 @@ async fn a_follower_with_longer_timeouts_is_not_considered_silent() {
     }
     // Allow for other tests occupying the CPU briefly.
     assert!(silent < 90, "considered silent in {silent} of 300 samples");
+    assert_eq!(cluster.handle(follower).lease_duration(), test_tuning().lease, "the leader's");
 }
 
 #[tokio::test(flavor = "multi_thread")]
