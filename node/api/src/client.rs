@@ -100,6 +100,8 @@ impl Client {
             // Connections are not reused. A node closes a connection whose request it did not read
             // to the end, and the next request could be lost with it.
             .max_idle_connections(0)
+            .input_buffer_size(BUFFER_BYTES)
+            .output_buffer_size(BUFFER_BYTES)
             .timeout_connect(Some(CONNECT_TIMEOUT))
             .proxy(None);
         let (agent, token) = (config.build().into(), Arc::new(token));
@@ -282,6 +284,10 @@ impl fmt::Debug for ResponseStream {
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Each request allocates and clears two buffers of this size, which must hold the headers. With the
+/// default of 128 KiB, that took a third of the CPU time of a test that polls a cluster.
+const BUFFER_BYTES: usize = 16 << 10;
 
 /// A larger body may not fit into the socket's buffer, so sending it could fail before the node's
 /// rejection is read.
