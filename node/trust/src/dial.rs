@@ -10,6 +10,7 @@ use futures::stream::FuturesUnordered;
 use holdline_rpc::{Connect, OTHER_KEY};
 use rustls::CertificateError;
 use rustls::pki_types::ServerName;
+use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -25,13 +26,17 @@ impl NodeTls {
     /// Returns the connector for connections to other nodes.
     pub fn connect(&self) -> Connect {
         let trust = Arc::new(self.clone());
-        Connect::new(move |address| {
+        Connect::over_tcp(move |address, user_timeout| {
             let trust = Arc::clone(&trust);
-            async move { trust.dial(address).await }
+            async move { trust.dial(address, user_timeout).await }
         })
     }
 
-    pub(crate) async fn dial(&self, address: SocketAddr) -> io::Result<DialedConnection> {
+    pub(crate) async fn dial(
+        &self,
+        address: SocketAddr,
+        user_timeout: Option<Duration>,
+    ) -> io::Result<DialedConnection> {
         // Read the generation before the certificates, so that a connection trusted under a dropped
         // key is closed.
         let generation = self.revocations.generation();
@@ -39,6 +44,8 @@ impl NodeTls {
         let name = ServerName::try_from(self.server_name()).map_err(io::Error::other)?;
         let stream = first_to_finish(|| TcpStream::connect(address)).await?;
         stream.set_nodelay(true)?;
+        // Without this option, the keepalive replaces a silent connection somewhat later.
+        let _unsupported = SockRef::from(&stream).set_tcp_user_timeout(user_timeout);
         let secured = TlsConnector::from(client).connect(name, stream).await.map_err(|error| {
             // Only a TLS error counts as a rejected peer; a network error does not.
             if error.kind() == io::ErrorKind::InvalidData {

@@ -86,7 +86,7 @@ async fn peers_are_identified_by_certificate_until_they_are_removed() {
     let [one, two] = [1, 2].map(|node| trust(directory.path(), directory.path(), node));
     let revocations = one.revocations.clone();
     let (address, mut accepted) = listening(one).await;
-    let (dialed, served) = tokio::join!(two.dial(address), next(&mut accepted));
+    let (dialed, served) = tokio::join!(two.dial(address, None), next(&mut accepted));
     let (mut dialed, mut served) = (dialed.unwrap(), served.unwrap());
     assert_eq!(served.connect_info(), CertifiedNode(NodeId(2)));
     assert_eq!(dialed.connect_info(), CertifiedNode(NodeId(1)));
@@ -103,7 +103,7 @@ async fn peers_are_identified_by_certificate_until_they_are_removed() {
     // The removed node cannot reconnect either, and learns why after a restart.
     let again = trust(directory.path(), directory.path(), 2);
     let notified = async {
-        let mut dialed = again.dial(address).await.unwrap();
+        let mut dialed = again.dial(address, None).await.unwrap();
         let _rejected = dialed.read(&mut read).await.unwrap_err();
         again.revocations.revoked().await
     };
@@ -132,7 +132,7 @@ async fn unauthenticated_peers_are_rejected() {
     // A peer that trusts our CA but has a certificate from another one.
     let other = certificates(CLUSTER);
     let forger = trust(other.path(), directory.path(), 2);
-    let (_dialed, served) = tokio::join!(forger.dial(address), next(&mut accepted));
+    let (_dialed, served) = tokio::join!(forger.dial(address, None), next(&mut accepted));
     assert!(served.is_none(), "a certificate from another CA");
     // A certificate from our CA, but for another cluster.
     let mixed = TempDir::new().unwrap();
@@ -142,12 +142,12 @@ async fn unauthenticated_peers_are_rejected() {
     let authority = CertificateAuthority::open(mixed.path(), |_| NameHash(8)).unwrap();
     authority.issue(NodeId(2), &[], 1, OffsetDateTime::now_utc()).unwrap();
     let elsewhere = trust(mixed.path(), mixed.path(), 2);
-    let (_dialed, served) = tokio::join!(elsewhere.dial(address), next(&mut accepted));
+    let (_dialed, served) = tokio::join!(elsewhere.dial(address, None), next(&mut accepted));
     assert!(served.is_none(), "a certificate of another cluster");
     // The other direction: the server belongs to another cluster.
     let (address, mut incoming) = listening(elsewhere).await;
     let two = trust(directory.path(), directory.path(), 2);
-    let (dialed, _served) = tokio::join!(two.dial(address), next(&mut incoming));
+    let (dialed, _served) = tokio::join!(two.dial(address, None), next(&mut incoming));
     assert!(dialed.is_err(), "the server's certificate lacks our cluster's name");
     // A plaintext client.
     let mut plaintext = TcpStream::connect(address).await.unwrap();
@@ -168,11 +168,11 @@ async fn a_holder_of_the_key_is_accepted_until_the_key_is_rotated() {
     let one = derived(old, 1);
     let (address, mut accepted) = listening(one.clone()).await;
     let outsider = derived(ClusterKey::first([2; 32]), 2);
-    let (rejected, served) = tokio::join!(outsider.dial(address), next(&mut accepted));
+    let (rejected, served) = tokio::join!(outsider.dial(address, None), next(&mut accepted));
     assert_eq!(rejected.unwrap_err().to_string(), holdline_rpc::OTHER_KEY);
     assert!(served.is_none());
     let two = derived(old, 2);
-    let (dialed, served) = tokio::join!(two.dial(address), next(&mut accepted));
+    let (dialed, served) = tokio::join!(two.dial(address, None), next(&mut accepted));
     let (mut dialed, mut served) = (dialed.unwrap(), served.unwrap());
     assert_eq!(served.connect_info(), CertifiedNode(NodeId(2)));
     assert!(arrives(&mut dialed, &mut served).await);
@@ -184,7 +184,7 @@ async fn a_holder_of_the_key_is_accepted_until_the_key_is_rotated() {
         arrives(&mut dialed, &mut served).await,
         "connections stay open until the old key is dropped"
     );
-    let (again, _served) = tokio::join!(two.dial(address), next(&mut accepted));
+    let (again, _served) = tokio::join!(two.dial(address, None), next(&mut accepted));
     assert!(again.is_ok());
     ring.advance(&[]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
@@ -192,10 +192,10 @@ async fn a_holder_of_the_key_is_accepted_until_the_key_is_rotated() {
         !arrives(&mut dialed, &mut served).await,
         "connections made with the old key are closed"
     );
-    let (again, served) = tokio::join!(two.dial(address), next(&mut accepted));
+    let (again, served) = tokio::join!(two.dial(address, None), next(&mut accepted));
     assert!(again.is_err() && served.is_none());
     let three = derived(*ring.active(), 3);
-    let (again, served) = tokio::join!(three.dial(address), next(&mut accepted));
+    let (again, served) = tokio::join!(three.dial(address, None), next(&mut accepted));
     assert!(again.is_ok() && served.is_some());
 }
 
@@ -224,6 +224,6 @@ async fn dialling_a_plaintext_server_fails() {
         stream
     };
     let node = derived(ClusterKey::first([1; 32]), 1);
-    let (dialed, _stream) = tokio::join!(node.dial(address), server);
+    let (dialed, _stream) = tokio::join!(node.dial(address, None), server);
     assert_eq!(dialed.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
 }

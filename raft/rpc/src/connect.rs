@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use std::{fmt, io};
 
 use futures::future::{BoxFuture, Fuse, select_ok};
@@ -24,10 +25,12 @@ pub const OTHER_KEY: &str = "the cluster key does not match";
 /// Opens connections to other nodes.
 #[derive(Clone)]
 pub struct Connect {
-    dial: Arc<dyn Fn(SocketAddr) -> Dialling + Send + Sync>,
+    dial: Arc<Dial>,
     names: NodeNames,
+    user_timeout: Option<Duration>,
 }
 
+type Dial = dyn Fn(SocketAddr, Option<Duration>) -> Dialling + Send + Sync;
 type Dialling = BoxFuture<'static, io::Result<Box<dyn ByteStream>>>;
 
 /// A bidirectional byte stream.
@@ -42,9 +45,28 @@ impl Connect {
         F: Future<Output = io::Result<S>> + Send + 'static,
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
+        Self::over_tcp(move |address, _| dial(address))
+    }
+
+    /// Like [`Self::new`], but `dial` also applies the timeout of [`Self::with_user_timeout`].
+    pub fn over_tcp<F, S>(
+        dial: impl Fn(SocketAddr, Option<Duration>) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = io::Result<S>> + Send + 'static,
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
         let erased = |stream: S| -> Box<dyn ByteStream> { Box::new(stream) };
-        let dial = move |address| -> Dialling { dial(address).map_ok(erased).boxed() };
-        Self { dial: Arc::new(dial), names: NodeNames::default() }
+        let dial = move |address: SocketAddr, timeout: Option<Duration>| -> Dialling {
+            dial(address, timeout).map_ok(erased).boxed()
+        };
+        Self { dial: Arc::new(dial), names: NodeNames::default(), user_timeout: None }
+    }
+
+    /// Makes a connection fail once it has retransmitted for this long (`TCP_USER_TIMEOUT`).
+    #[must_use]
+    pub fn with_user_timeout(self, user_timeout: Option<Duration>) -> Self {
+        Self { user_timeout, ..self }
     }
 
     /// Replaces the system's resolver.
@@ -76,12 +98,13 @@ impl Connect {
     /// Connects to the address, or to whichever address of the name responds first.
     async fn open(self, address: NodeAddress) -> io::Result<Box<dyn ByteStream>> {
         let host = match &address {
-            NodeAddress::Ip(address) => return (self.dial)(*address).await,
+            NodeAddress::Ip(address) => return (self.dial)(*address, self.user_timeout).await,
             NodeAddress::Name { host, .. } => host.clone(),
         };
         let mut attempts = Vec::new();
         for to in self.names.resolve(&address).await? {
-            attempts.push((self.dial)(to).map_ok(move |stream| (to.ip(), stream)).boxed());
+            let dialling = (self.dial)(to, self.user_timeout);
+            attempts.push(dialling.map_ok(move |stream| (to.ip(), stream)).boxed());
         }
         let ((ip, stream), _) = select_ok(attempts).await?;
         Ok(Box::new(NamedStream { stream, moved: self.names.moved(host, ip).boxed().fuse() }))

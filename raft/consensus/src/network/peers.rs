@@ -281,7 +281,16 @@ impl Peers {
         let mut channels = self.shared.channels.lock();
         let make = || {
             let _entered = self.shared.threads.enter();
-            self.shared.connect.channel(address, &endpoint(&self.shared.tuning))
+            let tuning = &self.shared.tuning;
+            // TCP's backoff turns a cut of 0.8 s into a silence as long as the lease. A new connection
+            // works as soon as the cut ends. The other lanes would lose data with theirs.
+            let timeout = tuning.response_timeout().max(MIN_USER_TIMEOUT);
+            let timeout = (lane == Lane::Control).then_some(timeout);
+            self.shared
+                .connect
+                .clone()
+                .with_user_timeout(timeout)
+                .channel(address, &endpoint(tuning))
         };
         channels.entry((address.clone(), lane)).or_insert_with(make).clone()
     }
@@ -297,6 +306,9 @@ pub(crate) fn endpoint(tuning: &RaftTuning) -> Endpoint {
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
 }
+
+/// Counted from the first retransmission, so a connection outlasts a cut of at least 0.4 s.
+const MIN_USER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Large enough that the largest append needs only a few window updates.
 const STREAM_WINDOW: u32 = 1 << 20;
