@@ -74,6 +74,22 @@ async fn a_bye_that_waits_in_the_socket_of_a_stalled_node_ends_the_bill() {
     stage.cluster.pass().unwrap();
 }
 
+/// The node cannot know when within the stall the BYEs arrived.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bye_that_is_read_from_a_connection_after_a_stall_counts_from_its_middle() {
+    let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let follower = stage.cluster.leader().await.unwrap() % 3 + 1;
+    let numbers = stage.bring_up(1, follower).await.unwrap();
+    stage.cluster.node(follower).unwrap().pause().await.unwrap();
+    sleep(Duration::from_millis(450)).await;
+    stage.hang_up_callers(&numbers).await.unwrap();
+    sleep(Duration::from_millis(500)).await;
+    stage.cluster.node(follower).unwrap().resume().unwrap();
+    assert_billed_until_the_bye(&stage, &numbers).await;
+    stage.cluster.pass().unwrap();
+}
+
 /// A failure is not retransmitted over TCP, and a successor does not resend an INVITE that rings.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failure_over_tcp_reaches_the_successor_of_a_stalled_node() {

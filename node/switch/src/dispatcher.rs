@@ -204,12 +204,13 @@ impl Dispatcher {
     }
 
     /// Dates a message that was read from a connection just after a stall to the start of that stall.
-    /// It must not look more recent than what its sender has since sent elsewhere. A BYE keeps
-    /// its time, because the call may have lasted until then.
+    /// It must not look more recent than what its sender has since sent elsewhere. A BYE is dated
+    /// to the middle of the stall instead, because the call may have lasted until its end.
     fn earliest_arrival(&self, bytes: &Bytes, read_at: Instant) -> Instant {
-        let stalled =
-            (!bytes.starts_with(b"BYE ")).then(|| self.raft.stalls(READ_AFTER_STALL).total);
-        stalled.and_then(|stalled| read_at.checked_sub(stalled)).unwrap_or(read_at)
+        let stalled = self.raft.stalls(READ_AFTER_STALL).total;
+        let is_bye = bytes.starts_with(b"BYE ");
+        let waited = if is_bye { (stalled / 2).min(MAX_BYE_WAIT) } else { stalled };
+        read_at.checked_sub(waited).unwrap_or(read_at)
     }
 
     /// Notifies a call that its request could not be sent. The call may belong to another node: a
@@ -498,6 +499,9 @@ const TURN: usize = 128;
 
 /// How long it may take to read the connections after a stall.
 const READ_AFTER_STALL: Duration = Duration::from_millis(200);
+
+/// How far a BYE is dated back at most. This is the most talk time that a stall can leave unbilled.
+const MAX_BYE_WAIT: Duration = Duration::from_millis(500);
 
 /// For how long after the end of the lease a ping still gets 200.
 const BRIEF_LAPSE: Duration = Duration::from_millis(1_500);
