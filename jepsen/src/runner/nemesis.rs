@@ -90,6 +90,8 @@ impl Run<'_> {
         for id in (first..).take(faults.len()) {
             self.converged(Some(id)).await;
         }
+        // In a long run they would reach the ring timeout.
+        self.calls.cancel_unrung().await?;
         if self.plan.workload == Workload::Media && self.world.converge(Duration::ZERO).await.ok {
             sample_media(&self.world, false).await.context("cannot read the media sockets")?;
         }
