@@ -160,23 +160,6 @@ impl CallEngine {
         }
     }
 
-    /// Returns until when a call's previous owner is known to have worked, or `None` if it has handed
-    /// the call over without a fault.
-    fn served_until(
-        &self,
-        now: Millis,
-        record: &CallRecord,
-        reason: TransferReason,
-    ) -> Option<Millis> {
-        let is_covered = |outage: &&Outage| {
-            outage.until >= record.admission.at
-                && outage.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot))
-        };
-        let recorded = self.outages.iter().filter(is_covered).map(|outage| outage.since).min();
-        let is_planned = matches!(reason, TransferReason::Drain | TransferReason::Failback);
-        recorded.or((!is_planned).then_some(Millis(now.0.saturating_sub(MAX_TAKEOVER_MS))))
-    }
-
     /// Rebuilds the calls of a slot that are not yet in the call table.
     pub(crate) fn recover(
         &mut self,
@@ -200,7 +183,7 @@ impl CallEngine {
                     first.next()
                 }
             };
-            let served_until = self.served_until(now, &record, reason);
+            let served_until = served_until(&self.outages, now, &record, reason);
             match Call::recover(&mut self.split(now).1, record, epoch, resend_at) {
                 Ok(mut call) => {
                     served_until.into_iter().for_each(|at| call.note_fault(at));
@@ -244,6 +227,23 @@ fn is_older(record: &CallRecord, youngest: Option<Millis>) -> bool {
 /// Returns whether a tombstone has expired.
 fn is_swept(record: &CallRecord, now: Millis) -> bool {
     record.end.as_ref().is_some_and(|end| end.at.plus_ms(limits::TOMBSTONE_MS) <= now)
+}
+
+/// Returns until when a call's previous owner is known to have worked, or `None` if it has handed
+/// the call over without a fault.
+fn served_until(
+    outages: &[Outage],
+    now: Millis,
+    record: &CallRecord,
+    reason: TransferReason,
+) -> Option<Millis> {
+    let is_covered = |outage: &&Outage| {
+        outage.until >= record.admission.at
+            && outage.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot))
+    };
+    let recorded = outages.iter().filter(is_covered).map(|outage| outage.since).min();
+    let is_planned = matches!(reason, TransferReason::Drain | TransferReason::Failback);
+    recorded.or((!is_planned).then_some(Millis(now.0.saturating_sub(MAX_TAKEOVER_MS))))
 }
 
 #[cfg(test)]
