@@ -495,7 +495,7 @@ impl Dispatcher {
 
 /// While datagrams are waiting, this many alternate with as many events from the other sources. A
 /// message from a connection or from another node therefore does not wait for a flood to end.
-const TURN: usize = 128;
+const TURN: usize = 256;
 
 /// How long it may take to read the connections after a stall.
 const READ_AFTER_STALL: Duration = Duration::from_millis(200);

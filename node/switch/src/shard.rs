@@ -681,6 +681,9 @@ impl Shard {
                 }
                 Output::Propose(command) => {
                     let admits = matches!(command.change, CallChange::Admit(_));
+                    if admits {
+                        self.new_invites.admitted();
+                    }
                     let (call, step) = (command.call, command.step);
                     tracing::debug!(step = step.0, "proposing");
                     let tapped = Some(self.parts.tap.proposed(now, &self.parts.engine, &command));

@@ -1,8 +1,9 @@
 //! Lets new INVITEs wait for their turn, so that the messages of admitted calls overtake them.
 //!
-//! A shard handles all other inputs at once, but only [`PER_TURN`] new INVITEs per iteration. On a node
-//! that is short of CPU time the backlog therefore forms here, where it delays no admitted call. A
-//! retransmission of a waiting INVITE is dropped, so that the delay causes no further work.
+//! A shard handles all other inputs at once, but admits only a few calls per iteration. On a node that
+//! is short of CPU time the backlog therefore forms here, where it delays no admitted call. Rejections
+//! are cheap, so an iteration may have many more of them. A retransmission of a waiting INVITE is
+//! dropped, so that the delay causes no further work.
 //!
 //! Invariant: INVITEs keep their order, and a CANCEL never overtakes its INVITE.
 
@@ -26,7 +27,7 @@ pub(super) struct NewInvites {
     /// The key of each input and when it was queued, oldest first.
     order: VecDeque<(u64, Instant)>,
     hasher: RandomState,
-    /// The number of INVITEs that this iteration may still handle.
+    /// The number of INVITEs that this iteration may still handle, if it admits none.
     turn: usize,
 }
 
@@ -73,6 +74,11 @@ impl NewInvites {
         self.queue.pop(&oldest?.0)
     }
 
+    /// Charges this iteration for a call whose admission was proposed.
+    pub(super) const fn admitted(&mut self) {
+        self.turn = self.turn.saturating_sub(ADMISSION_COST - 1);
+    }
+
     /// Returns when the oldest input was queued, if any waits.
     pub(super) fn since(&self) -> Option<Instant> {
         self.order.front().map(|(_, at)| *at)
@@ -89,8 +95,11 @@ fn initial_request(input: &ToShard) -> Option<(Flow, &Message)> {
     (message.is_request() && is_initial).then_some((*flow, message))
 }
 
-/// The new INVITEs per iteration. It is a small part of what the dispatcher delivers meanwhile.
-const PER_TURN: usize = 16;
+/// The new INVITEs per iteration, if none is admitted. An iteration can take 100 ms under a CPU limit.
+const PER_TURN: usize = 256;
+
+/// An admitted call counts as this many INVITEs, because of the messages and commits that follow it.
+const ADMISSION_COST: usize = 16;
 
 /// Beyond this number, the oldest INVITEs are handled at once. None is dropped, because one from a
 /// connection would not be retransmitted.
@@ -118,12 +127,23 @@ mod tests {
         (0..count).map(|call| request("INVITE", call, "")).collect()
     }
 
-    /// Runs one iteration of a shard, and returns the method and Call-ID of each input that it handles.
+    const ADMITTED: usize = PER_TURN / ADMISSION_COST;
+
+    /// Runs one iteration of a shard that admits every call, and returns the method and Call-ID of each
+    /// input that it handles.
     fn iterate(waiting: &mut NewInvites, now_ms: u64, inputs: Vec<ToShard>) -> Vec<String> {
         let at = crate::clock::Clock::start().monotonic();
-        let offered = inputs.into_iter().filter_map(|it| waiting.offer(Millis(now_ms), at, it));
-        let mut handled: Vec<ToShard> = offered.collect();
-        handled.extend(std::iter::from_fn(|| waiting.next()));
+        let mut handled = Vec::new();
+        for input in inputs {
+            if let Some(input) = waiting.offer(Millis(now_ms), at, input) {
+                handled.push(input);
+                waiting.admitted();
+            }
+        }
+        while let Some(input) = waiting.next() {
+            handled.push(input);
+            waiting.admitted();
+        }
         let describe = |input: ToShard| match input {
             ToShard::Engine(Input::Sip { message, .. }) => {
                 format!("{} {}", message.method().as_str(), message.call_id())
@@ -139,7 +159,7 @@ mod tests {
         let mut inputs = invites(18);
         inputs.extend([request("CANCEL", 16, ""), request("CANCEL", 1, "")]);
         inputs.extend([request("INVITE", 2, ";tag=2"), request("BYE", 3, ";tag=2")]);
-        assert_eq!(iterate(&mut waiting, 0, inputs)[PER_TURN..], ["CANCEL 1", "INVITE 2", "BYE 3"]);
+        assert_eq!(iterate(&mut waiting, 0, inputs)[ADMITTED..], ["CANCEL 1", "INVITE 2", "BYE 3"]);
         let later = iterate(&mut waiting, 0, vec![request("INVITE", 18, "")]);
         assert_eq!(later, ["INVITE 16", "INVITE 17", "CANCEL 16", "INVITE 18"]);
         assert_eq!(waiting.since(), None);
@@ -149,10 +169,17 @@ mod tests {
     fn a_retransmission_is_dropped_unless_the_waiting_invite_is_too_old_to_be_admitted() {
         for (now_ms, copies) in [(500, 1), (MAX_NEW_MS, 2)] {
             let mut waiting = NewInvites::new();
-            iterate(&mut waiting, 0, invites(PER_TURN + 1));
-            let handled = iterate(&mut waiting, now_ms, vec![request("INVITE", PER_TURN, "")]);
+            iterate(&mut waiting, 0, invites(ADMITTED + 1));
+            let handled = iterate(&mut waiting, now_ms, vec![request("INVITE", ADMITTED, "")]);
             assert_eq!(handled, vec!["INVITE 16"; copies]);
         }
+    }
+
+    #[test]
+    fn an_iteration_rejects_many_more_calls_than_it_would_admit() {
+        let mut waiting = NewInvites::new();
+        assert_eq!(iterate(&mut waiting, 0, invites(2 * PER_TURN)).len(), ADMITTED);
+        assert_eq!(std::iter::from_fn(|| waiting.next()).count(), PER_TURN);
     }
 
     #[test]
