@@ -14,6 +14,7 @@
 //! | `token_leases` | the task that leases those tokens |
 //! | `disk` | guards against a full disk |
 //! | `light_load` | lets a light load pass overload control |
+//! | `surge` | limits a sudden rise of the load until overload control has reacted |
 //! | `overload` | converts delays into a CPS limit for new calls |
 //!
 //! Invariant: in-dialog requests, responses to our requests, and emergency calls from known callers
@@ -33,6 +34,7 @@ mod peek;
 pub(crate) mod pressure;
 mod screen;
 mod source_limiters;
+mod surge;
 #[cfg(test)]
 mod tests;
 pub(crate) mod token_leases;
@@ -63,6 +65,7 @@ use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
 use light_load::LightLoad;
 use pressure::Pressure;
 use source_limiters::SourceLimiters;
+use surge::Surge;
 use tops::TopTalkers;
 
 /// This node's protection state, shared by the dispatcher, the shards and the admin API.
@@ -98,6 +101,7 @@ pub struct Protection {
     pub tops: TopTalkers,
     pub gate: AdmissionGate,
     light_load: Mutex<LightLoad>,
+    surge: Mutex<Surge>,
     pub allowances: Allowances,
     pub(crate) pressure: Pressure,
     /// The overload state and the delays that caused it.
@@ -130,6 +134,7 @@ impl Protection {
             emergency_bypass: Default::default(),
             throttle_logs: Mutex::default(),
             light_load: Mutex::default(),
+            surge: Mutex::default(),
             registered: OnceLock::new(),
             identifier_key: OnceLock::new(),
             dropped: AtomicU64::new(0),
@@ -160,7 +165,8 @@ impl Protection {
         let is_controlled = !bypasses && self.config.load().overload.is_some();
         let is_light =
             is_controlled && self.light_load.lock().passes(now_ns, self.gate.is_limiting(), delay);
-        let entered = if is_controlled && delay >= MAX_DELAY {
+        let mut surge = self.surge.lock();
+        let entered = if is_controlled && (surge.rejects(now_ns, delay) || delay >= MAX_DELAY) {
             Err(self.gate.reject())
         } else if is_light {
             self.gate.admit();
@@ -170,6 +176,8 @@ impl Protection {
         };
         if entered.is_err() {
             holdline_metrics::overload_calls_rejected_total().increment(1);
+        } else if is_controlled {
+            surge.admitted(delay);
         }
         entered
     }
@@ -177,7 +185,9 @@ impl Protection {
     /// Returns whether calls may be the cause of slow commits: many are offered, or the controller has
     /// found a lasting overload.
     pub(crate) fn is_loaded(&self) -> bool {
-        self.gate.is_limiting() || self.light_load.lock().is_heavy(self.clock.elapsed_ns())
+        let now_ns = self.clock.elapsed_ns();
+        let is_heavy = self.light_load.lock().is_heavy(now_ns);
+        self.gate.is_limiting() || is_heavy || self.surge.lock().is_active(now_ns)
     }
 
     /// Counts an emergency call. Returns false if it exceeds its rate and is treated as ordinary.

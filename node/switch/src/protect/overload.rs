@@ -62,6 +62,7 @@ async fn control(
         load.stalled_ns = u64::try_from(stalled.as_nanos()).unwrap_or(u64::MAX);
         let farthest = raft.round_trips().into_values().max().unwrap_or_default();
         control.set_round_trip(u64::try_from(farthest.as_nanos()).unwrap_or(u64::MAX));
+        protection.surge.lock().distance = farthest * 3;
         let before = control.state();
         let after = control.interval(protection.clock.elapsed_ns(), load, protection.gate.counts());
         apply(protection, load, before, after);
