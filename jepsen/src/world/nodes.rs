@@ -472,6 +472,9 @@ fn options(site: &Site, needs: &[Needs], caller_over: SipTransport) -> ClusterOp
     let short = needs.contains(&Needs::ShortCalls);
     let raft: &[(&str, u64)] = if needs.contains(&Needs::SlowBackfill) {
         &[("snapshot_threshold", 60), ("trailing_logs", 20), ("cdr_fetch_bytes_per_s", 5_000)]
+    } else if needs.contains(&Needs::CpuQuota) {
+        // Their cost grows with the calls, and would take a large part of a quota.
+        &[]
     } else {
         &[("snapshot_threshold", 400), ("trailing_logs", 50)]
     };
