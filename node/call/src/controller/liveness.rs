@@ -240,7 +240,11 @@ impl Liveness {
                 self.stop_verifying(side);
                 continue;
             };
-            if self.verification(side) != Verification::Probing && schedule(cx, side).is_none() {
+            if self.verify_by_move(cx, side, leg.id) {
+                self.schedule_next(cx, side);
+            } else if self.verification(side) != Verification::Probing
+                && schedule(cx, side).is_none()
+            {
                 // The configuration changed, or a peer has become the refresher.
                 self.unwatch(cx, side);
             } else if cx.is_relaying_to(leg.id)
@@ -263,6 +267,20 @@ impl Liveness {
             }
         }
         false
+    }
+
+    /// Takes an accepted move for the response to a side's probe, and returns whether it did. The probes
+    /// would otherwise compete with the moves of the other calls. A session refresh is still sent.
+    fn verify_by_move(&mut self, cx: &Scope<'_>, side: Side, leg: LegId) -> bool {
+        let Some(watch) = self.watch(side) else { return false };
+        let is_verified = watch.verification == Verification::Probing
+            && watch.is_active
+            && cx.record.relocation_of(leg) == Relocation::Moved
+            && schedule(cx, side).is_none_or(|it| it.refresh_s.is_none());
+        if is_verified {
+            watch.verification = Verification::Alive;
+        }
+        is_verified
     }
 
     /// Returns whether a probe that is due may be sent. One of a stranded leg may be postponed to its turn.

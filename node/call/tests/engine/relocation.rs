@@ -336,6 +336,24 @@ fn a_keepalive_continues_after_a_move_has_interrupted_its_probe() {
 }
 
 #[test]
+fn a_side_with_a_keepalive_is_not_probed_for_the_outage_once_it_has_accepted_the_move() {
+    let mut world = World::new();
+    let alive = DialogKeepalive { interval: Duration::from_secs(900), failures: NonZeroU16::MIN };
+    world.engine.set_routing(super::keepalive::routing_with_keepalive(alive));
+    world.up();
+    world.skip(60_000);
+    lose_address(&mut world, false);
+    world.in_service();
+    for (side, invite) in world.expect(["INVITE > caller", "INVITE > target0"]).iter().enumerate() {
+        respond(&mut world, side, &invite.message(), 200, SDP);
+    }
+    world.pass(890_000);
+    world.expect(["ACK > caller", "ACK > target0"]);
+    world.pass(20_000);
+    assert!(world.summaries().contains(&"OPTIONS > target0".to_owned()), "the keepalive goes on");
+}
+
+#[test]
 fn after_an_outage_both_sides_of_a_call_that_cannot_be_moved_are_probed() {
     let mut world = World::new();
     world.up();
