@@ -66,7 +66,7 @@ impl Fault for Delay {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         let lateness = self.lateness;
         let namespace = world.hosts()?.namespace("bridge");
-        self.queue = Some(DelayQueue::start(&namespace, schedule(lateness))?);
+        self.queue = Some(DelayQueue::start(&namespace, u16::MAX, schedule(lateness))?);
         for from in world.ids().filter(|from| lateness == Lateness::Jitter || *from == target.node)
         {
             for to in world.ids().filter(|to| *to != from) {

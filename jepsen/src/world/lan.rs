@@ -30,6 +30,8 @@ pub(crate) const INTERFACE: &str = "eth0";
 const ROUND_TRIPS_MS: [&[u64]; 5] = [&[], &[70], &[90, 150], &[80, 100, 130], &[110, 120, 70, 90]];
 /// The round-trip time between the user agents and any site.
 const ACCESS_ROUND_TRIP_MS: u64 = 20;
+/// The part of a packet that determines its delay between sites.
+const IP_HEADER_BYTES: u16 = 20;
 
 /// A filter rule on the data bridge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +105,8 @@ impl Lan {
             let rule = format!("iifname {port} ip saddr != {subnet} counter name foreign drop");
             lan.nft(&format!("add rule ip chaos foreign_c {rule}\n"))?;
         }
-        let queue = DelayQueue::start(&router, |packet, now| now + one_way(packet));
+        let queue =
+            DelayQueue::start(&router, IP_HEADER_BYTES, |packet, now| now + one_way(packet));
         lan.queue = Some(queue.map_err(LanError::Queue)?);
         run(&format!("ip netns exec {router} iptables -I FORWARD {TO_QUEUE}"))?;
         Ok(lan)

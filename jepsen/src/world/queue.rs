@@ -29,19 +29,21 @@ pub struct DelayQueue {
 
 impl DelayQueue {
     /// Binds the queue in a namespace. `due` maps an IP packet and its time of arrival to the time
-    /// of its release.
+    /// of its release. It gets only the first `bytes` of each. The fewer they are, the larger a burst
+    /// fits into the queue's socket, which drops the excess.
     ///
     /// # Errors
     /// Fails without root or NFQUEUE.
     pub fn start(
         namespace: &str,
+        bytes: u16,
         due: impl FnMut(&[u8], Instant) -> Instant + Send + 'static,
     ) -> std::io::Result<Self> {
         let namespace = File::open(format!("/run/netns/{namespace}"))?;
         let (stop, delayed) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let (bound, is_bound) = std::sync::mpsc::sync_channel(1);
         let shared = (Arc::clone(&stop), Arc::clone(&delayed));
-        let work = move || match open(namespace) {
+        let work = move || match open(namespace, bytes) {
             Ok(queue) => {
                 let _waits = bound.send(Ok(()));
                 hold(queue, due, &shared.0, &shared.1);
@@ -70,10 +72,11 @@ impl Drop for DelayQueue {
     }
 }
 
-fn open(namespace: File) -> std::io::Result<Queue> {
+fn open(namespace: File, bytes: u16) -> std::io::Result<Queue> {
     nix::sched::setns(namespace, nix::sched::CloneFlags::CLONE_NEWNET)?;
     let mut queue = Queue::open()?;
     queue.bind(NUMBER)?;
+    queue.set_copy_range(NUMBER, bytes)?;
     queue.set_queue_max_len(NUMBER, LENGTH)?;
     queue.set_nonblocking(true);
     Ok(queue)
