@@ -60,7 +60,9 @@ async fn drain_and_undrain_under_load_fail_no_call() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn byes_over_connections_are_processed_while_their_calls_move() {
     let (caller_over, callee_over) = (SipTransport::Tcp, SipTransport::Tcp);
-    let options = ClusterOptions { caller_over, callee_over, ..ClusterOptions::default() };
+    // The calls are placed at 2,500 CPS.
+    let options =
+        ClusterOptions { caller_over, callee_over, overload: false, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let numbers = stage.bring_up(400, 2).await.unwrap();
     stage.caller.never_retransmit();

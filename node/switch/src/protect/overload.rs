@@ -45,13 +45,17 @@ async fn control(
     while protection.config.load().overload == Some(options) {
         let began = protection.clock.monotonic();
         let mut least_lag_ns = u64::MAX;
-        for _ in 0..TICKS {
+        for tick in 1..=TICKS {
             let before = protection.clock.monotonic();
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(TICK) => {}
             }
             least_lag_ns = least_lag_ns.min(nanos(protection.clock.monotonic(), before + TICK));
+            // On a throttled node, all ticks would take over a second. One late tick shows no lag.
+            if tick > 1 && protection.clock.monotonic() >= began + TICK * TICKS {
+                break;
+            }
         }
         let mut load = load(protection, ports.kernel_queues(), least_lag_ns);
         let has_proposals = protection.pressure.in_flight.load(Ordering::Relaxed) > 0;
@@ -59,7 +63,14 @@ async fn control(
         // Raft's thread measures the stalls. A late timer on this one may be the overload itself.
         let is_waiting = has_proposals && load.commit_ns == 0;
         let stalled = if is_waiting { interval } else { raft.stalls(interval).total };
-        load.stalled_ns = u64::try_from(stalled.as_nanos()).unwrap_or(u64::MAX);
+        let stalled_ns = u64::try_from(stalled.as_nanos()).unwrap_or(u64::MAX);
+        let is_surge = protection.surge.lock().is_active(protection.clock.elapsed_ns());
+        if is_surge {
+            // The calls are the likely cause, so the time is a delay, and its backlog gets no grace.
+            load.queue_ns = load.queue_ns.max(stalled_ns);
+        } else {
+            load.stalled_ns = stalled_ns;
+        }
         let farthest = raft.round_trips().into_values().max().unwrap_or_default();
         control.set_round_trip(u64::try_from(farthest.as_nanos()).unwrap_or(u64::MAX));
         protection.surge.lock().distance = farthest * 3;
@@ -116,9 +127,9 @@ fn float(count: u64) -> f64 {
     f64::from(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
-/// The period of the timer whose lag is measured. An interval has `TICKS` periods.
+/// The period of the timer whose lag is measured. An interval has up to `TICKS` periods.
 const TICK: Duration = Duration::from_millis(20);
-const TICKS: usize = 5;
+const TICKS: u32 = 5;
 
 /// How often to check whether overload control has been enabled.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -2,8 +2,8 @@
 //!
 //! Overload control gives a backlog time to drain, and most of a call's cost follows its admission. A
 //! step to several times the capacity would therefore be admitted for seconds, and delay all calls for
-//! longer still. A stall adds no calls, however. So while a node is behind, it admits only about twice
-//! the rate that it has recently served without delay.
+//! longer still. A stall adds no calls, however. So a node that is behind, and is offered clearly more
+//! calls than it has recently served without delay, admits none until it has caught up.
 
 use std::time::Duration;
 
@@ -19,24 +19,34 @@ pub(super) struct Surge {
     updated_ns: u64,
     offered: Meter,
     until_ns: u64,
+    /// Until this time, all calls are rejected.
+    closed_until_ns: u64,
 }
 
 impl Surge {
     /// Counts a new call, and returns whether it must be rejected. `delay` is how far the shard is behind.
     pub(super) fn rejects(&mut self, now_ns: u64, delay: Duration) -> bool {
         let elapsed = Duration::from_nanos(now_ns.saturating_sub(self.updated_ns));
-        self.usual *= (-elapsed.as_secs_f64() / MEMORY_S).exp();
         self.updated_ns = self.updated_ns.max(now_ns);
-        // A takeover doubles the load, and starts with the calls of almost three seconds.
-        let rate = MeterRate::new(
-            (LEAST_RATE + 2.0 * self.usual) as u32,
-            (LEAST_BURST + 3.0 * self.usual) as u32,
-        );
-        if self.offered.take(now_ns, rate) {
-            return false;
+        let behind = delay.saturating_sub(self.distance);
+        // Late calls are not counted, so the usual rate must outlast a stall and its backlog.
+        if behind < ON_TIME {
+            self.usual *= (-elapsed.as_secs_f64() / MEMORY_S).exp();
         }
-        self.until_ns = now_ns.saturating_add(CALM_NS);
-        delay >= self.distance + BEHIND
+        // The burst covers the calls that arrive during a stall of one second.
+        let rate = MeterRate::new(
+            (LEAST_RATE + GROWTH * self.usual) as u32,
+            (LEAST_BURST + self.usual) as u32,
+        );
+        if !self.offered.take(now_ns, rate) {
+            self.until_ns = now_ns.saturating_add(CALM_NS);
+        }
+        if self.is_active(now_ns) && behind >= BEHIND {
+            // Commits come in bursts, so the next call may see no delay although the backlog remains.
+            let pause_ns = u64::try_from(behind.as_nanos()).unwrap_or(u64::MAX).min(CALM_NS);
+            self.closed_until_ns = self.closed_until_ns.max(now_ns.saturating_add(pause_ns));
+        }
+        now_ns < self.closed_until_ns
     }
 
     /// Notes that the call was admitted.
@@ -56,11 +66,14 @@ impl Surge {
 const LEAST_RATE: f64 = 50.0;
 const LEAST_BURST: f64 = 150.0;
 
+/// The multiple of the usual rate that is no surge either.
+const GROWTH: f64 = 1.25;
+
 /// The time constant of the usual rate, in seconds.
 const MEMORY_S: f64 = 10.0;
 
 const ON_TIME: Duration = Duration::from_millis(200);
-const BEHIND: Duration = Duration::from_millis(500);
+const BEHIND: Duration = Duration::from_millis(300);
 const CALM_NS: u64 = 1_000_000_000;
 
 #[cfg(test)]
@@ -86,19 +99,29 @@ mod tests {
 
     #[test]
     fn a_step_is_limited_only_on_a_node_that_it_delays() {
-        assert_eq!(offer(&mut Surge::default(), 0..3_000, 900, 400), 0);
+        assert_eq!(offer(&mut Surge::default(), 0..3_000, 900, 250), 0);
         let rejected = offer(&mut Surge::default(), 0..3_000, 900, 600);
-        assert!((590..=610).contains(&rejected), "{rejected}");
+        assert!((710..=730).contains(&rejected), "{rejected}");
         let mut far = Surge { distance: Duration::from_millis(450), ..Surge::default() };
         assert_eq!(offer(&mut far, 0..3_000, 900, 600), 0);
     }
 
     #[test]
-    fn the_backlog_of_a_stall_and_the_load_of_a_failed_node_are_no_surge() {
+    fn a_busy_node_notices_a_step_within_a_second_and_pauses_for_as_long_as_it_is_behind() {
+        let mut surge = Surge::default();
+        offer(&mut surge, 0..30_000, 1_500, 0);
+        assert_eq!(offer(&mut surge, 30_000..31_000, 330, 250), 0);
+        assert_eq!(offer(&mut surge, 31_000..31_100, 33, 400), 33);
+        assert_eq!(offer(&mut surge, 31_100..31_400, 100, 0), 100);
+        assert_eq!(offer(&mut surge, 31_500..31_600, 33, 0), 0);
+    }
+
+    #[test]
+    fn a_small_burst_and_the_backlog_of_a_stall_are_no_surge() {
+        assert_eq!(offer(&mut Surge::default(), 0..10, 150, 1_500), 0);
         let mut surge = Surge::default();
         offer(&mut surge, 0..30_000, 9_000, 0);
         assert_eq!(offer(&mut surge, 31_000..31_100, 330, 1_000), 0);
-        offer(&mut surge, 31_100..40_000, 2_670, 0);
-        assert_eq!(offer(&mut surge, 40_000..42_000, 1_800, 1_000), 0);
+        assert_eq!(offer(&mut surge, 31_100..34_100, 900, 500), 0);
     }
 }
