@@ -57,6 +57,15 @@ pub fn seed(seed: u64) {
     RNG.set(Some(SimRng::new(seed)));
 }
 
+/// Runs `work` without consuming seeded randomness. `tempfile` draws some when its names collide, which
+/// depends on the other simulations on the machine.
+pub fn unseeded<T>(work: impl FnOnce() -> T) -> T {
+    let rng = RNG.take();
+    let done = work();
+    RNG.set(rng);
+    done
+}
+
 /// Fixes this thread's clocks until the returned guard is dropped.
 #[must_use]
 pub fn freeze(reading: Reading) -> ClockGuard {

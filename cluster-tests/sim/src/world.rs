@@ -74,7 +74,7 @@ impl World {
         trace: Trace,
         metrics: &PrometheusHandle,
     ) -> anyhow::Result<Self> {
-        let dir = tempfile::Builder::new().prefix("holdline-sim-").tempdir_in(scratch())?;
+        let dir = crate::os::unseeded(|| TempDir::with_prefix_in("holdline-sim-", scratch()))?;
         let net = Net::new(rng.fork(), trace);
         let layout = cluster.layout;
         let checker = Checker::new(layout.nodes)?;

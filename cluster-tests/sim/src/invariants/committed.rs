@@ -59,7 +59,7 @@ impl Committed {
     /// # Errors
     /// Fails if the reference state cannot be created.
     pub fn new(nodes: usize) -> anyhow::Result<Self> {
-        let dir = tempfile::tempdir()?;
+        let dir = crate::os::unseeded(tempfile::tempdir)?;
         let snapshots = SnapshotStore::open(dir.path())?;
         let disk = Disk::new(HostId(usize::MAX), Arc::new(NoObserver));
         let state = StateStore::open(Arc::new(disk.clone()), GroupId(0), &snapshots)?;
