@@ -155,6 +155,12 @@ impl LegView<'_> {
         Some(self.same_transaction(kind, flow, &Method::Ack, Some(failure.to().raw))?.finish())
     }
 
+    /// Returns whether a response's Via has the transport and address of an in-dialog request on `flow`.
+    pub(crate) fn is_in_via(&self, flow: Flow, response: &Message) -> bool {
+        let ours = OurVia(&self.contact_on(flow, false), "").to_string();
+        ours.split(';').next() == response.top_via().raw.split(';').next()
+    }
+
     /// Composes the ACK of a 2xx (section 13.2.2.4). For the initial INVITE it repeats that
     /// request's credentials.
     pub(crate) fn success_ack(

@@ -390,13 +390,20 @@ impl<T> ActiveLeg<'_, T> {
         }
     }
 
-    /// Acknowledges a failure over the transport that the INVITE used (section 17.1.1.3).
+    /// Acknowledges a failure from the address and over the transport that the INVITE used (section
+    /// 17.1.1.3).
     pub fn ack_failure(&mut self, kind: RequestKind, failure: &Message, resend_at: Option<Millis>) {
         let mut flow = self.view.invite_flow();
         if let Some(dialog) = self.view.dialog().filter(|_| kind != RequestKind::Invite) {
+            self.stop_blind_acks(kind);
+            // A leg whose move has failed is back at its former address, but the re-INVITE left from
+            // this node's own.
+            let mut flows = std::iter::once(dialog.flow).chain(self.view.moved(dialog.flow));
+            let sent_on = flows.find(|flow| self.view.is_in_via(*flow, failure));
+            let sent_on = sent_on.unwrap_or(dialog.flow);
             let is_tcp = failure.top_via().transport.eq_ignore_ascii_case("TCP");
-            let moved = self.env.large.known_over_tcp(dialog.flow).filter(|_| is_tcp);
-            flow = self.leg.peer.flow_for(moved.unwrap_or(dialog.flow));
+            let over_tcp = self.env.large.known_over_tcp(sent_on).filter(|_| is_tcp);
+            flow = self.leg.peer.flow_for(over_tcp.unwrap_or(sent_on));
         }
         if let Some(bytes) = self.view.failure_ack(kind, flow, failure) {
             self.send_ack(flow, bytes, resend_at);

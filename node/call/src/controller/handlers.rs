@@ -47,8 +47,9 @@ pub(super) struct Handlers {
     has_moved_in_setup: bool,
     /// How many addresses were dead when the messages of a takeover were last sent.
     dead_addresses: u8,
-    /// The last re-INVITE that a previous owner sent on each leg, by CSeq. Its ACK may be missing.
-    inherited_offers: Box<[(LegId, u32)]>,
+    /// The last re-INVITE that a previous owner sent on each leg, by CSeq, unless it is known to have
+    /// failed. The ACK of its 2xx may be missing.
+    inherited_offers: Vec<(LegId, u32)>,
 }
 
 /// The circumstances of a commit that the changed record no longer shows.
@@ -396,7 +397,10 @@ impl Handlers {
             (RequestKind::Relayed(_), Method::Invite, _) if status > 100 => {
                 cx.push(CallEvent::Response(leg, kind, message));
             }
-            (RequestKind::Own(_), Method::Invite, _) if status >= 200 => {
+            (RequestKind::Own(cseq), Method::Invite, _) if status >= 200 => {
+                if status >= 300 {
+                    self.inherited_offers.retain(|offer| *offer != (leg, cseq));
+                }
                 cx.push(CallEvent::Response(leg, kind, message));
             }
             (RequestKind::Bye(_), Method::Bye, _) if is_first_final => {

@@ -11,7 +11,7 @@ use holdline_sip::message::Message;
 
 use super::driver::*;
 use super::media::{self, body};
-use super::relocation::{lose_address, states};
+use super::relocation::{is_acked, lose_address, states};
 
 const OLD_RELAY: &str = "c=IN IP4 192.0.2.1\r\n";
 const NEW_RELAY: &str = "c=IN IP4 192.0.2.2\r\n";
@@ -105,6 +105,55 @@ fn a_peer_that_does_not_accept_the_move_stays_with_its_audio() {
         assert_eq!(world.dialogs().map(|it| it.flow.local), [second_address(), switch()]);
         assert_eq!(relay_of(&world), before);
         assert!(world.state.cdrs.is_empty());
+    }
+}
+
+#[test]
+fn after_a_loss_the_reinvite_of_a_drain_is_acknowledged_again_unless_it_was_rejected() {
+    for has_ended in [false, true] {
+        for status in [Some(488), None] {
+            let mut world = World::new();
+            let (_, ok) = world.up();
+            let [to_caller, to_callee] = drain(&mut world);
+            reply(&mut world, &to_caller, 200, SDP);
+            status.inspect(|status| reply(&mut world, &to_callee, *status, ""));
+            world.pass(25_000);
+            assert_eq!(states(&world), [Relocation::Moved, Relocation::Rejected]);
+            if has_ended {
+                world.receive_over(to_caller.flow, request_from_caller("BYE", 2, &ok, ""));
+            }
+            world.take_over();
+            lose_address(&mut world, false);
+            let is_acked = is_acked(&mut world, &to_callee.message());
+            assert_eq!(is_acked, status.is_none(), "{status:?}, ended: {has_ended}");
+        }
+    }
+}
+
+#[test]
+fn a_successor_does_not_acknowledge_a_2xx_to_a_reinvite_whose_rejection_it_has_received() {
+    let mut world = World::new();
+    world.up();
+    let [to_caller, to_callee] = drain(&mut world);
+    reply(&mut world, &to_caller, 200, SDP);
+    world.take_over();
+    reply(&mut world, &to_callee, 488, "");
+    assert!(is_acked(&mut world, &to_callee.message()));
+    lose_address(&mut world, false);
+    assert!(!is_acked(&mut world, &to_callee.message()));
+}
+
+#[test]
+fn a_retransmitted_rejection_is_acknowledged_in_its_transaction_after_the_leg_has_returned() {
+    let mut world = World::new();
+    world.up();
+    let [_, to_callee] = drain(&mut world);
+    for _ in 0..2 {
+        reply(&mut world, &to_callee, 488, "");
+        let ack = world.expect_sent("ACK > target0");
+        assert_eq!(ack.flow.local, second_address());
+        assert_eq!(values(&ack.message(), "Via"), values(&to_callee.message(), "Via"));
+        assert_eq!(world.dialogs()[1].flow.local, switch());
     }
 }
 

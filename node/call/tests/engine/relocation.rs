@@ -63,6 +63,14 @@ pub(super) fn states(world: &World) -> [Relocation; 2] {
     LEGS.map(|leg| world.record().relocation_of(leg))
 }
 
+/// Takes the sent messages, and returns whether one is an ACK for `invite`.
+pub(super) fn is_acked(world: &mut World, invite: &Message) -> bool {
+    world.sent().iter().filter(|sent| sent.summary().starts_with("ACK")).any(|sent| {
+        let ack = sent.message();
+        ack.call_id() == invite.call_id() && ack.cseq().number == invite.cseq().number
+    })
+}
+
 #[test]
 fn each_side_gets_one_reinvite_with_the_new_contact_and_the_same_sdp() {
     let mut world = World::new();
@@ -144,6 +152,22 @@ fn a_request_at_another_address_moves_its_leg_unless_it_is_forged() {
         assert_eq!(invites.filter(|it| it.summary().starts_with("INVITE")).count(), offers);
         assert_eq!(world.dialogs()[0].flow == flow, offers == 1);
     }
+}
+
+#[test]
+fn an_abandoned_reinvite_is_acknowledged_unprompted_only_until_its_rejection_arrives() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    lose_address(&mut world, false);
+    let abandoned = world.expect_sent("INVITE > caller").message();
+    let moved = SocketAddr::new(caller().ip(), 5070);
+    let flow = Flow { transport: Transport::Tcp, ..Flow::udp(second_address(), moved) };
+    world.receive_over(flow, request_from_caller("OPTIONS", 2, &ok, ""));
+    assert!(is_acked(&mut world, &abandoned), "its 2xx may have been lost");
+    respond(&mut world, 0, &abandoned, 488, "");
+    assert!(is_acked(&mut world, &abandoned));
+    world.pass(10_000);
+    assert!(!is_acked(&mut world, &abandoned));
 }
 
 #[test]

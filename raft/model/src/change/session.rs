@@ -79,6 +79,10 @@ impl LegRecord {
         let offer = session.offer.take()?;
         session.offers = session.offers.saturating_add(1);
         if change.status >= 300 {
+            // These two stand for a timeout and a failed flow, after which a 2xx is still possible.
+            if !matches!(change.status, 408 | 430) {
+                session.offer_cseq = None;
+            }
             // Only these two invite a retry (RFC 3261 section 14.1).
             if !matches!(change.status, 491 | 500) {
                 session.offers = limits::MAX_OFFERS;

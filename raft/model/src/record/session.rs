@@ -20,7 +20,8 @@ pub struct SessionState {
     pub reliable: Vec<ReliableProvisional>,
     /// Our own re-INVITE, until it has a final response.
     pub offer: Option<Offer>,
-    /// The CSeq number of our latest re-INVITE, whose 2xx may still lack its ACK.
+    /// The CSeq number of our latest re-INVITE, whose 2xx may still lack its ACK. `None` if the peer
+    /// has rejected it.
     pub offer_cseq: Option<u32>,
     /// The number of our own re-INVITEs since the peers last negotiated with each other. A
     /// definitive rejection sets it to [`crate::limits::MAX_OFFERS`].
