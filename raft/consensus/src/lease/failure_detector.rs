@@ -129,7 +129,8 @@ impl FailureDetector {
     }
 
     /// Returns the members that this node has not supported for half a lease, other than through
-    /// `leader`, and for how long. The result is empty while all members are running.
+    /// `leader`, and for how long. The result is empty while all members are running, and never has
+    /// one that has yet to contact this node.
     pub(crate) fn unsupported(
         &self,
         members: impl Iterator<Item = NodeId>,
@@ -137,7 +138,8 @@ impl FailureDetector {
         now: Instant,
     ) -> BTreeMap<NodeId, Duration> {
         let support = self.support.lock();
-        let all = members.map(|member| (member, support.withheld_for(member, leader, now)));
+        let all =
+            members.filter_map(|member| Some((member, support.withheld_for(member, leader, now)?)));
         all.filter(|(_, time)| *time >= self.rules.suspect_after()).collect()
     }
 

@@ -74,6 +74,10 @@
 //! is not used during a joint membership change, or once this leader has changed the membership,
 //! because a majority of all voters then proves nothing.
 //!
+//! A voter reports only members that have contacted it since it started. Moving the slots of any other
+//! member early would be safe too, but needless if that member is only late to start. A missing
+//! report can only lengthen the wait, to the usual `e + lease + margin`.
+//!
 //! # Other conditions
 //!
 //! A node with an [`Impairment`] gets no lease, and becomes [`Liveness::Stuck`] when its last one

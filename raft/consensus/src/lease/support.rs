@@ -35,9 +35,20 @@ impl Support {
     }
 
     /// Returns for how long this node has not supported `member`, other than through `leader`.
-    pub(super) fn withheld_for(&self, member: NodeId, leader: NodeId, now: Instant) -> Duration {
+    ///
+    /// Returns `None` if this run has had no message from the member. It has then not fallen silent,
+    /// but may still be starting, or waiting for a leader to tell it who the members are.
+    pub(super) fn withheld_for(
+        &self,
+        member: NodeId,
+        leader: NodeId,
+        now: Instant,
+    ) -> Option<Duration> {
+        if !self.probers.contains_key(&member) && !self.leaders.contains_key(&member) {
+            return None;
+        }
         let acks = self.leaders.iter().filter(|(node, _)| **node != leader).map(|(_, at)| at);
         let last = acks.chain(self.probers.get(&member)).fold(self.started, |a, b| a.max(*b));
-        now.saturating_duration_since(last)
+        Some(now.saturating_duration_since(last))
     }
 }

@@ -330,3 +330,31 @@ fn a_member_that_was_silent_before_the_election_is_dead_a_lease_after_its_last_s
     leader.on_lease_request(NODE, None, SelfReport::default(), at(1_840));
     assert!(!is_dead(1_850));
 }
+
+/// The two other voters started at 0, and `NODE` is late.
+#[test]
+fn a_member_that_has_never_made_contact_gets_a_whole_lease_from_the_election() {
+    let base = clock::now();
+    let at = |ms: u64| base + Duration::from_millis(ms);
+    let directory = tempfile::tempdir().unwrap();
+    let detector = |name| {
+        let kept = NumberFile::new(directory.path(), name);
+        FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap(), base)
+    };
+    let me = NodeId(NODE.0 + 1);
+    let other = NodeId(NODE.0 + 2);
+    let leader = detector("LEADER");
+    let voter = detector("VOTER");
+    leader.lead(1, at(1_000), None, [NODE, other].into_iter());
+    leader.set_voters(&[me, NODE, other].into());
+    voter.on_leader_message(me, at(1_001));
+    for (reporter, id) in [(&leader, me), (&voter, other)] {
+        let unsupported = reporter.unsupported([NODE].into_iter(), me, at(1_002));
+        leader.on_unsupported((1, id), &unsupported, at(1_002));
+    }
+    let liveness = |ms| leader.contacts(at(ms)).nodes[&NODE].verdict;
+    assert_eq!(liveness(1_002), Liveness::Alive);
+    assert!(leader.nodes_to_probe(at(1_200)).contains(&NODE));
+    leader.probed(NODE, at(1_200), ProbeOutcome::Failed);
+    assert_eq!((liveness(1_349), liveness(1_350)), (Liveness::Suspect, Liveness::Dead));
+}
