@@ -96,18 +96,17 @@ impl AdmissionGate {
     }
 
     /// Returns true if the gate is open, but has a rate.
-    #[must_use]
-    pub fn is_limiting(&self) -> bool {
+    pub(crate) fn is_limiting(&self) -> bool {
         self.period_ns.load(Ordering::Relaxed) > 0 && !self.closed.load(Ordering::Relaxed)
     }
 
     /// Admits a new call in addition to the rate.
-    pub fn admit(&self) {
+    pub(crate) fn admit(&self) {
         self.admitted.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Rejects a new call regardless of the rate.
-    pub fn reject(&self) -> GateClosed {
+    pub(crate) fn reject(&self) -> GateClosed {
         let nth = self.rejected.fetch_add(1, Ordering::Relaxed);
         let spread = nth % (u64::from(self.retry_spread_s.load(Ordering::Relaxed)) + 1);
         let spread = u32::try_from(spread).unwrap_or(0);

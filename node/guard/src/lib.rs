@@ -5,7 +5,7 @@
 //! | [`HeavyHitters`] | finds the busiest keys, with a count-min sketch and a bounded candidate set |
 //! | [`SourceLimiter`] | limits the rate per source address, before any state is created |
 //! | [`Bans`] | drops traffic from CIDR prefixes until an expiry; merged between nodes |
-//! | [`OverloadController`], [`AdmissionGate`] | limit the CPS that a saturated node accepts |
+//! | [`OverloadController`], [`OfferedLoad`], [`AdmissionGate`] | limit the CPS that a saturated node accepts |
 //! | [`LeasedTokens`], [`TokenLeaser`] | spend tokens leased from a replicated bucket, without a commit |
 //!
 //! This crate is pure: time and seeds are arguments. `now_ns` is the node's monotonic clock in
@@ -21,6 +21,7 @@ mod cidr_set;
 mod gate;
 mod hash;
 mod meter;
+mod offered_load;
 mod overload;
 mod sketch;
 mod source_limit;
@@ -33,6 +34,7 @@ pub use cidr_set::CidrSet;
 pub use gate::{AdmissionGate, GateClosed, GateCounts};
 pub use hash::HashSeed;
 pub use meter::{Meter, MeterRate};
+pub use offered_load::{OfferedLoad, ShardDelay};
 pub use overload::{MinDelays, OverloadController, OverloadOptions, OverloadState};
 pub use sketch::CountMin;
 pub use source_limit::{

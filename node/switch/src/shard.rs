@@ -24,6 +24,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use holdline_call::{Authentication, CallEngine, Event, Input, Originate, Output, Undecided};
+use holdline_guard::ShardDelay;
 use holdline_model::program::{CallError, Fetch, NewCall};
 use holdline_model::{
     CallChange, CallCommand, CallId, CallRecord, Cause, Command, Epoch, Flow, Millis, Name, NodeId,
@@ -647,12 +648,12 @@ impl Shard {
     }
 
     /// Returns how far this shard is behind for a new call.
-    fn delay(&self, now: Millis, arrived: Option<Millis>) -> Duration {
+    fn delay(&self, now: Millis, arrived: Option<Millis>) -> ShardDelay {
         let waited = arrived.map_or(Duration::ZERO, |at| now - at);
         let oldest = self.proposed.values().next().map_or(Duration::ZERO, |(_, since)| {
             self.parts.clock.monotonic().saturating_duration_since(*since)
         });
-        self.backlog.delay(now, waited, oldest, self.parts.protection.is_loaded())
+        self.backlog.delay(now, waited, oldest)
     }
 
     /// Records the queue delay, if any inputs were taken or new INVITEs are waiting.

@@ -13,8 +13,6 @@
 //! | `allowances` | leased rate-limit tokens for requests that are not calls |
 //! | `token_leases` | the task that leases those tokens |
 //! | `disk` | guards against a full disk |
-//! | `light_load` | lets a light load pass overload control |
-//! | `surge` | limits a sudden rise of the load until overload control has reacted |
 //! | `overload` | converts delays into a CPS limit for new calls |
 //!
 //! Invariant: in-dialog requests, responses to our requests, and emergency calls from known callers
@@ -26,7 +24,6 @@ pub mod disk;
 mod emergency;
 #[cfg(test)]
 mod fail2ban;
-mod light_load;
 #[cfg(test)]
 mod numbers;
 pub(crate) mod overload;
@@ -34,7 +31,6 @@ mod peek;
 pub(crate) mod pressure;
 mod screen;
 mod source_limiters;
-mod surge;
 #[cfg(test)]
 mod tests;
 pub(crate) mod token_leases;
@@ -43,13 +39,12 @@ pub mod tops;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdline_config::ProtectionConfig;
 use holdline_guard::{
-    AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OverloadState,
-    SourceVerdict,
+    AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OfferedLoad,
+    OverloadState, ShardDelay, SourceVerdict,
 };
 use holdline_model::{Cidr, IdentifierKey, Name, NodeId};
 use holdline_routing::Routing;
@@ -62,10 +57,8 @@ use crate::clock::Clock;
 use allowances::Allowances;
 use ban_sync::BanEvent;
 use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
-use light_load::LightLoad;
 use pressure::Pressure;
 use source_limiters::SourceLimiters;
-use surge::Surge;
 use tops::TopTalkers;
 
 /// This node's protection state, shared by the dispatcher, the shards and the admin API.
@@ -100,8 +93,8 @@ pub struct Protection {
     pub dropped: AtomicU64,
     pub tops: TopTalkers,
     pub gate: AdmissionGate,
-    light_load: Mutex<LightLoad>,
-    surge: Mutex<Surge>,
+    /// Locked once per new call.
+    offered_load: Mutex<OfferedLoad>,
     pub allowances: Allowances,
     pub(crate) pressure: Pressure,
     /// The overload state and the delays that caused it.
@@ -133,8 +126,7 @@ impl Protection {
             challenged: EmergencyLimiter::default(),
             emergency_bypass: Default::default(),
             throttle_logs: Mutex::default(),
-            light_load: Mutex::default(),
-            surge: Mutex::default(),
+            offered_load: Mutex::default(),
             registered: OnceLock::new(),
             identifier_key: OnceLock::new(),
             dropped: AtomicU64::new(0),
@@ -153,41 +145,24 @@ impl Protection {
 
     /// Passes a new call through overload control. The error carries the Retry-After for its 503.
     /// `emergency` is the tenant of an emergency call. Set it only if the caller is a trunk or a user
-    /// registered at `source`; credentials are checked later. `delay` is how far the shard is behind.
+    /// registered at `source`; credentials are checked later.
     pub(crate) fn enter(
         &self,
         source: IpAddr,
         emergency: Option<&Name>,
-        delay: Duration,
+        delay: ShardDelay,
     ) -> Result<(), GateClosed> {
         let bypasses = emergency.is_some_and(|it| self.may_bypass(Bypass::Overload, it, source));
         let now_ns = self.clock.elapsed_ns();
-        let is_controlled = !bypasses && self.config.load().overload.is_some();
-        let is_light =
-            is_controlled && self.light_load.lock().passes(now_ns, self.gate.is_limiting(), delay);
-        let mut surge = self.surge.lock();
-        let entered = if is_controlled && (surge.rejects(now_ns, delay) || delay >= MAX_DELAY) {
-            Err(self.gate.reject())
-        } else if is_light {
-            self.gate.admit();
-            Ok(())
-        } else {
+        let entered = if bypasses || self.config.load().overload.is_none() {
             self.gate.enter(now_ns, bypasses)
+        } else {
+            self.offered_load.lock().enter(now_ns, &self.gate, delay)
         };
         if entered.is_err() {
             holdline_metrics::overload_calls_rejected_total().increment(1);
-        } else if is_controlled {
-            surge.admitted(delay);
         }
         entered
-    }
-
-    /// Returns whether calls may be the cause of slow commits: many are offered, or the controller has
-    /// found a lasting overload.
-    pub(crate) fn is_loaded(&self) -> bool {
-        let now_ns = self.clock.elapsed_ns();
-        let is_heavy = self.light_load.lock().is_heavy(now_ns);
-        self.gate.is_limiting() || is_heavy || self.surge.lock().is_active(now_ns)
     }
 
     /// Counts an emergency call. Returns false if it exceeds its rate and is treated as ordinary.
@@ -289,10 +264,6 @@ impl Protection {
         }
     }
 }
-
-/// The delay at which new calls are rejected whatever their rate. It bounds the backlog while the rate
-/// is still too high, or if the node cannot serve even the lowest one. A stall of 1 s stays below it.
-const MAX_DELAY: Duration = Duration::from_secs(2);
 
 /// The maximum number of bans in the cluster, limited by what gossip can carry.
 pub(crate) const MAX_BANS: usize = 128;

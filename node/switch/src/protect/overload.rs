@@ -64,7 +64,7 @@ async fn control(
         let is_waiting = has_proposals && load.commit_ns == 0;
         let stalled = if is_waiting { interval } else { raft.stalls(interval).total };
         let stalled_ns = u64::try_from(stalled.as_nanos()).unwrap_or(u64::MAX);
-        let is_surge = protection.surge.lock().is_active(protection.clock.elapsed_ns());
+        let is_surge = protection.offered_load.lock().is_surge(protection.clock.elapsed_ns());
         if is_surge {
             // The calls are the likely cause, so the time is a delay, and its backlog gets no grace.
             load.queue_ns = load.queue_ns.max(stalled_ns);
@@ -73,7 +73,7 @@ async fn control(
         }
         let farthest = raft.round_trips().into_values().max().unwrap_or_default();
         control.set_round_trip(u64::try_from(farthest.as_nanos()).unwrap_or(u64::MAX));
-        protection.surge.lock().distance = farthest * 3;
+        protection.offered_load.lock().set_round_trip(farthest);
         let before = control.state();
         let after = control.interval(protection.clock.elapsed_ns(), load, protection.gate.counts());
         apply(protection, load, before, after);

@@ -286,13 +286,17 @@ async fn bans_are_gossiped_and_recovered_after_a_restart() {
     task.end().await;
 }
 
+fn waited(ms: u64) -> ShardDelay {
+    ShardDelay { waited: Duration::from_millis(ms), ..ShardDelay::default() }
+}
+
 #[test]
 fn the_gate_limits_new_calls_and_emergency_calls_have_their_own_ceilings() {
     let (protection, _events) = protection();
     let enters = |source: u8, is_emergency: bool| {
         let tenant = is_emergency.then(|| Name::from("acme"));
         let enter = |_: &u8| {
-            protection.enter([192, 0, 2, source].into(), tenant.as_ref(), Duration::ZERO).is_ok()
+            protection.enter([192, 0, 2, source].into(), tenant.as_ref(), waited(0)).is_ok()
         };
         (0..100).filter(enter).count()
     };
@@ -319,7 +323,7 @@ fn one_tenant_cannot_use_up_the_emergency_rate_of_another() {
 fn a_node_that_is_two_seconds_behind_admits_only_emergency_calls() {
     let (protection, _events) = protection();
     let enters = |emergency: Option<&Name>, delay_ms| {
-        protection.enter([192, 0, 2, 1].into(), emergency, Duration::from_millis(delay_ms)).is_ok()
+        protection.enter([192, 0, 2, 1].into(), emergency, waited(delay_ms)).is_ok()
     };
     assert!(enters(None, 2_000), "overload control is off");
     let overload = Some(holdline_guard::OverloadOptions::default());
@@ -329,31 +333,13 @@ fn a_node_that_is_two_seconds_behind_admits_only_emergency_calls() {
 }
 
 #[test]
-fn a_node_is_loaded_while_it_limits_calls_or_many_are_offered() {
-    let (protection, _events) = protection();
-    let overload = Some(holdline_guard::OverloadOptions::default());
-    protection.configure(&ProtectionConfig { overload, ..config() }, &[]);
-    let is_loaded_by = |calls: usize| {
-        for _ in 0..calls {
-            _ = protection.enter([192, 0, 2, 1].into(), None, Duration::ZERO);
-        }
-        protection.is_loaded()
-    };
-    assert!(!is_loaded_by(50));
-    protection.gate.set(Some(1));
-    assert!(is_loaded_by(0));
-    protection.gate.set(None);
-    assert!(is_loaded_by(1_000));
-}
-
-#[test]
 fn a_slow_node_serves_a_light_load_late_instead_of_rejecting_it() {
     let (protection, _events) = protection();
     let overload = Some(holdline_guard::OverloadOptions::default());
     protection.configure(&ProtectionConfig { overload, ..config() }, &[]);
     protection.gate.set(Some(1));
     let passed = |calls: usize, delay_ms| {
-        let delay = Duration::from_millis(delay_ms);
+        let delay = waited(delay_ms);
         (0..calls).filter(|_| protection.enter([192, 0, 2, 1].into(), None, delay).is_ok()).count()
     };
     assert!(passed(20, 1_500) < 10, "the node is too far behind");

@@ -1,11 +1,11 @@
-//! Estimates how far a shard is behind on account of its load, which decides whether new calls are
-//! rejected whatever their rate.
+//! Measures how far a shard is behind, for [`holdline_guard::OfferedLoad`].
 //!
-//! Faults delay commits too: a lapse of the lease, a takeover, a slow path or a hung disk. Rejecting
-//! calls does not shorten such a delay, so it does not count.
+//! A lapse of the lease and a takeover delay calls and commits too. Rejecting calls does not shorten
+//! such a delay, so it does not count.
 
 use std::time::Duration;
 
+use holdline_guard::ShardDelay;
 use holdline_model::Millis;
 
 /// The recent commits of a shard. All times are those of the cluster clock.
@@ -31,17 +31,14 @@ impl Backlog {
         }
     }
 
-    /// Returns how long a new call has `waited`, or how long commits take. `oldest` is the age of the
-    /// oldest proposal in flight, and `is_loaded` is whether calls may be what slows commits down.
-    pub(super) fn delay(
-        &self,
-        now: Millis,
-        waited: Duration,
-        oldest: Duration,
-        is_loaded: bool,
-    ) -> Duration {
-        let commits = if is_loaded { oldest.min(self.last_commit) } else { Duration::ZERO };
-        waited.max(commits).min(now - self.serving_since)
+    /// Returns the delay for a new call that has `waited`. `oldest` is the age of the oldest proposal in
+    /// flight.
+    pub(super) fn delay(&self, now: Millis, waited: Duration, oldest: Duration) -> ShardDelay {
+        let serving = now - self.serving_since;
+        ShardDelay {
+            waited: waited.min(serving),
+            commits: oldest.min(self.last_commit).min(serving),
+        }
     }
 }
 
@@ -52,13 +49,13 @@ mod tests {
     const SLOW: Duration = Duration::from_millis(2_500);
 
     #[test]
-    fn slow_commits_count_only_under_load() {
+    fn a_delay_counts_only_since_the_shard_has_been_serving() {
         let mut backlog = Backlog::default();
         let now = Millis(10_000);
         backlog.decided(now, SLOW);
-        assert_eq!(backlog.delay(now, Duration::ZERO, SLOW, true), SLOW);
-        assert_eq!(backlog.delay(now, Duration::ZERO, SLOW, false), Duration::ZERO);
-        assert_eq!(backlog.delay(now, SLOW, Duration::ZERO, false), SLOW, "the call has waited");
+        assert_eq!(backlog.delay(now, SLOW, SLOW), ShardDelay { waited: SLOW, commits: SLOW });
+        backlog.restart(now);
+        assert_eq!(backlog.delay(now, SLOW, SLOW), ShardDelay::default());
     }
 
     #[test]
@@ -68,6 +65,6 @@ mod tests {
         backlog.decided(Millis(10_000), timeout);
         backlog.restart(Millis(11_000));
         backlog.decided(Millis(12_600), timeout);
-        assert_eq!(backlog.delay(Millis(14_000), Duration::ZERO, SLOW, true), Duration::ZERO);
+        assert_eq!(backlog.delay(Millis(14_000), Duration::ZERO, SLOW), ShardDelay::default());
     }
 }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use holdline_guard::{Meter, MeterRate};
+use crate::{Meter, MeterRate};
 
 /// The new calls of a node.
 #[derive(Debug, Default)]
@@ -23,6 +23,7 @@ pub(super) struct Surge {
     closed_until_ns: u64,
 }
 
+#[expect(clippy::float_arithmetic, reason = "no other node must agree with the usual rate")]
 impl Surge {
     /// Counts a new call, and returns whether it must be rejected. `delay` is how far the shard is behind.
     pub(super) fn rejects(&mut self, now_ns: u64, delay: Duration) -> bool {

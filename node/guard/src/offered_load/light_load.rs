@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use holdline_guard::{Meter, MeterRate};
+use crate::{Meter, MeterRate};
 
 /// The calls that pass in addition to the controller's rate.
 const ALLOWANCE: MeterRate = MeterRate::new(50, 100);

@@ -1,0 +1,107 @@
+//! Decides on each new call from the offered load and the delay of its shard.
+//!
+//! [`crate::OverloadController`] reacts within several intervals, and only with a rate. Three rules
+//! correct that rate call by call:
+//!
+//! | rule | effect |
+//! |---|---|
+//! | `MAX_DELAY` | a shard that is far behind admits no call |
+//! | `surge` | a sudden rise of the load admits no call while it keeps the shard behind |
+//! | `light_load` | a light load passes in addition to the rate |
+
+mod light_load;
+mod surge;
+
+use std::time::Duration;
+
+use self::light_load::LightLoad;
+use self::surge::Surge;
+use crate::{AdmissionGate, GateClosed};
+
+/// How far a shard is behind when it handles a new call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShardDelay {
+    /// How long the call has waited.
+    pub waited: Duration,
+    /// How long commits take. It counts only while calls may be the cause, because rejecting them does
+    /// not speed up a slow path or a hung disk.
+    pub commits: Duration,
+}
+
+/// The new calls that are offered to a node, other than emergency calls.
+#[derive(Debug, Default)]
+pub struct OfferedLoad {
+    light_load: LightLoad,
+    surge: Surge,
+}
+
+impl OfferedLoad {
+    /// Counts a new call, and passes it through `gate`.
+    ///
+    /// # Errors
+    /// [`GateClosed`] if a rule or the gate rejects the call.
+    pub fn enter(
+        &mut self,
+        now_ns: u64,
+        gate: &AdmissionGate,
+        delay: ShardDelay,
+    ) -> Result<(), GateClosed> {
+        let is_limiting = gate.is_limiting();
+        let is_loaded = is_limiting || self.light_load.is_heavy(now_ns) || self.is_surge(now_ns);
+        let delay = if is_loaded { delay.waited.max(delay.commits) } else { delay.waited };
+        let is_light = self.light_load.passes(now_ns, is_limiting, delay);
+        if self.surge.rejects(now_ns, delay) || delay >= MAX_DELAY {
+            return Err(gate.reject());
+        }
+        if is_light {
+            gate.admit();
+        } else {
+            gate.enter(now_ns, false)?;
+        }
+        self.surge.admitted(delay);
+        Ok(())
+    }
+
+    /// Returns whether the load has exceeded the usual one within the last second.
+    #[must_use]
+    pub const fn is_surge(&self, now_ns: u64) -> bool {
+        self.surge.is_active(now_ns)
+    }
+
+    /// See [`crate::OverloadController::set_round_trip`].
+    pub const fn set_round_trip(&mut self, farthest: Duration) {
+        self.surge.distance = farthest.saturating_mul(3);
+    }
+}
+
+/// The delay at which new calls are rejected whatever their rate. It bounds the backlog while the rate
+/// is still too high, or if the node cannot serve even the lowest one. A stall of 1 s stays below it.
+const MAX_DELAY: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_commits_count_only_while_calls_are_limited_or_many_are_offered() {
+        let slow_commits = ShardDelay { commits: MAX_DELAY, ..ShardDelay::default() };
+        for (rate, offered, is_admitted) in
+            [(None, 50, true), (Some(1), 0, false), (None, 1_000, false)]
+        {
+            let gate = AdmissionGate::new(1, 0);
+            gate.set(rate);
+            let mut load = OfferedLoad::default();
+            for _ in 0..offered {
+                assert_eq!(load.enter(0, &gate, ShardDelay::default()), Ok(()));
+            }
+            let entered = load.enter(0, &gate, slow_commits);
+            assert_eq!(entered.is_ok(), is_admitted, "{rate:?}, {offered} calls");
+        }
+    }
+
+    #[test]
+    fn the_wait_of_a_call_counts_without_any_load() {
+        let waited = ShardDelay { waited: MAX_DELAY, ..ShardDelay::default() };
+        assert!(OfferedLoad::default().enter(0, &AdmissionGate::new(1, 0), waited).is_err());
+    }
+}
