@@ -94,6 +94,7 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
             watch.idle();
             handled = 0;
         }
+        let mut has_drained_others = false;
         tokio::select! {
             biased;
             () = &mut stopped => return,
@@ -122,10 +123,10 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
             Some(event) = next(&mut sources.streams), if dispatcher.backlog.is_empty() => {
                 dispatcher.stream_event(event);
             }
-            () = std::future::ready(()), if handled >= TURN => handled = 2 * TURN,
+            () = std::future::ready(()), if handled >= TURN => has_drained_others = true,
         }
         handled += 1;
-        if handled > 2 * TURN {
+        if has_drained_others || handled > 2 * TURN {
             // Yield, so that a flood cannot starve other tasks.
             tokio::task::yield_now().await;
             handled = 0;

@@ -102,7 +102,8 @@ const fn received(input: &ToShard) -> Option<&Message> {
     }
 }
 
-fn bytes_of(input: &ToShard) -> usize {
+/// Returns the memory that a queued input takes.
+pub(super) fn bytes_of(input: &ToShard) -> usize {
     let message = match input {
         ToShard::Engine(Input::Unsent { message }) => Some(message),
         _ => received(input),

@@ -16,7 +16,7 @@ use holdline_model::{Flow, Millis, WaitQueue};
 use holdline_sip::message::{Message, Method};
 
 use super::ToShard;
-use super::held_inputs::MAX_NEW_MS;
+use super::held_inputs::{MAX_NEW_MS, bytes_of};
 use crate::report::dropped;
 
 /// The new INVITEs that wait, and their CANCELs.
@@ -34,7 +34,7 @@ pub(super) struct NewInvites {
 impl NewInvites {
     pub(super) fn new() -> Self {
         // `next` bounds the queue.
-        let queue = WaitQueue::new("turn", usize::MAX);
+        let queue = WaitQueue::new("turn", usize::MAX).max_bytes(usize::MAX, bytes_of);
         Self { queue, order: VecDeque::new(), hasher: RandomState::new(), turn: PER_TURN }
     }
 
@@ -68,7 +68,8 @@ impl NewInvites {
 
     /// Returns the next input of this iteration. `None` ends the iteration.
     pub(super) fn next(&mut self) -> Option<ToShard> {
-        let may_continue = self.turn > 0 || self.order.len() > MAX_WAITING;
+        let is_overfull = self.order.len() > MAX_WAITING || self.queue.bytes() > MAX_WAITING_BYTES;
+        let may_continue = self.turn > 0 || is_overfull;
         let oldest = if may_continue { self.order.pop_front() } else { None };
         self.turn = if oldest.is_some() { self.turn.saturating_sub(1) } else { PER_TURN };
         self.queue.pop(&oldest?.0)
@@ -104,6 +105,9 @@ const ADMISSION_COST: usize = 16;
 /// Beyond this number, the oldest INVITEs are handled at once. None is dropped, because one from a
 /// connection would not be retransmitted.
 const MAX_WAITING: usize = 4_096;
+
+/// The same for their size. Only INVITEs of more than 3 KiB reach it first.
+const MAX_WAITING_BYTES: usize = 16 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -187,5 +191,15 @@ mod tests {
         let mut waiting = NewInvites::new();
         assert_eq!(iterate(&mut waiting, 0, invites(MAX_WAITING + 100)).len(), 100);
         assert_eq!(waiting.queue.len(), MAX_WAITING);
+    }
+
+    #[test]
+    fn large_invites_reach_the_limit_in_bytes_first() {
+        let padding = format!("\r\nSubject: {}", "x".repeat(8_000));
+        let large = (0..2_000).map(|call| request("INVITE", call, &padding)).collect();
+        let mut waiting = NewInvites::new();
+        let handled = iterate(&mut waiting, 0, large).len();
+        assert_eq!(handled + waiting.queue.len(), 2_000);
+        assert!((MAX_WAITING_BYTES - 10_000..=MAX_WAITING_BYTES).contains(&waiting.queue.bytes()));
     }
 }
