@@ -86,7 +86,7 @@ impl Machine for SimMachine {
     fn simulated_links(&self) -> Option<Connect> {
         // The closure must not capture `self`, which would form a reference cycle with the node.
         let (interface, hosts) = (self.interface.clone(), Arc::clone(&self.hosts));
-        Some(Connect::new(move |to| {
+        Some(Connect::new(move |to, _user_timeout| {
             let (interface, host) = (interface.clone(), hosts.get(&to).copied());
             async move { interface.connect(to, host.ok_or(ErrorKind::AddrNotAvailable)?).await }
         }))

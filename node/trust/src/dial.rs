@@ -26,7 +26,7 @@ impl NodeTls {
     /// Returns the connector for connections to other nodes.
     pub fn connect(&self) -> Connect {
         let trust = Arc::new(self.clone());
-        Connect::over_tcp(move |address, user_timeout| {
+        Connect::new(move |address, user_timeout| {
             let trust = Arc::clone(&trust);
             async move { trust.dial(address, user_timeout).await }
         })
@@ -42,10 +42,7 @@ impl NodeTls {
         let generation = self.revocations.generation();
         let client = self.tls.plain_client().ok_or_else(|| io::Error::other("no certificate"))?;
         let name = ServerName::try_from(self.server_name()).map_err(io::Error::other)?;
-        let stream = first_to_finish(|| TcpStream::connect(address)).await?;
-        stream.set_nodelay(true)?;
-        // Without this option, the keepalive replaces a silent connection somewhat later.
-        let _unsupported = SockRef::from(&stream).set_tcp_user_timeout(user_timeout);
+        let stream = open(address, user_timeout).await?;
         let secured = TlsConnector::from(client).connect(name, stream).await.map_err(|error| {
             // Only a TLS error counts as a rejected peer; a network error does not.
             if error.kind() == io::ErrorKind::InvalidData {
@@ -71,6 +68,14 @@ impl NodeTls {
     }
 }
 
+async fn open(address: SocketAddr, user_timeout: Option<Duration>) -> io::Result<TcpStream> {
+    let stream = first_to_finish(|| TcpStream::connect(address)).await?;
+    stream.set_nodelay(true)?;
+    // Without this option, the keepalive replaces a silent connection somewhat later.
+    let _unsupported = SockRef::from(&stream).set_tcp_user_timeout(user_timeout);
+    Ok(stream)
+}
+
 /// Starts an attempt every [`ATTEMPT_INTERVAL`], and returns the first outcome. The kernel retransmits
 /// a lost SYN only after a second, so one attempt would not notice in time that a cut has ended.
 async fn first_to_finish<F: Future>(mut attempt: impl FnMut() -> F) -> F::Output {
@@ -92,7 +97,18 @@ const MAX_ATTEMPTS: usize = 10;
 
 #[cfg(test)]
 mod tests {
+    use tokio::net::TcpListener;
+
     use super::*;
+
+    #[tokio::test]
+    async fn the_user_timeout_is_set_on_the_socket() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        for user_timeout in [None, Some(Duration::from_millis(500))] {
+            let stream = open(listener.local_addr().unwrap(), user_timeout).await.unwrap();
+            assert_eq!(SockRef::from(&stream).tcp_user_timeout().unwrap(), user_timeout);
+        }
+    }
 
     #[tokio::test]
     async fn an_attempt_that_gets_no_response_does_not_hold_up_a_later_one() {

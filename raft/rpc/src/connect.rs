@@ -39,17 +39,9 @@ trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
 impl Connect {
-    /// Returns a connector that opens connections with `dial`.
-    pub fn new<F, S>(dial: impl Fn(SocketAddr) -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = io::Result<S>> + Send + 'static,
-        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
-        Self::over_tcp(move |address, _| dial(address))
-    }
-
-    /// Like [`Self::new`], but `dial` also applies the timeout of [`Self::with_user_timeout`].
-    pub fn over_tcp<F, S>(
+    /// Returns a connector that opens connections with `dial`. Its second argument is the timeout of
+    /// [`Self::with_user_timeout`].
+    pub fn new<F, S>(
         dial: impl Fn(SocketAddr, Option<Duration>) -> F + Send + Sync + 'static,
     ) -> Self
     where
@@ -153,7 +145,7 @@ impl AsyncWrite for NamedStream {
 impl Default for Connect {
     /// Returns a plaintext TCP connector, for tests and benchmarks.
     fn default() -> Self {
-        Self::new(|address| async move {
+        Self::new(|address, _user_timeout| async move {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true).map(|()| stream)
         })

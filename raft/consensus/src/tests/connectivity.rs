@@ -1,8 +1,19 @@
 //! Broken paths, isolation and elections between real nodes.
 
+use std::io;
+use std::time::Duration;
+
+use holdline_model::NodeId;
+use holdline_rpc::{ActiveFormat, Connect};
+use holdline_storage::NumberFile;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+
 use super::calls;
 use super::cluster::{Cluster, Kind, eventually, test_tuning};
-use crate::{Detours, Liveness, clock};
+use crate::max_lease::MaxLease;
+use crate::network::peers::{Lane, Peers};
+use crate::{Detours, Liveness, RaftOptions, clock};
 
 /// Returns a cluster in which every node has a lease.
 pub(super) async fn leased(size: u64) -> Cluster {
@@ -100,4 +111,27 @@ async fn a_leader_without_a_quorum_lets_the_others_elect_a_leader() {
     cluster.kill(others[2]);
     let new = cluster.leader_of_the_others(old).await;
     cluster.handle(new).propose(&calls::admit(1)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_control_connection_gives_up_when_tcp_keeps_retransmitting() {
+    let (dialed, last_timeout) = watch::channel(None);
+    let connect = Connect::new(move |_address, user_timeout| {
+        dialed.send_replace(user_timeout);
+        std::future::ready(Err::<TcpStream, _>(io::Error::other("the test has no network")))
+    });
+    let node = NodeId(1);
+    let cluster = leased(1).await;
+    let options = RaftOptions { connect, ..cluster.options(node) };
+    let directory = tempfile::tempdir().unwrap();
+    let stored = NumberFile::new(directory.path(), "LEASE");
+    let max_lease = MaxLease::open(options.tuning.lease, stored, clock::now()).unwrap();
+    let peers = Peers::new(&options, ActiveFormat::default(), max_lease);
+    let half_a_second = Some(Duration::from_millis(500));
+    for (lane, expected) in [(Lane::Log, None), (Lane::Control, half_a_second), (Lane::Bulk, None)]
+    {
+        let mut client = peers.client(&options.member.rpc, lane);
+        assert!(client.probe(peers.envelope(node, ())).await.is_err());
+        assert_eq!(*last_timeout.borrow(), expected, "{lane:?}");
+    }
 }
