@@ -199,12 +199,14 @@ async fn a_node_that_has_lost_its_address_stops_redelivering_what_its_successor_
     until("the slots move", has_moved).await;
     stage.cluster.node(follower).unwrap().resume().unwrap();
     stage.wait_over(&numbers).await.unwrap();
-    // The queue is reported every 100 ms.
-    sleep(Duration::from_millis(300)).await;
     let admin = stage.cluster.admin(follower);
+    // The queue is reported periodically, so it also looks empty until the BYEs have been counted.
+    let invites_and_byes = 2.0 * numbers.len() as f64;
     let is_done = async || {
         let metrics = admin.metrics().await.unwrap();
-        metrics.sum("holdline_sip_queued_messages", &["reason=\"response\""]) < 0.5
+        let queued = ["reason=\"response\"", "outcome=\"queued\""];
+        metrics.sum("holdline_sip_waits_total", &queued) >= invites_and_byes
+            && metrics.sum("holdline_sip_queued_messages", &["reason=\"response\""]) < 0.5
     };
     timeout(LIMIT, until("the redelivery ends", is_done)).await.unwrap();
     stage.cluster.pass().unwrap();
