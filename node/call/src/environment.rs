@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
 use holdline_model::number::NumberTable;
@@ -49,6 +50,8 @@ pub(crate) struct Environment {
     pub(crate) without_tcp: WithoutTcp,
     pub(crate) capacity: Arc<CallCapacity>,
     pub(crate) utc_offset: UtcOffset,
+    /// The duration of a full lease.
+    pub(crate) lease: Duration,
     /// When the lease last returned.
     pub(crate) resumed_at: Millis,
     /// When that lapse began, if the engine had slots then.
@@ -74,6 +77,7 @@ impl Environment {
             without_tcp: WithoutTcp::default(),
             capacity: Arc::default(),
             utc_offset: UtcOffset::default(),
+            lease: Duration::ZERO,
             resumed_at: Millis::default(),
             lapsed_at: None,
         }

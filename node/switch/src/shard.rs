@@ -309,6 +309,7 @@ impl Shard {
         if suspended != self.suspended {
             self.suspended = suspended;
             let now = self.parts.clock.now();
+            self.parts.engine.set_lease(self.parts.raft.lease_duration());
             self.feed(now, Input::Suspended(suspended));
             if !suspended {
                 self.backlog.restart(now);

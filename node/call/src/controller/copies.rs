@@ -29,8 +29,9 @@ const AT_ONCE_MS: u64 = 600;
 /// The longest that an owner without a fault takes to admit a call and send 100 Trying.
 const ADMISSION_MS: u64 = 1_000;
 
-/// A cut precedes the lapse that it causes by at most the lease, which is shorter than this by default.
-const LEASE_MS: u64 = 3_000;
+/// A fault precedes the lapse that it causes by up to one lease. At least this long is assumed, because
+/// a stalled node notices the lapse late.
+const MIN_FAULT_LEAD_MS: u64 = 3_000;
 
 /// How long the caller has waited for its first response. It is not replicated.
 #[derive(Clone, Copy, Debug, Default)]
@@ -110,7 +111,8 @@ impl CallerWait {
 pub(super) fn on_response(cx: &mut Scope<'_>, is_relayed: bool) {
     let wait = &mut cx.agenda.caller_wait;
     if let Some(lapsed_at) = cx.env.lapsed_at.filter(|_| cx.env.resumed_at > wait.since) {
-        wait.note_fault(Millis(lapsed_at.0.saturating_sub(LEASE_MS)));
+        let lead_ms = Millis::from(cx.env.lease).0.max(MIN_FAULT_LEAD_MS);
+        wait.note_fault(Millis(lapsed_at.0.saturating_sub(lead_ms)));
     }
     wait.may_have_left |=
         wait.is_interrupted && !wait.was_confirmed && cx.now.since(wait.since) >= MIN_WAIT_MS;

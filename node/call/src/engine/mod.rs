@@ -239,6 +239,11 @@ impl CallEngine {
         self.env.utc_offset = offset;
     }
 
+    /// Sets the duration of a full lease, which shows how long before a lapse its cause may have begun.
+    pub const fn set_lease(&mut self, lease: Duration) {
+        self.env.lease = lease;
+    }
+
     /// Handles one input. Drain [`CallEngine::poll`] afterwards.
     ///
     /// This never fails: unusable input is dropped and reported as an [`Event`].

@@ -1,5 +1,7 @@
 //! One INVITE that arrives at two addresses.
 
+use std::time::Duration;
+
 use holdline_call::Input;
 use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::{Disposition, Flow};
@@ -254,5 +256,24 @@ fn a_replacement_completes_whichever_of_its_commits_the_owner_dies_at() {
         let addresses: Vec<_> = active.map(|call| call.admission.flow.local).collect();
         assert_eq!(addresses, [second_address()], "{rounds} {is_committed}");
         assert_eq!((world.cdr().disposition, world.cdr().duration_ms), (Disposition::Canceled, 0));
+    }
+}
+
+#[test]
+fn an_attempt_that_its_caller_has_left_is_not_billed_if_a_long_lease_hid_the_fault() {
+    for (lease_ms, billed_ms) in [(1_500, 500), (6_000, 0)] {
+        let mut world = World::new();
+        world.engine.set_lease(Duration::from_millis(lease_ms));
+        let ours = world.inviting();
+        world.receive(target(0), response(&ours, 100, ""));
+        world.pass(6_000);
+        world.input(Input::Suspended(true));
+        world.input(Input::Suspended(false));
+        world.receive(target(0), response(&ours, 200, SDP));
+        let ok = world.expect_sent("200 INVITE > caller").message();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+        world.pass(500);
+        world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+        assert_eq!(world.cdr().duration_ms, billed_ms, "a lease of {lease_ms} ms");
     }
 }
