@@ -46,7 +46,7 @@ pub(crate) struct Args {
     /// Rate in CPS of the additional calls that measure latency
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..=200))]
     pub(crate) probe_rate: u32,
-    /// Set a key of `[cluster.raft]`, such as `propose_writes=1`. Ignored by `pops`, `takeover`
+    /// Set a key of `[cluster.raft]`, such as `lease_ms=300`. Ignored by `pops`, `takeover`
     /// and `store`
     #[arg(long, value_name = "KEY=NUMBER", value_parser = parse_setting)]
     pub(crate) raft: Vec<(String, u64)>,

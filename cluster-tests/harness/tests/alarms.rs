@@ -135,8 +135,7 @@ fn certify(cluster: &Cluster, key: &rcgen::KeyPair, days: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_conditions_raise_alarms_that_outlast_the_follower() {
     let storage = vec![("warn_percent".into(), 1), ("reject_percent".into(), 100)];
-    let protection =
-        ["transactions_per_second", "transactions_burst"].map(|it| (it.into(), "10".into())).into();
+    let protection = vec![("transactions_per_second".into(), "10".into())];
     let options = ClusterOptions { storage, protection, ..ClusterOptions::default() };
     let mut cluster = Cluster::prepare(&options).unwrap();
     let (key, dir) = (rcgen::KeyPair::generate().unwrap(), cluster.dir().to_owned());

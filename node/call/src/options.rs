@@ -63,9 +63,6 @@ pub struct CallOptions {
     pub lazy_commit_interval: Duration,
     /// The initial delay before a proposal with an unknown outcome is retried.
     pub propose_retry: Duration,
-    /// The maximum number of calls per second and slot that retransmit after a takeover. The actual
-    /// rate is usually lower: half the slot's recent message rate.
-    pub recovery_rate: NonZeroU32,
     /// The number of legs per second and trunk that a node moves away from a lost address, unless
     /// the trunk has its own rate.
     pub relocation_rate: NonZeroU32,
@@ -97,7 +94,6 @@ impl Default for CallOptions {
             lazy_commit_interval: Duration::from_millis(250),
             propose_retry: Duration::from_millis(100),
             relocation_rate: NonZeroU32::new(1_000).unwrap_or(NonZeroU32::MIN),
-            recovery_rate: NonZeroU32::new(2_000).unwrap_or(NonZeroU32::MIN),
         }
     }
 }

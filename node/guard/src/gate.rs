@@ -4,7 +4,7 @@
 //! rate are rejected with a Retry-After value. Emergency calls always pass, and count towards the
 //! rate.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// A lock-free rate limiter for new calls.
 #[derive(Debug)]
@@ -18,8 +18,8 @@ pub struct AdmissionGate {
     emergencies: AtomicU64,
     /// If set, only emergency calls are admitted.
     closed: AtomicBool,
-    retry_after_s: AtomicU32,
-    retry_spread_s: AtomicU32,
+    retry_after_s: u32,
+    retry_spread_s: u32,
 }
 
 /// The gate rejected a call.
@@ -50,15 +50,9 @@ impl AdmissionGate {
             rejected: AtomicU64::new(0),
             emergencies: AtomicU64::new(0),
             closed: AtomicBool::new(false),
-            retry_after_s: AtomicU32::new(retry_after_s),
-            retry_spread_s: AtomicU32::new(retry_spread_s),
+            retry_after_s,
+            retry_spread_s,
         }
-    }
-
-    /// Changes the Retry-After range. See [`AdmissionGate::new`].
-    pub fn set_retry_after(&self, retry_after_s: u32, retry_spread_s: u32) {
-        self.retry_after_s.store(retry_after_s, Ordering::Relaxed);
-        self.retry_spread_s.store(retry_spread_s, Ordering::Relaxed);
     }
 
     /// Sets the admitted CPS. `None` removes the limit.
@@ -108,11 +102,9 @@ impl AdmissionGate {
     /// Rejects a new call regardless of the rate.
     pub(crate) fn reject(&self) -> GateClosed {
         let nth = self.rejected.fetch_add(1, Ordering::Relaxed);
-        let spread = nth % (u64::from(self.retry_spread_s.load(Ordering::Relaxed)) + 1);
+        let spread = nth % (u64::from(self.retry_spread_s) + 1);
         let spread = u32::try_from(spread).unwrap_or(0);
-        GateClosed {
-            retry_after_s: self.retry_after_s.load(Ordering::Relaxed).saturating_add(spread),
-        }
+        GateClosed { retry_after_s: self.retry_after_s.saturating_add(spread) }
     }
 
     /// Returns the counters.

@@ -21,13 +21,14 @@
 
 use crate::GateCounts;
 
+/// A minimum timer lag above this value indicates CPU saturation.
+const LAG_TARGET_NS: u64 = 50_000_000;
+
 /// Thresholds and step sizes of an [`OverloadController`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OverloadOptions {
     /// A minimum queue delay above this value indicates a standing queue.
     pub queue_target_ns: u64,
-    /// A minimum timer lag above this value indicates CPU saturation.
-    pub lag_target_ns: u64,
     /// A minimum commit latency that exceeds the baseline by more than this value indicates that
     /// the cluster or its disks are saturated.
     pub commit_target_ns: u64,
@@ -47,7 +48,6 @@ impl Default for OverloadOptions {
     fn default() -> Self {
         Self {
             queue_target_ns: 20_000_000,
-            lag_target_ns: 50_000_000,
             commit_target_ns: 60_000_000,
             decrease_permille: 900,
             increase_permille: 10,
@@ -187,7 +187,7 @@ impl OverloadController {
     pub fn is_over(&self, load: MinDelays) -> bool {
         load.dropped > 0
             || load.queue_ns > self.options.queue_target_ns
-            || load.lag_ns > self.options.lag_target_ns
+            || load.lag_ns > LAG_TARGET_NS
             || self.excess_ns(load) > self.options.commit_target_ns
     }
 
@@ -301,7 +301,7 @@ impl OverloadController {
     fn is_ineffective(&mut self, least: MinDelays) -> bool {
         let before_ns = std::mem::replace(&mut self.commit_before_ns, least.commit_ns);
         let only_commits = least.queue_ns <= self.options.queue_target_ns
-            && least.lag_ns <= self.options.lag_target_ns
+            && least.lag_ns <= LAG_TARGET_NS
             && least.dropped == 0;
         let is_same =
             least.commit_ns.abs_diff(before_ns) < before_ns.saturating_sub(self.base_ns) / 4;

@@ -12,6 +12,9 @@ use holdline_sip::message::{Address, Uri};
 use crate::keepalive::KeepaliveOptions;
 use crate::push::PushOptions;
 
+/// The interval for a request that names none (RFC 3261 section 10.2.1.1).
+const DEFAULT_EXPIRES: Duration = Duration::from_secs(3_600);
+
 /// The domains, timeouts and limits of the registrar.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistrarOptions {
@@ -27,17 +30,12 @@ pub struct RegistrarOptions {
     pub min_expires: Duration,
     /// Longer intervals are reduced to this value.
     pub max_expires: Duration,
-    /// The interval granted to a REGISTER that requests none.
-    pub default_expires: Duration,
     /// The limits on the number of bindings.
     pub bounds: RegisterBounds,
     /// The limits on the number of subscriptions.
     pub subscriptions: SubscriptionBounds,
     /// How long a nonce is valid.
     pub nonce_life: Duration,
-    /// The maximum number of nonces tracked for replay detection. Beyond it the oldest becomes
-    /// stale.
-    pub max_nonces: NonZeroUsize,
     /// The maximum number of a user's bindings that ring in parallel. The rest are tried
     /// afterwards.
     pub max_branches: NonZeroUsize,
@@ -57,7 +55,6 @@ impl Default for RegistrarOptions {
             edge_proxies: Vec::new(),
             min_expires: Duration::from_secs(60),
             max_expires: Duration::from_secs(3600),
-            default_expires: Duration::from_secs(3600),
             bounds: RegisterBounds {
                 per_aor: 8,
                 replace_oldest: true,
@@ -65,7 +62,6 @@ impl Default for RegistrarOptions {
             },
             subscriptions: SubscriptionBounds { per_user: 500, per_tenant: 50_000 },
             nonce_life: Duration::from_secs(300),
-            max_nonces: NonZeroUsize::new(65_536).unwrap_or(NonZeroUsize::MIN),
             max_branches: NonZeroUsize::new(8).unwrap_or(NonZeroUsize::MIN),
             max_pending: NonZeroUsize::new(8_192).unwrap_or(NonZeroUsize::MIN),
             keepalive: KeepaliveOptions::default(),
@@ -75,6 +71,11 @@ impl Default for RegistrarOptions {
 }
 
 impl RegistrarOptions {
+    /// Returns the interval granted to a request that names none.
+    pub(crate) fn default_expires(&self) -> Duration {
+        DEFAULT_EXPIRES.min(self.max_expires).max(self.min_expires)
+    }
+
     /// Returns the trusted prefix of a Path: entries that name the sender's own address or, if the
     /// sender is an edge proxy, the address of another edge proxy. Trusting more would let a phone
     /// direct calls to any host.

@@ -10,7 +10,7 @@ use holdline_sip::message::{HeaderName, ReceivedRequest};
 use crate::authenticate::{ChallengeScope, CheckedRequest, hash_request};
 use crate::directory::Unreadable;
 use crate::output::{Authentication, Output, RegisterError, Registration};
-use crate::state::{CommittedRegister, PendingRegister, Registrar};
+use crate::state::{CommittedRegister, MAX_NONCES, PendingRegister, Registrar};
 use crate::{push, request, response};
 
 /// How often the applied index is polled while responses wait for it.
@@ -133,8 +133,7 @@ impl Registrar {
         // A committed but unapplied entry might have removed a binding, so skip the commit only
         // when current.
         let may_skip_commit = self.is_current()
-            && (self.refreshed.len() < self.options.max_nonces.get()
-                || self.refreshed.contains_key(&key));
+            && (self.refreshed.len() < MAX_NONCES.get() || self.refreshed.contains_key(&key));
         if may_skip_commit && location.is_some_and(|stored| changes_nothing(&stored, &changes)) {
             self.refreshed.insert(key, cseq);
             return self.accept(now, slot, aor, request, Registration::Refreshed);

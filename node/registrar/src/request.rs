@@ -107,7 +107,7 @@ fn change(
             return Err(RegisterError::TooBrief(seconds(options.min_expires)));
         }
         Some(requested) => requested.min(seconds(options.max_expires)),
-        None => seconds(options.default_expires),
+        None => seconds(options.default_expires()),
     };
     let q = match text("q") {
         None => 1000,

@@ -1,6 +1,7 @@
 //! The state of a registrar: its options, its nonces and the REGISTERs in progress.
 
 use std::collections::{BTreeMap, HashMap};
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use holdline_model::{Aor, Millis, Name, Register, Reply, SlotId, WaitQueue, WaitReport};
@@ -14,6 +15,9 @@ use crate::output::Registration;
 
 /// The reserved trunk name that call records use for registered users.
 pub const USERS: &str = holdline_model::Target::USERS;
+
+/// The number of nonces tracked for replay detection. Beyond it the oldest becomes stale.
+pub(crate) const MAX_NONCES: NonZeroUsize = NonZeroUsize::new(65_536).expect("it is not zero");
 
 /// The registrar for the slots that one shard owns.
 #[derive(Debug)]
@@ -33,7 +37,7 @@ pub struct Registrar {
     /// The highest log index of a REGISTER that this engine committed.
     pub(crate) last_index: u64,
     /// The highest CSeq number accepted without a commit, by address of record and Call-ID. At
-    /// [`RegistrarOptions::max_nonces`] entries, further refreshes are committed instead.
+    /// [`MAX_NONCES`] entries, further refreshes are committed instead.
     pub(crate) refreshed: HashMap<u128, u32>,
     pub(crate) changes: RegisterChanges,
 }
@@ -60,7 +64,7 @@ pub(crate) struct CommittedRegister {
 impl Registrar {
     /// Creates a registrar. `key` signs nonces and must be the same on all nodes.
     pub fn new(options: RegistrarOptions, key: NonceKey, directory: Arc<dyn Directory>) -> Self {
-        let replays = NonceReplays::new(Millis::from(options.nonce_life).0, options.max_nonces);
+        let replays = NonceReplays::new(Millis::from(options.nonce_life).0, MAX_NONCES);
         let waiting = WaitQueue::new("registered", options.max_pending.get());
         Self {
             options,
@@ -80,7 +84,7 @@ impl Registrar {
     /// Replaces the options. Existing bindings keep their lifetimes, and the queue of responses
     /// keeps its limit.
     pub fn set_options(&mut self, now: Millis, options: &RegistrarOptions) {
-        self.replays.set_bounds(now, Millis::from(options.nonce_life).0, options.max_nonces);
+        self.replays.set_bounds(now, Millis::from(options.nonce_life).0, MAX_NONCES);
         self.options.clone_from(options);
     }
 
@@ -97,7 +101,7 @@ impl Registrar {
     /// Returns the duration granted to a SUBSCRIBE with this Expires value.
     pub fn subscription_time(&self, seconds: Option<u32>) -> std::time::Duration {
         let requested = seconds.map(|it| std::time::Duration::from_secs(it.into()));
-        requested.unwrap_or(self.options.default_expires).min(self.options.max_expires)
+        requested.unwrap_or(self.options.default_expires()).min(self.options.max_expires)
     }
 
     /// Returns the number of responses that wait for their entry to be applied.

@@ -3,6 +3,7 @@
 
 use holdline_admin::AdminLimits;
 use holdline_config::Config;
+use holdline_storage::RocksEngine;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::rpc::QUOTA;
@@ -30,10 +31,7 @@ pub fn raise_limit(config: &mut Config) -> Result<(), TooFewFiles> {
     let raised = Rlimit { current: limits.maximum, maximum: limits.maximum };
     // If this fails, the old soft limit applies.
     let _without = setrlimit(Resource::Nofile, raised);
-    // A store without its own limit keeps one file open per table, and has few tables.
-    let store =
-        usize::try_from(config.storage.rocksdb.max_open_files).unwrap_or(DEFAULT_STORE_FILES);
-    let available = for_connections(getrlimit(Resource::Nofile).current, store)?;
+    let available = for_connections(getrlimit(Resource::Nofile).current)?;
     let connections = &mut config.sip.connections;
     if connections.max_connections > available {
         let wanted = connections.max_connections;
@@ -48,14 +46,13 @@ pub fn raise_limit(config: &mut Config) -> Result<(), TooFewFiles> {
     Ok(())
 }
 
-fn for_connections(limit: Option<u64>, store: usize) -> Result<usize, TooFewFiles> {
+fn for_connections(limit: Option<u64>) -> Result<usize, TooFewFiles> {
     let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+    let store = usize::from(RocksEngine::MAX_OPEN_FILES);
     let own = store + QUOTA.total + AdminLimits::default().connections + OTHER_FILES;
     let least = own + MIN_CONNECTIONS;
     if limit < least { Err(TooFewFiles { limit, least }) } else { Ok(limit - own) }
 }
-
-const DEFAULT_STORE_FILES: usize = 4_096;
 
 /// File descriptors for the log, snapshots, sockets, and connections to other nodes and name
 /// servers.
@@ -69,11 +66,10 @@ mod tests {
 
     #[test]
     fn reserves_the_files_of_the_store_at_any_limit() {
-        let connections = |limit| for_connections(limit, 512);
-        assert_eq!(connections(Some(65_536)).unwrap(), 63_744);
-        assert_eq!(connections(Some(2_048)).unwrap(), MIN_CONNECTIONS);
-        assert!(connections(None).unwrap() > 1_000_000);
-        let error = connections(Some(1_024)).unwrap_err().to_string();
+        assert_eq!(for_connections(Some(65_536)).unwrap(), 63_744);
+        assert_eq!(for_connections(Some(2_048)).unwrap(), MIN_CONNECTIONS);
+        assert!(for_connections(None).unwrap() > 1_000_000);
+        let error = for_connections(Some(1_024)).unwrap_err().to_string();
         assert!(error.starts_with("the open file limit is 1024, but this node needs 2048:"));
     }
 }

@@ -123,11 +123,9 @@ impl RaftNode {
         let peers = Peers::new(&options, active_format(&reader), max_lease);
         let snapshots = Snapshots::new(storage.snapshots, options.group, tasks.clone());
         let applied = Publisher::default();
-        let append_bytes = options.tuning.append_bytes.get();
         let pending = PendingSyncs::default();
         let (log, kept) = (storage.log, Arc::clone(&state));
-        let written =
-            LogStorage::new(log.clone(), kept, append_bytes, tasks.clone(), pending.clone());
+        let written = LogStorage::new(log.clone(), kept, tasks.clone(), pending.clone());
         let machine = StateMachine::new(state, snapshots.clone(), applied.clone());
         let network = Network::new(peers.clone(), snapshots.clone());
         let raft = RaftInstance::build(options.node, config, network, written, machine)

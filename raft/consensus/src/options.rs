@@ -108,7 +108,8 @@ impl std::fmt::Debug for WallClock {
 ///
 /// `heartbeat` follows the network's delay, and `lease` the longest stall to ride out. The election
 /// timeouts derive from both. For a cluster that spans PoPs, [`RaftTuning::scaled_to`] adapts them
-/// to the round-trip time.
+/// to the round-trip time. The node file sets only some fields. The others are scaled, or set by
+/// tests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftTuning {
     /// The interval between the leader's heartbeats.
@@ -124,18 +125,11 @@ pub struct RaftTuning {
     pub propose_timeout: Duration,
     /// The maximum number of queued proposals on a node. Further ones are rejected.
     pub propose_queue: NonZeroUsize,
-    /// The maximum number of proposal batches that a node has in flight.
-    pub propose_writes: NonZeroUsize,
-    /// The maximum number of batches from followers that the leader processes at once. Further ones
-    /// must be retried.
-    pub propose_remote: NonZeroUsize,
     /// The number of log entries between snapshots.
     pub snapshot_threshold: u64,
     /// The number of log entries kept after a snapshot, so that a slightly lagging follower does
     /// not need the snapshot.
     pub trailing_logs: u64,
-    /// The timeout for sending and installing a snapshot.
-    pub snapshot_timeout: Duration,
     /// The size of a snapshot chunk, in bytes.
     pub snapshot_chunk_bytes: NonZeroUsize,
     /// The rate limit for sending a snapshot to one node, which leaves network and disk capacity
@@ -144,12 +138,6 @@ pub struct RaftTuning {
     /// The rate limit for fetching missing CDRs. They cost more than snapshot bytes: each is
     /// validated, and compressed twice.
     pub cdr_fetch_bytes_per_s: NonZeroU64,
-    /// The maximum number of entries in one append.
-    pub append_entries: NonZeroUsize,
-    /// The maximum size of the entries in one append. A single larger entry is still sent.
-    pub append_bytes: NonZeroUsize,
-    /// The timeout for an append with entries. Heartbeats use openraft's shorter timeout.
-    pub append_timeout: Duration,
     /// How long entries are batched for a follower that the quorum does not need. Zero sends them
     /// immediately.
     pub non_quorum_delay: Duration,
@@ -165,13 +153,6 @@ pub struct RaftTuning {
     pub leader_affinity_delay: Duration,
     /// The timeout for connecting to a node.
     pub connect_timeout: Duration,
-    /// The interval between HTTP/2 keepalive pings. With their timeout, it bounds how long a
-    /// connection stays in TCP's retransmission backoff after a short partition.
-    pub keepalive_interval: Duration,
-    /// How long to wait for the response to a keepalive ping before closing the connection.
-    pub keepalive_timeout: Duration,
-    /// The delay before replication to an unreachable node is retried.
-    pub reconnect: Duration,
 }
 
 impl Default for RaftTuning {
@@ -183,25 +164,16 @@ impl Default for RaftTuning {
             lease_margin: Duration::from_millis(50),
             propose_timeout: Duration::from_secs(5),
             propose_queue: NonZeroUsize::MIN.saturating_add(65_535),
-            propose_writes: NonZeroUsize::MIN.saturating_add(63),
-            propose_remote: NonZeroUsize::MIN.saturating_add(255),
             snapshot_threshold: 200_000,
             trailing_logs: 50_000,
-            snapshot_timeout: Duration::from_secs(120),
             snapshot_chunk_bytes: NonZeroUsize::MIN.saturating_add((256 << 10) - 1),
             snapshot_bytes_per_s: NonZeroU64::MIN.saturating_add((12 << 20) - 1),
             cdr_fetch_bytes_per_s: NonZeroU64::MIN.saturating_add((6 << 20) - 1),
-            append_entries: NonZeroUsize::MIN.saturating_add(1_023),
-            append_bytes: NonZeroUsize::MIN.saturating_add((4 << 20) - 1),
-            append_timeout: Duration::from_secs(1),
             non_quorum_delay: Duration::from_millis(20),
             leader_affinity: true,
             leader_affinity_min_rtt: Duration::from_millis(5),
             leader_affinity_delay: Duration::from_secs(10),
             connect_timeout: Duration::from_millis(500),
-            keepalive_interval: Duration::from_millis(500),
-            keepalive_timeout: Duration::from_millis(1_500),
-            reconnect: Duration::from_millis(30),
         }
     }
 }
@@ -226,11 +198,6 @@ pub enum OptionsError {
         "trailing_logs is {keep}, which must be less than snapshot_threshold, which is {every}"
     )]
     KeepsMoreThanItBuilds { keep: u64, every: u64 },
-    /// An append could exceed the message size limit.
-    #[error(
-        "append_bytes allows messages of up to {bytes} bytes, but the limit is {limit}: lower it"
-    )]
-    AppendTooLarge { bytes: usize, limit: usize },
     /// openraft rejected the timeouts.
     #[error(
         "a heartbeat of {heartbeat:?} is incompatible with an election timeout of {election_min:?} to {election_max:?}"
@@ -253,15 +220,6 @@ impl RaftOptions {
 }
 
 impl RaftTuning {
-    /// Returns the size limit for messages between nodes, in bytes. It allows for `append_bytes` of
-    /// entries, one further entry of maximum size, and framing.
-    #[must_use]
-    pub fn message_bytes(&self) -> usize {
-        const FRAME: usize = 64 << 10;
-        let framing = limits::MAX_BATCH_COMMANDS * 16 + FRAME;
-        self.append_bytes.get().saturating_add(limits::MAX_BATCH_BYTES).saturating_add(framing)
-    }
-
     /// Returns the shortest election timeout, which is also the timeout for a vote. A vote needs a
     /// disk sync, so a longer lease allows for a slower disk.
     #[must_use]
@@ -319,17 +277,13 @@ impl RaftTuning {
     /// The first inconsistency found.
     pub fn validate(&self) -> Result<(), OptionsError> {
         let ordered = [
-            ("five times heartbeat_ms", self.heartbeat * 5, "lease_ms", self.lease),
+            ("the time of five heartbeats", self.heartbeat * 5, "lease_ms", self.lease),
             ("lease_ms", self.lease, "the maximum lease duration", MAX_LEASE),
-            ("three times lease_renew_ms", self.lease_renew * 3, "lease_ms", self.lease),
-            ("zero", Duration::ZERO, "heartbeat_ms", self.heartbeat),
-            ("zero", Duration::ZERO, "leader_affinity_delay_ms", self.leader_affinity_delay),
-            ("zero", Duration::ZERO, "lease_renew_ms", self.lease_renew),
-            ("zero", Duration::ZERO, "lease_margin_ms", self.lease_margin),
+            ("the time of three lease renewals", self.lease_renew * 3, "lease_ms", self.lease),
             (
                 "non_quorum_delay_ms",
                 self.non_quorum_delay,
-                "twice heartbeat_ms",
+                "the time of two heartbeats",
                 self.heartbeat * 2,
             ),
         ];
@@ -338,13 +292,10 @@ impl RaftTuning {
                 return Err(OptionsError::TooLong { shorter_name, shorter, longer_name, longer });
             }
         }
-        let (keep, every) = (self.trailing_logs, self.snapshot_threshold);
+        let keep = self.trailing_logs;
+        let every = self.snapshot_threshold;
         if keep >= every {
             return Err(OptionsError::KeepsMoreThanItBuilds { keep, every });
-        }
-        let (bytes, limit) = (self.message_bytes(), codec::MAX_MESSAGE_BYTES);
-        if bytes > limit {
-            return Err(OptionsError::AppendTooLarge { bytes, limit });
         }
         Ok(())
     }
@@ -366,11 +317,11 @@ impl RaftTuning {
             // A follower whose log has shrunk is replicated to from scratch. The `join` module
             // ensures that it does not vote meanwhile.
             allow_log_reversion: Some(true),
-            install_snapshot_timeout: millis::whole(self.snapshot_timeout),
+            install_snapshot_timeout: millis::whole(SNAPSHOT_TIMEOUT),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_threshold),
             max_in_snapshot_log_to_keep: self.trailing_logs,
             purge_batch_size: self.trailing_logs.clamp(1, PURGE_BATCH),
-            max_payload_entries: u64::try_from(self.append_entries.get()).unwrap_or(u64::MAX),
+            max_payload_entries: MAX_APPEND_ENTRIES,
             ..Config::default()
         };
         config.validate().map_err(|_| OptionsError::Rejected {
@@ -384,6 +335,20 @@ impl RaftTuning {
 /// A heartbeat times out after twice the round-trip time, but at most this much after it. Jitter does
 /// not grow with distance, and every timeout adds to the time in which a lost site's calls are not served.
 const MAX_JITTER: Duration = Duration::from_millis(80);
+
+/// The timeout for sending and installing a snapshot.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
+
+const MAX_APPEND_ENTRIES: u64 = 1_024;
+
+/// The maximum size of the entries in one append. A single larger entry is still sent.
+pub(crate) const MAX_APPEND_BYTES: usize = 4 << 20;
+
+/// The size limit for messages between nodes. It allows for a full append, one further entry of
+/// maximum size, and framing.
+pub(crate) const MAX_MESSAGE_BYTES: usize =
+    MAX_APPEND_BYTES + limits::MAX_BATCH_BYTES + limits::MAX_BATCH_COMMANDS * 16 + (64 << 10);
+const _: () = assert!(MAX_MESSAGE_BYTES <= codec::MAX_MESSAGE_BYTES);
 
 /// Entries are purged in batches of this size, because each purge is a separate write.
 const PURGE_BATCH: u64 = 1_024;
@@ -438,15 +403,12 @@ mod tests {
         let error = tuning.validate().unwrap_err();
         assert_eq!(
             error.to_string(),
-            "five times heartbeat_ms is 250ms, which must be less than lease_ms, which is 150ms"
+            "the time of five heartbeats is 250ms, which must be less than lease_ms, which is 150ms"
         );
         let tuning = RaftTuning { lease: Duration::from_secs(60), ..RaftTuning::default() };
         assert!(tuning.validate().unwrap_err().to_string().contains("the maximum lease duration"));
         let tuning = RaftTuning { trailing_logs: 300_000, ..RaftTuning::default() };
         let expected = OptionsError::KeepsMoreThanItBuilds { keep: 300_000, every: 200_000 };
         assert_eq!(tuning.validate(), Err(expected));
-        let append_bytes = NonZeroUsize::new(64 << 20).unwrap();
-        let error = RaftTuning { append_bytes, ..RaftTuning::default() }.validate().unwrap_err();
-        assert!(matches!(error, OptionsError::AppendTooLarge { .. }), "{error}");
     }
 }

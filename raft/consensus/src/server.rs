@@ -24,6 +24,7 @@ use crate::lease::{FailureDetector, grant};
 use crate::membership::ready;
 use crate::network::peers::Peers;
 use crate::network::{append_stream, exchange, snapshot_stream};
+use crate::options::MAX_MESSAGE_BYTES;
 use crate::placement::ProposalOrigins;
 use crate::store::Snapshots;
 use crate::types::{Snapshot, SnapshotData, TypeConfig};
@@ -64,7 +65,7 @@ impl RaftService {
             failure_detector: shared.failure_detector.clone(),
             origins,
             snapshots: shared.snapshots.clone(),
-            remote: Arc::new(Semaphore::new(shared.peers.tuning().propose_remote.get())),
+            remote: Arc::new(Semaphore::new(MAX_REMOTE_BATCHES)),
             handle: handle.clone(),
             tasks,
             participation: shared.participation.clone(),
@@ -78,10 +79,10 @@ impl RaftService {
         secret: &ClusterSecret,
         active_format: ActiveFormat,
     ) -> Routes {
-        let limit = self.peers.tuning().message_bytes();
         let cluster = self.handle.cluster_id();
-        let inner =
-            RaftServer::new(self).max_decoding_message_size(limit).max_encoding_message_size(limit);
+        let inner = RaftServer::new(self)
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES);
         let join_service =
             JoinRpcServer::new(join_service).max_decoding_message_size(JOIN_MESSAGE_BYTES);
         let check = RpcAuthenticator::new(secret, cluster, active_format, "raft");
@@ -203,6 +204,10 @@ pub(crate) fn open<T>(
 fn stopped(error: impl std::error::Error) -> Status {
     Status::unavailable(format!("the node is stopping: {error}"))
 }
+
+/// The number of batches from followers that the leader processes at once. Further ones must be
+/// retried.
+const MAX_REMOTE_BATCHES: usize = 256;
 
 /// The size limit for requests to the join service.
 const JOIN_MESSAGE_BYTES: usize = 64 << 10;

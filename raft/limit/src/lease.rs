@@ -39,9 +39,11 @@ pub struct TokenLease {
     pub(crate) until_ms: u64,
 }
 
-/// A lease that is not renewed for this many times `lease_ms` expires, and its tokens count as
-/// spent.
-pub(crate) const EXPIRY_FACTOR: u64 = 10;
+/// How long a node may spend leased tokens.
+pub(crate) const VALID_MS: u64 = 2_000;
+
+/// A lease that is not renewed for this long expires, and its tokens count as spent.
+pub(crate) const EXPIRY_MS: u64 = 10 * VALID_MS;
 
 impl TokenLease {
     pub(crate) const fn new(incarnation: Incarnation) -> Self {

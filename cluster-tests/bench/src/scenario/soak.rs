@@ -126,8 +126,6 @@ fn options(args: &Args, webhook: &str) -> ClusterOptions {
         ("trace_bytes", 4 << 20),
         ("rocksdb.block_cache_bytes", 8 << 20),
         ("rocksdb.write_buffer_bytes", 32 << 20),
-        ("rocksdb.table_write_buffer_bytes", 8 << 20),
-        ("rocksdb.max_wal_bytes", 32 << 20),
     ];
     let mut raft =
         BTreeMap::from([("snapshot_threshold", 20_000), ("trailing_logs", 5_000)].map(owned));

@@ -11,7 +11,6 @@
 //! retransmissions double the load.
 
 use std::cmp::Reverse;
-use std::num::NonZeroU32;
 
 use holdline_model::hash::mix;
 use holdline_model::{
@@ -34,10 +33,10 @@ pub(crate) struct ResendPacer {
 }
 
 impl ResendPacer {
-    /// Creates a pacer for a slot gained at `now`. `max_rate` is in calls per second.
-    pub(crate) fn new(now: Millis, slot: SlotId, ended: EndedCalls, max_rate: NonZeroU32) -> Self {
+    /// Creates a pacer for a slot gained at `now`.
+    pub(crate) fn new(now: Millis, slot: SlotId, ended: EndedCalls) -> Self {
         let usual_per_s = ended.calls.saturating_mul(MESSAGES_PER_CALL * 1_000) / ended.within_ms();
-        let per_s = (usual_per_s / 2).max(MIN_RESENDS_PER_S).min(u64::from(max_rate.get()));
+        let per_s = (usual_per_s / 2).clamp(MIN_RESENDS_PER_S, MAX_RESENDS_PER_S);
         let interval_us = 1_000_000 / per_s.max(1);
         let phase_us = mix(u64::from(slot.0)) % interval_us.max(1);
         Self { interval_us, next_us: now.plus_ms(1).0.saturating_mul(1_000), phase_us }
@@ -126,6 +125,9 @@ const MESSAGES_PER_CALL: u64 = 7;
 /// The minimum rate per slot, used when there are few or no tombstones.
 const MIN_RESENDS_PER_S: u64 = 25;
 
+/// The highest rate at which the calls of one slot retransmit, however busy the slot was.
+const MAX_RESENDS_PER_S: u64 = 2_000;
+
 /// A tombstone that is this much older than the newest was handled by the previous owner. The value
 /// exceeds the delay from commit to send, even on a busy node.
 const YOUNG_MS: u64 = 200;
@@ -149,8 +151,7 @@ impl CallEngine {
         if !has_outages || self.suspension.is_some() {
             return;
         }
-        let max_rate = self.env.options.recovery_rate;
-        let mut pacer = ResendPacer::new(now, slot, EndedCalls::default(), max_rate);
+        let mut pacer = ResendPacer::new(now, slot, EndedCalls::default());
         for id in self.calls.of_slot(slot) {
             let Some(record) = self.record(id) else { continue };
             let outages = self.outages.iter().chain(&self.lease_gaps.outage);
@@ -172,7 +173,7 @@ impl CallEngine {
         records.retain(|record| !self.calls.contains(record.call) && !is_swept(record, now));
         records.sort_by_key(turn);
         let ended = EndedCalls::of(&records);
-        let pacer = |from| ResendPacer::new(from, slot, ended, self.env.options.recovery_rate);
+        let pacer = |from| ResendPacer::new(from, slot, ended);
         let (mut first, mut later) = (pacer(now), pacer(now.plus_ms(OLDER_AFTER_MS)));
         for record in records {
             let id = record.call;
@@ -254,9 +255,8 @@ mod tests {
         EndedCalls { calls, oldest: Some(Millis(50)), youngest: Some(Millis(50 + within_ms)) }
     }
 
-    fn times(ended: EndedCalls, max_rate: u32, count: usize) -> Vec<u64> {
-        let max_rate = NonZeroU32::new(max_rate).unwrap();
-        let mut pacer = ResendPacer::new(Millis(1_000), SlotId(3), ended, max_rate);
+    fn times(ended: EndedCalls, count: usize) -> Vec<u64> {
+        let mut pacer = ResendPacer::new(Millis(1_000), SlotId(3), ended);
         (0..count).map(|_| pacer.next().0).collect()
     }
 
@@ -264,7 +264,7 @@ mod tests {
     fn a_slot_retransmits_at_half_its_recent_message_rate() {
         // 10 CPS produce 70 messages per second.
         for (calls, within_ms) in [(320, 32_000), (100, 10_000), (20, 500)] {
-            let times = times(ended(calls, within_ms), 2_000, 37);
+            let times = times(ended(calls, within_ms), 37);
             assert_eq!(times[0], 1_001);
             assert_eq!(times[36] - times[1], 1_000, "35 per second");
         }
@@ -273,8 +273,7 @@ mod tests {
     #[test]
     fn the_retransmission_rate_has_a_minimum_and_a_maximum() {
         let span = |times: Vec<u64>| times.last().unwrap() - times[1];
-        assert_eq!(span(times(EndedCalls::default(), 2_000, 27)), 1_000);
-        assert_eq!(span(times(ended(1_000_000, 32_000), 2_000, 2_002)), 1_000);
-        assert_eq!(span(times(EndedCalls::default(), 10, 12)), 1_000);
+        assert_eq!(span(times(EndedCalls::default(), 27)), 1_000);
+        assert_eq!(span(times(ended(1_000_000, 32_000), 2_002)), 1_000);
     }
 }

@@ -126,7 +126,7 @@ pub(super) fn read(
         /// Certificates from your own CA for connections between nodes. Without this table, nodes
         /// use certificates derived from the cluster key. The files are reloaded when they change.
         tls: ty::table(read_tls);
-        /// Raft timeouts and limits. The defaults suit nodes in one PoP and rarely need changing.
+        /// The lease, snapshots and replication. The defaults rarely need changing.
         raft: ty::table(super::raft::read), or_default();
     }
     let (mut members, mut join, mut raft) = (members, join, raft);

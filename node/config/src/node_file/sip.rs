@@ -77,7 +77,7 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
         listener: ty::tables(read_listener), or_default();
         /// The certificate for `tls` and `wss` listeners. The files are reloaded when they change.
         tls: ty::table(read_tls);
-        /// Limits and timeouts for TCP, TLS and WebSocket connections.
+        /// Limits for TCP, TLS and WebSocket connections.
         connections: ty::table(read_connections), or_default();
     }
     capacity.bytes = max_call_memory_mib.saturating_mul(MIB);
@@ -235,22 +235,11 @@ fn read_connections(table: &Table<'_>) -> Option<StreamOptions> {
         max: ty::int(1..=MAX_CONNECTIONS) => options.max_connections;
         /// The maximum number of connections from one IP address that does not belong to a trunk.
         max_per_source: ty::int(1..=MAX_CONNECTIONS), or(options.max_connections_per_source.min(options.max_connections));
-        /// A connection from an unknown source is closed if none of its requests succeeds within
-        /// this time.
-        unauthenticated_timeout_ms: ty::timeout() => options.unauthenticated_timeout;
         /// The web pages that may open WebSocket connections: origins such as
         /// `https://phone.example.com`, domains including their subdomains, or `*`.
         web_origins: ty::list(ty::string()), defaults_to("the `[[domain]]` names");
         /// A connection without traffic in either direction is closed after this time.
         idle_timeout_ms: ty::timeout() => options.idle_timeout;
-        /// The timeout for opening a TCP connection.
-        connect_timeout_ms: ty::timeout() => options.connect_timeout;
-        /// The timeout for the TLS and WebSocket handshakes together.
-        handshake_timeout_ms: ty::timeout() => options.handshake_timeout;
-        /// The maximum time from the first to the last byte of a received message.
-        message_timeout_ms: ty::timeout() => options.message_timeout;
-        /// A connection is closed if the peer accepts no data for this long.
-        write_timeout_ms: ty::timeout() => options.write_timeout;
     }
     Some(StreamOptions { max_connections_per_source: max_per_source, web_origins, ..options })
 }

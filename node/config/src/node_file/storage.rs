@@ -56,7 +56,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<StorageConfig> {
         /// Encrypts the data directory. Enable it only on a new, empty directory, and set exactly
         /// one of the two keys.
         encryption: ty::table(read_encryption), or_default();
-        /// Memory and file limits of RocksDB.
+        /// The memory of RocksDB.
         rocksdb: ty::table(read_rocksdb), or_default();
     }
     Some(StorageConfig {
@@ -99,16 +99,9 @@ fn read_rocksdb(table: &Table<'_>) -> Option<RocksOptions> {
     keys! { table:
         /// The size of the block cache.
         block_cache_bytes: ty::int(0..=MAX_BYTES) => options.block_cache_bytes;
-        /// The total size of all memtables at which they are flushed.
-        write_buffer_bytes: ty::int(0..=MAX_BYTES) => options.write_buffer_bytes;
-        /// The size of a single memtable at which all memtables are flushed.
-        table_write_buffer_bytes: ty::int(0..=MAX_BYTES) => options.table_write_buffer_bytes;
-        /// The size of the write-ahead log at which all memtables are flushed.
-        max_wal_bytes: ty::int(0..=MAX_BYTES) => options.max_wal_bytes;
-        /// The maximum number of files that RocksDB keeps open.
-        max_open_files: ty::int(1..=1_000_000) => options.max_open_files;
-        /// The number of threads for flushes and compactions.
-        background_jobs: ty::int(1..=256) => options.background_jobs;
+        /// The total size of all memtables, and that of the write-ahead log, at which they are
+        /// flushed.
+        write_buffer_bytes: ty::int(1 << 20..=MAX_BYTES) => options.write_buffer_bytes;
     }
-    Some(options)
+    Some(RocksOptions { table_write_buffer_bytes: options.write_buffer_bytes / 4, ..options })
 }

@@ -53,9 +53,6 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         max_user_message_bytes: ty::int(1_300..=MAX_MESSAGE_BYTES as u64) => calls.max_user_message_bytes;
         /// Try TCP before UDP for an INVITE larger than 1300 bytes (RFC 3261 section 18.1.1).
         tcp_for_large_requests: ty::boolean() => calls.large_over_tcp;
-        /// After a takeover, the maximum number of calls per slot whose messages are retransmitted
-        /// each second.
-        recovery_calls_per_second: ty::int(1..=1_000_000) => calls.recovery_rate;
         /// When a SIP address is lost, the maximum number of legs that each node moves each second
         /// on one trunk, with one re-INVITE each. All users count as one trunk.
         relocations_per_second: ty::int(1..=1_000_000) => calls.relocation_rate;

@@ -37,8 +37,6 @@ pub(super) fn read(table: &Table<'_>, emergency: &[String]) -> Option<LimitConfi
     keys! { table:
         /// The default response code for rejected requests: 503 or 429.
         status: status() => limits.status;
-        /// How long a node may spend the tokens that it leased for requests other than INVITE.
-        lease_ms: ty::int(100..=60_000) => limits.lease_ms;
         /// The cost of each operation in tokens. An operation other than `invite` is limited only if
         /// it is listed here or a class names it in `match.operation`.
         cost: ty::table(read_costs), or_default();

@@ -8,9 +8,12 @@ use holdline_model::limit::LoginLimit;
 
 use crate::reader::{Table, keys, ty};
 
-/// Small enough that the derived defaults, up to 30 times a configured rate, fit in a `u32`.
+/// Small enough that the derived values, up to 30 times a configured rate, fit in a `u32`.
 const MAX_RATE: u64 = 10_000_000;
 const NS_PER_MS: u64 = 1_000_000;
+
+/// The number of failed authentications that a source may have at once.
+const AUTH_FAILURES_BURST: u32 = 20;
 
 /// The `[protection]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,15 +30,12 @@ pub struct ProtectionConfig {
     pub emergencies: (MeterRate, MeterRate),
     /// `None` disables overload control.
     pub overload: Option<OverloadOptions>,
-    /// The minimum Retry-After of a call rejected under overload. The maximum is twice as long.
-    pub retry_after_s: u32,
 }
 
 pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
     let source_limit = read_source_limit(table);
     let mut targets = OverloadOptions::default();
     let mut logins = LoginLimit::default();
-    let delay = || ty::int::<u64>(1..=60_000);
     keys! { table:
         /// The sustained rate of wrong passwords for one user or trunk, from all addresses and on all
         /// nodes together. Above it, only registered devices and known addresses can authenticate. 0
@@ -55,23 +55,12 @@ pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
         /// Enables overload control: a saturated node rejects new calls with 503 to protect active
         /// calls.
         overload: ty::boolean(), or(true);
-        /// The node is overloaded if its queueing delay stays above this value.
-        overload_queue_ms: delay(), or(targets.queue_target_ns / NS_PER_MS);
-        /// The node is overloaded if its timers keep firing later than this.
-        overload_lag_ms: delay(), or(targets.lag_target_ns / NS_PER_MS);
         /// The node is overloaded if commits keep taking this much longer than their best time.
-        overload_commit_ms: delay(), or(targets.commit_target_ns / NS_PER_MS);
-        /// The minimum Retry-After for calls rejected under overload. The actual value is up to
-        /// twice as long.
-        overload_retry_after_ms: ty::int::<u32>(1_000..=600_000), or(2_000);
+        overload_commit_ms: ty::int::<u64>(1..=60_000), or(targets.commit_target_ns / NS_PER_MS);
     }
-    let (per_source, total) = (
-        emergency_cps_per_source,
-        emergency_cps_per_tenant.unwrap_or(emergency_cps_per_source * 10),
-    );
+    let per_source = emergency_cps_per_source;
+    let total = emergency_cps_per_tenant.unwrap_or(per_source * 10);
     table.ordered(("emergency_cps_per_source", per_source), ("emergency_cps_per_tenant", total));
-    targets.queue_target_ns = overload_queue_ms * NS_PER_MS;
-    targets.lag_target_ns = overload_lag_ms * NS_PER_MS;
     targets.commit_target_ns = overload_commit_ms * NS_PER_MS;
     Some(ProtectionConfig {
         logins,
@@ -80,54 +69,40 @@ pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
         allow,
         emergencies: (MeterRate::new(per_source, per_source * 3), MeterRate::new(total, total * 3)),
         overload: overload.then_some(targets),
-        retry_after_s: overload_retry_after_ms / 1_000,
     })
 }
 
 /// Returns `None` if the per-source rate limiter is disabled.
 fn read_source_limit(table: &Table<'_>) -> Option<SourceLimitOptions> {
-    let mut options = SourceLimitOptions::default();
+    let options = SourceLimitOptions::default();
     let rate = || ty::int::<u32>(1..=MAX_RATE);
     keys! { table:
         /// Enables the per-source rate limiter, which applies the limits below to each source IP
         /// address.
         source_limit: ty::boolean(), or(true);
-        /// The sustained packet rate per source.
+        /// The sustained packet rate per source. A burst may be twice as large. The messages of
+        /// active calls and emergency calls have a limit of their own, which is ten times as high.
         packets_per_second: rate(), or(2_000);
-        /// The number of packets that a source may send in a burst.
-        packets_burst: rate(), defaults_to("2 × `packets_per_second`");
-        /// The sustained rate of new requests outside a dialog per source.
+        /// The sustained rate of new requests outside a dialog per source. A burst may be three
+        /// times as large.
         transactions_per_second: rate(), or(200);
-        /// The number of such requests that a source may send in a burst.
-        transactions_burst: rate(), defaults_to("3 × `transactions_per_second`");
-        /// The sustained rate of failed authentications per source.
+        /// The sustained rate of failed authentications per source, after a burst of 20.
         auth_failures_per_minute: rate(), or(60);
-        /// The number of failed authentications that a source may have in a burst.
-        auth_failures_burst: rate(), or(20);
-        /// The packet rate limit for traffic that is otherwise exempt, such as the messages of
-        /// active calls and emergency calls.
-        exempt_packets_per_second: ty::int(1..=10 * MAX_RATE), defaults_to("10 × `packets_per_second`");
-        /// The number of sources that are tracked, rounded up to a power of two. Additional sources
-        /// share one limit.
-        max_sources: ty::int(64..=1 << 20) => options.sources;
         /// The number of rejections within 10 seconds after which a source is banned. 0 disables
         /// automatic bans.
         ban_after: ty::int(0..=MAX_RATE), or(options.ban_after.unwrap_or(0));
     }
-    let (packets, transactions) = (packets_per_second, transactions_per_second);
-    let exempt = exempt_packets_per_second.unwrap_or(packets * 10);
-    table.ordered(("packets_per_second", packets), ("exempt_packets_per_second", exempt));
+    let packets = packets_per_second;
+    let transactions = transactions_per_second;
+    let exempt = packets * 10;
     if table.has("packets_per_second") {
         table.ordered(("transactions_per_second", transactions), ("packets_per_second", packets));
     }
-    let packets = Some(MeterRate::new(packets, packets_burst.unwrap_or(packets * 2)));
+    let packets = Some(MeterRate::new(packets, packets * 2));
     source_limit.then(|| SourceLimitOptions {
         packets,
-        transactions: Some(MeterRate::new(
-            transactions,
-            transactions_burst.unwrap_or(transactions * 3),
-        )),
-        auth_failures: Some(MeterRate::per_minute(auth_failures_per_minute, auth_failures_burst)),
+        transactions: Some(MeterRate::new(transactions, transactions * 3)),
+        auth_failures: Some(MeterRate::per_minute(auth_failures_per_minute, AUTH_FAILURES_BURST)),
         exempt: Some(MeterRate::new(exempt, exempt * 2)),
         untracked: packets,
         ban_after: (ban_after > 0).then_some(ban_after),

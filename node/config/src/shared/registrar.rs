@@ -1,7 +1,7 @@
 //! `[registrar]`: limits and expiry times for registrations.
 
 use holdline_call::{NatKeepalive, RegistrarOptions};
-use holdline_model::limits::{MAX_BINDINGS, MAX_BINDINGS_PER_AOR, MAX_SUBSCRIPTIONS, MAX_TARGETS};
+use holdline_model::limits::{MAX_BINDINGS_PER_AOR, MAX_SUBSCRIPTIONS, MAX_TARGETS};
 
 use super::trunk_auth::algorithm_list;
 use crate::reader::{Table, keys, ty};
@@ -11,30 +11,21 @@ const MAX_EXPIRES_S: u64 = 86_400;
 
 pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
     let mut options = RegistrarOptions::default();
-    keys! { table:
-        /// A REGISTER with a shorter expiry is rejected with 423.
-        min_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.min_expires;
-        /// A longer expiry is reduced to this value, also that of a busy lamp's subscription.
-        max_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.max_expires;
-    }
-    let (min, max) = (options.min_expires, options.max_expires);
-    options.default_expires = options.default_expires.min(max).max(min);
     let phones = [
         ("behind_nat", NatKeepalive::BehindNat),
         ("all", NatKeepalive::All),
         ("off", NatKeepalive::Off),
     ];
     keys! { table:
-        /// The expiry for a REGISTER that specifies none. The default is kept between the minimum
-        /// and the maximum.
-        default_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.default_expires;
+        /// A REGISTER with a shorter expiry is rejected with 423.
+        min_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.min_expires;
+        /// A longer expiry is reduced to this value, also that of a busy lamp's subscription.
+        max_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.max_expires;
         /// The maximum number of registered contacts per user.
         max_bindings_per_user: ty::int(1..=MAX_BINDINGS_PER_AOR as u64) => options.bounds.per_aor;
         /// What to do when a user exceeds `max_bindings_per_user`: replace the oldest contact, or
         /// reject the REGISTER.
         when_full: ty::choice([("replace_oldest", true), ("reject", false)]) => options.bounds.replace_oldest;
-        /// The maximum number of registered contacts in the cluster.
-        max_bindings: ty::int(1..=MAX_BINDINGS) => options.bounds.total;
         /// The maximum number of subscriptions that the devices of one user hold. Each busy lamp
         /// takes one.
         max_subscriptions_per_user: ty::int(0..=u64::from(MAX_SUBSCRIPTIONS)) => options.subscriptions.per_user;
@@ -46,10 +37,6 @@ pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
         /// The digest algorithms that are offered, in this order, and accepted. Many phones cannot
         /// register if SHA-256 is offered at all.
         algorithms: algorithm_list(), defaults_to("MD5 is offered first or alone; both are accepted");
-        /// How long a digest nonce is valid.
-        nonce_lifetime_ms: ty::timeout() => options.nonce_life;
-        /// The maximum number of nonces that each shard tracks. Beyond that, the oldest becomes stale.
-        max_nonces: ty::int(1..=10_000_000) => options.max_nonces;
         /// The proxies between devices and the cluster, which may list each other in Path headers.
         /// They are exempt from per-source limits and bans.
         edge_proxies: ty::list(ty::cidr()) => options.edge_proxies;
@@ -60,10 +47,6 @@ pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
         nat_keepalive_interval_s: ty::seconds(1..=120) => options.keepalive.interval;
     }
     options.algorithms.0 = algorithms.unwrap_or_default();
-    table.ordered(("min_expires_s", min), ("max_expires_s", max));
-    if table.is_valid() {
-        table.ordered(("min_expires_s", min), ("default_expires_s", options.default_expires));
-        table.ordered(("default_expires_s", options.default_expires), ("max_expires_s", max));
-    }
+    table.ordered(("min_expires_s", options.min_expires), ("max_expires_s", options.max_expires));
     Some(options)
 }

@@ -39,8 +39,6 @@ pub(super) fn read_breaker(table: &Table<'_>) -> Option<BreakerOptions> {
         open_ms: ty::timeout() => breaker.open;
         /// The maximum time that the breaker stays open. It also limits Retry-After.
         open_max_ms: ty::timeout() => breaker.open_max;
-        /// The number of test calls that a half-open breaker lets through.
-        half_open_calls: ty::int(1..=1_000) => breaker.trials;
     }
     table.ordered(("open_ms", breaker.open), ("open_max_ms", breaker.open_max));
     Some(breaker)

@@ -78,7 +78,7 @@ fn the_documented_defaults_are_the_actual_defaults() {
         ["cluster.raft", "sip.connections", "media", "dns", "log", "storage", "storage.rocksdb"]
             .map(section),
     );
-    assert!(text.contains("\nheartbeat_ms = 50\n") && text.contains("\nvirtual_ip = \"bind\"\n"));
+    assert!(text.contains("\nlease_ms = 1500\n") && text.contains("\nvirtual_ip = \"bind\"\n"));
     assert_eq!(format!("{:?}", load(&text).unwrap()), format!("{:?}", load(VALID).unwrap()));
 }
 
@@ -172,14 +172,9 @@ fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
             "15:9: admin.token: the token has 5 characters, fewer than 16; generate one with: openssl rand -hex 32",
         ),
         (
-            "[admin]",
-            "[dns]\nmin_ttl_ms = 5000\nmax_ttl_ms = 1000\n[admin]",
-            "16:14: dns.max_ttl_ms: min_ttl_ms (5s) exceeds max_ttl_ms (1s); lower min_ttl_ms or raise max_ttl_ms",
-        ),
-        (
             "[sip]",
-            "[cluster.raft]\nheartbeat = 1\n[sip]",
-            "13:1: cluster.raft: unknown key \"heartbeat\"; did you mean \"heartbeat_ms\"?",
+            "[cluster.raft]\nlease = 300\n[sip]",
+            "13:1: cluster.raft: unknown key \"lease\"; did you mean \"lease_ms\"?",
         ),
     ] {
         assert_eq!(error(from, to), format!("node.toml:{expected}"));
@@ -196,12 +191,14 @@ fn media_ports_are_checked_against_the_listeners_and_the_slots() {
 }
 
 #[test]
-fn raft_timeouts_and_the_log_filter_are_validated() {
-    let raft = error("[sip]", "[cluster.raft]\nheartbeat_ms = 300\n[sip]");
+fn raft_settings_and_the_log_filter_are_validated() {
+    let raft = error("[sip]", "[cluster.raft]\nsnapshot_threshold = 300\n[sip]");
     assert!(raft.starts_with("node.toml:12:1: cluster.raft: "), "{raft}");
-    assert!(raft.contains("heartbeat_ms") && raft.contains("lease_ms"), "{raft}");
-    let margin = error("[sip]", "[cluster.raft]\nlease_margin_ms = 86400000\n[sip]");
-    assert!(margin.contains("lease_margin_ms"), "{margin}");
+    assert!(raft.contains("snapshot_threshold") && raft.contains("trailing_logs"), "{raft}");
+    let lease = error("[sip]", "[cluster.raft]\nlease_ms = 150\n[sip]");
+    assert!(lease.contains("lease_ms: 150 is out of range; use 300 to"), "{lease}");
+    let constant = error("[sip]", "[cluster.raft]\nheartbeat_ms = 50\n[sip]");
+    assert!(constant.contains("unknown key \"heartbeat_ms\""), "{constant}");
     for level in ["loud", "", "info,"] {
         let log = error("[admin]", &format!("[log]\nlevel = {level:?}\n[admin]"));
         assert!(log.contains("log.level: ") && log.contains("is not a log level"), "{log}");

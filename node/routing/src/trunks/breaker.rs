@@ -22,6 +22,9 @@ use rand_xoshiro::SplitMix64;
 use super::view::TrunkState;
 use super::{BreakerOptions, CallOutcome, InviteOutcome, TrunkTrials};
 
+/// The number of calls that a half-open breaker lets through.
+const TRIAL_CALLS: u32 = 1;
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Breaker {
     state: BreakerState,
@@ -186,14 +189,14 @@ impl Breaker {
     }
 
     /// Starts trial calls at once, because an OPTIONS probe succeeded.
-    pub(super) fn probe_succeeded(&mut self, now: Millis, options: &BreakerOptions) {
+    pub(super) fn probe_succeeded(&mut self, now: Millis) {
         if matches!(self.state, BreakerState::Open { from_retry_after: false, .. }) {
-            self.half_open(now, options);
+            self.half_open(now);
         }
     }
 
-    fn half_open(&mut self, now: Millis, options: &BreakerOptions) {
-        let trials = TrunkTrials::new(options.trials.get());
+    fn half_open(&mut self, now: Millis) {
+        let trials = TrunkTrials::new(TRIAL_CALLS);
         self.state = BreakerState::HalfOpen { since: now, trials };
     }
 
@@ -202,7 +205,7 @@ impl Breaker {
             return;
         }
         match self.state {
-            BreakerState::Open { .. } => self.half_open(now, options),
+            BreakerState::Open { .. } => self.half_open(now),
             BreakerState::HalfOpen { .. } => {
                 self.state = BreakerState::Closed { failures: options.failures.get(), only: None };
             }
@@ -380,7 +383,7 @@ mod tests {
         let result = InviteOutcome::Failed { status: 503, retry_after_s: Some(60) };
         assert!(bench.record(result));
         assert_eq!(bench.breaker.open_until(), Some(bench.now.plus_ms(60_000)));
-        bench.breaker.probe_succeeded(bench.now, &bench.options);
+        bench.breaker.probe_succeeded(bench.now);
         bench.pass(59_999);
         assert_eq!(bench.state(), "down", "a probe must not shorten the Retry-After period");
         bench.pass(1);
@@ -394,7 +397,7 @@ mod tests {
     fn a_successful_probe_starts_trial_calls() {
         let mut bench = Bench::new();
         bench.open();
-        bench.breaker.probe_succeeded(bench.now, &bench.options);
+        bench.breaker.probe_succeeded(bench.now);
         assert_eq!(bench.state(), "recovering");
     }
 
@@ -417,7 +420,7 @@ mod tests {
         let until = bench.now.plus_ms(5_000);
         bench.breaker.adopt(bench.now, &bench.options, until);
         assert_eq!(bench.breaker.open_until(), Some(until));
-        bench.breaker.probe_succeeded(bench.now, &bench.options);
+        bench.breaker.probe_succeeded(bench.now);
         bench.record(InviteOutcome::Progress);
         bench.breaker.adopt(bench.now, &bench.options, until);
         assert_eq!(bench.state(), "up", "the peer's report is stale");

@@ -107,13 +107,12 @@ impl TrunkEntry {
         now: Millis,
         name: &Name,
         outcome: ProbeResult,
-        options: &BreakerOptions,
         out: &mut VecDeque<TrunkOutput>,
     ) {
         let is_alive = match outcome {
             ProbeResult::Responded { after_ms } => {
                 self.latency.measured(after_ms);
-                self.breaker.probe_succeeded(now, options);
+                self.breaker.probe_succeeded(now);
                 true
             }
             ProbeResult::Missed => false,

@@ -293,7 +293,7 @@ impl Trunks {
         for (name, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_at(from)) {
             let outcome = entry.probe.response(now, options, number, status, &mut self.rng);
             if let Some(outcome) = outcome {
-                entry.probed(now, name, outcome, &self.options.breaker, &mut self.out);
+                entry.probed(now, name, outcome, &mut self.out);
                 return;
             }
         }
@@ -311,7 +311,7 @@ impl Trunks {
         for (name, entry) in &mut self.entries {
             entry.breaker.tick(now, breaker);
             if let Some(outcome) = entry.probe.tick(now, probe, &mut self.rng) {
-                entry.probed(now, name, outcome, breaker, &mut self.out);
+                entry.probed(now, name, outcome, &mut self.out);
             }
             if entry.probe.is_due(now) {
                 entry.next_server();

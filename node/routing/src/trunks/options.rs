@@ -43,8 +43,6 @@ pub struct BreakerOptions {
     pub open: Duration,
     /// Upper bound for the open period, and for a trunk's Retry-After.
     pub open_max: Duration,
-    /// Number of trial calls allowed when the open period ends.
-    pub trials: NonZeroU32,
     /// Time after which a half-open breaker closes if no trial call has failed.
     pub trial_timeout: Duration,
     /// Status codes that count as failures, in addition to timeouts and transport errors.
@@ -71,7 +69,6 @@ impl Default for BreakerOptions {
             failures: NonZeroU32::new(5).unwrap_or(NonZeroU32::MIN),
             open: Duration::from_secs(10),
             open_max: Duration::from_secs(300),
-            trials: NonZeroU32::MIN,
             trial_timeout: Duration::from_secs(35),
             statuses: vec![503],
         }

@@ -1,6 +1,6 @@
 //! The DNS cache.
 //!
-//! Records and negative responses are cached for their TTL, clamped to configured bounds. If a
+//! Records and negative responses are cached for their TTL, within bounds. If a
 //! query fails, the expired record is served for a limited time, and the query is not retried until
 //! a delay has passed.
 //!
@@ -14,17 +14,18 @@ use holdline_types::Millis;
 
 use super::{CacheLookup, DnsAnswer, DnsQuery, DnsView};
 
-/// TTL bounds and capacity of a [`DnsCache`].
+/// Longer TTLs are lowered to this value.
+const MAX_TTL: Duration = Duration::from_secs(3_600);
+
+/// The bounds of the time for which a negative response is cached.
+const MIN_NEGATIVE_TTL: Duration = Duration::from_secs(5);
+const MAX_NEGATIVE_TTL: Duration = Duration::from_secs(300);
+
+/// The timing and capacity of a [`DnsCache`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CacheOptions {
     /// Shorter TTLs are raised to this value.
     pub min_ttl: Duration,
-    /// Longer TTLs are lowered to this value.
-    pub max_ttl: Duration,
-    /// The minimum time for which a negative response is cached.
-    pub min_negative_ttl: Duration,
-    /// The maximum time for which a negative response is cached.
-    pub max_negative_ttl: Duration,
     /// How long an expired record may be served while queries fail.
     pub stale: Duration,
     /// The delay before a failed query is retried.
@@ -37,9 +38,6 @@ impl Default for CacheOptions {
     fn default() -> Self {
         Self {
             min_ttl: Duration::from_secs(2),
-            max_ttl: Duration::from_secs(3_600),
-            min_negative_ttl: Duration::from_secs(5),
-            max_negative_ttl: Duration::from_secs(300),
             stale: Duration::from_secs(3_600),
             retry: Duration::from_secs(5),
             capacity: 4_096,
@@ -92,13 +90,13 @@ impl DnsCache {
 
     /// Records the outcome of a query.
     pub fn insert(&mut self, now: Millis, query: DnsQuery, reply: DnsReply) {
-        let CacheOptions { min_ttl, max_ttl, min_negative_ttl, max_negative_ttl, .. } =
-            self.options.clone();
-        let held = match reply {
-            DnsReply::Answer { answer, ttl } => (Some(answer), ttl.clamp(min_ttl, max_ttl)),
+        let (held, ttl) = match reply {
+            DnsReply::Answer { answer, ttl } => {
+                (Some(answer), ttl.min(MAX_TTL).max(self.options.min_ttl))
+            }
             DnsReply::NoRecords { ttl } => {
-                let ttl = ttl.unwrap_or(min_negative_ttl);
-                (None, ttl.clamp(min_negative_ttl, max_negative_ttl))
+                let ttl = ttl.unwrap_or(MIN_NEGATIVE_TTL);
+                (None, ttl.clamp(MIN_NEGATIVE_TTL, MAX_NEGATIVE_TTL))
             }
             DnsReply::Failed { reason } => {
                 let retry_at = now + self.options.retry;
@@ -107,11 +105,12 @@ impl DnsCache {
                 return;
             }
         };
-        let (fresh_until, stale) = (now + held.1, self.options.stale);
+        let fresh_until = now + ttl;
+        let stale_until = fresh_until + self.options.stale;
         *self.entry(now, query) = CacheEntry {
-            held: Some(held.0),
+            held: Some(held),
             fresh_until,
-            stale_until: fresh_until + stale,
+            stale_until,
             failed: None,
             used_at: Cell::new(now),
         };

@@ -131,7 +131,7 @@ impl Protection {
             identifier_key: OnceLock::new(),
             dropped: AtomicU64::new(0),
             tops: TopTalkers::new(HashSeed::new(seed.rotate_left(32))),
-            gate: AdmissionGate::new(config.retry_after_s, config.retry_after_s),
+            gate: AdmissionGate::new(RETRY_AFTER_S, RETRY_AFTER_S),
             allowances: Allowances::new(clock.clone()),
             pressure: Pressure::new(shards),
             overload: Mutex::new((OverloadState::Open, MinDelays::default())),
@@ -207,7 +207,6 @@ impl Protection {
     /// change are reset.
     pub(crate) fn configure(&self, config: &ProtectionConfig, trusted: &[Cidr]) {
         self.allow.store(Arc::new(trusted.iter().copied().collect()));
-        self.gate.set_retry_after(config.retry_after_s, config.retry_after_s);
         let before = self.config.swap(Arc::new(config.clone()));
         if before.source_limit != config.source_limit {
             let source_limiters =
@@ -264,6 +263,9 @@ impl Protection {
         }
     }
 }
+
+/// The minimum Retry-After of a call rejected under overload. The maximum is twice as long.
+const RETRY_AFTER_S: u32 = 2;
 
 /// The maximum number of bans in the cluster, limited by what gossip can carry.
 pub(crate) const MAX_BANS: usize = 128;

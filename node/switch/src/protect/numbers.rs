@@ -23,7 +23,6 @@ fn strict() -> Arc<Protection> {
         allow: Vec::new(),
         emergencies: (MeterRate::new(1_000_000, 1_000), MeterRate::new(1_000_000, 1_000)),
         overload: None,
-        retry_after_s: 2,
     };
     let (protection, _events) =
         Protection::new(NodeId(1), Clock::start(), config, 1, (NonceKey::new([7; 32]), 7));

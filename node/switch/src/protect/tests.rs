@@ -31,7 +31,6 @@ fn config() -> ProtectionConfig {
         allow: vec![TRUNK.parse().unwrap()],
         emergencies: (MeterRate::new(1, 3), MeterRate::new(1, 5)),
         overload: None,
-        retry_after_s: 2,
     }
 }
 

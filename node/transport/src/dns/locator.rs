@@ -23,7 +23,7 @@ use super::Resolver;
 /// Limits and timeouts of a [`Locator`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocatorOptions {
-    /// Settings of the DNS record cache.
+    /// Settings of the DNS record cache. Its capacity also bounds the hosts whose result is cached.
     pub cache: CacheOptions,
     /// The timeout for one query, including retries and time spent queued.
     pub timeout: Duration,
@@ -31,8 +31,6 @@ pub struct LocatorOptions {
     pub concurrent: usize,
     /// The maximum number of queries in flight or queued. Further queries fail immediately.
     pub waiting: usize,
-    /// The maximum number of hosts whose result is cached. The least recently used is evicted.
-    pub capacity: usize,
 }
 
 impl Default for LocatorOptions {
@@ -42,7 +40,6 @@ impl Default for LocatorOptions {
             timeout: Duration::from_secs(5),
             concurrent: 32,
             waiting: 256,
-            capacity: 4_096,
         }
     }
 }
@@ -260,7 +257,7 @@ impl LocatorShared {
         let until = queries.iter().filter_map(|query| state.cache.fresh_until(query));
         let until = until.min().unwrap_or(Millis(u64::MAX));
         let found = FoundServers { outcome: outcome.clone(), until, used_at: now };
-        state.insert(request, found, self.options.capacity);
+        state.insert(request, found, self.options.cache.capacity);
         Ok(outcome)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_types::{CertificatePolicy, Flow, Transport};
@@ -16,6 +17,9 @@ use super::accept::tune;
 use super::connection::{Connection, ConnectionEnd};
 use super::counters::StreamCounters;
 use super::{StreamOutcome, StreamsShared, Tls, UnsentMessage};
+
+/// The timeout for establishing a TCP connection, without the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Starts opening a connection and queues `first` on it. If none can be opened, `first` is reported
 /// as unsent, unless the listener has closed: then the address's next holder resends it.
@@ -78,7 +82,7 @@ async fn serve(
     let stop = &connection.handle.stop;
     let opened = tokio::select! {
         () = stop.cancelled() => return ConnectionEnd::Unbound,
-        opened = timeout(inner.options.connect_timeout, open(flow)) => opened,
+        opened = timeout(CONNECT_TIMEOUT, open(flow)) => opened,
     };
     let socket = match opened {
         Ok(Ok(socket)) => socket,

@@ -23,8 +23,6 @@ pub struct StreamOptions {
     pub web_origins: Option<Vec<String>>,
     /// The time without traffic in either direction after which a connection is closed.
     pub idle_timeout: Duration,
-    /// The timeout for establishing a TCP connection, excluding TLS and WebSocket handshakes.
-    pub connect_timeout: Duration,
     /// The timeout for the TLS and WebSocket handshakes together.
     pub handshake_timeout: Duration,
     /// The timeout for receiving a message, from its first byte to its last.
@@ -48,7 +46,6 @@ impl Default for StreamOptions {
             known: Vec::new(),
             web_origins: None,
             idle_timeout: Duration::from_secs(900),
-            connect_timeout: Duration::from_secs(3),
             handshake_timeout: Duration::from_secs(5),
             message_timeout: Duration::from_secs(10),
             write_timeout: Duration::from_secs(5),

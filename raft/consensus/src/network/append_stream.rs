@@ -9,7 +9,7 @@
 //! A non-quorum follower (see `delayed_followers`) receives entries in batches: after each append,
 //! the stream waits for `non_quorum_delay` and then sends everything that has accumulated.
 //!
-//! The `reconnect` delay after a failed connection is applied here. openraft backs off only when
+//! The delay after a failed connection is applied here. openraft backs off only when
 //! the first append is pulled from it, and that happens only once a connection exists.
 //!
 //! A new leader's first append leads it straight to the end of the follower's log. If that append is
@@ -41,6 +41,9 @@ use crate::wire::{Append, AppendOutcome, AppendRejection};
 
 type AppendRequest = AppendEntriesRequest<TypeConfig>;
 type AppendOutcomes<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+
+/// The timeout for an append with entries. Heartbeats have their own.
+pub(super) const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the leader may withhold a new commit index from a follower.
 const COMMIT_HOLD: Duration = Duration::from_millis(10);
@@ -106,8 +109,7 @@ where
         }
         link.failed_at = opened.as_ref().err().map(|_| clock::now());
         let (responses, pending) = opened?;
-        let limit = link.peers.tuning().append_timeout;
-        Ok(incoming(link, responses, pending, limit))
+        Ok(incoming(link, responses, pending))
     })
 }
 
@@ -124,11 +126,10 @@ where
     let pending = PendingAppends::default();
     let mut client = link.client();
     let outgoing = outgoing(link, input, pending.clone());
-    let limit = link.peers.tuning().append_timeout;
-    match timeout(limit, client.appends(outgoing)).await {
+    match timeout(APPEND_TIMEOUT, client.appends(outgoing)).await {
         Ok(Ok(response)) => Ok((response.into_inner(), pending)),
         Ok(Err(status)) => Err(failure(&status)),
-        Err(_) => Err(late(link, limit)),
+        Err(_) => Err(late(link)),
     }
 }
 
@@ -270,14 +271,13 @@ fn incoming(
     link: &mut MemberNetwork,
     responses: Streaming<AppendOutcome>,
     pending: PendingAppends,
-    limit: Duration,
 ) -> AppendOutcomes<'_> {
     let open = link.peers.followers().opened(link.target, &pending);
     let start = Some(Box::new((link, responses, pending, open)));
     Box::pin(stream::unfold(start, move |state| async move {
         let mut state = state?;
         let (link, responses, pending, _open) = &mut *state;
-        let outcome = next_response(link, responses, pending, limit).await.transpose()?;
+        let outcome = next_response(link, responses, pending).await.transpose()?;
         link.search = link.search.after(outcome.as_ref().ok());
         let goes_on = matches!(outcome, Ok(Ok(_)));
         Some((outcome, goes_on.then_some(state)))
@@ -289,10 +289,9 @@ async fn next_response(
     link: &MemberNetwork,
     responses: &mut Streaming<AppendOutcome>,
     pending: &PendingAppends,
-    limit: Duration,
 ) -> Result<Option<AppendResult<TypeConfig>>, RPCError<TypeConfig>> {
     loop {
-        let waited = timeout(limit, responses.message()).await;
+        let waited = timeout(APPEND_TIMEOUT, responses.message()).await;
         if link.peers.is_cut(link.target) {
             return Err(RPCError::Unreachable(Unreachable::from_string("the link is cut")));
         }
@@ -310,20 +309,20 @@ async fn next_response(
             // too long.
             Err(_) => {
                 let oldest = pending.oldest();
-                if oldest.is_some_and(|sent| clock::now().duration_since(sent) >= limit) {
-                    return Err(late(link, limit));
+                if oldest.is_some_and(|sent| clock::now().duration_since(sent) >= APPEND_TIMEOUT) {
+                    return Err(late(link));
                 }
             }
         }
     }
 }
 
-fn late(link: &MemberNetwork, limit: Duration) -> RPCError<TypeConfig> {
+fn late(link: &MemberNetwork) -> RPCError<TypeConfig> {
     RPCError::Timeout(Timeout {
         action: RPCTypes::AppendEntries,
         id: link.peers.node(),
         target: link.target,
-        timeout: limit,
+        timeout: APPEND_TIMEOUT,
     })
 }
 

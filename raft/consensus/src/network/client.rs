@@ -27,7 +27,7 @@ use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tonic::{Code, Response, Status};
 
 use crate::clock;
-use crate::network::append_stream::LogSearch;
+use crate::network::append_stream::{APPEND_TIMEOUT, LogSearch};
 use crate::network::exchange::ExchangePool;
 use crate::network::peers::{Lane, MemberClient, Peers};
 use crate::network::{append_stream, snapshot_stream};
@@ -101,11 +101,11 @@ impl MemberNetwork {
         self.peers.client(&self.address, self.lane)
     }
 
-    /// Waits out the `reconnect` delay if the last attempt to open a stream failed.
+    /// Waits out [`RECONNECT_DELAY`] if the last attempt to open a stream failed.
     pub(super) async fn back_off(&self) {
         let Some(failed_at) = self.failed_at else { return };
         let since = clock::now().saturating_duration_since(failed_at);
-        tokio::time::sleep(self.peers.tuning().reconnect.saturating_sub(since)).await;
+        tokio::time::sleep(RECONNECT_DELAY.saturating_sub(since)).await;
     }
 
     /// Waits up to `limit` for the response.
@@ -144,7 +144,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         }
         let limit = match rpc.entries.is_empty() {
             true => self.peers.tuning().response_timeout(),
-            false => option.soft_ttl().max(self.peers.tuning().append_timeout),
+            false => option.soft_ttl().max(APPEND_TIMEOUT),
         };
         let message = self.peers.envelope(self.target, rpc);
         let pending = async {
@@ -251,10 +251,9 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
     /// Retries replication at a short, fixed interval, so that a restarted node catches up quickly.
     /// Snapshot transfers are costlier and back off exponentially.
     fn backoff(&self) -> Option<Backoff> {
-        let first = self.peers.tuning().reconnect;
         Some(match self.lane {
-            Lane::Log | Lane::Control => Backoff::new(iter::repeat(first)),
-            Lane::Bulk => Backoff::new(doubling(first)),
+            Lane::Log | Lane::Control => Backoff::new(iter::repeat(RECONNECT_DELAY)),
+            Lane::Bulk => Backoff::new(doubling(RECONNECT_DELAY)),
         })
     }
 }
@@ -263,6 +262,9 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
 fn doubling(first: Duration) -> impl Iterator<Item = Duration> + Send + 'static {
     iter::successors(Some(first), |last| Some((*last * 2).min(MAX_SNAPSHOT_BACKOFF)))
 }
+
+/// The delay before replication to an unreachable node is retried.
+const RECONNECT_DELAY: Duration = Duration::from_millis(30);
 
 /// The longest delay between attempts to send a snapshot to an unresponsive node.
 const MAX_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(2);

@@ -24,7 +24,7 @@ use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
 use crate::network::paths::Paths;
 use crate::network::pause::ReplicationPause;
-use crate::options::{RaftOptions, RaftTuning};
+use crate::options::{MAX_MESSAGE_BYTES, RaftOptions, RaftTuning};
 use crate::reachability::Reachability;
 use crate::time::{ClusterTime, TimeReport};
 use crate::wire::service::join_rpc_client::JoinRpcClient;
@@ -185,10 +185,9 @@ impl Peers {
 
     /// Returns a client for the node at `address`, without connecting.
     pub(crate) fn client(&self, address: &NodeAddress, lane: Lane) -> MemberClient {
-        let limit = self.shared.tuning.message_bytes();
         RaftClient::with_interceptor(self.channel(address, lane), self.shared.metadata.clone())
-            .max_decoding_message_size(limit)
-            .max_encoding_message_size(limit)
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for the join service at `address`.
@@ -300,12 +299,17 @@ pub(crate) fn endpoint(tuning: &RaftTuning) -> Endpoint {
     Connect::endpoint()
         .connect_timeout(tuning.connect_timeout)
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(tuning.keepalive_interval)
-        .keep_alive_timeout(tuning.keepalive_timeout)
+        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
 }
+
+/// The interval between HTTP/2 pings. With their timeout, it bounds how long a connection stays in
+/// TCP's retransmission backoff after a short partition.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Counted from the first retransmission, so a connection outlasts a cut of at least 0.4 s.
 const MIN_USER_TIMEOUT: Duration = Duration::from_millis(500);

@@ -2,7 +2,7 @@
 //!
 //! [`Proposals`] is a queue in front of a writer. An idle writer starts a write at once. Proposals
 //! that arrive during a write share the next one (group commit), so batches grow with the load. If
-//! commits are slow, up to `propose_writes` writes overlap a few milliseconds apart, so a long round
+//! commits are slow, up to 64 writes overlap a few milliseconds apart, so a long round
 //! trip costs latency but not throughput.
 //!
 //! Commands that are in flight at the same time are unordered. A caller that needs an order must

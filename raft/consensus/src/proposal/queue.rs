@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 use crate::leadership::Leadership;
 use crate::network::peers::Peers;
 use crate::proposal::commit::Decider;
-use crate::proposal::writer::ProposalWriter;
+use crate::proposal::writer::{MAX_WRITES, ProposalWriter};
 use crate::proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
 use crate::{RaftInstance, clock};
 
@@ -61,7 +61,7 @@ impl Proposals {
         let decider = Decider::new(raft.clone(), peers.clone(), leadership.clone());
         let stop = cancel.clone();
         let write = move |batch| decider.clone().decide(batch, stop.clone());
-        tasks.spawn(ProposalWriter::new(tuning.propose_writes).run(waiting, write, cancel.clone()));
+        tasks.spawn(ProposalWriter::new(MAX_WRITES).run(waiting, write, cancel.clone()));
         let next_id = Arc::new(AtomicU64::new(RandomState::new().hash_one(peers.node())));
         Self { queue, limit, timeout: tuning.propose_timeout, proposed, next_id }
     }

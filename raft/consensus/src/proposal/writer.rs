@@ -15,7 +15,10 @@ use tokio_util::sync::CancellationToken;
 use crate::proposal::UnknownOutcome;
 use crate::proposal::queue::PendingProposal;
 
-/// The minimum time between the starts of overlapping writes. With the default of 64 writes in
+/// The number of batches that a node may have in flight.
+pub(super) const MAX_WRITES: NonZeroUsize = NonZeroUsize::new(64).expect("it is not zero");
+
+/// The minimum time between the starts of overlapping writes. With [`MAX_WRITES`] in
 /// flight, this covers a commit that takes two transoceanic round trips.
 const SPACING: Duration = Duration::from_millis(4);
 

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use tokio_util::task::TaskTracker;
 
 use crate::offload;
+use crate::options::MAX_APPEND_BYTES;
 use crate::store::PendingSyncs;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::store::newest::NewestEntries;
@@ -40,8 +41,6 @@ pub(crate) struct LogStorage {
 pub(crate) struct LogReader {
     log: LogStore,
     newest: NewestEntries,
-    /// The size limit of one read, in bytes.
-    max_bytes: usize,
     tasks: TaskTracker,
 }
 
@@ -53,12 +52,11 @@ impl LogStorage {
     pub(crate) fn new(
         log: LogStore,
         state: Arc<StateStore>,
-        max_bytes: usize,
         tasks: TaskTracker,
         pending: PendingSyncs,
     ) -> Self {
         Self {
-            reader: LogReader { log, newest: NewestEntries::default(), max_bytes, tasks },
+            reader: LogReader { log, newest: NewestEntries::default(), tasks },
             state,
             purging: Arc::default(),
             pending,
@@ -234,7 +232,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
-        self.read(start..end, self.max_bytes).await
+        self.read(start..end, MAX_APPEND_BYTES).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -323,7 +321,6 @@ mod tests {
         let mut storage = LogStorage::new(
             log.clone(),
             Arc::new(state),
-            99,
             TaskTracker::new(),
             PendingSyncs::default(),
         );

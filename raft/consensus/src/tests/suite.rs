@@ -35,11 +35,7 @@ where
         let tasks = TaskTracker::new();
         let snapshots = Snapshots::new(snapshots, group, tasks.clone());
         let machine = StateMachine::new(Arc::clone(&state), snapshots, Default::default());
-        Ok((
-            directory,
-            LogStorage::new(log, state, 4 << 20, tasks, PendingSyncs::default()),
-            machine,
-        ))
+        Ok((directory, LogStorage::new(log, state, tasks, PendingSyncs::default()), machine))
     }
 }
 

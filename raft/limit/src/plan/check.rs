@@ -20,10 +20,6 @@ pub(super) fn whole(config: &LimitConfig) -> Result<(), LimitConfigError> {
     ] {
         at_most(what.into(), count, max)?;
     }
-    if !(MIN_LEASE_MS..=MAX_LEASE_MS).contains(&config.lease_ms) {
-        let (lease_ms, min, max) = (config.lease_ms, MIN_LEASE_MS, MAX_LEASE_MS);
-        return Err(LimitConfigError::LeaseTime { lease_ms, min, max });
-    }
     names(config)?;
     status(&"default".into(), Some(config.status))?;
     for class in &config.class {
@@ -332,7 +328,5 @@ pub(super) fn sums(classes: &mut [Class], config: &LimitConfig) -> Result<(), Li
     Ok(())
 }
 
-const MIN_LEASE_MS: u64 = 100;
-const MAX_LEASE_MS: u64 = 60_000;
 const MAX_WEIGHT: u32 = 1_000_000;
 const MAX_WAIT_MS: u64 = 30_000;

@@ -30,7 +30,6 @@ pub struct LimitPlan {
     pub(crate) per_key: Vec<PerKeyLimit>,
     pub(crate) concurrent: Vec<ConcurrentLimit>,
     pub(crate) cost: BTreeMap<Operation, Tokens>,
-    pub(crate) lease_ms: u64,
     /// The status of rejections by the limits in `customers`.
     pub(crate) status: u16,
     pub(crate) customers: Arc<CustomerLimits>,
@@ -151,7 +150,6 @@ impl LimitPlan {
                 .collect::<Result<_, _>>()?,
             classes,
             cost: config.cost.clone(),
-            lease_ms: config.lease_ms,
             status: config.status,
             customers: Arc::default(),
         })
@@ -165,7 +163,6 @@ impl LimitPlan {
             per_key: Vec::new(),
             concurrent: Vec::new(),
             cost: BTreeMap::new(),
-            lease_ms: LimitConfig::default().lease_ms,
             status: LimitConfig::default().status,
             customers: Arc::default(),
         }

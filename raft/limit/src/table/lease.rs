@@ -7,7 +7,7 @@ use holdline_model::{Name, Rejection};
 
 use super::LimitTable;
 use crate::change::LimitRecord;
-use crate::lease::{EXPIRY_FACTOR, LeaseKey, TokenLease};
+use crate::lease::{EXPIRY_MS, LeaseKey, TokenLease, VALID_MS};
 use crate::tree::TokenSources;
 
 /// The bucket that tokens are leased from.
@@ -55,7 +55,7 @@ impl LimitTable {
         let now_ms = self.clock.now_ms();
         lease.request = command.request;
         lease.granted = granted;
-        lease.until_ms = now_ms.saturating_add(plan.lease_ms.saturating_mul(EXPIRY_FACTOR));
+        lease.until_ms = now_ms.saturating_add(EXPIRY_MS);
         self.leases.insert(key.clone(), lease);
         self.dirty.extend([LimitRecord::Levels, LimitRecord::Lease(key)]);
         self.assert_leases();
@@ -127,7 +127,7 @@ impl LimitTable {
         let missing = want.0.saturating_sub(granted.0);
         TokenGrant {
             granted,
-            valid_ms: self.plan.lease_ms,
+            valid_ms: VALID_MS,
             retry_after_ms: if missing == 0 { 0 } else { crate::tree::retry_ms(missing, rate) },
             version: self.settings.version,
         }

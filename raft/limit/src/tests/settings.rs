@@ -1,7 +1,7 @@
 //! Validating, replacing and resetting limits.
 
 use holdline_model::limit::{
-    ClassConfig, Dimension, LimitAction, LimitConfig, LimitConfigError, Match, Rate, Tokens,
+    ClassConfig, Dimension, LimitAction, LimitConfigError, Match, Rate, Tokens,
 };
 use holdline_model::{Millis, Name, Rejection};
 
@@ -71,13 +71,6 @@ fn errors_name_the_conflicting_values() {
     }
     let many = (0..1_025).map(|n| class(&n.to_string(), None, 1, 1)).collect();
     assert!(error(many).contains("1025"));
-    let lease = LimitConfig { lease_ms: 5, ..LimitConfig::default() };
-    assert!(
-        check(&lease)
-            .expect_err("the configuration is invalid")
-            .to_string()
-            .contains("lease_ms is 5")
-    );
 }
 
 #[test]

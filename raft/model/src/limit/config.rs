@@ -20,8 +20,6 @@ pub struct LimitConfig {
     pub emergency: Vec<String>,
     /// The cost in tokens of each operation. The default is one token.
     pub cost: BTreeMap<Operation, Tokens>,
-    /// How long a node may spend leased tokens, in milliseconds.
-    pub lease_ms: u64,
     /// The rate limit classes. A class without a parent is the root of a tree. A request must pass
     /// every tree.
     pub class: Vec<ClassConfig>,
@@ -37,7 +35,6 @@ impl Default for LimitConfig {
             status: 503,
             emergency: Vec::new(),
             cost: BTreeMap::new(),
-            lease_ms: 2_000,
             class: Vec::new(),
             per_key: Vec::new(),
             concurrent: Vec::new(),

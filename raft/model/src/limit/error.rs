@@ -210,16 +210,6 @@ pub enum LimitConfigError {
         /// The maximum number.
         max: u64,
     },
-    /// The lease duration is out of range.
-    #[error("lease_ms is {lease_ms}: it must be from {min} to {max}")]
-    LeaseTime {
-        /// The configured duration.
-        lease_ms: u64,
-        /// The minimum duration.
-        min: u64,
-        /// The maximum duration.
-        max: u64,
-    },
     /// A class does not exist.
     #[error("class \"{class}\" does not exist")]
     UnknownClass {

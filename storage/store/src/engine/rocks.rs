@@ -48,6 +48,9 @@ pub struct RocksEngine {
 pub type OnCorruption = Box<dyn Fn(&str) + Send + Sync>;
 
 impl RocksEngine {
+    /// The number of files that the database may keep open.
+    pub const MAX_OPEN_FILES: u16 = 512;
+
     /// Opens or creates the database in the directory `path`.
     ///
     /// # Errors
@@ -334,9 +337,9 @@ fn database_options(options: &RocksOptions) -> Options {
     out.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     out.set_paranoid_checks(true);
     out.set_db_write_buffer_size(options.write_buffer_bytes);
-    out.set_max_total_wal_size(options.max_wal_bytes);
-    out.set_max_open_files(options.max_open_files);
-    out.set_max_background_jobs(options.background_jobs);
+    out.set_max_total_wal_size(options.write_buffer_bytes as u64);
+    out.set_max_open_files(RocksEngine::MAX_OPEN_FILES.into());
+    out.set_max_background_jobs(BACKGROUND_JOBS);
     // Write back flushes and compactions incrementally, so that they do not delay log syncs.
     out.set_bytes_per_sync(1 << 20);
     out.set_keep_log_file_num(4);
@@ -413,6 +416,9 @@ struct MissingTable(Table);
 const LIVE_BYTES: &str = "rocksdb.estimate-live-data-size";
 const MEMORY_BYTES: &str = "rocksdb.cur-size-all-mem-tables";
 const LEVEL0_FILES: &str = "rocksdb.num-files-at-level0";
+
+/// The number of threads for flushes and compactions.
+const BACKGROUND_JOBS: i32 = 2;
 
 /// The number of level-0 files at which ingestion pauses: half the write slowdown trigger.
 const MAX_LEVEL0_FILES: u64 = 20;

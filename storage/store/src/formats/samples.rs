@@ -561,7 +561,6 @@ pub(crate) fn limits() -> LimitConfig {
         status: 429,
         emergency: vec!["112".to_owned()],
         cost: [(Operation::Register, Tokens(500_000_000))].into(),
-        lease_ms: 1_500,
         class: vec![
             class("all", None, Rate::per_second(100), 40),
             ClassConfig {
