@@ -3,6 +3,7 @@
 mod applications;
 mod cluster_config;
 mod environment;
+mod guides;
 mod media;
 mod node_file;
 mod rating;
