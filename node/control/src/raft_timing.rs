@@ -26,6 +26,7 @@ use crate::status::TimerTuning;
 pub struct RaftTiming {
     /// The longest round-trip time that the active timeouts allow for.
     pub(crate) max_round_trip: Duration,
+    configured_lease: Duration,
     /// `None` if the configuration sets the round-trip time.
     auto_tune: Option<MeasuredTiming>,
 }
@@ -50,8 +51,9 @@ impl RaftTiming {
     ) -> io::Result<Self> {
         let raft = &mut config.cluster.raft;
         let configured = raft.longest_round_trip();
+        let configured_lease = raft.configured_lease();
         if !config.cluster.auto_tune {
-            return Ok(Self { max_round_trip: configured, auto_tune: None });
+            return Ok(Self { max_round_trip: configured, configured_lease, auto_tune: None });
         }
         let directory = &config.node.data_dir;
         let file = NumberFile::new(directory, "ROUND_TRIP");
@@ -81,6 +83,7 @@ impl RaftTiming {
         }
         Ok(Self {
             max_round_trip,
+            configured_lease,
             auto_tune: Some(MeasuredTiming { file, configured, ms: stored }),
         })
     }
@@ -88,7 +91,11 @@ impl RaftTiming {
     /// Returns the round-trip time that the active timeouts allow for, and whether auto-tuning is
     /// on.
     pub const fn status(&self) -> TimerTuning {
-        TimerTuning { fit: self.max_round_trip, adapt: self.auto_tune.is_some() }
+        TimerTuning {
+            fit: self.max_round_trip,
+            adapt: self.auto_tune.is_some(),
+            configured_lease: self.configured_lease,
+        }
     }
 
     /// Stores a measurement for the next start if it calls for different timeouts. `is_complete`
@@ -176,7 +183,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = NumberFile::new(directory.path(), "ROUND_TRIP");
         let auto_tune = MeasuredTiming { file: file.clone(), configured: 25 * MS, ms: Some(0) };
-        let mut timing = RaftTiming { max_round_trip: 25 * MS, auto_tune: Some(auto_tune) };
+        let mut timing = RaftTiming {
+            max_round_trip: 25 * MS,
+            configured_lease: 1_500 * MS,
+            auto_tune: Some(auto_tune),
+        };
         let mut after = |farthest| {
             timing.record(farthest, true);
             file.read().unwrap()
@@ -194,7 +205,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = NumberFile::new(directory.path(), "ROUND_TRIP");
         let auto_tune = MeasuredTiming { file: file.clone(), configured: 25 * MS, ms: None };
-        let mut timing = RaftTiming { max_round_trip: 25 * MS, auto_tune: Some(auto_tune) };
+        let mut timing = RaftTiming {
+            max_round_trip: 25 * MS,
+            configured_lease: 1_500 * MS,
+            auto_tune: Some(auto_tune),
+        };
         let mut after = |farthest, is_complete| {
             timing.record(farthest, is_complete);
             file.read().unwrap()

@@ -160,6 +160,8 @@ pub struct TimerTuning {
     pub fit: Duration,
     /// Whether a restart auto-tunes the timers to the measured round trips.
     pub adapt: bool,
+    /// `cluster.raft.lease_ms`, without the allowance for the round trip.
+    pub configured_lease: Duration,
 }
 
 impl TimerTuning {

@@ -264,6 +264,13 @@ impl RaftTuning {
         }
     }
 
+    /// Returns the lease as it was before [`RaftTuning::scaled_to`], which is `lease_ms`.
+    #[must_use]
+    pub fn configured_lease(&self) -> Duration {
+        let added = self.heartbeat.saturating_sub(Self::default().heartbeat) * 6;
+        self.lease.saturating_sub(added)
+    }
+
     /// Returns the longest round-trip time that these timeouts tolerate without scaling by
     /// [`RaftTuning::scaled_to`].
     #[must_use]
@@ -377,6 +384,7 @@ mod tests {
             assert_eq!(tuning.validate(), Ok(()), "{round_trip:?}");
             assert!(tuning.election_min() > round_trip * 2, "{round_trip:?}");
             assert!(tuning.longest_round_trip() >= round_trip, "{round_trip:?}");
+            assert_eq!(tuning.configured_lease(), RaftTuning::default().lease, "{round_trip:?}");
             let again = tuning.scaled_to(tuning.longest_round_trip());
             assert_eq!((again.lease, again.heartbeat), (tuning.lease, tuning.heartbeat));
             assert!(tuning.config("test", GroupId(1)).is_ok());

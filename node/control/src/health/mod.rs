@@ -42,7 +42,8 @@ pub struct HealthVerdict {
     pub status: HealthStatus,
     /// The reasons, worst first; empty if the cluster is green.
     pub reasons: Vec<Reason>,
-    /// The conditions and alarms of the advisory kinds, which do not affect the status.
+    /// The conditions and alarms of the advisory kinds, and `lease_mismatch`. They do not affect the
+    /// status.
     pub advisories: Vec<Reason>,
     /// The number of voters needed for a quorum.
     pub quorum: usize,

@@ -82,6 +82,8 @@ pub struct NodeReport {
     own: Observation,
     pop: Name,
     has_stats: bool,
+    /// `cluster.raft.lease_ms`. `None` while the report is incomplete.
+    pub(crate) lease_ms: Option<u64>,
     /// Trunks with an active alarm that have responded, are disabled, or were removed.
     trunks_cleared: BTreeSet<String>,
     /// Trunks with an active alarm that are in the `recovering` state.
@@ -172,6 +174,7 @@ impl NodeReport {
         let pop = me.map(|me| me.pop.clone()).unwrap_or_default();
         let mut report =
             Self { is_complete: true, own: of_node(local, vitals), pop, ..Self::default() };
+        report.lease_ms = Some(Millis::from(facts.times.configured_lease).0);
         report.own.found.extend(of_resources(local.node, vitals));
         // Customers cause these alarms, so they must not crowd out the others.
         let failing = vitals.failing_applications.iter().take(AlarmTable::MAX_ACTIVE / 8);

@@ -102,7 +102,11 @@ pub(crate) fn cluster_status() -> ClusterStatus {
         rejected_moves: None,
         roster: Roster::default(),
         round_trips: vec![RoundTrip { from: NodeId(1), to: NodeId(2), micros: 350 }],
-        times: TimerTuning { fit: Duration::from_millis(25), adapt: true },
+        times: TimerTuning {
+            fit: Duration::from_millis(25),
+            adapt: true,
+            configured_lease: Duration::from_millis(1_500),
+        },
         changes: Vec::new(),
     }
 }

@@ -27,6 +27,7 @@ pub(crate) fn verdict(
     let mut verdict = evaluate(cluster);
     let reasons = &mut verdict.reasons;
     let advisories = &mut verdict.advisories;
+    advisories.extend(lease_mismatch(reports));
     // In reverse, because the first of several findings with the same key is the one that counts.
     for finding in seen.found.iter().rev() {
         let Finding { key, cause, next_step, .. } = finding;
@@ -96,6 +97,19 @@ pub(crate) fn unconfirmed(
     }
     let seen = Observation::of_cluster(&cluster, reports, table);
     HealthVerdict { status: Red, ..verdict(&cluster, reports, &seen, table) }
+}
+
+/// Different leases are safe, but the tolerance of stalls then depends on which node leads.
+fn lease_mismatch(reports: &BTreeMap<NodeId, NodeReport>) -> Option<Reason> {
+    let leases = reports.iter().filter_map(|(node, report)| Some((node, report.lease_ms?)));
+    let (_, first) = leases.clone().next()?;
+    if leases.clone().all(|(_, lease_ms)| lease_ms == first) {
+        return None;
+    }
+    let leases: Vec<_> = leases.map(|(node, ms)| format!("{ms} on node {node}")).collect();
+    let detail = format!("cluster.raft.lease_ms differs: {}", leases.join(", "));
+    let next_step = "set the same value in all node files, and restart the nodes one at a time";
+    Some(reason(Yellow, "lease_mismatch", detail, next_step))
 }
 
 /// Returns why a member that has no other problem is not known to accept calls.
@@ -249,6 +263,22 @@ mod tests {
         assert!(scene.verdict().advisories[0].resolved);
         scene.node(2).sip_open = false;
         assert_eq!(stalling(&scene), (Yellow, vec![Some(1)]));
+    }
+
+    #[test]
+    fn different_leases_are_an_advisory() {
+        let scene = Scene::new();
+        assert!(scene.verdict().advisories.is_empty());
+        let mut reports = scene.reports();
+        reports.get_mut(&NodeId(3)).unwrap().lease_ms = Some(300);
+        let table = scene.alarms.table();
+        let seen = Observation::of_cluster(&scene.cluster, &reports, &table);
+        let verdict = verdict(&scene.cluster, &reports, &seen, &table);
+        assert_eq!(verdict.status, Green);
+        assert_eq!(
+            verdict.advisories[0].detail,
+            "cluster.raft.lease_ms differs: 1500 on node 1, 1500 on node 2, 300 on node 3"
+        );
     }
 
     #[test]
