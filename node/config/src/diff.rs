@@ -14,10 +14,12 @@ pub(crate) type Keys = BTreeMap<String, Value>;
 
 /// Returns one line for each resource or section that `new` adds, removes or changes.
 pub(crate) fn between(old: &str, new: &str) -> Vec<String> {
-    let (old, new) = (resources(old), resources(new));
+    let old = resources(old);
+    let new = resources(new);
     let before: BTreeMap<_, _> = old.iter().map(|(title, keys)| (title, keys)).collect();
     let after: BTreeMap<_, _> = new.iter().map(|(title, keys)| (title, keys)).collect();
-    let (mut lines, empty) = (Vec::new(), Keys::new());
+    let mut lines = Vec::new();
+    let empty = Keys::new();
     for title in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
         let is_section = title.starts_with('[');
         match (before.get(title).copied(), after.get(title).copied()) {
@@ -34,8 +36,8 @@ pub(crate) fn between(old: &str, new: &str) -> Vec<String> {
         }
     }
     // Order matters for barrings and limit classes, so the first reordering is reported too.
-    let old_order = old.iter().map(|it| &it.0).filter(|title| after.contains_key(title));
-    let new_order = new.iter().map(|it| &it.0).filter(|title| before.contains_key(title));
+    let old_order = old.iter().map(|(title, _)| title).filter(|title| after.contains_key(title));
+    let new_order = new.iter().map(|(title, _)| title).filter(|title| before.contains_key(title));
     let moved = old_order.zip(new_order).find(|(old, new)| old != new);
     lines.extend(moved.map(|(old, new)| format!("moved: {new} before {old}")));
     lines
@@ -95,7 +97,7 @@ fn may_divert(route: &Value, number: &str) -> bool {
     let applies = |route_or_rule: &Value| {
         let prefix = prefix(route_or_rule);
         number.starts_with(prefix)
-            || number.strip_suffix('*').is_some_and(|it| prefix.starts_with(it))
+            || number.strip_suffix('*').is_some_and(|stem| prefix.starts_with(stem))
     };
     let strips = route.get("strip").and_then(Value::as_integer).is_some_and(|count| count > 0);
     let rules = route.get("rules").and_then(|rules| rules.get("callee")?.as_array());
@@ -117,7 +119,8 @@ pub(crate) fn removals(old: &str, new: &str) -> Vec<String> {
             }
         }
         let document = text.parse().unwrap_or_default();
-        let numbers = emergency_numbers(&document).into_iter().map(|it| format!("\"{it}\""));
+        let numbers =
+            emergency_numbers(&document).into_iter().map(|number| format!("\"{number}\""));
         all.insert("emergency number".to_owned(), numbers.collect());
         all
     });
@@ -183,7 +186,9 @@ fn flatten(table: Table) -> Keys {
         match value {
             Value::Table(table) => {
                 keys.extend(
-                    flatten(table).into_iter().map(|(inner, it)| (format!("{key}.{inner}"), it)),
+                    flatten(table)
+                        .into_iter()
+                        .map(|(inner, value)| (format!("{key}.{inner}"), value)),
                 );
             }
             value => keys.extend([(key, value)]),

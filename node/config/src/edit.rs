@@ -143,15 +143,16 @@ impl ConfigSection {
     /// # Errors
     /// [`EditError::Unknown`].
     pub fn find(self, text: &str, name: &str) -> Result<toml::Table, EditError> {
-        let found = self.list(text).into_iter().find(|resource| resource.0 == name);
-        found.map(|resource| resource.1).ok_or_else(|| self.unknown(text, name))
+        let found = self.list(text).into_iter().find(|(known, _)| known == name);
+        found.map(|(_, keys)| keys).ok_or_else(|| self.unknown(text, name))
     }
 
     fn unknown(self, text: &str, name: &str) -> EditError {
         // The name comes from a request, and the cost of comparing it grows with its length.
         let name: String = name.chars().take(256).collect();
         let resources = self.list(text);
-        let intended = nearest(&name, resources.iter().map(|it| it.0.as_str())).map(str::to_owned);
+        let intended =
+            nearest(&name, resources.iter().map(|(known, _)| known.as_str())).map(str::to_owned);
         EditError::Unknown(self.header(), name, intended)
     }
 
@@ -189,7 +190,8 @@ impl ConfigEdit {
     /// # Errors
     /// See [`EditError`].
     pub fn apply(&self, text: &str) -> Result<String, EditError> {
-        let (section, name) = (self.section.header(), self.name.clone());
+        let section = self.section.header();
+        let name = self.name.clone();
         let mut document: DocumentMut = text.parse()?;
         let (parent, key) = match section.split_once('.') {
             Some((parent, key)) => (subtable(&mut document, parent), key),
@@ -259,7 +261,11 @@ impl ConfigEdit {
             let mut values = self.section.referring_keys().iter().filter_map(|key| keys.get(*key));
             values.any(|value| mentions(value, &self.name))
         };
-        diff::resources(text).into_iter().filter(|it| refers(&it.1)).map(|it| it.0).collect()
+        diff::resources(text)
+            .into_iter()
+            .filter(|(_, keys)| refers(keys))
+            .map(|(title, _)| title)
+            .collect()
     }
 }
 

@@ -31,7 +31,7 @@ impl Environment {
     /// Returns the variables of this process.
     #[must_use]
     pub fn of_process() -> Self {
-        let text = |it: std::ffi::OsString| it.to_string_lossy().into_owned();
+        let text = |raw: std::ffi::OsString| raw.to_string_lossy().into_owned();
         std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
     }
 
@@ -45,7 +45,7 @@ impl Environment {
     pub(crate) fn overrides(&self, keys: &'static [ConfigKey], file: &str) -> Vec<Override> {
         let settings = settings(keys);
         let read = |(name, text): (&String, &String)| {
-            let (path, value) = match settings.iter().find(|it| it.variable == *name) {
+            let (path, value) = match settings.iter().find(|setting| setting.variable == *name) {
                 Some(setting) => (setting.path.clone(), value_of(setting.key, text)),
                 None if self.is_foreign(name, file) => return None,
                 None => (Vec::new(), Err(mistake(name, &settings)?)),
@@ -58,7 +58,7 @@ impl Environment {
     /// Returns whether a variable has another purpose: the command line reads it, `key_env` names
     /// it, or Kubernetes has set it for a Service such as `holdline-sip`.
     fn is_foreign(&self, name: &str, file: &str) -> bool {
-        let services = self.0.keys().filter_map(|it| it.strip_suffix("SERVICE_HOST"));
+        let services = self.0.keys().filter_map(|variable| variable.strip_suffix("SERVICE_HOST"));
         let mut rests = services.filter_map(|service| name.strip_prefix(service));
         rests.any(|rest| rest.starts_with("SERVICE_") || rest.starts_with("PORT"))
             || CLIENT_VARIABLES.contains(&name)
@@ -98,16 +98,21 @@ pub(crate) fn settings(sections: &'static [ConfigKey]) -> Vec<Setting> {
 /// Returns the error for an unknown variable, or `None` if it does not resemble a setting. Scripts
 /// and tests have `HOLDLINE_` variables of their own.
 fn mistake(name: &str, settings: &[Setting]) -> Option<InvalidValue> {
-    let names = || settings.iter().map(|it| it.variable.as_str());
-    let lacks_section = |it: &&Setting| {
-        it.path.split_first().is_some_and(|(_, rest)| variable_of(&rest.join(".")) == name)
+    let names = || settings.iter().map(|setting| setting.variable.as_str());
+    let lacks_section = |setting: &&Setting| {
+        setting.path.split_first().is_some_and(|(_, rest)| variable_of(&rest.join(".")) == name)
     };
-    let intended = (settings.iter().find(lacks_section).map(|it| it.variable.as_str()))
-        .or_else(|| nearest(name, names().filter(|it| strsim::damerau_levenshtein(name, it) <= 2)));
-    let mut sections = settings.iter().filter_map(|it| Some(variable_of(it.path.first()?) + "_"));
+    let intended = (settings.iter().find(lacks_section).map(|setting| setting.variable.as_str()))
+        .or_else(|| {
+            nearest(name, names().filter(|known| strsim::damerau_levenshtein(name, known) <= 2))
+        });
+    let mut sections =
+        settings.iter().filter_map(|setting| Some(variable_of(setting.path.first()?) + "_"));
     let fix = match intended {
         Some(intended) => format!("did you mean {intended}?"),
-        None if sections.any(|it| name.starts_with(&it)) => format!("unset it (see {REFERENCE})"),
+        None if sections.any(|section| name.starts_with(&section)) => {
+            format!("unset it (see {REFERENCE})")
+        }
         None => return None,
     };
     Some(invalid("unknown setting", fix))

@@ -12,10 +12,8 @@ pub(crate) const REFERENCE: &str = "docs/reference/configuration.md";
 /// The reason why a configuration was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file cannot be read.
     #[error("{}: cannot be read: {source}; {}", .path.display(), fix_for(.source))]
     Unreadable { path: PathBuf, source: std::io::Error },
-    /// The file exceeds the size limit.
     #[error(
         "{}: the file is larger than the limit of {limit} bytes; check that it is a configuration file",
         .path.display()

@@ -53,7 +53,6 @@ pub enum NewConfig {
 pub struct ConfigPlan {
     /// The command that activates it. The caller fills in author, comment and confirmation deadline.
     pub command: SetConfig,
-    /// The parsed configuration.
     pub shared: SharedConfig,
     /// One line per changed resource or section.
     pub changes: Vec<String>,
@@ -70,13 +69,10 @@ pub struct ConfigPlan {
 /// Why a change was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
-    /// The resulting document is invalid.
     #[error("{0}")]
     Invalid(#[from] ConfigError),
-    /// The edit cannot be applied.
     #[error("{0}")]
     Edit(#[from] EditError),
-    /// A secret cannot be decrypted.
     #[error("{0}")]
     Decrypt(#[from] UndecryptableSecret),
     /// Nodes lack something that the new version needs. Each line names a node and the cause.
@@ -145,7 +141,8 @@ impl ConfigHistory {
     /// A version is not retained, or cannot be decrypted.
     pub fn changed_sections(&self, from: u64, to: u64) -> Result<BTreeSet<String>, PlanError> {
         // A key rotation changes the ciphertext of every secret.
-        let (from, to) = (self.text(from)?, self.text(to)?);
+        let from = self.text(from)?;
+        let to = self.text(to)?;
         Ok(diff::changed_sections(&self.cipher.decrypt(from)?, &self.cipher.decrypt(to)?))
     }
 
@@ -154,18 +151,21 @@ impl ConfigHistory {
     /// # Errors
     /// See [`PlanError`].
     pub fn plan(&self, to: &NewConfig, at: Millis) -> Result<ConfigPlan, PlanError> {
-        let (path, stored) = (Path::new(NAME), self.text(self.current())?);
+        let path = Path::new(NAME);
+        let stored = self.text(self.current())?;
         let before = self.cipher.decrypt(stored)?;
         let text = self.new_text(to, &before)?;
         let (shared, warnings) = SharedConfig::from_toml(&text, path)?;
-        let (removals, sections) =
-            (diff::removals(&before, &text), diff::changed_sections(&before, &text));
+        let removals = diff::removals(&before, &text);
+        let sections = diff::changed_sections(&before, &text);
         let text = self.cipher.encrypt(&text);
         let changes = diff::between(stored, &text);
         let active = self.versions.last().and_then(|_| SharedConfig::from_toml(&before, path).ok());
         let active = active.map(|(active, _)| active);
         let Quotas { limits, cdr_keep_ms } = shared.quotas.clone();
-        let (version, author, comment) = (self.current() + 1, String::new(), String::new());
+        let version = self.current() + 1;
+        let author = String::new();
+        let comment = String::new();
         let config = ConfigVersion { version, text, at, author, comment, confirm_by: None };
         let trunks = shared.trunks.iter().map(|trunk| TrunkIdentity {
             name: trunk.name.clone(),
@@ -180,7 +180,7 @@ impl ConfigHistory {
             spend_limits: shared.spend_limits(),
             cdr_keep_ms,
             sinks: shared.sinks.iter().map(|sink| (sink.name.clone(), sink.start)).collect(),
-            webhooks: shared.webhooks.iter().map(|it| it.filter.clone()).collect(),
+            webhooks: shared.webhooks.iter().map(|webhook| webhook.filter.clone()).collect(),
             if_unconfirmed: false,
             at,
         };
@@ -223,9 +223,10 @@ impl ConfigPlan {
             plan.bottleneck(&request).map(|(per_hour, class)| (per_hour, class.clone()))
         };
         let before = self.active.as_ref().and_then(|active| bottleneck(&active.quotas.limits));
-        let minimum =
-            before.map_or(MIN_API_REQUESTS_PER_HOUR, |it| it.0.min(MIN_API_REQUESTS_PER_HOUR));
-        let starved = bottleneck(&self.command.limits).filter(|it| it.0 < minimum);
+        let minimum = before.map_or(MIN_API_REQUESTS_PER_HOUR, |(per_hour, _)| {
+            per_hour.min(MIN_API_REQUESTS_PER_HOUR)
+        });
+        let starved = bottleneck(&self.command.limits).filter(|(per_hour, _)| *per_hour < minimum);
         let starved = starved.map(|(per_hour, class)| {
             format!("limit class \"{class}\" allows your address {source} only {per_hour} API requests per hour")
         });

@@ -133,8 +133,8 @@ fn validate(
     let defined = shared.defined_names();
     let unknown = shared.unknown_names(&defined);
     let (warned, rejected): (Vec<_>, Vec<_>) = (unknown.iter())
-        .filter(|it| it.kind != NameKind::Pop)
-        .partition(|it| tolerated.contains(&it.kind));
+        .filter(|reference| reference.kind != NameKind::Pop)
+        .partition(|reference| tolerated.contains(&reference.kind));
     if !rejected.is_empty() {
         return Err(ConfigError::UnknownNames(defined.describe(rejected)));
     }

@@ -56,7 +56,8 @@ impl Config {
     /// Returns the cluster's call options combined with this node's PoP and capacity.
     #[must_use]
     pub fn call_options(&self, shared: &SharedConfig) -> CallOptions {
-        let (pop, max_calls) = (self.node.pop.clone(), self.sip.max_calls);
+        let pop = self.node.pop.clone();
+        let max_calls = self.sip.max_calls;
         let max_tombstones = shared.calls.max_tombstones.max(max_calls);
         CallOptions { pop, max_calls, max_tombstones, ..shared.calls.clone() }
     }
@@ -82,7 +83,7 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         node: ty::table(read_node), or_empty();
         /// The cluster that this node belongs to. Set either `members` for a new cluster or
         /// `join` to join a running one.
-        cluster: ty::table(|table| cluster::read(table, node.as_ref().map(|it| it.id), join)), or_empty();
+        cluster: ty::table(|table| cluster::read(table, node.as_ref().map(|node| node.id), join)), or_empty();
     }
     let mut node = node;
     if let (Some(node), Some(cluster)) = (&mut node, &cluster) {
@@ -105,23 +106,25 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         /// Disk usage, integrity checks and encryption of the data directory.
         storage: ty::table(storage::read), or_empty();
     }
-    let (cluster, admin) = (cluster?, admin?);
+    let cluster = cluster?;
+    let admin = admin?;
     if admin.listen == cluster.rpc {
         let problem = format!("{} is already used by cluster.rpc", admin.listen);
         root.error("admin.listen", invalid(problem, "choose another port"));
     }
     for (key, used) in [("admin.listen", admin.listen), ("cluster.rpc", cluster.rpc)] {
-        let overlaps = |it: &admin::CustomerApiConfig| {
-            let ips = [it.listen.ip(), used.ip()];
-            it.listen.port() == used.port()
-                && (it.listen == used || ips.iter().any(IpAddr::is_unspecified))
+        let overlaps = |api: &admin::CustomerApiConfig| {
+            let ips = [api.listen.ip(), used.ip()];
+            api.listen.port() == used.port()
+                && (api.listen == used || ips.iter().any(IpAddr::is_unspecified))
         };
         if customer_api.as_ref().is_some_and(overlaps) {
             let problem = format!("port {} is already used by {key}", used.port());
             root.error("customer_api.listen", invalid(problem, "choose another port"));
         }
     }
-    let (sip, media) = (sip?, media?);
+    let sip = sip?;
+    let media = media?;
     media::check(root, &media, &sip, &cluster);
     let warnings = Vec::new();
     Some(Config {
@@ -199,5 +202,6 @@ fn apply_member_entry(root: &Table<'_>, node: &mut NodeConfig, cluster: &Cluster
             root.error(key, invalid(problem, format!("make them equal, or remove {key}")));
         }
     }
-    (node.pop, node.role) = (member.pop.clone(), member.role);
+    node.pop = member.pop.clone();
+    node.role = member.role;
 }

@@ -72,7 +72,6 @@ pub struct ConfigKey {
     pub description: &'static str,
     /// The keys of a table, or of each table in a list. Empty for other types.
     pub keys: Vec<Self>,
-    /// Whether the value is a list.
     pub is_list: bool,
     /// The value, or each item of the list, is written without quotes.
     pub(crate) is_literal: bool,
@@ -206,9 +205,10 @@ impl<'a> Reader<'a> {
         let before = self.text.get(..offset).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-        let (path, key) = (self.path.to_owned(), key.to_owned());
-        let placed = self.overrides.iter().find(|it| it.offsets.contains(&offset));
-        let variable = placed.map(|it| it.source.variable.clone());
+        let path = self.path.to_owned();
+        let key = key.to_owned();
+        let placed = self.overrides.iter().find(|placed| placed.offsets.contains(&offset));
+        let variable = placed.map(|placed| placed.source.variable.clone());
         errors.push(LocatedError { path, variable, line, column, key, error });
     }
 
@@ -292,14 +292,16 @@ pub(crate) struct Table<'a> {
 
 impl<'a> Table<'a> {
     fn empty(reader: &'a Reader<'a>, path: String, offset: usize, keys: &'a [ConfigKey]) -> Self {
-        let (entries, errors_before) = (Vec::new(), reader.error_count.get());
+        let entries = Vec::new();
+        let errors_before = reader.error_count.get();
         Self { reader, path, offset, keys, list: 0, entries, errors_before, declared: None }
     }
 
     /// Adds the entries of a parsed table and reports its unknown keys.
     fn with(mut self, table: &'a DeTable<'a>) -> Self {
         for (name, value) in table {
-            let (offset, name) = (name.span().start, name.get_ref().as_ref());
+            let offset = name.span().start;
+            let name = name.get_ref().as_ref();
             self.reader.name_syntax_error(offset, || self.path_of(name));
             let key = self.keys.iter().find(|key| key.name == name).or_else(|| {
                 // Reading a misspelled key as the intended one validates its value too, and avoids
@@ -313,7 +315,8 @@ impl<'a> Table<'a> {
 
     /// Reports an unknown key and returns the key that was probably intended.
     fn report_unknown(&self, name: &str, offset: usize) -> Option<&'a ConfigKey> {
-        let (Schema { other_keys, other_name, .. }, keys) = (self.reader.schema, self.keys);
+        let Schema { other_keys, other_name, .. } = self.reader.schema;
+        let keys = self.keys;
         if ConfigKey::find(other_keys, &self.path_of(name)).is_some() {
             let problem = format!("{name:?} belongs in {other_name}");
             let fix = format!("move it (see {REFERENCE})");
@@ -365,7 +368,7 @@ impl<'a> Table<'a> {
     /// `key` is a dotted path relative to this table and may contain list indexes, as in
     /// `members.1.rpc`. The empty path stands for the table itself.
     pub(crate) fn error(&self, key: &str, error: impl Into<InvalidValue>) {
-        let offset = self.values_along(key).last().map_or(self.offset, |it| it.span().start);
+        let offset = self.values_along(key).last().map_or(self.offset, |value| value.span().start);
         let names: Vec<_> = key.split('.').filter(|name| name.parse::<usize>().is_err()).collect();
         self.reader.error(&self.path_of(&names.join(".")), offset, error.into());
     }
@@ -417,12 +420,18 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Reports an error if the value of the key `low` exceeds the value of the key `high`.
-    pub(crate) fn ordered<T: PartialOrd + Debug>(&self, low: (&str, T), high: (&str, T)) {
-        if low.1 > high.1 {
-            let problem = format!("{} ({:?}) exceeds {} ({:?})", low.0, low.1, high.0, high.1);
-            let key = if self.has(high.0) { high.0 } else { low.0 };
-            self.error(key, invalid(problem, format!("lower {} or raise {}", low.0, high.0)));
+    /// Reports an error if the value of `low_key` exceeds the value of `high_key`.
+    pub(crate) fn ordered<T: PartialOrd + Debug>(
+        &self,
+        low_key: &str,
+        low: T,
+        high_key: &str,
+        high: T,
+    ) {
+        if low > high {
+            let problem = format!("{low_key} ({low:?}) exceeds {high_key} ({high:?})");
+            let key = if self.has(high_key) { high_key } else { low_key };
+            self.error(key, invalid(problem, format!("lower {low_key} or raise {high_key}")));
         }
     }
 
@@ -434,9 +443,11 @@ impl<'a> Table<'a> {
     /// Follows a dotted path as far as it exists and yields the value of each step.
     fn values_along(&self, key: &str) -> impl Iterator<Item = &'a Spanned<DeValue<'a>>> {
         let mut names = key.split('.');
-        let first = names.next().and_then(|name| self.entries.iter().find(|it| it.0.name == name));
-        std::iter::successors(first.map(|entry| entry.1), move |value| {
-            let (value, name): (&'a DeValue<'a>, _) = (value.get_ref(), names.next()?);
+        let first =
+            names.next().and_then(|name| self.entries.iter().find(|(key, _)| key.name == name));
+        std::iter::successors(first.map(|(_, value)| *value), move |value| {
+            let value: &'a DeValue<'a> = value.get_ref();
+            let name = names.next()?;
             name.parse::<usize>().map_or_else(|_| value.get(name), |index| value.get(index))
         })
     }
@@ -509,7 +520,8 @@ impl<T: Type> Entry<'_, T> {
     fn read(&self, default: impl FnOnce() -> String) -> Option<T::Output> {
         let Self { table, name, description, .. } = *self;
         if let Some(declared) = &table.declared {
-            let (default, description) = (default(), description.trim());
+            let default = default();
+            let description = description.trim();
             let key = ConfigKey { name, default, description, ..self.ty.describe() };
             declared.borrow_mut().push(key);
         }

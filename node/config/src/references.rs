@@ -98,7 +98,12 @@ impl SharedConfig {
         DefinedNames {
             tenants: tenants.cloned().chain(["default".into()]).collect(),
             pops: BTreeSet::new(),
-            trunks: self.trunks.iter().map(|it| it.name.clone()).chain([USERS.into()]).collect(),
+            trunks: self
+                .trunks
+                .iter()
+                .map(|trunk| trunk.name.clone())
+                .chain([USERS.into()])
+                .collect(),
             operations: [Operation::Invite.as_str().into()].into(),
         }
     }
@@ -112,7 +117,11 @@ impl SharedConfig {
         }
         let others = self.unknown_names(&defined).into_iter();
         let mut named = defined.tenants;
-        named.extend(others.filter(|it| it.kind == NameKind::Tenant).map(|it| it.name));
+        named.extend(
+            others
+                .filter(|reference| reference.kind == NameKind::Tenant)
+                .map(|reference| reference.name),
+        );
         let similar = nearest(tenant, named.iter().map(Name::as_str))?;
         (similar != tenant.as_str()).then(|| similar.into())
     }
@@ -120,7 +129,7 @@ impl SharedConfig {
     /// If `domain` is not configured, returns the most similar one or how to add it.
     #[must_use]
     pub fn missing_domain(&self, domain: &str) -> Option<String> {
-        let names = self.domains.iter().map(|it| it.name.as_str());
+        let names = self.domains.iter().map(|known| known.name.as_str());
         if names.clone().any(|name| name == domain) {
             return None;
         }
@@ -138,16 +147,16 @@ impl SharedConfig {
         let mut check = |owner: &str, kind, names: &[Name]| {
             let names = names.iter().filter(|name| !defined.of(kind).contains(*name));
             let names = names.filter(|name| kind != NameKind::Transit || name.as_str() != "*");
-            unknown.extend(names.map(|it| Reference {
+            unknown.extend(names.map(|name| Reference {
                 kind,
-                name: it.clone(),
+                name: name.clone(),
                 owner: owner.into(),
             }));
         };
         let limits = &self.quotas.limits;
-        let classes = limits.class.iter().map(|it| (&it.name, &it.matches, false));
-        let per_key = limits.per_key.iter().map(|it| (&it.name, &it.matches, true));
-        let concurrent = limits.concurrent.iter().map(|it| (&it.name, &it.matches, true));
+        let classes = limits.class.iter().map(|class| (&class.name, &class.matches, false));
+        let per_key = limits.per_key.iter().map(|limit| (&limit.name, &limit.matches, true));
+        let concurrent = limits.concurrent.iter().map(|limit| (&limit.name, &limit.matches, true));
         for (name, matches, is_for_calls) in classes.chain(per_key).chain(concurrent) {
             let owner = format!("limit {:?}", name.as_str());
             check(&owner, NameKind::Trunk, &matches.trunk);
@@ -162,8 +171,10 @@ impl SharedConfig {
             let id = if route.id().is_empty() { ANY } else { route.id() };
             (format!("route \"{id}\""), &route.when)
         });
-        let barrings =
-            self.barrings.iter().map(|it| (format!("barring \"{}\"", it.name), &it.when));
+        let barrings = self
+            .barrings
+            .iter()
+            .map(|barring| (format!("barring \"{}\"", barring.name), &barring.when));
         for (owner, when) in routes.chain(barrings) {
             check(&owner, NameKind::Tenant, &when.tenants);
             check(&owner, NameKind::Pop, &when.pops);
@@ -180,7 +191,7 @@ impl SharedConfig {
             check(&owner, NameKind::Tenant, &required_tenants(&sink.filter));
             check(&owner, NameKind::Trunk, &sink.filter.trunks);
         }
-        for filter in self.webhooks.iter().map(|it| &it.filter) {
+        for filter in self.webhooks.iter().map(|webhook| &webhook.filter) {
             check(
                 &format!("webhook \"{}\"", filter.name),
                 NameKind::Tenant,

@@ -111,14 +111,16 @@ pub(crate) fn restore_secrets(
     before: &str,
     file: &Path,
 ) -> (String, Vec<LocatedError>) {
-    let (current, reader) = (find_secrets(before), Reader::new(text, file, Schema::default()));
+    let current = find_secrets(before);
+    let reader = Reader::new(text, file, Schema::default());
     let mut restored = text.to_owned();
     // Replacing from the end keeps the remaining byte ranges valid.
     for Secret { path, span } in find_secrets(text).into_iter().rev() {
         if text.get(span.clone()).unwrap_or_default().trim_matches(['"', '\'']) != UNCHANGED {
             continue;
         }
-        match current.iter().find(|it| it.path == path).and_then(|it| before.get(it.span.clone())) {
+        let kept = current.iter().find(|secret| secret.path == path);
+        match kept.and_then(|secret| before.get(secret.span.clone())) {
             Some(secret) => restored.replace_range(span, secret),
             None => {
                 let problem = format!("there is no current secret for {UNCHANGED} to keep");
@@ -141,7 +143,8 @@ pub(crate) fn rewrite<E>(
     text: &str,
     replace: impl Fn(&str, &str) -> Result<String, E>,
 ) -> Result<String, E> {
-    let (mut result, mut copied) = (String::with_capacity(text.len()), 0);
+    let mut result = String::with_capacity(text.len());
+    let mut copied = 0;
     for Secret { path, span } in find_secrets(text) {
         result.push_str(text.get(copied..span.start).unwrap_or_default());
         copied = span.end;

@@ -99,8 +99,10 @@ pub struct SharedConfig {
 
 #[expect(clippy::too_many_lines, reason = "it declares the sections of the document")]
 pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
-    let (trunk_names, group_names) = (root.names("trunk"), root.names("trunk_group"));
-    let (deck_names, applications) = (root.names("deck"), root.names("application"));
+    let trunk_names = root.names("trunk");
+    let group_names = root.names("trunk_group");
+    let deck_names = root.names("deck");
+    let applications = root.names("application");
     let origins = [&trunk_names[..], &[USERS][..]].concat();
     keys! { root:
         /// A customer or carrier that owns trunks and users. A tenant needs this table only for a
@@ -168,16 +170,18 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         trace: ty::table(|table| trace::read(table, &origins)), or_default();
     }
     let trunk = trunk::with_distinct_sources(root, trunk);
-    stir::check(root, &stir, trunk.iter().map(|it| &it.policy.stir));
+    stir::check(root, &stir, trunk.iter().map(|trunk| &trunk.policy.stir));
     trunk_account::check_unique(root, &trunk);
     deck::check_conflicts(root, &deck, &trunk_group);
-    let (calls, mut protection, mut breaker) = (sip?, protection?, circuit_breaker);
+    let calls = sip?;
+    let mut protection = protection?;
+    let mut breaker = circuit_breaker;
     breaker.trial_timeout =
         Duration::from_millis(calls.timers.transaction_timeout_ms()) + HALF_OPEN_MARGIN;
     // Many phones share an edge proxy's address, so it must not be limited as a single source.
     protection.allow.extend(&registrar.edge_proxies);
     let config = SharedConfig {
-        customers: fraud::limits((&tenant, &trunk), fraud_rule, protection.logins, &call_api),
+        customers: fraud::limits(&tenant, &trunk, fraud_rule, protection.logins, &call_api),
         trunks: trunk,
         groups: trunk_group,
         routes: route,
@@ -187,9 +191,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         trunk_health: TrunkOptions { probe, breaker, timers: calls.timers },
         tenants: tenant,
         registrar: RegistrarOptions {
-            domains: domain.iter().map(|it| it.name.clone()).collect(),
+            domains: domain.iter().map(|domain| domain.name.clone()).collect(),
             domain_algorithms: (domain.iter())
-                .filter_map(|it| Some((it.name.clone(), it.algorithms.clone()?)))
+                .filter_map(|domain| Some((domain.name.clone(), domain.algorithms.clone()?)))
                 .collect(),
             push: push.options,
             ..registrar
@@ -238,9 +242,11 @@ impl SharedConfig {
         });
         let routing =
             Routing::with_groups(trunks.collect(), self.groups.clone(), self.routes.clone())?;
-        let user_rules = self.tenants.iter().map(|it| (it.name.clone(), it.inbound.clone()));
+        let user_rules =
+            self.tenants.iter().map(|tenant| (tenant.name.clone(), tenant.inbound.clone()));
         let routing = routing.with_emergency_numbers(self.quotas.limits.emergency.clone());
-        let media = self.domains.iter().map(|it| (it.name.clone(), Arc::clone(&it.media)));
+        let media =
+            self.domains.iter().map(|domain| (domain.name.clone(), Arc::clone(&domain.media)));
         let routing = routing.with_domain_media(media.collect());
         let routing = routing.with_applications(self.applications.clone());
         Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(user_rules))
@@ -275,7 +281,8 @@ impl SharedConfig {
         let routed = self.routes.iter().flat_map(|route| {
             route.trunks.iter().chain(&route.group).chain(&route.portability_lookup)
         });
-        let members = self.groups.iter().flat_map(|group| &group.members).map(|it| &it.trunk);
+        let members =
+            self.groups.iter().flat_map(|group| &group.members).map(|member| &member.trunk);
         let used: BTreeSet<_> = routed.chain(members).collect();
         for TrunkConfig { name, sources, policy, .. } in &self.trunks {
             let sends_calls = sources.as_ref().is_none_or(|sources| !sources.is_empty());
@@ -295,12 +302,13 @@ impl SharedConfig {
     /// Warns of tenants that have no `[[tenant]]` table and closely resemble one that has.
     fn warn_of_misspelled_tenants(&self, root: &Table<'_>) {
         let in_trunks =
-            self.trunks.iter().flat_map(|it| it.policy.transit.iter().chain([&it.tenant]));
+            self.trunks.iter().flat_map(|trunk| trunk.policy.transit.iter().chain([&trunk.tenant]));
         let named = in_trunks.chain(self.domains.iter().flat_map(|domain| &domain.tenant));
-        let named = named.chain(self.applications.values().map(|it| &it.tenant));
+        let named = named.chain(self.applications.values().map(|application| &application.tenant));
         let named: BTreeSet<&str> =
-            named.map(|name| name.as_str()).filter(|it| *it != "*").collect();
-        let defined: BTreeSet<&str> = self.tenants.iter().map(|it| it.name.as_str()).collect();
+            named.map(|name| name.as_str()).filter(|name| *name != "*").collect();
+        let defined: BTreeSet<&str> =
+            self.tenants.iter().map(|tenant| tenant.name.as_str()).collect();
         for name in named.difference(&defined).take(MAX_SPELL_CHECKS) {
             if let Some(intended) = nearest(name, defined.iter().copied()) {
                 root.warn(format!(

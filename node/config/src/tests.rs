@@ -23,8 +23,8 @@ fn load_cluster(text: &str) -> Result<(SharedConfig, Vec<String>), String> {
 pub(crate) fn with_defaults(path: &str, keys: &[ConfigKey]) -> String {
     let mut text = format!("[{path}]\n");
     for key in keys {
-        let literal = key.default.strip_prefix('`').and_then(|it| it.strip_suffix('`'));
-        if let Some(literal) = literal.filter(|it| it.parse::<toml::Value>().is_ok()) {
+        let literal = key.default.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
+        if let Some(literal) = literal.filter(|literal| literal.parse::<toml::Value>().is_ok()) {
             writeln!(text, "{} = {literal}", key.name).unwrap();
         }
     }

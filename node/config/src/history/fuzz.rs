@@ -22,8 +22,10 @@ static START: LazyLock<ConfigHistory> = LazyLock::new(|| {
         .filter(|key| !key.is_list && !CLUSTER_EXAMPLE.contains(&format!("[{}", key.name)));
     let defaults: String = omitted.map(|key| with_defaults(key.name, &key.keys)).collect();
     let lines = CLUSTER_EXAMPLE.lines().chain(defaults.lines());
-    let lines =
-        lines.filter_map(|line| line.split('#').next()).map(str::trim).filter(|it| !it.is_empty());
+    let lines = lines
+        .filter_map(|line| line.split('#').next())
+        .map(str::trim)
+        .filter(|line| !line.is_empty());
     let secret =
         format!("[[trunk]]\ncredentials = {{ username = \"u\", password = \"{SECRET}\" }}");
     history(&lines.collect::<Vec<_>>().join("\n").replacen("[[trunk]]", &secret, 1))
@@ -96,7 +98,7 @@ proptest! {
         kind in 0..5,
         keys in prop::collection::vec((key(), prop::option::weighted(0.8, value())), 0..3),
     ) {
-        let read = |(key, text): (String, Option<String>)| (key.clone(), text.map(|it| section.read_value(&key, &it)));
+        let read = |(key, text): (String, Option<String>)| (key.clone(), text.map(|text| section.read_value(&key, &text)));
         let keys = keys.into_iter().map(read).collect();
         let change = match kind {
             0 => ResourceChange::Add(keys),

@@ -44,10 +44,12 @@ pub(super) fn apply(history: &mut ConfigHistory, to: &NewConfig) -> Result<Confi
 /// Returns the document after a command such as `set a address=…`.
 fn edited(section: ConfigSection, line: &str) -> Result<String, String> {
     let mut words = line.split(' ');
-    let (verb, name) = (words.next().unwrap(), words.next().unwrap().to_owned());
+    let verb = words.next().unwrap();
+    let name = words.next().unwrap().to_owned();
     let keys = words.map(|word| word.split_once('=').unwrap());
-    let keys = keys
-        .map(|(key, it)| (key.to_owned(), (!it.is_empty()).then(|| section.read_value(key, it))));
+    let keys = keys.map(|(key, text)| {
+        (key.to_owned(), (!text.is_empty()).then(|| section.read_value(key, text)))
+    });
     let change = match verb {
         "add" => ResourceChange::Add(keys.collect()),
         "set" => ResourceChange::Set(keys.collect()),
@@ -273,7 +275,7 @@ fn all_errors_are_reported_at_once_without_follow_up_errors() {
     let error = apply(&mut history(TEXT), &NewConfig::Text(MISTAKES.to_owned())).unwrap_err();
     let lines = MISTAKES.lines().zip(1..);
     let expected: Vec<_> =
-        lines.filter_map(|(it, line)| Some((line, it.split_once(" # ")?.1))).collect();
+        lines.filter_map(|(text, line)| Some((line, text.split_once(" # ")?.1))).collect();
     assert_eq!((error.lines().count(), expected.len()), (16, 16), "{error}");
     for (actual, (line, words)) in error.lines().zip(expected) {
         assert!(

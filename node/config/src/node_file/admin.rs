@@ -96,7 +96,8 @@ impl AdminEndpoint {
             let set = environment.get(&format!("{section}.{key}"));
             set.or_else(|| file.get(section)?.get(key)?.as_str())
         };
-        let listen = text("admin", "listen").map_or(Some(DEFAULT_LISTEN), |it| it.parse().ok())?;
+        let listen =
+            text("admin", "listen").map_or(Some(DEFAULT_LISTEN), |address| address.parse().ok())?;
         let base = path.as_deref().and_then(Path::parent).unwrap_or(directory);
         let data_dir = base.join(text("node", "data_dir")?);
         let cluster = text("cluster", "name").map(str::to_owned);

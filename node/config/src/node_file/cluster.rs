@@ -40,7 +40,6 @@ pub struct ClusterConfig {
     pub rpc: SocketAddr,
     /// The address at which other nodes reach `rpc`.
     pub advertise: NodeAddress,
-    /// The UDP address for gossip.
     pub gossip: SocketAddr,
     /// Certificates that replace the ones derived from the cluster key.
     pub tls: Option<TlsFiles>,
@@ -129,7 +128,9 @@ pub(super) fn read(
         /// The lease, snapshots and replication. The defaults rarely need changing.
         raft: ty::table(super::raft::read), or_default();
     }
-    let (mut members, mut join, mut raft) = (members, join, raft);
+    let mut members = members;
+    let mut join = join;
+    let mut raft = raft;
     table.exactly_one("key_file", "key");
     if let Some(seed) = seed {
         members.clear();
@@ -137,21 +138,19 @@ pub(super) fn read(
     } else {
         table.exactly_one("members", "join");
     }
-    let required = if seed.is_some() || table.has("join") { "rpc" } else { "name" };
-    if !(table.has(required) || required == "rpc" && table.has("advertise")) {
-        table.error("", missing(required));
-    }
+    check_required(table, seed.is_some() || table.has("join"));
     check_size(table, members.len(), slots);
     members.sort_by_key(|member| member.id);
-    let is_unlisted = advertise.as_ref().is_some_and(|own| members.iter().all(|it| it.rpc != *own));
-    if is_unlisted && this == Some(NodeId(0)) {
+    let is_listed = |own: &NodeAddress| members.iter().any(|member| member.rpc == *own);
+    if this == Some(NodeId(0)) && advertise.as_ref().is_some_and(|own| !is_listed(own)) {
         join.extend(members.drain(..).map(|member| member.rpc));
     }
     if let Some(round_trip) = round_trip_ms {
         raft = raft.scaled_to(round_trip);
     }
     raft.leader_affinity &= leader_pops.is_empty();
-    let listed = members.iter().find(|member| Some(member.id) == this).map(|it| it.rpc.clone());
+    let listed =
+        members.iter().find(|member| Some(member.id) == this).map(|member| member.rpc.clone());
     if let Some(rpc) = rpc.filter(|_| !join.is_empty() && !table.has("advertise")) {
         table.check("rpc", ty::unicast(rpc));
     }
@@ -163,7 +162,7 @@ pub(super) fn read(
     Some(ClusterConfig {
         name: name.unwrap_or_default().to_string(),
         key: key_file.or(key).unwrap_or(ClusterKey::first([0; 32])),
-        seeds: seeds.unwrap_or_else(|| members.iter().map(|it| it.rpc.clone()).collect()),
+        seeds: seeds.unwrap_or_else(|| members.iter().map(|member| member.rpc.clone()).collect()),
         members,
         join,
         initial_config,
@@ -179,6 +178,15 @@ pub(super) fn read(
         max_format: max_format.map_or(Format::newest(), Format),
         failback_delay: failback_delay_ms,
     })
+}
+
+/// A node that joins needs its own address, and a founding member the cluster's name.
+fn check_required(table: &Table<'_>, joins: bool) {
+    if joins && !table.has("rpc") && !table.has("advertise") {
+        table.error("", missing("rpc"));
+    } else if !joins && !table.has("name") {
+        table.error("", missing("name"));
+    }
 }
 
 fn check_size(table: &Table<'_>, members: usize, slots: u16) {

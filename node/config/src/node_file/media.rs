@@ -60,7 +60,8 @@ pub(super) fn check(
     sip: &SipConfig,
     cluster: &ClusterConfig,
 ) {
-    let (pairs, slots) = (pairs(&media.ports), cluster.slots);
+    let pairs = pairs(&media.ports);
+    let slots = cluster.slots;
     if pairs < 2 * u32::from(slots) {
         root.warn(format!(
             "media.ports has {pairs} pairs of ports for {slots} slots, but a relayed call needs two \
@@ -68,11 +69,17 @@ pub(super) fn check(
         ));
     }
     let shares_address = |own: &SocketAddr| {
-        sip.listeners.iter().any(|it| own.ip().is_unspecified() || it.addr.ip() == own.ip())
+        sip.listeners
+            .iter()
+            .any(|listener| own.ip().is_unspecified() || listener.addr.ip() == own.ip())
     };
-    let udp = sip.listeners.iter().filter(|it| it.transport == Transport::Udp).map(|it| it.addr);
+    let udp = sip
+        .listeners
+        .iter()
+        .filter(|listener| listener.transport == Transport::Udp)
+        .map(|listener| listener.addr);
     let mut own = udp.chain(Some(cluster.gossip).filter(shares_address));
-    if let Some(taken) = own.find(|it| media.ports.contains(&it.port())) {
+    if let Some(taken) = own.find(|address| media.ports.contains(&address.port())) {
         let problem = format!("the range includes this node's UDP port at {taken}");
         // A node that relays nothing may use such a port, so the default range is not an error.
         if root.has("media.ports") {

@@ -77,9 +77,9 @@ impl TryFrom<String> for SecureUrl {
         let authority = rest.split(['/', '?']).next().unwrap_or_default();
         let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        let is_local = host == "localhost" || address.is_ok_and(|it| it.is_loopback());
+        let is_local = host == "localhost" || address.is_ok_and(|ip| ip.is_loopback());
         let is_plain =
-            authority.bytes().all(|it| it.is_ascii_alphanumeric() || b".-:[]".contains(&it));
+            authority.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte));
         if host.is_empty() || !is_plain || !(scheme == "https" || scheme == "http" && is_local) {
             return Err(
                 "use https://HOST or https://HOST:PORT (http:// is allowed only on loopback)",

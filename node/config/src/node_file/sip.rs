@@ -58,7 +58,7 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
         /// How far this node's SIP addresses can move: to any node in the `cluster`, within the
         /// `pop`, or not at all (`node`). Where an address cannot follow its calls, they are moved to
         /// another address by re-INVITE.
-        address_scope: ty::choice(AddressScope::ALL.map(|it| (it.as_str(), it))), or(AddressScope::Pop);
+        address_scope: ty::choice(AddressScope::ALL.map(|scope| (scope.as_str(), scope))), or(AddressScope::Pop);
         /// The number of tasks that process calls.
         shards: ty::int(1..=256), defaults_to("`node.threads`");
         /// The maximum number of concurrent calls on this node. Further calls are rejected with 503.
@@ -84,7 +84,8 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
     // The per-user memory limit must not be reached before the per-user call limit.
     capacity.user_bytes =
         capacity.user_bytes.max(capacity.user_calls.saturating_mul(USER_CALL_BYTES));
-    let (node, listeners) = (node?, merge_listeners(table, &addresses, listener));
+    let node = node?;
+    let listeners = merge_listeners(table, &addresses, listener);
     match (node.role, table.has("addresses") || !listeners.is_empty()) {
         (NodeRole::Full, false) if table.is_valid() => {
             let fix = "set sip.addresses, or add a [[sip.listener]]";
@@ -97,7 +98,11 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
     }
     let mut seen = BTreeSet::new();
     Some(SipConfig {
-        addresses: listeners.iter().map(|it| it.addr).filter(|it| seen.insert(*it)).collect(),
+        addresses: listeners
+            .iter()
+            .map(|listener| listener.addr)
+            .filter(|address| seen.insert(*address))
+            .collect(),
         address_scope,
         listeners,
         tls,
@@ -119,7 +124,8 @@ fn merge_listeners(
     let udp = |addr| Listener::new(Transport::Udp, addr);
     let implicit =
         addresses.iter().enumerate().map(|(i, addr)| (format!("addresses.{i}"), udp(*addr)));
-    let explicit = explicit.into_iter().enumerate().map(|(i, it)| (format!("listener.{i}"), it));
+    let explicit =
+        explicit.into_iter().enumerate().map(|(i, listener)| (format!("listener.{i}"), listener));
     let mut listeners: Vec<Listener> = Vec::new();
     for (key, listener) in implicit.chain(explicit) {
         if listener.transport.is_secure() && !table.has("tls") {
@@ -127,7 +133,7 @@ fn merge_listeners(
             table.error(&key, invalid("this transport needs a certificate", fix));
         }
         // All transports other than UDP run over TCP, so they compete for the same port.
-        let socket = |it: &Listener| (it.addr, it.transport.is_reliable());
+        let socket = |listener: &Listener| (listener.addr, listener.transport.is_reliable());
         match listeners.iter_mut().find(|other| socket(other) == socket(&listener)) {
             None => listeners.push(listener),
             Some(other) if *other == udp(listener.addr) && listener.has_alias() => {
@@ -157,7 +163,8 @@ fn read_listener(table: &Table<'_>) -> Option<Listener> {
         contact_host: ty::text("host name", parse_contact_host);
     }
     table.requires("local_networks", "advertise");
-    let (addr, (advertise, via_host)) = (address?, advertise.unwrap_or_default());
+    let addr = address?;
+    let (advertise, via_host) = advertise.unwrap_or_default();
     if let Some(public) = advertise.filter(|public| public.is_ipv4() != addr.is_ipv4()) {
         let problem = format!("{public} and {addr} are of different IP versions");
         table.error("advertise", invalid(problem, "add a separate listener for each IP version"));

@@ -36,7 +36,7 @@ impl VirtualIpConfig {
 }
 
 pub(super) fn ty() -> impl Type<Output = VirtualIpConfig> {
-    ty::WordOrTable { shorthand: ("bind", VirtualIpConfig::Bind), table: ty::table(read) }
+    ty::WordOrTable { word: "bind", meaning: VirtualIpConfig::Bind, table: ty::table(read) }
 }
 
 fn read(table: &Table<'_>) -> Option<VirtualIpConfig> {

@@ -34,7 +34,8 @@ impl<T: Debug, F: Fn(&Value<'_>) -> Result<T, InvalidValue>> Type for Scalar<F> 
     }
 
     fn describe(&self) -> ConfigKey {
-        let (type_name, is_literal) = (self.type_name.to_owned(), self.is_literal);
+        let type_name = self.type_name.to_owned();
+        let is_literal = self.is_literal;
         ConfigKey { type_name, is_literal, ..ConfigKey::default() }
     }
 
@@ -78,7 +79,6 @@ pub(crate) fn verbatim<T: Debug>(
     })
 }
 
-/// Any string.
 pub(crate) fn string<T: Debug + From<String>>() -> impl Type<Output = T> {
     text("string", |text| Ok(text.to_owned().into()))
 }
@@ -111,7 +111,7 @@ pub(crate) fn money() -> impl Type<Output = holdline_model::Money> {
             Ok(toml::Value::String(text)) => text,
             Ok(_) | Err(_) => return Err(value.mismatch("an amount such as 500 or 12.50")),
         };
-        let amount = text.parse().ok().filter(|it| *it >= holdline_model::Money::ZERO);
+        let amount = text.parse().ok().filter(|amount| *amount >= holdline_model::Money::ZERO);
         amount.ok_or_else(|| is_not(&text, "an amount of 0 or more", "write it as 500 or 12.50"))
     })
 }
@@ -333,21 +333,22 @@ impl<T: Copy + Debug + PartialEq, const N: usize> Type for Choice<T, N> {
 
     fn read(&self, value: &Value<'_>) -> Option<T> {
         let text = value.report(value.as_str())?;
-        let found = self.0.iter().find(|choice| choice.0 == text).map(|choice| choice.1);
+        let found = self.0.iter().find(|(word, _)| *word == text).map(|(_, choice)| *choice);
         value.report(found.ok_or_else(|| {
-            let words = self.0.map(|choice| choice.0);
+            let words = self.0.map(|(word, _)| word);
             let fix = suggest(&text.to_lowercase(), words.into_iter(), "use one of these values");
             is_not(text, &format!("one of {}", words.join(", ")), fix)
         }))
     }
 
     fn describe(&self) -> ConfigKey {
-        let type_name = self.0.map(|choice| format!("`{}`", choice.0)).join(", ");
+        let type_name = self.0.map(|(word, _)| format!("`{word}`")).join(", ");
         ConfigKey { type_name, ..ConfigKey::default() }
     }
 
     fn show(&self, value: &T) -> String {
-        format!("{:?}", self.0.iter().find(|choice| choice.1 == *value).map_or("", |it| it.0))
+        let found = self.0.iter().find(|(_, choice)| choice == value);
+        format!("{:?}", found.map_or("", |(word, _)| *word))
     }
 }
 
@@ -402,7 +403,8 @@ impl<T: Type> Type for List<T> {
             let problem = format!("the list has {} entries", items.len());
             value.report::<()>(Err(invalid(problem, format!("specify {}", self.bounds()))));
         }
-        let (Value { reader, keys, .. }, list) = (value, value.raw.span().start);
+        let Value { reader, keys, .. } = value;
+        let list = value.raw.span().start;
         let values =
             items.iter().map(|raw| Value { reader, path: value.path.clone(), raw, keys, list });
         Some(values.filter_map(|value| self.item.read(&value)).collect())
@@ -450,9 +452,10 @@ pub(crate) const fn tables<T: Debug, F: Fn(&Table<'_>) -> Option<T>>(read: F) ->
     list(Section(read))
 }
 
-/// A table, or a word that stands for the value `shorthand.1`.
+/// A table, or a word that stands for the value `meaning`.
 pub(crate) struct WordOrTable<T, F> {
-    pub(crate) shorthand: (&'static str, T),
+    pub(crate) word: &'static str,
+    pub(crate) meaning: T,
     pub(crate) table: Section<F>,
 }
 
@@ -460,9 +463,9 @@ impl<T: Clone + Debug, F: Fn(&Table<'_>) -> Option<T>> Type for WordOrTable<T, F
     type Output = T;
 
     fn read(&self, value: &Value<'_>) -> Option<T> {
-        let (word, output) = &self.shorthand;
+        let word = self.word;
         match value.raw.get_ref().as_str() {
-            Some(text) if text == *word => Some(output.clone()),
+            Some(text) if text == word => Some(self.meaning.clone()),
             Some(text) => value
                 .report(Err(see_reference(format!("{text:?} is neither {word:?} nor a table")))),
             None => self.table.read(value),
@@ -470,7 +473,7 @@ impl<T: Clone + Debug, F: Fn(&Table<'_>) -> Option<T>> Type for WordOrTable<T, F
     }
 
     fn describe(&self) -> ConfigKey {
-        let type_name = format!("`{}` or table", self.shorthand.0);
+        let type_name = format!("`{}` or table", self.word);
         ConfigKey { type_name, ..self.table.describe() }
     }
 }

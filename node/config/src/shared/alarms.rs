@@ -36,7 +36,8 @@ pub struct AlarmsConfig {
 
 impl Default for AlarmsConfig {
     fn default() -> Self {
-        let (raise_after, clear_after) = (Duration::from_secs(10), Duration::from_secs(30));
+        let raise_after = Duration::from_secs(10);
+        let clear_after = Duration::from_secs(30);
         Self {
             raise_after,
             clear_after,
@@ -186,6 +187,8 @@ pub(super) fn parse_signing_key(secret: &str) -> Result<Vec<u8>, InvalidValue> {
 pub(super) fn is_url_without_credentials(text: &str) -> bool {
     text.parse::<http::Uri>().is_ok_and(|url| {
         matches!(url.scheme_str(), Some("http" | "https"))
-            && url.authority().is_some_and(|it| !it.host().is_empty() && !it.as_str().contains('@'))
+            && url.authority().is_some_and(|authority| {
+                !authority.host().is_empty() && !authority.as_str().contains('@')
+            })
     })
 }

@@ -91,7 +91,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<(Name, ApplicationRoute)> {
 
 fn parse_url(text: &str) -> Result<String, InvalidValue> {
     let fix = "use the form https://app.example.com/calls";
-    holdline_twiml::endpoint(text, None).map(|it| it.url).map_err(|error| invalid(error, fix))
+    holdline_twiml::endpoint(text, None)
+        .map(|endpoint| endpoint.url)
+        .map_err(|error| invalid(error, fix))
 }
 
 fn parse_party(text: &str) -> Result<Destination, InvalidValue> {

@@ -43,10 +43,12 @@ pub(super) fn read(table: &Table<'_>, origins: &[&str]) -> Option<Barring> {
     if let Some(prefixes) = prefixes {
         callees.get_or_insert_default().extend(prefixes.iter().map(|prefix| {
             // A trailing `*` is a redundant wildcard, but a lone `*` is the dialed character.
-            format!("{}*", prefix.strip_suffix('*').filter(|it| !it.is_empty()).unwrap_or(prefix))
+            let stem = prefix.strip_suffix('*').filter(|stem| !stem.is_empty());
+            format!("{}*", stem.unwrap_or(prefix))
         }));
     }
-    let (callees, except) = (callees.map(NumberSet::from_iter), NumberSet::from_iter(except));
+    let callees = callees.map(NumberSet::from_iter);
+    let except = NumberSet::from_iter(except);
     Some(Barring { name: name?, callees, except, when, status, reason, until })
 }
 

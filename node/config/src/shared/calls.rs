@@ -64,10 +64,12 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
     calls.media_timeout = Some(media_timeout_s).filter(|limit| !limit.is_zero());
     calls.interim_interval = Some(interim_interval_ms).filter(|every| !every.is_zero());
     table.ordered(
-        ("target_timeout_ms", calls.target_timeout),
-        ("no_answer_timeout_ms", calls.answer_timeout),
+        "target_timeout_ms",
+        calls.target_timeout,
+        "no_answer_timeout_ms",
+        calls.answer_timeout,
     );
-    table.ordered(("target_timeout_ms", calls.target_timeout), ("64 × t1_ms", timer_b));
+    table.ordered("target_timeout_ms", calls.target_timeout, "64 × t1_ms", timer_b);
     if table.is_valid()
         && let Err(conflict) = calls.validate()
     {
@@ -91,6 +93,6 @@ fn read_session_timer(table: &Table<'_>, mut calls: CallOptions) -> Option<CallO
         /// The shortest interval that `insert` accepts. Shorter ones are rejected with 422.
         min_se_s: ty::seconds(90..=86_400) => calls.min_se;
     }
-    table.ordered(("min_se_s", calls.min_se), ("expires_s", calls.session_expires));
+    table.ordered("min_se_s", calls.min_se, "expires_s", calls.session_expires);
     Some(calls)
 }

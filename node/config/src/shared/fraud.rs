@@ -94,23 +94,29 @@ pub(super) fn read_of_trunk(table: &Table<'_>) -> Capacity {
 
 /// Collects what apply enforces for single tenants, users and trunks.
 pub(super) fn limits(
-    (tenants, trunks): (&[TenantConfig], &[TrunkConfig]),
+    tenants: &[TenantConfig],
+    trunks: &[TrunkConfig],
     fraud: Vec<FraudRule>,
     logins: LoginLimit,
     api: &CallApiConfig,
 ) -> CustomerLimits {
     let api_rate = ApiRate { per_second: api.requests_per_second.get(), burst: api.burst.get() };
-    let api_rates = tenants.iter().filter_map(|it| {
+    let api_rates = tenants.iter().filter_map(|tenant| {
         let own = ApiRate {
-            per_second: it.api_requests_per_second.unwrap_or(api_rate.per_second),
-            burst: it.api_burst.unwrap_or(api_rate.burst),
+            per_second: tenant.api_requests_per_second.unwrap_or(api_rate.per_second),
+            burst: tenant.api_burst.unwrap_or(api_rate.burst),
         };
-        (own != api_rate).then(|| (it.name.as_str().into(), own))
+        (own != api_rate).then(|| (tenant.name.as_str().into(), own))
     });
-    let limited = |name: &str, it: Capacity| (it != Capacity::default()).then(|| (name.into(), it));
+    let limited = |name: &str, capacity: Capacity| {
+        (capacity != Capacity::default()).then(|| (name.into(), capacity))
+    };
     CustomerLimits {
-        tenants: tenants.iter().filter_map(|it| limited(&it.name, it.capacity)).collect(),
-        trunks: trunks.iter().filter_map(|it| limited(&it.name, it.capacity)).collect(),
+        tenants: tenants
+            .iter()
+            .filter_map(|tenant| limited(&tenant.name, tenant.capacity))
+            .collect(),
+        trunks: trunks.iter().filter_map(|trunk| limited(&trunk.name, trunk.capacity)).collect(),
         fraud,
         logins,
         api_rate,
@@ -121,6 +127,7 @@ pub(super) fn limits(
 /// Rejects separators and wildcards, with which a prefix would silently match nothing.
 fn parse_prefix(text: &str) -> Result<Name, InvalidValue> {
     let digits = text.strip_prefix(['+', '*']).unwrap_or(text);
-    let is_valid = (1..=32).contains(&text.len()) && digits.bytes().all(|it| it.is_ascii_digit());
+    let is_valid =
+        (1..=32).contains(&text.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_valid.then(|| text.into()).ok_or_else(|| is_not(text, "a prefix", "use the form +882"))
 }

@@ -57,7 +57,8 @@ pub(super) fn read(table: &Table<'_>, emergency: &[String]) -> Option<LimitConfi
         let message = conflict.to_string();
         let name = message.split('"').nth(1);
         let key = ["class", "per_key", "concurrent"].into_iter().find_map(|list| {
-            Some(format!("{list}.{}", table.names(list).iter().position(|it| Some(*it) == name)?))
+            let index = table.names(list).iter().position(|listed| Some(*listed) == name)?;
+            Some(format!("{list}.{index}"))
         });
         table.error(&key.unwrap_or_default(), invalid(&message, "see docs/concepts/limits.md"));
     }
@@ -156,14 +157,13 @@ fn read_per_key(table: &Table<'_>) -> Option<PerKeyConfig> {
         /// Selects the calls that the limit applies to.
         r#match: ty::table(read_match), or_default();
     }
-    let (matches, debt) = (r#match, debt.unwrap_or_default());
     Some(PerKeyConfig {
         name: name?,
-        matches,
+        matches: r#match,
         by: by?,
         rate: rate?,
         burst: burst?,
-        debt,
+        debt: debt.unwrap_or_default(),
         action,
         status,
         mark,
@@ -225,7 +225,10 @@ fn status() -> impl Type<Output = u16> {
 
 fn dimension() -> impl Type<Output = Dimension> {
     use Dimension::{Called, Caller, Pop, Source, Tenant, Trunk, TrunkOut};
-    ty::choice([Pop, Tenant, Trunk, TrunkOut, Source, Caller, Called].map(|it| (it.as_str(), it)))
+    ty::choice(
+        [Pop, Tenant, Trunk, TrunkOut, Source, Caller, Called]
+            .map(|dimension| (dimension.as_str(), dimension)),
+    )
 }
 
 pub(super) fn read_emergency(table: &Table<'_>) -> Option<Vec<String>> {

@@ -60,7 +60,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
     }
     let per_source = emergency_cps_per_source;
     let total = emergency_cps_per_tenant.unwrap_or(per_source * 10);
-    table.ordered(("emergency_cps_per_source", per_source), ("emergency_cps_per_tenant", total));
+    table.ordered("emergency_cps_per_source", per_source, "emergency_cps_per_tenant", total);
     targets.commit_target_ns = overload_commit_ms * NS_PER_MS;
     Some(ProtectionConfig {
         logins,
@@ -96,7 +96,7 @@ fn read_source_limit(table: &Table<'_>) -> Option<SourceLimitOptions> {
     let transactions = transactions_per_second;
     let exempt = packets * 10;
     if table.has("packets_per_second") {
-        table.ordered(("transactions_per_second", transactions), ("packets_per_second", packets));
+        table.ordered("transactions_per_second", transactions, "packets_per_second", packets);
     }
     let packets = Some(MeterRate::new(packets, packets * 2));
     source_limit.then(|| SourceLimitOptions {

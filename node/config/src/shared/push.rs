@@ -74,7 +74,8 @@ fn parse_url(text: &str) -> Result<String, InvalidValue> {
 }
 
 fn parse_provider(text: &str) -> Result<String, InvalidValue> {
-    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || "-_.".contains(character);
     if text.is_empty() || text.len() > 32 || !text.chars().all(is_allowed) {
         return Err(is_not(text, "a push notification service", "use a name such as apns or fcm"));
     }

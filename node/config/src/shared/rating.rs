@@ -39,7 +39,7 @@ impl SharedConfig {
     /// Returns the currency in which a tenant is billed, if it is known.
     #[must_use]
     pub fn currency_of(&self, tenant: &str) -> Option<Currency> {
-        let rating = &self.tenants.iter().find(|it| it.name.as_str() == tenant)?.rating;
+        let rating = &self.tenants.iter().find(|known| known.name.as_str() == tenant)?.rating;
         self.billed_in(rating)
     }
 
@@ -62,8 +62,10 @@ impl SharedConfig {
         if deck.exchange_rate.is_none() {
             return deck.layout.currency;
         }
-        let others = self.decks.iter().filter(|it| it.exchange_rate.is_none());
-        let others = others.filter(|it| !it.trunks.is_empty()).filter_map(|it| it.layout.currency);
+        let others = self.decks.iter().filter(|other| other.exchange_rate.is_none());
+        let others = others
+            .filter(|other| !other.trunks.is_empty())
+            .filter_map(|other| other.layout.currency);
         let others: BTreeSet<_> = others.collect();
         let shared = others.first().copied().filter(|_| others.len() == 1);
         self.buyers(deck).into_keys().next().or(shared)
@@ -73,30 +75,33 @@ impl SharedConfig {
     /// such tenant.
     fn buyers(&self, deck: &DeckConfig) -> BTreeMap<Currency, &Name> {
         let has_trunk = |name: &Name| deck.trunks.contains(name);
-        let groups =
-            self.groups.iter().filter(|it| it.members.iter().any(|it| has_trunk(&it.trunk)));
+        let groups = self
+            .groups
+            .iter()
+            .filter(|group| group.members.iter().any(|member| has_trunk(&member.trunk)));
         let groups: BTreeSet<&Name> = groups.map(|group| &group.name).collect();
         let routes = self.routes.iter().filter(|route| {
             route.trunks.iter().any(has_trunk)
-                || route.group.as_ref().is_some_and(|it| groups.contains(it))
+                || route.group.as_ref().is_some_and(|group| groups.contains(group))
         });
         // `None` stands for a route that every tenant may use.
         let tenants: Option<Vec<_>> = routes.map(|route| self.tenants_of(route)).collect();
         let tenants: Option<BTreeSet<_>> = tenants.map(|all| all.into_iter().flatten().collect());
-        let may_call = |name: &Name| tenants.as_ref().is_none_or(|it| it.contains(name));
-        let buyers = self.tenants.iter().filter(|it| may_call(&it.name));
-        buyers.filter_map(|it| Some((self.billed_in(&it.rating)?, &it.name))).collect()
+        let may_call = |name: &Name| tenants.as_ref().is_none_or(|tenants| tenants.contains(name));
+        let buyers = self.tenants.iter().filter(|tenant| may_call(&tenant.name));
+        buyers.filter_map(|tenant| Some((self.billed_in(&tenant.rating)?, &tenant.name))).collect()
     }
 
     /// Returns the tenants to which a route is restricted, if it is.
     fn tenants_of<'a>(&'a self, route: &'a Route) -> Option<Vec<&'a Name>> {
-        let (tenants, trunks) = (&route.when.tenants, &route.when.trunks);
+        let tenants = &route.when.tenants;
+        let trunks = &route.when.trunks;
         if !tenants.is_empty() {
             return Some(tenants.iter().collect());
         }
-        let is_open = trunks.is_empty() || trunks.iter().any(|it| it.as_str() == USERS);
-        let of_trunks = self.trunks.iter().filter(|it| trunks.contains(&it.name));
-        (!is_open).then(|| of_trunks.map(|it| &it.tenant).collect())
+        let is_open = trunks.is_empty() || trunks.iter().any(|trunk| trunk.as_str() == USERS);
+        let of_trunks = self.trunks.iter().filter(|trunk| trunks.contains(&trunk.name));
+        (!is_open).then(|| of_trunks.map(|trunk| &trunk.tenant).collect())
     }
 
     /// Reports mixed currencies, and warns of decks that price nothing.
@@ -127,9 +132,12 @@ impl SharedConfig {
     }
 
     fn cost_conflict(&self, deck: &DeckConfig) -> Option<InvalidValue> {
-        let (name, own) = (&deck.name, deck.layout.currency);
-        let buyers = Some(deck).filter(|it| !it.trunks.is_empty()).map(|it| self.buyers(it))?;
-        let mut buyers = buyers.into_iter();
+        let name = &deck.name;
+        let own = deck.layout.currency;
+        if deck.trunks.is_empty() {
+            return None;
+        }
+        let mut buyers = self.buyers(deck).into_iter();
         let (currency, tenant) = buyers.next()?;
         if let Some((other, second)) = buyers.next() {
             return Some(invalid(

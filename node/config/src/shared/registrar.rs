@@ -47,6 +47,6 @@ pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
         nat_keepalive_interval_s: ty::seconds(1..=120) => options.keepalive.interval;
     }
     options.algorithms.0 = algorithms.unwrap_or_default();
-    table.ordered(("min_expires_s", options.min_expires), ("max_expires_s", options.max_expires));
+    table.ordered("min_expires_s", options.min_expires, "max_expires_s", options.max_expires);
     Some(options)
 }

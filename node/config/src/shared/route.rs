@@ -102,8 +102,11 @@ pub(super) fn warn_of_shadowed(root: &Table<'_>, routes: &[Route]) {
     for same_prefix in sorted.chunk_by(|a, b| a.prefix == b.prefix) {
         for (index, route) in same_prefix.iter().enumerate() {
             let mut earlier = same_prefix.iter().take(index);
-            if let Some(winner) = earlier.find(|it| it.when.count() == 0 || it.when == route.when) {
-                let (route, winner) = (route.id(), winner.id());
+            if let Some(winner) =
+                earlier.find(|other| other.when.count() == 0 || other.when == route.when)
+            {
+                let route = route.id();
+                let winner = winner.id();
                 root.warn(format!(
                     "route \"{route}\" is never used: route \"{winner}\" always matches first"
                 ));

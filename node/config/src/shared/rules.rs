@@ -185,7 +185,7 @@ pub(super) fn read_conditions(table: &Table<'_>, origins: &[&str]) -> Conditions
         callers: number_patterns();
         /// Condition: STIR/SHAKEN verification had one of these results. A call that was not
         /// verified counts as `unsigned`.
-        stir_results: ty::list(ty::choice(StirResult::ALL.map(|it| (it.as_str(), it)))).non_empty(), or_default();
+        stir_results: ty::list(ty::choice(StirResult::ALL.map(|result| (result.as_str(), result)))).non_empty(), or_default();
         /// Condition: the call arrives in one of these weekly windows, such as
         /// `"mon-fri 20:00-06:00"` or `"sat,sun"`. The end time is exclusive.
         times: ty::list(ty::text("string", |text| Ok(text.parse::<TimeWindow>()?))).length(0..=MAX_RULES);

@@ -214,12 +214,14 @@ fn read_destination(table: &Table<'_>, kind: Option<&str>) -> Option<(Destinatio
             (Destination::Postgres(sink), location)
         }
         "s3" => {
-            let (endpoint, mut sink) = (url?, s3?);
+            let endpoint = url?;
+            let mut sink = s3?;
             if !is_url_without_credentials(&endpoint) || endpoint.contains('?') {
                 table.error("url", invalid("the URL is invalid", "use https:// and a host"));
             }
             let location = format!("s3://{}/{} at {endpoint}", sink.bucket, sink.prefix);
-            (sink.endpoint, sink.login.secret) = (endpoint, secret?);
+            sink.endpoint = endpoint;
+            sink.login.secret = secret?;
             (Destination::S3(sink), location)
         }
         "kafka" => {
@@ -231,7 +233,7 @@ fn read_destination(table: &Table<'_>, kind: Option<&str>) -> Option<(Destinatio
             let url = url?;
             let key =
                 table.check("secret", secret.as_deref().map(parse_signing_key).transpose())?;
-            let basic = login.map(|it| (it.user, it.secret));
+            let basic = login.map(|login| (login.user, login.secret));
             (Destination::Https(Webhook::new(table, url.clone(), key, token, basic)), url)
         }
     })
@@ -261,7 +263,7 @@ fn read_s3(table: &Table<'_>) -> Option<S3Sink> {
         /// For `s3`, the format of the objects: JSON Lines, or CSV with a header line.
         format: ty::choice([("jsonl", false), ("csv", true)]), or(false);
     }
-    let parts = prefix.iter().flat_map(|it| it.split('/')).filter(|it| !it.is_empty());
+    let parts = prefix.iter().flat_map(|prefix| prefix.split('/')).filter(|part| !part.is_empty());
     Some(S3Sink {
         endpoint: String::new(),
         region,
@@ -287,18 +289,23 @@ fn read_kafka(table: &Table<'_>, tls: bool, login: Option<Login>) -> Option<Kafk
         /// For `kafka`, the SASL mechanism that is used if `username` is set.
         sasl: ty::choice(mechanisms), or(SaslMechanism::ScramSha512);
     }
-    Some(KafkaSink { brokers: brokers?, topic: topic?, tls, sasl: login.map(|it| (sasl, it)) })
+    Some(KafkaSink {
+        brokers: brokers?,
+        topic: topic?,
+        tls,
+        sasl: login.map(|login| (sasl, login)),
+    })
 }
 
 /// Reports the keys that the type lacks, and those that belong to other types.
 fn check_keys(table: &Table<'_>, kind: &str) {
-    let own = TYPES.iter().filter(|it| it.0 == kind).flat_map(|it| it.1);
+    let own = TYPES.iter().filter(|(name, _)| *name == kind).flat_map(|(_, keys)| *keys);
     for key in own.clone().filter_map(|key| key.strip_suffix('!')).filter(|key| !table.has(key)) {
         table.error("", invalid(format!("a sink of type \"{kind}\" needs \"{key}\""), "add it"));
     }
-    let others = TYPES.iter().flat_map(|it| it.1).map(|key| key.trim_end_matches('!'));
+    let others = TYPES.iter().flat_map(|(_, keys)| *keys).map(|key| key.trim_end_matches('!'));
     for key in std::collections::BTreeSet::from_iter(others) {
-        if table.has(key) && !own.clone().any(|it| it.trim_end_matches('!') == key) {
+        if table.has(key) && !own.clone().any(|own_key| own_key.trim_end_matches('!') == key) {
             let problem = format!("the key does not apply to a sink of type \"{kind}\"");
             table.error(key, invalid(problem, "remove it"));
         }
@@ -313,7 +320,7 @@ fn check_keys(table: &Table<'_>, kind: &str) {
 /// Returns the host, port and database. An error does not repeat the URL, which may hold a password.
 fn parse_postgres_url(text: &str) -> Result<(String, u16, String), InvalidValue> {
     let parts = text.parse::<http::Uri>().ok().and_then(|url| {
-        let authority = url.authority().filter(|it| !it.as_str().contains('@'))?;
+        let authority = url.authority().filter(|authority| !authority.as_str().contains('@'))?;
         let is_plain =
             matches!(url.scheme_str()?, "postgres" | "postgresql") && url.query().is_none();
         let has_port = authority.as_str() != authority.host();
@@ -331,7 +338,7 @@ fn parse_postgres_url(text: &str) -> Result<(String, u16, String), InvalidValue>
 fn parse_table(text: &str) -> Result<String, InvalidValue> {
     let is_identifier = |part: &str| {
         (1..=63).contains(&part.len())
-            && part.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'_'))
+            && part.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
     };
     let is_valid = text.split('.').count() <= 2 && text.split('.').all(is_identifier);
     let fix = "use TABLE or SCHEMA.TABLE, with the characters a-z 0-9 _";
@@ -341,7 +348,9 @@ fn parse_table(text: &str) -> Result<String, InvalidValue> {
 fn parse_word(text: &str, punctuation: &str) -> Result<String, InvalidValue> {
     let is_valid = (1..=249).contains(&text.len())
         && !text.contains("..")
-        && text.chars().all(|it| it.is_ascii_alphanumeric() || punctuation.contains(it));
+        && text
+            .chars()
+            .all(|character| character.is_ascii_alphanumeric() || punctuation.contains(character));
     let fix = format!("use 1 to 249 letters, digits and the characters {punctuation}");
     is_valid.then(|| text.to_owned()).ok_or_else(|| is_not(text, "a valid name", fix))
 }
@@ -355,7 +364,8 @@ fn parse_prefix(text: &str) -> Result<String, InvalidValue> {
 
 fn parse_broker(text: &str) -> Result<String, InvalidValue> {
     let authority = text.parse::<http::uri::Authority>().ok();
-    let is_valid = authority.is_some_and(|it| it.port_u16().is_some()) && !text.contains('@');
+    let is_valid =
+        authority.is_some_and(|authority| authority.port_u16().is_some()) && !text.contains('@');
     let fix = "use the form kafka1.example.com:9093";
     is_valid.then(|| text.to_owned()).ok_or_else(|| invalid("expected a host and port", fix))
 }

@@ -12,8 +12,9 @@ use crate::reader::{Table, keys, ty};
 impl SharedConfig {
     /// Returns the limits of each tenant, in its currency.
     pub(crate) fn spend_limits(&self) -> BTreeMap<Name, SpendLimits> {
-        let limits = self.tenants.iter().map(|it| {
-            (it.name.clone(), SpendLimits { currency: self.billed_in(&it.rating), ..it.spend })
+        let limits = self.tenants.iter().map(|tenant| {
+            let currency = self.billed_in(&tenant.rating);
+            (tenant.name.clone(), SpendLimits { currency, ..tenant.spend })
         });
         limits.collect()
     }

@@ -63,8 +63,9 @@ impl TrunkTls {
     #[must_use]
     pub fn files(&self, node: Option<&TlsFiles>) -> Option<TlsFiles> {
         let ca = self.server.ca.as_ref().map(PathBuf::from);
-        let of_node =
-            node.filter(|_| ca.is_some()).map(|it| (it.certificate.clone(), it.key.clone()));
+        let of_node = node
+            .filter(|_| ca.is_some())
+            .map(|files| (files.certificate.clone(), files.key.clone()));
         let (certificate, key) = self.identity.clone().or(of_node)?;
         let ca = ca.or_else(|| node?.ca.clone());
         Some(TlsFiles {
@@ -221,11 +222,13 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
     table.requires("tls_key", "tls_certificate");
     table.requires("registration", "register");
     let mut proof = trunk_auth::combine(table, auth.as_deref(), peer_credentials);
-    let (name, address) = (name?, address?);
-    let hops = (&address, proxy.as_ref().unwrap_or(&address));
+    let name = name?;
+    let address = address?;
+    let next_hop = proxy.as_ref().unwrap_or(&address);
     let account = registration.filter(|_| register);
-    let account = account.and_then(|keys| keys.account(table, credentials.as_ref(), hops));
-    let (next_host, implied_sources) = match proxy.as_ref().unwrap_or(&address) {
+    let account =
+        account.and_then(|keys| keys.account(table, credentials.as_ref(), &address, next_hop));
+    let (next_host, implied_sources) = match next_hop {
         TrunkAddress::Socket(next) => {
             let ip = next.ip().to_canonical();
             (ip.to_string(), Some(vec![Cidr::host(ip)]))
@@ -244,8 +247,8 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         fingerprints: tls_fingerprints,
     };
     if auth.is_some_and(|auth| auth.contains(&AuthMethod::Certificate)) {
-        let (name, wildcards) =
-            (server.name.clone().or(Some(next_host)), tls_wildcards == Some(true));
+        let name = server.name.clone().or(Some(next_host));
+        let wildcards = tls_wildcards == Some(true);
         proof.by_certificate = Some(CertificatePolicy { name, wildcards, ..server.clone() });
     }
     let trust = match trusted {
@@ -254,7 +257,7 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         Some(false) => Trust::Untrusted,
     };
     let listed = sources.iter().flatten();
-    let is_for_any_port = |block| listed.clone().any(|it| *it == (block, None));
+    let is_for_any_port = |block| listed.clone().any(|source| *source == (block, None));
     let with_port = listed.clone().filter(|(block, _)| !is_for_any_port(*block));
     let source_ports =
         with_port.filter_map(|(block, port)| Some((block.network(), (*port)?).into())).collect();
@@ -317,7 +320,9 @@ pub(super) fn with_distinct_sources(
     let all: Vec<_> = trunks.iter().filter_map(implied).collect();
     for trunk in &mut trunks {
         let Some((ip, prefix, port)) = implied(trunk) else { continue };
-        if all.iter().any(|other| other.0 == ip && other.1 == prefix && other.2 != port) {
+        if all.iter().any(|(other_ip, other_prefix, other_port)| {
+            *other_ip == ip && *other_prefix == prefix && *other_port != port
+        }) {
             let source = SocketAddr::new(ip, port);
             trunk.policy.source_ports.push(source);
             root.warn(format!(
@@ -333,8 +338,10 @@ pub(super) fn with_distinct_sources(
 /// Reports each source that two trunks claim with nothing else to distinguish them. Building the
 /// routing table finds the conflicts between ports and between user names, without a line number.
 fn check_sources(root: &Table<'_>, trunks: &[TrunkConfig]) {
-    let (names, mut owners) = (root.names("trunk"), HashMap::new());
-    for trunk in trunks.iter().filter(|it| it.policy.proof.by_source && it.policy.account.is_none())
+    let names = root.names("trunk");
+    let mut owners = HashMap::new();
+    for trunk in
+        trunks.iter().filter(|trunk| trunk.policy.proof.by_source && trunk.policy.account.is_none())
     {
         let TrunkPolicy { proof, source_ports, tech_prefix, .. } = &trunk.policy;
         let username = proof.by_digest.as_ref().map(|secret| &secret.username);
@@ -368,7 +375,9 @@ fn source() -> impl Type<Output = (Cidr, Option<u16>)> {
 
 fn parse_tech_prefix(text: &str) -> Result<String, InvalidValue> {
     let is_valid = (1..=32).contains(&text.len())
-        && text.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '*' | '#' | '+'));
+        && text.chars().all(|character| {
+            character.is_ascii_alphanumeric() || matches!(character, '*' | '#' | '+')
+        });
     let fix = "use 1 to 32 digits, letters or the characters * # +";
     is_valid.then(|| text.to_owned()).ok_or_else(|| is_not(text, "a technical prefix", fix))
 }

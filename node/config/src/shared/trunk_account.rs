@@ -58,10 +58,13 @@ impl AccountKeys {
         self,
         trunk: &Table<'_>,
         credentials: Option<&TrunkCredentials>,
-        (address, next_hop): (&TrunkAddress, &TrunkAddress),
+        address: &TrunkAddress,
+        next_hop: &TrunkAddress,
     ) -> Option<TrunkAccount> {
-        let mut login = credentials.into_iter().flat_map(|it| it.username.splitn(2, '@'));
-        let (user, domain) = (login.next(), login.next());
+        let mut login =
+            credentials.into_iter().flat_map(|credentials| credentials.username.splitn(2, '@'));
+        let user = login.next();
+        let domain = login.next();
         let Some(user) = self.user.or_else(|| parse_user(user?).ok()) else {
             let fix = "add credentials = { username = \"…\", password = \"…\" }, or set registration.user";
             trunk.error("register", invalid("there is no user name to register", fix));
@@ -76,11 +79,12 @@ impl AccountKeys {
 
 /// Reports each account that two trunks register at the same address.
 pub(super) fn check_unique(root: &Table<'_>, trunks: &[TrunkConfig]) {
-    let (names, mut owners) = (root.names("trunk"), HashMap::new());
+    let names = root.names("trunk");
+    let mut owners = HashMap::new();
     for TrunkConfig { name, policy, .. } in trunks {
         let Some(account) = &policy.account else { continue };
         if let Some(other) = owners.insert(account.id, name) {
-            let index = names.iter().position(|it| *it == name.as_str()).unwrap_or(0);
+            let index = names.iter().position(|listed| *listed == name.as_str()).unwrap_or(0);
             let problem =
                 format!("trunks \"{other}\" and \"{name}\" both register {}", account.aor());
             root.error(
@@ -92,7 +96,8 @@ pub(super) fn check_unique(root: &Table<'_>, trunks: &[TrunkConfig]) {
 }
 
 fn parse_user(text: &str) -> Result<String, InvalidValue> {
-    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.!~*'()&=+$%".contains(it);
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || "-_.!~*'()&=+$%".contains(character);
     if text.is_empty() || text.len() > MAX_PART_BYTES || !text.chars().all(is_allowed) {
         return Err(is_not(
             text,

@@ -86,8 +86,10 @@ pub(super) fn read_peer_credentials(table: &Table<'_>) -> Option<PeerSecret> {
 
 /// A list of digest algorithms.
 pub(super) fn algorithm_list() -> impl Type<Output = Vec<Algorithm>> {
-    ty::list(ty::choice([Algorithm::Md5, Algorithm::Sha256].map(|it| (it.as_str(), it))))
-        .length(1..=2)
+    ty::list(ty::choice(
+        [Algorithm::Md5, Algorithm::Sha256].map(|algorithm| (algorithm.as_str(), algorithm)),
+    ))
+    .length(1..=2)
 }
 
 /// Validates a value that is sent as a quoted string in a header.

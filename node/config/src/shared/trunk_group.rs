@@ -49,13 +49,15 @@ pub(super) fn read(
         let fix = "set policy = \"hash\", or remove hash_over";
         table.error("hash_over", invalid("the policy is not \"hash\"", fix));
     }
-    let (name, members) = (name?, members?);
+    let name = name?;
+    let members = members?;
     if trunk_names.contains(&name.as_str()) {
         let problem = format!("\"{name}\" is also the name of a trunk");
         table.error("name", invalid(problem, "rename one of them"));
     }
     if policy == Policy::LowestLatency {
-        let is_member = |trunk: &TrunkConfig| members.iter().any(|it| it.trunk == trunk.name);
+        let is_member =
+            |trunk: &TrunkConfig| members.iter().any(|member| member.trunk == trunk.name);
         for trunk in trunks.iter().filter(|trunk| !trunk.probe && is_member(trunk)) {
             table.warn(format!(
                 "trunk group \"{name}\" selects by latency, but trunk \"{}\" is not probed, so its latency is measured only while it has calls: set probe = true",

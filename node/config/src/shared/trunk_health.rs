@@ -21,7 +21,7 @@ pub(super) fn read_probe(table: &Table<'_>) -> Option<ProbeOptions> {
         /// The response codes that count as a failed ping.
         down_statuses: ty::list(ty::int(300..=699)) => probe.down_statuses;
     }
-    table.ordered(("suspect_interval_ms", probe.doubt_interval), ("interval_ms", probe.interval));
+    table.ordered("suspect_interval_ms", probe.doubt_interval, "interval_ms", probe.interval);
     Some(probe)
 }
 
@@ -40,6 +40,6 @@ pub(super) fn read_breaker(table: &Table<'_>) -> Option<BreakerOptions> {
         /// The maximum time that the breaker stays open. It also limits Retry-After.
         open_max_ms: ty::timeout() => breaker.open_max;
     }
-    table.ordered(("open_ms", breaker.open), ("open_max_ms", breaker.open_max));
+    table.ordered("open_ms", breaker.open, "open_max_ms", breaker.open_max);
     Some(breaker)
 }

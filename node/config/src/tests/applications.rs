@@ -62,7 +62,8 @@ fn invalid_applications_and_references_are_rejected() {
 
 #[test]
 fn an_application_that_is_in_use_cannot_be_removed() {
-    let (section, change) = (ConfigSection::Application, ResourceChange::Remove);
+    let section = ConfigSection::Application;
+    let change = ResourceChange::Remove;
     let error = ConfigEdit { section, name: "ivr".into(), change }.apply(DOCUMENT).unwrap_err();
     assert!(error.to_string().contains("is still used by"), "{error}");
 }

@@ -357,8 +357,9 @@ fn selection_by_latency_warns_of_trunks_that_are_not_probed() {
 
 #[test]
 fn a_retention_needs_an_unambiguous_unit_and_at_least_a_minute() {
-    let retention =
-        |time: &str| with(&format!("[retention]\ncdrs = '{time}'")).map(|it| it.quotas.cdr_keep_ms);
+    let retention = |time: &str| {
+        with(&format!("[retention]\ncdrs = '{time}'")).map(|config| config.quotas.cdr_keep_ms)
+    };
     for (time, ms) in
         [("forever", 0), ("60s", 60_000), ("30min", 1_800_000), ("3 weeks", 21 * 86_400_000)]
     {
@@ -380,7 +381,8 @@ fn trunks_may_share_an_address_if_a_port_prefix_or_login_distinguishes_them() {
     let digest = |auth, name| {
         format!("auth = {auth}\npeer_credentials = {{ username = '{name}', password = 'p' }}")
     };
-    let (both, alone) = ("['source', 'digest']", "['digest']");
+    let both = "['source', 'digest']";
+    let alone = "['digest']";
     for (one, two, port, is_valid) in [
         (String::new(), String::new(), 5062, true),
         (String::new(), String::new(), 5060, false),
@@ -420,7 +422,10 @@ fn the_account_of_a_trunk_defaults_to_its_credentials_and_address() {
     let aor = |username: &str, more: &str| {
         let login = format!("credentials = {{ username = '{username}', password = 'p' }}");
         Ok::<_, String>(
-            trunk(&format!("{ADDRESS}\n{login}\n{more}"))?.policy.account.map(|it| it.aor()),
+            trunk(&format!("{ADDRESS}\n{login}\n{more}"))?
+                .policy
+                .account
+                .map(|account| account.aor()),
         )
     };
     let on = "register = true";
@@ -449,7 +454,7 @@ fn accounts_may_share_an_address_but_not_a_user_name() {
 #[test]
 fn push_services_are_supported_only_with_a_webhook() {
     let providers =
-        |keys: &str| with(&format!("[push]\n{keys}")).map(|it| it.registrar.push.providers);
+        |keys: &str| with(&format!("[push]\n{keys}")).map(|config| config.registrar.push.providers);
     assert_eq!(providers("wait_ms = 5000").unwrap().len(), 0);
     assert_eq!(providers("url = 'https://h/p'").unwrap(), ["apns", "fcm", "webpush"]);
     assert_eq!(providers("url = 'https://h/p'\nproviders = ['APNS.dev']").unwrap(), ["apns.dev"]);
@@ -480,7 +485,7 @@ fn the_local_side_and_the_pins_of_a_trunk_are_validated() {
     let found = trunk(&keys).unwrap();
     assert_eq!(found.tls.server.fingerprints, [[0xab; 32]]);
     assert_eq!(found.policy.local.advertise.as_deref(), Some("[::1]"));
-    let ports: Vec<_> = found.policy.local.addresses.iter().map(|it| it.port).collect();
+    let ports: Vec<_> = found.policy.local.addresses.iter().map(|address| address.port).collect();
     assert_eq!(ports, [None, Some(5070)]);
     for (keys, expected) in [
         ("tls_fingerprints = ['AB:CD']", "a SHA-256 fingerprint"),
@@ -499,5 +504,5 @@ fn a_trunk_that_reaches_no_other_gets_a_warning_unless_it_has_transit() {
     let (_, warnings) = load_cluster(&format!("{VALID}{trunk}")).unwrap();
     assert!(warnings[0].starts_with("calls from trunk \"b\" cannot reach"), "{warnings:?}");
     let (_, warnings) = load_cluster(&format!("{VALID}{trunk}transit = ['acme']\n")).unwrap();
-    assert!(warnings.iter().all(|it| !it.contains("cannot reach")), "{warnings:?}");
+    assert!(warnings.iter().all(|warning| !warning.contains("cannot reach")), "{warnings:?}");
 }

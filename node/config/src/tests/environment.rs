@@ -81,5 +81,8 @@ fn variables_of_kubernetes_and_of_the_command_line_are_ignored() {
 #[test]
 fn no_two_keys_share_a_variable() {
     let all = settings(&NODE_KEYS);
-    assert_eq!(all.iter().map(|it| &it.variable).collect::<BTreeSet<_>>().len(), all.len());
+    assert_eq!(
+        all.iter().map(|setting| &setting.variable).collect::<BTreeSet<_>>().len(),
+        all.len()
+    );
 }

@@ -187,7 +187,7 @@ fn media_ports_are_checked_against_the_listeners_and_the_slots() {
     assert!(taken.contains("media.ports: the range includes this node's UDP port"), "{taken}");
     let few = load(&format!("{VALID}\n[media]\nports = \"10000-10099\"\n")).unwrap();
     assert_eq!(few.media.ports, 10_000..=10_099);
-    assert!(few.warnings.iter().any(|it| it.contains("50 pairs of ports for 64 slots")));
+    assert!(few.warnings.iter().any(|warning| warning.contains("50 pairs of ports for 64 slots")));
 }
 
 #[test]
@@ -252,7 +252,8 @@ fn a_token_allows_a_public_address_and_is_hidden_from_debug_output() {
 #[test]
 fn a_key_file_must_exist_be_private_and_hold_a_key() {
     let directory = tempfile::tempdir().unwrap();
-    let (file, path) = (directory.path().join("cluster.key"), directory.path().join("node.toml"));
+    let file = directory.path().join("cluster.key");
+    let path = directory.path().join("node.toml");
     let text = VALID.replacen("key = \"", "key_file = \"cluster.key\"\n# \"", 1);
     let load = || Config::from_toml(&text, &path).map_err(|error| error.to_string());
     assert!(load().unwrap_err().contains("No such file"), "{:?}", load());
@@ -272,7 +273,11 @@ fn a_world_readable_file_with_secrets_causes_a_warning() {
     let path = directory.path().join("node.toml");
     let warns = |text: &str, mode: u32| {
         write(&path, text, mode);
-        Config::load(&path).unwrap().warnings.iter().any(|it| it.contains("contains secrets"))
+        Config::load(&path)
+            .unwrap()
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("contains secrets"))
     };
     assert!(warns(VALID, 0o644));
     assert!(!warns(VALID, 0o640));
@@ -336,7 +341,8 @@ fn a_listener_can_advertise_a_public_address() {
     let listeners = "[[sip.listener]]\naddress = '127.0.0.11:5060'\nadvertise = '203.0.113.1:5062'\n\
         [[sip.listener]]\naddress = '127.0.0.11:5060'\ntransport = 'tcp'\n";
     let sip = load(&format!("{VALID}{listeners}")).unwrap().sip;
-    let found: Vec<_> = sip.listeners.iter().map(|it| (it.transport, it.advertised)).collect();
+    let found: Vec<_> =
+        sip.listeners.iter().map(|listener| (listener.transport, listener.advertised)).collect();
     assert_eq!(found, [(Transport::Udp, "203.0.113.1:5062".parse().ok()), (Transport::Tcp, None)]);
     assert_eq!(sip.addresses.len(), 1);
 }
@@ -394,7 +400,8 @@ fn an_address_without_a_port_gets_the_default_port_of_its_transport() {
         addresses,
         ["10.0.0.1:5060", "[2001:db8::1]:5060", "[2001:db8::2]:5060", "10.0.0.1:5061"]
     );
-    let advertised = config.sip.listeners.iter().filter_map(|it| Some(it.advertised?.port()));
+    let advertised =
+        config.sip.listeners.iter().filter_map(|listener| Some(listener.advertised?.port()));
     assert_eq!(advertised.collect::<Vec<_>>(), [5060, 5061]);
     let servers = config.dns.servers.servers.iter().map(|server| server.port());
     assert_eq!(servers.collect::<Vec<_>>(), [53, 5353]);

@@ -9,7 +9,8 @@ const DOCUMENT: &str = include_str!("rules.toml");
 
 /// Returns the route that a call takes, or the response with which it is rejected.
 fn outcome(shared: &SharedConfig, origin: CallOrigin<'_>, number: &str) -> String {
-    let (routing, uri) = (shared.routing().unwrap(), format!("sip:{number}@h"));
+    let routing = shared.routing().unwrap();
+    let uri = format!("sip:{number}@h");
     let call = InboundCall { origin, uri: &uri, asserted: &[], dialled_by: None };
     let screened = routing.screen(&call, &mut Steps::recording());
     let origin =
@@ -108,12 +109,15 @@ fn a_shadowed_route_causes_a_warning() {
 #[test]
 fn fuzzed_values_are_rejected_or_route_without_a_panic() {
     let pieces = ["", "$", "*", "é", "{", "(", "-", ":", " ", ",", "%", "99999", "0", "+", "|"];
-    let (text, mut rng, mut accepted) = (DOCUMENT.to_owned(), SplitMix64::seed_from_u64(22), 0);
+    let text = DOCUMENT.to_owned();
+    let mut rng = SplitMix64::seed_from_u64(22);
+    let mut accepted = 0;
     let mut draw = |below: usize| usize::try_from(rng.next_u64() >> 40).unwrap() % below;
     let quotes: Vec<usize> = text.match_indices(['"', '\'']).map(|(at, _)| at).collect();
     for _ in 0..600 {
         let value = quotes.chunks_exact(2).nth(draw(quotes.len() / 2)).unwrap();
-        let (mut text, at) = (text.clone(), value[0] + 1 + draw(value[1] - value[0]));
+        let mut text = text.clone();
+        let at = value[0] + 1 + draw(value[1] - value[0]);
         text.replace_range(at..value[1].min(at + draw(3)), pieces[draw(pieces.len())]);
         if let Ok((shared, _)) = load_cluster(&text) {
             let number: String = (0..draw(99)).map(|_| pieces[draw(pieces.len())]).collect();
