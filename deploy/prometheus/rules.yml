@@ -115,6 +115,40 @@ groups:
         annotations:
           summary: "The NER of trunk {{ $labels.name }} is below 50%."
           description: "Run `holdline stats --by trunk` to see the SIP status codes, then contact the carrier."
+      # Each outage may be too short for the alarm trunk_down.
+      - alert: HoldlineTrunkFlapping
+        expr: max by (cluster, trunk) (increase(holdline_trunk_outages_total[30m])) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "Trunk {{ $labels.trunk }} of cluster {{ $labels.cluster }} went down more than 3 times in 30 minutes."
+          description: "Run `holdline trunk show {{ $labels.trunk }}` and `holdline stats --by trunk`, then contact the trunk's operator."
+      - alert: HoldlineDatagramsDropped
+        expr: sum by (cluster, instance) (rate(holdline_udp_receive_dropped_total{reason=~"kernel|queue_full"}[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} drops SIP datagrams because it does not read them fast enough."
+          description: "Run `holdline protection` to look for a flood. Otherwise check the node's CPU usage and net.core.rmem_max."
+      - alert: HoldlineQueueFull
+        expr: rate(holdline_queue_overflows_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue {{ $labels.queue }} of {{ $labels.instance }} has been overflowing for 10 minutes."
+          description: "See docs/how-to/monitor.md#find-a-full-queue."
+      # As in HoldlineCallsNotMoved, `unless` finds a new series.
+      - alert: HoldlineEmergencyCallsThrottled
+        expr: ((holdline_emergency_calls_throttled_total unless holdline_emergency_calls_throttled_total offset 15m) or increase(holdline_emergency_calls_throttled_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} treated emergency calls like ordinary calls, because they exceeded the emergency rate."
+          description: "The calls may have been rejected. Check the node's log for their source. See docs/concepts/limits.md."
+      - alert: HoldlineStorageError
+        expr: ((holdline_storage_errors_total unless holdline_storage_errors_total offset 15m) or increase(holdline_storage_errors_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} had a storage error: {{ $labels.kind }}."
+          description: "Check the node's log and its disk, and run `holdline status`. See docs/how-to/recover-from-data-loss.md."
       - alert: HoldlineAuditEvicted
         expr: max by (cluster) (increase(holdline_audit_events_evicted_total{kind="change"}[1h])) > 0
         labels: {severity: warning}

@@ -118,6 +118,20 @@ tests:
         values: 0+10x20 220+20x30
       - series: 'holdline_process_throttled_seconds_total{job="holdline",cluster="c",instance="2"}'
         values: 0+20x20 440+40x30
+      - series: 'holdline_trunk_outages_total{job="holdline",cluster="c",instance="1",trunk="a"}'
+        values: 1x10 2x10 3+1x29
+      - series: 'holdline_udp_receive_dropped_total{job="holdline",cluster="c",instance="1",reason="empty"}'
+        values: 0+600x50
+      - series: 'holdline_udp_receive_dropped_total{job="holdline",cluster="c",instance="1",reason="kernel"}'
+        values: 0x20 600+600x30
+      - series: 'holdline_queue_overflows_total{job="holdline",cluster="c",instance="1",queue="proposals"}'
+        values: 1 9x19 10+1x30
+      - series: 'holdline_emergency_calls_throttled_total{job="holdline",cluster="c",instance="1",stage="limits"}'
+        values: _x40 1x10
+      - series: 'holdline_storage_errors_total{job="holdline",cluster="c",instance="1",kind="rollback"}'
+        values: 1x50
+      - series: 'holdline_storage_errors_total{job="holdline",cluster="c",instance="1",kind="damaged_snapshot"}'
+        values: 1x40 2x10
       - series: 'process_open_fds{job="holdline",cluster="c",instance="1"}'
         values: 10x20 90x30
       - series: 'process_max_fds{job="holdline",cluster="c",instance="1"}'
@@ -139,5 +153,10 @@ tests:
           - {labels: '{alertname="HoldlineCommitsSlow"}', value: 1}
           - {labels: '{alertname="HoldlineNodeStarved"}', value: 2}
           - {labels: '{alertname="HoldlineTrunkFailing"}', value: 1}
+          - {labels: '{alertname="HoldlineTrunkFlapping"}', value: 1}
+          - {labels: '{alertname="HoldlineDatagramsDropped"}', value: 1}
+          - {labels: '{alertname="HoldlineQueueFull"}', value: 1}
+          - {labels: '{alertname="HoldlineEmergencyCallsThrottled"}', value: 1}
+          - {labels: '{alertname="HoldlineStorageError"}', value: 1}
           - {labels: '{alertname="HoldlineAuditEvicted"}', value: 1}
           - {labels: '{alertname="HoldlineFilesRunningOut"}', value: 1}

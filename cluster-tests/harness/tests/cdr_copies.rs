@@ -51,7 +51,7 @@ async fn wiping_each_node_in_turn_when_it_is_ready_loses_no_cdr() {
         rebuild(&mut cluster, id).await;
         cluster.wait_healthy(LIMIT).await.unwrap();
         let metrics = cluster.admin(id).metrics().await.unwrap();
-        let fetched = metrics.sum("holdline_cdrs_fetched_total", &[]);
+        let fetched = metrics.sum("holdline_cdrs_processed_total", &["task=\"backfill\""]);
         assert!(fetched >= 0.9 * total() as f64, "node {id} is ready with {fetched} CDRs");
     }
     let (code, lines, errors) = run(&cluster, &["cdr", "export"]);

@@ -168,9 +168,7 @@ async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
         assert!(response.unwrap().starts_with("HTTP/1.1 200"));
         slowest = slowest.max(started.elapsed());
         let metrics = admin.metrics().await.unwrap();
-        let rejected = ["console", "admin"]
-            .map(|part| metrics.sum(&format!("holdline_{part}_requests_rejected_total"), &[]));
-        if rejected.iter().sum::<f64>() > 1_500.0 {
+        if metrics.sum("holdline_admin_requests_rejected_total", &[]) > 1_500.0 {
             break metrics;
         }
         assert!(began.elapsed() < Duration::from_secs(120), "the node never shed load");
@@ -185,7 +183,8 @@ async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
     println!(
         "{pages:.0} pages/s, {cpu:.2} cores, +{grown} MiB, {reads} audit entries, API within {slowest:?}"
     );
-    assert!((20.0..=48.0).contains(&metrics.sum("holdline_console_streams", &[])));
+    let streams = metrics.sum("holdline_admin_pool_used", &["pool=\"console_streams\""]);
+    assert!((20.0..=48.0).contains(&streams));
     assert!(pages < 31.0 && grown < 100 && (10..=60).contains(&reads));
     drop(consoles);
     cluster.pass().unwrap();

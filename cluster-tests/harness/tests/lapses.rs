@@ -204,9 +204,9 @@ async fn a_node_that_has_lost_its_address_stops_redelivering_what_its_successor_
     let invites_and_byes = 2.0 * numbers.len() as f64;
     let is_done = async || {
         let metrics = admin.metrics().await.unwrap();
-        let queued = ["reason=\"response\"", "outcome=\"queued\""];
-        metrics.sum("holdline_sip_waits_total", &queued) >= invites_and_byes
-            && metrics.sum("holdline_sip_queued_messages", &["reason=\"response\""]) < 0.5
+        let response = ["reason=\"response\""];
+        metrics.sum("holdline_sip_waits_total", &response) >= invites_and_byes
+            && metrics.sum("holdline_sip_queued_messages", &response) < 0.5
     };
     timeout(LIMIT, until("the redelivery ends", is_done)).await.unwrap();
     stage.cluster.pass().unwrap();

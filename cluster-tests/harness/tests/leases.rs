@@ -138,8 +138,8 @@ async fn options_stay_within_the_limit_when_a_node_dies() {
     let admin = cluster.admin(leader);
     let state = admin.fetch(api::show_protection()).await.unwrap();
     assert_eq!(state.leases[0].class, "all", "{state:?}");
+    assert_ne!(state.leases[0].spent, "0", "{state:?}");
     let metrics = admin.metrics().await.unwrap();
-    assert!(metrics.sum("holdline_limit_tokens_spent_total", &[]) > 0.0);
     assert!(
         metrics.sum("holdline_limit_requests_rejected_total", &["operation=\"options\""]) > 0.0
     );

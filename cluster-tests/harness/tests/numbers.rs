@@ -30,7 +30,8 @@ fn write_numbers(cluster: &Cluster, entries: usize) -> String {
 }
 
 async fn written_bytes(cluster: &Cluster, id: u64) -> f64 {
-    cluster.admin(id).metrics().await.unwrap().sum("holdline_state_written_bytes_total", &[])
+    let metrics = cluster.admin(id).metrics().await.unwrap();
+    metrics.sum("holdline_storage_written_bytes_total", &["store=\"state\""])
 }
 
 #[tokio::test]

@@ -17,6 +17,8 @@ use tokio::time::Instant;
 use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(60);
+const PROCESSED: &str = "holdline_cdrs_processed_total";
+const BY_STATISTICS: &str = "task=\"statistics\"";
 
 /// The CDR IDs use the first log indexes, which precede any call.
 const ENTRIES: u64 = 4;
@@ -153,7 +155,7 @@ async fn counts_them_once(cluster: &mut Cluster, id: u64) {
     cluster.kill(id).unwrap();
     cluster.restart(id).unwrap();
     counted().await;
-    assert_eq!(admin.metrics().await.unwrap().sum("holdline_stats_cdrs_processed_total", &[]), 0.0);
+    assert_eq!(admin.metrics().await.unwrap().sum(PROCESSED, &[BY_STATISTICS]), 0.0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -231,8 +233,8 @@ async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
     let warnings = admin.members().await.unwrap().warnings;
     assert!(warnings[0].contains("member remove 3"), "{warnings:?}");
     let metrics = cluster.admin(4).metrics().await.unwrap();
-    for name in ["holdline_cdrs_indexed_total", "holdline_stats_cdrs_processed_total"] {
-        let done = metrics.sum(name, &[]);
-        assert!(done > 0.99 * ENTRIES as f64 * f64::from(records_per_entry()), "{name} {done}");
+    for task in ["task=\"index\"", BY_STATISTICS] {
+        let done = metrics.sum(PROCESSED, &[task]);
+        assert!(done > 0.99 * ENTRIES as f64 * f64::from(records_per_entry()), "{task} {done}");
     }
 }

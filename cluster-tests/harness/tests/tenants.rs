@@ -103,7 +103,8 @@ async fn guesses_from_many_addresses_share_one_limit_that_survives_a_takeover() 
     let mut counts = Vec::new();
     for node in 1..=3 {
         let metrics = cluster.admin(node).metrics().await.unwrap();
-        counts.push((metrics.sum("holdline_auth_failures_total", &[]) > 0.0, node));
+        let failures = metrics.sum("holdline_sip_authentications_total", &["outcome=\"failed\""]);
+        counts.push((failures > 0.0, node));
     }
     let (_, owner) = counts.into_iter().max().unwrap();
     cluster.kill(owner).unwrap();

@@ -349,7 +349,7 @@ async fn unwritable_trace_store_leaves_a_gap_and_failure_logs_are_rate_limited()
             number += 1;
             call(&outsider, stage.cluster.sip(1), &number.to_string()).await;
         }
-        has("holdline_call_failure_logs_suppressed_total").await
+        has("holdline_logs_dropped_total").await
     })
     .await;
     assert!(stage.cluster.node(1).unwrap().log_tail(9_999).matches("call.failed").count() < number);

@@ -57,7 +57,7 @@ impl Fault for WipeInTurn {
             world.cluster.wipe(id)?;
             world.recover(id, BACK_LIMIT).await?;
             let metrics = world.cluster.admin(id).metrics().await?;
-            self.fetched.push(metrics.sum("holdline_cdrs_fetched_total", &[]));
+            self.fetched.push(metrics.sum("holdline_cdrs_processed_total", &["task=\"backfill\""]));
         }
         Ok(())
     }

@@ -76,7 +76,7 @@ impl ConnectionOwner {
                 }
             };
             if is_revoked {
-                return holdline_metrics::admin_connections_revoked_total().increment(1);
+                return;
             }
         }
     }

@@ -94,10 +94,8 @@ async fn once(
         Ok(_) => buffer_response(next.run(request).await).await?,
         Err(problem) => (problem.into_response(), AttemptState::Released),
     };
-    if commit(state).await.is_err() {
-        // The response is still correct. A retry will be reported as in progress.
-        count("not_stored");
-    }
+    // If this fails, the response is still correct, and a retry is reported as in progress.
+    let _stored = commit(state).await;
     Ok(response)
 }
 
@@ -125,19 +123,16 @@ fn replay(
 ) -> Result<Response, Problem> {
     let at = time::format(offset.to_utc(first.at));
     if first.fingerprint != again.fingerprint {
-        count("reused");
         let detail = format!("this Idempotency-Key was used at {at} for a different path or body");
         return Err(KeyReused::problem(detail, "use a new key for each request"));
     }
     let AttemptState::Completed { status, headers, body } = first.state else {
-        count("in_use");
         return Err(RequestInProgress::problem(
             format!("this request started at {at} and has no response yet"),
             "retry in ten seconds; if this persists, its node has failed: check whether the \
              request took effect, and if not, retry with a new key",
         ));
     };
-    count("replayed");
     let body = body.ok_or_else(|| {
         ResponseNotStored::problem(
             format!(
@@ -155,10 +150,6 @@ fn replay(
 
 fn hash(line: &str, rest: &[u8]) -> Sha256Hash {
     Sha256::new_with_prefix(line).chain_update("\n").chain_update(rest).finalize().into()
-}
-
-fn count(outcome: &'static str) {
-    holdline_metrics::admin_idempotency_total(outcome).increment(1);
 }
 
 pub(super) const KEY: &str = "Idempotency-Key";

@@ -134,8 +134,6 @@ pub enum Event {
         /// `wrong_password`, or the label of a [`RejectReason`].
         cause: &'static str,
     },
-    /// A subscription became active.
-    Subscribed,
     /// An active subscription ended.
     SubscriptionEnded { why: holdline_model::SubscriptionEnd },
     /// The switch rejected a request.

@@ -39,11 +39,6 @@ pub(crate) struct Lane {
     free_at: Arc<Mutex<Instant>>,
 }
 
-/// The right to keep a stream open.
-pub(crate) struct StreamPermit {
-    _permit: PoolPermit,
-}
-
 /// A turn in a lane, which lasts until it is dropped.
 pub(crate) struct Turn {
     _place: PoolPermit,
@@ -67,16 +62,8 @@ impl Default for ConsoleBudget {
 
 impl ConsoleBudget {
     /// Reserves a stream, if the holder's quota allows it.
-    pub(crate) fn stream(&self, holder: &Holder) -> Option<StreamPermit> {
-        let permit = self.streams.try_take(holder).ok()?;
-        holdline_metrics::console_streams().increment(1);
-        Some(StreamPermit { _permit: permit })
-    }
-}
-
-impl Drop for StreamPermit {
-    fn drop(&mut self) {
-        holdline_metrics::console_streams().decrement(1);
+    pub(crate) fn stream(&self, holder: &Holder) -> Option<PoolPermit> {
+        self.streams.try_take(holder).ok()
     }
 }
 
@@ -105,7 +92,8 @@ impl Lane {
     }
 
     fn reject(&self) -> Problem {
-        holdline_metrics::console_requests_rejected_total(self.name).increment(1);
+        holdline_metrics::admin_requests_rejected_total(format!("console_{}", self.name))
+            .increment(1);
         let detail = "this node is busy with other consoles; nothing was changed";
         crate::problem::problem(StatusCode::SERVICE_UNAVAILABLE, detail, "try again")
     }

@@ -18,12 +18,13 @@ use axum::http::request::Parts;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures::{StreamExt as _, stream};
+use holdline_admin::PoolPermit;
 use holdline_api::Problem;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{sleep, timeout};
 
-use crate::budget::{Lane, StreamPermit};
+use crate::budget::Lane;
 use crate::client::ConsoleUser;
 use crate::page::{Frame, PageQuery, PageRequest};
 use crate::search::CallSearch;
@@ -57,7 +58,7 @@ pub(crate) async fn stream(
 struct LivePage {
     user: ConsoleUser,
     request: PageRequest,
-    place: Option<StreamPermit>,
+    place: Option<PoolPermit>,
     /// Whether this is an automatic reconnect rather than a click.
     is_resumed: bool,
     /// The hash of the last frame.

@@ -105,7 +105,6 @@ impl Feed for SinkFeed {
         let Some(connection) = &mut self.connection else { return (None, Ok(POLL_EVERY)) };
         let (name, count) = (&self.config.name, batch.records.len());
         let Err(error) = connection.write(&batch, self.api.clock.utc()).await else {
-            holdline_metrics::sink_records_total(name.to_string()).increment(count as u64);
             self.limit = self.limit.saturating_mul(2).min(self.config.batch_size);
             let pause = if has_more { BACKLOG_PAUSE } else { self.config.interval };
             return (Some(batch.bounds.last), Ok(pause));

@@ -44,12 +44,11 @@ pub(crate) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage)
     let logs = write_ahead_logs(&data_dir.db_path());
     let opened = open_without_recovery(&data_dir, config, group).or_else(|failed| {
         let Some(what) = corruption(&failed, &logs) else { return Err(failed) };
+        holdline_metrics::storage_errors_total("corrupt_store").increment(1);
         record_corruption(data_dir.path(), &what)?;
         quarantine(&data_dir, config, &what)?;
         open_without_recovery(&data_dir, config, group)
     })?;
-    let is_quarantined = data_dir.has_quarantined_store();
-    holdline_metrics::storage_quarantined().set(if is_quarantined { 1.0 } else { 0.0 });
     Ok((data_dir, opened))
 }
 

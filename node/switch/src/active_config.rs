@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::SharedConfig;
-use holdline_deck::RateTable;
 use holdline_limit::TrunkNames;
 use holdline_model::{Cidr, Name, PeerCertificate, TrunkKey};
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
@@ -179,12 +178,8 @@ impl ActiveConfig {
         }
         let version = u32::try_from(self.version).unwrap_or(u32::MAX);
         holdline_metrics::config_version().set(f64::from(version));
-        holdline_metrics::config_problems().set(self.problems.len() as f64);
-        let sum = |of: fn(&RateTable) -> usize| {
-            self.tables.values().map(|it| of(it)).sum::<usize>() as f64
-        };
-        holdline_metrics::deck_prefixes().set(sum(RateTable::prefixes));
-        holdline_metrics::deck_memory_bytes().set(sum(RateTable::memory_bytes));
+        let prefixes: usize = self.tables.values().map(|table| table.prefixes()).sum();
+        holdline_metrics::deck_prefixes().set(prefixes as f64);
     }
 
     /// Returns the TLS identity of each trunk, also under a former name that calls may still use.

@@ -279,9 +279,7 @@ impl Dispatcher {
     ) {
         match Message::parse(bytes) {
             Ok(message) => self.message(table, flow, message.with_arrival(arrived), hops),
-            Err(error) if error.kind == ParseErrorKind::KeepAlive => {
-                holdline_metrics::sip_keepalives_total().increment(1);
-            }
+            Err(error) if error.kind == ParseErrorKind::KeepAlive => {}
             Err(error) => {
                 let reason = error.kind.as_str();
                 holdline_metrics::sip_malformed_total(reason).increment(1);

@@ -188,7 +188,9 @@ impl Egress {
             Some(_)
                 if flow.transport.is_reliable() && self.parked.park(self.uptime(), flow, bytes) => {
             }
-            Some(_) | None => holdline_metrics::sip_no_source_address_total().increment(1),
+            Some(_) | None => {
+                holdline_metrics::sip_send_dropped_total("no_source_address").increment(1)
+            }
         }
     }
 }

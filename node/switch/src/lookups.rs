@@ -44,7 +44,7 @@ impl PendingLookups {
     pub(crate) fn start(&mut self, call: CallId, query: Query) -> Option<Input> {
         match query.clone() {
             Query::Dns(_) if self.names.len() >= MAX_IN_FLIGHT => {
-                holdline_metrics::sip_waits_total("dns", "queue_full").increment(1);
+                holdline_metrics::queue_overflows_total("sip_dns").increment(1);
                 return Some(Input::Queried { call, query });
             }
             Query::Dns(name) => {

@@ -80,8 +80,6 @@ pub(crate) async fn follow(
         looked_up.store(true, Ordering::Relaxed);
         for (name, query, outcome) in found {
             let addresses = outcome.as_ref().map_or(0, |location| location.addresses().count());
-            holdline_metrics::trunk_resolved_addresses(name.to_string())
-                .set(u32::try_from(addresses).unwrap_or(u32::MAX));
             if logged.get(name) == Some(&outcome) {
                 continue;
             }

@@ -432,10 +432,8 @@ impl SlotReconciler {
         let missing = wanted.difference(&self.virtual_ips.held().borrow()).count();
         let elsewhere = self.virtual_ips.conflicts().len();
         self.progress.send_if_modified(|progress| progress.set_addresses(missing, elsewhere, now));
-        let totals = self.state.registrar_totals();
-        let count = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
-        holdline_metrics::registrar_users().set(count(totals.users));
-        holdline_metrics::registrar_bindings().set(count(totals.bindings));
+        let bindings = self.state.registrar_totals().bindings;
+        holdline_metrics::registrar_bindings().set(u32::try_from(bindings).unwrap_or(u32::MAX));
         if let Ok(count) = self.state.limits(|table| table.users().subscriptions()) {
             holdline_metrics::subscriptions().set(count);
         }

@@ -64,7 +64,7 @@ impl ParkedSends {
             dropped += 1 + queue.take(&(flow.transport, flow.local)).len();
         }
         if dropped > 0 {
-            holdline_metrics::sip_no_source_address_total().increment(dropped as u64);
+            holdline_metrics::sip_send_dropped_total("no_source_address").increment(dropped as u64);
         }
         queue.keys().copied().collect()
     }

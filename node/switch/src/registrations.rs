@@ -154,24 +154,20 @@ impl Registrant {
 }
 
 fn report(trunk: &Name, outcome: &RegistrationOutcome) {
-    let outcome = match outcome {
+    match outcome {
         RegistrationOutcome::Registered { is_new, expires_s } => {
             if *is_new {
                 info!(event = "trunk.registered", %trunk, expires_s, "registered with the carrier");
             }
-            "registered"
         }
         RegistrationOutcome::Failed(cause) => {
             warn!(
                 event = "trunk.registration_failed", %trunk, cause,
                 "cannot register with the carrier; retrying with backoff"
             );
-            "failed"
         }
         RegistrationOutcome::Unregistered => {
             info!(event = "trunk.unregistered", %trunk, "registration with the carrier ended");
-            "unregistered"
         }
-    };
-    holdline_metrics::trunk_registration_attempts_total(trunk.to_string(), outcome).increment(1);
+    }
 }

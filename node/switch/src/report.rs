@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdline_call::{DropReason, Event};
 use holdline_model::{Aor, CallId, Epoch, Name, Relocation, SlotId, WaitReport};
-use holdline_routing::{InviteOutcome, Reachability, TrunkEvent, TrunkState, TrunksView};
+use holdline_routing::{InviteOutcome, TrunkEvent, TrunkState, TrunksView};
 use tracing::{debug, error, info, warn};
 
 use crate::protect::allowances;
@@ -62,8 +62,6 @@ pub(crate) fn event(event: &Event) {
         Event::Registered { outcome } => {
             holdline_metrics::registrations_total(outcome.as_str()).increment(1);
         }
-        Event::MediaPortsExhausted => holdline_metrics::media_ports_exhausted_total().increment(1),
-        Event::Subscribed => holdline_metrics::subscriptions_started_total().increment(1),
         Event::SubscriptionEnded { why } => {
             holdline_metrics::subscriptions_ended_total(why.as_str()).increment(1);
         }
@@ -78,7 +76,6 @@ pub(crate) fn event(event: &Event) {
         }
         Event::Dropped { reason } => dropped_by_engine(*reason),
         Event::Undecided { call } => {
-            holdline_metrics::call_proposals_undecided_total().increment(1);
             debug!(%call, "the outcome of a proposal is unknown; retrying");
         }
         Event::ProposalRejected { call, reason } => {
@@ -115,6 +112,8 @@ pub(crate) fn event(event: &Event) {
         Event::Trunk(_) | Event::RegisterFailed { .. } => {}
         // The statistics count it once it is committed.
         Event::CallRejected(_) => {}
+        // The shard raises an alarm.
+        Event::MediaPortsExhausted => {}
         Event::Transfer { call, kind, outcome } => transfer(*call, kind.as_str(), outcome),
     }
 }
@@ -182,8 +181,6 @@ fn progress(event: &Event) {
         }
         Event::Answered { call, setup_ms } => {
             holdline_metrics::calls_answered_total().increment(1);
-            holdline_metrics::call_setup_duration_seconds()
-                .record(Duration::from_millis(*setup_ms).as_secs_f64());
             debug!(%call, setup_ms, "answered");
         }
         Event::Ended { call, disposition, by, cdr } => {
@@ -202,10 +199,11 @@ pub(crate) fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration
 
 /// Updates the metrics of a [`holdline_model::WaitQueue`].
 pub(crate) fn queue(WaitReport { reason, entered, left, overflowed, .. }: WaitReport) {
-    for (outcome, count) in [("queued", entered), ("queue_full", overflowed)] {
-        if count > 0 {
-            holdline_metrics::sip_waits_total(reason, outcome).increment(count);
-        }
+    if entered > 0 {
+        holdline_metrics::sip_waits_total(reason).increment(entered);
+    }
+    if overflowed > 0 {
+        holdline_metrics::queue_overflows_total(format!("sip_{reason}")).increment(overflowed);
     }
     if entered != left {
         holdline_metrics::sip_queued_messages(reason).increment(entered as f64 - left as f64);
@@ -266,7 +264,7 @@ pub(crate) fn trunks(view: &TrunksView, unresolved: &BTreeSet<Name>) {
         let is_down = unresolved.contains(trunk)
             && !matches!(health.state, TrunkState::Disabled | TrunkState::Unusable(_));
         let state = if is_down { "down" } else { health.state.as_str() };
-        trunk_status(trunk, Some(state), Some(health.reachability));
+        trunk_state(trunk, Some(state));
         let calls = u32::try_from(health.calls).unwrap_or(u32::MAX);
         holdline_metrics::trunk_active_calls(trunk.to_string()).set(calls);
         if let Some(ms) = health.latency_ms {
@@ -280,7 +278,7 @@ pub(crate) fn trunks(view: &TrunksView, unresolved: &BTreeSet<Name>) {
 pub(crate) fn removed_trunks(previous: &TrunksView, current: &TrunksView) {
     for (trunk, health) in &previous.trunks {
         if !current.trunks.contains_key(trunk) {
-            trunk_status(trunk, None, None);
+            trunk_state(trunk, None);
             holdline_metrics::trunk_active_calls(trunk.to_string()).set(0.0_f64);
             if health.latency_ms.is_some() {
                 holdline_metrics::trunk_latency_seconds(trunk.to_string()).set(0.0_f64);
@@ -289,14 +287,10 @@ pub(crate) fn removed_trunks(previous: &TrunksView, current: &TrunksView) {
     }
 }
 
-/// Sets the series of the given state and reachability to 1, and the trunk's other series to 0.
-fn trunk_status(trunk: &Name, state: Option<&str>, reachability: Option<Reachability>) {
+/// Sets the series of the given state to 1, and the trunk's other series to 0.
+fn trunk_state(trunk: &Name, state: Option<&str>) {
     for label in ["up", "recovering", "down", "disabled", "unusable"] {
         holdline_metrics::trunk_state(trunk.to_string(), label).set(u8::from(state == Some(label)));
-    }
-    for it in [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable] {
-        holdline_metrics::trunk_reachability(trunk.to_string(), it.as_str())
-            .set(u8::from(reachability == Some(it)));
     }
 }
 
@@ -330,7 +324,7 @@ const fn class_label(class: u16) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use holdline_routing::TrunkHealth;
+    use holdline_routing::{Reachability, TrunkHealth};
     use metrics_exporter_prometheus::PrometheusBuilder;
 
     use super::*;
@@ -373,7 +367,7 @@ mod tests {
                 removed_trunks(&view(), &current);
             })
         };
-        assert_eq!(remaining(view()).len(), 3);
+        assert_eq!(remaining(view()).len(), 2);
         assert_eq!(remaining(TrunksView::default()).len(), 0);
     }
 }

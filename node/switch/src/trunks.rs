@@ -87,7 +87,7 @@ impl TrunkChannels {
 impl TrunkSender {
     pub(crate) fn send(&self, message: ToTrunks) {
         if self.0.try_send(message).is_err() {
-            holdline_metrics::trunk_events_dropped_total().increment(1);
+            holdline_metrics::queue_overflows_total("trunk_events").increment(1);
         }
     }
 }

@@ -122,9 +122,6 @@ impl UnansweredRequests {
             }
             client.state() == NonInviteClientState::Terminated
         });
-        if !due.is_empty() {
-            holdline_metrics::sip_requests_redelivered_total().increment(due.len() as u64);
-        }
         due
     }
 

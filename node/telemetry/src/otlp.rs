@@ -92,7 +92,7 @@ fn attributes<'a, 'k: 'a>(pairs: impl Iterator<Item = &'a (&'k str, Value)>) -> 
 }
 
 fn dropped(lines: usize) {
-    holdline_metrics::otlp_dropped_total().increment(lines as u64);
+    holdline_metrics::logs_dropped_total("otlp").increment(lines as u64);
 }
 
 /// Maximum number of queued log records.

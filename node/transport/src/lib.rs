@@ -8,7 +8,7 @@
 //! ownership: the caller specifies which addresses to hold.
 //!
 //! Invariant: no input from the network can block the node, grow a queue without bound or cause a
-//! panic. Everything that is dropped is counted (`holdline_udp_*`, `holdline_stream_*`).
+//! panic. Every message that is dropped is counted.
 
 mod counters;
 mod datagram;

@@ -108,7 +108,6 @@ impl Receiver {
     /// Drains the socket's error queue and forwards the undeliverable datagrams to the subscriber.
     fn take_errors(&self) {
         while let Some(undelivered) = next_error(self.socket.get_ref(), self.local) {
-            self.counters.icmp_errors.increment(1);
             if let (Some(undelivered), Some(subscriber)) = (undelivered, self.undelivered.get()) {
                 // If the queue is full, the sender's transaction times out instead.
                 let _full = subscriber.try_send(undelivered);
@@ -131,7 +130,6 @@ impl Receiver {
             return None;
         }
         self.counters.received.increment(1);
-        self.counters.received_bytes.increment(payload.len() as u64);
         let arrived = Instant::now().into_std().checked_sub(waited.unwrap_or_default());
         Some(Datagram { local: self.local, peer, bytes: Bytes::copy_from_slice(payload), arrived })
     }
@@ -155,7 +153,6 @@ impl Receiver {
         if may_be_deferred(error) {
             return;
         }
-        self.counters.receive_failed.increment(1);
         warn!(event = "socket.receive_failed", local = %self.local, %error, "cannot receive from the UDP socket; retrying");
         tokio::select! {
             () = self.stop.cancelled() => {}

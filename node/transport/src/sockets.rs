@@ -192,7 +192,7 @@ impl Sockets {
         };
         let mut table = HashMap::clone(&table);
         table.insert(local, BoundAddress { port, stop });
-        self.publish(table);
+        self.inner.table.store(Arc::new(table));
         info!(event = "socket.bound", %local, "SIP socket bound");
         Ok(local)
     }
@@ -231,7 +231,7 @@ impl Sockets {
         let _ordered = self.inner.change.lock();
         let mut table = HashMap::clone(&self.inner.table.load());
         let Some(bound) = table.remove(&addr) else { return false };
-        self.publish(table);
+        self.inner.table.store(Arc::new(table));
         bound.stop.cancel();
         if let BoundPort::Wire(wire) = &bound.port {
             wire.unbind(addr);
@@ -305,7 +305,7 @@ impl Sockets {
                 Err(error) if may_be_deferred(&error) => self.send_by_kernel(socket, *peer, bytes),
                 result => result,
             };
-            self.sent(*local, bytes.len(), result);
+            self.sent(*local, result);
         });
     }
 
@@ -325,15 +325,13 @@ impl Sockets {
             BoundPort::Kernel(socket, _) => self.send_by_kernel(socket.get_ref(), to, bytes),
             BoundPort::Wire(wire) => wire.send(from, to, bytes),
         };
-        self.sent(from, bytes.len(), result)
+        self.sent(from, result)
     }
 
-    fn sent(&self, from: SocketAddr, length: usize, result: io::Result<()>) -> SendOutcome {
-        let counters = &self.inner.counters;
+    fn sent(&self, from: SocketAddr, result: io::Result<()>) -> SendOutcome {
         match result {
             Ok(()) => {
-                counters.sent.increment(1);
-                counters.sent_bytes.increment(length as u64);
+                self.inner.counters.sent.increment(1);
                 SendOutcome::Sent
             }
             Err(error) => self.unsent(from, &error),
@@ -374,11 +372,6 @@ impl Sockets {
         };
         counter.increment(1);
         outcome
-    }
-
-    fn publish(&self, table: HashMap<SocketAddr, BoundAddress>) {
-        self.inner.counters.sockets.set(u32::try_from(table.len()).unwrap_or(u32::MAX));
-        self.inner.table.store(Arc::new(table));
     }
 }
 

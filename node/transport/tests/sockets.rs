@@ -59,7 +59,7 @@ impl CountedSends {
                 *totals.entry(format!("{} {label}", key.name())).or_default() += count;
             }
         }
-        let name = format!("holdline_udp_{name}_total {reason}");
+        let name = format!("holdline_{name}_total {reason}");
         totals.get(&name).copied().unwrap_or(0)
     }
 
@@ -127,7 +127,7 @@ async fn sending_from_an_unbound_address_fails() {
     assert!(sockets.unbind(local));
     assert!(!sockets.unbind(local));
     assert_eq!(sockets.send(local, peer, b"x"), SendOutcome::UnknownFrom);
-    assert_eq!(counted.total("send_dropped", "unknown_from"), 2);
+    assert_eq!(counted.total("sip_send_dropped", "unknown_from"), 2);
 }
 
 #[tokio::test]
@@ -232,9 +232,9 @@ async fn oversized_and_empty_datagrams_are_dropped_and_counted() {
         peer.send_to(&vec![7; length], local).unwrap();
     }
     assert_eq!(next(&mut batches).await.bytes.len(), 100);
-    assert_eq!(counted.total("receive_dropped", "truncated"), 2);
-    assert_eq!(counted.total("receive_dropped", "empty"), 1);
-    assert_eq!(counted.total("received", ""), 1);
+    assert_eq!(counted.total("udp_receive_dropped", "truncated"), 2);
+    assert_eq!(counted.total("udp_receive_dropped", "empty"), 1);
+    assert_eq!(counted.total("udp_received", ""), 1);
     let too_long = sockets.send(local, peer.local_addr().unwrap(), &[0; 65_508]);
     assert_eq!(too_long, SendOutcome::TooLong);
 }
@@ -281,7 +281,7 @@ async fn kernel_receive_buffer_overflows_are_counted() {
     next(&mut batches).await;
     let lost = 200 - u64::try_from(kept).unwrap();
     assert_eq!(sockets.kernel_queues().dropped, lost);
-    assert_eq!(counted.total("receive_dropped", "kernel"), lost);
+    assert_eq!(counted.total("udp_receive_dropped", "kernel"), lost);
 }
 
 #[tokio::test]
@@ -294,7 +294,7 @@ async fn a_full_queue_drops_the_newest_and_counts_them() {
     for number in 0..10u8 {
         peer.send_to(&[number], local).unwrap();
     }
-    counted.reaches("receive_dropped", "queue_full", 8).await;
+    counted.reaches("udp_receive_dropped", "queue_full", 8).await;
     assert_eq!(next(&mut batches).await.bytes, [0].as_slice());
     assert_eq!(next(&mut batches).await.bytes, [1].as_slice());
     peer.send_to(&[99], local).unwrap();
@@ -370,8 +370,8 @@ async fn a_datagram_that_the_kernel_rejects_does_not_stop_the_rest_of_the_batch(
     for expected in [1, 2, 3] {
         assert_eq!(receiver.recv_from(&mut buffer).unwrap(), (expected, local));
     }
-    assert_eq!(counted.total("send_dropped", "too_long"), 2);
-    assert_eq!(counted.total("sent", ""), 3);
+    assert_eq!(counted.total("sip_send_dropped", "too_long"), 2);
+    assert_eq!(counted.total("udp_sent", ""), 3);
 }
 
 #[tokio::test]

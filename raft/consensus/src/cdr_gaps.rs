@@ -121,7 +121,7 @@ impl GapFiller {
             };
             match throttled(&self.tasks, store).await {
                 Ok(Ok(())) => {
-                    holdline_metrics::cdrs_fetched_total().increment(records);
+                    holdline_metrics::cdrs_processed_total("backfill").increment(records);
                     *source = Some(node);
                     return Some(bytes);
                 }

@@ -158,7 +158,6 @@ fn publish_detours(shared: &RaftShared) {
 
 /// Logs a change, and returns `is_cut_off`.
 fn report_cut_off(is_cut_off: bool, was_cut_off: bool) -> bool {
-    holdline_metrics::node_cut_off().set(f64::from(u8::from(is_cut_off)));
     match (was_cut_off, is_cut_off) {
         (false, true) => warn!(
             event = "node.cut_off",

@@ -137,17 +137,12 @@ pub(crate) async fn leader_affinity(
             event = "leader.transferring", %node,
             "transferring leadership to the node that proposes most commands"
         );
-        let outcome = match handle.transfer_leader(node).await {
-            Ok(()) => "moved",
-            Err(error) => {
-                tracing::warn!(
-                    event = "leader.transfer_failed", %node, %error,
-                    "failed to transfer leadership to the busiest node"
-                );
-                "failed"
-            }
-        };
-        holdline_metrics::raft_leader_relocations_total(outcome).increment(1);
+        if let Err(error) = handle.transfer_leader(node).await {
+            tracing::warn!(
+                event = "leader.transfer_failed", %node, %error,
+                "failed to transfer leadership to the busiest node"
+            );
+        }
     }
 }
 

@@ -71,7 +71,6 @@ pub(crate) async fn log_impairment(handle: RaftHandle, cancel: CancellationToken
     let mut logged = None;
     loop {
         let current = handle.impairments().get(&handle.shared.peers.node()).copied();
-        holdline_metrics::node_impaired().set(f64::from(u8::from(current.is_some())));
         if std::mem::replace(&mut logged, current) != current {
             match current {
                 Some(why) => tracing::warn!(

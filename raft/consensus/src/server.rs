@@ -112,7 +112,7 @@ impl RaftService {
             return Ok(ProposeResponse::NotLeader);
         }
         let Ok(_permit) = self.remote.try_acquire() else {
-            holdline_metrics::proposal_forwards_rejected_total().increment(1);
+            holdline_metrics::queue_overflows_total("forwarded_proposals").increment(1);
             return Ok(ProposeResponse::Busy);
         };
         Ok(proposal::write_forwarded(&self.raft, &self.peers, proposal).await)

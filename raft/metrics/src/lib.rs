@@ -12,6 +12,10 @@
 //! Each call looks the series up in the recorder. Code that runs for every packet should keep the
 //! handle.
 //!
+//! A metric is declared only if an operator needs it: a test fails unless a dashboard, an alerting
+//! rule or a guide uses it. A bounded queue that has no counter of its own counts its overflows in
+//! [`queue_overflows_total`].
+//!
 //! Label values must come from a small set: constants, or names from the configuration. Never use
 //! phone numbers, addresses or Call-IDs.
 

@@ -109,7 +109,9 @@ async fn join(system: &mut System) -> Result<Sample> {
 /// Waits until every node has indexed the CDRs, which it does in the background.
 async fn wait_indexed(system: &System, cdrs: u64) -> Result<()> {
     let start = Instant::now();
-    let indexed = |node: &Metrics| node.sum("holdline_cdrs_indexed_total", &[]) >= cdrs as f64;
+    let indexed = |node: &Metrics| {
+        node.sum("holdline_cdrs_processed_total", &["task=\"index\""]) >= cdrs as f64
+    };
     while !system.metrics().await?.iter().all(indexed) {
         ensure!(start.elapsed() < TIMEOUT, "the CDRs were not indexed within {TIMEOUT:?}");
         sleep(POLL_INTERVAL).await;

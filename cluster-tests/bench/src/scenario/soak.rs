@@ -99,7 +99,9 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
     let mut sample = Sample::default();
     sample.add("failed", "calls", failed as f64);
     sample.add("written", "CDRs", cdrs);
-    sample.add("purged", "CDRs", total(&metrics, "holdline_cdrs_purged_total"));
+    let purged =
+        metrics.iter().map(|node| node.sum("holdline_cdrs_processed_total", &["task=\"purge\""]));
+    sample.add("purged", "CDRs", purged.sum::<f64>());
     sample.add("rtp_sent", "packets", sent);
     sample.add("rtp_received", "packets", received);
     for (name, completed) in count_events() {

@@ -197,7 +197,6 @@ impl CdrExport {
         self.ended = next.is_none();
         self.pages.after = next.or(self.pages.after);
         let lines = lines(self.format, &items, &self.view)?;
-        holdline_metrics::cdrs_exported_total().increment(items.len() as u64);
         let pause = (lines.len() as u64).saturating_mul(1_000_000) / self.bytes_per_s.max(1);
         // Pause at least as long as the read took, so that an export uses at most half a core.
         let took = began.elapsed();

@@ -67,7 +67,6 @@ pub(crate) async fn put(
     let (stored, before) = known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
     let upload = DeckUpload { file, layout: layout.or(stored), before, is_merge, now: all.now };
     let rates = DeckApi(&options.api).import_rates(upload).await?.map_err(|error| {
-        holdline_metrics::deck_imports_rejected_total().increment(1);
         InvalidDeck::problem(
             error.to_string(),
             "nothing was changed; see docs/how-to/import-a-rate-deck.md",

@@ -145,18 +145,15 @@ impl EventStream {
             text.extend(["id: ", id, "\nevent: ", kind, "\ndata: ", data, "\n\n"]);
         };
         if let Some((after, up_to)) = batch.gap {
-            holdline_metrics::event_stream_gaps_total().increment(1);
+            holdline_metrics::queue_overflows_total("event_stream").increment(1);
             let (after, up_to) = (after.to_string(), up_to.to_string());
             let data = json!({ "type": GAP_EVENT, "after": after, "up_to": up_to });
             add(&up_to, GAP_EVENT, &data.to_string());
         }
-        let mut sent = 0;
         for event in batch.events.iter().filter(|event| self.selects(event)) {
             let shown = self.view.event(event)?;
             add(&shown.id, &shown.kind, &shown.to_json());
-            sent += 1;
         }
-        holdline_metrics::events_streamed_total().increment(sent);
         Ok(text)
     }
 

@@ -60,7 +60,6 @@ pub(crate) async fn back_up(
                 // The 200 has been sent, so aborting the body is the only way to signal the error.
                 tracing::warn!(event = "backup.interrupted", %error, "backup aborted");
             }
-            holdline_metrics::backup_bytes_total().increment(bytes);
             let pause = Duration::from_micros(bytes.saturating_mul(1_000_000) / BYTES_PER_S);
             Some((chunk, (chunks, permit, Instant::now() + pause)))
         });

@@ -18,7 +18,7 @@ use crate::admission::{IdentifiedCall, NamedDialogs, Unroutable};
 use crate::controller::{
     CallFate, Ctx, NO_DIALOG, Rejected, Standalone, StandaloneInput, token_and,
 };
-use crate::{CallOptions, DropReason, Event, RejectReason};
+use crate::{CallOptions, DropReason, RejectReason};
 
 /// The maximum number of records in one engine. Apply enforces lower limits on the committed ones.
 const MAX_RECORDS: usize = 600_000;
@@ -192,9 +192,6 @@ impl CallEngine {
         (call.request, call.named) = (received, NamedDialogs::default());
         match routed {
             Ok(record) => {
-                if record.watch().is_some() {
-                    self.event(Event::Subscribed);
-                }
                 let bounds = self.registrar.subscription_bounds();
                 self.standalone.insert(Standalone::new(record, epoch, bounds), now);
                 self.feed_standalone(now, id, StandaloneInput::Initial(call.request));

@@ -163,7 +163,6 @@ impl PeerStream {
             }
         };
         info!(event = "forward.opened", node = %self.route.to, %rpc, "opened the forwarding stream");
-        holdline_metrics::forward_streams_total("opened").increment(1);
         self.failures = 0;
         tokio::select! {
             biased;
@@ -196,11 +195,10 @@ impl PeerStream {
     }
 
     async fn pause_after(&mut self, status: &Status, peer: &mut watch::Receiver<ForwardPeer>) {
-        holdline_metrics::forward_streams_total("broken").increment(1);
         let factor = 1u32 << self.failures.min(16);
         let pause = self.channels.options.retry_pause.saturating_mul(factor);
         let pause = pause.min(self.channels.options.retry_pause_max);
-        // Warn about the first failure only. Later ones are counted and logged at debug level.
+        // Warn about the first failure only. Later ones are logged at debug level.
         if self.failures == 0 {
             warn!(
                 event = "forward.broken", node = %self.route.to, reason = %status.message(),

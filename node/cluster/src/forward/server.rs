@@ -10,7 +10,6 @@ use holdline_model::CertifiedNode;
 use holdline_rpc::{RpcAuthenticator, certified};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio::sync::mpsc::error::TrySendError;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::interceptor::InterceptedService;
@@ -34,8 +33,6 @@ pub fn service(forwarder: &Forwarder) -> (ForwardService, mpsc::Receiver<Vec<For
     let options = &forwarder.inner.options;
     let (deliver, received) = mpsc::channel(options.inbox_batches.max(1));
     let counters = ForwardCounters {
-        received: holdline_metrics::forward_received_total(),
-        relayed: holdline_metrics::forward_relayed_total(),
         inbox_full: dropped("inbox_full"),
         hops: dropped("hops"),
         misdirected: holdline_metrics::rpc_rejected_total("forward", "misdirected"),
@@ -76,8 +73,6 @@ pub struct Inbox {
 }
 
 struct ForwardCounters {
-    received: Counter,
-    relayed: Counter,
     inbox_full: Counter,
     hops: Counter,
     misdirected: Counter,
@@ -120,7 +115,6 @@ impl Inbox {
             self.check(identity, batch.route)?;
             self.take(batch.datagrams);
             for (node, datagram) in batch.relayed {
-                self.counters.relayed.increment(1);
                 // Always sent directly, so that no datagram can circulate. Failures are counted.
                 let _outcome = self.forwarder.enqueue(node, None, datagram);
             }
@@ -136,12 +130,9 @@ impl Inbox {
             return;
         }
         let count = received.len() as u64;
-        match self.deliver.try_send(received) {
-            Ok(()) => self.counters.received.increment(count),
-            // The queue is closed only while the node is stopping.
-            Err(TrySendError::Full(_) | TrySendError::Closed(_)) => {
-                self.counters.inbox_full.increment(count);
-            }
+        // The queue is closed only while the node is stopping.
+        if self.deliver.try_send(received).is_err() {
+            self.counters.inbox_full.increment(count);
         }
     }
 }

@@ -33,8 +33,6 @@ struct EncryptedSocket {
     replays: GossipReplays,
     buffer: Vec<u8>,
     report: ForeignReport,
-    sent: Counter,
-    received: Counter,
     foreign: Counter,
     replayed: Counter,
     malformed: Counter,
@@ -56,8 +54,6 @@ impl Transport for EncryptedTransport {
             // One byte more than the maximum, so that truncation cannot go unnoticed.
             buffer: vec![0; MAX_DATAGRAM_BYTES + 1],
             report: ForeignReport { every: self.log_interval, last: None, unreported: 0 },
-            sent: holdline_metrics::gossip_sent_total(),
-            received: holdline_metrics::gossip_received_total(),
             foreign: dropped("foreign"),
             replayed: dropped("replayed"),
             malformed: dropped("malformed"),
@@ -80,12 +76,9 @@ impl Socket for EncryptedSocket {
             warn!(event = "gossip.too_long", %to, "a gossip message is too long for UDP and was not sent");
             return Ok(());
         };
-        match self.socket.send_to(&datagram, to).await {
-            Ok(()) => self.sent.increment(1),
-            Err(error) => {
-                self.send_failed.increment(1);
-                debug!(%to, %error, "cannot send gossip");
-            }
+        if let Err(error) = self.socket.send_to(&datagram, to).await {
+            self.send_failed.increment(1);
+            debug!(%to, %error, "cannot send gossip");
         }
         Ok(())
     }
@@ -128,10 +121,7 @@ impl EncryptedSocket {
         }
         let mut rest = plain.as_slice();
         match ChitchatMessage::deserialize(&mut rest) {
-            Ok(message) => {
-                self.received.increment(1);
-                Some(message)
-            }
+            Ok(message) => Some(message),
             Err(error) => {
                 // The sender has the cluster key, so this is a version mismatch or a bug.
                 self.malformed.increment(1);

@@ -27,9 +27,7 @@ impl NodeApi {
     /// applied the admission.
     pub async fn create_call(&self, call: NewCall) -> Result<Outcome, ClusterApiError> {
         let outcome = timeout(DEADLINE, self.place(call)).await;
-        let outcome = outcome.unwrap_or(Err(ClusterApiError::CallUndecided));
-        count("create", outcome.as_ref().ok().map(Result::is_ok));
-        outcome
+        outcome.unwrap_or(Err(ClusterApiError::CallUndecided))
     }
 
     /// Gives an active call an order. Returns once it is committed, and normally once this node has
@@ -42,7 +40,6 @@ impl NodeApi {
         let id = getrandom::u64().map_err(|_| ClusterApiError::Overloaded)?;
         let request = ServeCall(CallRequest::Order(call, id, Box::new(order)));
         let outcome = timeout(DEADLINE - CATCH_UP, self.ask_owner(&request)).await.ok();
-        count("order", outcome.as_ref().map(Result::is_ok));
         let outcome = outcome.ok_or(ClusterApiError::OrderUndecided(call))?;
         if outcome.is_ok() {
             // The order has taken effect even if this node cannot catch up.
@@ -57,7 +54,6 @@ impl NodeApi {
         let owner = self.state.slot(call.slot).ok_or(ClusterApiError::UnknownCall(call))?.owner;
         let request = ServeCall(CallRequest::HangUp(call));
         let outcome = timeout(DEADLINE, self.ask_owner(&request)).await.ok();
-        count("hang_up", outcome.as_ref().map(Result::is_ok));
         let outcome = outcome.ok_or(ClusterApiError::OwnerUnreachable { call, owner })?;
         outcome.map(drop).map_err(|_| ClusterApiError::UnknownCall(call))
     }
@@ -132,16 +128,9 @@ impl NodeApi {
                     () = moved => continue,
                 }
             }
-            holdline_metrics::call_api_retries_total().increment(1);
             sleep(RETRY_INTERVAL).await;
         }
     }
-}
-
-/// Counts a request. `is_accepted` is `None` if the outcome is unknown.
-fn count(operation: &'static str, is_accepted: Option<bool>) {
-    let outcome = is_accepted.map_or("undecided", |it| if it { "accepted" } else { "rejected" });
-    holdline_metrics::call_api_requests_total(operation, outcome).increment(1);
 }
 
 /// How long a request is repeated. It covers an election and a takeover, and leaves time to respond

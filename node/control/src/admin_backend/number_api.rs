@@ -130,9 +130,6 @@ impl NumberUpdate<'_> {
             let identify = |page: &_| PageId { change: id, index: staged.position(page) };
             let plan = change.plan(&table, &context, identify);
             context.error.into_inner().map_or(Ok(()), Err)?;
-            let plan = plan.inspect_err(|_| {
-                holdline_metrics::number_changes_rejected_total().increment(1);
-            });
             Ok::<_, ClusterApiError>((plan?, staged))
         };
         let planned = match is_import {

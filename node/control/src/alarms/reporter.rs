@@ -16,7 +16,7 @@ use holdline_transport::Tls;
 
 use crate::admin_backend::api::NodeApi;
 use crate::health::stalls::{self, Throttling};
-use crate::health::{AlarmKind, NodeReport, NodeVitals, StallVitals};
+use crate::health::{AlarmKind, NodeReport, NodeVitals, StallVitals, fraud};
 
 pub(super) async fn run(
     api: Arc<NodeApi>,
@@ -58,23 +58,11 @@ async fn report(api: &NodeApi, vitals: &NodeVitals) -> Option<NodeReport> {
         export_account(&tenant, &account, api.clock.utc());
     }
     let now = api.clock.now();
-    let fraud = api.read(move |state| state.limits(|it| fraud_findings(it, now))).await.ok()?;
+    let fraud = api.read(move |state| state.limits(|it| fraud::findings(it, now))).await.ok()?;
     let trunks = api.trunks();
     let report =
         NodeReport::new((&api.status_without_calls(), &api.local()), vitals, &trunks, &table);
     Some(report.with_findings(fraud))
-}
-
-/// Exports the numbers of suspensions, and returns the findings about fraud.
-fn fraud_findings(
-    table: &holdline_limit::LimitTable,
-    now: holdline_model::Millis,
-) -> Vec<holdline_model::alarm::Finding> {
-    for (kind, is_user) in [("tenant", false), ("user", true)] {
-        let all = table.suspensions().filter(|(customer, _)| customer.user.is_some() == is_user);
-        holdline_metrics::suspensions(kind).set(all.count() as f64);
-    }
-    crate::health::fraud::findings(table, now)
 }
 
 fn vitals(
@@ -166,9 +154,7 @@ fn export_account(tenant: &str, account: &Account, utc: Millis) {
     let available = account.available(utc).map_or(f64::INFINITY, |(left, _)| units(left));
     holdline_metrics::tenant_balance(tenant()).set(units(account.balance()));
     holdline_metrics::tenant_available(tenant()).set(available);
-    holdline_metrics::tenant_reserved(tenant()).set(units(account.reserved));
     holdline_metrics::tenant_spent_today(tenant()).set(units(account.spent_on(utc)));
-    holdline_metrics::tenant_overrun(tenant()).set(units(account.overrun));
     holdline_metrics::tenant_calls_exhausted_total(tenant()).absolute(account.calls_exhausted);
 }
 

@@ -104,7 +104,7 @@ impl AuditTrail {
             (AuditKind::Change, None) => spooled < SPOOL_EVENTS / 8 * 7,
             _ => self.usage.lock().check(&holder, SPOOL_EVENTS / 4 * 3).is_ok(),
         };
-        let dropped = holdline_metrics::audit_events_dropped_total(event.kind.as_str());
+        let dropped = holdline_metrics::queue_overflows_total("audit_spool");
         if !fits {
             dropped.increment(1);
             return Err(ClusterApiError::Overloaded);
@@ -132,8 +132,6 @@ impl AuditTrail {
                 window = Instant::now();
                 let _counted = self.on_disk(Self::close_window).await;
             }
-            let SpoolProgress { spooled, committed } = *self.progress.borrow();
-            holdline_metrics::audit_events_pending().set((spooled - committed) as f64);
             match self.commit_next().await {
                 Ok(true) => {}
                 Ok(false) => {

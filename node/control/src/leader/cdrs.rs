@@ -78,7 +78,7 @@ impl CdrMaintenance {
         };
         match batch {
             Some(Ok(batch)) => {
-                holdline_metrics::cdrs_indexed_total().increment(batch.indexed as u64);
+                holdline_metrics::cdrs_processed_total("index").increment(batch.indexed as u64);
                 batch.more
             }
             Some(Err(error)) => {
@@ -192,7 +192,7 @@ pub(crate) async fn purge(
     let purge = PurgeCdrs { before, records, floor, version, forced, at };
     let reply = raft.propose(&Command::Cdr(CdrCommand::Purge(purge))).await?;
     let index = reply.entry().ok_or(ClusterApiError::Undecided)??;
-    holdline_metrics::cdrs_purged_total().increment(u64::from(records));
+    holdline_metrics::cdrs_processed_total("purge").increment(u64::from(records));
     info!(event = "cdr.purged", records, %before, forced, "expired CDRs purged");
     wait_for_floor(state, before).await;
     Ok(PurgedBatch { records: records as usize, index: Some(index) })

@@ -72,7 +72,6 @@ pub(crate) async fn follow(
         if let Some(key) = state.identifier_key() {
             protection.identifier_key.get_or_init(|| key);
         }
-        holdline_metrics::format_version().set(f64::from(format.0));
         if format > Format::newest() {
             let newest = Format::newest();
             let why = format!(

@@ -326,7 +326,6 @@ impl LeaderLoop {
     fn report(outcome: Result<Reply, ProposeError>, what: &'static str) -> Option<Rejection> {
         match outcome {
             Ok(Reply::Rejected(rejection)) => {
-                holdline_metrics::leader_proposals_rejected_total().increment(1);
                 warn!(event = "leader.task_failed", %rejection, "the leader could not {what}");
                 return Some(rejection);
             }

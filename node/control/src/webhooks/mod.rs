@@ -166,7 +166,6 @@ impl Webhooks {
     fn export(&self, Queue { id, pending, dead, lost, .. }: &Queue) {
         let (kind, name) = (id.kind(), || id.name().to_string());
         let lag = pending.oldest.map_or(Duration::ZERO, |since| self.api.clock.now() - since);
-        holdline_metrics::webhook_pending_events(kind, name()).set(f64::from(pending.len));
         holdline_metrics::webhook_lag_seconds(kind, name()).set(lag.as_secs_f64());
         holdline_metrics::webhook_dead_letters(kind, name()).set(f64::from(dead.len));
         holdline_metrics::webhook_events_lost_total(kind, name()).absolute(*lost);

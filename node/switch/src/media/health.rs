@@ -48,7 +48,6 @@ impl MediaHealth {
     /// Records a status. `is_stable` says whether the relay has run for long enough to be trusted.
     pub(super) fn status(&self, status: RelayStatus, is_stable: bool, now: Instant) {
         holdline_metrics::media_sessions().set(status.sessions);
-        holdline_metrics::media_sockets_unbound().set(status.unbound);
         holdline_metrics::media_packets_total().increment(status.packets);
         holdline_metrics::media_bytes_total().increment(status.bytes);
         for (reason, count) in status.dropped {

@@ -51,7 +51,7 @@ impl Reports {
         let is_urgent = subject(&report) != Some(Subject::Quality);
         let mut queue = self.queue.lock();
         if !queue.push(report) {
-            holdline_metrics::media_reports_total("queue_full").increment(1);
+            holdline_metrics::queue_overflows_total("media_reports").increment(1);
         }
         if is_urgent || queue.latest.len() >= MAX_REPORTS {
             self.urgent.notify_one();
@@ -79,7 +79,6 @@ impl Reports {
             }
             let batch = MediaReports { at: runtime.clock.now(), reports: reports.clone() };
             if reports.is_empty() || raft.propose(&Command::Media(batch)).await.is_ok() {
-                holdline_metrics::media_reports_total("committed").increment(reports.len() as u64);
                 has_failed &= !self.queue.lock().latest.is_empty();
             } else {
                 has_failed = true;
@@ -89,7 +88,6 @@ impl Reports {
     }
 
     async fn retry(&self, reports: Vec<MediaReport>) {
-        holdline_metrics::media_reports_total("failed").increment(reports.len() as u64);
         self.queue.lock().put_back(reports);
         sleep(RETRY_AFTER).await;
     }

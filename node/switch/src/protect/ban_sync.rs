@@ -10,9 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts, TOPIC_BYTES};
-use holdline_guard::{
-    Ban, BanError, BanReason, BanScope, Bans, CidrSet, SourceLimitCause, TopDimension,
-};
+use holdline_guard::{Ban, BanError, BanReason, BanScope, Bans, CidrSet, SourceLimitCause};
 use holdline_model::{Cidr, Millis};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -92,13 +90,13 @@ fn handle(protection: &Protection, bans: &mut Bans, event: BanEvent) -> bool {
             match bans.add(now, ban) {
                 Ok(()) => {
                     log(source, &ban, now);
-                    holdline_metrics::bans_created_total(cause.as_str()).increment(1);
                     true
                 }
-                Err(_) => {
-                    holdline_metrics::bans_dropped_total("rejected").increment(1);
+                Err(BanError::Full { .. }) => {
+                    holdline_metrics::queue_overflows_total("bans").increment(1);
                     false
                 }
+                Err(_) => false,
             }
         }
         BanEvent::Add { block, until, scope, reply } => {
@@ -107,7 +105,6 @@ fn handle(protection: &Protection, bans: &mut Bans, event: BanEvent) -> bool {
             let done = outcome.is_ok();
             if done {
                 log(block.network(), &ban, now);
-                holdline_metrics::bans_created_total("operator").increment(1);
             }
             // The ban stands even if the client has disconnected.
             let _or_gone = reply.send(outcome);
@@ -145,7 +142,7 @@ pub(super) fn merge(protection: &Protection, bans: &mut Bans, gossiped: &NodeTex
     });
     for line in texts {
         let Some(ban) = read(line) else {
-            holdline_metrics::bans_dropped_total("unreadable").increment(1);
+            holdline_metrics::gossip_dropped_total("malformed").increment(1);
             continue;
         };
         if bans.merge(now, ban) {
@@ -195,7 +192,7 @@ pub(super) fn texts(bans: &Bans) -> Vec<String> {
         }
         match texts.get_mut(at) {
             Some(text) => text.push_str(&line),
-            None => holdline_metrics::bans_dropped_total("not_shared").increment(1),
+            None => holdline_metrics::queue_overflows_total("ban_gossip").increment(1),
         }
     }
     texts
@@ -205,13 +202,6 @@ fn publish_tops(protection: &Protection, broadcast: &GossipBroadcast) {
     let now_ns = protection.clock.elapsed_ns();
     for (topic, text) in protection.tops.to_gossip(now_ns) {
         broadcast.publish(topic, text);
-    }
-    for dimension in TopDimension::ALL {
-        let list = protection.tops.local(dimension, now_ns, 1);
-        let heaviest = list.items.first().map_or(0, |heavy| heavy.count.min(list.total));
-        let permille = (heaviest * 1000).checked_div(list.total).unwrap_or(0);
-        let share = f64::from(u32::try_from(permille).unwrap_or(0)) / 1000.0;
-        holdline_metrics::top_talker_ratio(dimension.as_str()).set(share);
     }
 }
 

@@ -230,7 +230,6 @@ impl Protection {
 
     /// Records that a verified `source` responded to a challenge with wrong credentials.
     pub(crate) fn auth_failed(&self, source: IpAddr) {
-        holdline_metrics::auth_failures_total().increment(1);
         if self.allow.load().contains(source) {
             return;
         }
@@ -259,7 +258,7 @@ impl Protection {
     /// again.
     pub fn submit(&self, event: BanEvent) {
         if self.ban_events.try_send(event).is_err() {
-            holdline_metrics::bans_dropped_total("queue_full").increment(1);
+            holdline_metrics::queue_overflows_total("ban_events").increment(1);
         }
     }
 }

@@ -98,9 +98,9 @@ fn apply(protection: &Protection, load: MinDelays, before: OverloadState, after:
     protection.set_overload(after, load);
     holdline_metrics::overload_active().set(if rate.is_some() { 1.0 } else { 0.0 });
     holdline_metrics::overload_cps_limit().set(rate.map_or(0.0, float));
-    holdline_metrics::overload_queue_delay_seconds().set(seconds(load.queue_ns));
-    holdline_metrics::overload_timer_lag_seconds().set(seconds(load.lag_ns));
-    holdline_metrics::overload_commit_delay_seconds().set(seconds(load.commit_ns));
+    holdline_metrics::overload_delay_seconds("queue").set(seconds(load.queue_ns));
+    holdline_metrics::overload_delay_seconds("timer").set(seconds(load.lag_ns));
+    holdline_metrics::overload_delay_seconds("commit").set(seconds(load.commit_ns));
     match (before, after) {
         (OverloadState::Open, OverloadState::Limited { per_second }) => warn!(
             event = "overload.started",

@@ -122,15 +122,11 @@ impl DatagramScreen<'_> {
         let Some(tenant) = protection.registered_tenant(call.from().uri, source) else {
             return false;
         };
-        let passes = if is_verified || protection.nonces.verifies_source(*now, source, &call) {
+        if is_verified || protection.nonces.verifies_source(*now, source, &call) {
             protection.may_bypass(super::Bypass::Screen, &tenant, source)
         } else {
             protection.challenged.take(*now_ns, super::CHALLENGE_RATES, &tenant, source)
-        };
-        if passes {
-            holdline_metrics::source_limit_exempted_total().increment(1);
         }
-        passes
     }
 
     fn drop_message(&self, reason: &'static str) -> bool {
@@ -148,7 +144,6 @@ impl DatagramScreen<'_> {
         if self.limit_cause(source, Traffic::Exempt).is_some() {
             return self.drop_message(SourceLimitCause::Exempt.as_str());
         }
-        holdline_metrics::source_limit_exempted_total().increment(1);
         true
     }
 }

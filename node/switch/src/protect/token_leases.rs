@@ -8,9 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_guard::{
-    LeasedTokenCounts, LeasedTokens, TokenLeaseRequest, TokenLeaser, TokenLeaserOptions,
-};
+use holdline_guard::{LeasedTokens, TokenLeaseRequest, TokenLeaser, TokenLeaserOptions};
 use holdline_model::limit::{LeaseTokens, TokenGrant};
 use holdline_model::{Command, Incarnation, Name, NodeId, Rejection, Reply};
 use holdline_raft::{DecidedProposal, RaftHandle, ReplyTo};
@@ -55,7 +53,7 @@ struct LeasedClasses {
 pub(crate) async fn run(renewer: LeaseRenewer, stop: CancellationToken) {
     let (to, mut decided) = mpsc::channel(MAX_IN_FLIGHT);
     let mut classes = LeasedClasses::default();
-    let (mut counted_ns, mut polled_ns) = (0, 0);
+    let mut polled_ns = 0;
     loop {
         // There is no leaser to poll until tokens are first needed.
         let pause = if classes.by_name.is_empty() { IDLE } else { POLL_INTERVAL };
@@ -74,13 +72,8 @@ pub(crate) async fn run(renewer: LeaseRenewer, stop: CancellationToken) {
             // Coalesce the wake-ups of many concurrent requests.
             tokio::time::sleep(Duration::from_nanos(MIN_POLL_INTERVAL_NS - since_ns)).await;
         }
-        let now_ns = renewer.protection.clock.elapsed_ns();
-        polled_ns = now_ns;
+        polled_ns = renewer.protection.clock.elapsed_ns();
         renewer.poll_leasers(&mut classes, &to);
-        if now_ns.saturating_sub(counted_ns) >= COUNT_EVERY_NS {
-            counted_ns = now_ns;
-            renewer.count();
-        }
     }
 }
 
@@ -183,23 +176,6 @@ impl LeaseRenewer {
             }
         }
     }
-
-    fn count(&self) {
-        let mut all = LeasedTokenCounts::default();
-        for lease in self.protection.allowances.status() {
-            let LeasedTokenCounts { granted, taken, returned, rejected, left } = lease.counts;
-            all.granted.0 += granted.0;
-            all.taken.0 += taken.0;
-            all.returned.0 += returned.0;
-            all.rejected.0 += rejected.0;
-            all.left.0 += left.0;
-        }
-        holdline_metrics::limit_tokens_leased_total().absolute(all.granted.floor());
-        holdline_metrics::limit_tokens_spent_total().absolute(all.taken.floor());
-        holdline_metrics::limit_tokens_returned_total().absolute(all.returned.floor());
-        let held = u32::try_from(all.left.floor()).unwrap_or(u32::MAX);
-        holdline_metrics::limit_tokens_held().set(f64::from(held));
-    }
 }
 
 impl LeasedClasses {
@@ -228,9 +204,6 @@ const IDLE: Duration = Duration::from_secs(1);
 
 /// The minimum interval between polls.
 const MIN_POLL_INTERVAL_NS: u64 = 2_000_000;
-
-/// How often the metrics are updated.
-const COUNT_EVERY_NS: u64 = 1_000_000_000;
 
 /// The maximum number of lease proposals in flight.
 const MAX_IN_FLIGHT: usize = 256;

@@ -127,7 +127,7 @@ impl CdrFold {
             }
         }
         self.meters.count_rejected(batch.rejected);
-        holdline_metrics::stats_cdrs_processed_total().increment(batch.cdrs.len() as u64);
+        holdline_metrics::cdrs_processed_total("statistics").increment(batch.cdrs.len() as u64);
         let ended: BTreeSet<_> = batch.cdrs.iter().map(|cdr| cdr.call).collect();
         let up = batch.up.iter().filter(|(call, _)| !ended.contains(call));
         self.live = up.flat_map(|(_, up)| Seizure::of_live(up)).collect();

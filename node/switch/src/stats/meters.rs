@@ -26,7 +26,6 @@ type SeriesKey = (u16, SeizureOutcome);
 #[derive(Debug)]
 struct SeriesMeters {
     attempts: Counter,
-    completed: Counter,
     talk: Counter,
     /// Talk time below one second, carried over to the next call because counters are integers.
     talk_remainder_ms: u64,
@@ -82,7 +81,6 @@ impl StatsMeters {
             let series = known.entry(name.clone()).or_default().entry((status, outcome));
             let meters = series.or_insert_with(|| SeriesMeters::new(by, &name, (status, outcome)));
             meters.attempts.increment(count);
-            meters.completed.increment(seizure.is_completed.into());
             meters.add_talk(seizure.duration_ms.unwrap_or(0));
             if let Some(ms) = seizure.pdd_ms {
                 meters.pdd.record(f64::from(ms) / 1_000.0);
@@ -97,7 +95,6 @@ impl SeriesMeters {
         let (by, outcome, status) = (by.as_str(), outcome.as_str(), format!("{status:x<3}"));
         Self {
             attempts: holdline_metrics::stats_attempts_total(by, name.to_string(), outcome, status),
-            completed: holdline_metrics::stats_completed_calls_total(by, name.to_string()),
             talk: holdline_metrics::stats_talk_seconds_total(by, name.to_string()),
             talk_remainder_ms: 0,
             pdd: if has_pdd {

@@ -119,7 +119,6 @@ impl StatsService {
             |fold: &CdrFold| Ok((fold.reader().is_behind, fold.is_saving(), fold.is_rejecting()));
         let (is_behind, is_saving, is_rejecting) = self.advance(false, state).await?;
         self.is_behind.store(is_behind, Ordering::Relaxed);
-        holdline_metrics::stats_catching_up().set(u8::from(is_behind));
         if is_behind {
             self.anomalies.send_replace(None);
             self.rejected.send_replace(None);
@@ -152,7 +151,6 @@ impl StatsService {
             return Ok(());
         }
         let (state, found) = (self.state.clone(), found.anomalies);
-        holdline_metrics::stats_anomalies().set(found.len() as f64);
         self.anomalies.send_replace(Some(found.clone()));
         if found != stored {
             flatten(offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await)?;

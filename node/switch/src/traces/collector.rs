@@ -56,7 +56,6 @@ async fn run(
     mut batches: mpsc::Receiver<Arc<TraceBatch>>,
     dropped: Counter,
 ) {
-    let sent = holdline_metrics::hep_sent_total(to.name.to_string());
     let mut encoder = HepEncoder::new(to.clone(), me);
     let (mut open, mut warn_at) = (None, Instant::now());
     while let Some(batch) = batches.recv().await {
@@ -69,10 +68,10 @@ async fn run(
             io::Result::Ok(socket)
         });
         let outcome = timeout(SEND_WITHIN, send).await.unwrap_or_else(|late| Err(late.into()));
-        if outcome.is_ok() { &sent } else { &dropped }.increment(batch.packet_count() as u64);
         match outcome {
             Ok(socket) => open = Some(socket),
             Err(error) => {
+                dropped.increment(batch.packet_count() as u64);
                 if Instant::now() >= warn_at {
                     warn_at = Instant::now() + WARN_EVERY;
                     warn!(

@@ -66,7 +66,7 @@ impl FailureLog {
     /// Counts a failed call that is not logged.
     pub(super) fn suppress(&mut self) {
         self.suppressed += 1;
-        holdline_metrics::call_failure_logs_suppressed_total().increment(1);
+        holdline_metrics::logs_dropped_total("rate_limit").increment(1);
     }
 }
 

@@ -1,5 +1,5 @@
 //! Checks that the Prometheus rules and Grafana dashboards in `deploy/` use only declared metrics
-//! and labels.
+//! and labels, and that a rule, a dashboard or a guide uses each metric.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use holdline_metrics::MetricKind;
 use serde_json::Value;
 
-use super::all_metrics;
+use super::{all_metrics, workspace};
 
 /// Maps each series name to its labels.
 type SeriesLabels = BTreeMap<String, BTreeSet<String>>;
 
 fn deploy(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy").join(path)
+    workspace().join("deploy").join(path)
 }
 
 fn scraped() -> SeriesLabels {
@@ -36,7 +36,7 @@ fn scraped() -> SeriesLabels {
 /// or PromQL keyword.
 fn labels(query: &str, known: &SeriesLabels) -> Result<BTreeSet<String>, String> {
     const PROMQL: &str = "absent and by ceil count histogram_quantile increase label_values max min offset on or \
-        rate sum topk unless vector without";
+        rate sum time topk unless vector without";
     let unquoted = query.split('"').step_by(2);
     let words =
         unquoted.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"_:$".contains(c)));
@@ -77,12 +77,37 @@ fn rules_and_dashboards_use_only_declared_metrics_and_labels() {
         for one in
             list(&board["panels"]).iter().flat_map(|it| list(&it["targets"])).chain(variables)
         {
-            let query = ["expr", "legendFormat", "query"]
-                .map(|key| one[key].as_str().unwrap_or(""))
-                .join(" ");
+            let text = |key: &str| one[key].as_str().unwrap_or("");
+            let placeholders = text("legendFormat").split("{{").skip(1);
+            let mut parts: Vec<_> =
+                placeholders.filter_map(|rest| rest.split("}}").next()).collect();
+            parts.extend([text("expr"), text("query")]);
+            let query = parts.join(" ");
             assert!(!labels(&query, &known).expect(&query).is_empty(), "{one}");
             queries += 1;
         }
     }
     assert!(queries > 50, "{queries}");
+}
+
+/// Returns the words of a file, or of all files below a directory.
+fn words(path: &Path) -> BTreeSet<String> {
+    if path.is_dir() {
+        let entries = std::fs::read_dir(path).unwrap();
+        return entries.flat_map(|entry| words(&entry.unwrap().path())).collect();
+    }
+    let text = std::fs::read_to_string(path).unwrap();
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').map(str::to_owned).collect()
+}
+
+#[test]
+fn every_metric_is_in_a_dashboard_a_rule_or_a_guide() {
+    let paths = ["deploy/grafana", "deploy/prometheus/rules.yml", "docs/how-to", "docs/concepts"];
+    let used: BTreeSet<_> = paths.iter().flat_map(|path| words(&workspace().join(path))).collect();
+    let is_used = |name: &str| {
+        ["", "_bucket", "_sum"].iter().any(|suffix| used.contains(&format!("{name}{suffix}")))
+    };
+    let unused: Vec<_> =
+        all_metrics().map(|metric| metric.name).filter(|name| !is_used(name)).collect();
+    assert!(unused.is_empty(), "no dashboard, rule or guide uses {unused:?}: use or remove them");
 }

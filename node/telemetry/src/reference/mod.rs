@@ -145,8 +145,7 @@ fn metric_names_follow_prometheus_conventions() {
             name.split('_').any(|word| ["ms", "milliseconds", "mib", "percent"].contains(&word));
         assert!(!has_derived_unit, "{name} does not use a base unit");
         if let MetricKind::Histogram(buckets) = kind {
-            let units = ["_seconds", "_commands", "_entries", "_writes"];
-            assert!(units.iter().any(|unit| name.ends_with(unit)), "{name} has no unit");
+            assert!(name.ends_with("_seconds"), "{name} has no unit");
             assert!(buckets.is_sorted(), "{name} has unsorted buckets");
         }
     }

@@ -206,8 +206,6 @@ impl Locator {
             let mut state = inner.state.lock();
             state.pending.remove(&query);
             state.cache.insert(now, query, reply);
-            holdline_metrics::dns_cache_entries()
-                .set(u32::try_from(state.cache.len()).unwrap_or(u32::MAX));
             drop(state);
             drop(done);
         });

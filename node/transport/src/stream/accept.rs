@@ -18,7 +18,6 @@ use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
 use super::connection::{Connection, ConnectionEnd};
-use super::counters::StreamCounters;
 use super::table::ListenerHandle;
 use super::{ClientCertificates, StreamsShared, origin};
 use crate::QuotaStream;
@@ -72,7 +71,6 @@ fn start(
     socket: QuotaStream<TcpStream>,
 ) {
     let (handle, mut queue) = inner.admit(flow, Arc::clone(socket.permit()), listener, true);
-    StreamCounters::opened(flow.transport, "inbound");
     tune(socket.socket());
     let inner = Arc::clone(inner);
     let tasks = inner.tasks.clone();
@@ -143,7 +141,7 @@ where
         let domains = inner.domains.read();
         let allowed = inner.options.web_origins.as_deref().unwrap_or(&domains);
         if !origin::may_connect(headers.get_all(ORIGIN).iter(), allowed, flow.peer.ip()) {
-            StreamCounters::rejected("origin");
+            holdline_metrics::connections_rejected_total("sip", "origin").increment(1);
             let text = "this origin is not allowed; see sip.connections.web_origins\n";
             return Err(rejection(StatusCode::FORBIDDEN, text));
         }

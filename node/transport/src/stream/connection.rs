@@ -19,7 +19,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{Error as WsError, Message as WsMessage};
 
-use super::counters::StreamCounters;
 use super::table::ConnectionHandle;
 use super::{Packet, StreamOptions};
 
@@ -68,7 +67,6 @@ pub(super) struct Connection {
     pub(super) options: Arc<StreamOptions>,
     pub(super) handle: ConnectionHandle,
     pub(super) packets: mpsc::Sender<Packet>,
-    pub(super) counters: Arc<StreamCounters>,
     /// The time of the last read or write, in milliseconds since `created_at`.
     pub(super) active_ms: AtomicU64,
     pub(super) created_at: Instant,
@@ -167,7 +165,6 @@ impl Connection {
         match frame {
             StreamFrame::Message(bytes) => self.deliver(bytes).await,
             StreamFrame::Ping => {
-                self.counters.keepalives.increment(1);
                 self.handle.enqueue(Bytes::from_static(b"\r\n"), self.options.write_queue_bytes);
                 true
             }
@@ -181,8 +178,6 @@ impl Connection {
             let request = Message::parse(bytes.clone()).ok().filter(Message::is_request)?;
             Some(request.top_via().port.unwrap_or(self.flow.transport.default_port()))
         });
-        self.counters.received.increment(1);
-        self.counters.received_bytes.increment(bytes.len() as u64);
         let arrived = Instant::now().into_std();
         self.packets.send(Packet { flow: self.flow, bytes, arrived }).await.is_ok()
     }
@@ -194,12 +189,10 @@ impl Connection {
     ) -> ConnectionEnd {
         while let Some(first) = self.next(queue).await {
             let mut batch = Vec::from(first);
-            let mut messages = 1;
             while batch.len() < BATCH_BYTES
                 && let Ok(next) = queue.try_recv()
             {
                 batch.extend_from_slice(&next);
-                messages += 1;
             }
             let write = async {
                 writer.write_all(&batch).await?;
@@ -207,7 +200,7 @@ impl Connection {
             };
             let written: Result<io::Result<()>, _> =
                 timeout(self.options.write_timeout, write).await;
-            self.wrote(batch.len(), messages);
+            self.handle.queued_bytes.fetch_sub(batch.len(), Ordering::Relaxed);
             match written {
                 Ok(Ok(())) => self.touch(),
                 Ok(Err(_)) => return ConnectionEnd::Broken,
@@ -268,7 +261,7 @@ impl Connection {
                 Err(_) => WsMessage::Binary(bytes),
             };
             let written = timeout(self.options.write_timeout, sink.send(message)).await;
-            self.wrote(length, 1);
+            self.handle.queued_bytes.fetch_sub(length, Ordering::Relaxed);
             match written {
                 Ok(Ok(())) => self.touch(),
                 Ok(Err(_)) => return ConnectionEnd::Broken,
@@ -276,12 +269,6 @@ impl Connection {
             }
         }
         self.linger(sink.close()).await
-    }
-
-    fn wrote(&self, bytes: usize, messages: u64) {
-        self.handle.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        self.counters.sent.increment(messages);
-        self.counters.sent_bytes.increment(bytes as u64);
     }
 
     fn touch(&self) {

@@ -15,7 +15,6 @@ use tracing::{debug, warn};
 
 use super::accept::tune;
 use super::connection::{Connection, ConnectionEnd};
-use super::counters::StreamCounters;
 use super::{StreamOutcome, StreamsShared, Tls, UnsentMessage};
 
 /// The timeout for establishing a TCP connection, without the TLS handshake.
@@ -42,11 +41,10 @@ pub(super) fn start(
         return reject(first, false);
     };
     let Some(listener) = inner.read().listeners.get(&(flow.transport, flow.local)).cloned() else {
-        StreamCounters::rejected("no_listener");
+        holdline_metrics::connections_rejected_total("sip", "no_listener").increment(1);
         return StreamOutcome::Rejected;
     };
     let (handle, mut queue) = inner.admit(flow, permit, &listener, false);
-    StreamCounters::opened(flow.transport, "outbound");
     let outcome = inner.enqueue(flow, &handle, first);
     let inner = Arc::clone(inner);
     let tasks = inner.tasks.clone();
@@ -103,7 +101,6 @@ async fn serve(
             connection.run_bytes(stream, queue).await
         }
         Ok(Err(error)) => {
-            holdline_metrics::tls_handshake_failures_total().increment(1);
             warn!(event = "tls.handshake_failed", %flow, %error, "TLS handshake failed on an outbound connection");
             ConnectionEnd::Handshake
         }

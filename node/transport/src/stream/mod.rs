@@ -2,7 +2,7 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | `options`, `counters` | limits and timeouts; metrics |
+//! | `options` | limits and timeouts |
 //! | `table` | the table of listeners and connections |
 //! | `accept`, `dial` | establishing connections |
 //! | `connection` | reading and writing |
@@ -22,7 +22,6 @@ mod accept;
 mod certificate;
 mod chains;
 mod connection;
-mod counters;
 mod dial;
 mod identity;
 mod options;
@@ -51,7 +50,6 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, info};
 
 use connection::{Connection, ConnectionEnd};
-use counters::StreamCounters;
 use table::{ConnectionHandle, ConnectionTable, ListenerHandle};
 
 use crate::{ConnectionPermit, ConnectionQuota, QuotaOptions};
@@ -115,7 +113,6 @@ struct StreamsShared {
     unsent: mpsc::Sender<UnsentMessage>,
     tasks: TaskTracker,
     stop: CancellationToken,
-    counters: Arc<StreamCounters>,
 }
 
 /// The queues through which connections report to the consumer.
@@ -156,7 +153,6 @@ impl Streams {
             unsent,
             tasks,
             stop,
-            counters: Arc::new(StreamCounters::new()),
         };
         let events = StreamEvents { packets: received, unsent: lost };
         (Self { inner: Arc::new(inner) }, events)
@@ -362,7 +358,7 @@ impl StreamsShared {
     }
 
     fn report_unsent(&self, reason: &'static str, message: UnsentMessage) {
-        StreamCounters::unsent(reason);
+        holdline_metrics::sip_send_dropped_total(reason).increment(1);
         // If this queue is also full, the sender's transaction times out instead.
         let _full = self.unsent.try_send(message);
     }
@@ -380,7 +376,7 @@ impl StreamsShared {
         let messages = self.options.write_queue_bytes / SMALL_MESSAGE_BYTES;
         let (queue, queued) = mpsc::channel(messages.max(1));
         let handle = table.insert(flow, queue, listener.all.child_token(), permit, is_inbound);
-        self.counters.connections.set(u32::try_from(table.len()).unwrap_or(u32::MAX));
+        holdline_metrics::stream_connections().set(u32::try_from(table.len()).unwrap_or(u32::MAX));
         (handle, queued)
     }
 
@@ -390,7 +386,6 @@ impl StreamsShared {
             options: Arc::clone(&self.options),
             handle,
             packets: self.packets.clone(),
-            counters: Arc::clone(&self.counters),
             active_ms: std::sync::atomic::AtomicU64::new(0),
             created_at: Instant::now(),
         }
@@ -401,9 +396,9 @@ impl StreamsShared {
     fn ended(&self, flow: Flow, id: u64, end: ConnectionEnd, queue: &mut mpsc::Receiver<Bytes>) {
         let mut table = self.write();
         table.remove(&flow, id);
-        self.counters.connections.set(u32::try_from(table.len()).unwrap_or(u32::MAX));
+        holdline_metrics::stream_connections().set(u32::try_from(table.len()).unwrap_or(u32::MAX));
         drop(table);
-        StreamCounters::closed(end.as_str());
+        holdline_metrics::stream_closed_total(end.as_str()).increment(1);
         debug!(%flow, reason = end.as_str(), "connection closed");
         queue.close();
         let is_unreachable = end == ConnectionEnd::Unreachable;

@@ -324,7 +324,6 @@ impl Reconciler {
                 Ok(_) => newly_bound = true,
                 Err(error) => {
                     failed = true;
-                    holdline_metrics::virtual_ip_bind_failures_total().increment(1);
                     warn!(
                         event = "virtual_ip.bind_failed", %socket, error = &error as &dyn std::error::Error,
                         "cannot bind to the virtual IP; retrying"
@@ -358,7 +357,7 @@ impl Reconciler {
         }
         let result = self.mover.announce(addr);
         let outcome = if result.is_ok() { "ok" } else { "failed" };
-        holdline_metrics::virtual_ip_announcements_total(outcome).increment(1);
+        holdline_metrics::virtual_ip_operations_total("announce", outcome).increment(1);
         if let Err(error) = result {
             warn!(
                 event = "virtual_ip.announce_failed", %addr, error = &error as &dyn std::error::Error,

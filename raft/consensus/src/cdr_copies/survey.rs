@@ -45,7 +45,7 @@ impl CdrSurvey {
         Self { peers, observer, reader, round: Mutex::default() }
     }
 
-    /// Keeps the reports and the metrics up to date. Never returns.
+    /// Keeps the reports and the metric up to date. Never returns.
     pub(crate) async fn watch(&self) {
         loop {
             let round = self.request_reports().await;
@@ -59,9 +59,6 @@ impl CdrSurvey {
                     break;
                 }
             }
-            let lost = self.reader.cdr_retention().lost;
-            let unaccepted = lost.iter().filter(|it| !it.accepted).count();
-            holdline_metrics::cdr_lost_ranges().set(gauge(unaccepted));
         }
     }
 

@@ -110,7 +110,7 @@ impl Bootstrap {
     /// most nodes were rolled back, there is no leader, and their stores may be the only copies
     /// left.
     async fn handle_rollback(&self, by: NodeId) {
-        holdline_metrics::storage_rollbacks_total().increment(1);
+        holdline_metrics::storage_errors_total("rollback").increment(1);
         let what = format!(
             "it is older than node {by} last saw it: the machine was reverted to a snapshot, \
              or an older copy was restored"

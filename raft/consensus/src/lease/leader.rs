@@ -102,10 +102,6 @@ async fn probe(
     } else {
         matches!(timeout(limit, client.probe(peers.envelope(node, ()))).await, Ok(Ok(_)))
     };
-    let (outcome, label) = match responded {
-        true => (ProbeOutcome::Responded, "ok"),
-        false => (ProbeOutcome::Failed, "failed"),
-    };
+    let outcome = if responded { ProbeOutcome::Responded } else { ProbeOutcome::Failed };
     failure_detector.probed(node, sent, outcome);
-    holdline_metrics::leader_probes_total(label).increment(1);
 }

@@ -76,23 +76,16 @@ impl MembershipLeader {
         change: MemberChange,
     ) -> Result<ChangedMembership, ChangeError> {
         let outcome = self.make(change.clone()).await;
-        let label = match &outcome {
-            Ok(done) => {
-                tracing::info!(
-                    event = "membership.changed", ?change, node = %done.node,
-                    "changed the membership"
-                );
-                "ok"
-            }
-            Err(error) => {
-                tracing::info!(
-                    event = "membership.change_failed", ?change, %error,
-                    "a membership change failed"
-                );
-                "rejected"
-            }
-        };
-        holdline_metrics::membership_changes_total(label).increment(1);
+        match &outcome {
+            Ok(done) => tracing::info!(
+                event = "membership.changed", ?change, node = %done.node,
+                "changed the membership"
+            ),
+            Err(error) => tracing::info!(
+                event = "membership.change_failed", ?change, %error,
+                "a membership change failed"
+            ),
+        }
         outcome
     }
 

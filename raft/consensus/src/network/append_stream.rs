@@ -199,11 +199,7 @@ impl<S> OutgoingAppends<S> {
         loop {
             let now = clock::now();
             let left = until.saturating_duration_since(now);
-            if left.is_zero() {
-                return;
-            }
-            if !delay.followers.is_delayed(delay.target, now) {
-                holdline_metrics::raft_appends_expedited_total().increment(1);
+            if left.is_zero() || !delay.followers.is_delayed(delay.target, now) {
                 return;
             }
             // No event signals that a quorum follower is late, so poll for it.

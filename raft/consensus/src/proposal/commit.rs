@@ -101,7 +101,6 @@ impl Decider {
             if batch.is_empty() {
                 return;
             }
-            holdline_metrics::proposal_retries_total().increment(batch.len() as u64);
             // Retry as soon as leadership changes, or after the delay.
             let _ = timeout(RETRY_PAUSE, self.leadership.changed()).await;
         }

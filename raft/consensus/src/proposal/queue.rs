@@ -117,7 +117,7 @@ impl Proposals {
     fn push(&self, pending: PendingProposal) -> Result<(), SubmitError> {
         self.queue.try_send(pending).map_err(|rejected| match rejected {
             mpsc::error::TrySendError::Full(_) => {
-                holdline_metrics::proposal_queue_full_total().increment(1);
+                holdline_metrics::queue_overflows_total("proposals").increment(1);
                 SubmitError::QueueFull { limit: self.limit }
             }
             mpsc::error::TrySendError::Closed(_) => SubmitError::Stopped,
@@ -134,18 +134,12 @@ impl PendingProposal {
             Err(_) => holdline_metrics::proposals_undecided_total().increment(1),
         }
         let ReplyTo { token, to } = self.reply_to;
-        let Err(unsent) = to.try_send(DecidedProposal { token, outcome }) else { return };
-        match unsent {
-            mpsc::error::TrySendError::Full(decided) => {
-                holdline_metrics::proposal_reply_waits_total().increment(1);
-                if to.send(decided).await.is_ok() {
-                    return;
-                }
-            }
-            mpsc::error::TrySendError::Closed(_) => {}
+        let sent = to.try_send(DecidedProposal { token, outcome });
+        if let Err(mpsc::error::TrySendError::Full(decided)) = sent {
+            holdline_metrics::queue_overflows_total("proposal_replies").increment(1);
+            // If the proposer has gone away, the command's effect on the state remains.
+            let _or_gone = to.send(decided).await;
         }
-        // The proposer has gone away. The command's effect on the state remains.
-        holdline_metrics::proposal_replies_dropped_total().increment(1);
     }
 }
 

@@ -25,19 +25,15 @@ pub(super) async fn send(
     let proposal =
         Proposal { budget_ms: millis::whole(limit), seen: batch.seen, commands: batch.commands };
     let call = peers.propose(address, peers.envelope(leader, proposal));
-    let (attempt, label) = match timeout(limit, call).await {
-        Ok(Ok(response)) => match response {
-            ProposeResponse::Decided(replies) => (CommitAttempt::Decided(replies), "decided"),
-            ProposeResponse::Expired { index } => (CommitAttempt::Expired { index }, "expired"),
-            ProposeResponse::NotLeader => (CommitAttempt::Unknown, "not_leader"),
-            ProposeResponse::Busy => (CommitAttempt::Unknown, "busy"),
-        },
+    match timeout(limit, call).await {
+        Ok(Ok(ProposeResponse::Decided(replies))) => CommitAttempt::Decided(replies),
+        Ok(Ok(ProposeResponse::Expired { index })) => CommitAttempt::Expired { index },
+        Ok(Ok(ProposeResponse::NotLeader | ProposeResponse::Busy)) | Err(_) => {
+            CommitAttempt::Unknown
+        }
         Ok(Err(status)) => {
             tracing::debug!(%leader, %status, "failed to forward a batch of proposals to the leader");
-            (CommitAttempt::Unknown, "unreachable")
+            CommitAttempt::Unknown
         }
-        Err(_) => (CommitAttempt::Unknown, "timeout"),
-    };
-    holdline_metrics::proposal_forwards_total(label).increment(1);
-    attempt
+    }
 }

@@ -82,7 +82,6 @@ impl ProposalWriter {
         let first = self.next.take()?;
         let batch = self.collect(first, waiting);
         self.began = Instant::now();
-        holdline_metrics::proposal_batch_commands().record(batch.len() as f64);
         Some(batch)
     }
 

@@ -41,7 +41,6 @@ pub(crate) struct StateMachine {
     state: Arc<StateStore>,
     snapshots: Snapshots,
     applied: Publisher,
-    entries: Counter,
     commands: Counter,
     seconds: Histogram,
 }
@@ -64,10 +63,9 @@ const BATCH_SIZE: usize = 1_024;
 
 impl StateMachine {
     pub(crate) fn new(state: Arc<StateStore>, snapshots: Snapshots, applied: Publisher) -> Self {
-        let entries = holdline_metrics::applied_entries_total();
         let commands = holdline_metrics::applied_commands_total();
         let seconds = holdline_metrics::apply_duration_seconds();
-        Self { state, snapshots, applied, entries, commands, seconds }
+        Self { state, snapshots, applied, commands, seconds }
     }
 
     fn begin(&self, last: LogId) -> ApplyWork {
@@ -87,7 +85,6 @@ impl StateMachine {
     fn finish(&self, work: ApplyWork) -> io::Result<()> {
         let mark = to_bytes(&work.last)?;
         in_place(work.may_be_slow, || work.batch.commit(&mark)).map_err(io::Error::other)?;
-        self.entries.increment(work.entries as u64);
         self.commands.increment(work.commands as u64);
         for (responder, replies) in work.replies {
             responder.send(replies);

@@ -171,7 +171,6 @@ impl Snapshots {
                 event = "snapshot.no_space", %error, missing_bytes,
                 "not enough disk space for a snapshot, so the Raft log keeps growing: free up disk space"
             );
-            holdline_metrics::snapshots_postponed_total().increment(1);
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }

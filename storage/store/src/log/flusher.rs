@@ -47,8 +47,6 @@ pub(super) struct LogShared {
 struct LogMeters {
     bytes: Counter,
     seconds: Histogram,
-    entries: Histogram,
-    jobs: Histogram,
 }
 
 /// The log as its readers see it, and the write queue.
@@ -160,10 +158,8 @@ impl LogShared {
         let SyncedWrites { store, count } = synced;
         let synced = AtomicU64::new(count);
         let meters = LogMeters {
-            bytes: holdline_metrics::log_written_bytes_total(),
+            bytes: holdline_metrics::storage_written_bytes_total("log"),
             seconds: holdline_metrics::log_sync_duration_seconds(),
-            entries: holdline_metrics::log_batch_entries(),
-            jobs: holdline_metrics::log_batch_writes(),
         };
         Self {
             engine,
@@ -212,7 +208,7 @@ impl LogShared {
                 return Ok(inner);
             }
             if !counted {
-                holdline_metrics::log_queue_full_total().increment(1);
+                holdline_metrics::queue_overflows_total("raft_log").increment(1);
                 counted = true;
             }
             if self.wake.is_some() {
@@ -297,7 +293,6 @@ impl LogShared {
             return Ok(());
         }
         let synced = jobs.iter().any(|job| job.change.needs_sync());
-        let entries: usize = jobs.iter().map(|job| job.change.entries()).sum();
         self.meters.bytes.increment(batch.bytes() as u64);
         if !synced {
             return self.engine.write(batch, Durability::Buffered);
@@ -315,8 +310,6 @@ impl LogShared {
             mark.record(number);
         }
         self.meters.seconds.record(started.elapsed());
-        self.meters.entries.record(count(entries));
-        self.meters.jobs.record(count(jobs.len()));
         Ok(())
     }
 
@@ -337,7 +330,7 @@ impl LogShared {
     }
 
     fn report_failed(&self, jobs: VecDeque<LogJob>, cause: EngineError) {
-        holdline_metrics::log_write_failures_total().increment(1);
+        holdline_metrics::storage_errors_total("log_write").increment(1);
         let mut inner = self.lock();
         inner.failed = Some(cause.clone());
         inner.queued_bytes = 0;
@@ -353,9 +346,4 @@ impl LogShared {
 #[expect(clippy::disallowed_methods, reason = "used only for a metric")]
 fn now() -> Instant {
     Instant::now()
-}
-
-#[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
-fn count(number: usize) -> f64 {
-    number as f64
 }

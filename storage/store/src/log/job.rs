@@ -59,13 +59,6 @@ impl LogChange {
         }
     }
 
-    pub(super) fn entries(&self) -> usize {
-        match self {
-            Self::Append { entries, .. } => entries.len(),
-            Self::Truncate { .. } | Self::Purge { .. } | Self::Vote(_) | Self::Committed(_) => 0,
-        }
-    }
-
     pub(super) fn write_to(&self, group: GroupId, batch: &mut EngineBatch) {
         let key = |index| entry_key(group, index);
         match self {

@@ -237,7 +237,7 @@ impl SnapshotStore {
                         event = "snapshot.damaged", %error,
                         "skipped a corrupt snapshot; a new one will replace it"
                     );
-                    holdline_metrics::snapshots_damaged_total().increment(1);
+                    holdline_metrics::storage_errors_total("damaged_snapshot").increment(1);
                     self.lock().corrupt = true;
                 }
                 // The file's key is no longer configured. A new snapshot will be built soon.

@@ -112,7 +112,7 @@ impl StateShared {
         mut batch: EngineBatch,
     ) -> Result<(), StateError> {
         unwritten.encode(self.group, &mut batch).inspect_err(|_| unwritten.fail())?;
-        holdline_metrics::state_written_bytes_total().increment(batch.bytes() as u64);
+        holdline_metrics::storage_written_bytes_total("state").increment(batch.bytes() as u64);
         self.engine.write(batch, Durability::State).inspect_err(|_| unwritten.fail())?;
         let mut recent = self.recent();
         for (call, record) in unwritten.written() {

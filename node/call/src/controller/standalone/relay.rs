@@ -16,10 +16,10 @@ use holdline_model::{
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::{Standalone, ends_subscription, token_and};
+use crate::DropReason;
 use crate::controller::dialer::rank;
 use crate::controller::scope::is_from;
 use crate::controller::{Ctx, NO_DIALOG};
-use crate::{DropReason, Event};
 
 /// The duration of a subscription whose notifier names none, in seconds (RFC 3842 section 3.4).
 const DEFAULT_EXPIRES_S: u32 = 3_600;
@@ -110,7 +110,7 @@ impl Standalone {
             // 481 to their first NOTIFY ends that subscription.
             let dialog =
                 LegView::of(&self.record.call, id).outbound_dialog(&response, cx.env.hosts());
-            self.establish(cx, id, dialog);
+            self.establish(id, dialog);
             self.extend(cx, response.expires());
             return self.respond_initially(cx, status, Some(&response));
         }
@@ -194,7 +194,7 @@ impl Standalone {
     }
 
     /// Makes a target the notifier of a pending subscription.
-    fn establish(&mut self, cx: &mut Ctx<'_>, id: LegId, dialog: Option<Dialog>) {
+    fn establish(&mut self, id: LegId, dialog: Option<Dialog>) {
         let pending =
             self.record.subscription.as_mut().filter(|it| it.state == SubscriptionState::Pending);
         let call = &mut self.record.call;
@@ -202,7 +202,6 @@ impl Standalone {
         let Some((subscription, leg)) = pending.zip(leg) else { return };
         (subscription.state, leg.dialog) = (SubscriptionState::Active, dialog.map(Box::new));
         *Side::Callee.of_mut(&mut call.ends) = Some(id);
-        cx.out.event(Event::Subscribed);
     }
 
     /// Sets the expiry of an active subscription to what its notifier has granted.
@@ -216,11 +215,7 @@ impl Standalone {
 
     /// Returns the outbound leg of a request. A NOTIFY that overtakes the 2xx creates the dialog
     /// (RFC 6665 section 4.1.2.4).
-    pub(super) fn notifier(
-        &mut self,
-        cx: &mut Ctx<'_>,
-        request: &ReceivedRequest,
-    ) -> Option<LegId> {
+    pub(super) fn notifier(&mut self, cx: &Ctx<'_>, request: &ReceivedRequest) -> Option<LegId> {
         let (call, ReceivedRequest { flow, message }) = (&self.record.call, request);
         if self.subscription_state()? != SubscriptionState::Pending
             || *message.method() != Method::Notify
@@ -239,7 +234,7 @@ impl Standalone {
         let flow =
             dialog::request_flow(&route_set, &known.remote_target, view.invite_flow(), reach);
         let remote = message.from().text().into_owned();
-        self.establish(cx, id, Some(Dialog { remote, route_set, flow, ..known }));
+        self.establish(id, Some(Dialog { remote, route_set, flow, ..known }));
         let (_, expires) = token_and(message, HeaderName::SubscriptionState, "expires");
         self.extend(cx, expires.and_then(|it| it.parse().ok()));
         Some(id)
