@@ -17,7 +17,6 @@ use holdline_model::{
 };
 use holdline_sip::message::{HeaderName, Message, Method, ParseError, ReceivedRequest};
 
-use super::copies;
 use super::dialer::is_superseded;
 use super::scope::{CallEvent, Scope, caller_tag, is_bridging};
 use crate::{DropReason, session_timer};
@@ -282,7 +281,7 @@ pub(super) fn is_in_early_dialog(
 pub(super) fn send_trying(cx: &mut Scope<'_>) {
     if is_bridging(cx.record) {
         cx.leg(CALLER).respond_with(Served::Invite, 100);
-        copies::on_response(cx, false);
+        cx.agenda.caller_wait.on_response(cx.env, cx.now, false);
     }
 }
 
@@ -322,7 +321,7 @@ pub(super) fn on_early_media(cx: &mut Scope<'_>, attempt: u16, message: Message)
 pub(super) fn relay_to_caller(cx: &mut Scope<'_>, attempt: u16, message: &Message) {
     if let Some(response) = compose(cx, attempt, message) {
         cx.leg(CALLER).respond(Served::Invite, response);
-        copies::on_response(cx, true);
+        cx.agenda.caller_wait.on_response(cx.env, cx.now, true);
     }
 }
 

@@ -400,7 +400,7 @@ impl Dialer {
                     Attempt { index: record.round().end, targets, best: None, cancels: false };
                 cx.propose(CallChange::Attempt(Box::new(change)), Some(trigger));
             }
-            Some(Redirected::Forward(Ok(party))) => super::join::dial(cx, party, Some(trigger)),
+            Some(Redirected::Forward(Ok(party))) => dial(cx, party, Some(trigger)),
             Some(Redirected::Forward(Err(cause))) => not_forwarded(cx, cause, trigger),
             Some(Redirected::Targets(_)) | None => {
                 let status = match status {
@@ -665,6 +665,36 @@ fn is_uncommitted(record: &CallRecord, Early { attempt, .. }: &Early) -> bool {
     record.is_pending(*attempt) && record.early_of(*attempt).is_none() && record.cancel.is_none()
 }
 
+/// Proposes dialing a party, under the next party number and within the limit of targets.
+pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, trigger: Option<CallEvent>) {
+    let record = cx.record;
+    let number = record.next_party();
+    party.targets.truncate(record.spare_targets());
+    let env = cx.env;
+    for target in &mut party.targets {
+        target.party = number;
+        // The party may have been routed before its address was lost.
+        if target.asleep.is_none() && env.addresses.is_dead(target.flow.local) {
+            let allowed = env.routing.local_addresses(&target.trunk);
+            let moved = env.addresses.moved_within(&env.listeners, target.flow, allowed);
+            target.flow = moved.unwrap_or(target.flow);
+        }
+    }
+    if !party.targets.is_empty() {
+        return cx.propose(CallChange::Dial(Box::new(party)), trigger);
+    }
+    let cause = too_many_targets();
+    if record.is_dialing() {
+        fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), trigger);
+    } else {
+        cx.out.event(Event::NotReplaced { call: record.call, cause });
+    }
+}
+
+pub(super) fn too_many_targets() -> Cause {
+    Cause { status: 503, text: "the call has tried too many targets".into() }
+}
+
 /// Proposes that dialing is canceled, unless that would change nothing.
 pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<CallEvent>) {
     if cx.record.may_cancel(cause) {
@@ -678,7 +708,7 @@ pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent
     let response = Message::parse(fail.response.clone()).ok();
     fail.q850 = response.and_then(|it| q850_of(&it)).or(cx.agenda.q850);
     if fail.is_answered_late && fail.by == HangupBy::Caller {
-        fail.cause = super::copies::cause_if_unwanted(cx, fail.cause);
+        fail.cause = cx.cause_if_unwanted(fail.cause);
     }
     let ends_call = cx.record.phase == Phase::Inviting && !cx.record.outlasts_dialing();
     // The API client that placed the call has the role of its caller.

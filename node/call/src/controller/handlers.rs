@@ -21,7 +21,8 @@ use super::media;
 use super::orders::{self, Orders};
 use super::reinvite::{self, Reinvites};
 use super::relay::{self, Relay};
-use super::relocation::{self, Relocator};
+use super::relocation;
+use super::relocator::{self, Relocator};
 use super::scope::{CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
 use super::script::{self, Interpreter};
 use super::transfer::{self, Transfers};
@@ -368,7 +369,7 @@ impl Handlers {
     ) {
         let status = status_of(&message);
         if let RequestKind::Reach(_) = kind {
-            if cx.leg(leg).on_response(kind, &message).is_some() && relocation::is_reached(status) {
+            if cx.leg(leg).on_response(kind, &message).is_some() && relocator::is_reached(status) {
                 cx.push(CallEvent::Seen(leg, flow));
             }
             return;
@@ -748,7 +749,7 @@ impl Handlers {
                 Some(CallEvent::Digit(digit)),
             ) => media::send_digit(cx, request, digit),
             (CallChange::LocalRequest(request), Some(CallEvent::Probe(flow))) => {
-                relocation::send_probe(cx, request, flow);
+                relocator::send_probe(cx, request, flow);
             }
             (CallChange::Early(early), Some(CallEvent::Response(.., message))) => {
                 bridge::relay_to_caller(cx, early.attempt, &message);
@@ -921,7 +922,7 @@ impl Handlers {
         self.liveness.resume(cx);
         cx.leg(leg).leg.finish_reaching();
         if state == Relocation::Pending {
-            return relocation::settle_invites(cx, leg);
+            return relocator::settle_invites(cx, leg);
         }
         relocated(cx, leg, state);
         if !state.has_failed() {

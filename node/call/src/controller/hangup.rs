@@ -9,7 +9,6 @@ use holdline_model::{
 };
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
-use super::copies::cause_if_unwanted;
 use super::dialer::{self, is_superseded};
 use super::liveness::Liveness;
 use super::scope::{CallEvent, NO_DIALOG, Scope};
@@ -108,7 +107,7 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
                 false => (HangupBy::Callee, EndReason::CalleeHangup),
             };
             let cause = match shows_unwanted_answer(cx, leg, &request.message) {
-                true => cause_if_unwanted(cx, reason.cause(200)),
+                true => cx.cause_if_unwanted(reason.cause(200)),
                 false => reason.cause(200),
             };
             let mut end = with_byes(cx, by, cause, Some(leg));
@@ -210,7 +209,7 @@ pub(super) fn end(
     if by != HangupBy::Admin && !ack_timed_out && !has_hung_up && liveness.confirm_survival(cx) {
         return trigger.into_iter().for_each(|trigger| cx.push(trigger));
     }
-    let cause = if ack_timed_out { cause_if_unwanted(cx, cause) } else { cause };
+    let cause = if ack_timed_out { cx.cause_if_unwanted(cause) } else { cause };
     let end = with_byes(cx, by, cause, without_dialog);
     let end = End { ack_timed_out, is_ack_missing: ack_timed_out || end.is_ack_missing, ..end };
     cx.propose(CallChange::End(end), trigger);

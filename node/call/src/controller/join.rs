@@ -26,14 +26,14 @@ use holdline_leg::reply::status_of;
 use holdline_leg::{Content, Request, RequestKind, Served};
 use holdline_model::hash::mix;
 use holdline_model::{
-    CallChange, CallRecord, Cause, Controller, Dial, EndReason, Fail, HangupBy, LegId, LegRecord,
-    LegState, Millis, Offer, OfferAnswered, Phase, Sdp, Side, limits,
+    CallChange, CallRecord, Controller, EndReason, Fail, HangupBy, LegId, LegRecord, LegState,
+    Millis, Offer, OfferAnswered, Phase, Sdp, Side, limits,
 };
 use holdline_sip::message::{Message, Method};
 
 use super::scope::{CallEvent, Scope};
 use super::{dialer, relocation};
-use crate::{Event, session_timer};
+use crate::session_timer;
 
 /// The unreplicated state of our own re-INVITEs.
 #[derive(Debug, Default)]
@@ -162,36 +162,6 @@ pub(super) fn retry_time(cx: &Scope<'_>, leg: LegId) -> Millis {
 pub(super) fn session_interval(cx: &Scope<'_>) -> Option<u32> {
     let remaining_s = cx.record.answer.as_ref()?.session_by?.since(cx.now) / 1_000;
     u32::try_from(cx.env.options.session_expires.as_secs().max(remaining_s)).ok()
-}
-
-/// Proposes dialing a party, under the next party number and within the limit of targets.
-pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, trigger: Option<CallEvent>) {
-    let record = cx.record;
-    let number = record.next_party();
-    party.targets.truncate(record.spare_targets());
-    let env = cx.env;
-    for target in &mut party.targets {
-        target.party = number;
-        // The party may have been routed before its address was lost.
-        if target.asleep.is_none() && env.addresses.is_dead(target.flow.local) {
-            let allowed = env.routing.local_addresses(&target.trunk);
-            let moved = env.addresses.moved_within(&env.listeners, target.flow, allowed);
-            target.flow = moved.unwrap_or(target.flow);
-        }
-    }
-    if !party.targets.is_empty() {
-        return cx.propose(CallChange::Dial(Box::new(party)), trigger);
-    }
-    let cause = too_many_targets();
-    if record.is_dialing() {
-        dialer::fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), trigger);
-    } else {
-        cx.out.event(Event::NotReplaced { call: record.call, cause });
-    }
-}
-
-pub(super) fn too_many_targets() -> Cause {
-    Cause { status: 503, text: "the call has tried too many targets".into() }
 }
 
 /// Returns a leg that needs our re-INVITE, and the leg whose peer's SDP it lacks.

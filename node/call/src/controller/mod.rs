@@ -15,7 +15,7 @@
 //! | `transfer` | whether a REFER is relayed or carried out, and what its sender is notified |
 //! | `orders` | whether an order of the API is accepted, and when its digits are sent |
 //! | `script` | what a programmed call does next: ask its application, dial, wait or end |
-//! | `relocation` | how legs leave a lost local address |
+//! | `relocator` | how legs leave a lost local address |
 //! | `media` | when the relay needs further ports or a new address, and how digits are converted |
 //! | `liveness` | when a peer is probed, and when it counts as gone |
 //! | `budget` | when more money is reserved, and when the call ends for lack of it |
@@ -28,6 +28,7 @@
 
 mod bridge;
 mod budget;
+mod caller_wait;
 mod copies;
 mod dialer;
 mod flags;
@@ -41,6 +42,7 @@ mod orders;
 mod reinvite;
 mod relay;
 mod relocation;
+mod relocator;
 mod scope;
 mod script;
 pub(crate) mod sender;
@@ -63,6 +65,7 @@ use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 use crate::capacity::CapacityGuard;
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall, Undecided};
 
+use caller_wait::CallerWait;
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use handlers::{Commit, Handlers};
 pub(crate) use orders::too_many_orders;
@@ -145,7 +148,7 @@ impl Call {
         let record = CallRecord::admitted(call, Step(0), epoch, ctx.now, &admit);
         let mut this = Self::new(record, epoch, Vec::with_capacity(2));
         let arrived = invite.arrived().unwrap_or(ctx.now);
-        this.agenda.caller_wait = copies::CallerWait::new(arrived, is_successor);
+        this.agenda.caller_wait = CallerWait::new(arrived, is_successor);
         let (mut cx, handlers) = this.split(ctx);
         let record = cx.record;
         let media = cx.planner(record).map_or(Ok(None), |mut planner| planner.admit());

@@ -18,7 +18,7 @@ use holdline_sip::message::Method;
 
 use super::bridge::Bridge;
 use super::scope::{CallEvent, CallLeg, PendingOrder, Scope};
-use super::{join, media, relocation, transfer};
+use super::{dialer, media, relocation, transfer};
 use crate::{Event, TransferOutcome};
 
 /// The rate at which a call accepts orders: 2 per second with a burst of 30. Each costs a commit.
@@ -83,7 +83,7 @@ impl Orders {
             Some(mut party) => {
                 let charge = party.transfer.as_mut().and_then(|it| it.charge.as_mut());
                 charge.into_iter().for_each(|charge| charge.order = Some(id));
-                join::dial(cx, party, None);
+                dialer::dial(cx, party, None);
             }
             None => cx.propose(CallChange::Ordered(Box::new(Ordered { id, order })), None),
         }

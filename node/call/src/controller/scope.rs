@@ -18,13 +18,13 @@ use holdline_model::media::{CallMedia, Digit};
 use holdline_model::program::{CallError, Order, Verb};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallRecord, Cause, CdrId, Controller, Dial, Dialog,
-    Epoch, Flow, LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side, Step, Target,
-    TrunkAttempt, WaitQueue, limits,
+    EndReason, Epoch, Flow, LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side, Step,
+    Target, TrunkAttempt, WaitQueue, limits,
 };
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
-use super::copies::CallerWait;
+use super::caller_wait::CallerWait;
 use crate::environment::Environment;
 use crate::media::{self, Planner, PortPool};
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
@@ -476,6 +476,17 @@ impl<'a> Scope<'a> {
             .or_else(|| self.users.tenant_of(&format!("sip:{}", record.user_of(legs[0])?)));
         let avoids_price = payer.is_some_and(|tenant| routing.avoids_price(&tenant, to));
         !is_foreign && !avoids_price && routing.may_direct(record, from, to)
+    }
+
+    /// Returns the cause for a call whose caller has not taken up the answer. A caller can put off the
+    /// timeout of its ACK by restarting its INVITE, so a call that has outlasted one timeout is billed.
+    pub(super) fn cause_if_unwanted(&self, cause: Cause) -> Cause {
+        let timers = self.env.options.timers;
+        let most_ms = timers.transaction_timeout_ms() + u64::from(timers.t2_ms());
+        let answer = self.record.answer.as_ref();
+        let is_short = answer.is_none_or(|answer| self.now.since(answer.at) <= most_ms);
+        let is_abandoned = self.agenda.caller_wait.may_have_left && is_short;
+        if is_abandoned { EndReason::Abandoned.cause(cause.status) } else { cause }
     }
 
     /// Sends the 200 to a BYE or CANCEL. A response to a CANCEL should carry the same tag as the

@@ -20,7 +20,7 @@ use holdline_sip::message::{Message, Method, ReceivedRequest};
 use super::bridge::Bridge;
 use super::liveness::Liveness;
 use super::scope::{CallEvent, Scope};
-use super::{dialer, hangup, join, relay};
+use super::{dialer, hangup, relay};
 use crate::{DropReason, Event, Output};
 
 /// The time that a request gets beyond the deadlines of its endpoint and its fallback. After that,
@@ -130,9 +130,9 @@ impl Interpreter {
         if party.targets.is_empty() {
             skip(cx, &EndReason::LookupFailed.cause(503));
         } else if record.spare_targets() == 0 {
-            skip(cx, &join::too_many_targets());
+            skip(cx, &dialer::too_many_targets());
         } else {
-            join::dial(cx, party, None);
+            dialer::dial(cx, party, None);
         }
     }
 }

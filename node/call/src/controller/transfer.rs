@@ -30,7 +30,7 @@ use super::bridge::Bridge;
 use super::liveness::Liveness;
 use super::relay::{self, Relay};
 use super::scope::{CallEvent, NO_DIALOG, Referred, Rejection, Scope, TOO_MANY};
-use super::{hangup, join, relocation};
+use super::{dialer, hangup, relocation};
 use crate::{DropReason, Event, RejectReason, TransferOutcome, link, replaces};
 
 /// The lifetime of the subscription that we announce, in seconds. It covers the longest ringing.
@@ -271,10 +271,14 @@ pub(super) fn on_routed(
             return cx.out.dropped(DropReason::Waiting);
         }
         Ok(party) if record.spare_targets() > 0 => {
-            return join::dial(cx, party, Some(CallEvent::Request(leg, request)));
+            return dialer::dial(cx, party, Some(CallEvent::Request(leg, request)));
         }
         Ok(_) => {
-            report(cx, TransferKind::Transfer, TransferOutcome::Rejected(join::too_many_targets()));
+            report(
+                cx,
+                TransferKind::Transfer,
+                TransferOutcome::Rejected(dialer::too_many_targets()),
+            );
             FORBIDDEN
         }
         Err(cause) => {
