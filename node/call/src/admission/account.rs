@@ -5,20 +5,28 @@ use std::net::SocketAddr;
 
 use holdline_leg::header_policy::{is_named, is_removed};
 use holdline_model::{Admit, Flow, Target, limits};
+use holdline_registrar::Registrar;
 use holdline_routing::{AccountHeader, TrunkAccount};
 use holdline_sip::message::{Address, Message};
 
-use super::Router;
+use crate::environment::Environment;
 
 const ASSERTED: &str = "P-Asserted-Identity";
 const PREFERRED: &str = "P-Preferred-Identity";
 
 /// Adapts the targets of a call to their trunks' accounts. It runs after the rules.
-pub(super) fn adapt_call(router: &Router<'_>, admit: &mut Admit, invite: &Message) {
+pub(super) fn adapt_call(
+    env: &Environment,
+    registrar: &Registrar,
+    admit: &mut Admit,
+    invite: &Message,
+) {
     for targets in admit.targets.chunk_by_mut(|one, next| one.trunk == next.trunk) {
-        let Some(local) = adapt(router, targets, &admit.caller_id, invite) else { continue };
+        let Some(local) = adapt(env, registrar, targets, &admit.caller_id, invite) else {
+            continue;
+        };
         // The address may belong to another node, whose aliases the record does not have yet.
-        for listener in router.env.listeners.advertised(local) {
+        for listener in env.listeners.advertised(local) {
             let has_space = admit.advertised.len() < limits::MAX_ADVERTISED;
             if has_space && !admit.advertised.contains(&listener) {
                 admit.advertised.push(listener);
@@ -29,7 +37,8 @@ pub(super) fn adapt_call(router: &Router<'_>, admit: &mut Admit, invite: &Messag
 
 /// Adapts the targets of one trunk, and returns the registered address if it has one.
 pub(super) fn adapt(
-    &Router { env, registrar, .. }: &Router<'_>,
+    env: &Environment,
+    registrar: &Registrar,
     targets: &mut [Target],
     caller_id: &str,
     invite: &Message,

@@ -5,32 +5,33 @@ use std::collections::BTreeMap;
 
 use holdline_leg::reply::ErrorResponse;
 use holdline_model::program::{Instructions, Origin, Program};
-use holdline_model::{Admit, CallRecord, Millis, Script, Target};
+use holdline_model::{Admit, Script};
 use holdline_routing::{Routing, ScreenedCall, is_number};
-use holdline_sip::message::{Address, Message, Method};
+use holdline_sip::message::{Address, Method};
 
-use super::rewrite::Rewriter;
-use super::{CallNumbers, Caller, Router, TRANSIT, Unroutable};
-use crate::{RejectReason, USERS, caller_id};
+use super::{CallNumbers, Caller, TRANSIT, Unroutable};
+use crate::environment::Environment;
+use crate::{RejectReason, caller_id};
 
 /// Checks that a request for `uri` may go to the application that routing has chosen.
 pub(super) fn check(
-    router: &Router<'_>,
+    env: &Environment,
     method: &Method,
-    (caller, numbers): (&Caller, &CallNumbers),
+    caller: &Caller,
+    numbers: &CallNumbers,
     uri: &str,
 ) -> Result<(), Unroutable> {
     if *method != Method::Invite {
         return Err(Unroutable::Rejected((ErrorResponse::Forbidden, RejectReason::Method)));
     }
-    let routing = &router.env.routing;
+    let routing = &env.routing;
     let application = numbers.screened.application().and_then(|it| routing.application(it));
     let is_reached =
         numbers.trunk(routing, &caller.trunk).zip(application).is_none_or(|(from, to)| {
             // The numbers in the table are public.
             from.reaches(&to.tenant)
                 || from.policy.application.is_some()
-                || router.env.numbers.owns(&to.tenant, &Routing::number(uri))
+                || env.numbers.owns(&to.tenant, &Routing::number(uri))
         });
     is_reached.then_some(()).ok_or(TRANSIT)
 }
@@ -67,24 +68,6 @@ pub(super) fn program(
         callback: None,
         script: Script::new(Instructions::Application(to.application.clone())),
     })
-}
-
-/// Returns a target that has only the edits of the caller's inbound rules, or `None` if those are too
-/// large. The rules are written into targets, which such a call did not have.
-pub(super) fn after_inbound_rules(
-    router: &mut Router<'_>,
-    now: Millis,
-    record: &CallRecord,
-    invite: &Message,
-) -> Option<Target> {
-    let admission = &record.admission;
-    let tenant = admission.demand.foreign_tenant.as_ref().unwrap_or(&admission.tenant);
-    let caller = Caller { tenant: tenant.clone(), trunk: admission.trunk.clone() };
-    let origin = router.origin(now, &caller, &admission.demand.caller);
-    let routing = &router.env.routing;
-    let rewriter = Rewriter { routing, route: None, record, invite, origin, is_on_behalf: false };
-    let target = Target::new(USERS.into(), admission.flow, admission.to.clone());
-    rewriter.target(target, router.steps)
 }
 
 const ANONYMOUS: &str = "anonymous";

@@ -15,7 +15,7 @@ pub(crate) fn is_emergency(
     invite: &Message,
 ) -> bool {
     let number = Routing::number(invite.from().uri);
-    let origin = caller.origin(now, env, &number);
+    let origin = caller.origin(now, env, &number, None);
     let uri = invite.request_uri().unwrap_or_default();
     let in_to = env.routing.called_in_to(&caller.trunk, uri, invite.to().uri);
     let uri = in_to.as_deref().unwrap_or(uri);

@@ -1,14 +1,21 @@
 //! Call admission: routes a new call and proposes the log entry that admits it.
 //!
+//! [`Router`] finds the targets of a new call, of a redirect (`redirect`), and of a party that is dialed
+//! for another party (`on_behalf`) or for a tenant (`programmed`, `originate`). [`AdmissionBuilder`]
+//! turns them into what is committed. [`Parties`] decides which parties and caller IDs a tenant may name.
+//!
 //! Invariant: a single configuration version makes all routing decisions, and the entry records
 //! them.
 
 mod account;
 mod application;
+mod builder;
 mod emergency;
+mod messages;
 mod numbers;
 mod on_behalf;
 mod originate;
+mod parties;
 mod portability;
 mod programmed;
 mod rating;
@@ -22,36 +29,34 @@ mod transfer;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_leg::header_policy::{TrustBoundary, filter_headers, is_withheld, needs_reliability};
+use holdline_leg::dialog::as_request_uri;
+use holdline_leg::header_policy::{is_withheld, needs_reliability};
 use holdline_leg::reply::ErrorResponse;
-use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
-use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallRecord, Cause, Epoch, LegId, Millis, Name, Presentation, SlotId, Step,
-    StirResult, Target, Verification, limits,
+    CallRecord, Cause, Flow, Millis, Name, SlotId, Target, Transport, Verification,
 };
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{
-    Author, CallOrigin, InboundCall, RouteBy, Routing, Rules, ScreenedCall, Selector, Steps,
-    TrunkChoice, TrunkRequest, Trust, is_number, plain, secured,
+    CallOrigin, InboundCall, RouteBy, Routing, Rules, ScreenedCall, Selector, Steps, TrunkChoice,
+    TrunkRequest, Trust, is_number, secured,
 };
-use holdline_sip::message::{Message, Method, ReceivedRequest};
+use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
-use crate::controller::{Outbox, Rejected, rejection_of};
+use crate::controller::{Outbox, Rejected};
 use crate::environment::Environment;
-use crate::{DropReason, RejectReason, caller_id, diversion, session_timer};
+use crate::{DropReason, RejectReason};
 
+use builder::AdmissionBuilder;
 pub(crate) use emergency::is_emergency;
+pub(crate) use messages::{synthetic_invite, with_request_uri};
 use numbers::Callee;
 pub(crate) use numbers::{calling_user, holder};
-pub(crate) use on_behalf::OnBehalf;
 pub use originate::Originate;
-pub(crate) use originate::synthetic_invite;
+use parties::Parties;
 pub(crate) use programmed::PartyOrder;
-pub(crate) use redirect::with_request_uri;
 pub(crate) use transfer::{NamedDialogs, named_dialogs};
 
-/// The parts of an engine that route a call.
+/// Finds the targets of one call or party, with the parts of an engine that this takes.
 #[derive(Debug)]
 pub(crate) struct Router<'a> {
     pub(crate) env: &'a Environment,
@@ -155,35 +160,72 @@ impl Caller {
         (&self.tenant, &self.trunk)
     }
 
-    /// Returns the attributes that routes match on, for an unverified call from the number `caller`.
+    /// Returns the attributes that routes match on, for a call from the number `caller`.
     pub(crate) fn origin<'a>(
         &'a self,
         now: Millis,
         env: &'a Environment,
         caller: &'a str,
+        verification: Option<&Verification>,
     ) -> CallOrigin<'a> {
-        let (now, pop) = (env.utc_offset.to_utc(now), &env.options.pop);
-        let (tenant, trunk, numbers) = (&self.tenant, &self.trunk, Some(&*env.numbers));
         CallOrigin {
-            now,
-            pop,
-            tenant,
-            trunk,
+            now: env.utc_offset.to_utc(now),
+            pop: &env.options.pop,
+            tenant: &self.tenant,
+            trunk: &self.trunk,
             caller,
-            numbers,
+            numbers: Some(&*env.numbers),
             route_by: None,
-            stir: StirResult::Unsigned,
+            stir: verification.map(|verification| verification.result).unwrap_or_default(),
         }
     }
 }
 
 impl<'r> Router<'r> {
+    /// Creates a router for a call that is unverified, and presents its own caller.
+    pub(crate) const fn new(
+        env: &'r Environment,
+        registrar: &'r Registrar,
+        selector: &'r mut Selector,
+        steps: &'r mut Steps,
+        out: &'r mut Outbox,
+    ) -> Self {
+        Self {
+            env,
+            registrar,
+            selector,
+            steps,
+            out,
+            verification: None,
+            presented: None,
+            is_on_behalf: false,
+        }
+    }
+
+    /// Returns the builder for the call as it has been routed so far.
+    pub(crate) fn builder(&mut self, now: Millis) -> AdmissionBuilder<'_> {
+        AdmissionBuilder {
+            now,
+            env: self.env,
+            registrar: self.registrar,
+            steps: self.steps,
+            out: self.out,
+            verification: self.verification.as_ref(),
+            presented: self.presented.as_ref(),
+            is_on_behalf: self.is_on_behalf,
+        }
+    }
+
+    const fn parties(&self) -> Parties<'r> {
+        Parties { env: self.env, registrar: self.registrar }
+    }
+
     /// Returns the attributes that routes match on, for a call from the number `number`.
     fn origin<'a>(&self, now: Millis, caller: &'a Caller, number: &'a str) -> CallOrigin<'a>
     where
         'r: 'a,
     {
-        CallOrigin { stir: self.stir_result(), ..caller.origin(now, self.env, number) }
+        caller.origin(now, self.env, number, self.verification.as_ref())
     }
 
     /// Finds the targets of a call. A call without targets is still admitted, so that it gets a CDR.
@@ -224,7 +266,7 @@ impl<'r> Router<'r> {
         } else if let Some(target) = &named.target {
             self.env.reached_from(request.flow, vec![target.clone()])
         } else if numbers.screened.application().is_some() {
-            application::check(self, request.message.method(), (&caller, &numbers), dialled)?;
+            application::check(self.env, request.message.method(), &caller, &numbers, dialled)?;
             Vec::new()
         } else if named.trunk.is_some()
             || self.is_routed_emergency(now, (&caller, &numbers), dialled)
@@ -362,208 +404,34 @@ impl<'r> Router<'r> {
         }
     }
 
-    /// Builds the admission of a routed call. Returns it with the INVITE as it is stored.
-    #[expect(clippy::too_many_lines, reason = "much of it is the list of the entry's fields")]
-    pub(crate) fn admission(
-        &mut self,
-        now: Millis,
-        id: CallId,
-        ReceivedRequest { flow, message }: ReceivedRequest,
-        destinations: Destinations,
-    ) -> Result<(Admit, Message), Unroutable> {
-        let Destinations { caller, reached, mut targets, otherwise, is_on_behalf, numbers } =
-            destinations;
-        let CallNumbers { caller: calling, screened } = numbers;
-        for target in &mut targets {
-            target.fields.extend(numbers::diversion(self.env, &screened, target.flow));
-        }
-        // The entry that forms the cluster creates both the key and the slots.
-        let key = self.registrar.directory.identifier_key();
-        let key = key.ok_or(Unroutable::Dropped(DropReason::NotOwner))?;
-        // One copy is stored for all targets, so it is filtered for the least trusted.
-        let message = filter_headers(message, || {
-            let trust = |trunk| self.env.routing.trust(trunk);
-            let to = targets.iter().map(|target| trust(&target.trunk)).min().unwrap_or_default();
-            // Emergency services need the caller's identity.
-            let to = if screened.is_emergency { Trust::Internal } else { to };
-            let from = if is_on_behalf { Trust::Trusted } else { trust(&caller.trunk) };
-            TrustBoundary { from, to, is_withheld: false }
-        });
-        let message = message.ok_or(Unroutable::Dropped(DropReason::Unanswerable))?;
-        let timer = session_timer::fields(&self.env.options, &message);
-        let presentation = Presentation {
-            is_withheld: is_withheld(&message),
-            diverted_by: diversion::diverted_by(targets.first(), &message),
+    /// Returns a target for the trunk whose address a URI names, if calls from `from` may reach it.
+    fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
+        let parsed = Uri::parse(uri).ok().filter(Uri::is_sip)?;
+        let transport = match parsed.param("transport") {
+            Some(name) => Transport::parse(name)?,
+            None if parsed.scheme.eq_ignore_ascii_case("sips") => Transport::Tls,
+            None => Transport::Udp,
         };
-        for target in &mut targets {
-            target.fields.extend(timer.iter().cloned());
-            target
-                .fields
-                .extend(self.asserted(&caller.trunk, target, &message).filter(|_| !is_on_behalf));
-            self.translate_history(target, &message);
+        let port = parsed.port.unwrap_or(transport.default_port());
+        let address = (parsed.host_ip()?, port).into();
+        let trunk = self.env.routing.at(transport, address)?;
+        let is_reached =
+            self.env.routing.trunk(from).is_none_or(|from| from.reaches(&trunk.tenant));
+        if self.selector.is_excluded(&trunk.name) || !is_reached {
+            return None;
         }
-        let received = message.request_uri().unwrap_or_default();
-        let dialled = reached.as_deref().unwrap_or_else(|| screened.routed_uri(received));
-        let called = Routing::number(dialled);
-        // Normalized, so that CDRs can be searched and rated by number.
-        let (from, mut to) = (plain(message.from().uri).into_owned(), plain(dialled).into_owned());
-        let mut emergency_throttled = false;
-        if screened.is_emergency {
-            to = emergency::without_parameters(&to);
-            let rate = self.env.emergency_rate.as_ref();
-            emergency_throttled =
-                rate.is_some_and(|it| !it.passes_limits(&caller.tenant, flow.peer.ip()));
-        }
-        let mut admit = Admit {
-            tenant: screened.payer().unwrap_or(&caller.tenant).clone(),
-            trunk: caller.trunk.clone(),
-            from,
-            to,
-            call_id: message.call_id().to_owned(),
-            from_tag: message.from().tag.unwrap_or_default().to_owned(),
-            cseq: message.cseq().number,
-            branch: message.top_via().branch.unwrap_or_default().to_owned(),
-            flow,
-            invite: message.bytes().clone(),
-            caller_id: String::new(),
-            presentation,
-            targets,
-            answer_by: now + self.env.options.answer_timeout,
-            utc_offset: self.env.utc_offset,
-            demand: Demand {
-                pop: self.env.options.pop.clone(),
-                caller: calling,
-                is_emergency: screened.is_emergency,
-                emergency_throttled,
-                foreign_tenant: (!screened.is_paid_by(&caller.tenant))
-                    .then(|| caller.tenant.clone()),
-                called,
-            },
-            timer: self.env.options.session_timer,
-            advertised: self.env.listeners.advertised(flow.local),
-            signing_key: key.for_call(id),
-            redirect: otherwise,
-            terms: None,
-            program: None,
-            key: None,
-        };
-        let first = admit.targets.first().map_or(flow, |target| target.flow);
-        admit.caller_id = caller_id::of(
-            &admit,
-            &message,
-            self.env.listeners.contact(first, None).flow.local.ip(),
-        );
-        let to = self.callee(&admit.trunk, &admit.demand, &admit.to, &message);
-        for target in admit.targets.iter_mut().filter(|target| target.to.is_none()) {
-            target.to.clone_from(&to);
-        }
-        admit.program = application::program(&self.env.routing, &admit, &screened).map(Box::new);
-        self.apply_rules(now, id, &mut admit, &message, (&caller, &screened, reached.is_some()));
-        account::adapt_call(self, &mut admit, &message);
-        self.stir().complete(now, id, &mut admit, &message);
-        self.avoid_large_datagrams(now, id, &mut admit, &message);
-        Ok((admit, message))
+        let flow = Flow::new(transport, flow.local, address);
+        Some(Target::new(trunk.name.clone(), flow, as_request_uri(uri).to_owned()))
     }
 
-    /// Builds the admission of a party that the switch dials, or returns why it may not.
-    fn dialable(
-        &mut self,
-        now: Millis,
-        id: CallId,
-        request: ReceivedRequest,
-        destinations: Destinations,
-    ) -> Result<(Admit, Message), Cause> {
-        let (mut admit, invite) =
-            self.admission(now, id, request, destinations).map_err(|it| it.cause())?;
-        let denied = |text: &str| Err(Cause { status: 403, text: text.into() });
-        if admit.demand.is_emergency {
-            return denied("the switch does not dial emergency numbers by itself");
-        }
-        if admit.program.is_some() {
-            return denied("the number is handed to an application, which cannot be dialed");
-        }
-        if admit.targets.is_empty() {
-            return Err(rejection_of(&CallRecord::admitted(id, Step(0), Epoch(0), now, &admit)).0);
-        }
-        for target in &mut admit.targets {
-            target.from.get_or_insert_with(|| admit.caller_id.clone());
-            target.to.get_or_insert_with(|| format!("<{}>", admit.to));
-        }
-        Ok((admit, invite))
-    }
-
-    /// Returns the To for a call from the trunk `from`. See [`caller_id::callee`].
-    fn callee(&self, from: &Name, demand: &Demand, to: &str, invite: &Message) -> Option<String> {
-        let author = match self.env.routing.is_network(from) {
-            _ if demand.is_emergency => Author::Emergency,
-            true => Author::Network,
-            false => Author::Subscriber,
-        };
-        caller_id::callee(to, invite, author)
-    }
-
-    /// Returns the P-Asserted-Identity header for a call from an authenticated user to a target in
-    /// the trust domain (RFC 3325 section 5).
-    fn asserted(&self, from: &Name, target: &Target, invite: &Message) -> Option<String> {
+    /// Returns whether a redirect target may receive the INVITE as it was filtered for the earlier
+    /// targets.
+    fn may_receive_invite(&self, record: &CallRecord, target: &Target) -> bool {
         let is_allowed =
-            from.as_str() == USERS && self.env.routing.trust(&target.trunk) == Trust::Internal;
-        let aor = is_allowed.then(|| self.registrar.local_aor(invite.from().uri))??;
-        Some(format!("P-Asserted-Identity: <sip:{}>", aor.as_str()))
-    }
-
-    /// Gives a target the headers in which its trunk expects the history of a forwarded call.
-    fn translate_history(&self, target: &mut Target, invite: &Message) {
-        let policy = self.env.routing.trunk(&target.trunk).map(|trunk| trunk.policy.diversion);
-        diversion::translate(policy.unwrap_or_default(), target, invite);
-    }
-
-    /// Inserts a TCP target before each UDP target for which our INVITE would be too large.
-    fn avoid_large_datagrams(
-        &self,
-        now: Millis,
-        call: CallId,
-        admit: &mut Admit,
-        invite: &Message,
-    ) {
-        // Fast path: our INVITE differs from the caller's mainly in Via, Contact and our edits.
-        let edits = admit.targets.iter().map(Target::edited_bytes).max().unwrap_or(0);
-        if !self.env.options.large_over_tcp || invite.bytes().len() + edits < MAX_DATAGRAM_BYTES / 2
-        {
-            return;
-        }
-        let record = CallRecord::admitted(call, Step(0), Epoch(0), now, admit);
-        admit.targets = self.with_tcp_targets(now, &record, 0, invite);
-        admit.targets.truncate(limits::MAX_TARGETS);
-    }
-
-    /// Returns the targets of a record from index `first` on, with the TCP targets inserted.
-    fn with_tcp_targets(
-        &self,
-        now: Millis,
-        record: &CallRecord,
-        first: usize,
-        invite: &Message,
-    ) -> Vec<Target> {
-        let mut targets = Vec::new();
-        // Failover targets usually differ only in their URI, so one INVITE gives the size of all.
-        let mut measured: Option<(LegView<'_>, usize)> = None;
-        let mut size_of = |target: &Target, index| {
-            let leg = LegView::of(record, LegId::Outbound(index));
-            let measure = || leg.invite(invite, false)?.len().checked_sub(target.uri.len());
-            let known = measured.filter(|(other, _)| leg.has_invite_size_of(other));
-            let without_uri = known.map(|(_, size)| size).or_else(measure)?;
-            debug_assert_eq!(Some(without_uri), measure());
-            measured = Some((leg, without_uri));
-            Some(without_uri + target.uri.len())
-        };
-        for (target, index) in record.targets.iter().zip(0_u16..).skip(first) {
-            let is_alone = !record.is_branch(index) && target.asleep.is_none();
-            let size = is_alone.then(|| size_of(target, index)).flatten();
-            let tcp = size.and_then(|size| self.env.large().instead(now, target.flow, size));
-            targets.extend(tcp.map(|flow| Target { flow, ..target.clone() }));
-            targets.push(target.clone());
-        }
-        targets
+            |target: &Target| self.env.routing.trust_in(record, &target.trunk) != Trust::Untrusted;
+        self.env.routing.trust(&target.trunk) != Trust::Untrusted
+            || !record.targets.iter().all(is_allowed)
+            || Message::parse(record.invite.clone()).is_ok_and(|invite| !is_withheld(&invite))
     }
 }
 

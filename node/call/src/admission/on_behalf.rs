@@ -6,29 +6,31 @@
 //!
 //! Invariant: a party reaches no destination this way that it could not have called itself.
 
-use holdline_leg::dialog::{as_request_uri, name_addr};
+use holdline_leg::dialog::as_request_uri;
 use holdline_leg::header_policy::{
     TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
 };
 use holdline_model::{
     AddedFields, CallRecord, Cause, Charge, ChargedParty, Controller, Dial, Flow, LegId, Millis,
-    Phase, Pricing, Refer, RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
+    Phase, Refer, RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
 };
+use holdline_registrar::Registrar;
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust};
-use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, ReceivedRequest, Uri};
+use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest, Uri};
 
+use super::messages::{contacts, synthetic_invite, with_from};
 use super::numbers::holder;
-use super::programmed::Parties;
-use super::redirect::contacts;
+use super::parties::shown;
+use super::rewrite::HeaderEdits;
 use super::transfer::{authorized, replaced, uri_of};
-use super::{Caller, IdentifiedCall, NamedDialogs, Router, synthetic_invite};
-use crate::controller::Redirected;
+use super::{Caller, IdentifiedCall, NamedDialogs, Router, Unroutable};
 use crate::diversion::{DIVERSION, HISTORY_INFO, Hop};
+use crate::environment::Environment;
 use crate::replaces::{self, DialogName};
 use crate::{USERS, caller_id, link};
 
-/// The headers to add to the INVITE to one target, and the names of those to remove.
-pub(super) type HeaderEdits = (AddedFields, Vec<String>);
+/// The URI in an INVITE of which only the absence of other headers matters.
+const BLANK: &str = "sip:blank.invalid";
 
 /// The party that asks for another.
 #[derive(Debug)]
@@ -45,6 +47,37 @@ pub(super) struct Payer {
     pub(super) flow: Flow,
 }
 
+impl Payer {
+    /// Returns the peer of a leg as a payer, unless it may not place calls.
+    fn of(
+        env: &Environment,
+        registrar: &Registrar,
+        record: &CallRecord,
+        leg: LegId,
+    ) -> Result<Self, Cause> {
+        let trunk = record.trunk_of(leg).ok_or(denied("the call has changed"))?.clone();
+        let user = record.user_of(leg).map(|user| format!("sip:{}", user.as_str()));
+        let account = user.unwrap_or_else(|| uri_of(record, leg).to_owned());
+        let tenant = match env.routing.trunk(&trunk) {
+            Some(known) => known.sends_calls().then(|| known.tenant.clone()),
+            None => registrar.tenant_of(&account).filter(|_| trunk.as_str() == USERS),
+        };
+        let tenant = tenant.ok_or(denied("the party may not place calls"))?;
+        let first = record.target(leg).map_or(record.admission.flow, |target| target.flow);
+        let flow = record.dialog(leg).map_or(first, |dialog| dialog.flow);
+        let flow = env.addresses.current(&env.listeners, flow);
+        let uri = uri_of(record, leg);
+        let user = record.user_of(leg);
+        let has_number = user.is_some() && holder(env, registrar, &tenant, uri) == user;
+        let calling = if has_number { uri.to_owned() } else { account.clone() };
+        let call_id = match record.target(leg) {
+            Some(target) => record.identifiers().call_id(target.party),
+            None => record.admission.call_id.clone(),
+        };
+        Ok(Self { call_id, caller: Caller { tenant, trunk }, account, calling, flow })
+    }
+}
+
 /// What a payer asks for.
 #[derive(Debug)]
 pub(super) struct Order<'a> {
@@ -58,27 +91,22 @@ pub(super) struct Order<'a> {
     pub(super) is_signed_by_caller: bool,
 }
 
-/// Plans parties at another party's expense.
-#[derive(Debug)]
-pub(crate) struct OnBehalf<'r, 'a>(pub(crate) &'r mut Router<'a>);
-
-impl OnBehalf<'_, '_> {
+impl Router<'_> {
     /// Plans the target of a REFER. `other` is the call that its Replaces names, if that exists.
     pub(crate) fn referred(
         &mut self,
         now: Millis,
-        (record, other): (&CallRecord, Option<&CallRecord>),
+        record: &CallRecord,
+        other: Option<&CallRecord>,
         leg: LegId,
         refer: &Message,
     ) -> Result<Dial, Cause> {
-        self.0.present(record, leg);
-        let payer = self.payer(record, leg)?;
+        self.present(record, leg);
+        let payer = Payer::of(self.env, self.registrar, record, leg)?;
         let (side, stays) =
             record.side_of(leg).zip(record.opposite(leg)).ok_or(denied("the call has changed"))?;
         let refer_to = refer.header(HeaderName::ReferTo).unwrap_or_default();
-        let uri = Address::parse(refer_to).ok().and_then(|it| Uri::parse(it.uri).ok());
-        let uri = uri.filter(|uri| uri.param("method").is_none_or(|it| it == "INVITE"));
-        let mut uri = as_request_uri(uri.ok_or(denied("Refer-To does not ask for a call"))?.raw);
+        let mut uri = referred_uri(refer_to).ok_or(denied("Refer-To does not ask for a call"))?;
         let refer = Some(Refer { cseq: refer.cseq().number, is_subscribed: is_subscribed(refer) });
 
         let mut named = NamedDialogs::default();
@@ -102,23 +130,25 @@ impl OnBehalf<'_, '_> {
                             &name,
                             other,
                             (&payer.caller, &payer.account),
-                            (&*self.0.registrar, &*self.0.env.routing),
+                            (self.registrar, &*self.env.routing),
                         )
                 };
                 let other = other.filter(is_allowed).ok_or_else(unknown)?;
                 let (far, _) = name.other_dialog(other).ok_or_else(unknown)?;
-                if let Some(dial) = self.link(now, (record, stays), (other, far), payer.flow) {
+                let link = plan_link(self.env, now, record, stays, other, far, payer.flow);
+                if let Some(dial) = link {
                     let transfer = Some(Box::new(Transfer { leg, refer, charge: None }));
                     return Ok(Dial { side, transfer, ..dial });
                 }
                 let (target, number) = replaced(&name, other, Vec::new()).ok_or_else(unknown)?;
-                (named.target, named.number) = (Some(target), Some(number));
+                named.target = Some(target);
+                named.number = Some(number);
             }
         }
 
         let is_attended = named.target.is_some() || !named.fields.is_empty();
-        let (hop, (from, is_private)) =
-            (hop(record, leg, "deflection"), self.shown(now, record, stays));
+        let hop = hop(record, leg, "deflection");
+        let (from, is_private) = self.shown_party(now, record, stays);
         let headers = [
             (!hop.is_private).then(|| ("Referred-By", format!("<{}>", hop.uri))),
             is_private.then(|| ("Privacy", "id".to_owned())),
@@ -126,7 +156,7 @@ impl OnBehalf<'_, '_> {
         ];
         let headers: Vec<_> =
             headers.into_iter().flatten().map(|(name, it)| (name.to_owned(), it)).collect();
-        let invite = synthetic_invite(payer.flow, (&payer.account, uri), &headers, None)?.message;
+        let invite = synthetic_invite(payer.flow, &payer.account, uri, &headers, None)?.message;
         let order = Order {
             kind: TransferKind::Transfer,
             uri,
@@ -139,69 +169,46 @@ impl OnBehalf<'_, '_> {
         // select the transferor's mailbox.
         let diversion = |target: &Target| -> HeaderEdits {
             let is_wanted = !is_attended && target.trunk.as_str() != USERS;
-            (
-                is_wanted.then(|| format!("{DIVERSION}: {}", hop.value())).into_iter().collect(),
-                Vec::new(),
-            )
+            let added = is_wanted.then(|| format!("{DIVERSION}: {}", hop.value()));
+            (added.into_iter().collect(), Vec::new())
         };
-        let (mut dial, charge) = self.plan(now, record, &payer, order, &diversion)?;
+        let (mut dial, charge) = self.plan_for(now, record, &payer, order, &diversion)?;
         dial.transfer = Some(Box::new(Transfer { leg, refer, charge: Some(charge) }));
         Ok(Dial { side, ..dial })
     }
 
     /// Like [`shown`], but screens a party that an application or an API request may have named.
-    fn shown(&mut self, now: Millis, record: &CallRecord, leg: LegId) -> (String, bool) {
+    fn shown_party(&mut self, now: Millis, record: &CallRecord, leg: LegId) -> (String, bool) {
         let is_ordered = record.charged_party(leg).is_some_and(|it| it.charge.order.is_some());
         match is_ordered || record.program.is_some() {
-            true => Parties(self.0).present(now, record, leg),
+            true => self.present_screened(now, record, leg),
             false => shown(record, leg),
         }
     }
 
-    /// Plans a link to the end `far` of another call, unless that peer is known to support Replaces.
-    fn link(
-        &self,
+    /// Returns the From that presents the peer of a leg, and whether it has requested privacy. The
+    /// call's own caller stands in for a peer that may not be presented.
+    pub(super) fn present_screened(
+        &mut self,
         now: Millis,
-        (record, stays): (&CallRecord, LegId),
-        (other, far): (&CallRecord, Side),
-        near: Flow,
-    ) -> Option<Dial> {
-        let leg = other.end_leg(far)?;
-        let takes_refer = !other.dialog(leg)?.lacks_refer;
-        let takes_replaces =
-            match self.0.env.routing.trunk(other.trunk_of(leg)?).map(|it| &it.policy) {
-                Some(policy) if policy.refer == ReferPolicy::Auto => {
-                    takes_refer && policy.trust == Trust::Internal
-                }
-                Some(policy) => policy.refer == ReferPolicy::Relay,
-                None => takes_refer && !other.target(leg).is_some_and(link::is_link),
-            };
-        let local = self.0.env.listeners.address_for(near.local, Transport::Udp, near.local, &[]);
-        let target = link::target(local.filter(|_| !takes_replaces)?, other, far.other());
-        let offer =
-            Some(link::resumed(&record.leg(stays)?.sdp.remote)).filter(|it| !it.is_empty())?;
-        let invite =
-            synthetic_invite(target.flow, (&target.uri, &target.uri), &[], Some(&offer)).ok()?;
-        Some(Dial {
-            side: far,
-            invite: invite.message.bytes().clone(),
-            targets: vec![target],
-            answer_by: now + self.0.env.options.answer_timeout,
-            transfer: None,
-        })
-    }
-
-    /// Returns whether a 3xx on this leg forwards the call at its sender's expense.
-    pub(super) fn is_forwarding(&self, record: &CallRecord, leg: LegId) -> bool {
-        let is_forwarder = |target: &Target| match self.0.env.routing.trunk(&target.trunk) {
-            Some(trunk) => trunk.policy.redirect == RedirectPolicy::Forward,
-            None => target.trunk.as_str() == USERS,
-        };
-        let is_originating =
-            record.phase == Phase::Inviting && record.controller != Controller::Bridge;
-        record.leg(leg).is_some_and(|leg| leg.pending_target().is_some())
-            && record.target(leg).is_some_and(is_forwarder)
-            && !is_originating
+        record: &CallRecord,
+        leg: LegId,
+    ) -> (String, bool) {
+        if let Some(from) = self.parties().callee(now, record, leg) {
+            self.present_end(record, Some(leg));
+            return (from, false);
+        }
+        self.present_end(record, Some(LegId::Inbound));
+        let admission = &record.admission;
+        // The stored INVITE has the caller's own request for privacy.
+        if admission.presentation.is_withheld && record.phase != Phase::Inviting {
+            return shown(record, LegId::Inbound);
+        }
+        let blank = synthetic_invite(admission.flow, BLANK, BLANK, &[], None);
+        let screened = blank
+            .ok()
+            .and_then(|blank| self.builder(now).after_inbound_rules(record, &blank.message)?.from);
+        (screened.unwrap_or_else(|| admission.caller_id.clone()), false)
     }
 
     /// Plans the first contact of a 3xx that its sender may call.
@@ -212,7 +219,7 @@ impl OnBehalf<'_, '_> {
         leg: LegId,
         redirect: &Message,
     ) -> Result<Dial, Cause> {
-        let payer = self.payer(record, leg)?;
+        let payer = Payer::of(self.env, self.registrar, record, leg)?;
         let (forwarder, invite) =
             (record.target(leg).zip(Message::parse(record.invite.clone()).ok()))
                 .ok_or(denied("the call has changed"))?;
@@ -230,7 +237,8 @@ impl OnBehalf<'_, '_> {
         if let Some(own) =
             redirect.list(HeaderName::Diversion).first().and_then(|it| Hop::parse(it))
         {
-            (hop.reason, hop.is_private) = (own.reason, own.is_private);
+            hop.reason = own.reason;
+            hop.is_private = own.is_private;
         }
         // The rules of the inbound trunk have been applied to the forwarder's target, and still hold.
         let is_user = forwarder.trunk.as_str() == USERS;
@@ -252,17 +260,16 @@ impl OnBehalf<'_, '_> {
 
         let mut outcome = Err(denied("the redirect has no contact"));
         for contact in contacts(redirect) {
-            let (uri, named) = (as_request_uri(&contact), NamedDialogs::default());
             let order = Order {
                 kind: TransferKind::Forward,
-                uri,
-                named,
+                uri: as_request_uri(&contact),
+                named: NamedDialogs::default(),
                 invite: &invite,
                 from,
                 is_signed_by_caller: true,
             };
             let planned =
-                self.plan(now, record, &payer, order, &|_| (fields.clone(), removed.clone()));
+                self.plan_for(now, record, &payer, order, &|_| (fields.clone(), removed.clone()));
             outcome = planned.and_then(|(dial, charge)| {
                 let dialed = (record.phase == Phase::Inviting).then_some(&record.admission.to);
                 let earlier = before.iter().flat_map(|it| [&it.charge.from, &it.charge.to]);
@@ -279,77 +286,17 @@ impl OnBehalf<'_, '_> {
         outcome
     }
 
-    /// Resolves a trunk's redirect for a party that is not the caller's own. Only further targets for
-    /// the same number are followed, such as those of a signing service.
-    pub(super) fn redirected(
-        &mut self,
-        now: Millis,
-        (record, charge): (&CallRecord, &Charge),
-        from: &Target,
-        redirect: &Message,
-    ) -> Option<Redirected> {
-        let mut own = record.clone();
-        let admission = &mut own.admission;
-        (admission.tenant, admission.trunk) = (charge.tenant.clone(), charge.trunk.clone());
-        (admission.to, admission.demand) = (charge.to.clone(), charge.demand.clone());
-        admission.caller_id = from.from.clone()?;
-        let mut targets = match self.as_payer(|it| it.contacts_of(now, &own, from, redirect, false))
-        {
-            Redirected::Targets(targets) => targets,
-            rejected @ Redirected::Rejected(_) => return Some(rejected),
-            Redirected::Number { .. } | Redirected::Forward(_) => return None,
-        };
-        // A free party must not reach a carrier.
-        let is_free = charge.decision.as_ref().is_some_and(|it| it.pricing == Pricing::Free);
-        targets.retain(|target| !is_free || target.cost.is_none());
-        let is_history =
-            |field: &&String| [DIVERSION, HISTORY_INFO].iter().any(|it| field.starts_with(it));
-        for target in &mut targets {
-            if !target.fields.iter().any(|it| is_history(&it)) {
-                target.fields.extend(from.fields.iter().filter(is_history).cloned());
-            }
-            target.removed_fields.extend(from.removed_fields.iter().cloned());
-            target.from.get_or_insert_with(|| own.admission.caller_id.clone());
-            target.to.get_or_insert_with(|| format!("<{}>", charge.to));
-            target.party = from.party;
-        }
-        Some(Redirected::Targets(targets))
-    }
-
     /// Runs a step of routing in which the payer's caller ID screening does not apply.
-    fn as_payer<T>(&mut self, step: impl FnOnce(&mut Router<'_>) -> T) -> T {
-        self.0.is_on_behalf = true;
-        let result = step(self.0);
-        self.0.is_on_behalf = false;
+    pub(super) fn as_payer<T>(&mut self, step: impl FnOnce(&mut Self) -> T) -> T {
+        self.is_on_behalf = true;
+        let result = step(self);
+        self.is_on_behalf = false;
         result
-    }
-
-    fn payer(&self, record: &CallRecord, leg: LegId) -> Result<Payer, Cause> {
-        let trunk = record.trunk_of(leg).ok_or(denied("the call has changed"))?.clone();
-        let user = record.user_of(leg).map(|user| format!("sip:{}", user.as_str()));
-        let account = user.unwrap_or_else(|| uri_of(record, leg).to_owned());
-        let tenant = match self.0.env.routing.trunk(&trunk) {
-            Some(known) => known.sends_calls().then(|| known.tenant.clone()),
-            None => self.0.registrar.tenant_of(&account).filter(|_| trunk.as_str() == USERS),
-        };
-        let tenant = tenant.ok_or(denied("the party may not place calls"))?;
-        let first = record.target(leg).map_or(record.admission.flow, |target| target.flow);
-        let flow = record.dialog(leg).map_or(first, |it| it.flow);
-        let flow = self.0.env.addresses.current(&self.0.env.listeners, flow);
-        let (uri, user) = (uri_of(record, leg), record.user_of(leg));
-        let has_number =
-            user.is_some() && holder(self.0.env, self.0.registrar, &tenant, uri) == user;
-        let calling = if has_number { uri.to_owned() } else { account.clone() };
-        let call_id = match record.target(leg) {
-            Some(target) => record.identifiers().call_id(target.party),
-            None => record.admission.call_id.clone(),
-        };
-        Ok(Payer { call_id, caller: Caller { tenant, trunk }, account, calling, flow })
     }
 
     /// Routes an order as the payer's own call. `edits` returns the header fields that a target has
     /// added and removed before any rule is applied.
-    pub(super) fn plan(
+    pub(super) fn plan_for(
         &mut self,
         now: Millis,
         record: &CallRecord,
@@ -358,18 +305,21 @@ impl OnBehalf<'_, '_> {
         edits: &dyn Fn(&Target) -> HeaderEdits,
     ) -> Result<(Dial, Charge), Cause> {
         let Order { kind, uri, named, invite, from, is_signed_by_caller } = order;
-        let request = synthetic_invite(payer.flow, (&payer.calling, uri), &[], None)?;
+        let request = synthetic_invite(payer.flow, &payer.calling, uri, &[], None)?;
         let call =
             IdentifiedCall { request, slot: record.call.slot, caller: payer.caller.clone(), named };
-        let mut destinations = self.as_payer(|it| it.route(now, &call)).map_err(|it| it.cause())?;
+        let mut destinations =
+            self.as_payer(|router| router.route(now, &call)).map_err(Unroutable::cause)?;
         // From is not the payer's, so the payer's number must not replace it.
-        (destinations.is_on_behalf, destinations.numbers.screened.caller) = (true, None);
+        destinations.is_on_behalf = true;
+        destinations.numbers.screened.caller = None;
         // A forwarded INVITE keeps its Request-URI, to which the caller's signature refers (RFC 8946).
         let received_to = destinations.numbers.screened.uri.as_ref().map(|_| uri.to_owned());
         destinations.numbers.screened.uri.get_or_insert_with(|| uri.to_owned());
         for target in &mut destinations.targets {
-            let (to, is_withheld) = (self.0.env.routing.trust(&target.trunk), is_withheld(invite));
-            let between = TrustBoundary { from: Trust::Trusted, to, is_withheld };
+            let to = self.env.routing.trust(&target.trunk);
+            let between =
+                TrustBoundary { from: Trust::Trusted, to, is_withheld: is_withheld(invite) };
             let is_allowed = |field: &&String| {
                 field
                     .split_once(": ")
@@ -382,10 +332,11 @@ impl OnBehalf<'_, '_> {
         let message = with_from(invite, from).ok_or(denied("the INVITE cannot be composed"))?;
         let request = ReceivedRequest { flow: payer.flow, message };
         if is_signed_by_caller {
-            self.0.inherit_verification(record);
+            self.inherit_verification(record);
         }
-        let admitted = self.as_payer(|it| it.dialable(now, record.call, request, destinations));
-        self.0.verification = None;
+        let admitted = self
+            .as_payer(|router| router.builder(now).dialable(record.call, request, destinations));
+        self.verification = None;
         let (mut admit, filtered) = admitted?;
         // A forwarded INVITE stays as it is stored, so what this party may not see is removed per target.
         let names = invite.headers().map(|header| header.raw_name);
@@ -412,9 +363,67 @@ impl OnBehalf<'_, '_> {
             demand: admit.demand,
             order: None,
         };
-        let (invite, targets, answer_by) = (admit.invite, admit.targets, admit.answer_by);
-        Ok((Dial { side: Side::Callee, invite, targets, answer_by, transfer: None }, charge))
+        let dial = Dial {
+            side: Side::Callee,
+            invite: admit.invite,
+            targets: admit.targets,
+            answer_by: admit.answer_by,
+            transfer: None,
+        };
+        Ok((dial, charge))
     }
+}
+
+/// Plans a link to the end `far` of another call, unless that peer is known to support Replaces.
+fn plan_link(
+    env: &Environment,
+    now: Millis,
+    record: &CallRecord,
+    stays: LegId,
+    other: &CallRecord,
+    far: Side,
+    near: Flow,
+) -> Option<Dial> {
+    let leg = other.end_leg(far)?;
+    let takes_refer = !other.dialog(leg)?.lacks_refer;
+    let takes_replaces = match env.routing.trunk(other.trunk_of(leg)?).map(|trunk| &trunk.policy) {
+        Some(policy) if policy.refer == ReferPolicy::Auto => {
+            takes_refer && policy.trust == Trust::Internal
+        }
+        Some(policy) => policy.refer == ReferPolicy::Relay,
+        None => takes_refer && !other.target(leg).is_some_and(link::is_link),
+    };
+    let local = env.listeners.address_for(near.local, Transport::Udp, near.local, &[]);
+    let target = link::target(local.filter(|_| !takes_replaces)?, other, far.other());
+    let offer =
+        Some(link::resumed(&record.leg(stays)?.sdp.remote)).filter(|sdp| !sdp.is_empty())?;
+    let invite = synthetic_invite(target.flow, &target.uri, &target.uri, &[], Some(&offer)).ok()?;
+    Some(Dial {
+        side: far,
+        invite: invite.message.bytes().clone(),
+        targets: vec![target],
+        answer_by: now + env.options.answer_timeout,
+        transfer: None,
+    })
+}
+
+/// Returns whether a 3xx on this leg forwards the call at its sender's expense.
+pub(super) fn is_forwarding(routing: &Routing, record: &CallRecord, leg: LegId) -> bool {
+    let is_forwarder = |target: &Target| match routing.trunk(&target.trunk) {
+        Some(trunk) => trunk.policy.redirect == RedirectPolicy::Forward,
+        None => target.trunk.as_str() == USERS,
+    };
+    let is_originating = record.phase == Phase::Inviting && record.controller != Controller::Bridge;
+    record.leg(leg).is_some_and(|leg| leg.pending_target().is_some())
+        && record.target(leg).is_some_and(is_forwarder)
+        && !is_originating
+}
+
+/// Returns the Request-URI that a Refer-To names, unless it asks for another method than INVITE.
+fn referred_uri(refer_to: &[u8]) -> Option<&str> {
+    let uri = Uri::parse(Address::parse(refer_to).ok()?.uri).ok()?;
+    let is_call = uri.param("method").is_none_or(|method| method == "INVITE");
+    is_call.then(|| as_request_uri(uri.raw))
 }
 
 /// Returns whether the sender of a REFER wants NOTIFYs (RFC 4488).
@@ -435,34 +444,4 @@ fn hop(record: &CallRecord, leg: LegId, reason: &'static str) -> Hop {
     let presented = presented.filter(|uri| leg == LegId::Inbound && !caller_id::is_anonymous(uri));
     let is_private = leg == LegId::Inbound && admission.presentation.is_withheld;
     Hop { uri: presented.unwrap_or(uri_of(record, leg)).to_owned(), reason, counter: 1, is_private }
-}
-
-/// Returns the From that presents the peer of a leg, and whether it has requested privacy.
-pub(super) fn shown(record: &CallRecord, leg: LegId) -> (String, bool) {
-    let admission = &record.admission;
-    if leg != LegId::Inbound {
-        let is_link = record.target(leg).is_some_and(link::is_link);
-        let from = if is_link {
-            caller_id::ANONYMOUS.to_owned()
-        } else {
-            format!("<{}>", uri_of(record, leg))
-        };
-        return (from, false);
-    }
-    if admission.presentation.is_withheld {
-        return (caller_id::ANONYMOUS.to_owned(), true);
-    }
-    // The callee was shown the number after the caller's own rules and screening.
-    let callee = record.billed_callee().and_then(|leg| record.target(leg)?.from.as_ref());
-    (callee.unwrap_or(&admission.caller_id).clone(), false)
-}
-
-/// Returns a copy of an INVITE with another From.
-fn with_from(invite: &Message, from: &str) -> Option<Message> {
-    let from = name_addr(&holdline_sip::message::Identity::parse(from.as_bytes()).ok()?);
-    let builder = Builder::request(&Method::Invite, invite.request_uri()?)
-        .header(HeaderName::From, format!("{from};tag=forwarded"));
-    let fields = invite.headers().filter(|field| field.name != HeaderName::From);
-    let builder = fields.fold(builder, |all, field| all.header_named(field.raw_name, field.value));
-    Message::parse(builder.body(invite.body())).ok()
 }

@@ -13,9 +13,10 @@ use holdline_model::program::{
 };
 use holdline_model::{Admit, CallId, CallTerms, Cause, Flow, Millis, Name, Script, SlotId, Target};
 use holdline_routing::{Routing, ScreenedCall};
-use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
+use holdline_sip::message::Message;
 
-use super::programmed::{Parties, account, not_routed};
+use super::messages::synthetic_invite;
+use super::programmed::not_routed;
 use super::{CallNumbers, Caller, Destinations, IdentifiedCall, NamedDialogs, Router};
 use crate::loopback;
 
@@ -57,12 +58,13 @@ impl Router<'_> {
     pub(crate) fn place(
         &mut self,
         now: Millis,
-        (id, local): (CallId, SocketAddr),
+        id: CallId,
+        local: SocketAddr,
         call: &NewCall,
     ) -> Result<(Admit, Message), CallError> {
         check_headers(&call.headers).map_err(CallError::Unroutable)?;
         let flow = Flow::udp(local, local);
-        let from = Parties(self).caller_id(now, (&call.tenant, flow), &call.from)?;
+        let from = self.parties().caller_id(now, &call.tenant, flow, &call.from)?;
         let program = Program {
             tenant: call.tenant.clone(),
             origin: Origin::Api,
@@ -85,7 +87,7 @@ impl Router<'_> {
         let (mut admit, invite) = self.placed(now, id, placement)?;
         admit.key = Some(Box::new(call.key));
         if let Instructions::Verbs(verbs) = &call.instructions {
-            Parties(self).check(now, (id, &admit), verbs)?;
+            self.check_verbs(now, id, &admit, verbs)?;
         }
         Ok((admit, invite))
     }
@@ -111,7 +113,7 @@ impl Router<'_> {
         let to = order.to.clone().map(Destination::Number);
         let placement = Placement {
             flow,
-            from: Parties(self).at_ours(flow, &order.from),
+            from: self.parties().at_ours(flow, &order.from),
             to: to.as_ref(),
             headers: &[],
             timeout: order.answer_timeout,
@@ -129,14 +131,14 @@ impl Router<'_> {
     ) -> Result<(Admit, Message), CallError> {
         let Placement { flow, from, to, headers, timeout, max_duration, program } = placement;
         let (uri, trunk) = match to {
-            Some(to) => Parties(self).resolve((&program.tenant, flow), to)?,
+            Some(to) => self.parties().resolve(&program.tenant, flow, to)?,
             None => (loopback::target(flow.local).uri, None),
         };
         // The first offer is a placeholder without audio, since many peers reject one without
         // streams. The party that is dialed next makes the real one.
         let offer = loopback::sdp(self.env.listeners.contact(flow, None).flow.local.ip());
         let request =
-            synthetic_invite(flow, (&from, &uri), headers, Some(&offer)).map_err(not_routed)?;
+            synthetic_invite(flow, &from, &uri, headers, Some(&offer)).map_err(not_routed)?;
         let caller = Caller { tenant: program.tenant.clone(), trunk: Target::USERS.into() };
         let named = NamedDialogs { trunk, ..NamedDialogs::default() };
         let call = IdentifiedCall { request, slot: id.slot, caller, named };
@@ -161,7 +163,7 @@ impl Router<'_> {
             return Err(CallError::Unroutable(Cause { status: 403, text: text.into() }));
         }
         let (mut admit, invite) =
-            self.dialable(now, id, call.request, destinations).map_err(not_routed)?;
+            self.builder(now).dialable(id, call.request, destinations).map_err(not_routed)?;
         let configured = || CallTerms {
             max_duration: self.env.options.max_call_duration,
             ..CallTerms::default()
@@ -170,7 +172,7 @@ impl Router<'_> {
         terms.max_duration = terms.max_duration.into_iter().chain(max_duration).min();
         // The user who receives the calls to the caller ID has not placed this one.
         terms.calling_user = None;
-        admit.from = account(self.registrar, &admit.from);
+        admit.from = self.parties().account(&admit.from);
         admit.call_id = id.to_string();
         admit.answer_by = now + timeout;
         admit.program = Some(Box::new(program));
@@ -195,34 +197,4 @@ fn check_headers(headers: &[(String, String)]) -> Result<(), Cause> {
         "a header's name must start with X-, and its value must have no control characters".into()
     };
     Err(Cause { status: 400, text: text.as_str().into() })
-}
-
-/// Composes an INVITE as if it had arrived on `flow`.
-pub(crate) fn synthetic_invite(
-    flow: Flow,
-    (from, to): (&str, &str),
-    headers: &[(String, String)],
-    offer: Option<&str>,
-) -> Result<ReceivedRequest, Cause> {
-    let builder = Builder::request(&Method::Invite, to)
-        .header(HeaderName::Via, format!("SIP/2.0/UDP {};branch=z9hG4bKsynthetic", flow.peer))
-        .header(HeaderName::From, format!("<{from}>;tag=synthetic"))
-        .header(HeaderName::To, format!("<{to}>"))
-        .header(HeaderName::CallId, "synthetic")
-        .header(HeaderName::CSeq, "1 INVITE")
-        .header(HeaderName::Contact, format!("<sip:{}>", flow.peer));
-    let builder = headers.iter().fold(builder, |all, (name, value)| all.header_named(name, value));
-    let bytes = match offer {
-        Some(sdp) => {
-            builder.header(HeaderName::ContentType, "application/sdp").body(sdp.as_bytes())
-        }
-        None => builder.finish(),
-    };
-    // A control character or bracket in a URI could add a header.
-    let is_plain =
-        |uri: &str| !uri.contains(|it: char| it.is_control() || matches!(it, '<' | '>' | ' '));
-    let message = Message::parse(bytes).ok().filter(|_| is_plain(from) && is_plain(to));
-    let message =
-        message.ok_or(Cause { status: 400, text: "the INVITE cannot be parsed".into() })?;
-    Ok(ReceivedRequest { flow, message })
 }

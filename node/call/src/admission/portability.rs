@@ -100,10 +100,10 @@ impl Lookup<'_> {
             if target.trunk != from.trunk && router.may_receive_invite(record, &target) {
                 let (uri, redirects) = (with_portability(&target.uri, number), from.redirects);
                 let target = Target { uri, redirects, fields: diversions().collect(), ..target };
-                targets.extend(router.further(rewriter, target));
+                targets.extend(router.builder(now).further(rewriter, target));
             }
         }
-        let mut targets = router.finished(now, record, targets, invite);
+        let mut targets = router.builder(now).finished(record, targets, invite);
         targets.truncate(limits::MAX_TARGETS.saturating_sub(record.targets.len()));
         Redirected::Targets(targets)
     }

@@ -1,19 +1,18 @@
 //! Fixes the price of a new call, and rejects one that cannot be priced.
 
 use holdline_model::{Admit, Cause, Pricing, Target};
-use holdline_registrar::USERS;
-use holdline_routing::{CallOrigin, RouteBy, SaleRequest};
-
-use super::Router;
+use holdline_registrar::{Registrar, USERS};
+use holdline_routing::{CallOrigin, RouteBy, Routing, SaleRequest, Steps};
 
 /// Looks up what the tenant pays for an admission, which was routed by `origin`. If the call may not
 /// be sold, this removes its targets and returns the cause.
 pub(super) fn price(
-    router: &mut Router<'_>,
+    routing: &Routing,
+    registrar: &Registrar,
     admit: &mut Admit,
     origin: &CallOrigin<'_>,
+    steps: &mut Steps,
 ) -> (Pricing, Option<Cause>) {
-    let (routing, registrar) = (&router.env.routing, router.registrar);
     let (number, is_emergency) = (&admit.demand.called, admit.demand.is_emergency);
     // A target that replaces another dialog was not selected by a route.
     for target in admit.targets.iter_mut().filter(|it| it.cost.is_none() && !is_emergency) {
@@ -37,7 +36,7 @@ pub(super) fn price(
         None => !admit.targets.is_empty() && admit.targets.iter().all(is_own),
     };
     let request = SaleRequest { number, origin, is_emergency, is_internal: &is_internal };
-    let (pricing, rejection) = routing.sell(&request, router.steps);
+    let (pricing, rejection) = routing.sell(&request, steps);
     // A call without targets keeps the cause that it has.
     let rejection = rejection.filter(|_| !admit.targets.is_empty() || admit.program.is_some());
     if rejection.is_some() {

@@ -23,30 +23,28 @@
 
 use std::sync::Arc;
 
-use holdline_leg::dialog::as_request_uri;
 use holdline_leg::header_policy::{
     TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
 };
 use holdline_model::{
-    Admission, Admit, CallId, CallRecord, Controller, Flow, LegId, Millis, Name, Phase, Pricing,
-    Target, Transport, limits,
+    Admission, Admit, CallId, CallRecord, Charge, Controller, Flow, LegId, Millis, Name, Phase,
+    Pricing, Target, limits,
 };
-use holdline_registrar::{LocatedUri, USERS, thousandths};
-use holdline_routing::{
-    OurContact, Routing, Rules, TrunkChoice, TrunkRequest, Trust, is_number, secured,
-};
-use holdline_sip::message::{Address, Builder, HeaderName, Message, ReceivedRequest, Uri};
+use holdline_registrar::LocatedUri;
+use holdline_routing::{OurContact, Routing, Rules, TrunkChoice, TrunkRequest, is_number, secured};
+use holdline_sip::message::{Builder, HeaderName, Message, ReceivedRequest, Uri};
 
+use super::messages::{contacts, with_request_uri};
 use super::numbers::Callee;
-use super::on_behalf::OnBehalf;
+use super::on_behalf::is_forwarding;
 use super::portability::Lookup;
 use super::rewrite::Rewriter;
-use super::stir::StirCall;
 use super::{CallNumbers, Caller, Destinations, Router, Unroutable};
+use crate::DropReason;
 use crate::controller::Redirected;
+use crate::diversion::{DIVERSION, HISTORY_INFO};
 use crate::replaces::unescaped;
 use crate::stir::passport::Passports;
-use crate::{DropReason, caller_id, session_timer};
 
 impl Router<'_> {
     /// Resolves the redirect that a leg has received. Returns `None` if it must not be followed.
@@ -58,8 +56,8 @@ impl Router<'_> {
         message: &Message,
     ) -> Option<Redirected> {
         self.present(record, leg);
-        if OnBehalf(self).is_forwarding(record, leg) {
-            return Some(Redirected::Forward(OnBehalf(self).forwarded(now, record, leg, message)));
+        if is_forwarding(&self.env.routing, record, leg) {
+            return Some(Redirected::Forward(self.forwarded(now, record, leg, message)));
         }
         // Otherwise it is a retransmission, or the switch has dialed this party by itself.
         let party = record.charged_party(leg);
@@ -74,7 +72,7 @@ impl Router<'_> {
             return None;
         }
         if let Some(party) = party {
-            return OnBehalf(self).redirected(now, (record, &party.charge), from, message);
+            return self.redirected_party(now, record, &party.charge, from, message);
         }
         let version = record.terms().map_or(0, |terms| terms.decision.version);
         // A free call must not reach a carrier, so its contacts are priced as new calls.
@@ -89,10 +87,52 @@ impl Router<'_> {
             .filter(|it| !matches!(it, Redirected::Number { .. }) || record.program.is_none())
     }
 
+    /// Resolves a trunk's redirect for a party that is not the caller's own. Only further targets for
+    /// the same number are followed, such as those of a signing service.
+    fn redirected_party(
+        &mut self,
+        now: Millis,
+        record: &CallRecord,
+        charge: &Charge,
+        from: &Target,
+        redirect: &Message,
+    ) -> Option<Redirected> {
+        let mut own = record.clone();
+        let admission = &mut own.admission;
+        admission.tenant = charge.tenant.clone();
+        admission.trunk = charge.trunk.clone();
+        admission.to = charge.to.clone();
+        admission.demand = charge.demand.clone();
+        admission.caller_id = from.from.clone()?;
+        let redirected =
+            self.as_payer(|router| router.contacts_of(now, &own, from, redirect, false));
+        let mut targets = match redirected {
+            Redirected::Targets(targets) => targets,
+            rejected @ Redirected::Rejected(_) => return Some(rejected),
+            Redirected::Number { .. } | Redirected::Forward(_) => return None,
+        };
+        // A free party must not reach a carrier.
+        let is_free =
+            charge.decision.as_ref().is_some_and(|decision| decision.pricing == Pricing::Free);
+        targets.retain(|target| !is_free || target.cost.is_none());
+        let is_history =
+            |field: &&String| [DIVERSION, HISTORY_INFO].iter().any(|name| field.starts_with(name));
+        for target in &mut targets {
+            if !target.fields.iter().any(|field| is_history(&field)) {
+                target.fields.extend(from.fields.iter().filter(is_history).cloned());
+            }
+            target.removed_fields.extend(from.removed_fields.iter().cloned());
+            target.from.get_or_insert_with(|| own.admission.caller_id.clone());
+            target.to.get_or_insert_with(|| format!("<{}>", charge.to));
+            target.party = from.party;
+        }
+        Some(Redirected::Targets(targets))
+    }
+
     /// Resolves the contacts of a redirect: all contacts for the dialed number, or the first
     /// routable one for another number if it has higher preference. With `is_over` the call accepts
     /// no more targets, so any contact needs a successor call.
-    pub(super) fn contacts_of(
+    fn contacts_of(
         &mut self,
         now: Millis,
         record: &CallRecord,
@@ -162,64 +202,17 @@ impl Router<'_> {
                     origin,
                     is_on_behalf: self.is_on_behalf,
                 };
-                targets
-                    .extend(found.into_iter().filter_map(|target| self.further(rewriter, target)));
+                for target in found {
+                    targets.extend(self.builder(now).further(rewriter, target));
+                }
             } else if targets.is_empty() && !found.is_empty() {
                 let uri = if is_same { to.clone() } else { uri };
                 return Redirected::Number { contact, uri, targets: found };
             }
         }
-        let mut targets = self.finished(now, record, targets, &invite);
+        let mut targets = self.builder(now).finished(record, targets, &invite);
         targets.truncate(limits::MAX_TARGETS.saturating_sub(record.targets.len()));
         Redirected::Targets(targets)
-    }
-
-    /// Completes an additional target with the headers that admission adds to the initial ones.
-    pub(super) fn further(&mut self, rewriter: Rewriter<'_>, mut target: Target) -> Option<Target> {
-        let Rewriter { record, invite, .. } = rewriter;
-        target.parallel = false;
-        let Admission { trunk, demand, to, .. } = &record.admission;
-        target.to = self.callee(trunk, demand, to, invite);
-        if target.trunk.as_str() == USERS && is_withheld(invite) {
-            target.from = Some(caller_id::ANONYMOUS.to_owned());
-        }
-        target.fields.extend(session_timer::fields(&self.env.options, invite));
-        target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
-        self.translate_history(&mut target, invite);
-        let mut target = rewriter.target(target, self.steps)?;
-        super::account::adapt(
-            self,
-            std::slice::from_mut(&mut target),
-            &record.admission.caller_id,
-            invite,
-        );
-        Some(target)
-    }
-
-    /// Signs the additional targets of a call, and avoids large datagrams, as admission does.
-    pub(super) fn finished(
-        &mut self,
-        now: Millis,
-        record: &CallRecord,
-        targets: Vec<Target>,
-        invite: &Message,
-    ) -> Vec<Target> {
-        let mut call = StirCall::of(record.call, &record.admission, invite);
-        let mut extended = record.clone();
-        extended
-            .targets
-            .extend(targets.into_iter().map(|it| self.stir().target(now, &mut call, it)));
-        self.with_tcp_targets(now, &extended, record.targets.len(), invite)
-    }
-
-    /// Returns whether a redirect target may receive the INVITE as it was filtered for the earlier
-    /// targets.
-    pub(super) fn may_receive_invite(&self, record: &CallRecord, target: &Target) -> bool {
-        let is_allowed =
-            |target: &Target| self.env.routing.trust_in(record, &target.trunk) != Trust::Untrusted;
-        self.env.routing.trust(&target.trunk) != Trust::Untrusted
-            || !record.targets.iter().all(is_allowed)
-            || Message::parse(record.invite.clone()).is_ok_and(|invite| !is_withheld(&invite))
     }
 
     /// Returns whether a contact is for the dialed number. At a trunk's address, the number that we
@@ -377,8 +370,7 @@ impl Router<'_> {
         self.deliver(now, &caller, &mut numbers, &uri);
         let request = ReceivedRequest { flow, message };
         let otherwise = otherwise.map(|rest| rest.bytes().clone());
-        let (mut admit, invite) = self.admission(
-            now,
+        let (mut admit, invite) = self.builder(now).admission(
             id,
             request,
             Destinations {
@@ -394,26 +386,6 @@ impl Router<'_> {
             std::sync::Arc::make_mut(terms).decision.is_redirected = true;
         }
         Ok((admit, invite))
-    }
-
-    /// Returns a target for the trunk whose address a URI names, if calls from `from` may reach it.
-    pub(super) fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
-        let parsed = Uri::parse(uri).ok().filter(Uri::is_sip)?;
-        let transport = match parsed.param("transport") {
-            Some(name) => Transport::parse(name)?,
-            None if parsed.scheme.eq_ignore_ascii_case("sips") => Transport::Tls,
-            None => Transport::Udp,
-        };
-        let port = parsed.port.unwrap_or(transport.default_port());
-        let address = (parsed.host_ip()?, port).into();
-        let trunk = self.env.routing.at(transport, address)?;
-        let is_reached =
-            self.env.routing.trunk(from).is_none_or(|from| from.reaches(&trunk.tenant));
-        if self.selector.is_excluded(&trunk.name) || !is_reached {
-            return None;
-        }
-        let flow = Flow::new(transport, flow.local, address);
-        Some(Target::new(trunk.name.clone(), flow, as_request_uri(uri).to_owned()))
     }
 }
 
@@ -435,15 +407,6 @@ fn without(redirection: &Message, uri: &str) -> Option<Message> {
     Message::parse(rest.header(HeaderName::Contact, later.join(", ")).finish()).ok()
 }
 
-/// Returns a copy of a request with a different Request-URI.
-pub(crate) fn with_request_uri(uri: &str, invite: &Message) -> Option<Message> {
-    let builder = Builder::request(invite.method(), as_request_uri(uri));
-    let fields = invite.headers();
-    let builder =
-        fields.fold(builder, |builder, field| builder.header_named(field.raw_name, field.value));
-    Message::parse(builder.body(invite.body())).ok()
-}
-
 /// Returns whether a URI is ours to route: a `tel:` URI, or a SIP URI at our address or name.
 /// The caller and each target may know us by another one.
 fn is_ours(routing: &Routing, record: &CallRecord, uri: &str) -> bool {
@@ -459,25 +422,6 @@ fn is_ours(routing: &Routing, record: &CallRecord, uri: &str) -> bool {
     let targets = record.targets.iter().map(|target| (target.flow, &target.trunk));
     let mut peers = [(admission.flow, &admission.trunk)].into_iter().chain(targets);
     parsed.scheme.eq_ignore_ascii_case("tel") || (parsed.is_sip() && peers.any(is_here))
-}
-
-/// Returns the contacts of a 3xx by descending q-value, and in message order within one q-value.
-pub(super) fn contacts(message: &Message) -> Vec<String> {
-    let values = message.list(HeaderName::Contact);
-    let addresses = values.iter().filter_map(|value| Address::parse(value.as_bytes()).ok());
-    let mut contacts: Vec<(u16, String)> =
-        addresses.map(|address| (preference(&address), address.uri.to_owned())).collect();
-    contacts.sort_by_key(|(q, _)| std::cmp::Reverse(*q));
-    // Each contact costs a route lookup, and a message can hold thousands.
-    contacts.truncate(limits::MAX_TARGETS);
-    contacts.into_iter().map(|(_, uri)| uri).collect()
-}
-
-/// Returns a contact's q-value in thousandths (section 20.10). An invalid value sorts last.
-fn preference(address: &Address<'_>) -> u16 {
-    let Some(q) = address.param("q") else { return 1_000 };
-    let q = std::str::from_utf8(q).ok().and_then(|q| thousandths(q.trim()));
-    q.unwrap_or_default()
 }
 
 /// Returns the headers embedded in a URI, without those that RFC 3261 section 19.1.5 warns of: any
@@ -507,19 +451,3 @@ const NOT_EMBEDDED: [&str; 6] =
 /// The limits of the headers that a redirect adds to one target.
 const MAX_FIELDS: usize = 16;
 const MAX_FIELD_BYTES: usize = 6 << 10;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn contacts_are_ordered_by_their_preference() {
-        let text = "SIP/2.0 302 Moved\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
-             To: <sip:b@h>;tag=2\r\nCall-ID: c\r\nCSeq: 1 INVITE\r\n\
-             Contact: <sip:c1@h>;q=0.2, <sip:c2@h?A=b,c>;q=0.75\r\nContact: <sip:c3@h>, \
-             <sip:c4@h>;q=0.75, <sip:c5@h>;q=7\r\nContent-Length: 0\r\n\r\n";
-        let message = Message::parse(text.into()).unwrap();
-        let found = contacts(&message);
-        assert_eq!(found, ["sip:c3@h", "sip:c2@h?A=b,c", "sip:c4@h", "sip:c1@h", "sip:c5@h"]);
-    }
-}

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use holdline_leg::header_policy::{is_editable, is_named, is_removed, is_withheld};
-use holdline_model::{CallRecord, Name, Target, limits};
+use holdline_model::{AddedFields, CallRecord, Name, Target, limits};
 use holdline_routing::{
     CallOrigin, HeaderAction, Route, Routing, RuleStage, Rules, Steps, with_number, with_user_phone,
 };
@@ -18,6 +18,9 @@ use holdline_sip::message::{Address, Header, ListItems, Message, Uri};
 use crate::caller_id::{ASSERTING, is_allowed};
 use crate::stir::number::in_identity as number_in;
 use crate::{USERS, caller_id};
+
+/// The headers to add to the INVITE to one target, and the names of those to remove.
+pub(super) type HeaderEdits = (AddedFields, Vec<String>);
 
 /// Applies the rules of one call.
 #[derive(Clone, Copy, Debug)]

@@ -23,7 +23,8 @@ impl Router<'_> {
     pub(crate) fn standalone(
         &mut self,
         now: Millis,
-        (id, epoch): (CallId, Epoch),
+        id: CallId,
+        epoch: Epoch,
         call: &mut IdentifiedCall,
     ) -> Result<StandaloneRecord, Unroutable> {
         let message = call.request.message.clone();
@@ -191,7 +192,7 @@ impl Router<'_> {
         if *method == Method::Notify {
             to_every_device(&mut destinations.targets);
         }
-        let (admit, _) = self.admission(now, id, call.request.clone(), destinations)?;
+        let (admit, _) = self.builder(now).admission(id, call.request.clone(), destinations)?;
         if !admit.targets.is_empty() {
             return Ok(admit);
         }

@@ -15,8 +15,7 @@ use holdline_routing::{Routing, ScreenedCall, Steps, Trunk, VerifyPolicy};
 use holdline_sip::message::{Message, Method};
 
 use super::Router;
-use super::on_behalf::HeaderEdits;
-use super::rewrite::{DraftInvite, items};
+use super::rewrite::{DraftInvite, HeaderEdits, items};
 use super::transfer::uri_of;
 use crate::Event;
 use crate::caller_id::ASSERTING;
@@ -25,14 +24,14 @@ use crate::environment::Environment;
 use crate::stir::passport::{Claims, Kind, Passports};
 use crate::stir::{number, verify, verstat};
 
-/// Edits the targets of one call. The fields are those of its [`Router`].
+/// Edits the targets of one call. See [`Router`] for the fields.
 #[derive(Debug)]
 pub(super) struct StirEditor<'a> {
-    env: &'a Environment,
-    steps: &'a mut Steps,
-    out: &'a mut Outbox,
-    verification: Option<&'a Verification>,
-    presented: Option<&'a Presented>,
+    pub(super) env: &'a Environment,
+    pub(super) steps: &'a mut Steps,
+    pub(super) out: &'a mut Outbox,
+    pub(super) verification: Option<&'a Verification>,
+    pub(super) presented: Option<&'a Presented>,
 }
 
 /// The call whose targets are completed, and the signatures made for it so far.
@@ -134,22 +133,6 @@ impl Router<'_> {
     pub(super) fn inherit_verification(&mut self, record: &CallRecord) {
         self.verification =
             record.terms().and_then(|it| it.decision.verification.as_deref().cloned());
-    }
-
-    /// Returns the result that the conditions of routes and barrings test.
-    pub(super) fn stir_result(&self) -> StirResult {
-        self.verification.as_ref().map(|it| it.result).unwrap_or_default()
-    }
-
-    pub(super) fn stir(&mut self) -> StirEditor<'_> {
-        let Self { env, steps, out, verification, presented, .. } = self;
-        StirEditor {
-            env,
-            steps,
-            out,
-            verification: verification.as_ref(),
-            presented: presented.as_ref(),
-        }
     }
 }
 

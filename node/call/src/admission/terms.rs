@@ -1,87 +1,21 @@
-//! Applies rules to a new call and snapshots the configuration that the call keeps for its lifetime
-//! (its terms).
+//! The terms of a call: the routing decision and the trunks' settings, which it keeps for its lifetime.
 
-use std::sync::Arc;
-
-use holdline_model::{
-    Admit, CallId, CallRecord, CallTerms, EndReason, Epoch, Millis, RouteDecision, Step,
-    TrunkTerms, limits,
-};
+use holdline_model::{Admit, RouteDecision, TrunkTerms, limits};
 use holdline_routing::{Route, Routing, ScreenedCall, with_number};
 use holdline_sip::message::Message;
 
-use super::rewrite::Rewriter;
-use super::{Caller, Router, calling_user};
+use super::Caller;
 use crate::USERS;
-
-impl Router<'_> {
-    /// Writes the result of the rules into an admission. `replaces` is set for an INVITE with
-    /// Replaces, which has no route.
-    pub(crate) fn apply_rules(
-        &mut self,
-        now: Millis,
-        id: CallId,
-        admit: &mut Admit,
-        invite: &Message,
-        (caller, screened, replaces): (&Caller, &ScreenedCall, bool),
-    ) {
-        let routing = &*self.env.routing;
-        let calling_user = calling_user(self.env, self.registrar, caller, invite.from().uri);
-        let is_plain = screened.rejection.is_none() && calling_user.is_none();
-        if routing.version() == 0 && !routing.has_rules() && is_plain {
-            return;
-        }
-        let origin = self.origin(now, caller, &admit.demand.caller);
-        let is_routed =
-            !replaces && admit.targets.first().is_some_and(|it| it.trunk.as_str() != USERS);
-        let route = routing.route(&admit.to, &screened.routed(origin)).filter(|_| is_routed);
-        let (mut rejection, mut longest) = (screened.rejection.clone(), None);
-        if routing.has_rules() {
-            let record = CallRecord::admitted(id, Step(0), Epoch(0), now, admit);
-            let rewriter = Rewriter {
-                routing,
-                route,
-                record: &record,
-                invite,
-                origin,
-                is_on_behalf: self.is_on_behalf,
-            };
-            longest = rewriter.max_duration().filter(|_| !screened.is_emergency);
-            match rewriter.all(self.steps) {
-                Some(targets) => admit.targets = targets,
-                // Send an emergency call without the edits rather than reject it.
-                None if screened.is_emergency => {}
-                None => {
-                    admit.targets.clear();
-                    rejection = Some(EndReason::HeadersTooLarge.cause(513));
-                }
-            }
-        }
-        let calling = admit.demand.caller.clone();
-        let origin = screened.routed(self.origin(now, caller, &calling));
-        let (pricing, unsold) = super::rating::price(self, admit, &origin);
-        let (currency, rejection) = (routing.currency_of(&admit.tenant), rejection.or(unsold));
-        admit.program.take_if(|_| rejection.is_some());
-        let decision = decision(routing, route, admit, invite, (caller, screened));
-        admit.terms = Some(Arc::new(CallTerms {
-            decision: RouteDecision { pricing, currency, ..decision },
-            interim_interval: self.env.options.interim_interval,
-            max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
-            rejection,
-            calling_user,
-            trunks: trunks(routing, admit),
-        }));
-    }
-}
 
 /// Builds the routing decision. The admission gets the translated calling number, and the decision
 /// keeps the values as received.
-fn decision(
+pub(super) fn decision(
     routing: &Routing,
     route: Option<&Route>,
     admit: &mut Admit,
     invite: &Message,
-    (sender, screened): (&Caller, &ScreenedCall),
+    sender: &Caller,
+    screened: &ScreenedCall,
 ) -> RouteDecision {
     let caller = &mut admit.demand.caller;
     caller.truncate(caller.floor_char_boundary(limits::MAX_LIMIT_TEXT));
@@ -110,7 +44,8 @@ fn decision(
     }
 }
 
-fn trunks(routing: &Routing, admit: &Admit) -> Vec<TrunkTerms> {
+/// Returns the settings of the inbound trunk and of the targets' trunks.
+pub(super) fn trunks(routing: &Routing, admit: &Admit) -> Vec<TrunkTerms> {
     let mut trunks: Vec<TrunkTerms> = Vec::with_capacity(admit.targets.len() + 1);
     for name in [&admit.trunk].into_iter().chain(admit.targets.iter().map(|target| &target.trunk)) {
         if trunks.iter().all(|known| known.name != *name) {

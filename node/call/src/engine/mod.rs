@@ -3,7 +3,8 @@
 //!
 //! The engine is sans-IO. Call `handle(now, input)`, drain `poll()`, then wait for the next input
 //! or for `next_timer()`. Per-call logic is in `controller`, and requests outside a call are handled in
-//! `out_of_dialog`.
+//! `out_of_dialog`. Each table, and each kind of waiting request, is a component that owns its state.
+//! The engine's own methods pass inputs between them.
 //!
 //! Invariant: while suspended, the engine sends nothing and proposes nothing.
 //!
@@ -17,6 +18,7 @@ mod index;
 mod load_shedding;
 mod orders;
 mod out_of_dialog;
+mod outages;
 mod parties;
 mod placing;
 mod rate_limited;
@@ -38,10 +40,10 @@ use holdline_guard::{Meter, MeterRate};
 use holdline_leg::reply::{self, ErrorResponse, label, status_of};
 use holdline_leg::{LegOutput as _, RequestKind};
 use holdline_model::hash::mix;
-use holdline_model::program::{Origin, RequestKey};
+use holdline_model::program::Origin;
 use holdline_model::{
     Admit, CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, LegId, Millis, Name,
-    Outage, Rejection, Reply, SlotId, Step, UtcOffset, Verification, WaitQueue, WaitReport,
+    Rejection, Reply, SlotId, Step, UtcOffset, Verification, WaitQueue, WaitReport,
 };
 use holdline_registrar::{Directory, Registrar, RegistrarOptions};
 use holdline_routing::{Certificates, Listeners, Names, Routing, Selector, Steps, StirKeys};
@@ -58,15 +60,16 @@ use crate::controller::{
 use crate::environment::Environment;
 use crate::{
     Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input, Output, Query,
-    RejectReason, Undecided, Unlimited, link, loopback,
+    RejectReason, Undecided, link, loopback,
 };
 
 use call_table::CallTable;
 use identify::Authenticator;
 pub use load_shedding::NewCall;
-use rate_limited::HeldRequests;
+use outages::Outages;
+use placing::PlacedKeys;
+use rate_limited::RateLimiter;
 use read_barrier::{AwaitingApply, ReadBarrier};
-use recovery::LeaseGaps;
 use rejected_invites::{Rejected, RejectedInvites};
 pub use route_test::{RouteExplanation, TestedCall};
 use verification::AwaitingCertificates;
@@ -83,17 +86,13 @@ pub struct CallEngine {
     selector: Selector,
     /// Explains routing decisions. Recorded only in a route test.
     steps: Steps,
-    allowance: Arc<dyn Allowance>,
-    /// Requests waiting for rate-limit tokens.
-    held: HeldRequests,
+    limiter: RateLimiter,
     /// Requests waiting for this node to catch up with the log.
     read_barrier: ReadBarrier,
     unverified: AwaitingCertificates,
     rejected: RejectedInvites,
-    /// The keys of the API calls whose admission may be in flight. Each request removes the others.
-    placing: Vec<(RequestKey, CallId)>,
-    outages: Arc<[Outage]>,
-    lease_gaps: LeaseGaps,
+    placed: PlacedKeys,
+    outages: Outages,
     /// Set during [`CallEngine::shed`]: new calls are rejected with this Retry-After.
     shedding: Option<Duration>,
     /// Generates call identifiers and challenge salts, which a peer must not be able to guess.
@@ -143,14 +142,12 @@ impl CallEngine {
             slots: BTreeMap::new(),
             selector: Selector::new(rng.next_u64()),
             steps: Steps::default(),
-            allowance: Arc::new(Unlimited),
-            held: HeldRequests::default(),
+            limiter: RateLimiter::default(),
             read_barrier: ReadBarrier::default(),
             unverified: AwaitingCertificates::default(),
             rejected: RejectedInvites::default(),
-            placing: Vec::new(),
-            outages: Arc::default(),
-            lease_gaps: LeaseGaps::default(),
+            placed: PlacedKeys::default(),
+            outages: Outages::default(),
             shedding: None,
             rng,
             unreadable: Meter::default(),
@@ -175,7 +172,7 @@ impl CallEngine {
     /// Sets the rate limiter for requests that do not create a call.
     #[must_use]
     pub fn with_allowance(mut self, allowance: Arc<dyn Allowance>) -> Self {
-        self.allowance = allowance;
+        self.limiter.set_allowance(allowance);
         self
     }
 
@@ -274,7 +271,7 @@ impl CallEngine {
                 self.run_all(now);
             }
             Input::Outages(outages) => {
-                self.outages = outages;
+                self.outages.recorded = outages;
                 self.verify_all(now);
             }
             Input::Registered { ticket, outcome } if self.suspension.is_some() => {
@@ -381,7 +378,7 @@ impl CallEngine {
         let timers = [
             self.calls.next_timer(),
             self.registrar.next_timer(),
-            self.held.next_timer(),
+            self.limiter.next_timer(),
             self.unverified.next_timer(),
             self.standalone.next_timer(),
         ];
@@ -435,7 +432,7 @@ impl CallEngine {
             self.read_barrier.waiting.report(),
             self.unverified.waiting.report(),
             self.registrar.wait_report(),
-            self.held.waiting.report(),
+            self.limiter.wait_report(),
             self.missed.report(),
         ]
     }
@@ -475,7 +472,7 @@ impl CallEngine {
             self.run_slot(now, slot);
         }
         if let Some(since) = since {
-            self.lease_gaps.add(since, now, self.slots.keys().copied());
+            self.outages.lease_gaps.add(since, now, self.slots.keys().copied());
         }
         self.verify_all(now);
     }
@@ -524,7 +521,7 @@ impl CallEngine {
     fn lost(&mut self, slot: SlotId) {
         self.slots.remove(&slot);
         self.registrar.lost(slot);
-        self.held.lost(slot);
+        self.limiter.lost(slot);
         self.standalone.forget_slot(slot);
         self.read_barrier.lost(slot);
         self.unverified.lost(slot);
@@ -779,7 +776,7 @@ impl CallEngine {
                 }
                 let mut router = Router { verification, ..self.router() };
                 let arrived = call.request.message.arrived();
-                match router.admission(now, id, call.request, destinations) {
+                match router.builder(now).admission(id, call.request, destinations) {
                     Ok((admit, invite)) => {
                         self.admit(now, id, (admit, invite.with_arrival(arrived)), false)
                     }
@@ -825,7 +822,7 @@ impl CallEngine {
     fn feed(&mut self, now: Millis, id: CallId, input: CallInput) -> bool {
         let (calls, mut ctx) = self.split(now);
         let is_known = calls.feed(&mut ctx, id, input);
-        parties::PartyRouter(self).route_requested(now);
+        self.route_requested_parties(now);
         while let Some(ended) = self.calls.superseded.pop() {
             // The ID derives from the first call's, so that no owner starts a second successor.
             let id = CallId { nonce: mix(ended.nonce.wrapping_add(1)), ..ended };
@@ -863,13 +860,13 @@ impl CallEngine {
     }
 
     fn authenticator(&mut self) -> Authenticator<'_> {
-        let Self { env, registrar, slots, read_barrier, held, rng, out, .. } = self;
+        let Self { env, registrar, slots, read_barrier, limiter, rng, out, .. } = self;
         Authenticator {
             env,
             registrar,
             slots,
             read_barrier,
-            is_retry: held.is_retrying(),
+            is_retry: limiter.is_retrying(),
             rng,
             out,
         }
@@ -878,16 +875,7 @@ impl CallEngine {
     fn router(&mut self) -> Router<'_> {
         let Self { env, registrar, selector, steps, out, .. } = self;
         env.numbers = registrar.directory.numbers();
-        Router {
-            env,
-            registrar,
-            selector,
-            steps,
-            out,
-            verification: None,
-            presented: None,
-            is_on_behalf: false,
-        }
+        Router::new(env, registrar, selector, steps, out)
     }
 
     fn event(&mut self, event: Event) {

@@ -18,7 +18,7 @@ impl CallEngine {
     /// [`CallError::Unavailable`] it may still be, so repeat it with the same `id`: no owner of the
     /// call then carries it out twice.
     pub fn order(&mut self, now: Millis, call: CallId, id: u64, order: Order) {
-        let queued = owned_record(self, call).and_then(|record| {
+        let queued = self.owned_record(call).and_then(|record| {
             let party = plan_transfer(&mut self.router(), now, &record, &order);
             let pending = PendingOrder { id, order, party, wait_until: now.plus_ms(MAX_WAIT_MS) };
             self.out.orders.push(call, pending).map_err(|_| too_many_orders())
@@ -28,18 +28,18 @@ impl CallEngine {
             Err(error) => self.event(Event::Ordered { call, id, result: Err(error) }),
         }
     }
-}
 
-/// Returns the record of a call for which the engine may propose.
-fn owned_record(engine: &CallEngine, call: CallId) -> Result<CallRecord, CallError> {
-    if engine.suspension.is_some() || !engine.slots.contains_key(&call.slot) {
-        return Err(CallError::Unavailable);
+    /// Returns the record of a call for which the engine may propose.
+    fn owned_record(&self, call: CallId) -> Result<CallRecord, CallError> {
+        if self.suspension.is_some() || !self.slots.contains_key(&call.slot) {
+            return Err(CallError::Unavailable);
+        }
+        if !self.calls.contains(call) {
+            return Err(CallError::NotFound);
+        }
+        // Another node may have applied the admission before this one has learned of its commit.
+        self.record(call).cloned().ok_or(CallError::Unavailable)
     }
-    if !engine.calls.contains(call) {
-        return Err(CallError::NotFound);
-    }
-    // Another node may have applied the admission before this one has learned of its commit.
-    engine.record(call).cloned().ok_or(CallError::Unavailable)
 }
 
 /// Routes the new party, if the order is a transfer and the call has not ended.

@@ -9,6 +9,7 @@ use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::CallEngine;
 use super::identify::{Identified, claimed_caller, reject_from, without_tech_prefix};
+use super::read_barrier::AwaitingApply;
 use super::rejected_invites::Rejected;
 use crate::admission::{Caller, IdentifiedCall, calling_user, is_emergency, named_dialogs};
 use crate::capacity::Originator;
@@ -46,6 +47,38 @@ impl CallEngine {
                 self.reject(&request, ErrorResponse::NotImplemented, RejectReason::Method);
             }
         }
+    }
+
+    /// Resumes a request at the read barrier, or rejects it with 503 if this node failed to catch up.
+    pub(crate) fn caught_up(&mut self, now: Millis, ticket: u64, is_current: bool) {
+        let Some(waiting) = self.read_barrier.waiting.pop(&ticket) else {
+            self.dropped(DropReason::StrayDecision);
+            return;
+        };
+        if !is_current {
+            let retry_after = self.env.options.retry_after;
+            let request = waiting.request();
+            if *request.message.method() == Method::Invite {
+                self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
+            }
+            let stale = (ErrorResponse::Unavailable(retry_after), RejectReason::NotCurrent);
+            return reject_from(&mut self.out, request, waiting.caller(), stale);
+        }
+        match waiting {
+            AwaitingApply::Call(call) if *call.request.message.method() != Method::Invite => {
+                self.route_standalone(now, *call, true);
+            }
+            AwaitingApply::Call(call) => self.route_call(now, *call, true),
+            AwaitingApply::Unverified { request, slot } => {
+                self.out_of_dialog(now, *request, slot, true)
+            }
+        }
+    }
+
+    /// Drops a request that was released while the engine is suspended. The sender retransmits it.
+    pub(crate) fn caught_up_while_suspended(&mut self, ticket: u64) {
+        self.read_barrier.waiting.pop(&ticket);
+        self.dropped(DropReason::Suspended);
     }
 
     /// Handles the CANCEL of an initial INVITE, matched by the INVITE's branch.
@@ -99,17 +132,10 @@ impl CallEngine {
         let is_allowed = if self.env.source(request.flow).is_some() {
             self.allows_from(now, slot, Operation::Options, request)
         } else {
-            self.authenticator().identify(now, request, slot, is_current).is_some_and(
-                |Identified { caller, .. }| {
-                    self.allows(
-                        now,
-                        slot,
-                        Operation::Options,
-                        (&caller.tenant, &caller.trunk),
-                        request,
-                    )
-                },
-            )
+            let identified = self.authenticator().identify(now, request, slot, is_current);
+            identified.is_some_and(|Identified { caller, .. }| {
+                self.allows(now, slot, Operation::Options, &caller.tenant, &caller.trunk, request)
+            })
         };
         if is_allowed {
             self.out.reply(request, 200, reply::options(&request.message, request.flow));

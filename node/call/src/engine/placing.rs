@@ -3,13 +3,37 @@
 use std::net::SocketAddr;
 
 use holdline_model::hash::fnv1a;
-use holdline_model::program::{CallError, NewCall};
+use holdline_model::program::{CallError, NewCall, RequestKey};
 use holdline_model::{CallId, Cause, Millis, Name, SlotId};
 use holdline_routing::Routing;
 
 use super::CallEngine;
+use super::call_table::CallTable;
 use crate::capacity::Originator;
 use crate::{Event, Originate, RejectReason, RejectedCall, USERS};
+
+/// The keys of the API calls whose admission may be in flight. Once a call is admitted, apply
+/// recognizes its key.
+#[derive(Debug, Default)]
+pub(super) struct PlacedKeys {
+    keys: Vec<(RequestKey, CallId)>,
+}
+
+impl PlacedKeys {
+    /// Forgets the keys of the calls that have been admitted or rejected.
+    fn forget_decided(&mut self, calls: &CallTable) {
+        self.keys.retain(|(_, id)| calls.get(*id).is_some_and(|call| !call.is_admitted()));
+    }
+
+    /// Returns the call that a request repeats, if any. Fails if another request has used its key.
+    fn find(&self, request: &RequestKey) -> Result<Option<CallId>, CallError> {
+        match self.keys.iter().find(|(known, _)| known.key == request.key) {
+            Some((known, id)) if known.fingerprint == request.fingerprint => Ok(Some(*id)),
+            Some(_) => Err(CallError::KeyReused),
+            None => Ok(None),
+        }
+    }
+}
 
 impl CallEngine {
     /// Places a call for an API request from `local`, a SIP address of this node. Drain
@@ -29,7 +53,20 @@ impl CallEngine {
         local: SocketAddr,
         call: &NewCall,
     ) -> Result<CallId, CallError> {
-        Placer(self).place(now, (slot, local), call)
+        self.placed.forget_decided(&self.calls);
+        if let Some(id) = self.placed.find(&call.key)? {
+            return Ok(id);
+        }
+        let placed = self.id_for(slot, &call.tenant).and_then(|id| {
+            let admission = self.router().place(now, id, local, call)?;
+            self.admit(now, id, admission, false);
+            Ok(id)
+        });
+        match &placed {
+            Ok(id) => self.placed.keys.push((call.key, *id)),
+            Err(error) => self.count_not_placed(call, error),
+        }
+        placed
     }
 
     /// Places a test call, like [`CallEngine::place`].
@@ -37,58 +74,25 @@ impl CallEngine {
     /// # Errors
     /// See [`CallEngine::place`].
     pub fn originate(&mut self, now: Millis, order: &Originate) -> Result<CallId, CallError> {
-        Placer(self).originate(now, order)
-    }
-}
-
-/// Admits the calls that an engine places.
-struct Placer<'a>(&'a mut CallEngine);
-
-impl Placer<'_> {
-    fn place(
-        &mut self,
-        now: Millis,
-        (slot, local): (SlotId, SocketAddr),
-        call: &NewCall,
-    ) -> Result<CallId, CallError> {
-        let calls = &self.0.calls;
-        self.0.placing.retain(|(_, id)| calls.get(*id).is_some_and(|it| !it.is_admitted()));
-        if let Some((key, id)) = self.0.placing.iter().find(|(key, _)| key.key == call.key.key) {
-            return (key.fingerprint == call.key.fingerprint)
-                .then_some(*id)
-                .ok_or(CallError::KeyReused);
-        }
-        let placed = self.id_for(slot, &call.tenant).and_then(|id| {
-            let admission = self.0.router().place(now, (id, local), call)?;
-            self.0.admit(now, id, admission, false);
-            Ok(id)
-        });
-        match &placed {
-            Ok(id) => self.0.placing.push((call.key, *id)),
-            Err(error) => self.count_not_placed(call, error),
-        }
-        placed
-    }
-
-    fn originate(&mut self, now: Millis, order: &Originate) -> Result<CallId, CallError> {
         let id = self.id_for(order.slot, &order.tenant)?;
-        let active = order.routing.clone().map(|it| std::mem::replace(&mut self.0.env.routing, it));
-        let admission = self.0.router().originate(now, id, order);
+        let active =
+            order.routing.clone().map(|routing| std::mem::replace(&mut self.env.routing, routing));
+        let admission = self.router().originate(now, id, order);
         if let Some(active) = active {
-            self.0.env.routing = active;
+            self.env.routing = active;
         }
-        self.0.admit(now, id, admission?, false);
+        self.admit(now, id, admission?, false);
         Ok(id)
     }
 
     /// Returns the ID of a new call, if the engine has capacity for another one of this tenant.
     fn id_for(&mut self, slot: SlotId, tenant: &Name) -> Result<CallId, CallError> {
-        let id = self.0.new_call_id(slot).filter(|_| self.0.suspension.is_none());
+        let id = self.new_call_id(slot).filter(|_| self.suspension.is_none());
         let id = id.ok_or(CallError::Unavailable)?;
-        let options = &self.0.env.options;
-        let has_capacity = self.0.live_calls() < options.max_calls.get()
-            && self.0.tombstones() < options.max_tombstones.get()
-            && self.0.env.capacity.has_capacity(&Originator::Api(tenant.clone()));
+        let options = &self.env.options;
+        let has_capacity = self.live_calls() < options.max_calls.get()
+            && self.tombstones() < options.max_tombstones.get()
+            && self.env.capacity.has_capacity(&Originator::Api(tenant.clone()));
         has_capacity.then_some(id).ok_or_else(|| CallError::Limited {
             cause: Cause { status: 503, text: "the node has no capacity for another call".into() },
             retry_after_ms: Some(Millis::from(options.retry_after).0),
@@ -112,7 +116,7 @@ impl Placer<'_> {
             | CallError::Conflict(_)
             | CallError::Unavailable => return,
         };
-        self.0.event(Event::CallRejected(Box::new(RejectedCall {
+        self.event(Event::CallRejected(Box::new(RejectedCall {
             tenant: call.tenant.clone(),
             trunk: USERS.into(),
             called: Routing::number(&call.to.to_string()),

@@ -8,44 +8,115 @@
 //! At most [`MAX_HELD`] requests are held, each for at most [`HOLD_MS`]. Beyond that they are
 //! rejected.
 
+use std::sync::Arc;
+
 use holdline_leg::reply::ErrorResponse;
-use holdline_model::limit::{self, Operation};
-use holdline_model::{Millis, SlotId, WaitQueue};
+use holdline_model::limit::{LimitRequest, Operation};
+use holdline_model::{Millis, SlotId, WaitQueue, WaitReport};
 use holdline_routing::Routing;
 use holdline_sip::message::ReceivedRequest;
 
 use super::CallEngine;
-use crate::{Allowed, Event, RejectReason};
+use crate::controller::Outbox;
+use crate::{Allowance, Allowed, Event, RejectReason, Throttled, Unlimited};
 
-/// The held requests and their next retry time.
+/// Spends leased tokens, and holds the requests that wait for a lease.
 #[derive(Debug)]
-pub(crate) struct HeldRequests {
-    /// Each request has its deadline and its slot.
-    pub(super) waiting: WaitQueue<(), (Millis, SlotId, ReceivedRequest)>,
+pub(super) struct RateLimiter {
+    allowance: Arc<dyn Allowance>,
+    waiting: WaitQueue<(), HeldRequest>,
     poll_at: Option<Millis>,
     /// The deadline of the held request that is currently being retried.
     deadline: Option<Millis>,
 }
 
-impl Default for HeldRequests {
+#[derive(Debug)]
+struct HeldRequest {
+    request: ReceivedRequest,
+    slot: SlotId,
+    deadline: Millis,
+}
+
+impl Default for RateLimiter {
     fn default() -> Self {
-        Self { waiting: WaitQueue::new("tokens", MAX_HELD), poll_at: None, deadline: None }
+        Self {
+            allowance: Arc::new(Unlimited),
+            waiting: WaitQueue::new("tokens", MAX_HELD),
+            poll_at: None,
+            deadline: None,
+        }
     }
 }
 
-impl HeldRequests {
-    pub(crate) const fn next_timer(&self) -> Option<Millis> {
+impl RateLimiter {
+    pub(super) fn set_allowance(&mut self, allowance: Arc<dyn Allowance>) {
+        self.allowance = allowance;
+    }
+
+    pub(super) const fn next_timer(&self) -> Option<Millis> {
         self.poll_at
     }
 
     /// Returns whether the request that is being handled was held.
-    pub(crate) const fn is_retrying(&self) -> bool {
+    pub(super) const fn is_retrying(&self) -> bool {
         self.deadline.is_some()
     }
 
     /// Drops the requests of a lost slot. Their retransmissions reach the new owner.
-    pub(crate) fn lost(&mut self, slot: SlotId) {
-        self.waiting.take_if(|(), held| held.1 == slot);
+    pub(super) fn lost(&mut self, slot: SlotId) {
+        self.waiting.take_if(|(), held| held.slot == slot);
+    }
+
+    pub(super) fn wait_report(&mut self) -> WaitReport {
+        self.waiting.report()
+    }
+
+    /// Spends the tokens for a request. Returns `false` after holding or rejecting the request.
+    fn take(
+        &mut self,
+        out: &mut Outbox,
+        now: Millis,
+        slot: SlotId,
+        demand: &LimitRequest<'_>,
+        request: &ReceivedRequest,
+    ) -> bool {
+        let throttled = match self.allowance.take(demand, self.is_retrying()) {
+            Allowed::Pass => return true,
+            Allowed::Rejected(throttled) => throttled,
+            Allowed::Wait(throttled) => {
+                if self.hold(now, slot, request) {
+                    return false;
+                }
+                throttled
+            }
+        };
+        let Throttled { class, status, retry_after_ms } = throttled;
+        out.event(Event::Throttled { class, operation: demand.operation, status });
+        let error = ErrorResponse::Limited { status, retry_after_ms };
+        out.reject(request, (error, RejectReason::Limited));
+        false
+    }
+
+    /// Holds a request. Returns `false` if it has waited too long, or too many are held.
+    fn hold(&mut self, now: Millis, slot: SlotId, request: &ReceivedRequest) -> bool {
+        let deadline = self.deadline.unwrap_or(now.plus_ms(HOLD_MS));
+        if now >= deadline {
+            return false;
+        }
+        let held = HeldRequest { request: request.clone(), slot, deadline };
+        let is_held = self.waiting.push((), held).is_ok();
+        if is_held {
+            self.poll_at.get_or_insert(now.plus_ms(POLL_INTERVAL_MS));
+        }
+        is_held
+    }
+
+    /// Removes and returns the held requests if their retry is due.
+    fn take_due(&mut self, now: Millis) -> Vec<HeldRequest> {
+        match self.poll_at.take_if(|at| *at <= now) {
+            Some(_) => self.waiting.take(&()),
+            None => Vec::new(),
+        }
     }
 }
 
@@ -57,15 +128,14 @@ impl CallEngine {
         now: Millis,
         slot: SlotId,
         operation: Operation,
-        (tenant, trunk): (&str, &str),
+        tenant: &str,
+        trunk: &str,
         request: &ReceivedRequest,
     ) -> bool {
         let message = &request.message;
-        let (caller, called) = (
-            Routing::number(message.from().uri),
-            Routing::number(message.request_uri().unwrap_or_default()),
-        );
-        let demand = limit::LimitRequest {
+        let caller = Routing::number(message.from().uri);
+        let called = Routing::number(message.request_uri().unwrap_or_default());
+        let demand = LimitRequest {
             operation,
             pop: &self.env.options.pop,
             tenant,
@@ -74,27 +144,7 @@ impl CallEngine {
             caller: &caller,
             called: &called,
         };
-        let throttled = match self.allowance.take(&demand, self.held.deadline.is_some()) {
-            Allowed::Pass => return true,
-            Allowed::Rejected(throttled) => throttled,
-            Allowed::Wait(throttled) => {
-                let until = self.held.deadline.unwrap_or(now.plus_ms(HOLD_MS));
-                if now < until && self.held.waiting.push((), (until, slot, request.clone())).is_ok()
-                {
-                    self.held.poll_at.get_or_insert(now.plus_ms(POLL_INTERVAL_MS));
-                    return false;
-                }
-                throttled
-            }
-        };
-        let (status, retry_after_ms) = (throttled.status, throttled.retry_after_ms);
-        self.event(Event::Throttled { class: throttled.class, operation, status });
-        self.reject(
-            request,
-            ErrorResponse::Limited { status, retry_after_ms },
-            RejectReason::Limited,
-        );
-        false
+        self.limiter.take(&mut self.out, now, slot, &demand, request)
     }
 
     /// Like [`CallEngine::allows`], for a sender identified only by its source.
@@ -108,20 +158,16 @@ impl CallEngine {
         let trunk = self.env.source(request.flow);
         let (tenant, trunk) =
             trunk.map(|trunk| (trunk.tenant.clone(), trunk.name.clone())).unwrap_or_default();
-        self.allows(now, slot, operation, (&tenant, &trunk), request)
+        self.allows(now, slot, operation, &tenant, &trunk, request)
     }
 
     /// Retries the held requests when due.
     pub(crate) fn tick_held(&mut self, now: Millis) {
-        if self.held.poll_at.is_none_or(|at| now < at) {
-            return;
-        }
-        self.held.poll_at = None;
-        for (until, slot, request) in self.held.waiting.take(&()) {
-            self.held.deadline = Some(until);
+        for HeldRequest { request, slot, deadline } in self.limiter.take_due(now) {
+            self.limiter.deadline = Some(deadline);
             self.out_of_dialog(now, request, slot, false);
         }
-        self.held.deadline = None;
+        self.limiter.deadline = None;
     }
 }
 

@@ -14,15 +14,13 @@
 //!
 //! At most [`MAX_WAITING`] requests wait. Further ones are rejected based on the local state.
 
-use holdline_leg::reply::ErrorResponse;
-use holdline_model::{Millis, SlotId, WaitQueue};
-use holdline_sip::message::{Message, Method, ReceivedRequest};
+use holdline_model::{SlotId, WaitQueue};
+use holdline_sip::message::{Message, ReceivedRequest};
 
-use super::CallEngine;
-use super::rejected_invites::{self, Rejected};
-use crate::admission::IdentifiedCall;
+use super::rejected_invites;
+use crate::Output;
+use crate::admission::{Caller, IdentifiedCall};
 use crate::controller::Outbox;
-use crate::{DropReason, Output, RejectReason};
 
 /// The requests that wait for this node to catch up with the log.
 #[derive(Debug)]
@@ -47,7 +45,7 @@ pub(crate) enum AwaitingApply {
 }
 
 impl AwaitingApply {
-    fn request(&self) -> &ReceivedRequest {
+    pub(super) fn request(&self) -> &ReceivedRequest {
         match self {
             Self::Call(call) => &call.request,
             Self::Unverified { request, .. } => request,
@@ -61,7 +59,7 @@ impl AwaitingApply {
         }
     }
 
-    fn caller(&self) -> Option<&crate::admission::Caller> {
+    pub(super) fn caller(&self) -> Option<&Caller> {
         match self {
             Self::Call(call) => Some(&call.caller),
             Self::Unverified { .. } => None,
@@ -91,40 +89,6 @@ impl ReadBarrier {
     /// Drops the requests of a lost slot. Their retransmissions reach the new owner.
     pub(crate) fn lost(&mut self, slot: SlotId) {
         self.waiting.take_if(|_, waiting| waiting.slot() == slot);
-    }
-}
-
-impl CallEngine {
-    /// Resumes a held request, or rejects it with 503 if this node failed to catch up.
-    pub(crate) fn caught_up(&mut self, now: Millis, ticket: u64, is_current: bool) {
-        let Some(waiting) = self.read_barrier.waiting.pop(&ticket) else {
-            self.dropped(DropReason::StrayDecision);
-            return;
-        };
-        if !is_current {
-            let retry_after = self.env.options.retry_after;
-            let request = waiting.request();
-            if *request.message.method() == Method::Invite {
-                self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
-            }
-            let stale = (ErrorResponse::Unavailable(retry_after), RejectReason::NotCurrent);
-            return super::identify::reject_from(&mut self.out, request, waiting.caller(), stale);
-        }
-        match waiting {
-            AwaitingApply::Call(call) if *call.request.message.method() != Method::Invite => {
-                self.route_standalone(now, *call, true);
-            }
-            AwaitingApply::Call(call) => self.route_call(now, *call, true),
-            AwaitingApply::Unverified { request, slot } => {
-                self.out_of_dialog(now, *request, slot, true)
-            }
-        }
-    }
-
-    /// Drops a request that was released while the engine is suspended. The sender retransmits it.
-    pub(crate) fn caught_up_while_suspended(&mut self, ticket: u64) {
-        self.read_barrier.waiting.pop(&ticket);
-        self.dropped(DropReason::Suspended);
     }
 }
 

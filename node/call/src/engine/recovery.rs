@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 
 use holdline_model::hash::mix;
 use holdline_model::{
-    CallId, CallRecord, Epoch, LegState, Millis, Outage, Phase, SlotId, TransferReason, limits,
+    CallId, CallRecord, Epoch, LegState, Millis, Phase, SlotId, TransferReason, limits,
 };
 
 use super::CallEngine;
@@ -78,44 +78,6 @@ impl EndedCalls {
     }
 }
 
-/// Detects a lease that is lost so often that every retransmission of a BYE may be dropped, even
-/// though the leader records no outage. The calls are probed, but their end is not estimated.
-#[derive(Debug, Default)]
-pub(crate) struct LeaseGaps {
-    /// The total length of the current series of gaps.
-    total_ms: u64,
-    last_end: Millis,
-    /// Set when the total reaches [`MAX_LEASE_GAPS_MS`].
-    outage: Option<Outage>,
-}
-
-impl LeaseGaps {
-    /// Adds a period without a lease. A series ends after a transaction's lifetime without a gap.
-    pub(crate) fn add(
-        &mut self,
-        since: Millis,
-        until: Millis,
-        slots: impl Iterator<Item = SlotId>,
-    ) {
-        if since.since(self.last_end) > limits::TOMBSTONE_MS {
-            self.total_ms = 0;
-        }
-        self.total_ms = self.total_ms.saturating_add(until.since(since));
-        self.last_end = until;
-        if self.total_ms >= MAX_LEASE_GAPS_MS {
-            self.total_ms = 0;
-            let (slots, addresses) = (Some(slots.collect()), Vec::new());
-            self.outage = Some(Outage { since: until, until, slots, addresses });
-        }
-    }
-}
-
-/// The total time without a lease after which calls are probed: a quarter of Timer F.
-const MAX_LEASE_GAPS_MS: u64 = 8_000;
-
-/// The longest that a node is silent before its slots are taken over, if no outage is recorded.
-const MAX_TAKEOVER_MS: u64 = 7_000;
-
 /// The shortest period over which a call rate is estimated.
 const MIN_SPAN_MS: u64 = 2_000;
 
@@ -147,16 +109,13 @@ impl CallEngine {
     /// Schedules probes for the calls of a slot that may have ended during an outage, at
     /// [`MIN_RESENDS_PER_S`] calls per second. A suspended engine does this when it resumes.
     pub(crate) fn verify_slot(&mut self, now: Millis, slot: SlotId) {
-        let has_outages = !self.outages.is_empty() || self.lease_gaps.outage.is_some();
-        if !has_outages || self.suspension.is_some() {
+        if self.outages.is_empty() || self.suspension.is_some() {
             return;
         }
         let mut pacer = ResendPacer::new(now, slot, EndedCalls::default());
         for id in self.calls.of_slot(slot) {
             let Some(record) = self.record(id) else { continue };
-            let outages = self.outages.iter().chain(&self.lease_gaps.outage);
-            let affecting = outages.filter(|outage| outage.affects(record));
-            let Some(until) = affecting.map(|outage| outage.until).max() else { continue };
+            let Some(until) = self.outages.latest_end(record) else { continue };
             self.feed(now, id, CallInput::Verify { outage_until: until, at: pacer.next() });
         }
     }
@@ -184,7 +143,7 @@ impl CallEngine {
                     first.next()
                 }
             };
-            let served_until = served_until(&self.outages, now, &record, reason);
+            let served_until = self.outages.served_until(now, &record, reason);
             match Call::recover(&mut self.split(now).1, record, epoch, resend_at) {
                 Ok(mut call) => {
                     served_until.into_iter().for_each(|at| call.note_fault(at));
@@ -228,23 +187,6 @@ fn is_older(record: &CallRecord, youngest: Option<Millis>) -> bool {
 /// Returns whether a tombstone has expired.
 fn is_swept(record: &CallRecord, now: Millis) -> bool {
     record.end.as_ref().is_some_and(|end| end.at.plus_ms(limits::TOMBSTONE_MS) <= now)
-}
-
-/// Returns until when a call's previous owner is known to have worked, or `None` if it has handed
-/// the call over without a fault.
-fn served_until(
-    outages: &[Outage],
-    now: Millis,
-    record: &CallRecord,
-    reason: TransferReason,
-) -> Option<Millis> {
-    let is_covered = |outage: &&Outage| {
-        outage.until >= record.admission.at
-            && outage.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot))
-    };
-    let recorded = outages.iter().filter(is_covered).map(|outage| outage.since).min();
-    let is_planned = matches!(reason, TransferReason::Drain | TransferReason::Failback);
-    recorded.or((!is_planned).then_some(Millis(now.0.saturating_sub(MAX_TAKEOVER_MS))))
 }
 
 #[cfg(test)]

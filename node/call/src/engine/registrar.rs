@@ -85,8 +85,7 @@ impl CallEngine {
                 }
                 // Tokens are spent only after authentication, when the tenant is known. A request
                 // that was held for tokens passes through here again.
-                let payer = (verified.tenant.as_str(), USERS);
-                if self.allows(now, slot, Operation::Register, payer, &request) {
+                if self.allows(now, slot, Operation::Register, &verified.tenant, USERS, &request) {
                     let output = self.registrar.execute(now, verified, request);
                     self.registrar_output(output);
                 }

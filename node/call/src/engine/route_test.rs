@@ -99,7 +99,7 @@ impl TestedCall {
     fn route(&self, engine: &mut CallEngine, now: Millis, flow: Flow) -> Result<CallRecord, Cause> {
         let [from, to] =
             [&self.from, &self.to].map(|uri| uri.replace(Self::HERE, &format!("@{}", flow.local)));
-        let request = synthetic_invite(flow, (&from, &to), &self.headers, None)?;
+        let request = synthetic_invite(flow, &from, &to, &self.headers, None)?;
         let trunk = self.trunk.clone().unwrap_or_else(|| USERS.into());
         let tenant = engine.registrar.tenant_of(&self.from).unwrap_or_else(|| self.tenant.clone());
         let mut router = engine.router();
@@ -113,15 +113,10 @@ impl TestedCall {
         let (id, named) = (CallId { slot: SlotId(0), nonce: 0 }, NamedDialogs::default());
         let call =
             IdentifiedCall { request, slot: id.slot, caller: Caller { tenant, trunk }, named };
-        let admission =
-            router.route(now, &call).and_then(|it| router.admission(now, id, call.request, it));
-        Ok(CallRecord::admitted(
-            id,
-            Step(0),
-            Epoch(1),
-            now,
-            &admission.map_err(Unroutable::cause)?.0,
-        ))
+        let destinations = router.route(now, &call).map_err(Unroutable::cause)?;
+        let admission = router.builder(now).admission(id, call.request, destinations);
+        let (admit, _) = admission.map_err(Unroutable::cause)?;
+        Ok(CallRecord::admitted(id, Step(0), Epoch(1), now, &admit))
     }
 }
 

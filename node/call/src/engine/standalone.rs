@@ -166,7 +166,7 @@ impl CallEngine {
         };
         let is_message = *request.message.method() == Method::Message;
         let operation = if is_message { Operation::Message } else { Operation::Subscribe };
-        if self.allows(now, slot, operation, (&caller.tenant, &caller.trunk), &request) {
+        if self.allows(now, slot, operation, &caller.tenant, &caller.trunk, &request) {
             let call = IdentifiedCall { request, slot, caller, named: NamedDialogs::default() };
             self.route_standalone(now, call, is_current);
         }
@@ -188,7 +188,7 @@ impl CallEngine {
         }
         let received = call.request.clone();
         call.request = without_tech_prefix(&self.env.routing, &call.caller, call.request);
-        let routed = self.router().standalone(now, (id, epoch), &mut call);
+        let routed = self.router().standalone(now, id, epoch, &mut call);
         (call.request, call.named) = (received, NamedDialogs::default());
         match routed {
             Ok(record) => {

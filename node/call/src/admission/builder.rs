@@ -1,0 +1,365 @@
+//! Turns the targets that routing has found into what is committed. Each target gets its headers, the
+//! edits of the rules, its price, its trunk's account, its signature and its transport, in that order.
+//!
+//! Invariant: no trunk is selected here, so building does not advance the load balancing.
+
+use std::sync::Arc;
+
+use holdline_leg::header_policy::{TrustBoundary, filter_headers, is_withheld};
+use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
+use holdline_model::limit::Demand;
+use holdline_model::{
+    Admission, Admit, CallId, CallRecord, CallTerms, Cause, EndReason, Epoch, LegId, Millis, Name,
+    Presentation, RouteDecision, Step, Target, Verification, limits,
+};
+use holdline_registrar::{Registrar, USERS};
+use holdline_routing::{Author, Routing, ScreenedCall, Steps, Trust, plain};
+use holdline_sip::message::{Message, ReceivedRequest};
+
+use super::numbers::{self, calling_user};
+use super::rewrite::Rewriter;
+use super::stir::{Presented, StirCall, StirEditor};
+use super::{CallNumbers, Caller, Destinations, Unroutable};
+use super::{account, application, emergency, rating, terms};
+use crate::controller::{Outbox, rejection_of};
+use crate::environment::Environment;
+use crate::{DropReason, caller_id, diversion, session_timer};
+
+/// Builds the admission of one call, or completes the targets that a redirect adds to it. See
+/// [`super::Router`] for the fields.
+#[derive(Debug)]
+pub(crate) struct AdmissionBuilder<'a> {
+    pub(super) now: Millis,
+    pub(super) env: &'a Environment,
+    pub(super) registrar: &'a Registrar,
+    pub(super) steps: &'a mut Steps,
+    pub(super) out: &'a mut Outbox,
+    pub(super) verification: Option<&'a Verification>,
+    pub(super) presented: Option<&'a Presented>,
+    pub(super) is_on_behalf: bool,
+}
+
+impl AdmissionBuilder<'_> {
+    /// Builds the admission of a routed call. Returns it with the INVITE as it is stored.
+    #[expect(clippy::too_many_lines, reason = "much of it is the list of the entry's fields")]
+    pub(crate) fn admission(
+        &mut self,
+        id: CallId,
+        request: ReceivedRequest,
+        destinations: Destinations,
+    ) -> Result<(Admit, Message), Unroutable> {
+        let ReceivedRequest { flow, message } = request;
+        let Destinations { caller, reached, mut targets, otherwise, is_on_behalf, numbers } =
+            destinations;
+        let CallNumbers { caller: calling, screened } = numbers;
+        for target in &mut targets {
+            target.fields.extend(numbers::diversion(self.env, &screened, target.flow));
+        }
+        // The entry that forms the cluster creates both the key and the slots.
+        let key = self.registrar.directory.identifier_key();
+        let key = key.ok_or(Unroutable::Dropped(DropReason::NotOwner))?;
+        // One copy is stored for all targets, so it is filtered for the least trusted.
+        let message = filter_headers(message, || {
+            let trust = |trunk| self.env.routing.trust(trunk);
+            let to = targets.iter().map(|target| trust(&target.trunk)).min().unwrap_or_default();
+            // Emergency services need the caller's identity.
+            let to = if screened.is_emergency { Trust::Internal } else { to };
+            let from = if is_on_behalf { Trust::Trusted } else { trust(&caller.trunk) };
+            TrustBoundary { from, to, is_withheld: false }
+        });
+        let message = message.ok_or(Unroutable::Dropped(DropReason::Unanswerable))?;
+        let timer = session_timer::fields(&self.env.options, &message);
+        let presentation = Presentation {
+            is_withheld: is_withheld(&message),
+            diverted_by: diversion::diverted_by(targets.first(), &message),
+        };
+        for target in &mut targets {
+            target.fields.extend(timer.iter().cloned());
+            target
+                .fields
+                .extend(self.asserted(&caller.trunk, target, &message).filter(|_| !is_on_behalf));
+            self.translate_history(target, &message);
+        }
+        let received = message.request_uri().unwrap_or_default();
+        let dialled = reached.as_deref().unwrap_or_else(|| screened.routed_uri(received));
+        let called = Routing::number(dialled);
+        // Normalized, so that CDRs can be searched and rated by number.
+        let from = plain(message.from().uri).into_owned();
+        let mut to = plain(dialled).into_owned();
+        let mut emergency_throttled = false;
+        if screened.is_emergency {
+            to = emergency::without_parameters(&to);
+            let rate = self.env.emergency_rate.as_ref();
+            emergency_throttled =
+                rate.is_some_and(|rate| !rate.passes_limits(&caller.tenant, flow.peer.ip()));
+        }
+        let mut admit = Admit {
+            tenant: screened.payer().unwrap_or(&caller.tenant).clone(),
+            trunk: caller.trunk.clone(),
+            from,
+            to,
+            call_id: message.call_id().to_owned(),
+            from_tag: message.from().tag.unwrap_or_default().to_owned(),
+            cseq: message.cseq().number,
+            branch: message.top_via().branch.unwrap_or_default().to_owned(),
+            flow,
+            invite: message.bytes().clone(),
+            caller_id: String::new(),
+            presentation,
+            targets,
+            answer_by: self.now + self.env.options.answer_timeout,
+            utc_offset: self.env.utc_offset,
+            demand: Demand {
+                pop: self.env.options.pop.clone(),
+                caller: calling,
+                is_emergency: screened.is_emergency,
+                emergency_throttled,
+                foreign_tenant: (!screened.is_paid_by(&caller.tenant))
+                    .then(|| caller.tenant.clone()),
+                called,
+            },
+            timer: self.env.options.session_timer,
+            advertised: self.env.listeners.advertised(flow.local),
+            signing_key: key.for_call(id),
+            redirect: otherwise,
+            terms: None,
+            program: None,
+            key: None,
+        };
+        let first = admit.targets.first().map_or(flow, |target| target.flow);
+        admit.caller_id = caller_id::of(
+            &admit,
+            &message,
+            self.env.listeners.contact(first, None).flow.local.ip(),
+        );
+        let to = self.callee(&admit.trunk, &admit.demand, &admit.to, &message);
+        for target in admit.targets.iter_mut().filter(|target| target.to.is_none()) {
+            target.to.clone_from(&to);
+        }
+        admit.program = application::program(&self.env.routing, &admit, &screened).map(Box::new);
+        self.apply_rules(id, &mut admit, &message, &caller, &screened, reached.is_some());
+        account::adapt_call(self.env, self.registrar, &mut admit, &message);
+        let now = self.now;
+        self.stir().complete(now, id, &mut admit, &message);
+        self.avoid_large_datagrams(id, &mut admit, &message);
+        Ok((admit, message))
+    }
+
+    /// Builds the admission of a party that the switch dials, or returns why it may not.
+    pub(super) fn dialable(
+        &mut self,
+        id: CallId,
+        request: ReceivedRequest,
+        destinations: Destinations,
+    ) -> Result<(Admit, Message), Cause> {
+        let (mut admit, invite) =
+            self.admission(id, request, destinations).map_err(Unroutable::cause)?;
+        let denied = |text: &str| Err(Cause { status: 403, text: text.into() });
+        if admit.demand.is_emergency {
+            return denied("the switch does not dial emergency numbers by itself");
+        }
+        if admit.program.is_some() {
+            return denied("the number is handed to an application, which cannot be dialed");
+        }
+        if admit.targets.is_empty() {
+            let record = CallRecord::admitted(id, Step(0), Epoch(0), self.now, &admit);
+            return Err(rejection_of(&record).0);
+        }
+        for target in &mut admit.targets {
+            target.from.get_or_insert_with(|| admit.caller_id.clone());
+            target.to.get_or_insert_with(|| format!("<{}>", admit.to));
+        }
+        Ok((admit, invite))
+    }
+
+    /// Completes an additional target with the headers that admission adds to the initial ones.
+    pub(super) fn further(&mut self, rewriter: Rewriter<'_>, mut target: Target) -> Option<Target> {
+        let Rewriter { record, invite, .. } = rewriter;
+        target.parallel = false;
+        let Admission { trunk, demand, to, .. } = &record.admission;
+        target.to = self.callee(trunk, demand, to, invite);
+        if target.trunk.as_str() == USERS && is_withheld(invite) {
+            target.from = Some(caller_id::ANONYMOUS.to_owned());
+        }
+        target.fields.extend(session_timer::fields(&self.env.options, invite));
+        target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
+        self.translate_history(&mut target, invite);
+        let mut target = rewriter.target(target, self.steps)?;
+        account::adapt(
+            self.env,
+            self.registrar,
+            std::slice::from_mut(&mut target),
+            &record.admission.caller_id,
+            invite,
+        );
+        Some(target)
+    }
+
+    /// Signs the additional targets of a call, and avoids large datagrams, as admission does.
+    pub(super) fn finished(
+        &mut self,
+        record: &CallRecord,
+        targets: Vec<Target>,
+        invite: &Message,
+    ) -> Vec<Target> {
+        let now = self.now;
+        let mut call = StirCall::of(record.call, &record.admission, invite);
+        let mut extended = record.clone();
+        extended
+            .targets
+            .extend(targets.into_iter().map(|target| self.stir().target(now, &mut call, target)));
+        self.with_tcp_targets(&extended, record.targets.len(), invite)
+    }
+
+    /// Returns a target that has only the edits of the caller's inbound rules, or `None` if those are too
+    /// large. The rules are written into targets, and a call to an application is admitted without any.
+    pub(super) fn after_inbound_rules(
+        &mut self,
+        record: &CallRecord,
+        invite: &Message,
+    ) -> Option<Target> {
+        let admission = &record.admission;
+        let tenant = admission.demand.foreign_tenant.as_ref().unwrap_or(&admission.tenant);
+        let caller = Caller { tenant: tenant.clone(), trunk: admission.trunk.clone() };
+        let origin = caller.origin(self.now, self.env, &admission.demand.caller, self.verification);
+        let routing = &self.env.routing;
+        let rewriter =
+            Rewriter { routing, route: None, record, invite, origin, is_on_behalf: false };
+        let target = Target::new(USERS.into(), admission.flow, admission.to.clone());
+        rewriter.target(target, self.steps)
+    }
+
+    /// Writes the result of the rules into an admission. `replaces` is set for an INVITE with
+    /// Replaces, which has no route.
+    fn apply_rules(
+        &mut self,
+        id: CallId,
+        admit: &mut Admit,
+        invite: &Message,
+        caller: &Caller,
+        screened: &ScreenedCall,
+        replaces: bool,
+    ) {
+        let routing = &*self.env.routing;
+        let calling_user = calling_user(self.env, self.registrar, caller, invite.from().uri);
+        let is_plain = screened.rejection.is_none() && calling_user.is_none();
+        if routing.version() == 0 && !routing.has_rules() && is_plain {
+            return;
+        }
+        let origin = caller.origin(self.now, self.env, &admit.demand.caller, self.verification);
+        let is_routed =
+            !replaces && admit.targets.first().is_some_and(|target| target.trunk.as_str() != USERS);
+        let route = routing.route(&admit.to, &screened.routed(origin)).filter(|_| is_routed);
+        let mut rejection = screened.rejection.clone();
+        let mut longest = None;
+        if routing.has_rules() {
+            let record = CallRecord::admitted(id, Step(0), Epoch(0), self.now, admit);
+            let rewriter = Rewriter {
+                routing,
+                route,
+                record: &record,
+                invite,
+                origin,
+                is_on_behalf: self.is_on_behalf,
+            };
+            longest = rewriter.max_duration().filter(|_| !screened.is_emergency);
+            match rewriter.all(self.steps) {
+                Some(targets) => admit.targets = targets,
+                // Send an emergency call without the edits rather than reject it.
+                None if screened.is_emergency => {}
+                None => {
+                    admit.targets.clear();
+                    rejection = Some(EndReason::HeadersTooLarge.cause(513));
+                }
+            }
+        }
+        let calling = admit.demand.caller.clone();
+        let origin =
+            screened.routed(caller.origin(self.now, self.env, &calling, self.verification));
+        let (pricing, unsold) = rating::price(routing, self.registrar, admit, &origin, self.steps);
+        let currency = routing.currency_of(&admit.tenant);
+        let rejection = rejection.or(unsold);
+        admit.program.take_if(|_| rejection.is_some());
+        let decision = terms::decision(routing, route, admit, invite, caller, screened);
+        admit.terms = Some(Arc::new(CallTerms {
+            decision: RouteDecision { pricing, currency, ..decision },
+            interim_interval: self.env.options.interim_interval,
+            max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
+            rejection,
+            calling_user,
+            trunks: terms::trunks(routing, admit),
+        }));
+    }
+
+    /// Returns the To for a call from the trunk `from`. See [`caller_id::callee`].
+    fn callee(&self, from: &Name, demand: &Demand, to: &str, invite: &Message) -> Option<String> {
+        let author = match self.env.routing.is_network(from) {
+            _ if demand.is_emergency => Author::Emergency,
+            true => Author::Network,
+            false => Author::Subscriber,
+        };
+        caller_id::callee(to, invite, author)
+    }
+
+    /// Returns the P-Asserted-Identity header for a call from an authenticated user to a target in
+    /// the trust domain (RFC 3325 section 5).
+    fn asserted(&self, from: &Name, target: &Target, invite: &Message) -> Option<String> {
+        let is_allowed =
+            from.as_str() == USERS && self.env.routing.trust(&target.trunk) == Trust::Internal;
+        let aor = is_allowed.then(|| self.registrar.local_aor(invite.from().uri))??;
+        Some(format!("P-Asserted-Identity: <sip:{}>", aor.as_str()))
+    }
+
+    /// Gives a target the headers in which its trunk expects the history of a forwarded call.
+    fn translate_history(&self, target: &mut Target, invite: &Message) {
+        let policy = self.env.routing.trunk(&target.trunk).map(|trunk| trunk.policy.diversion);
+        diversion::translate(policy.unwrap_or_default(), target, invite);
+    }
+
+    /// Inserts a TCP target before each UDP target for which our INVITE would be too large.
+    fn avoid_large_datagrams(&self, call: CallId, admit: &mut Admit, invite: &Message) {
+        // Fast path: our INVITE differs from the caller's mainly in Via, Contact and our edits.
+        let edits = admit.targets.iter().map(Target::edited_bytes).max().unwrap_or(0);
+        if !self.env.options.large_over_tcp || invite.bytes().len() + edits < MAX_DATAGRAM_BYTES / 2
+        {
+            return;
+        }
+        let record = CallRecord::admitted(call, Step(0), Epoch(0), self.now, admit);
+        admit.targets = self.with_tcp_targets(&record, 0, invite);
+        admit.targets.truncate(limits::MAX_TARGETS);
+    }
+
+    /// Returns the targets of a record from index `first` on, with the TCP targets inserted.
+    fn with_tcp_targets(&self, record: &CallRecord, first: usize, invite: &Message) -> Vec<Target> {
+        let mut targets = Vec::new();
+        // Failover targets usually differ only in their URI, so one INVITE gives the size of all.
+        let mut measured: Option<(LegView<'_>, usize)> = None;
+        let mut size_of = |target: &Target, index| {
+            let leg = LegView::of(record, LegId::Outbound(index));
+            let measure = || leg.invite(invite, false)?.len().checked_sub(target.uri.len());
+            let known = measured.filter(|(other, _)| leg.has_invite_size_of(other));
+            let without_uri = known.map(|(_, size)| size).or_else(measure)?;
+            debug_assert_eq!(Some(without_uri), measure());
+            measured = Some((leg, without_uri));
+            Some(without_uri + target.uri.len())
+        };
+        for (target, index) in record.targets.iter().zip(0_u16..).skip(first) {
+            let is_alone = !record.is_branch(index) && target.asleep.is_none();
+            let size = is_alone.then(|| size_of(target, index)).flatten();
+            let tcp = size.and_then(|size| self.env.large().instead(self.now, target.flow, size));
+            targets.extend(tcp.map(|flow| Target { flow, ..target.clone() }));
+            targets.push(target.clone());
+        }
+        targets
+    }
+
+    fn stir(&mut self) -> StirEditor<'_> {
+        StirEditor {
+            env: self.env,
+            steps: self.steps,
+            out: self.out,
+            verification: self.verification,
+            presented: self.presented,
+        }
+    }
+}

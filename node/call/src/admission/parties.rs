@@ -1,0 +1,257 @@
+//! Resolves the parties that an application or an API request names, and their caller IDs.
+//!
+//! Invariant: such a party is a user, a trunk of the tenant, or a number that the routes lead to. It
+//! is never an arbitrary address.
+//!
+//! Invariant: it is shown a caller ID that the tenant owns, or a party that is in the call.
+//! A tenant can make its own trunks and users answer for any number, so those are screened.
+
+use holdline_model::program::{CallError, Destination, Origin};
+use holdline_model::{CallRecord, Cause, Flow, LegId, LegState, Millis, Name, Phase, Target};
+use holdline_registrar::Registrar;
+use holdline_routing::{Routing, RuleStage, is_number};
+use holdline_sip::message::Uri;
+
+use super::Caller;
+use super::transfer::uri_of;
+use crate::environment::Environment;
+use crate::{USERS, caller_id, link};
+
+/// A user whose name has more digits could pass for a public number.
+const MAX_EXTENSION_DIGITS: usize = 5;
+
+/// Decides which parties a tenant may dial, and which it may present.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Parties<'a> {
+    pub(super) env: &'a Environment,
+    pub(super) registrar: &'a Registrar,
+}
+
+impl Parties<'_> {
+    /// Returns the Request-URI by which a party is routed, and the trunk if it names one.
+    pub(super) fn resolve(
+        &self,
+        tenant: &Name,
+        flow: Flow,
+        to: &Destination,
+    ) -> Result<(String, Option<Name>), CallError> {
+        let routing = &self.env.routing;
+        let registrar = self.registrar;
+        let unknown = |text: &str| CallError::Unroutable(Cause { status: 404, text: text.into() });
+        let is_reached = |other: &Name| {
+            let mut own = routing.trunks().iter().filter(|trunk| trunk.tenant == *tenant);
+            other == tenant || own.any(|trunk| trunk.reaches(other))
+        };
+        let uri = match to {
+            Destination::Number(number) => self.at_ours(flow, number),
+            Destination::User(aor) => format!("sip:{aor}"),
+            Destination::Sip(uri) => uri.clone(),
+        };
+        // A user that may not be reached is treated as unknown, which hides whether it exists.
+        let user = registrar.tenant_of(&uri);
+        if user.as_ref().is_some_and(is_reached) {
+            return Ok((uri, None));
+        }
+        let no_user =
+            || unknown("the user does not exist, or its tenant is not listed in `transit`");
+        let parsed = match to {
+            Destination::Number(_) if user.is_none() => return Ok((uri, None)),
+            Destination::Number(_) | Destination::User(_) => return Err(no_user()),
+            Destination::Sip(_) => Uri::parse(&uri).map_err(|_| unknown("the URI is invalid"))?,
+        };
+        // Parameters such as `rn` and `maddr` could change where the call goes.
+        let name = parsed.user.unwrap_or_default().split(';').next().unwrap_or_default();
+        let routed = self.at_ours(flow, name).replacen("sip", parsed.scheme, 1);
+        match routing.trunk_at(tenant, &parsed) {
+            Some(trunk) => Ok((routed, Some(trunk.name.clone()))),
+            None if is_number(&uri)
+                && registrar.tenant_of(&routed).is_none_or(|owner| is_reached(&owner)) =>
+            {
+                Ok((routed, None))
+            }
+            None => {
+                Err(unknown("the SIP address is not a user, a trunk of the tenant or a number"))
+            }
+        }
+    }
+
+    /// Returns the URI of a caller ID after screening. The tenant must own it.
+    pub(super) fn caller_id(
+        &self,
+        now: Millis,
+        tenant: &Name,
+        flow: Flow,
+        from: &Destination,
+    ) -> Result<String, CallError> {
+        let uri = match from {
+            Destination::Number(number) => self.at_ours(flow, number),
+            Destination::User(aor) => format!("sip:{aor}"),
+            Destination::Sip(uri) if self.registrar.tenant_of(uri).is_none() && is_number(uri) => {
+                self.at_ours(flow, &Routing::number(uri))
+            }
+            Destination::Sip(uri) => caller_id::without_parameters(uri),
+        };
+        if !self.owns(tenant, &uri) {
+            return Err(not_owned(tenant, &from.to_string()));
+        }
+        let caller = Caller { tenant: tenant.clone(), trunk: USERS.into() };
+        self.screened(now, &caller, flow, &uri).ok_or_else(|| {
+            CallError::CallerId(format!(
+                "tenant \"{tenant}\" may not present the caller ID {from}: add it to the tenant's `inbound.caller_ids`"
+            ))
+        })
+    }
+
+    /// Returns the URI of the caller ID that the tenant presents, or `None` if the party that stays
+    /// is presented.
+    pub(super) fn own_caller_id(
+        &self,
+        now: Millis,
+        record: &CallRecord,
+        stays: LegId,
+        tenant: &Name,
+        flow: Flow,
+        caller_id: Option<&str>,
+    ) -> Result<Option<String>, CallError> {
+        let program = record.program.as_deref().filter(|program| program.tenant == *tenant);
+        let text = match (caller_id, program) {
+            (Some(text), Some(program))
+                if program.origin == Origin::Inbound && text == program.from =>
+            {
+                None
+            }
+            (None, Some(program)) if program.origin == Origin::Api => Some(program.from.as_str()),
+            (text, _) => text,
+        };
+        let Some(text) = text else { return Ok(None) };
+        let party = text.parse().map_err(|_| not_owned(tenant, text))?;
+        let is_staying = || {
+            (text == Routing::number(uri_of(record, stays))
+                || program.is_some_and(|program| text == program.to))
+                && self.callee(now, record, stays).is_some()
+        };
+        match self.caller_id(now, tenant, flow, &party) {
+            Err(_) if caller_id.is_some() && is_staying() => Ok(None),
+            owned => owned.map(Some),
+        }
+    }
+
+    /// Returns the From that presents the peer of an outbound leg, or `None` if that has not answered
+    /// or fails its screening.
+    pub(super) fn callee(&self, now: Millis, record: &CallRecord, leg: LegId) -> Option<String> {
+        // The verbs of an API call are checked in advance, but run only after the answer.
+        let has_answered = (record.is_placed() && record.phase == Phase::Inviting)
+            || record.leg(leg).is_some_and(|leg| leg.state == LegState::Connected);
+        let target = record.target(leg).filter(|_| has_answered)?;
+        let tenant = record
+            .charged_party(leg)
+            .map_or(&record.admission.tenant, |party| &party.charge.tenant);
+        let is_own = |target: &&Target| match (&target.user, self.env.routing.trunk(&target.trunk))
+        {
+            (Some(user), _) => self
+                .registrar
+                .tenant_of(&format!("sip:{user}"))
+                .is_none_or(|owner| owner == *tenant),
+            (None, trunk) => trunk.is_none_or(|trunk| trunk.tenant == *tenant),
+        };
+        // A redirect can lead to a party that does not have the dialed number.
+        let earlier = record
+            .targets
+            .iter()
+            .filter(|other| target.redirects > 0 && other.party == target.party);
+        let own = [target].into_iter().chain(earlier).find(is_own);
+        let Some(own) = own.filter(|_| !link::is_link(target)) else {
+            return Some(shown(record, leg).0);
+        };
+        let uri = uri_of(record, leg);
+        let is_plausible = match own.user {
+            Some(_) => self.owns(tenant, uri),
+            None => !self.is_foreign(tenant, uri),
+        };
+        let caller = Caller { tenant: tenant.clone(), trunk: own.trunk.clone() };
+        let screened = self.screened(now, &caller, record.admission.flow, uri);
+        screened.filter(|_| is_plausible).map(|uri| format!("<{uri}>"))
+    }
+
+    /// Returns the URI that a call from `caller` with this From would present, if it is allowed.
+    fn screened(&self, now: Millis, caller: &Caller, flow: Flow, uri: &str) -> Option<String> {
+        let env = self.env;
+        let number = Routing::number(uri);
+        let rules = env.routing.inbound_rules(&caller.trunk, &caller.tenant);
+        let shown =
+            rules.calling(RuleStage::Inbound, &number, &caller.origin(now, env, &number, None))?;
+        let is_kept = shown == rules.translated_caller(&number);
+        Some(if is_kept { uri.to_owned() } else { self.at_ours(flow, &shown) })
+    }
+
+    /// Returns whether a URI has one of the tenant's numbers, or names one of its users. A tenant
+    /// chooses the names of its users, so a name that is a public number proves nothing.
+    pub(super) fn owns(&self, tenant: &Name, uri: &str) -> bool {
+        let is_own = |uri: &str| self.registrar.tenant_of(uri).map(|owner| owner == *tenant);
+        let routing = &self.env.routing;
+        let numbers = &*self.env.numbers;
+        let number = Routing::number(uri);
+        let is_extension = number.len() <= MAX_EXTENSION_DIGITS && !number.starts_with('+');
+        match is_own(uri) {
+            _ if self.is_foreign(tenant, uri) => false,
+            Some(false) => false,
+            Some(true) if is_extension || !is_number(uri) => true,
+            Some(true) | None => {
+                let holder = || routing.user_with_number(tenant, uri, numbers);
+                is_number(uri) && routing.has_number(tenant, &number, numbers)
+                    || holder().is_some_and(|user| is_own(&format!("sip:{user}")) == Some(true))
+            }
+        }
+    }
+
+    /// Returns whether the number table gives the number in a URI to another tenant.
+    fn is_foreign(&self, tenant: &Name, uri: &str) -> bool {
+        let env = self.env;
+        let number = Routing::number(uri);
+        let translated = env.routing.inbound_rules(USERS, tenant).translated_caller(&number);
+        // A carrier may read digits without a `+` as E.164.
+        let e164 = format!("+{}", translated.trim_start_matches('+'));
+        let entry = e164.parse().ok().and_then(|number| env.numbers.get(number));
+        entry.is_some_and(|entry| entry.tenant != tenant.as_str())
+    }
+
+    /// Returns a URI with this user part at our address, as peers know it.
+    pub(super) fn at_ours(&self, flow: Flow, user: &str) -> String {
+        format!("sip:{user}@{}", self.env.listeners.contact(flow, None).flow.local)
+    }
+
+    /// Returns the URI under which a caller ID is billed. That of a number must not read as a user, to
+    /// whom limits would then attribute the call.
+    pub(super) fn account(&self, uri: &str) -> String {
+        match is_number(uri) && self.registrar.tenant_of(uri).is_none() {
+            true => format!("tel:{}", Routing::number(uri)),
+            false => uri.to_owned(),
+        }
+    }
+}
+
+/// Returns the From that presents the peer of a leg, and whether it has requested privacy.
+pub(super) fn shown(record: &CallRecord, leg: LegId) -> (String, bool) {
+    let admission = &record.admission;
+    if leg != LegId::Inbound {
+        let is_link = record.target(leg).is_some_and(link::is_link);
+        let from = if is_link {
+            caller_id::ANONYMOUS.to_owned()
+        } else {
+            format!("<{}>", uri_of(record, leg))
+        };
+        return (from, false);
+    }
+    if admission.presentation.is_withheld {
+        return (caller_id::ANONYMOUS.to_owned(), true);
+    }
+    // The callee was shown the number after the caller's own rules and screening.
+    let callee = record.billed_callee().and_then(|leg| record.target(leg)?.from.as_ref());
+    (callee.unwrap_or(&admission.caller_id).clone(), false)
+}
+
+fn not_owned(tenant: &Name, caller_id: &str) -> CallError {
+    CallError::CallerId(format!(
+        "tenant \"{tenant}\" does not own the caller ID {caller_id}: use one of its numbers or users, or assign it the number with `holdline number add`"
+    ))
+}
