@@ -95,7 +95,9 @@ impl Interpreter {
     /// Sends the request with this number, unless this owner has done so.
     fn fetch(&mut self, cx: &mut Scope<'_>, number: u16) {
         let is_sent = self.fetching.is_some_and(|(sent, _)| sent == number);
-        let Some(fetch) = (!is_sent).then(|| cx.record.fetch()).flatten() else { return };
+        let record = cx.record;
+        let Some(program) = record.program.as_deref().filter(|_| !is_sent) else { return };
+        let Some(fetch) = program.fetch(record.call, record.answer.is_some()) else { return };
         let timeout = fetch.application.timeout;
         self.fetching = Some((number, cx.now + timeout + timeout + FETCH_MARGIN));
         cx.out.outputs.push_back(Output::Fetch(Box::new(fetch)));

@@ -23,28 +23,7 @@ impl CallRecord {
             epoch,
             admit_epoch: epoch,
             phase: Phase::Inviting,
-            admission: Admission {
-                at,
-                utc_offset: admit.utc_offset,
-                tenant: admit.tenant.clone(),
-                trunk: admit.trunk.clone(),
-                from: admit.from.clone(),
-                to: admit.to.clone(),
-                caller_id: admit.caller_id.clone(),
-                presentation: admit.presentation.clone(),
-                call_id: admit.call_id.clone(),
-                from_tag: admit.from_tag.clone(),
-                cseq: admit.cseq,
-                branch: admit.branch.clone(),
-                flow: admit.flow,
-                demand: admit.demand.clone(),
-                permit: LimitPermit::default(),
-                timer: admit.timer,
-                advertised: admit.advertised.clone(),
-                signing_key: admit.signing_key,
-                redirect: admit.redirect.clone(),
-                terms: admit.terms.clone(),
-            },
+            admission: Admission::new(admit, at),
             // Most calls never have more than two legs.
             legs: Vec::with_capacity(2),
             controller: inbound.map_or(Controller::Join(Side::Callee), |_| Controller::Bridge),
@@ -138,7 +117,7 @@ impl CallRecord {
             Some(answer_by) => {
                 (self.answer_by, *Side::Callee.of_mut(&mut self.ends)) = (answer_by, None);
                 let late = fail.is_answered_late.then_some(LegId::Outbound(fail.attempt));
-                super::transfer::dismiss_callee(self, at, late);
+                self.dismiss_callee(at, late);
             }
             None => self.invite = Bytes::new(),
         }
@@ -185,8 +164,7 @@ impl CallRecord {
         self.start_round(change.index);
     }
 
-    /// Records a provisional response. A response without SDP never replaces one with SDP, because
-    /// the caller may already be receiving early media.
+    /// Records a provisional response at its target and, if it is reliable, at the caller.
     pub(crate) fn record_provisional(&mut self, change: &Early) {
         let Early { attempt, status, response, rseq, ringing } = change.clone();
         if let Some((rseq, caller)) = rseq.zip(self.leg_mut(LegId::Inbound)) {
@@ -195,9 +173,7 @@ impl CallRecord {
             caller.session.get_or_insert_default().reliable.push(reliable);
         }
         self.update_leg(LegId::Outbound(attempt), |leg| {
-            let before = leg.early.take().filter(|_| response.is_empty());
-            let response = before.map_or(response, |before| before.response);
-            leg.early = Some(Box::new(EarlyState { status, response, ringing }));
+            leg.provisional_received(status, response, ringing)
         });
     }
 
@@ -208,26 +184,31 @@ impl CallRecord {
         }
         self.legs.retain(|leg| leg.pending_target() != Some(change.attempt));
         self.best = change.best.clone().map(Box::new).or(self.best.take());
-        change.add_retry(self);
+        if let Some(retry) = change.retry.clone() {
+            self.add_retry(change.attempt, retry);
+        }
+    }
+
+    /// Adds a retry to the current round, as a target of the same party as the one that has failed.
+    fn add_retry(&mut self, failed: u16, retry: Target) {
+        let index = self.round().end;
+        let at = usize::from(index).min(self.targets.len());
+        self.targets.insert(at, Target { parallel: true, ..retry });
+        self.legs.push(LegRecord::new(LegId::Outbound(index)));
+        let mut parties = self.transfers.iter_mut().flat_map(|transfers| &mut transfers.charged);
+        if let Some(party) = parties.find(|party| party.has(LegId::Outbound(failed))) {
+            party.retries.push(index);
+        }
+        if let Some(program) = &mut self.program {
+            let party = program.script.party_of(failed);
+            program.script.dialed.push((index, party));
+        }
     }
 
     /// Records a target's 2xx, and marks the other targets of its round for cancellation.
     pub(crate) fn target_answered(&mut self, change: &Accepted, state: LegState) {
         let offer = Sdp::in_message(&self.invite);
-        let response = &change.response;
-        self.update_leg(LegId::Outbound(change.attempt), |leg| {
-            // An exchange in the early dialog is more recent than the INVITE and its 2xx.
-            if leg.sdp.local.is_empty() {
-                leg.sdp.local = offer;
-            }
-            let early = leg.early.iter().map(|early| &early.response);
-            for message in [response].into_iter().chain(early) {
-                if leg.sdp.remote.is_empty() {
-                    leg.sdp.remote = Sdp::in_message(message);
-                }
-            }
-            leg.confirm(&change.dialog, state);
-        });
+        self.update_leg(LegId::Outbound(change.attempt), |leg| leg.answered(change, offer, state));
         self.cancel_pending();
         self.set_attempt(change.attempt);
         self.best = None;
@@ -243,14 +224,8 @@ impl CallRecord {
         self.reset_offers();
         if is_first {
             (self.phase, self.controller) = (Phase::Confirmed, Controller::Bridge);
-            self.answer = Some(Box::new(AnswerState {
-                at,
-                verified_at: at,
-                interim_at: at,
-                response: Bytes::new(),
-                end_by: self.terms().and_then(|terms| Some(at + terms.max_duration?)),
-                session_by: None,
-            }));
+            let end_by = self.terms().and_then(|terms| Some(at + terms.max_duration?));
+            self.answer = Some(Box::new(AnswerState { end_by, ..AnswerState::new(at) }));
         }
     }
 
@@ -313,26 +288,57 @@ impl CallRecord {
     }
 }
 
-impl BranchFailed {
-    /// Adds the retry to the current round, as a target of the same party.
-    fn add_retry(&self, record: &mut CallRecord) {
-        let Some(retry) = self.retry.clone() else { return };
-        let (failed, index) = (LegId::Outbound(self.attempt), record.round().end);
-        let at = usize::from(index).min(record.targets.len());
-        record.targets.insert(at, Target { parallel: true, ..retry });
-        record.legs.push(LegRecord::new(LegId::Outbound(index)));
-        let mut parties = record.transfers.iter_mut().flat_map(|it| &mut it.charged);
-        if let Some(party) = parties.find(|party| party.has(failed)) {
-            party.retries.push(index);
-        }
-        if let Some(program) = &mut record.program {
-            let party = program.script.party_of(self.attempt);
-            program.script.dialed.push((index, party));
+impl Admission {
+    fn new(admit: &Admit, at: Millis) -> Self {
+        Self {
+            at,
+            utc_offset: admit.utc_offset,
+            tenant: admit.tenant.clone(),
+            trunk: admit.trunk.clone(),
+            from: admit.from.clone(),
+            to: admit.to.clone(),
+            caller_id: admit.caller_id.clone(),
+            presentation: admit.presentation.clone(),
+            call_id: admit.call_id.clone(),
+            from_tag: admit.from_tag.clone(),
+            cseq: admit.cseq,
+            branch: admit.branch.clone(),
+            flow: admit.flow,
+            demand: admit.demand.clone(),
+            permit: LimitPermit::default(),
+            timer: admit.timer,
+            advertised: admit.advertised.clone(),
+            signing_key: admit.signing_key,
+            redirect: admit.redirect.clone(),
+            terms: admit.terms.clone(),
         }
     }
 }
 
 impl LegRecord {
+    /// Records a provisional response. A response without SDP never replaces one with SDP, because
+    /// the caller may already be receiving early media.
+    fn provisional_received(&mut self, status: u16, response: Bytes, ringing: Bytes) {
+        let before = self.early.take().filter(|_| response.is_empty());
+        let response = before.map_or(response, |before| before.response);
+        self.early = Some(Box::new(EarlyState { status, response, ringing }));
+    }
+
+    /// Records the 2xx to our INVITE, whose SDP was `offer`.
+    fn answered(&mut self, change: &Accepted, offer: Bytes, state: LegState) {
+        // An exchange in the early dialog is more recent than the INVITE and its 2xx.
+        if self.sdp.local.is_empty() {
+            self.sdp.local = offer;
+        }
+        let early = self.early.iter().map(|early| &early.response);
+        for message in [&change.response].into_iter().chain(early) {
+            if self.sdp.remote.is_empty() {
+                self.sdp.remote = Sdp::in_message(message);
+            }
+        }
+        self.confirm(&change.dialog, state);
+    }
+
     /// Records the SDP answer for our ACK, if the offer in the peer's 2xx has none yet.
     pub(crate) fn answer_in_ack(&mut self, answer: &Bytes) {
         if self.sdp.local.is_empty() {

@@ -1,5 +1,8 @@
 //! The effect of a committed change on a call's record. `raft/apply` uses this after validating the
 //! change, and the call's owner uses it to keep its own copy identical.
+//!
+//! A method of [`CallRecord`] finds the parts that a change concerns, and keeps them consistent. What
+//! changes within one leg, script, order or referral is a method of that part.
 
 mod dialing;
 mod orders;
@@ -9,7 +12,9 @@ mod transfer;
 
 use bytes::Bytes;
 
-use crate::record::{AckBody, AnswerState, Controller, LegId, LegState, Relocation, Sdp, Side};
+use crate::record::{
+    AckBody, AnswerState, Controller, LegId, LegRecord, LegState, Relocation, Sdp, Side,
+};
 use crate::{
     CallChange, CallCommand, CallRecord, CalleeAnswer, CdrId, End, EndState, Fail, Millis,
     OfferAnswered, Phase, limits,
@@ -38,8 +43,12 @@ impl CallRecord {
             CallChange::Dial(dial) => self.dialed(dial, at),
             CallChange::Link(link) => self.linked(link, at),
             CallChange::Notify(notice) => self.notifying(*notice),
-            CallChange::Notified(status) => self.notified(*status),
-            CallChange::Left(leg) => transfer::left(self, *leg, at),
+            CallChange::Notified(status) => {
+                if let Some(referral) = self.referral_mut() {
+                    referral.notice_answered(*status);
+                }
+            }
+            CallChange::Left(leg) => self.left(*leg, at),
             CallChange::Attempt(attempt) => self.attempted(attempt),
             CallChange::Redial(targets) => self.redialed(targets),
             CallChange::Woken(woken) => self.woken(woken),
@@ -56,7 +65,9 @@ impl CallRecord {
             CallChange::Reinvited(change) => self.reinvited(change, at),
             CallChange::ReinviteAcked { from, ack } => self.reinvite_acked(*from, ack),
             CallChange::Updated(change) => self.updated(change),
-            CallChange::Retargeted { leg, target } => self.retargeted(*leg, target),
+            CallChange::Retargeted { leg, target } => {
+                self.update_leg(*leg, |leg| leg.retarget(Some(target)));
+            }
             CallChange::CseqAdvanced(exchange) => self.advance_cseq(*exchange),
             CallChange::Pracked(change) => self.pracked(change),
             CallChange::LocalRequest(it) => {
@@ -96,12 +107,10 @@ impl CallRecord {
         });
         self.phase = Phase::Answered;
         self.answer = Some(Box::new(AnswerState {
-            at,
-            verified_at: at,
-            interim_at: at,
             response: change.callee.response.clone(),
             end_by: change.end_by,
             session_by: change.session_by,
+            ..AnswerState::new(at)
         }));
     }
 
@@ -131,7 +140,7 @@ impl CallRecord {
             orders.offer_accepted(offer);
         }
         if accepted.is_some() {
-            session::confirm_late_offer(self, change);
+            self.confirm_late_offer(change);
         }
         let other = self.opposite(change.leg).map(|leg| self.relocation_of(leg));
         if let Some(answer) = &mut self.answer
@@ -148,10 +157,8 @@ impl CallRecord {
             return;
         }
         self.joined(side, &change.sdp);
-        if side == Side::Callee
-            && self.end_leg(side).is_some_and(|leg| transfer::is_ordered(self, leg))
-        {
-            transfer::dismiss_callee(self, at, None);
+        if side == Side::Callee && self.end_leg(side).is_some_and(|leg| self.is_ordered(leg)) {
+            self.dismiss_callee(at, None);
         }
         self.transfer_finished(200);
         self.leave_script_if_transferred(side);
@@ -180,13 +187,7 @@ impl CallRecord {
         self.abandon_joining(false);
         for leg in &mut self.legs {
             let bye = end.byes.iter().find(|(id, _)| *id == leg.id);
-            match (leg.state, bye, &mut leg.dialog) {
-                (LegState::Connected, Some((_, cseq)), Some(dialog)) => {
-                    (leg.state, dialog.local_cseq) = (LegState::Releasing, cseq.saturating_sub(1));
-                }
-                (LegState::Connected, _, _) => leg.state = LegState::Closed,
-                _ => {}
-            }
+            leg.disconnect(bye.map(|(_, cseq)| *cseq));
         }
         if let Some((leg, cseq)) = end.hung_up
             && let Some(dialog) = self.leg_mut(leg).and_then(|leg| leg.dialog.as_mut())
@@ -200,13 +201,34 @@ impl CallRecord {
     /// Turns the record into a tombstone. The bodies of our ACKs stay, because a peer that
     /// retransmits its 2xx must get the same ACK.
     fn finish(&mut self, end: EndState) {
-        (self.phase, self.end) = (Phase::Finished, Some(Box::new(end)));
-        for leg in &mut self.legs {
-            leg.sdp = Sdp::default();
-            if let Some(session) = &mut leg.session {
-                session.offer = None;
-                session.reinvite.iter_mut().for_each(|reinvite| reinvite.discard_messages());
+        self.phase = Phase::Finished;
+        self.end = Some(Box::new(end));
+        self.legs.iter_mut().for_each(LegRecord::discard_session);
+    }
+}
+
+impl LegRecord {
+    /// Ends the leg with its call, if it is connected. `bye` is the CSeq number of our BYE, if the peer
+    /// needs one.
+    fn disconnect(&mut self, bye: Option<u32>) {
+        if self.state != LegState::Connected {
+            return;
+        }
+        match (bye, &mut self.dialog) {
+            (Some(cseq), Some(dialog)) => {
+                self.state = LegState::Releasing;
+                dialog.local_cseq = cseq.saturating_sub(1);
             }
+            (None, _) | (_, None) => self.state = LegState::Closed,
+        }
+    }
+
+    /// Discards the SDP and the messages that a tombstone does not need.
+    fn discard_session(&mut self) {
+        self.sdp = Sdp::default();
+        if let Some(session) = &mut self.session {
+            session.offer = None;
+            session.reinvite.iter_mut().for_each(|reinvite| reinvite.discard_messages());
         }
     }
 }

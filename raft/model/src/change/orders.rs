@@ -1,20 +1,17 @@
 //! The effects of the API's orders on a call's record.
 
-use crate::record::program::{Order, Verb};
+use crate::record::program::Order;
 use crate::record::{
-    CallRecord, LocalRequest, MAX_ORDER_IDS, Offer, Orders, PendingDigit, Relocation, ScriptStep,
-    Sdp, Side,
+    CallRecord, LocalRequest, MAX_ORDER_IDS, Offer, Orders, PendingDigit, Relocation, Sdp, Side,
 };
 use crate::{Millis, Ordered};
 
 impl CallRecord {
     pub(crate) fn ordered(&mut self, Ordered { id, order }: &Ordered) {
-        let ids = &mut self.orders.get_or_insert_default().ids;
-        ids.insert(0, *id);
-        ids.truncate(MAX_ORDER_IDS);
+        self.orders.get_or_insert_default().remember(*id);
         match order {
-            Order::Hold => set_held(self, true),
-            Order::Resume => set_held(self, false),
+            Order::Hold => self.set_held(true),
+            Order::Resume => self.set_held(false),
             Order::Digits { side, digits } => {
                 let to = self.end_leg(*side);
                 let added = digits.chars().filter_map(|symbol| PendingDigit::new(to?, symbol));
@@ -29,18 +26,29 @@ impl CallRecord {
         }
     }
 
+    /// Holds or resumes the call. Repeating an order retries the re-INVITEs that have failed.
+    fn set_held(&mut self, is_held: bool) {
+        let ends = Side::BOTH.into_iter().filter_map(|side| self.connected_end(side));
+        // The timeout of a re-INVITE would end the call.
+        let ends = ends.filter(|leg| leg.relocation != Relocation::Unreachable);
+        let ends = ends.map(|leg| leg.id).collect();
+        let orders = self.orders.get_or_insert_default();
+        if orders.is_held != is_held {
+            orders.is_held = is_held;
+            orders.outdated = ends;
+        }
+        let outdated = self.legs.iter_mut().filter(|leg| orders.outdated.contains(&leg.id));
+        outdated.flat_map(|leg| &mut leg.session).for_each(|session| session.offers = 0);
+    }
+
     /// Ends the script if an order has just put another party in its anchor's place. The two parties
     /// then stay connected until either hangs up.
     pub(crate) fn leave_script_if_transferred(&mut self, side: Side) {
         let party = self.end_leg(side).and_then(|leg| self.charged_party(leg));
         let is_ordered = party.is_some_and(|party| party.charge.order.is_some());
         let program = self.program.as_deref_mut().filter(|it| is_ordered && it.anchor() == side);
-        let Some(script) = program.map(|it| &mut it.script) else { return };
-        if matches!(script.step, ScriptStep::Connected { .. }) {
-            script.verbs.truncate(usize::from(script.position) + 1);
-            if let Some(Verb::Dial(dial)) = script.verbs.last_mut() {
-                (dial.action, dial.time_limit) = (None, None);
-            }
+        if let Some(program) = program {
+            program.script.end_with_current_dial();
         }
     }
 
@@ -56,6 +64,11 @@ impl CallRecord {
 }
 
 impl Orders {
+    fn remember(&mut self, id: u64) {
+        self.ids.insert(0, id);
+        self.ids.truncate(MAX_ORDER_IDS);
+    }
+
     /// Records that a peer has accepted our offer. It may predate the latest hold or resume.
     pub(crate) fn offer_accepted(&mut self, offer: &Offer) {
         let wanted = if self.is_held { Sdp::inactive } else { Sdp::resumed };
@@ -63,18 +76,4 @@ impl Orders {
             self.outdated.retain(|leg| *leg != offer.request.to);
         }
     }
-}
-
-/// Holds or resumes the call. Repeating an order retries the re-INVITEs that have failed.
-fn set_held(record: &mut CallRecord, is_held: bool) {
-    let ends = Side::BOTH.into_iter().filter_map(|side| record.connected_end(side));
-    // The timeout of a re-INVITE would end the call.
-    let ends = ends.filter(|leg| leg.relocation != Relocation::Unreachable);
-    let ends = ends.map(|leg| leg.id).collect();
-    let orders = record.orders.get_or_insert_default();
-    if orders.is_held != is_held {
-        (orders.is_held, orders.outdated) = (is_held, ends);
-    }
-    let outdated = record.legs.iter_mut().filter(|leg| orders.outdated.contains(&leg.id));
-    outdated.flat_map(|leg| &mut leg.session).for_each(|session| session.offers = 0);
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::command::{CallChange, ScriptChange};
-use crate::record::program::{CallStatus, Dialect, Instructions, Origin, Program};
+use crate::record::program::{CallStatus, Dialect, Instructions, Origin, Program, Verb};
 use crate::record::{
-    CallRecord, Disposition, HangupBy, LegState, PartyFailure, Phase, Script, ScriptEnd,
+    CallRecord, Cause, Disposition, HangupBy, LegState, PartyFailure, Phase, Script, ScriptEnd,
     ScriptStep, Side, user_of,
 };
 use crate::{Millis, Name};
@@ -43,10 +43,7 @@ impl CallRecord {
             (ScriptChange::Fetched(result), _) => script.fetched(result, at),
             (ScriptChange::Resumed, _) => script.run_next(at),
             (ScriptChange::Skipped(cause), &ScriptStep::Routing(party)) => {
-                let (by, disposition) = (HangupBy::Switch, Disposition::Failed);
-                script.failure =
-                    Some(PartyFailure { party, by, cause: cause.clone(), disposition });
-                script.route(party.saturating_add(1), is_ringing, at);
+                script.skip_party(party, cause, is_ringing, at);
             }
             (ScriptChange::Skipped(_), _) => {}
             (ScriptChange::Dropped { by, .. }, _) => {
@@ -58,7 +55,7 @@ impl CallRecord {
                 // The session timer was negotiated with that party.
                 self.answer.iter_mut().for_each(|answer| answer.session_by = None);
                 if self.scripted_side() == Some(Side::Callee) {
-                    super::transfer::dismiss_callee(self, at, None);
+                    self.dismiss_callee(at, None);
                 }
             }
         }
@@ -97,6 +94,28 @@ struct CallProgress {
 }
 
 impl Script {
+    /// Gives up a party that cannot be dialed, and routes the next.
+    fn skip_party(&mut self, party: u8, cause: &Cause, is_ringing: bool, at: Millis) {
+        self.failure = Some(PartyFailure {
+            party,
+            by: HangupBy::Switch,
+            cause: cause.clone(),
+            disposition: Disposition::Failed,
+        });
+        self.route(party.saturating_add(1), is_ringing, at);
+    }
+
+    /// Drops the action and the time limit of a connected `Dial`, and the verbs that follow it.
+    pub(crate) fn end_with_current_dial(&mut self) {
+        if matches!(self.step, ScriptStep::Connected { .. }) {
+            self.verbs.truncate(usize::from(self.position) + 1);
+            if let Some(Verb::Dial(dial)) = self.verbs.last_mut() {
+                dial.action = None;
+                dial.time_limit = None;
+            }
+        }
+    }
+
     fn follow(&mut self, change: &CallChange, progress: CallProgress, at: Millis) {
         let CallProgress { is_finished, is_alone, is_joined, attempt, newest } = progress;
         match (&self.step, change) {

@@ -11,7 +11,7 @@ use crate::{Millis, Phase, limits};
 
 impl LegRecord {
     /// Updates the remote target (RFC 3261 section 12.2.1.2).
-    fn retarget(&mut self, target: Option<&NewTarget>) {
+    pub(crate) fn retarget(&mut self, target: Option<&NewTarget>) {
         match (target, &mut self.dialog) {
             (Some(target), Some(dialog)) => dialog.retarget(target),
             (Some(_), None) => self.session.get_or_insert_default().early_target = target.cloned(),
@@ -34,6 +34,27 @@ impl LegRecord {
         let least = i64::from(request.cseq) - i64::from(request.seen);
         let CseqShift { after, .. } = dialog.shift;
         dialog.shift = CseqShift { before: after, pivot: request.seen, after: after.max(least) };
+    }
+
+    /// Records the peer's re-INVITE. A completed earlier one is kept, to recognize its late copies.
+    fn reinvite_received(&mut self, change: &Reinviting) {
+        let Reinviting { exchange, flow, request } = change.clone();
+        let session = self.session.get_or_insert_default();
+        let last = session.reinvite.take().filter(|last| !last.is_pending());
+        if let Some(mut last) = last.filter(|last| last.exchange.cseq != exchange.cseq) {
+            last.discard_messages();
+            session.previous = Some(last);
+        }
+        session.reinvite = Some(Reinvite {
+            exchange,
+            flow,
+            request,
+            status: 0,
+            response: Bytes::new(),
+            answered_at: Millis::default(),
+            acked: false,
+            ack: Bytes::new(),
+        });
     }
 
     /// A peer that accepts a re-INVITE has completed its own (RFC 3261 section 14.2).
@@ -107,28 +128,8 @@ impl LegRecord {
 impl CallRecord {
     /// Records a relayed re-INVITE that has no final response yet.
     pub(crate) fn reinviting(&mut self, change: &Reinviting) {
-        let Reinviting { exchange, flow, request } = change.clone();
-        self.advance_cseq(exchange);
-        self.update_leg(exchange.from, |leg| {
-            let session = leg.session.get_or_insert_default();
-            let last = session.reinvite.take().filter(|last| !last.is_pending());
-            if let Some(mut last) = last.filter(|last| last.exchange.cseq != exchange.cseq) {
-                last.discard_messages();
-                session.previous = Some(last);
-            }
-            let (response, ack) = (Bytes::new(), Bytes::new());
-            let (status, answered_at, acked) = (0, Millis::default(), false);
-            session.reinvite = Some(Reinvite {
-                exchange,
-                flow,
-                request,
-                status,
-                response,
-                answered_at,
-                acked,
-                ack,
-            });
-        });
+        self.advance_cseq(change.exchange);
+        self.update_leg(change.exchange.from, |leg| leg.reinvite_received(change));
     }
 
     /// Records the final response to a re-INVITE. A failure leaves the session unchanged.
@@ -179,11 +180,6 @@ impl CallRecord {
         }
     }
 
-    /// Records the new remote target in the 2xx to a request of our own.
-    pub(crate) fn retargeted(&mut self, leg: LegId, target: &NewTarget) {
-        self.update_leg(leg, |leg| leg.retarget(Some(target)));
-    }
-
     /// Records the caller's PRACK.
     pub(crate) fn pracked(&mut self, change: &Pracked) {
         let index = usize::try_from(change.rseq).unwrap_or(usize::MAX).wrapping_sub(1);
@@ -219,16 +215,16 @@ impl CallRecord {
             }
         });
     }
-}
 
-/// Confirms a late-offer call if it is its caller that has accepted our re-INVITE. The SDP answer
-/// replaces the one in the lost ACK, unless the callee already has one from a PRACK.
-pub(super) fn confirm_late_offer(record: &mut CallRecord, accepted: &OfferAnswered) {
-    let is_late_offer =
-        record.phase == Phase::Answered && Sdp::in_message(&record.invite).is_empty();
-    if is_late_offer && accepted.leg == LegId::Inbound && !accepted.sdp.is_empty() {
-        let answer = record.sdp_to_send(&accepted.sdp);
-        record.acked(&Bytes::new());
-        record.update_leg(LegId::Outbound(record.attempt), |leg| leg.answer_in_ack(&answer));
+    /// Confirms a late-offer call if it is its caller that has accepted our re-INVITE. The SDP answer
+    /// replaces the one in the lost ACK, unless the callee already has one from a PRACK.
+    pub(crate) fn confirm_late_offer(&mut self, accepted: &OfferAnswered) {
+        let is_late_offer =
+            self.phase == Phase::Answered && Sdp::in_message(&self.invite).is_empty();
+        if is_late_offer && accepted.leg == LegId::Inbound && !accepted.sdp.is_empty() {
+            let answer = self.sdp_to_send(&accepted.sdp);
+            self.acked(&Bytes::new());
+            self.update_leg(LegId::Outbound(self.attempt), |leg| leg.answer_in_ack(&answer));
+        }
     }
 }

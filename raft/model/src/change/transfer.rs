@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 use crate::Millis;
 use crate::record::{
-    CallRecord, ChargedParty, Dial, Dismissal, LegId, LegState, Link, Notice, Phase, Referral, Sdp,
-    Side, Transfer, TransferKind,
+    CallRecord, ChargedParty, Dial, Dismissal, LegId, LegState, Link, Notice, Phase, Refer,
+    Referral, Sdp, Side, Transfer, TransferKind,
 };
 
 impl CallRecord {
     /// Records for whom the targets in `tried` are dialed.
     pub(crate) fn transfer_started(&mut self, transfer: &Transfer, tried: Range<u16>, at: Millis) {
-        let (leg, epoch) = (transfer.leg, self.epoch);
+        let leg = transfer.leg;
         if let Some((refer, dialog)) =
             transfer.refer.zip(self.leg_mut(leg).and_then(|leg| leg.dialog.as_mut()))
         {
@@ -21,8 +21,7 @@ impl CallRecord {
         }
         let state = self.transfers.get_or_insert_default();
         if let Some(refer) = transfer.refer {
-            let (outcome, notice, is_open) = (None, None, refer.is_subscribed);
-            state.referral = Some(Referral { leg, refer, outcome, notice, notified: 0, is_open });
+            state.referral = Some(Referral::new(leg, refer));
         } else if self.phase == Phase::Inviting && transfer.is(TransferKind::Forward) {
             state.first_callee.get_or_insert(leg);
         }
@@ -31,7 +30,7 @@ impl CallRecord {
             tried,
             retries: Vec::new(),
             started_at: at,
-            epoch,
+            epoch: self.epoch,
             answer: None,
             is_active: true,
         }));
@@ -102,14 +101,6 @@ impl CallRecord {
         }
     }
 
-    /// Records the final response to our NOTIFY. A failure ends the subscription (RFC 6665 section
-    /// 4.2.2).
-    pub(crate) fn notified(&mut self, response: u16) {
-        let Some(referral) = self.referral_mut() else { return };
-        let Some(Notice { status, .. }) = referral.notice.take() else { return };
-        (referral.notified, referral.is_open) = (status, status < 200 && response < 300);
-    }
-
     /// Removes the legs that have left the call.
     pub(crate) fn released(&mut self) {
         let over = self.legs.iter().filter(|leg| self.is_releasable(leg));
@@ -124,40 +115,55 @@ impl CallRecord {
         }
     }
 
+    /// Stops the meter of the call's own CDR, because the call goes on without its callee. `late` is
+    /// the leg that answered after it was canceled.
+    pub(crate) fn dismiss_callee(&mut self, at: Millis, late: Option<LegId>) {
+        // The callee of a call that was handed to an application is that application, which stays.
+        if self.targets.is_empty() || self.charged_party(LegId::Outbound(0)).is_some() {
+            return;
+        }
+        let connected_ms = self.answer.as_ref().map_or(0, |answer| at.since(answer.at));
+        let late = late.filter(|leg| self.charged_party(*leg).is_none());
+        let dismissal = late.map_or(Dismissal::After(connected_ms), Dismissal::AnsweredLate);
+        self.transfers.get_or_insert_default().dismissal.get_or_insert(dismissal);
+    }
+
+    /// Records the BYE of a peer that is being replaced, or has been.
+    pub(crate) fn left(&mut self, leg: LegId, at: Millis) {
+        self.update_leg(leg, |leg| leg.state = LegState::Closed);
+        let is_callee = self.end_leg(Side::Callee) == Some(leg);
+        if is_callee && self.is_ordered(LegId::Outbound(self.attempt)) {
+            self.dismiss_callee(at, None);
+        }
+    }
+
+    /// Returns whether a leg's party was dialed by an API order, or forwarded to by one that was.
+    pub(crate) fn is_ordered(&self, leg: LegId) -> bool {
+        let parties = self.charged().iter().rev().skip_while(|party| !party.has(leg));
+        let charge =
+            parties.map(|party| &party.charge).find(|charge| charge.kind != TransferKind::Forward);
+        charge.is_some_and(|charge| charge.order.is_some())
+    }
+
     fn is_up(&self, id: LegId) -> bool {
         self.leg(id).is_some_and(|leg| leg.dialog.is_some() && !leg.is_leaving())
     }
 
-    fn referral_mut(&mut self) -> Option<&mut Referral> {
+    pub(crate) fn referral_mut(&mut self) -> Option<&mut Referral> {
         self.transfers.as_mut()?.referral.as_mut()
     }
 }
 
-/// Stops the meter of the call's own CDR, because the call goes on without its callee. `late` is
-/// the leg that answered after it was canceled.
-pub(super) fn dismiss_callee(record: &mut CallRecord, at: Millis, late: Option<LegId>) {
-    // The callee of a call that was handed to an application is that application, which stays.
-    if record.targets.is_empty() || record.charged_party(LegId::Outbound(0)).is_some() {
-        return;
+impl Referral {
+    const fn new(leg: LegId, refer: Refer) -> Self {
+        Self { leg, refer, outcome: None, notice: None, notified: 0, is_open: refer.is_subscribed }
     }
-    let connected_ms = record.answer.as_ref().map_or(0, |answer| at.since(answer.at));
-    let late = late.filter(|leg| record.charged_party(*leg).is_none());
-    let dismissal = late.map_or(Dismissal::After(connected_ms), Dismissal::AnsweredLate);
-    record.transfers.get_or_insert_default().dismissal.get_or_insert(dismissal);
-}
 
-/// Records the BYE of a peer that is being replaced, or has been.
-pub(super) fn left(record: &mut CallRecord, leg: LegId, at: Millis) {
-    record.update_leg(leg, |leg| leg.state = LegState::Closed);
-    let is_callee = record.end_leg(Side::Callee) == Some(leg);
-    if is_callee && is_ordered(record, LegId::Outbound(record.attempt)) {
-        dismiss_callee(record, at, None);
+    /// Records the final response to our NOTIFY. A failure ends the subscription (RFC 6665 section
+    /// 4.2.2).
+    pub(crate) fn notice_answered(&mut self, response: u16) {
+        let Some(Notice { status, .. }) = self.notice.take() else { return };
+        self.notified = status;
+        self.is_open = status < 200 && response < 300;
     }
-}
-
-/// Returns whether a leg's party was dialed by an API order, or forwarded to by one that was.
-pub(super) fn is_ordered(record: &CallRecord, leg: LegId) -> bool {
-    let parties = record.charged().iter().rev().skip_while(|party| !party.has(leg));
-    let charge = parties.map(|it| &it.charge).find(|it| it.kind != TransferKind::Forward);
-    charge.is_some_and(|it| it.order.is_some())
 }

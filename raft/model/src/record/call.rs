@@ -22,6 +22,10 @@ use crate::{
 };
 
 /// Everything that a successor needs to continue a call.
+///
+/// This file has the lookups of its legs and ends. The queries about one concern are with that
+/// concern's types, in `dialing`, `transfer`, `script`, `orders`, `rating`, `interim` and `balance`.
+/// [`Self::change`] applies a committed change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallRecord {
     /// The ID of the call.
@@ -119,6 +123,18 @@ impl CallRecord {
     #[must_use]
     pub const fn end_leg(&self, side: Side) -> Option<LegId> {
         *side.of(&self.ends)
+    }
+
+    /// Returns the leg at one end, if it is connected.
+    #[must_use]
+    pub fn connected_end(&self, side: Side) -> Option<&LegRecord> {
+        self.leg(self.end_leg(side)?).filter(|leg| leg.state == LegState::Connected)
+    }
+
+    /// Returns the caller's and the callee's leg, if both are connected.
+    #[must_use]
+    pub fn connected_ends(&self) -> Option<[&LegRecord; 2]> {
+        Some([self.connected_end(Side::Caller)?, self.connected_end(Side::Callee)?])
     }
 
     /// Returns the end of the call that a leg is, if any.
@@ -482,6 +498,20 @@ pub struct AnswerState {
     pub end_by: Option<Millis>,
     /// The time at which the session expires unless it is refreshed (RFC 4028).
     pub session_by: Option<Millis>,
+}
+
+impl AnswerState {
+    /// Returns the state of a call that was answered at `at`, without a stored 2xx or any deadline.
+    pub(crate) const fn new(at: Millis) -> Self {
+        Self {
+            at,
+            verified_at: at,
+            interim_at: at,
+            response: Bytes::new(),
+            end_by: None,
+            session_by: None,
+        }
+    }
 }
 
 /// How a call ended.

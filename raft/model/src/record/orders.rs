@@ -94,18 +94,6 @@ impl CallRecord {
         if self.is_held_by_order() { Sdp::inactive(sdp) } else { sdp.clone() }
     }
 
-    /// Returns the leg at one end, if it is connected.
-    #[must_use]
-    pub fn connected_end(&self, side: Side) -> Option<&LegRecord> {
-        self.leg(self.end_leg(side)?).filter(|leg| leg.state == LegState::Connected)
-    }
-
-    /// Returns the caller's and the callee's leg, if both are connected.
-    #[must_use]
-    pub fn connected_ends(&self) -> Option<[&LegRecord; 2]> {
-        Some([self.connected_end(Side::Caller)?, self.connected_end(Side::Callee)?])
-    }
-
     /// Returns whether the order with this ID is committed.
     #[must_use]
     pub fn has_order(&self, id: u64) -> bool {
@@ -159,21 +147,21 @@ impl CallRecord {
             Order::Digits { .. } if self.is_held_by_order() => {
                 "the call is on hold: resume it before sending digits"
             }
-            Order::Digits { side, digits } => return check_digits(self, *side, digits),
+            Order::Digits { side, digits } => return self.check_digits(*side, digits),
             Order::Hold | Order::Resume | Order::Transfer { .. } => return Ok(()),
         })
     }
-}
 
-fn check_digits(record: &CallRecord, side: Side, digits: &str) -> Result<(), &'static str> {
-    let Some(leg) = record.connected_end(side) else {
-        return Err("no party is connected at that side: choose the other side, or wait");
-    };
-    if digits.chars().any(|symbol| PendingDigit::new(leg.id, symbol).is_none()) {
-        return Err("a character is not a digit: use 0 to 9, *, #, A to D and w");
+    fn check_digits(&self, side: Side, digits: &str) -> Result<(), &'static str> {
+        let Some(leg) = self.connected_end(side) else {
+            return Err("no party is connected at that side: choose the other side, or wait");
+        };
+        if digits.chars().any(|symbol| PendingDigit::new(leg.id, symbol).is_none()) {
+            return Err("a character is not a digit: use 0 to 9, *, #, A to D and w");
+        }
+        if self.pending_digits().count() + digits.len() > MAX_PENDING_DIGITS {
+            return Err("too many digits wait to be sent: send fewer, or retry in a few seconds");
+        }
+        Ok(())
     }
-    if record.pending_digits().count() + digits.len() > MAX_PENDING_DIGITS {
-        return Err("too many digits wait to be sent: send fewer, or retry in a few seconds");
-    }
-    Ok(())
 }

@@ -17,7 +17,7 @@ use crate::record::{
     CallRecord, CancelCause, Cause, Controller, Disposition, EndReason, HangupBy, LegId, Phase,
     Side,
 };
-use crate::{Millis, Name, limits};
+use crate::{CallId, Millis, Name, limits};
 
 /// The status of a call whose application has failed.
 const BAD_GATEWAY: u16 = 502;
@@ -347,6 +347,32 @@ impl Instructions {
 }
 
 impl Program {
+    /// Returns the request whose response the script of `call` waits for.
+    #[must_use]
+    pub fn fetch(&self, call: CallId, is_answered: bool) -> Option<Fetch> {
+        let ScriptStep::Fetching { endpoint, dialed } = &self.script.step else { return None };
+        let known = self.script.application.as_ref();
+        Some(Fetch {
+            call,
+            number: self.script.fetches,
+            application: Application {
+                name: known.and_then(|application| application.name.clone()),
+                endpoint: endpoint.clone(),
+                fallback: known.and_then(|application| application.fallback.clone()),
+                fallback_to: known.and_then(|application| application.fallback_to.clone()),
+                timeout: known.map_or(FETCH_TIMEOUT, |application| application.timeout),
+            },
+            tenant: self.tenant.clone(),
+            origin: self.origin,
+            dialect: self.dialect,
+            from: self.from.clone(),
+            to: self.to.clone(),
+            status: if is_answered { CallStatus::InProgress } else { CallStatus::Ringing },
+            metadata: self.metadata.clone(),
+            dialed: dialed.clone(),
+        })
+    }
+
     /// Returns the failure that ended the script, if the call's cause `end` conceals it from a caller of
     /// another tenant. Only the program's tenant may see it.
     #[must_use]
@@ -450,36 +476,5 @@ impl CallRecord {
     #[must_use]
     pub fn may_cancel(&self, cause: CancelCause) -> bool {
         self.cancel.is_none() || (self.outlasts_dialing() && !cause.concerns_party())
-    }
-
-    /// Returns the request whose response the script waits for.
-    #[must_use]
-    pub fn fetch(&self) -> Option<Fetch> {
-        let program = self.program.as_deref()?;
-        let ScriptStep::Fetching { endpoint, dialed } = &program.script.step else { return None };
-        let known = program.script.application.as_ref();
-        Some(Fetch {
-            call: self.call,
-            number: program.script.fetches,
-            application: Application {
-                name: known.and_then(|it| it.name.clone()),
-                endpoint: endpoint.clone(),
-                fallback: known.and_then(|it| it.fallback.clone()),
-                fallback_to: known.and_then(|it| it.fallback_to.clone()),
-                timeout: known.map_or(FETCH_TIMEOUT, |it| it.timeout),
-            },
-            tenant: program.tenant.clone(),
-            origin: program.origin,
-            dialect: program.dialect,
-            from: program.from.clone(),
-            to: program.to.clone(),
-            status: if self.answer.is_some() {
-                CallStatus::InProgress
-            } else {
-                CallStatus::Ringing
-            },
-            metadata: program.metadata.clone(),
-            dialed: dialed.clone(),
-        })
     }
 }
