@@ -1,7 +1,7 @@
 //! The records with which a test cluster starts.
 
 use holdline_model::{
-    Aor, Binding, CallId, Cause, Cdr, CdrId, Disposition, Epoch, Flow, Ha1, HangupBy,
+    Aor, Binding, CallId, Cdr, CdrId, Disposition, EndReason, Epoch, Flow, Ha1, HangupBy,
     LocationRecord, Millis, Name, NodeId, OwnerSpan, Relocation, SlotId, TransferReason,
     TrunkAttempt, UserRecord, UtcOffset,
 };
@@ -28,7 +28,11 @@ pub fn cdr(n: u32) -> Cdr {
 /// to acme.
 pub fn cdr_at(n: u32, started_at: Millis) -> Cdr {
     let answered = n != 1;
-    let (status, text) = if answered { (200, "BYE") } else { (486, "Busy Here") };
+    let cause = match answered {
+        true => EndReason::CalleeHangup.cause(200),
+        false => EndReason::Busy.cause_with(486, "Busy Here"),
+    };
+    let status = cause.status;
     let owner = |node, epoch, reason| OwnerSpan {
         node: NodeId(node),
         epoch: Epoch(epoch),
@@ -53,7 +57,7 @@ pub fn cdr_at(n: u32, started_at: Millis) -> Cdr {
         ended_at: started_at.plus_ms(MINUTE_MS),
         duration_ms: if answered { 57_500 } else { 0 },
         disposition: if answered { Disposition::Answered } else { Disposition::Busy },
-        cause: Cause { status, text: text.into() },
+        cause,
         hangup_by: HangupBy::Callee,
         owners: vec![
             owner(2, 1, TransferReason::Formed),
@@ -65,13 +69,13 @@ pub fn cdr_at(n: u32, started_at: Millis) -> Cdr {
         pop: Name::from("fra"),
         decision: None,
         attempts: [TrunkAttempt {
-            is_slow: false,
             target: 0,
             trunk: Name::from("carrier-a"),
             sent_ms: 0,
             rang_ms: None,
             over_ms: None,
             status: Some(status),
+            end_reason: (!answered).then_some(EndReason::Busy),
         }]
         .into(),
         utc_offset: UtcOffset(0),

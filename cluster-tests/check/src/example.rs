@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use holdline_kit::peer::{Kind, UaRole, Way};
-use holdline_model::{Disposition, HangupBy, Relocation};
+use holdline_model::{Disposition, EndReason, HangupBy, Relocation};
 
 use crate::history::{Bill, Dialog};
 use crate::incident::Event;
@@ -43,6 +43,7 @@ pub fn bill(number: &str, duration_ms: u64) -> Bill {
         callee_call_id: String::new(),
         disposition: Disposition::Answered,
         status: 200,
+        end_reason: EndReason::CallerHangup,
         hangup_by: HangupBy::Caller,
         duration_ms,
         ends_with_increment: false,

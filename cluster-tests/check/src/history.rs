@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use holdline_kit::peer::{Entry, Kind, UaMethod, UaRole, Way};
-use holdline_model::{Disposition, HangupBy, Relocation};
+use holdline_model::{Disposition, EndReason, HangupBy, Relocation};
 
 use crate::incident::{Event, Incidents};
 
@@ -69,6 +69,7 @@ pub struct Bill {
     pub callee_call_id: String,
     pub disposition: Disposition,
     pub status: u16,
+    pub end_reason: EndReason,
     pub hangup_by: HangupBy,
     pub duration_ms: u64,
     /// Whether the duration ends exactly with a billing increment, as when the money has run out.

@@ -113,6 +113,7 @@ pub fn bill(cdr: &CdrView) -> Bill {
         callee_call_id: cdr.callee_call_id.clone(),
         disposition: named(&dispositions, &cdr.disposition, Disposition::as_str),
         status: cdr.status,
+        end_reason: cdr.end_reason,
         hangup_by: named(&[Caller, Callee, Admin, Timer, Switch], &cdr.hangup_by, HangupBy::as_str),
         duration_ms: cdr.duration_ms,
         ends_with_increment: cdr.billed_seconds.is_some_and(|it| it * 1_000 == cdr.duration_ms),

@@ -3,7 +3,7 @@
 use holdline_api::{self as api, PagingQuery, TopUpBody};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
-use holdline_model::Money;
+use holdline_model::{EndReason, Money};
 
 use crate::configuration::{assert_rejected, cli};
 use crate::tenants::call;
@@ -53,7 +53,7 @@ async fn calls_through_all_nodes_end_when_the_money_does() {
     stage.cluster.kill(2).unwrap();
     stage.wait_over(&calls).await.unwrap();
     let cdrs = stage.cdrs_of(&calls).await.unwrap();
-    assert!(cdrs.iter().all(|it| it.cause == "balance exhausted"), "{cdrs:?}");
+    assert!(cdrs.iter().all(|it| it.end_reason == EndReason::BalanceExhausted), "{cdrs:?}");
     assert_eq!(assert_reconciles(&stage.cluster, "0.42").await, Money::ZERO);
     assert_eq!(call(&mut stage, 3, Some("112")).await, 200);
     until("the alarm", async || cli(&stage.cluster, "alarm list").contains("balance_low")).await;

@@ -11,6 +11,7 @@ use holdline_cluster_tests::audio::{
 };
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, GOSSIP_PORT, SIP_PORT};
 use holdline_cluster_tests::ua::UaMethod;
+use holdline_model::EndReason;
 
 use crate::backup::{holdline, secret, stdout};
 use crate::encryption::{fill_log, rewrite, wait_logged, with};
@@ -272,7 +273,7 @@ async fn silence_ends_a_call_unless_it_is_on_hold_and_the_cdr_has_its_quality() 
 
     let cdrs = rig.cluster.wait_cdrs(1, LIMIT).await.unwrap();
     let [cdr] = &cdrs[..] else { panic!("the call on hold has ended too: {cdrs:#?}") };
-    assert_eq!(cdr.cause, "media timeout");
+    assert_eq!(cdr.end_reason, EndReason::MediaTimeout);
     let billed = Duration::from_millis(cdr.duration_ms);
     let expected = Duration::from_secs(1)..talked + Duration::from_secs(2);
     assert!(expected.contains(&billed), "billed {billed:?} for {talked:?}");

@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_model::{
-    CallId, Cause, Cdr, CdrId, Disposition, GroupId, HangupBy, Millis, Relocation, SlotId,
+    CallId, Cdr, CdrId, Disposition, EndReason, GroupId, HangupBy, Millis, Relocation, SlotId,
     State as _,
 };
 use holdline_storage::{RocksEngine, RocksOptions, SnapshotStore, StateStore};
@@ -51,7 +51,7 @@ fn record(id: CdrId) -> Cdr {
         ended_at: at,
         duration_ms: 0,
         disposition: Disposition::Failed,
-        cause: Cause { status: 486, text: "Busy Here".into() },
+        cause: EndReason::Busy.cause_with(486, "Busy Here"),
         hangup_by: HangupBy::Callee,
         owners: Vec::new(),
         takeovers: 0,

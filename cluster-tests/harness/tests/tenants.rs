@@ -8,6 +8,7 @@ use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Entry, Order};
+use holdline_model::EndReason;
 use serde_json::json;
 
 use crate::configuration::cli;
@@ -56,7 +57,7 @@ async fn a_suspension_ends_the_calls_although_the_node_that_took_it_dies() {
     stage.cluster.kill(1).unwrap();
     stage.wait_over(&calls).await.unwrap();
     let cdrs = stage.cdrs_of(&calls).await.unwrap();
-    assert!(cdrs.iter().all(|it| it.cause == "hung up because of a suspension"), "{cdrs:?}");
+    assert!(cdrs.iter().all(|it| it.end_reason == EndReason::Suspended), "{cdrs:?}");
     cli(&stage.cluster, "config rollback");
     for node in [2, 3] {
         assert_eq!(call(&mut stage, node, None).await, 403);

@@ -176,25 +176,25 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
             &stage.caller,
             "200077701",
             failover,
-            "trunk_in=caller trunk_out=backup status=502 cause=rejected phase=inviting",
+            "trunk_in=caller trunk_out=backup status=502 end_reason=server_error phase=inviting",
         ),
         (
             &stage.caller,
             "500077702",
             ["INVITE", "404", "Configuration: no route"],
-            "trunk_in=caller status=404 cause=no_route phase=routing",
+            "trunk_in=caller status=404 end_reason=no_route phase=routing",
         ),
         (
             &stage.caller,
             "100077703",
-            ["INVITE", "503", "Configuration: limit \"acme\" was reached"],
-            "trunk_in=caller status=503 cause=limited phase=admission",
+            ["INVITE", "503", "Configuration: a limit was reached (503: acme)"],
+            "trunk_in=caller status=503 end_reason=limit_reached phase=admission",
         ),
         (
             &outsider,
             "100077704",
             ["INVITE", "403", "Caller problem: the source address"],
-            "status=403 cause=unknown_source phase=admission",
+            "status=403 end_reason=unknown_source phase=admission",
         ),
     ] {
         call(agent, to, number).await;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::limited::set_limits;
+use holdline_model::EndReason;
 use tokio::time::{Instant, timeout};
 
 use crate::manual::{LIMIT, ManualDialog, Phone, SDP, call, field, fields};
@@ -237,7 +238,7 @@ async fn redirected_call_is_subject_to_the_callers_limits() {
     let mut bills = cluster.admin(1).cdrs().await.unwrap();
     bills.sort_by_key(|cdr| cdr.ended_at.clone());
     assert!(
-        bills[0].to.contains("661@") && bills[0].cause.contains("redirected to 1900"),
+        bills[0].to.contains("661@") && bills[0].end_reason == EndReason::Redirected,
         "{bills:#?}"
     );
     assert!(

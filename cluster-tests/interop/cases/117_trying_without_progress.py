@@ -23,7 +23,7 @@ def run(t):
     c.reply(got, 486, tag="y")
     out.ack_failure(out.expect("486 INVITE"))
     attempts = t.cluster.cdrs()[0]["attempts"]
-    t.check([attempt["progress_timed_out"] for attempt in attempts] == [True, False], f"the CDR has {attempts}")
+    t.check([attempt["end_reason"] == "no_ringing" for attempt in attempts] == [True, False], f"the CDR has {attempts}")
     host = t.cluster.live_host()
     trace = t.cluster.command(host, "call", "trace", "+49305550117").stdout
     t.check("trunk b exceeded the limit on post-dial delay" in trace, f"the verdict does not name the slow trunk: {trace}")

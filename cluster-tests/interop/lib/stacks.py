@@ -273,6 +273,6 @@ def lose_site(t, stack, is_proxied=False):
     cdrs = t.cluster.cdrs(len(calls))
     for call, party in zip(calls, parties):
         own = [cdr for cdr in cdrs if f":{call.number}@" in cdr["to"]]
-        billed, causes = [cdr["hangup_by"] for cdr in own if cdr["duration_ms"] > 0], [cdr["cause"] for cdr in own]
+        billed, causes = [cdr["hangup_by"] for cdr in own if cdr["duration_ms"] > 0], [cdr["end_reason"] for cdr in own]
         call.check(billed == [party] * bool(party), f"billed calls ended by {billed} ({causes}), but expected {party or 'none'}")
     t.check(len(cdrs) == len(calls), f"{len(cdrs)} CDRs for {len(calls)} calls")

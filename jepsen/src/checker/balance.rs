@@ -65,7 +65,7 @@ fn check(history: &History) -> CheckResult {
     let increment = money(&prepaid.increment);
     findings.extend(overspent(history, increment));
     findings.extend(unexplained_overruns(history, &cdrs, increment));
-    let ended = cdrs.iter().filter(|(_, cdr)| cdr.status == 402).count();
+    let ended = cdrs.iter().filter(|(_, cdr)| cdr.end_reason.is_out_of_money()).count();
     let callers = dialogs(history, UaRole::Caller);
     let rejected = callers.filter(|(_, it)| it.final_status() == Some(402)).count();
     let summary = format!(
@@ -159,13 +159,14 @@ mod tests {
         let sample = HistoryBuilder::default().cdr("5.0", "103", 1_000).done();
         let (_, cdr) = sample.facts::<CdrView>("cdr").next().unwrap();
         let (price, overrun) = (Some(price.to_owned()), overrun.map(str::to_owned));
+        let end_reason = holdline_model::EndReason::BalanceExhausted;
         let history = HistoryBuilder::default()
             .fact("prepaid", &Prepaid { tenant: "t".into(), increment: "0.01".into() })
             .op(OpType::Invoke, 1, "top-up", &top_up)
             .op(OpType::Ok, 1, "top-up", &top_up)
             .inject(1, fault)
             .ledgers("103", 5_000)
-            .fact("cdr", &CdrView { price, overrun, status: 402, ..cdr });
+            .fact("cdr", &CdrView { price, overrun, end_reason, ..cdr });
         (0..times).fold(history, |history, _| history.fact("ledger", &top_up))
     }
 

@@ -123,6 +123,7 @@ impl HistoryBuilder {
             "record_type": "cdr", "caller": "", "callee": "", "received_caller": "",
             "received_callee": "", "pop": "", "rating": "no_deck", "ack_missing": false,
             "answered_after_cancel": false, "direction": "inbound",
+            "end_reason": "caller_hangup", "end_estimated": false,
         });
         for (name, value) in fields.as_object().unwrap() {
             cdr[name] = value.clone();

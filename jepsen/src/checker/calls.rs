@@ -159,7 +159,7 @@ fn plan(run: &History, facts: &BTreeMap<String, CallFact>, history: &mut holdlin
         |call: &Call| Some(call.first_bye()?.0.at.saturating_sub(call.callee()?.sent(ANSWER)?));
     for call in history.calls.values_mut() {
         let has_expired = has_deadline && lasted(call).is_some_and(|ms| ms + 100 >= SHORT_CALLS_MS);
-        let is_unpaid = call.bills.iter().any(|bill| bill.status == 402);
+        let is_unpaid = call.bills.iter().any(|bill| bill.end_reason.is_out_of_money());
         call.plan.is_ended_by_switch |= has_expired || is_unpaid;
         call.plan.is_unbilled = system == "kamailio";
         call.plan.is_over_connection = transport != "udp";

@@ -31,12 +31,11 @@ use holdline_control::ClusterApiError;
 use holdline_model::access::AccessRole;
 use holdline_model::event::Event;
 use holdline_model::{
-    CallCriteria, CallRecord, Cdr, ChargedParty, EndReason, LegId, Name, RouteDecision, Side,
+    CallCriteria, CallRecord, Cause, Cdr, ChargedParty, LegId, Name, RouteDecision, Side,
     SlotRecord, Target,
 };
-use holdline_sip::message::reason_phrase;
 use holdline_stats::{Dimension, OTHER, StatsReport};
-use holdline_trace::{CallSummary, Ladder};
+use holdline_trace::{CallEnding, CallSummary, Ladder, TraceVerdict, tenant_cause};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -185,7 +184,9 @@ impl View {
             }
         }
         self.hide_hosts([&mut shown.from, &mut shown.to], &cdr.trunk_in, cdr.decision.as_ref());
-        self.hide_cause(shown.status, &mut shown.cause);
+        let cause = self.cause(&cdr.cause);
+        shown.end_reason = cause.reason;
+        shown.cause = cause.text.to_string();
         if self.is_other(cdr.details.program.as_ref().map(|it| &it.tenant)) {
             (shown.application, shown.metadata) = (None, None);
         }
@@ -227,29 +228,45 @@ impl View {
         shown.callee_party.take_if(|_| is_foreign(at(Side::Callee)));
         shown.last_transfer.take_if(|_| is_foreign(record.charged().last()));
         let of = Tenancy::from(record);
-        let ended = record.program.as_ref().zip(record.end.as_ref());
-        let concealed = ended.and_then(|(program, end)| program.concealed_failure(&end.cause));
-        if let Some((end, cause)) = shown.end.as_mut().zip(concealed)
-            && !self.is_other(of.program)
-        {
-            end.cause = cause.text.to_string();
+        let mut ending = CallEnding::of(record);
+        if let Some(CallEnding { cause, .. }) = &mut ending {
+            // Apply may have refined the cause for the CDR, for example to a suspension.
+            if let Some(own) = own {
+                cause.clone_from(&own.cause);
+            }
+            let program = record.program.as_ref().filter(|_| !self.is_other(of.program));
+            if let Some(failure) = program.and_then(|program| program.concealed_failure(cause)) {
+                *cause = Cause { status: cause.status, ..failure.clone() };
+            }
         }
-        self.details(shown, of, cdrs)
+        self.details(shown, of, ending, cdrs)
     }
 
     /// Returns the details of a call of which only `cdrs` remain. `own` is the call's own CDR.
     pub(crate) fn ended_call(&self, own: &Cdr, cdrs: &[Cdr]) -> CallDetailView {
-        self.details(CallDetailView::from(own), own.into(), cdrs)
+        self.details(CallDetailView::from(own), own.into(), Some(own.into()), cdrs)
     }
 
-    fn details(&self, mut shown: CallDetailView, of: Tenancy<'_>, cdrs: &[Cdr]) -> CallDetailView {
+    fn details(
+        &self,
+        mut shown: CallDetailView,
+        of: Tenancy<'_>,
+        ending: Option<CallEnding>,
+        cdrs: &[Cdr],
+    ) -> CallDetailView {
         if self.is_other(Some(of.tenant)) || !self.shows_caller(&shown.call.trunk_in, of.decision) {
             shown.caller = LegView::default();
         }
         shown.script.take_if(|_| self.is_other(of.program));
         self.summary(&mut shown.call, of, cdrs);
-        if let Some(end) = &mut shown.end {
-            self.hide_cause(end.status, &mut end.cause);
+        if let Some((end, ending)) = shown.end.as_mut().zip(ending) {
+            let cause = self.cause(&ending.cause);
+            end.end_reason = cause.reason;
+            end.cause = cause.text.to_string();
+            end.verdict = match self.is_for_tenant() {
+                true => TraceVerdict::for_tenant(&ending, |trunk| self.shows_trunk(trunk)),
+                false => TraceVerdict::new(&ending),
+            };
         }
         shown
     }
@@ -334,14 +351,9 @@ impl View {
         report
     }
 
-    /// Reduces a cause to our own fixed text. A peer's reason phrase, and the names of rules and
-    /// limits, may identify a carrier.
-    pub(crate) fn hide_cause(&self, status: u16, cause: &mut String) {
-        if !self.is_for_tenant() {
-            return;
-        }
-        let fixed = EndReason::fixed_text(cause);
-        *cause = fixed.unwrap_or_else(|| reason_phrase(status).to_owned());
+    /// Returns a cause as the token sees it.
+    pub(crate) fn cause(&self, cause: &Cause) -> Cause {
+        if self.is_for_tenant() { tenant_cause(cause) } else { cause.clone() }
     }
 
     /// Rejects a filter or grouping whose result would reveal a hidden value. The response does not

@@ -59,6 +59,7 @@ enums! {
     RecordType = ["cdr", "interim"];
     CdrKind = ["call", "transfer", "forward", "dial"];
     CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced, CancelCause::AddressLost, CancelCause::Redirected].map(cancel_reason);
+    EndReason = holdline_model::EndReason::ALL.iter().map(|reason| reason.as_str());
     HangupSide = [
         HangupBy::Caller,
         HangupBy::Callee,

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::limit::{LimitReason, Operation};
 use holdline_model::{
-    Aor, CallId, CallRecord, Cause, CdrId, Disposition, Flow, HangupBy, Name, Relocation,
-    StirResult, TransferKind,
+    Aor, CallId, CallRecord, Cause, CdrId, Disposition, EndReason, Flow, HangupBy, Name,
+    Relocation, StirResult, TransferKind,
 };
 
 pub use holdline_registrar::{Authentication, Registration};
@@ -133,6 +133,7 @@ pub enum Event {
         status: u16,
         /// `wrong_password`, or the label of a [`RejectReason`].
         cause: &'static str,
+        reason: EndReason,
     },
     /// An active subscription ended.
     SubscriptionEnded { why: holdline_model::SubscriptionEnd },
@@ -425,6 +426,64 @@ impl RejectReason {
             | LimitReason::Calls
             | LimitReason::Queue => Self::Limited,
         }
+    }
+
+    /// Returns why a call or a registration that is rejected for this reason has ended.
+    #[must_use]
+    pub const fn end_reason(self) -> EndReason {
+        match self {
+            Self::NoRoute => EndReason::NoRoute,
+            Self::UnknownSource => EndReason::UnknownSource,
+            Self::TooManyCalls | Self::NoCapacity => EndReason::NoCapacity,
+            Self::NoBalance => EndReason::BalanceExhausted,
+            Self::Suspended => EndReason::Suspended,
+            Self::TrunkDisabled => EndReason::TrunkDisabled,
+            Self::DailyLimit => EndReason::DailyLimitReached,
+            Self::TooManyHops => EndReason::TooManyHops,
+            Self::Merged => EndReason::Merged,
+            Self::Overload => EndReason::Overload,
+            Self::NotAdmitted => EndReason::NotAdmitted,
+            // INVITE is always allowed, and REGISTER is unless no domain is served.
+            Self::Method | Self::UnknownDomain => EndReason::UnknownDomain,
+            Self::UnknownUser => EndReason::UnknownUser,
+            Self::Absent => EndReason::NotRegistered,
+            Self::NotSecure => EndReason::NotSecure,
+            Self::NotCurrent => EndReason::StaleState,
+            Self::OtherUser => EndReason::OtherUser,
+            Self::NotAUser => EndReason::NotAUser,
+            Self::SessionTimer => EndReason::SessionTooShort,
+            Self::TooManyBindings => EndReason::TooManyBindings,
+            Self::Limited | Self::TooManyRequests | Self::TooManySubscriptions => {
+                EndReason::LimitReached
+            }
+            Self::TrunksDown => EndReason::TrunksDown,
+            Self::Transit => EndReason::TransitDenied,
+            Self::Transfer => EndReason::NotPermitted,
+            Self::Barred => EndReason::Barred,
+            Self::Unpriced => EndReason::Unpriced,
+            Self::Unprofitable => EndReason::Unprofitable,
+            Self::NotVerified => EndReason::NotVerified,
+            Self::NoMediaPorts => EndReason::NoMediaPorts,
+            Self::BadMedia => EndReason::InvalidOffer,
+            Self::TooLong
+            | Self::BadExtension
+            | Self::BadRequest
+            | Self::Malformed
+            | Self::NoDialog
+            | Self::Glare
+            | Self::Overlapping
+            | Self::OldCSeq
+            | Self::UnexpectedSource
+            | Self::TooBrief
+            | Self::PushUnsupported
+            | Self::BadEvent => EndReason::InvalidRequest,
+        }
+    }
+
+    /// Returns the cause of a call that is rejected for this reason. Its text is the label.
+    #[must_use]
+    pub fn cause(self, status: u16) -> Cause {
+        Cause { reason: self.end_reason(), status, text: self.as_str().into() }
     }
 
     /// Returns whether the caller's call has failed. It has not if the INVITE was a second copy, or

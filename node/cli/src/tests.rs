@@ -208,10 +208,10 @@ fn cdrs_are_listed() {
     assert_eq!(
         text,
         "\
-ID   ENDED                TENANT   FROM   TO     DISPOSITION  DURATION  PRICE  OWNERS
-1.0  2026-11-23 00:01:00  default  alice  49690  ANSWERED        57.5s      -  2>3>2
-1.1  2026-11-23 00:02:00  default  alice  49691  BUSY               0s      -  2>3>2
-1.2  2026-11-23 00:03:00  acme     alice  49692  ANSWERED        57.5s      -  2>3>2 (not moved: rejected)
+ID   ENDED                TENANT   FROM   TO     DISPOSITION  END REASON     DURATION  PRICE  OWNERS
+1.0  2026-11-23 00:01:00  default  alice  49690  ANSWERED     callee_hangup     57.5s      -  2>3>2
+1.1  2026-11-23 00:02:00  default  alice  49691  BUSY         busy                 0s      -  2>3>2
+1.2  2026-11-23 00:03:00  acme     alice  49692  ANSWERED     callee_hangup     57.5s      -  2>3>2 (not moved: rejected)
 "
     );
 }

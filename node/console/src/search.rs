@@ -11,8 +11,8 @@ use axum::response::IntoResponse;
 use holdline_api as api;
 use holdline_api::time::{self, Timestamp};
 use holdline_api::{
-    CallView, CallsQuery, CdrView, CdrsQuery, Problem, TracedCallView, TracesQuery, csv_field,
-    number_of,
+    CallView, CallsQuery, CdrView, CdrsQuery, EndReason, Problem, TracedCallView, TracesQuery,
+    csv_field, number_of,
 };
 use holdline_model::Millis;
 use holdline_model::access::AccessRole;
@@ -66,6 +66,8 @@ pub(crate) struct FoundCall {
     /// The state of an active call or `held`, the disposition of a CDR in lower case, or `rejected`.
     pub(crate) state: String,
     pub(crate) status: Option<u16>,
+    /// `None` while the call is active.
+    pub(crate) end_reason: Option<EndReason>,
     pub(crate) reason: String,
     pub(crate) from: String,
     pub(crate) to: String,
@@ -320,7 +322,7 @@ impl FoundCall {
     fn csv(&self) -> String {
         let (status, duration) =
             (self.status.map(|it| it.to_string()), self.duration_ms.map(|it| it.to_string()));
-        let columns: [Option<&str>; 17] = [
+        let columns: [Option<&str>; 18] = [
             Some(&self.id),
             self.started_at.as_deref(),
             self.ended_at.as_deref(),
@@ -338,6 +340,7 @@ impl FoundCall {
             self.price.as_deref(),
             self.cost.as_deref(),
             self.currency.as_deref(),
+            self.end_reason.map(EndReason::as_str),
         ];
         columns.map(|value| csv_field(value.unwrap_or_default())).join(",")
     }
@@ -352,6 +355,7 @@ impl From<CdrView> for FoundCall {
             id: cdr.call,
             state: cdr.disposition.to_lowercase(),
             status: Some(cdr.status),
+            end_reason: Some(cdr.end_reason),
             from: number_of(&cdr.from).to_owned(),
             to: number_of(&cdr.to).to_owned(),
             started_at: Some(cdr.started_at),
@@ -372,14 +376,17 @@ impl From<CdrView> for FoundCall {
 impl From<TracedCallView> for FoundCall {
     fn from(call: TracedCallView) -> Self {
         // The detail of any other reason only repeats it.
-        let limit = call.rejected_by.filter(|_| call.rejection.as_deref() == Some("limited"));
-        let by = limit.map(|by| format!(": {by}")).unwrap_or_default();
+        let has_detail =
+            matches!(call.end_reason, Some(EndReason::LimitReached | EndReason::InvalidRequest));
+        let by = call.rejected_by.filter(|_| has_detail).map(|by| format!(": {by}"));
+        let words = call.end_reason.map_or("", EndReason::as_str).replace('_', " ");
         Self {
             key: format!("rejected-{}", call.id),
             id: call.id,
             state: "rejected".to_owned(),
             status: call.status,
-            reason: call.rejection.unwrap_or_default().replace('_', " ") + &by,
+            end_reason: call.end_reason,
+            reason: words + &by.unwrap_or_default(),
             from: call.from,
             to: call.to,
             ended_at: Some(call.started_at.clone()),
@@ -394,7 +401,8 @@ impl From<TracedCallView> for FoundCall {
 }
 
 const CSV_HEADER: &str = "call,started_at,ended_at,caller,callee,state,status,reason,duration_ms,\
-                          tenant,trunk_in,trunk_out,caller_address,caller_call_id,price,cost,currency";
+                          tenant,trunk_in,trunk_out,caller_address,caller_call_id,price,cost,\
+                          currency,end_reason";
 
 /// The maximum number of requests per list and page. Each scans a bounded number of records, so it
 /// may find nothing although more follow.

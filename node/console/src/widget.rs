@@ -1,7 +1,7 @@
 //! The building blocks of pages. A state is always shown in words, never by colour alone.
 
-use holdline_api::Problem;
 use holdline_api::time::{self, Timestamp};
+use holdline_api::{Blame, Problem};
 use holdline_model::Millis;
 use maud::{Markup, Render, html};
 
@@ -14,6 +14,17 @@ pub(crate) enum Tone {
     Good,
     Warn,
     Bad,
+}
+
+impl Tone {
+    /// Returns the tone of an ended call.
+    pub(crate) const fn of_end(blame: Blame, is_answered: bool) -> Self {
+        match (blame.is_failure(), is_answered) {
+            (true, _) => Self::Bad,
+            (false, true) => Self::Good,
+            (false, false) => Self::Plain,
+        }
+    }
 }
 
 impl Render for Tone {

@@ -175,7 +175,7 @@ async fn outcome(stir: &Stir, now: Millis, url: &str, number: &str) -> String {
     stir.fetch(now, url).await;
     match stir.verify(now, &Signed { url, message: b"message", signature: &signature, number }) {
         Some(Ok(())) => "ok".to_owned(),
-        Some(Err(Cause { status, text })) => format!("{status} {text}"),
+        Some(Err(Cause { status, text, .. })) => format!("{status} {text}"),
         None => panic!("the result of the download is not cached"),
     }
 }

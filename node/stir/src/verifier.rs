@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdline_http::{AddressPolicy, Client, Request};
-use holdline_model::{Cause, Millis};
+use holdline_model::{Cause, EndReason, Millis};
 use holdline_routing::Signed;
 use parking_lot::Mutex;
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
@@ -95,7 +95,7 @@ impl Verifier {
         Some(self.credentials.get(now, signed.url)?.and_then(|credential| {
             let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &credential.key);
             if key.verify(signed.message, signed.signature).is_err() {
-                return Err(Cause { status: 438, text: "the signature is invalid".into() });
+                return Err(failure(438, "the signature is invalid"));
             }
             match credential.authority.iter().all(|list| list.covers(signed.number)) {
                 true => Ok(()),
@@ -132,10 +132,8 @@ impl Verifier {
             true => self.download(url, MAX_CHAIN_BYTES, pool, deadline).await,
             false => Err("its URL is not HTTPS".to_owned()),
         };
-        let body = body.map_err(|why| Cause {
-            status: 436,
-            text: format!("cannot fetch the certificate: {why:.120}").into(),
-        })?;
+        let body =
+            body.map_err(|why| failure(436, &format!("cannot fetch the certificate: {why:.120}")))?;
         let path = self.roots.path(now, certificate::chain(&body)).map_err(unsupported)?;
         let path = certificate::parse_all(&path).ok_or_else(|| unsupported(MALFORMED))?;
         let credential = Credential::of(&path).map_err(unsupported)?;
@@ -264,7 +262,11 @@ fn is_https(url: &str) -> bool {
 
 /// Returns the cause for 437 Unsupported Credential.
 fn unsupported(why: &str) -> Cause {
-    Cause { status: 437, text: why.into() }
+    failure(437, why)
+}
+
+fn failure(status: u16, why: &str) -> Cause {
+    Cause { reason: EndReason::NotVerified, status, text: why.into() }
 }
 
 fn count(kind: &'static str, is_ok: bool) {

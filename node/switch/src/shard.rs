@@ -27,8 +27,8 @@ use holdline_call::{Authentication, CallEngine, Event, Input, Originate, Output,
 use holdline_guard::ShardDelay;
 use holdline_model::program::{CallError, Fetch, NewCall};
 use holdline_model::{
-    CallChange, CallCommand, CallId, CallRecord, Cause, Command, Epoch, Flow, Millis, Name, NodeId,
-    Reply, SlotId, Step, Transport, mutant,
+    CallChange, CallCommand, CallId, CallRecord, Command, EndReason, Epoch, Flow, Millis, Name,
+    NodeId, Reply, SlotId, Step, Transport, mutant,
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
@@ -527,7 +527,7 @@ impl Shard {
             protection.tops.call(protection.clock.elapsed_ns(), &call.tenant, &from, &to);
             protection.enter(local.ip(), None, self.delay(now, None)).map_err(|closed| {
                 CallError::Limited {
-                    cause: Cause { status: 503, text: "the cluster is overloaded".into() },
+                    cause: EndReason::Overload.cause_with(503, "the cluster is overloaded"),
                     retry_after_ms: Some(u64::from(closed.retry_after_s) * 1_000),
                 }
             })?;

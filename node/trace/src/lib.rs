@@ -11,6 +11,7 @@
 //! Invariant: bodies and credentials leave the [`Recorder`] only if [`TraceOptions`] enables them.
 
 mod body;
+mod diagnosis;
 mod ending;
 mod entry;
 mod head;
@@ -26,12 +27,14 @@ mod store;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
+pub use diagnosis::{Blame, Diagnosis};
 pub use ending::{CallEnding, EndingPhase};
 pub use entry::{CapturedMessage, Handover, LegQuality, RouteTaken, TraceEntry, TraceEvent};
 pub use hep::HepEncoder;
 pub use keys::{TraceId, TraceKeys};
-pub use ladder::parts::{Blame, Participant, ParticipantRole, RowKind, TraceVerdict};
+pub use ladder::parts::{Participant, ParticipantRole, RowKind};
 pub use ladder::{Ladder, LadderRow, printable};
 pub use observation::{AdmittedCall, Observation, RecoveredCall, UnplacedCall};
 pub use options::{HepCollector, HepTransport, TraceBodies, TraceOptions};
@@ -40,6 +43,7 @@ pub use store::{
     GatheredTraces, NodeTraces, TraceErasure, TraceLoss, TraceReader, TraceRequest, TraceWriter,
 };
 pub use summary::{CallSummary, TraceSearch};
+pub use verdict::{TraceVerdict, tenant_cause};
 
 /// Counts trace entries that should have been recorded but were dropped.
 pub fn count_dropped(reason: &'static str, count: usize) {

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use holdline_model::limit::Demand;
 use holdline_model::program::{CallError, NewCall};
 use holdline_model::{
-    Admit, CallId, CallRecord, CallTerms, Controller, Flow, Millis, Name, RouteDecision, SlotId,
-    Target,
+    Admit, CallId, CallRecord, CallTerms, Controller, EndReason, Flow, Millis, Name, RouteDecision,
+    SlotId, Target,
 };
 
 use crate::{CallEnding, Handover, TraceEvent, TraceId};
@@ -115,22 +115,24 @@ impl UnplacedCall {
     /// read `reason`.
     #[must_use]
     pub fn invalid(key: [u8; 32], tenant: Name, [from, to]: [Name; 2], reason: Name) -> Self {
-        Self { key, tenant, from, to, ending: CallEnding::rejected(400, "invalid_request", reason) }
+        let ending = CallEnding::rejected(EndReason::InvalidApiRequest.cause_with(400, reason));
+        Self { key, tenant, from, to, ending }
     }
 
     /// Extracts the data from a request and its rejection.
     #[must_use]
     pub fn new(call: &NewCall, error: &CallError) -> Self {
-        let (status, cause) = match error {
-            CallError::CallerId(_) => (403, "foreign_caller_id"),
-            CallError::Unroutable(cause) | CallError::Limited { cause, .. } => {
-                (cause.status, "not_placed")
+        let cause = match error {
+            CallError::CallerId(_) => EndReason::ForeignCallerId.cause_with(403, error),
+            CallError::Unroutable(cause) | CallError::Limited { cause, .. } => cause.clone(),
+            CallError::KeyReused | CallError::NotFound | CallError::Conflict(_) => {
+                EndReason::InvalidApiRequest.cause_with(400, error)
             }
-            _ => (400, "not_placed"),
+            CallError::Unavailable => EndReason::NotAdmitted.cause_with(503, error),
         };
-        let [from, to, detail] = [call.from.to_string(), call.to.to_string(), error.to_string()]
-            .map(|text| Name::from(text.as_str()));
-        let ending = CallEnding::rejected(status, cause, detail);
+        let from = call.from.to_string().into();
+        let to = call.to.to_string().into();
+        let ending = CallEnding::rejected(cause);
         Self { key: call.key.key, tenant: call.tenant.clone(), from, to, ending }
     }
 }

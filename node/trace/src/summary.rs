@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use holdline_model::privacy::PersonalNumber;
-use holdline_model::{CallCriteria, CallId, Millis, Name, SearchedCall};
+use holdline_model::{CallCriteria, CallId, EndReason, Millis, Name, SearchedCall};
 use serde::{Deserialize, Serialize};
 
 use crate::keys::IndexTerm;
@@ -39,10 +39,12 @@ pub struct CallSummary {
     pub call_id: Name,
     /// The final status code, once the call has ended.
     pub status: Option<u16>,
+    /// Set together with `status`.
+    pub end_reason: Option<EndReason>,
     /// See [`crate::CallEnding::is_failure`].
     pub is_failure: bool,
-    /// The cause and the detail of the [`crate::CallEnding`], if the call was rejected at admission.
-    pub rejection: Option<(Name, Name)>,
+    /// Set if the call was rejected at admission: the detail of its cause, which may be empty.
+    pub rejection: Option<Name>,
     /// The caller's address.
     pub source: Option<IpAddr>,
 }
@@ -98,7 +100,8 @@ impl CallSummary {
 
     /// Returns what the call's tenant may see. `is_own` returns whether a trunk is the tenant's.
     #[must_use]
-    pub fn for_tenant(self, is_own: impl Fn(&str) -> bool) -> Self {
+    pub fn for_tenant(mut self, is_own: impl Fn(&str) -> bool) -> Self {
+        self.end_reason = self.end_reason.map(EndReason::for_tenant);
         if self.has_own_caller(is_own) {
             return self;
         }
@@ -153,7 +156,7 @@ impl CallSummary {
     }
 
     pub(crate) fn contains(&self, number: &PersonalNumber) -> bool {
-        let detail = self.rejection.iter().map(|(_, detail)| detail.as_str());
+        let detail = self.rejection.as_deref();
         self.texts().chain(detail).any(|text| number.is_in_field(text))
     }
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallIdentifier, CallIdentifiers, CallRecord, Epoch, Flow, Millis, NodeId,
-    SlotId, Step, Target, TransferReason,
+    Admit, CallId, CallIdentifier, CallIdentifiers, CallRecord, EndReason, Epoch, Flow, Millis,
+    NodeId, SlotId, Step, Target, TransferReason,
 };
 
 use crate::*;
@@ -82,7 +82,11 @@ impl TracingNode {
     }
 
     fn end(&mut self, n: u64, status: u16, reason: &str) {
-        let ending = Box::new(CallEnding::rejected(status, "rejected", reason.into()));
+        let cause = match status {
+            200 => EndReason::CallerHangup.cause(status),
+            _ => EndReason::of_response(status).cause_with(status, reason),
+        };
+        let ending = Box::new(CallEnding::rejected(cause));
         let tag = CallIdentifiers {
             call: id(n),
             signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(id(n)),
@@ -95,11 +99,11 @@ impl TracingNode {
         ]);
     }
 
-    fn reject(&mut self, n: u64, status: u16, cause: &'static str) {
+    fn reject(&mut self, n: u64, status: u16, reason: EndReason) {
         let response =
             message(&format!("SIP/2.0 {status} No"), n, &CallIdentifier::stateless_tag());
         let (trace, status) = self.reader.keys.rejected_invite(flow(7), &response).unwrap();
-        let ending = Box::new(CallEnding::rejected(status, cause, "".into()));
+        let ending = Box::new(CallEnding::rejected(reason.cause_with(status, "")));
         let invite = Observation::Received(flow(7), admit(n).invite);
         self.round([
             invite,
@@ -192,11 +196,11 @@ fn failures_only_works_across_takeovers() {
 #[test]
 fn a_flood_from_unknown_sources_is_limited_but_a_challenged_call_is_fully_traced() {
     let mut node = TracingNode::new(TraceOptions::default());
-    (0..1_000).for_each(|n| node.reject(n, 403, "unknown_source"));
+    (0..1_000).for_each(|n| node.reject(n, 403, EndReason::UnknownSource));
     assert!((200..=210).contains(&node.find("alice").summaries.len()));
-    node.reject(5_000, 407, "challenged");
+    node.reject(5_000, 407, EndReason::Challenged);
     node.begin(5_000);
-    node.reject(5_000, 482, "merged");
+    node.reject(5_000, 482, EndReason::Merged);
     let ladder = ladder(&[&node], 5_000);
     assert_eq!(
         texts(&ladder, RowKind::Message),
@@ -301,16 +305,15 @@ fn control_characters_from_the_network_are_escaped() {
 #[test]
 fn one_unknown_source_cannot_fill_the_ring() {
     let mut node = TracingNode::new(TraceOptions::default());
-    (0..50).for_each(|_| node.reject(1, 403, "unknown_source"));
+    (0..50).for_each(|_| node.reject(1, 403, EndReason::UnknownSource));
     let bytes = node.writer.bytes();
-    (0..50).for_each(|_| node.reject(1, 403, "unknown_source"));
+    (0..50).for_each(|_| node.reject(1, 403, EndReason::UnknownSource));
     assert_eq!(node.writer.bytes(), bytes);
     assert_eq!(texts(&ladder(&[&node], 1), RowKind::Gap).len(), 1);
 }
 
-/// Returns the ladder of a call whose callee sends one response, and whose caller cancels after
-/// `after_ms`.
-fn canceled(response: &str, after_ms: u64) -> Ladder {
+/// Returns the ladder of a call whose callee sends one response, and whose caller then cancels.
+fn canceled(response: &str) -> Ladder {
     let mut node = TracingNode::new(TraceOptions::default());
     let tag = CallIdentifiers {
         call: id(1),
@@ -324,24 +327,15 @@ fn canceled(response: &str, after_ms: u64) -> Ladder {
         Observation::Sent(flow(8), of_leg("INVITE sip:1 SIP/2.0")),
         Observation::Received(flow(8), of_leg(response)),
     ]);
-    node.now = node.now.plus_ms(after_ms);
-    let ended = TraceEvent::Ended(Box::new(CallEnding::rejected(487, "canceled", "".into())));
+    let ended = TraceEvent::Ended(Box::new(CallEnding::rejected(EndReason::Canceled.cause(487))));
     let committed = TraceEvent::Committed { change: "Cancel".into(), took_us: 1 };
     node.round([committed, ended].map(|event| Observation::Call(id(1), event)));
     ladder(&[&node], 1)
 }
 
 #[test]
-fn a_trunk_that_never_rings_is_blamed_when_the_caller_cancels() {
-    let cases = [("SIP/2.0 100 X", 20_000), ("SIP/2.0 100 X", 900), ("SIP/2.0 180 X", 20_000)];
-    let blamed =
-        cases.map(|(response, after_ms)| canceled(response, after_ms).verdict.unwrap().blame);
-    assert_eq!(blamed, [Blame::Trunk, Blame::NoFault, Blame::NoFault]);
-}
-
-#[test]
 fn the_verdict_names_a_failed_verification() {
-    use holdline_model::{CdrId, EndReason, EndState, HangupBy};
+    use holdline_model::{CdrId, EndState, HangupBy};
     for status in [428, 436, 437, 438] {
         let admit = Admit { targets: Vec::new(), ..admit(1) };
         let mut record = CallRecord::admitted(id(1), Step(0), Epoch(0), Millis(0), &admit);
@@ -409,7 +403,7 @@ fn a_script_failure_is_shown_once_and_names_no_limit_to_a_tenant() {
 #[test]
 fn a_rejected_api_request_is_found_by_its_number() {
     let mut node = TracingNode::new(TraceOptions::default());
-    let ending = CallEnding::rejected(403, "foreign_caller_id", "why".into());
+    let ending = CallEnding::rejected(EndReason::ForeignCallerId.cause_with(403, "why"));
     let (tenant, from, to) = ("odd".into(), "+1".into(), "+492".into());
     let call = UnplacedCall { key: [1; 32], tenant, from, to, ending };
     node.round([Observation::NotPlaced(Box::new(call))]);
@@ -441,7 +435,7 @@ fn a_tenant_sees_only_the_arrows_of_the_callee_leg() {
     let shows = |it: &Ladder| {
         ["180 X", "secret", "192.0.2.8", "selected"].map(|word| format!("{it:?}").contains(word))
     };
-    let ladder = canceled("SIP/2.0 180 X", 0);
+    let ladder = canceled("SIP/2.0 180 X");
     let reduced = ladder.clone().for_tenant(is_callers_trunk);
     assert!(texts(&reduced, RowKind::Message).contains(&"180 Ringing"));
     assert_eq!(
@@ -459,7 +453,7 @@ fn a_failed_register_is_found_by_its_user_and_a_successful_one_is_not_traced() {
     };
     let mut node = TracingNode::new(TraceOptions::default());
     let request = register("REGISTER sip:h SIP/2.0", 1);
-    let ending = Box::new(CallEnding::of_register(401, "wrong_password", "bob@h".into()));
+    let ending = Box::new(CallEnding::of_register(EndReason::WrongPassword, 401, "bob@h".into()));
     node.round([
         Observation::Received(flow(7), register("REGISTER sip:h SIP/2.0", 2)),
         Observation::Sent(flow(7), register("SIP/2.0 200 OK", 2)),

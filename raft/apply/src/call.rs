@@ -96,7 +96,7 @@ pub(crate) fn apply<S: LimitState>(
 fn lost_party(change: &CallChange) -> Option<End> {
     let CallChange::Script(change) = change else { return None };
     let ScriptChange::Dropped { by, cause } = &**change else { return None };
-    let is_gone = EndReason::CalleeGone.is_in(cause) || EndReason::CallerGone.is_in(cause);
+    let is_gone = matches!(cause.reason, EndReason::CalleeGone | EndReason::CallerGone);
     is_gone.then(|| End::new(*by, cause.clone()))
 }
 

@@ -16,6 +16,8 @@ use crate::LogPosition;
 pub(crate) struct CallEnding {
     pub(crate) at: Millis,
     pub(crate) cause: Cause,
+    /// Whether `at` was dated back to an outage.
+    pub(crate) is_estimated: bool,
     by: HangupBy,
     disposition: Disposition,
     q850: Option<u8>,
@@ -82,7 +84,18 @@ impl CallEnding {
         let answered = parties.chain(record.answer.as_ref().map(|answer| answer.at)).max();
         let earliest = answered.map_or(command.at, |at| at.plus_ms(1));
         let at = command.arrived().max(earliest).min(command.at);
-        Self { at, cause, by, disposition, q850, is_ack_missing, late, failed, learned }
+        Self {
+            at,
+            cause,
+            is_estimated: false,
+            by,
+            disposition,
+            q850,
+            is_ack_missing,
+            late,
+            failed,
+            learned,
+        }
     }
 
     /// Returns the quality of the audio from two legs, if the call is relayed.
@@ -152,6 +165,7 @@ pub(crate) fn compose(
             caller_address: Some(admission.flow.peer),
             diverted_by: admission.presentation.diverted_by.as_deref().map(str::to_owned),
             q850: ending.q850,
+            is_end_estimated: ending.is_estimated,
             media: ending.media(record, [caller, callee]),
             program: record.program.as_deref().map(|it| Box::new(it.into())),
             ..CdrDetails::of_callee(record, callee)
@@ -172,7 +186,7 @@ pub(crate) fn compose(
 /// Bills nothing for an attempt that its caller had left because of our failure. The caller pays for
 /// its next attempt. The cost stays, because the carrier bills this one too.
 fn waive_if_abandoned(mut cdr: Cdr) -> Cdr {
-    if EndReason::Abandoned.is_in(&cdr.cause) {
+    if cdr.cause.reason == EndReason::Abandoned {
         cdr.duration_ms = 0;
         cdr.rating.billed_seconds = cdr.rating.billed_seconds.and(Some(0));
         cdr.rating.price = cdr.rating.price.and(Some(Money::ZERO));
@@ -247,13 +261,19 @@ fn own_failure(cdr: &mut Cdr, record: &CallRecord, party: &ChargedParty, ending:
     let is_last = |it: &&TrunkAttempt| party.retries.last().is_none_or(|last| it.target == *last);
     let statuses = cdr.attempts.iter().filter(is_last).filter_map(|it| it.status);
     let status = statuses.filter(|it| *it >= 400 && *it != 487).max();
+    let is_unreachable =
+        cdr.attempts.last().is_some_and(|last| last.end_reason == Some(EndReason::Unreachable));
     (cdr.hangup_by, cdr.disposition, cdr.cause) = match status {
         _ if !is_shared => return,
         Some(status) => {
-            let cause = EndReason::PartyFailed.cause_with(status, status);
+            let text = format!("rejected with {status}").into();
+            let cause = Cause { reason: EndReason::of_response(status), status, text };
             (HangupBy::Callee, Disposition::of_failure(status), cause)
         }
-        None if ending.failed.is_none() => return,
+        None if is_unreachable => {
+            (HangupBy::Timer, Disposition::NoAnswer, EndReason::Unreachable.cause(408))
+        }
+        None if ending.failed.is_none() && cdr.cause.reason != EndReason::Unreachable => return,
         None => (HangupBy::Timer, Disposition::NoAnswer, EndReason::NoResponse.cause(408)),
     };
 }
@@ -305,6 +325,7 @@ fn of_party(
             caller_address: Some(charge.source),
             diverted_by: Some(charge.from.clone()),
             q850: call.details.q850,
+            is_end_estimated: call.details.is_end_estimated && answered_at.is_some(),
             program: (call.details.program)
                 .filter(|it| it.tenant == charge.tenant)
                 .map(|it| Box::new(CdrProgram { from: String::new(), to: String::new(), ..*it })),

@@ -25,7 +25,7 @@ pub(crate) fn apply<S: LimitState>(
     if ending.learned.is_some() {
         state.delete_keyed::<MediaState>(&MediaState::key(record.call))?;
     }
-    if ending.cause.text.as_str() == EndReason::AdminHangup.text()
+    if ending.cause.reason == EndReason::AdminHangup
         && state.limits(|table| table.is_ending(record.call))?
     {
         ending.cause = EndReason::Suspended.cause(ending.cause.status);
@@ -61,8 +61,7 @@ pub(crate) fn apply<S: LimitState>(
 }
 
 /// Dates the end back to an outage or a media timeout, unless a BYE shows that the call outlasted it,
-/// and at most to the last packet. A restored call keeps its cause, by which billing systems
-/// recognize it.
+/// and at most to the last packet. A restored call ends at the time of its backup.
 pub(crate) fn estimate<S: LimitState>(
     state: &S,
     record: &CallRecord,
@@ -71,15 +70,17 @@ pub(crate) fn estimate<S: LimitState>(
 ) -> Result<(), S::Error> {
     let is_unseen = matches!(end.by, HangupBy::Timer | HangupBy::Switch)
         && !end.ack_timed_out
-        && end.cause.text.as_str() != EndReason::Restored.text();
+        && end.cause.reason != EndReason::Restored;
     let outage = if is_unseen { outage::last_activity(state, record, ending.at)? } else { None };
     let last_packet = ending.learned.as_ref().and_then(|it| it.last_packet).unwrap_or_default();
-    if end.cause.text.as_str() == EndReason::MediaTimeout.text() {
+    if end.cause.reason == EndReason::MediaTimeout {
         let silent = media::silent_since(record, ending.at);
         ending.at = outage.map_or(silent, |at| at.min(silent)).max(last_packet).min(ending.at);
     } else if let Some(at) = outage {
         ending.at = at.max(last_packet).min(ending.at);
-        ending.cause = EndReason::EndEstimated.cause_with(end.cause.status, &end.cause.text);
+        ending.is_estimated = true;
+        ending.cause.text =
+            format!("end time estimated after an outage: {}", end.cause.text).into();
     }
     Ok(())
 }

@@ -13,8 +13,8 @@ use holdline_model::stream::{
     PartyPrices, StreamCommand, StreamInterests, TakenOver, TakeoverCursor,
 };
 use holdline_model::{
-    Binding, CallChange, CallCommand, CallRecord, Cause, Cdr, Currency, EndReason, LegId,
-    LocationRecord, Millis, Money, Name, Reply, Side, State, TransferKind,
+    Binding, CallChange, CallCommand, CallRecord, Cause, Cdr, Currency, LegId, LocationRecord,
+    Millis, Money, Name, Reply, Side, State, TransferKind,
 };
 
 use crate::outcome::{fenced, out_of_bounds};
@@ -128,7 +128,8 @@ impl<'a> Events<'a> {
             price: total.map(|(price, _)| price),
             currency: total.and_then(|(_, currency)| currency),
             sip_status: outcome.cause.status,
-            cause: EndReason::fixed_text(&cause.text),
+            end_reason: cause.reason.for_tenant(),
+            cause: cause.tenant_text(),
         };
         let event = body(record, CallEventKind::Completed);
         self.of_call(

@@ -221,7 +221,9 @@ pub struct CallEnd {
     pub price: Option<Money>,
     pub currency: Option<Currency>,
     pub sip_status: u16,
-    /// See [`crate::EndReason::fixed_text`]. `None` if the cause is a peer's text.
+    /// See [`crate::EndReason::for_tenant`].
+    pub end_reason: crate::EndReason,
+    /// See [`crate::Cause::tenant_text`].
     pub cause: Option<String>,
 }
 

@@ -13,7 +13,8 @@ use std::sync::mpsc::sync_channel;
 
 use bytes::Bytes;
 use holdline_model::{
-    CallId, Cause, Cdr, CdrId, Disposition, GroupId, HangupBy, Millis, Relocation, SlotId, State,
+    CallId, Cdr, CdrId, Disposition, EndReason, GroupId, HangupBy, Millis, Relocation, SlotId,
+    State,
 };
 use holdline_storage::{
     CdrQuery, LogOptions, LogStore, RocksEngine, RocksOptions, SnapshotStore, StateStore,
@@ -58,7 +59,7 @@ fn cdr(index: u64) -> Cdr {
         ended_at: Millis(index),
         duration_ms: 0,
         disposition: Disposition::Failed,
-        cause: Cause { status: 500, text: "c".into() },
+        cause: EndReason::ServerError.cause_with(500, "c"),
         hangup_by: HangupBy::Switch,
         owners: Vec::new(),
         takeovers: 0,

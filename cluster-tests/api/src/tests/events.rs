@@ -74,6 +74,7 @@ async fn a_stream_resumes_after_its_last_id_with_the_same_events() {
         events.push(event);
     }
     assert_eq!(events[3]["data"]["sip_status"], 486);
+    assert_eq!(events[3]["data"]["end_reason"], "busy");
 
     for (last_id, first) in [(&*start, 0), (events[1]["id"].as_str().unwrap(), 2)] {
         let query = format!("{types}&follow=false");

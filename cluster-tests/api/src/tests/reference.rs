@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use holdline_api::CSV_HEADER;
 use holdline_api::kind::PROBLEM_TYPES;
-use holdline_model::EndReason;
+use holdline_api::{CSV_HEADER, Diagnosis, EndReason};
 use serde_json::Value;
 
 use super::document::{self, Documented, PARSED};
@@ -58,13 +57,16 @@ fn cdr_reference_is_current() {
     page += "\nThe times of an attempt are relative to the call's `started_at`.\n";
     write!(page, "\n### Each side of `media`\n\n{}", fields("MediaQualityView", &[])).unwrap();
     write!(page, "\n### Items of `owners`\n\n{}", fields("OwnerView", &[])).unwrap();
-    page += "\n## End reasons\n\nIf a call fails with the callee's own response, `cause` is that \
-             response's reason phrase, such as `Busy Here`. Otherwise it is one of the following. \
-             A part in angle brackets is replaced by a detail of the call.\n\n\
-             | `cause` | Meaning |\n|---|---|\n";
+    page += "\n## End reasons\n\nCDRs, events, traces and the log event `call.failed` share these \
+             values of `end_reason`. Those from `unknown_source` on reject a request before its \
+             admission, so they appear in no CDR. In `cause`, a part in angle brackets is replaced \
+             by a detail of the call.\n\n\
+             | `end_reason` | `cause` | Meaning | Next step |\n|---|---|---|---|\n";
     for reason in EndReason::ALL {
-        let description = cell(Some(reason.description()), reason.text());
-        writeln!(page, "| `{}` | {description} |", reason.text()).unwrap();
+        let name = reason.as_str();
+        let description = cell(Some(reason.description()), name);
+        let next_step = Diagnosis::new(*reason, Some("NAME")).next_step.unwrap_or_default();
+        writeln!(page, "| `{name}` | `{}` | {description} | {next_step} |", reason.text()).unwrap();
     }
     check("cdr.md", "Call detail records", &[include_str!("reference/cdr.md"), &page].concat());
 }
@@ -143,6 +145,9 @@ fn fields(schema: &str, columns: &[&str]) -> String {
 }
 
 fn type_name(schema: &Value) -> String {
+    if schema["$ref"] == "#/components/schemas/EndReason" {
+        return "[end reason](#end-reasons)".to_owned();
+    }
     let schema = document::resolved(schema);
     let join = |values: &[Value], quote: &str, separator: &str| {
         let values = values.iter().map(|it| format!("{quote}{}{quote}", it.as_str().unwrap()));

@@ -14,8 +14,8 @@ use anyhow::{Context as _, Result, ensure};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, Metrics, RPC_PORT};
 use holdline_model::hash::mix;
 use holdline_model::{
-    CallId, Cause, Cdr, CdrId, Disposition, Epoch, GroupId, HangupBy, Millis, NodeId, OwnerSpan,
-    Relocation, SlotId, State as _, TransferReason,
+    CallId, Cdr, CdrId, Disposition, EndReason, Epoch, GroupId, HangupBy, Millis, NodeId,
+    OwnerSpan, Relocation, SlotId, State as _, TransferReason,
 };
 use holdline_raft::applied_index;
 use holdline_storage::{RocksEngine, RocksOptions, SnapshotStore, StateStore};
@@ -202,7 +202,7 @@ fn cdr(n: u64, count: u64, now: Millis) -> Cdr {
         ended_at: answered_at.plus_ms(duration_ms),
         duration_ms,
         disposition: Disposition::Answered,
-        cause: Cause { status: 200, text: "Normal call clearing".into() },
+        cause: EndReason::CallerHangup.cause(200),
         hangup_by: HangupBy::Caller,
         owners: vec![owner],
         takeovers: 0,

@@ -48,7 +48,10 @@ pub fn history(
 fn plan(call: &Call, ring_timeout_ms: u64) -> Plan {
     // The tenant's credit runs out now and then, and `Fault::HangUp` picks any call.
     let is_ordered = call.response().is_some_and(|(status, _)| status == 402)
-        || call.bills.iter().any(|it| it.status == 402 || it.hangup_by == HangupBy::Admin);
+        || call
+            .bills
+            .iter()
+            .any(|bill| bill.end_reason.is_out_of_money() || bill.hangup_by == HangupBy::Admin);
     Plan {
         status: (!is_ordered).then(|| workload::status(&call.number)),
         is_ended_by_switch: is_ordered,

@@ -26,7 +26,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     ("LegMediaView", "relay latched codec srtp quality"),
     ("MediaQualityView", "packets loss_percent jitter_ms round_trip_ms mos"),
     ("DialogView", "local remote local_cseq remote_cseq remote_target route_set"),
-    ("CallEndView", "at hangup_by status cause cdr expires_at"),
+    ("CallEndView", "at hangup_by status end_reason cause verdict cdr expires_at"),
     ("OwnerView", "node epoch since reason"),
     ("StirView", "result signed signed_origid"),
     // Events
@@ -34,7 +34,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     (
         "EventDataView",
         "call_id status direction from to metadata side party duration_s price currency sip_status cause
-         aor contact reason",
+         end_reason aor contact reason",
     ),
     ("EventDataView.metadata", "*"),
     // CDRs
@@ -47,7 +47,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
          record_type caller callee received_caller received_callee pop pdd_ms ack_missing
          answered_after_cancel rating billed_seconds price overrun currency sell_deck sell_deck_version
          sell_prefix sell_rate sell_connect_fee sell_minimum_s sell_increment_s user media
-         direction application metadata",
+         direction application metadata end_reason end_estimated",
     ),
     ("CdrView.metadata", "*"),
     ("CdrMediaView", "caller callee"),
@@ -73,7 +73,7 @@ pub(super) const SHOWN: &[(&str, &str)] = &[
     ("TracesView", "items next since gaps"),
     (
         "TracedCallView",
-        "id started_at tenant trunk from to call_id status rejection caller_address",
+        "id started_at tenant trunk from to call_id status end_reason caller_address",
     ),
     ("TraceView", "call participants rows gaps verdict"),
     ("TraceRowView", "at offset_ms kind from to text status retransmission flow message"),

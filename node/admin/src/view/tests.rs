@@ -1,4 +1,5 @@
 use holdline_api::TenantScope;
+use holdline_model::EndReason;
 use serde_json::json;
 
 use super::*;
@@ -111,33 +112,42 @@ fn a_filter_cannot_ask_about_a_hidden_value() {
 
 #[test]
 fn a_cause_is_reduced_to_our_own_text() {
-    for (status, cause, expected) in [
-        (200, "hung up by the callee", "hung up by the callee"),
-        (403, "Carrier Inc: account 4711 suspended", "Forbidden"),
-        (403, "canceled by Carrier Inc", "Forbidden"),
-        (503, "rejected by limit carrier-channels", "rejected by limit (hidden)"),
-        (502, "application failed: status 404", "application failed: status 404"),
+    use EndReason::{
+        ApplicationFailed, CalleeHangup, Forbidden, LimitReached, NotConnected, NotDialed,
+    };
+    for (cause, expected) in [
+        (CalleeHangup.cause(200), "hung up by the callee"),
+        (Forbidden.cause_with(403, "Carrier Inc: account 4711 suspended"), "Forbidden"),
+        (Forbidden.cause_with(403, "canceled"), "Forbidden"),
+        (LimitReached.cause_with(503, "carrier-channels"), "rejected by limit (hidden)"),
+        (ApplicationFailed.cause_with(502, "status 404"), "application failed: status 404"),
         (
-            503,
-            "not dialed: +4930: rejected by limit a",
+            NotDialed.cause_with(503, "+4930: rejected by limit a"),
             "not dialed: +4930: rejected by limit (hidden)",
         ),
         (
-            200,
-            "no party was connected: not dialed: sip:a@b: Carrier Inc",
+            NotDialed.cause_with(403, "+4930: number blocked by a rate deck"),
+            "not dialed: +4930: the provider could not complete the call",
+        ),
+        (
+            NotConnected.cause_with(200, "not dialed: sip:a@b: Carrier Inc"),
             "no party was connected: not dialed: sip:a@b: (hidden)",
         ),
         (
-            200,
-            "no party was connected: Carrier Inc",
+            NotConnected.cause_with(200, "Carrier Inc"),
             "no party was connected: the last party was busy or rejected the call",
         ),
-        (486, "rejected with 486", "rejected with 486"),
     ] {
-        let mut cause = cause.to_owned();
-        tenant().hide_cause(status, &mut cause);
-        assert_eq!(cause, expected);
+        let shown = tenant().cause(&cause);
+        assert_eq!((shown.reason, shown.text.as_str()), (cause.reason, expected));
     }
+}
+
+#[test]
+fn a_tenant_is_not_told_that_its_call_was_unprofitable() {
+    let cause = EndReason::Unprofitable.cause(503);
+    assert_eq!(tenant().cause(&cause), EndReason::ProviderFailure.cause(503));
+    assert_eq!(View::default().cause(&cause), cause);
 }
 
 #[tokio::test]

@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::program::{CallStatus, NewCall, Origin};
 use holdline_model::{
-    CallId, CallRecord, CancelCause, Cause, Cdr, CdrId, Dialog, EndReason, Epoch, HangupBy, Millis,
-    Money, Name, Phase, Relocation, Side, SlotRecord, TransferKind, limits,
+    CallId, CallRecord, CancelCause, Cdr, CdrId, Dialog, EndReason, Epoch, HangupBy, Millis, Money,
+    Name, Phase, Relocation, Side, SlotRecord, TransferKind, limits,
 };
+use holdline_trace::{CallEnding, TraceVerdict};
 use holdline_twiml::twilio::{direction, parse_call_sid};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -195,8 +196,13 @@ pub struct CallEndView {
     pub hangup_by: String,
     /// The SIP status that best describes the end.
     pub status: u16,
-    /// The end reason (docs/reference/cdr.md).
+    /// Why the call ended (docs/reference/cdr.md).
+    #[schema(value_type = enums::EndReason)]
+    pub end_reason: EndReason,
+    /// The end reason in words and with its details, or the callee's reason phrase.
     pub cause: String,
+    /// Who is responsible, what happened and what to do.
+    pub verdict: TraceVerdict,
     /// The id of the CDR.
     pub cdr: String,
     /// When the call's tombstone expires, after which only the CDR remains.
@@ -410,7 +416,8 @@ impl CallDetailView {
             end: record
                 .end
                 .as_ref()
-                .map(|end| CallEndView::new(utc(end.at), end.by, &end.cause, end.cdr)),
+                .zip(CallEnding::of(record))
+                .map(|(end, ending)| CallEndView::new(utc(end.at), end.by, &ending, end.cdr)),
         }
     }
 }
@@ -452,7 +459,12 @@ impl From<&Cdr> for CallDetailView {
             media: media_path(cdr.details.media.is_some()),
             caller: leg(&cdr.caller_call_id),
             callee: leg(&cdr.callee_call_id),
-            end: Some(CallEndView::new(cdr.ended_at, cdr.hangup_by, &cdr.cause, cdr.id)),
+            end: Some(CallEndView::new(
+                cdr.ended_at,
+                cdr.hangup_by,
+                &CallEnding::from(cdr),
+                cdr.id,
+            )),
             ..Self::of_summary(call)
         }
         .with_quality(cdr.details.media.as_deref())
@@ -479,17 +491,20 @@ impl CallEndView {
     /// Returns whether the call ended because its application failed, or its script connected no party.
     #[must_use]
     pub fn is_script_failure(&self) -> bool {
-        let cause = Cause { status: self.status, text: self.cause.as_str().into() };
-        let reasons = [EndReason::ApplicationFailed, EndReason::NotConnected, EndReason::NotDialed];
-        reasons.iter().any(|reason| reason.is_in(&cause))
+        matches!(
+            self.end_reason,
+            EndReason::ApplicationFailed | EndReason::NotConnected | EndReason::NotDialed
+        )
     }
 
-    fn new(at: Millis, by: HangupBy, cause: &Cause, cdr: CdrId) -> Self {
+    fn new(at: Millis, by: HangupBy, ending: &CallEnding, cdr: CdrId) -> Self {
         Self {
             at: time::format(at),
             hangup_by: by.as_str().to_owned(),
-            status: cause.status,
-            cause: cause.text.to_string(),
+            status: ending.cause.status,
+            end_reason: ending.cause.reason,
+            cause: ending.cause.text.to_string(),
+            verdict: TraceVerdict::new(ending),
             cdr: cdr.to_string(),
             expires_at: time::format(at.plus_ms(limits::TOMBSTONE_MS)),
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdline_model::program::Origin;
-use holdline_model::{CallId, Cdr, RouteDecision, TransferKind, TrunkAttempt};
+use holdline_model::{CallId, Cdr, EndReason, RouteDecision, TransferKind, TrunkAttempt};
 use holdline_twiml::twilio::direction;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -63,8 +63,15 @@ pub struct CdrView {
     /// The SIP status that best describes the end; 200 for an answered call that was hung up
     /// normally.
     pub status: u16,
-    /// The end reason, or the reason phrase of the callee's final response.
+    /// Why the call ended. Match on this, and not on `cause`.
+    #[schema(value_type = enums::EndReason)]
+    pub end_reason: EndReason,
+    /// The end reason in words and with its details, or the reason phrase of the callee's final
+    /// response.
     pub cause: String,
+    /// Whether the call ended unnoticed during an outage. `ended_at` is then the start of the outage,
+    /// and the carrier may bill more.
+    pub end_estimated: bool,
     /// Which party ended the call.
     #[schema(value_type = enums::HangupSide)]
     pub hangup_by: String,
@@ -259,9 +266,10 @@ pub struct AttemptView {
     pub ended_ms: Option<u32>,
     /// The status of the final response as received; `null` if there was none.
     pub status: Option<u16>,
-    /// Whether the attempt was canceled because it exceeded the limit on post-dial delay
-    /// (`progress_timeout_ms`).
-    pub progress_timed_out: bool,
+    /// Why the attempt failed, such as `unreachable`, `no_ringing` or `busy`; `null` if it was
+    /// answered, or the call did not wait for its outcome.
+    #[schema(value_type = Option<enums::EndReason>)]
+    pub end_reason: Option<EndReason>,
 }
 
 impl CdrView {
@@ -293,7 +301,7 @@ impl From<&TrunkAttempt> for AttemptView {
             ringing_ms: rang_ms,
             ended_ms: over_ms,
             status,
-            progress_timed_out: attempt.is_slow,
+            end_reason: attempt.end_reason,
         }
     }
 }
@@ -327,7 +335,9 @@ impl From<&Cdr> for CdrView {
             duration_ms: cdr.duration_ms,
             disposition: cdr.disposition.as_str().to_owned(),
             status: cdr.cause.status,
+            end_reason: cdr.cause.reason,
             cause: cdr.cause.text.to_string(),
+            end_estimated: cdr.details.is_end_estimated,
             hangup_by: cdr.hangup_by.as_str().to_owned(),
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
             takeovers: cdr.takeovers,

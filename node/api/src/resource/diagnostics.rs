@@ -87,6 +87,9 @@ pub struct TestCallView {
     pub trunk: Option<String>,
     /// The status of the final response to the INVITE.
     pub status: Option<u16>,
+    /// Why the call ended or was rejected; `null` if that is not known.
+    #[schema(value_type = Option<crate::enums::EndReason>)]
+    pub end_reason: Option<holdline_model::EndReason>,
     /// Post-dial delay: the time from the callee's INVITE to the first response other than 100.
     pub pdd_ms: Option<u64>,
 }

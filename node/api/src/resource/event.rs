@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use holdline_model::Side;
 use holdline_model::alarm::Finding;
 use holdline_model::event::{CallEvent, Event, EventBody, RegisteredContact};
+use holdline_model::{EndReason, Side};
 use holdline_sip::message::reason_phrase;
 use holdline_twiml::twilio::direction;
 use serde::{Deserialize, Serialize};
@@ -82,7 +82,10 @@ pub struct EventDataView {
     pub currency: Option<String>,
     /// The SIP status with which the call ended; 200 if it was hung up normally.
     pub sip_status: Option<u16>,
-    /// Why the call ended, or what was wrong when the alarm was raised.
+    /// Why the call ended, as its tenant sees it (docs/reference/cdr.md).
+    #[schema(value_type = Option<crate::enums::EndReason>)]
+    pub end_reason: Option<EndReason>,
+    /// Why the call ended in words, or what was wrong when the alarm was raised.
     pub cause: Option<String>,
     /// The registered user.
     pub aor: Option<String>,
@@ -162,6 +165,7 @@ impl EventDataView {
             price: end.and_then(|it| it.price).map(|it| it.to_string()),
             currency: end.and_then(|it| it.currency).map(|it| it.to_string()),
             sip_status: end.map(|it| it.sip_status),
+            end_reason: end.map(|end| end.end_reason),
             cause: end.map(|it| it.cause.as_deref().unwrap_or(reason_phrase(it.sip_status)).into()),
             ..Self::default()
         }

@@ -1,11 +1,13 @@
 //! Call traces. Control characters from the network are escaped in all strings; HTML is not.
 
-pub use holdline_trace::{Blame, Participant, ParticipantRole, RowKind, TraceVerdict};
+pub use holdline_model::EndReason;
+pub use holdline_trace::{Blame, Diagnosis, Participant, ParticipantRole, RowKind, TraceVerdict};
 use holdline_trace::{CallSummary, Ladder, LadderRow, printable};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::endpoint::{Raw, declare};
+use crate::enums;
 use crate::time::{self, Timestamp};
 
 declare! {
@@ -46,9 +48,11 @@ pub struct TracedCallView {
     pub call_id: String,
     /// The final SIP status; `null` while the call is active, or if its end was not traced.
     pub status: Option<u16>,
-    /// Why the call was rejected before admission, such as `limited`; `null` if it was not.
-    pub rejection: Option<String>,
-    /// What rejected it, such as the name of a limit; `null` if the reason has no details.
+    /// Why the call ended or was rejected; `null` if `status` is.
+    #[schema(value_type = Option<enums::EndReason>)]
+    pub end_reason: Option<EndReason>,
+    /// What rejected the call before its admission, such as the name of a limit; `null` if it was
+    /// admitted, or the reason has no details.
     pub rejected_by: Option<String>,
     /// The IP address from which the call came.
     pub caller_address: Option<String>,
@@ -106,12 +110,12 @@ impl From<&CallSummary> for TracedCallView {
             to: printable(&call.to),
             call_id: printable(&call.call_id),
             status: call.status,
-            rejection: call.rejection.as_ref().map(|(cause, _)| printable(cause)),
+            end_reason: call.end_reason,
             rejected_by: call
                 .rejection
-                .as_ref()
-                .map(|it| printable(&it.1))
-                .filter(|it| !it.is_empty()),
+                .as_deref()
+                .filter(|detail| !detail.is_empty())
+                .map(printable),
             caller_address: call.source.map(|it| it.to_string()),
         }
     }

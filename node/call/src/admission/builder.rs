@@ -154,7 +154,7 @@ impl AdmissionBuilder<'_> {
     ) -> Result<(Admit, Message), Cause> {
         let (mut admit, invite) =
             self.admission(id, request, destinations).map_err(Unroutable::cause)?;
-        let denied = |text: &str| Err(Cause { status: 403, text: text.into() });
+        let denied = |text: &str| Err(EndReason::NotPermitted.cause_with(403, text));
         if admit.demand.is_emergency {
             return denied("the switch does not dial emergency numbers by itself");
         }

@@ -4,7 +4,7 @@
 //! caller would have sent, so that the same rules apply to both.
 
 use holdline_leg::dialog::{as_request_uri, name_addr};
-use holdline_model::{Cause, Flow, limits};
+use holdline_model::{Cause, EndReason, Flow, limits};
 use holdline_registrar::thousandths;
 use holdline_sip::message::{
     Address, Builder, HeaderName, Identity, Message, Method, ReceivedRequest,
@@ -37,8 +37,9 @@ pub(crate) fn synthetic_invite(
         !uri.contains(|symbol: char| symbol.is_control() || matches!(symbol, '<' | '>' | ' '))
     };
     let message = Message::parse(bytes).ok().filter(|_| is_plain(from) && is_plain(to));
-    let message =
-        message.ok_or(Cause { status: 400, text: "the INVITE cannot be parsed".into() })?;
+    let message = message.ok_or_else(|| {
+        EndReason::InvalidApiRequest.cause_with(400, "the INVITE cannot be parsed")
+    })?;
     Ok(ReceivedRequest { flow, message })
 }
 

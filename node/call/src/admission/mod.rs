@@ -33,7 +33,7 @@ use holdline_leg::dialog::as_request_uri;
 use holdline_leg::header_policy::{is_withheld, needs_reliability};
 use holdline_leg::reply::ErrorResponse;
 use holdline_model::{
-    CallRecord, Cause, Flow, Millis, Name, SlotId, Target, Transport, Verification,
+    CallRecord, Cause, EndReason, Flow, Millis, Name, SlotId, Target, Transport, Verification,
 };
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{
@@ -103,10 +103,11 @@ impl Unroutable {
     /// Explains the outcome to an operator.
     pub(crate) fn cause(self) -> Cause {
         let (Self::Rejected((error, reason)) | Self::NoUser((error, reason))) = self else {
-            return Cause { status: 500, text: "the replicated state cannot be read".into() };
+            return EndReason::StaleState.cause_with(500, "the replicated state cannot be read");
         };
         let known = REASONS.iter().find(|(known, _)| *known == reason);
         Cause {
+            reason: reason.end_reason(),
             status: error.status(),
             text: known.map_or(reason.as_str(), |(_, text)| text).into(),
         }

@@ -11,8 +11,8 @@ use holdline_leg::header_policy::{
     TrustBoundary, is_editable, is_named, is_withheld, may_disclose,
 };
 use holdline_model::{
-    AddedFields, CallRecord, Cause, Charge, ChargedParty, Controller, Dial, Flow, LegId, Millis,
-    Phase, Refer, RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
+    AddedFields, CallRecord, Cause, Charge, ChargedParty, Controller, Dial, EndReason, Flow, LegId,
+    Millis, Phase, Refer, RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
 };
 use holdline_registrar::Registrar;
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust};
@@ -346,7 +346,7 @@ impl Router<'_> {
         for target in &mut admit.targets {
             target.removed_fields.extend(hidden.iter().map(|name| (*name).to_owned()));
             if target.edited_fields() > limits::MAX_TARGET_FIELDS {
-                return Err(holdline_model::EndReason::HeadersTooLarge.cause(513));
+                return Err(EndReason::HeadersTooLarge.cause(513));
             }
         }
         let terms = admit.terms.as_deref();
@@ -433,7 +433,7 @@ fn is_subscribed(refer: &Message) -> bool {
 }
 
 fn denied(text: &str) -> Cause {
-    Cause { status: 403, text: text.into() }
+    EndReason::NotPermitted.cause_with(403, text)
 }
 
 /// Returns the diversion of a call by the peer of a leg.

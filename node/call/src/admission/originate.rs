@@ -11,7 +11,9 @@ use std::time::Duration;
 use holdline_model::program::{
     CallError, Destination, Dialect, Instructions, MAX_METADATA_BYTES, NewCall, Origin, Program,
 };
-use holdline_model::{Admit, CallId, CallTerms, Cause, Flow, Millis, Name, Script, SlotId, Target};
+use holdline_model::{
+    Admit, CallId, CallTerms, Cause, EndReason, Flow, Millis, Name, Script, SlotId, Target,
+};
 use holdline_routing::{Routing, ScreenedCall};
 use holdline_sip::message::Message;
 
@@ -160,7 +162,7 @@ impl Router<'_> {
         if !destinations.numbers.screened.is_paid_by(&program.tenant) {
             // The call's CDR and limits would be the other tenant's, and its program this one's.
             let text = "the number belongs to another tenant that forwards it to an outside number";
-            return Err(CallError::Unroutable(Cause { status: 403, text: text.into() }));
+            return Err(CallError::Unroutable(EndReason::NotPermitted.cause_with(403, text)));
         }
         let (mut admit, invite) =
             self.builder(now).dialable(id, call.request, destinations).map_err(not_routed)?;
@@ -196,5 +198,5 @@ fn check_headers(headers: &[(String, String)]) -> Result<(), Cause> {
     } else {
         "a header's name must start with X-, and its value must have no control characters".into()
     };
-    Err(Cause { status: 400, text: text.as_str().into() })
+    Err(EndReason::InvalidApiRequest.cause_with(400, text))
 }

@@ -7,7 +7,7 @@
 //! A tenant can make its own trunks and users answer for any number, so those are screened.
 
 use holdline_model::program::{CallError, Destination, Origin};
-use holdline_model::{CallRecord, Cause, Flow, LegId, LegState, Millis, Name, Phase, Target};
+use holdline_model::{CallRecord, EndReason, Flow, LegId, LegState, Millis, Name, Phase, Target};
 use holdline_registrar::Registrar;
 use holdline_routing::{Routing, RuleStage, is_number};
 use holdline_sip::message::Uri;
@@ -37,7 +37,8 @@ impl Parties<'_> {
     ) -> Result<(String, Option<Name>), CallError> {
         let routing = &self.env.routing;
         let registrar = self.registrar;
-        let unknown = |text: &str| CallError::Unroutable(Cause { status: 404, text: text.into() });
+        let unknown =
+            |text: &str| CallError::Unroutable(EndReason::UnknownUser.cause_with(404, text));
         let is_reached = |other: &Name| {
             let mut own = routing.trunks().iter().filter(|trunk| trunk.tenant == *tenant);
             other == tenant || own.any(|trunk| trunk.reaches(other))

@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdline_leg::header_policy::is_named;
 use holdline_model::program::{CallError, Destination, Verb};
 use holdline_model::{
-    Admit, CallId, CallRecord, Cause, Dial, Epoch, Flow, LegId, Millis, Name, Phase, Side, Step,
-    Target, Transfer, TransferKind,
+    Admit, CallId, CallRecord, Cause, Dial, EndReason, Epoch, Flow, LegId, Millis, Name, Phase,
+    Side, Step, Target, Transfer, TransferKind,
 };
 use holdline_routing::{Routing, Steps, is_number};
 use holdline_sip::message::{Builder, Message, Method};
@@ -172,14 +172,16 @@ impl Router<'_> {
         record: &CallRecord,
         is_relayed: bool,
     ) -> Result<(Message, HeaderEdits), CallError> {
-        let failed =
-            |status, text: &str| CallError::Unroutable(Cause { status, text: text.into() });
-        let unusable = || failed(500, "the caller's INVITE cannot be read");
+        let failed = |reason, status, text: &str| {
+            CallError::Unroutable(Cause { reason, status, text: text.into() })
+        };
+        let unusable =
+            || failed(EndReason::InvalidRequest, 500, "the caller's INVITE cannot be read");
         let invite = Message::parse(record.invite.clone()).map_err(|_| unusable())?;
-        let Target { mut fields, mut removed_fields, .. } = self
-            .builder(now)
-            .after_inbound_rules(record, &invite)
-            .ok_or_else(|| failed(513, "the inbound rules add too many headers"))?;
+        let Target { mut fields, mut removed_fields, .. } =
+            self.builder(now).after_inbound_rules(record, &invite).ok_or_else(|| {
+                failed(EndReason::HeadersTooLarge, 513, "the inbound rules add too many headers")
+            })?;
         if is_relayed {
             return Ok((invite, (fields, removed_fields)));
         }
@@ -224,9 +226,9 @@ impl Router<'_> {
             };
             match router.plan_party(now, &record, order) {
                 Ok(_) | Err(CallError::Unroutable(Cause { status: 480 | 503, .. })) => {}
-                Err(CallError::Unroutable(Cause { status, text })) => {
+                Err(CallError::Unroutable(Cause { reason, status, text })) => {
                     let text = format!("cannot dial {to}: {text}").as_str().into();
-                    return Err(CallError::Unroutable(Cause { status, text }));
+                    return Err(CallError::Unroutable(Cause { reason, status, text }));
                 }
                 Err(error) => return Err(error),
             }

@@ -430,6 +430,7 @@ impl Dialer {
         let leg = cx.state(LegId::Outbound(attempt));
         let is_silent = leg.is_some_and(|it| it.is_proceeding(RequestKind::Invite) == Some(false));
         if is_silent && cx.record.is_pending(attempt) {
+            trunk_outcome::note_unreachable(cx, LegId::Outbound(attempt));
             cx.push(CallEvent::Silent(attempt));
         }
     }
@@ -613,7 +614,10 @@ impl Dialer {
                 fail(cx, canceled(cause, record.attempt), None)
             }
             (Some(_), ..) => return false,
-            (None, Some(best), _) if is_over => fail(cx, failed_with(best.clone()), None),
+            (None, Some(best), _) if is_over => {
+                let outcome = failed_with(cx, best.clone());
+                fail(cx, outcome, None);
+            }
             _ if record.answer_by <= now => cancel(cx, CancelCause::NoAnswer, None),
             (None, _, Some(branch)) => {
                 (branch.silent_at, branch.slow_at) = (None, None);
@@ -692,7 +696,7 @@ pub(super) fn dial(cx: &mut Scope<'_>, mut party: Dial, trigger: Option<CallEven
 }
 
 pub(super) fn too_many_targets() -> Cause {
-    Cause { status: 503, text: "the call has tried too many targets".into() }
+    EndReason::TooManyTargets.cause(503)
 }
 
 /// Proposes that dialing is canceled, unless that would change nothing.
@@ -709,6 +713,9 @@ pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent
     fail.q850 = response.and_then(|it| q850_of(&it)).or(cx.agenda.q850);
     if fail.is_answered_late && fail.by == HangupBy::Caller {
         fail.cause = cx.cause_if_unwanted(fail.cause);
+    }
+    if !fail.is_answered_late {
+        fail.cause = trunk_outcome::blame_if_not_ringing(cx, fail.cause);
     }
     let ends_call = cx.record.phase == Phase::Inviting && !cx.record.outlasts_dialing();
     // The API client that placed the call has the role of its caller.
@@ -844,7 +851,7 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
                 (Disposition::of_failure(best.status), left.bytes().clone());
             Fail { disposition, response, ..Fail::new(best.attempt, HangupBy::Switch, cause) }
         }
-        None => failed_with(best),
+        None => failed_with(cx, best),
     };
     fail(cx, outcome, trigger);
 }
@@ -946,19 +953,13 @@ pub(crate) fn is_superseded(record: &CallRecord) -> bool {
 pub(crate) fn rejection_of(record: &CallRecord) -> (Cause, RejectReason) {
     let no_route = [EndReason::NoRate, EndReason::NumberUnassigned, EndReason::NumberLoop];
     match record.terms().and_then(|terms| terms.rejection.clone()) {
-        Some(cause) if cause.status == 513 => (cause, RejectReason::TooLong),
-        Some(cause) if no_route.iter().any(|it| it.text() == cause.text.as_str()) => {
-            (cause, RejectReason::NoRoute)
-        }
-        Some(cause) if cause.text.as_str() == EndReason::Unpriced.text() => {
-            (cause, RejectReason::Unpriced)
-        }
-        Some(cause) if cause.text.as_str() == EndReason::Unprofitable.text() => {
+        Some(cause) if cause.reason == EndReason::HeadersTooLarge => (cause, RejectReason::TooLong),
+        Some(cause) if no_route.contains(&cause.reason) => (cause, RejectReason::NoRoute),
+        Some(cause) if cause.reason == EndReason::Unpriced => (cause, RejectReason::Unpriced),
+        Some(cause) if cause.reason == EndReason::Unprofitable => {
             (cause, RejectReason::Unprofitable)
         }
-        Some(cause) if matches!(cause.status, 428 | 436..=438) => {
-            (cause, RejectReason::NotVerified)
-        }
+        Some(cause) if cause.reason == EndReason::NotVerified => (cause, RejectReason::NotVerified),
         Some(cause) => (cause, RejectReason::Barred),
         None => (EndReason::NoRoute.cause(404), RejectReason::NoRoute),
     }
@@ -986,23 +987,20 @@ pub(super) fn canceled(cause: CancelCause, attempt: u16) -> Fail {
 }
 
 /// Builds the outcome of dialing from its best failure.
-fn failed_with(BranchFailure { attempt, status, response }: BranchFailure) -> Fail {
+fn failed_with(cx: &Scope<'_>, failure: BranchFailure) -> Fail {
+    let BranchFailure { attempt, status, response } = failure;
     let (by, cause) = match Message::parse(response.clone()) {
         Ok(message) if message.status() == Some(status) => {
-            let status = relayed_status(status);
-            let cause = Cause { status, text: reason_of(&message).into() };
-            // Apply waives the price for this text, so a peer must not choose it.
-            match EndReason::Abandoned.is_in(&cause) {
-                true => (HangupBy::Callee, EndReason::PartyFailed.cause_with(status, status)),
-                false => (HangupBy::Callee, cause),
-            }
+            let reason = EndReason::of_response(status);
+            let text = reason_of(&message).into();
+            (HangupBy::Callee, Cause { reason, status: relayed_status(status), text })
         }
         Ok(message) if matches!(message.status(), Some(300..=399 | 485)) => {
             (HangupBy::Callee, EndReason::NotForwarded.cause(status))
         }
         Ok(_) => (HangupBy::Callee, EndReason::CredentialsRejected.cause(status)),
-        // The target timed out, so no response is stored.
-        Err(_) => (HangupBy::Timer, EndReason::NoResponse.cause(status)),
+        // The target has sent nothing, so no response is stored.
+        Err(_) => (HangupBy::Timer, trunk_outcome::cause_of_silence(cx, attempt, status)),
     };
     Fail { disposition: Disposition::of_failure(status), response, ..Fail::new(attempt, by, cause) }
 }

@@ -123,6 +123,7 @@ pub(super) fn query_for(cx: &Scope<'_>, event: &CallEvent) -> Option<Query> {
 pub(super) fn on_unsent(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, method: &Method) {
     match (kind, method) {
         (_, Method::Cancel | Method::Ack) => {}
+        (RequestKind::Invite, Method::Invite) => super::trunk_outcome::note_unreachable(cx, leg),
         (RequestKind::Relayed(cseq), _) => _ = relay::fail(cx, leg, cseq),
         (RequestKind::Own(cseq), Method::Invite) => {
             let status = if relocation::is_moving(cx, leg) { 408 } else { dialer::FLOW_FAILED };
@@ -952,11 +953,9 @@ impl Handlers {
         }
         if cx.now.since(admission.at) >= cx.env.options.timers.transaction_timeout_ms() {
             // The commit took longer than the caller's Timer B, so the caller has given up.
-            return dialer::fail(
-                cx,
-                dialer::canceled(CancelCause::Caller, cx.record.attempt),
-                None,
-            );
+            let mut fail = dialer::canceled(CancelCause::Caller, cx.record.attempt);
+            fail.cause = EndReason::AdmissionTimeout.cause(fail.cause.status);
+            return dialer::fail(cx, fail, None);
         }
         bridge::send_trying(cx);
         self.dialer.start(cx);

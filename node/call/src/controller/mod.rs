@@ -161,7 +161,7 @@ impl Call {
         if rejection.1 == RejectReason::NoMediaPorts {
             ctx.out.event(Event::MediaPortsExhausted);
         }
-        let cause = Cause { status: rejection.0.status(), text: rejection.1.as_str().into() };
+        let cause = rejection.1.cause(rejection.0.status());
         (this.not_admitted(ctx, rejection, cause) == CallFate::Keep).then_some(this)
     }
 
@@ -323,7 +323,8 @@ impl Call {
             }
             Ok(Reply::Rejected(rejection)) => return self.rejected(ctx, &rejection),
             Ok(Reply::Limited(LimitRejection { class, shortage, status, retry_after_ms })) => {
-                let cause = EndReason::LimitReached.cause_with(status, &class);
+                let reason = RejectReason::of_limit(shortage).end_reason();
+                let cause = Cause { reason, ..EndReason::LimitReached.cause_with(status, &class) };
                 ctx.out.event(Event::Limited { class, shortage, status });
                 let error = ErrorResponse::Limited { status, retry_after_ms };
                 if is_admission {
@@ -384,7 +385,7 @@ impl Call {
             return CallFate::Forget;
         }
         if matches!(rejection, Rejection::Merged { .. }) {
-            let cause = Cause { status: 482, text: "merged request".into() };
+            let cause = EndReason::Merged.cause_with(482, "merged request");
             return self.not_admitted(ctx, (ErrorResponse::Merged, RejectReason::Merged), cause);
         }
         // Anything else indicates a bug. The call continues without the change, and its deadlines
@@ -392,7 +393,7 @@ impl Call {
         let reason = rejection.to_string();
         ctx.out.event(Event::ProposalRejected { call: self.record.call, reason });
         if !self.is_admitted() {
-            let cause = Cause { status: 500, text: "not admitted".into() };
+            let cause = EndReason::NotAdmitted.cause_with(500, "not admitted");
             return self.not_admitted(
                 ctx,
                 (ErrorResponse::InternalError, RejectReason::NotAdmitted),

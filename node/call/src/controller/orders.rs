@@ -12,7 +12,7 @@ use holdline_guard::{Meter, MeterRate};
 use holdline_leg::Served;
 use holdline_leg::reply::ErrorResponse;
 use holdline_model::program::{CallError, Order};
-use holdline_model::{CallChange, Cause, LegId, Millis, Ordered, Phase, TransferKind};
+use holdline_model::{CallChange, Cause, EndReason, LegId, Millis, Ordered, Phase, TransferKind};
 use holdline_sdp::receives_events;
 use holdline_sip::message::Method;
 
@@ -164,7 +164,8 @@ impl Orders {
 /// Returns the error for an order that exceeds the rate or the queue of its call.
 pub(crate) fn too_many_orders() -> CallError {
     let text = "too many requests change this call: send at most 2 per second".into();
-    CallError::Limited { cause: Cause { status: 429, text }, retry_after_ms: Some(500) }
+    let cause = Cause { reason: EndReason::LimitReached, status: 429, text };
+    CallError::Limited { cause, retry_after_ms: Some(500) }
 }
 
 /// Returns whether an order is better delayed for a moment. The caller's ACK is about to arrive, or a

@@ -227,7 +227,7 @@ impl Outbox {
     pub(crate) fn reject(&mut self, request: &ReceivedRequest, (error, reason): Rejection) {
         let ReceivedRequest { flow, message } = request;
         self.event(Event::RequestRejected { reason, method: label(message.method()), flow: *flow });
-        self.register_failed(request, error.status(), reason.as_str());
+        self.register_failed(request, error.status(), reason.as_str(), reason.end_reason());
         self.reply(request, error.status(), reply::reject(message, *flow, error));
     }
 
@@ -264,12 +264,13 @@ impl Outbox {
         ReceivedRequest { flow, message }: &ReceivedRequest,
         status: u16,
         cause: &'static str,
+        reason: EndReason,
     ) {
         if *message.method() == Method::Register && message.to().tag.is_none() {
             let uri = Uri::parse(message.to().uri).ok();
             let user = uri.and_then(|uri| Aor::new(uri.user?, uri.host).ok());
             let (flow, request) = (*flow, message.bytes().clone());
-            self.event(Event::RegisterFailed { user, flow, request, status, cause });
+            self.event(Event::RegisterFailed { user, flow, request, status, cause, reason });
         }
     }
 

@@ -122,7 +122,7 @@ impl Interpreter {
             Err(CallError::CallerId(text)) => {
                 return skip(cx, &EndReason::CallerIdNotAllowed.cause_with(403, text));
             }
-            Err(error) => return skip(cx, &Cause { status: 503, text: error.to_string().into() }),
+            Err(error) => return skip(cx, &EndReason::NotAdmitted.cause_with(503, error)),
         };
         if record.phase == Phase::Inviting {
             party.answer_by = party.answer_by.min(script.answer_by);

@@ -6,13 +6,17 @@
 
 use holdline_leg::reply::status_of;
 use holdline_model::hash::fnv1a;
-use holdline_model::{CallRecord, LegId, Millis, Name, Target, TrunkAttempt};
+use holdline_model::{CallRecord, Cause, EndReason, LegId, Millis, Name, Target, TrunkAttempt};
 use holdline_routing::{CallOutcome, InviteOutcome};
 use holdline_sip::message::{HeaderName, Message};
 
 use super::scope::Scope;
 use crate::caller_id::without_parameters;
 use crate::{Event, link};
+
+/// A target that takes longer to ring is slow. This is the mean post-selection delay that ITU-T E.721
+/// allows for international calls.
+const RINGS_WITHIN_MS: u32 = 8_000;
 
 /// Tracks which reports have been made for one attempt.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,6 +46,52 @@ pub(super) fn attempt_sent(cx: &mut Scope<'_>, target: u16, since: Option<Millis
         known.push(TrunkAttempt { target, trunk, sent_ms, ..TrunkAttempt::default() });
     }
     TrunkReport { since, ..TrunkReport::default() }
+}
+
+/// Records that the INVITE to a target caused an ICMP error, or that its connection failed.
+pub(super) fn note_unreachable(cx: &mut Scope<'_>, leg: LegId) {
+    let mut silent = cx.agenda.attempts.iter_mut().filter(|attempt| is_silent(attempt));
+    if let Some(attempt) = silent.find(|attempt| LegId::Outbound(attempt.target) == leg) {
+        attempt.end_reason = Some(EndReason::Unreachable);
+    }
+}
+
+/// Returns the cause of a target's failure for which it has sent no response.
+pub(super) fn cause_of_silence(cx: &Scope<'_>, target: u16, status: u16) -> Cause {
+    let attempt = cx.agenda.attempts.iter().find(|attempt| attempt.target == target);
+    let reason = match attempt.and_then(|attempt| attempt.end_reason) {
+        Some(EndReason::Unreachable) => EndReason::Unreachable,
+        None if cx.record.asleep(target).is_some() => EndReason::NotWoken,
+        Some(_) | None => EndReason::NoResponse,
+    };
+    reason.cause(status)
+}
+
+/// Attributes the cancellation of a call to its current targets if none of them has rung.
+pub(super) fn blame_if_not_ringing(cx: &Scope<'_>, cause: Cause) -> Cause {
+    let record = cx.record;
+    let round = record.round();
+    let current = || cx.agenda.attempts.iter().filter(|attempt| round.contains(&attempt.target));
+    // A script repeats the outcome of its last `Dial` when no target is pending any more.
+    if record.pending().next().is_none() || current().any(|attempt| attempt.rang_ms.is_some()) {
+        return cause;
+    }
+    // Ringing may have been lost with a previous owner, and the caller has not waited for its repeat.
+    let is_first_owner = cx.agenda.epoch == record.admit_epoch;
+    let now_ms = age_ms(record, cx.now);
+    let is_slow =
+        current().any(|attempt| now_ms.saturating_sub(attempt.sent_ms) >= RINGS_WITHIN_MS);
+    if cause.reason == EndReason::NoAnswer {
+        EndReason::NoRinging.cause(cause.status)
+    } else if cause.reason == EndReason::Canceled && is_slow && is_first_owner {
+        EndReason::CanceledBeforeRinging.cause(cause.status)
+    } else {
+        cause
+    }
+}
+
+const fn is_silent(attempt: &TrunkAttempt) -> bool {
+    attempt.rang_ms.is_none() && attempt.over_ms.is_none()
 }
 
 impl TrunkReport {
@@ -80,7 +130,7 @@ impl TrunkReport {
     pub(super) fn on_slow(&mut self, cx: &mut Scope<'_>, attempt: u16) {
         record_result(cx, attempt, None);
         for known in cx.agenda.attempts.iter_mut().filter(|it| it.target == attempt) {
-            known.is_slow = true;
+            known.end_reason = Some(EndReason::NoRinging);
         }
         if !std::mem::replace(&mut self.is_outcome_reported, true) {
             let is_one_of_many = has_other_address(cx.record, attempt);
@@ -113,8 +163,15 @@ fn customer(cx: &Scope<'_>, trunk: &Name) -> Option<u64> {
 /// Records a target's response status, or `None` for a timeout.
 fn record_result(cx: &mut Scope<'_>, target: u16, status: Option<u16>) {
     let age_ms = Some(age_ms(cx.record, cx.now));
+    let is_canceled = cx.record.is_given_up();
     let mut open = cx.agenda.attempts.iter_mut().filter(|it| it.over_ms.is_none());
     let Some(attempt) = open.find(|it| it.target == target) else { return };
+    attempt.end_reason = match status {
+        None => attempt.end_reason.or(Some(EndReason::NoResponse)),
+        Some(..=299) => None,
+        Some(487) if is_canceled => Some(EndReason::Canceled),
+        Some(status) => Some(EndReason::of_response(status)),
+    };
     match status {
         Some(..=100) => {}
         Some(101..=199) => attempt.rang_ms = attempt.rang_ms.or(age_ms),

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use holdline_leg::reply::ErrorResponse;
-use holdline_model::{Aor, Epoch, Millis, SlotId, UserRecord};
+use holdline_model::{Aor, EndReason, Epoch, Millis, SlotId, UserRecord};
 use holdline_registrar::{
     ChallengeScope, CheckedRequest, CredentialVerdict, Login, Registrar, USERS, hash_request,
 };
@@ -168,7 +168,8 @@ impl Authenticator<'_> {
         let bytes = self.registrar.challenge(now, scope, request, (algorithms, salt), why);
         self.out.event(Event::Authenticated { outcome: why });
         if matches!(why, Authentication::Wrong { .. }) {
-            self.out.register_failed(request, scope.status(), "wrong_password");
+            let reason = EndReason::WrongPassword;
+            self.out.register_failed(request, scope.status(), reason.as_str(), reason);
             // Anybody can name a user in From, so a user's wrong password is no call of the tenant.
             let trunk = claimed_trunk(self.env, request);
             if let Some(trunk) = trunk.filter(|it| it.policy.proof.by_digest.is_some()) {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use holdline_model::hash::fnv1a;
 use holdline_model::program::{CallError, NewCall, RequestKey};
-use holdline_model::{CallId, Cause, Millis, Name, SlotId};
+use holdline_model::{CallId, Cause, EndReason, Millis, Name, SlotId};
 use holdline_routing::Routing;
 
 use super::CallEngine;
@@ -94,7 +94,8 @@ impl CallEngine {
             && self.tombstones() < options.max_tombstones.get()
             && self.env.capacity.has_capacity(&Originator::Api(tenant.clone()));
         has_capacity.then_some(id).ok_or_else(|| CallError::Limited {
-            cause: Cause { status: 503, text: "the node has no capacity for another call".into() },
+            cause: EndReason::NoCapacity
+                .cause_with(503, "the node has no capacity for another call"),
             retry_after_ms: Some(Millis::from(options.retry_after).0),
         })
     }

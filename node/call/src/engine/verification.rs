@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use holdline_model::{CallId, Cause, Millis, SlotId, Verification, WaitQueue};
+use holdline_model::{CallId, Cause, EndReason, Millis, SlotId, Verification, WaitQueue};
 use holdline_routing::VerifyPolicy;
 use holdline_sip::message::Message;
 
@@ -77,7 +77,10 @@ impl AwaitingCertificates {
     ) -> Result<(), Box<(Unverified, Option<Verification>)>> {
         let failure = |call, why: &str| {
             let text = format!("cannot fetch the certificate: {why}").into();
-            Box::new((call, Some(failed(Cause { status: 436, text }))))
+            Box::new((
+                call,
+                Some(failed(Cause { reason: EndReason::NotVerified, status: 436, text })),
+            ))
         };
         let Unverified { call, since, fetches, .. } = &unverified;
         if is_emergency(env, now, &call.caller, &call.request.message) {

@@ -105,7 +105,7 @@ pub(crate) fn rejection(policy: VerifyPolicy, verification: &Verification) -> Op
         VerifyPolicy::RejectFailed => verification.result == StirResult::Failed,
         VerifyPolicy::Require => true,
     };
-    let Cause { status, text } = verification.failure.as_ref().filter(|_| is_rejected)?;
+    let Cause { status, text, .. } = verification.failure.as_ref().filter(|_| is_rejected)?;
     Some(EndReason::NotVerified.cause_with(*status, text))
 }
 
@@ -126,12 +126,13 @@ pub(crate) fn failed(cause: Cause) -> Verification {
 
 /// Returns a failure for 438 Invalid Identity Header.
 fn invalid(why: &str) -> Verification {
-    failed(Cause { status: 438, text: why.into() })
+    failed(Cause { reason: EndReason::NotVerified, status: 438, text: why.into() })
 }
 
 /// Returns a failure for 428 Use Identity Header.
 fn unsigned(why: &str) -> Verification {
-    Verification { failure: Some(Cause { status: 428, text: why.into() }), ..Default::default() }
+    let cause = Cause { reason: EndReason::NotVerified, status: 428, text: why.into() };
+    Verification { failure: Some(cause), ..Default::default() }
 }
 
 /// How much older than the last diversion the earlier PASSporTs may be, because the call rang at

@@ -102,7 +102,7 @@ pub(crate) fn violations(world: &World) -> Vec<String> {
 /// Returns whether the call has failed because the ACK of a re-INVITE carried an SDP answer to the
 /// lost address.
 fn lacks_sdp_answer(world: &World) -> bool {
-    let has_timed_out = |cdr: &Cdr| cdr.cause.text.contains(EndReason::ReinviteAckTimeout.text());
+    let has_timed_out = |cdr: &Cdr| cdr.cause.reason == EndReason::ReinviteAckTimeout;
     !world.losses.is_empty()
         && has_late_reinvite(world)
         && world.consensus.cdrs.first().is_some_and(has_timed_out)
@@ -195,7 +195,7 @@ fn ending_violation(
         return is_late
             .then(|| format!("billed until {billed_until:?}, although both ends were gone"));
     }
-    if loses_audio(world) && cdr.cause.text.contains(EndReason::MediaLost.text()) {
+    if loses_audio(world) && cdr.cause.reason == EndReason::MediaLost {
         let is_late = billed_until > last_loss.max(answered_at) + takeovers + BILLING_ERROR;
         return is_late.then(|| format!("billed until {billed_until:?}, although it was silent"));
     }

@@ -93,7 +93,11 @@ pub(crate) fn run(point: &Point) -> Run {
             .rfind(|it| it.details.kind.is_none())
             .map_or(0, |cdr| cdr.duration_ms),
         is_ack_missing: world.consensus.cdrs.iter().any(|cdr| cdr.rating.is_ack_missing),
-        is_abandoned: world.consensus.cdrs.iter().any(|cdr| EndReason::Abandoned.is_in(&cdr.cause)),
+        is_abandoned: world
+            .consensus
+            .cdrs
+            .iter()
+            .any(|cdr| cdr.cause.reason == EndReason::Abandoned),
         counts: world.counts(),
         second_counts: world.second_counts(),
         takeovers: world.takeovers,

@@ -583,7 +583,7 @@ fn a_redirect_displaces_a_ringing_or_a_connected_party() {
         assert_eq!(sent[0], if is_answered { "BYE > target0" } else { "CANCEL > target0" });
         assert!(sent.iter().any(|it| it == "INVITE > target1"), "{sent:?}");
         assert!(world.requests.is_empty(), "the action of the old script is not requested");
-        assert!(EndReason::Displaced.is_in(&world.cdr().cause));
+        assert_eq!(world.cdr().cause.reason, EndReason::Displaced);
     }
 }
 
@@ -646,7 +646,7 @@ fn an_api_call_is_billed_and_hung_up_if_its_party_is_busy() {
     assert_eq!(world.record().phase, Phase::Finished);
     assert_eq!(parties(&world), [("carrier-b", Disposition::Busy, 486, 0)]);
     assert_eq!(own_cdr(&world).disposition, Disposition::Answered);
-    assert!(EndReason::NotConnected.is_in(&own_cdr(&world).cause));
+    assert_eq!(own_cdr(&world).cause.reason, EndReason::NotConnected);
 }
 
 /// Places a call to Bob that is to be connected to Carol. Returns the INVITEs to both.

@@ -1,4 +1,4 @@
-use holdline_model::{Disposition, HangupBy};
+use holdline_model::{Disposition, EndReason, HangupBy};
 use holdline_sip::message::{Message, quoted_invite};
 
 use super::driver::*;
@@ -94,6 +94,35 @@ fn an_icmp_error_from_the_last_target_fails_the_call_at_once_but_only_after_the_
     world.commit_held();
     assert_eq!(world.summaries(), ["408 INVITE > caller"]);
     assert_eq!(world.cdr().trunk_out.as_deref(), Some("carrier-b"));
+    assert_eq!(world.cdr().cause, EndReason::Unreachable.cause(408));
+    let attempts: Vec<_> = world.cdr().attempts.iter().map(|attempt| attempt.end_reason).collect();
+    assert_eq!(attempts, [Some(EndReason::Unreachable); 2]);
+}
+
+#[test]
+fn a_timeout_is_not_mistaken_for_the_icmp_error_of_an_earlier_target() {
+    let mut world = World::new();
+    let first = inviting(&mut world);
+    world.input(unreachable(&first));
+    world.pass(33_000);
+    assert_eq!(world.cdr().cause.reason, EndReason::NoResponse);
+}
+
+#[test]
+fn a_target_that_never_rings_is_blamed_when_the_caller_cancels() {
+    for (status, after_ms, reason) in [
+        (100, 9_000, EndReason::CanceledBeforeRinging),
+        (100, 900, EndReason::Canceled),
+        (180, 9_000, EndReason::Canceled),
+    ] {
+        let mut world = World::new();
+        let invite = inviting(&mut world);
+        world.receive(target(0), response(&invite, status, ""));
+        world.pass(after_ms);
+        world.receive(caller(), cancel_to_49());
+        world.receive(target(0), response(&invite, 487, ""));
+        assert_eq!(world.cdr().cause, reason.cause(487), "{status} after {after_ms} ms");
+    }
 }
 
 #[test]

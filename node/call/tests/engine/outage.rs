@@ -65,6 +65,7 @@ fn assert_billed_to_the_outage(world: &World, cause: &str) {
     let cdr = world.cdr();
     assert_eq!((cdr.duration_ms, cdr.ended_at), (TALK_MS, START.plus_ms(TALK_MS)));
     assert_eq!(*cdr.cause.text, format!("end time estimated after an outage: {cause}"));
+    assert_eq!((cdr.cause.reason.text(), cdr.details.is_end_estimated), (cause, true));
 }
 
 #[test]

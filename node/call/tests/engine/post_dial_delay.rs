@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::Event;
+use holdline_model::EndReason;
 use holdline_routing::{InviteOutcome, Routing};
 
 use super::driver::*;
@@ -40,8 +41,14 @@ fn a_slow_trunk_is_canceled_after_the_commit_and_reported() {
     world.expect(["ACK > target0"]);
     world.respond(&second, 486, "");
     let attempts: Vec<_> =
-        world.cdr().attempts.iter().map(|it| (it.over_ms, it.status, it.is_slow)).collect();
-    assert_eq!(attempts, [(Some(10_000), None, true), (Some(10_000), Some(486), false)]);
+        world.cdr().attempts.iter().map(|it| (it.over_ms, it.status, it.end_reason)).collect();
+    assert_eq!(
+        attempts,
+        [
+            (Some(10_000), None, Some(EndReason::NoRinging)),
+            (Some(10_000), Some(486), Some(EndReason::Busy))
+        ]
+    );
     let is_slow = |event: &&Event| matches!(event, Event::Trunk(it) if it.result == InviteOutcome::Slow && &*it.trunk == "carrier-a");
     assert_eq!(world.events.iter().filter(is_slow).count(), 1);
 }

@@ -447,7 +447,7 @@ fn a_reason_phrase_cannot_pass_for_an_abandoned_attempt() {
     let busy = String::from_utf8(response(&world.inviting(), 486, "").to_vec()).unwrap();
     let fields = busy.split_once("\r\n").unwrap().1;
     world.receive(target(0), format!("SIP/2.0 486 {}\r\n{fields}", EndReason::Abandoned.text()));
-    assert!(!EndReason::Abandoned.is_in(&world.cdr().cause));
+    assert_eq!(world.cdr().cause.reason, EndReason::Busy);
 }
 
 #[test]

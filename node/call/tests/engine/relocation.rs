@@ -710,7 +710,7 @@ fn a_relayed_call_whose_peer_does_not_follow_ends_and_its_silence_is_not_billed(
         status.inspect(|status| reply(&mut world, &to_caller, *status, ""));
         world.pass(within_ms);
         assert!(world.summaries().contains(&"BYE > target0".to_owned()), "{status:?}");
-        assert!(world.cdr().cause.text.contains(EndReason::MediaLost.text()));
+        assert_eq!(world.cdr().cause.reason, EndReason::MediaLost);
         assert_eq!(world.cdr().duration_ms, 10_000);
     }
 }
@@ -768,7 +768,7 @@ fn a_peer_cannot_prolong_a_move_in_which_it_declines_the_relay() {
             }
             world.pass(1_000);
         }
-        assert!(world.cdr().cause.text.contains(EndReason::MediaLost.text()), "{changes_port}");
+        assert_eq!(world.cdr().cause.reason, EndReason::MediaLost, "{changes_port}");
     }
 }
 

@@ -1,4 +1,4 @@
-use holdline_model::{Disposition, HangupBy, Phase};
+use holdline_model::{Disposition, EndReason, HangupBy, Phase};
 
 use super::driver::*;
 use holdline_call::{Event, Input};
@@ -121,6 +121,17 @@ fn the_answer_timeout_cancels_the_call_with_408() {
     let cdr = world.cdr();
     assert_eq!(cdr.disposition, Disposition::NoAnswer);
     assert_eq!(cdr.hangup_by, HangupBy::Timer);
+    assert_eq!(cdr.cause.reason, EndReason::NoAnswer);
+}
+
+#[test]
+fn a_target_that_has_not_rung_by_the_answer_timeout_is_not_an_unanswered_call() {
+    let mut world = World::with(|options| {
+        options.answer_timeout = std::time::Duration::from_secs(15);
+    });
+    world.inviting();
+    world.pass(17_000);
+    assert_eq!(world.cdr().cause, EndReason::NoRinging.cause(408));
 }
 
 #[test]

@@ -10,7 +10,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use holdline_call::{Input, Output, Query, RegistrarOptions};
 use holdline_kit::consensus::IDENTIFIER_KEY;
-use holdline_model::{Attestation, Cause, Listener, Millis, StirResult, Transport, Trust};
+use holdline_model::{
+    Attestation, Cause, EndReason, Listener, Millis, StirResult, Transport, Trust,
+};
 use holdline_routing::{
     Conditions, DiversionPolicy, Listeners, NumberEdit, NumberRule, RedirectPolicy, Route, Routing,
     Signed, StirKeys, Trunk, VerifyPolicy, VerifyTimes,
@@ -53,7 +55,11 @@ impl StirKeys for Keys {
     }
 
     fn verify(&self, _: Millis, signed: &Signed<'_>) -> Option<Result<(), Cause>> {
-        let invalid = Cause { status: 438, text: "the signature is invalid".into() };
+        let invalid = Cause {
+            reason: EndReason::NotVerified,
+            status: 438,
+            text: "the signature is invalid".into(),
+        };
         let certificate = self.fetched.lock().get(signed.url)?.clone();
         Some(certificate.and((signed.signature == b"good").then_some(()).ok_or(invalid)))
     }
@@ -470,7 +476,8 @@ fn the_policy_decides_which_calls_are_rejected() {
     ] {
         let statuses = calls.each_ref().map(|fields| {
             let (mut world, keys) = verifying(policy);
-            let cause = Cause { status: 437, text: "no root".into() };
+            let cause =
+                Cause { reason: EndReason::NotVerified, status: 437, text: "no root".into() };
             keys.fetched.lock().insert("https://untrusted".into(), Err(cause));
             status(&mut world, signed_call("1", fields))
         });

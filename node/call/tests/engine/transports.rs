@@ -1,7 +1,7 @@
 //! Transport-specific behavior: reliable transports need no retransmission, responses use the
 //! request's connection, and our Via and Contact name the transport.
 
-use holdline_model::{Flow, Millis, Transport};
+use holdline_model::{EndReason, Flow, Millis, Transport};
 use holdline_sip::message::HeaderName;
 
 use super::driver::{
@@ -106,6 +106,7 @@ fn a_connection_failure_causes_immediate_failover() {
     world.input(holdline_call::Input::Unsent { message: first });
     assert_eq!(world.summaries(), ["INVITE > target1"]);
     assert_eq!(world.record().attempt, 1);
+    assert_eq!(world.record().attempts[0].end_reason, Some(EndReason::Unreachable));
 }
 
 #[test]

@@ -166,14 +166,7 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
         fields.push(("relocation", detail.relocation.clone()));
     }
     match &detail.end {
-        Some(end) => {
-            let at = human::time(&end.at);
-            fields.push((
-                "ended",
-                format!("{at} by {}: {} {}", end.hangup_by, end.status, end.cause),
-            ));
-            fields.push(("cdr", end.cdr.clone()));
-        }
+        Some(end) => fields.extend(end_fields(end)),
         None if call.answered_at.is_none() => {
             let limit = human::dash(detail.answer_deadline.as_deref().map(human::time));
             fields.push(("deadline", format!("{limit} unless answered")));
@@ -184,6 +177,16 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
         }
     }
     fields
+}
+
+fn end_fields(end: &api::CallEndView) -> [(&'static str, String); 4] {
+    let at = human::time(&end.at);
+    [
+        ("ended", format!("{at} by {}: {} {}", end.hangup_by, end.status, end.cause)),
+        ("end reason", end.end_reason.as_str().to_owned()),
+        ("verdict", end.verdict.text.clone()),
+        ("cdr", end.cdr.clone()),
+    ]
 }
 
 /// `party` is set if the end has another party than `from` or `to`.

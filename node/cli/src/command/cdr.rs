@@ -127,11 +127,21 @@ fn list(
         limit: Some(page.limit),
         cursor: page.cursor,
     };
-    let header =
-        ["ID", "ENDED", "TENANT", "FROM", "TO", "DISPOSITION", "DURATION", "PRICE", "OWNERS"];
+    let header = [
+        "ID",
+        "ENDED",
+        "TENANT",
+        "FROM",
+        "TO",
+        "DISPOSITION",
+        "END REASON",
+        "DURATION",
+        "PRICE",
+        "OWNERS",
+    ];
     let response = target.client()?.send(api::list_cdrs(&query))?;
     if let Some(CdrPageView { items, next, .. }) = target.view(&response, output)? {
-        paged::print(&PageView { items, next }, (&header, &[6, 7]), |cdr| vec![row(cdr)], output)?;
+        paged::print(&PageView { items, next }, (&header, &[7, 8]), |cdr| vec![row(cdr)], output)?;
     }
     let lost = response.read()?.lost;
     lost.iter().for_each(|it| output.note(&cdr_loss::notice(&it.from, &it.to)));
@@ -162,7 +172,7 @@ fn price(cdr: &CdrView) -> String {
         (Some(price), None) => price.clone(),
         // A call that failed for another reason has lost no revenue.
         (None, _) if cdr.rating == "unpriced" && cdr.answered_at.is_some() => cdr.rating.clone(),
-        (None, _) if cdr.cause == EndReason::Unpriced.text() => cdr.rating.clone(),
+        (None, _) if cdr.end_reason == EndReason::Unpriced => cdr.rating.clone(),
         (None, _) => "-".to_owned(),
     }
 }
@@ -176,6 +186,7 @@ fn row(cdr: &CdrView) -> Vec<String> {
         human::user(&cdr.from),
         human::user(&cdr.to) + &cdr.kind_note(),
         cdr.disposition.clone(),
+        cdr.end_reason.as_str().to_owned(),
         human::duration(cdr.duration_ms),
         price(cdr),
         owners.join(">") + &api::relocation_note(&cdr.relocation),

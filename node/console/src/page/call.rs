@@ -3,7 +3,7 @@
 use axum::body::{Body, Bytes};
 use axum::extract::Path;
 use holdline_api as api;
-use holdline_api::{CallDetailView, CdrView, CdrsQuery, Problem, TraceView, number_of};
+use holdline_api::{CallDetailView, CdrView, CdrsQuery, Problem, number_of};
 use holdline_model::Money;
 use maud::{Markup, html};
 
@@ -25,6 +25,9 @@ pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
         }
         _ => None,
     };
+    // A rejected call has only a trace, and a call outlasts its trace.
+    let traced = trace.as_ref().ok().and_then(|trace| trace.verdict.as_ref());
+    let verdict = traced.or_else(|| Some(&call.as_ref().ok()?.end.as_ref()?.verdict));
     html! {
         div.heading {
             @match (&call, &trace) {
@@ -47,8 +50,8 @@ pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
                     title={ "holdline " (command) " --pcap call.pcapng" } { "Save as pcap" }
             }
         }
-        @if let Ok(TraceView { verdict: Some(verdict), .. }) = &trace {
-            div #verdict { (notice(if verdict.failed { Tone::Bad } else { Tone::Good }, &verdict.text, "")) }
+        @if let Some(verdict) = verdict {
+            div #verdict { (notice(Tone::of_end(verdict.blame, !verdict.failed), &verdict.text, "")) }
         }
         div #call .beside {
             (card("Ladder", &command, &render(&trace, ladder::diagram)))

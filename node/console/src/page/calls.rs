@@ -1,7 +1,7 @@
 //! The call search: its form and its results.
 
 use holdline_api as api;
-use holdline_api::time;
+use holdline_api::{Blame, Diagnosis, time};
 use holdline_model::Millis;
 use maud::{Markup, html};
 
@@ -112,17 +112,12 @@ fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Marku
 
 fn row(user: &ConsoleUser, call: &FoundCall) -> Markup {
     let to = if call.to.is_empty() { "no number" } else { &call.to };
-    let tone = match call.state.as_str() {
-        "answered" => Tone::Good,
-        "failed" | "rejected" => Tone::Bad,
-        _ => Tone::Plain,
-    };
     html! { tr id=(call.key) {
         th.number {
             @if user.identity.may(&api::show_call::ENDPOINT) { a href={ "#/calls/" (encoded(&call.id)) } { (to) } } @else { (to) }
         }
         td.number { (call.from) }
-        td { @if let Some(status) = call.status { (badge(tone, &format!("{status} {}", call.state))) } @else { (phase(&call.state)) } }
+        td { @if let Some(status) = call.status { (outcome(call, status)) } @else { (phase(&call.state)) } }
         td.reason { (call.reason) }
         td { @if let Some(at) = call.ended_at.as_ref().or(call.started_at.as_ref()) { (timestamp(at, user.now())) } }
         td.num { @if let Some(ms) = call.duration_ms { (duration(ms)) } }
@@ -132,5 +127,34 @@ fn row(user: &ConsoleUser, call: &FoundCall) -> Markup {
     } }
 }
 
+/// Renders the status of an ended call. An answered call that then failed is shown as dropped.
+fn outcome(call: &FoundCall, status: u16) -> Markup {
+    let blame = call.end_reason.map_or(Blame::NoFault, |reason| Diagnosis::new(reason, None).blame);
+    let is_answered = call.state == "answered";
+    let state = if is_answered && blame.is_failure() { "dropped" } else { call.state.as_str() };
+    badge(Tone::of_end(blame, is_answered), &format!("{status} {state}"))
+}
+
 const ROWS: usize = 25;
 const ACTIVE_ROWS: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use holdline_api::EndReason;
+
+    use super::*;
+
+    #[test]
+    fn only_an_answered_call_that_ended_normally_is_green() {
+        for (state, status, reason, tone, text) in [
+            ("answered", 200, EndReason::CallerHangup, Tone::Good, "200 answered"),
+            ("answered", 402, EndReason::BalanceExhausted, Tone::Bad, "402 dropped"),
+            ("no answer", 408, EndReason::Unreachable, Tone::Bad, "408 no answer"),
+            ("busy", 486, EndReason::Busy, Tone::Plain, "486 busy"),
+        ] {
+            let call =
+                FoundCall { state: state.into(), end_reason: Some(reason), ..FoundCall::default() };
+            assert_eq!(outcome(&call, status).0, badge(tone, text).0);
+        }
+    }
+}

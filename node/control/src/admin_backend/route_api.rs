@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_api::{CallMoveView, ReroutedView};
-use holdline_call::{CallEngine, CallOptions, RouteExplanation, TestedCall, USERS};
+use holdline_call::{CallEngine, CallOptions, RejectReason, RouteExplanation, TestedCall, USERS};
 use holdline_config::SELFTEST_TENANT;
-use holdline_model::{Cdr, Cidr, ClockReading, Flow, Millis};
+use holdline_model::{Cause, Cdr, Cidr, ClockReading, EndReason, Flow, Millis};
 use holdline_routing::{Destination, Routing};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
@@ -50,12 +50,13 @@ impl NodeApi {
                 found.limits = state.limits(|table| table.applicable_limits(record))?;
                 if let Some(customer) = state.limits(|table| table.suspended_payer(record))? {
                     let text = format!("{customer} is suspended").into();
-                    found.rejection = Some(holdline_model::Cause { status: 403, text });
+                    found.rejection =
+                        Some(Cause { reason: EndReason::Suspended, status: 403, text });
                 } else if !record.admission.demand.is_emergency
                     && state.disabled_trunks().stops_calls_from(&record.admission.trunk)
                 {
-                    let text = "calls from the trunk are disabled".into();
-                    found.rejection = Some(holdline_model::Cause { status: 503, text });
+                    let text = "calls from the trunk are disabled";
+                    found.rejection = Some(EndReason::TrunkDisabled.cause_with(503, text));
                 } else if let Some(cause) =
                     state.limits(|it| unaffordable(it.accounts(), record))?
                 {
@@ -135,10 +136,12 @@ const MAX_MOVES: usize = 20;
 fn unaffordable(
     accounts: &holdline_limit::Accounts,
     record: &holdline_model::CallRecord,
-) -> Option<holdline_model::Cause> {
+) -> Option<Cause> {
     let (payer, admission) = (record.payers().next()?, &record.admission);
     let utc = admission.utc_offset.to_utc(admission.at);
-    let limit = accounts.shortage(payer.tenant, payer.rate, utc)?.as_str();
+    let shortage = accounts.shortage(payer.tenant, payer.rate, utc)?;
+    let limit = shortage.as_str();
     let text = format!("the {limit} of tenant \"{}\" does not cover the call", payer.tenant).into();
-    Some(holdline_model::Cause { status: holdline_model::balance::PAYMENT_REQUIRED, text })
+    let reason = RejectReason::of_limit(shortage).end_reason();
+    Some(Cause { reason, status: holdline_model::balance::PAYMENT_REQUIRED, text })
 }

@@ -317,8 +317,14 @@ fn twilio_gets_its_status_names_and_its_units() {
     };
     let initiated = call_event(1, CallEventKind::Initiated);
     assert_eq!(["CallStatus", "CallDuration"].map(|it| field(&initiated, it)), ["initiated", ""]);
-    let end =
-        CallEnd { duration_ms: 60_001, price: None, currency: None, sip_status: 200, cause: None };
+    let end = CallEnd {
+        duration_ms: 60_001,
+        price: None,
+        currency: None,
+        sip_status: 200,
+        end_reason: holdline_model::EndReason::CallerHangup,
+        cause: None,
+    };
     let completed = CallEvent {
         status: CallStatus::Completed,
         end: Some(end),

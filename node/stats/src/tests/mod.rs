@@ -8,7 +8,8 @@ mod summaries;
 
 use holdline_model::rejected::RejectedGroup;
 use holdline_model::{
-    CallId, Cause, Cdr, CdrId, Disposition, HangupBy, Millis, Relocation, SlotId, TrunkAttempt,
+    CallId, Cause, Cdr, CdrId, Disposition, EndReason, HangupBy, Millis, Relocation, SlotId,
+    TrunkAttempt,
 };
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
@@ -24,7 +25,7 @@ const HOUR: u64 = 60 * MINUTE;
 /// 200 and 487 the trunk rings after 100 ms. An answered call lasts one minute.
 fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
     let attempts = tried.iter().zip(0_u32..).map(|(&(trunk, status), n)| TrunkAttempt {
-        is_slow: false,
+        end_reason: None,
         target: n as u16,
         trunk: trunk.into(),
         sent_ms: n * 1_000,
@@ -53,7 +54,7 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
         ended_at: over_at.plus_ms(duration_ms),
         duration_ms,
         disposition: if status == 200 { Disposition::Answered } else { Disposition::Failed },
-        cause: Cause { status, text: "".into() },
+        cause: Cause { reason: EndReason::of_response(status), status, text: "".into() },
         hangup_by: if tried.is_empty() { HangupBy::Switch } else { HangupBy::Callee },
         owners: Vec::new(),
         takeovers: 0,

@@ -90,8 +90,8 @@ fn write(FailedCall { call, from, ending, suppressed }: &FailedCall) {
         %call,
         trunk_in = from.as_deref(),
         trunk_out = ending.trunk.as_deref(),
-        status = ending.status,
-        cause = &*ending.cause,
+        status = ending.cause.status,
+        end_reason = ending.cause.reason.as_str(),
         phase = ending.phase.as_str(),
         suppressed = (*suppressed > 0).then_some(*suppressed),
         "call failed"

@@ -13,8 +13,8 @@ use holdline_model::limit::LimitRejection;
 use holdline_model::media::MediaState;
 use holdline_model::program::{CallError, Fetch, NewCall, Order};
 use holdline_model::{
-    Aor, CallChange, CallCommand, CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind,
-    Millis, Name, Relocation, Reply, SlotId,
+    Aor, CallChange, CallCommand, CallId, CallIdentifier, CallRecord, Cause, EndReason, Epoch,
+    Flow, IdentifierKind, Millis, Name, Relocation, Reply, SlotId,
 };
 use holdline_sip::message::{Message, Method};
 use holdline_trace::{
@@ -35,8 +35,10 @@ pub(crate) struct TraceTap {
     batch: Vec<(Millis, Observation)>,
     /// Whether the last observation is the message that the engine is handling.
     has_message: bool,
-    /// The reason for the rejection that is about to be sent.
-    rejection: Option<&'static str>,
+    /// The reason for the rejection that is about to be sent, with its more specific label.
+    rejection: Option<(EndReason, &'static str)>,
+    /// The call whose end, just committed, was ordered by a suspension.
+    suspended: Option<CallId>,
     /// Whether the message that is about to be sent is a rejection outside the sample.
     skips_next: bool,
     shed: ShedSample,
@@ -52,6 +54,8 @@ pub(crate) struct TappedProposal {
     trunk: Option<Name>,
     /// The totals of the audio, if the proposal ends a relayed call. Its commit deletes them.
     quality: Vec<LegQuality>,
+    /// Whether the proposal hangs up a call of a suspended customer. Its commit forgets that.
+    is_suspension: bool,
 }
 
 impl TraceTap {
@@ -62,6 +66,7 @@ impl TraceTap {
             batch: Vec::new(),
             has_message: false,
             rejection: None,
+            suspended: None,
             skips_next: false,
             shed: ShedSample::default(),
             failures: FailureLog::new(traces.failed.clone()),
@@ -105,11 +110,11 @@ impl TraceTap {
         if std::mem::take(&mut self.skips_next) {
             return;
         }
-        if let Some(cause) = self.rejection.take()
+        if let Some((reason, label)) = self.rejection.take()
             && let Some((trace, status)) = self.traces.reader.keys.rejected_invite(flow, bytes)
         {
-            let (trunk, ending) =
-                (engine.trunk(flow), CallEnding::rejected(status, cause, Name::default()));
+            let trunk = engine.trunk(flow);
+            let ending = CallEnding::rejected(Cause { reason, status, text: label.into() });
             self.failures.ended(now, trace.as_call(), trunk, &ending);
             let trunk = trunk.and_then(|name| self.config.routing.trunk(name));
             let source = trunk.map(|trunk| (trunk.name.clone(), trunk.tenant.clone()));
@@ -133,7 +138,19 @@ impl TraceTap {
             self.remark(now, call, text);
         }
         let quality = self.final_quality(engine, command).unwrap_or_default();
-        TappedProposal { call, change: command.change.name(), trunk, quality }
+        let is_suspension = self.is_suspension(command);
+        TappedProposal { call, change: command.change.name(), trunk, quality, is_suspension }
+    }
+
+    /// The engine takes a suspension for an administrator's hangup. Apply tells them apart for the CDR.
+    fn is_suspension(&self, command: &CallCommand) -> bool {
+        let cause = match &command.change {
+            CallChange::End(end) => &end.cause,
+            CallChange::Fail(fail) => &fail.cause,
+            _ => return false,
+        };
+        cause.reason == EndReason::AdminHangup
+            && self.traces.state.limits(|table| table.is_ending(command.call)).unwrap_or(false)
     }
 
     fn final_quality(&self, engine: &CallEngine, command: &CallCommand) -> Option<Vec<LegQuality>> {
@@ -151,14 +168,16 @@ impl TraceTap {
         reply: &Reply,
         took_ns: u64,
     ) {
-        let TappedProposal { call, change, trunk, quality } = proposal;
+        let TappedProposal { call, change, trunk, quality, is_suspension } = proposal;
+        self.suspended = is_suspension.then_some(call);
         for leg in quality.into_iter().filter(|_| matches!(reply, Reply::Ended(_))) {
             self.note(now, call, TraceEvent::Quality(Box::new(leg)));
         }
         match reply {
             Reply::Limited(LimitRejection { class, shortage, status, .. }) if trunk.is_some() => {
-                let cause = RejectReason::of_limit(*shortage).as_str();
-                let ending = CallEnding::rejected(*status, cause, class.clone());
+                let reason = RejectReason::of_limit(*shortage).end_reason();
+                let ending =
+                    CallEnding::rejected(Cause { reason, status: *status, text: class.clone() });
                 self.ended(now, call, trunk.as_ref(), ending);
             }
             Reply::Limited(LimitRejection { class, status: PAYMENT_REQUIRED, .. }) => {
@@ -172,13 +191,12 @@ impl TraceTap {
                 self.remark(now, call, format!("limit {class} is reached on the next trunk"));
             }
             Reply::Rejected(holdline_model::Rejection::Merged { .. }) => {
-                let ending =
-                    CallEnding::rejected(482, RejectReason::Merged.as_str(), Name::default());
+                let ending = CallEnding::rejected(RejectReason::Merged.cause(482));
                 self.ended(now, call, trunk.as_ref(), ending);
             }
             Reply::Rejected(holdline_model::Rejection::Duplicate { call: first, .. }) => {
                 let ending =
-                    CallEnding::rejected(482, "duplicate", first.to_string().as_str().into());
+                    CallEnding::rejected(EndReason::DuplicateRequest.cause_with(482, first));
                 self.ended(now, call, trunk.as_ref(), ending);
             }
             Reply::Rejected(reason) => {
@@ -212,21 +230,21 @@ impl TraceTap {
                         | RejectReason::DailyLimit
                 ) =>
             {
-                self.rejection = Some(reason.as_str());
+                self.rejection = Some((reason.end_reason(), reason.as_str()));
             }
-            Event::RegisterFailed { user, flow, request, status, cause } => {
+            Event::RegisterFailed { user, flow, request, status, reason, .. } => {
                 let user = user.as_ref().map(Aor::as_str).unwrap_or_default();
                 self.observe(now, || {
                     let tenant = engine.tenant_of(&format!("sip:{user}"));
-                    let ending = CallEnding::of_register(*status, cause, user.into());
+                    let ending = CallEnding::of_register(*reason, *status, user.into());
                     Observation::RegisterFailed(*flow, request.clone(), Box::new(ending), tenant)
                 });
             }
             Event::Authenticated { outcome: Authentication::Verified } => {}
             Event::Authenticated { outcome: Authentication::Wrong { .. } } => {
-                self.rejection = Some("wrong_password")
+                self.rejection = Some((EndReason::WrongPassword, ""))
             }
-            Event::Authenticated { .. } => self.rejection = Some("challenged"),
+            Event::Authenticated { .. } => self.rejection = Some((EndReason::Challenged, "")),
             Event::Dropped { reason } if self.has_message && *reason != DropReason::Absorbed => {
                 self.observe(now, || Observation::Ignored(reason.as_str()));
             }
@@ -249,22 +267,25 @@ impl TraceTap {
                     self.note(now, *call, event);
                 }
             }
-            Event::Ended { call, .. } => {
-                if let Some(record) = engine.record(*call)
-                    && let Some(ending) = CallEnding::of(record)
-                {
-                    self.ended(now, *call, Some(&record.admission.trunk), ending);
-                }
-            }
+            Event::Ended { call, .. } => self.call_ended(now, engine, *call),
             _ => self.comment(now, engine, event),
         }
+    }
+
+    fn call_ended(&mut self, now: Millis, engine: &CallEngine, call: CallId) {
+        let Some(record) = engine.record(call) else { return };
+        let Some(mut ending) = CallEnding::of(record) else { return };
+        if self.suspended.take() == Some(call) {
+            ending.cause = EndReason::Suspended.cause(ending.cause.status);
+        }
+        self.ended(now, call, Some(&record.admission.trunk), ending);
     }
 
     /// Notes that the INVITE that was just observed is rejected for overload. Outside the sample, the
     /// INVITE and its response are not traced.
     fn overloaded(&mut self, now: Millis) {
         if self.shed.takes(now) {
-            self.rejection = Some(RejectReason::Overload.as_str());
+            self.rejection = Some((EndReason::Overload, ""));
             return;
         }
         self.has_message = false;

@@ -4,18 +4,18 @@
 
 pub(crate) mod parts;
 mod restricted;
-mod verdict;
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
 
-use holdline_model::{EndReason, Millis, Name, NodeId, Side, TransferReason};
+use holdline_model::{Cause, EndReason, Millis, Name, NodeId, Side, TransferReason};
 
-use self::parts::{Participant, ParticipantRole, RowKind, TraceVerdict};
+use self::parts::{Participant, ParticipantRole, RowKind};
 use crate::head::MessageHead;
+use crate::verdict::words;
 use crate::{
     CallEnding, CallSummary, CapturedMessage, EndingPhase, GatheredTraces, Handover, RouteTaken,
-    TraceEntry, TraceEvent,
+    TraceEntry, TraceEvent, TraceVerdict,
 };
 
 /// The ladder diagram of one call, ready to be rendered.
@@ -67,10 +67,6 @@ struct LadderBuilder<'a> {
     /// code.
     callee: Option<usize>,
     last_status: Option<u16>,
-    /// When that callee was invited. `None` once it rings, or if a gap could hide the ringing.
-    silent_since: Option<Millis>,
-    /// How long the callee had gone without ringing when the call was canceled.
-    silent_ms: u64,
     /// The columns of the trunks that were canceled because they did not ring in time.
     slow: Vec<usize>,
     ending: Option<&'a CallEnding>,
@@ -118,11 +114,14 @@ impl Ladder {
             builder.node = 1 + nodes.iter().position(|it| *it == node)?;
             builder.event(node, &entry.event);
         }
-        let LadderBuilder { participants, rows, ending, last_status, silent_ms, slow, .. } =
-            builder;
-        let mut verdict = ending.map(|it| verdict::of(it, last_status, silent_ms));
+        let LadderBuilder { participants, rows, ending, slow, .. } = builder;
+        let mut verdict = ending.map(TraceVerdict::new);
         if let Some((verdict, slow)) = verdict.as_mut().zip(slow.first()) {
-            verdict.text += &verdict::slow_trunk(&participants[*slow].name);
+            let trunk = &participants[*slow].name;
+            verdict.text += &format!(
+                " Before that, trunk {trunk} exceeded the limit on post-dial delay and was \
+                 canceled; see `holdline stats --trunk {trunk}`."
+            );
         }
         Some(Self { call, participants, rows, verdict, ending: ending.cloned() })
     }
@@ -161,9 +160,6 @@ impl<'a> LadderBuilder<'a> {
             }),
             TraceEvent::Routed(route) => self.routed(route),
             TraceEvent::Committed { change, took_us } => {
-                if change == "Cancel" {
-                    self.silent_ms = self.silent_since.map_or(0, |since| self.at.since(since));
-                }
                 let (ms, tenths) = (took_us / 1_000, took_us % 1_000 / 100);
                 self.note(RowKind::Commit, &format!("{change} committed in {ms}.{tenths} ms"));
             }
@@ -226,11 +222,6 @@ impl<'a> LadderBuilder<'a> {
         let is_response = is_response && !self.slow.contains(&peer);
         if peer > 0 && !is_retransmission && (is_response || head.is_initial_invite()) {
             (self.callee, self.last_status) = (Some(peer), status);
-            match status {
-                None => self.silent_since = Some(self.at),
-                Some(101..=299) => self.silent_since = None,
-                _ => {}
-            }
         }
         let text = match head.status_line().map(String::from_utf8_lossy) {
             Some(line) if method == "INVITE" => line.into_owned(),
@@ -335,24 +326,35 @@ impl<'a> LadderBuilder<'a> {
 
     /// Adds a note on how the call ended, unless the peers' own messages already show it.
     fn ended(&mut self, ending: &CallEnding) {
-        match (ending.phase, &*ending.cause) {
-            (
-                _,
-                "caller_hung_up" | "callee_hung_up" | "canceled" | "busy" | "rejected"
-                | "challenged",
-            ) => {}
-            (_, "limited") => self.decision(&format!("limit \"{}\" reached", ending.detail)),
-            (EndingPhase::Admission | EndingPhase::Registration, cause) => {
-                self.decision(&format!("rejected: {}", cause.replace('_', " ")))
-            }
-            _ if self.has_failure(&ending.detail) => {}
-            _ => self.decision(&ending.detail),
+        let Cause { reason, text, .. } = &ending.cause;
+        let is_from_peer = reason.is_response()
+            || matches!(
+                reason,
+                EndReason::CallerHangup
+                    | EndReason::CalleeHangup
+                    | EndReason::Canceled
+                    | EndReason::CanceledBeforeRinging
+                    | EndReason::Challenged
+            );
+        if is_from_peer || self.has_failure(text) {
+            return;
         }
+        self.decision(&match ending.phase {
+            EndingPhase::Admission if *reason == EndReason::LimitReached => {
+                format!("limit \"{text}\" reached")
+            }
+            EndingPhase::Admission | EndingPhase::Registration => {
+                format!("rejected: {}", words(*reason))
+            }
+            EndingPhase::Routing | EndingPhase::Inviting | EndingPhase::Answered => {
+                text.to_string()
+            }
+        });
     }
 
     /// Returns whether `text` is the failure of an application, and an earlier row gives its reason.
     fn has_failure(&self, text: &str) -> bool {
-        let prefix = EndReason::ApplicationFailed.text().split('<').next().unwrap_or_default();
+        let prefix = EndReason::ApplicationFailed.prefix().unwrap_or_default();
         let reason = text.strip_prefix(prefix).map(printable);
         reason.is_some_and(|reason| self.rows.iter().any(|row| row.text.ends_with(&reason)))
     }
@@ -371,7 +373,6 @@ impl<'a> LadderBuilder<'a> {
     }
 
     fn note(&mut self, kind: RowKind, text: &str) {
-        self.silent_since.take_if(|_| kind == RowKind::Gap);
         self.rows.push(self.row(kind, text));
     }
 
@@ -417,4 +418,4 @@ pub fn printable(text: &str) -> String {
     shown
 }
 
-const MAX_TEXT_BYTES: usize = 512;
+pub(crate) const MAX_TEXT_BYTES: usize = 512;

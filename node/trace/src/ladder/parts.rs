@@ -43,33 +43,3 @@ pub enum RowKind {
     /// Rows may be missing at this point.
     Gap,
 }
-
-/// The diagnosis of how a call ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct TraceVerdict {
-    /// True if the call was not answered or was dropped.
-    pub failed: bool,
-    /// The party responsible for the outcome.
-    pub blame: Blame,
-    /// One sentence that states where the problem is, what happened and what to do.
-    pub text: String,
-}
-
-/// The party responsible for how a call ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Blame {
-    /// No party is known to be at fault: for example, the call was hung up, busy or canceled.
-    NoFault,
-    /// The party that placed the call.
-    Caller,
-    /// The called device.
-    Callee,
-    /// The outbound trunk.
-    Trunk,
-    /// A route, barring rule, limit or credential that is wrong or missing, or that rejected the
-    /// call.
-    Configuration,
-    /// This cluster.
-    Switch,
-}

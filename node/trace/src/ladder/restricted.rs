@@ -3,10 +3,10 @@
 use holdline_model::{EndReason, Side};
 use holdline_sip::message::reason_phrase;
 
+use super::Ladder;
 use super::parts::{Participant, ParticipantRole, RowKind};
-use super::{Ladder, verdict};
-use crate::CapturedMessage;
 use crate::head::MessageHead;
+use crate::{CapturedMessage, TraceVerdict};
 
 impl Ladder {
     /// Returns what the call's tenant may see. `is_own` returns whether a trunk is the tenant's.
@@ -22,7 +22,7 @@ impl Ladder {
         for row in &mut self.rows {
             // The cause of a party that was not dialed may name a rule or a limit.
             if row.kind == RowKind::Application
-                && let Some(text) = EndReason::fixed_text(&row.text)
+                && let Some(text) = EndReason::quoted_for_tenant(&row.text)
             {
                 row.text = text;
             }
@@ -64,7 +64,7 @@ impl Ladder {
         for row in &mut self.rows {
             (row.from, row.to) = (moved[row.from], row.to.map(|to| moved[to]));
         }
-        let verdict = self.ending.take().map(|ending| verdict::for_tenant(ending, &is_own));
+        let verdict = self.ending.take().map(|ending| TraceVerdict::for_tenant(&ending, &is_own));
         Self { call: self.call.for_tenant(&is_own), participants: columns, verdict, ..self }
     }
 

@@ -14,7 +14,8 @@ use holdline_guard::Meter;
 use holdline_limit::LimitPlan;
 use holdline_model::limit::{LimitRequest, Operation};
 use holdline_model::{
-    CallId, Flow, IdentifierKind, Millis, Name, NodeId, Side, SlotId, Target, TransferReason,
+    CallId, EndReason, Flow, IdentifierKind, Millis, Name, NodeId, Side, SlotId, Target,
+    TransferReason,
 };
 
 use self::open_trace::{OpenTrace, TraceDecision};
@@ -184,7 +185,7 @@ impl Recorder {
     ) {
         let Some(open) = self.open(trace, at) else { return };
         // Rejecting a duplicate INVITE does not end the active call.
-        if open.is_active && ending.cause != "not_admitted" {
+        if open.is_active && ending.cause.reason != EndReason::NotAdmitted {
             return;
         }
         if let Some((trunk, tenant)) = source {
@@ -213,7 +214,7 @@ impl Recorder {
             open.summary.belongs_to(tenant);
         }
         if is_new {
-            open.registers(&ending.detail, &String::from_utf8_lossy(head.call_id));
+            open.registers(&ending.cause.text, &String::from_utf8_lossy(head.call_id));
             self.message(at, false, flow, request);
         }
         self.add(trace, at, TraceEvent::Ended(ending));

@@ -81,17 +81,21 @@ impl OpenTrace {
         summary.aliases.extend(received.map(|uri| Routing::number(uri).into()));
         summary.aliases.extend(Some(before).filter(|it| !it.is_empty() && *it != summary.to));
         summary.aliases.truncate(MAX_CALLS);
-        (summary.status, summary.is_failure, summary.rejection) = (None, false, None);
+        summary.status = None;
+        summary.end_reason = None;
+        summary.is_failure = false;
+        summary.rejection = None;
         summary.calls.retain(|call| *call != admitted.call);
         summary.calls.push(admitted.call);
         (summary.calls.len() > MAX_CALLS).then(|| summary.calls.remove(0))
     }
 
     pub(super) fn end(&mut self, ending: &CallEnding) {
-        (self.summary.status, self.summary.is_failure) = (Some(ending.status), ending.is_failure());
+        self.summary.status = Some(ending.cause.status);
+        self.summary.end_reason = Some(ending.cause.reason);
+        self.summary.is_failure = ending.is_failure();
         let is_rejected = ending.phase == EndingPhase::Admission && ending.is_failure();
-        self.summary.rejection =
-            is_rejected.then(|| (Name::from(&*ending.cause), ending.detail.clone()));
+        self.summary.rejection = is_rejected.then(|| ending.detail().unwrap_or_default().into());
         (self.is_active, self.has_changed) = (false, true);
     }
 

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use holdline_model::{
     Accepted, AckBody, Attempt, CallChange, CalleeAnswer, Cancel, CancelCause, Cause, CdrId,
-    Command, CseqShift, Dialog, Disposition, Early, End, Fail, HangupBy, IdentifierKey, LegId,
-    LegState, Millis, Name, Phase, Rejection, Reply, Sweep, limits,
+    Command, CseqShift, Dialog, Disposition, Early, End, EndReason, Fail, HangupBy, IdentifierKey,
+    LegId, LegState, Millis, Name, Phase, Rejection, Reply, Sweep, limits,
 };
 
 use super::{CALL, Cluster, admit, flow};
@@ -48,7 +48,14 @@ pub(super) fn attempt(index: u16) -> CallChange {
 }
 
 pub(super) fn end(by: HangupBy) -> CallChange {
-    let mut end = End::new(by, Cause { status: 200, text: Name::from("Normal call clearing") });
+    let reason = match by {
+        HangupBy::Caller => EndReason::CallerHangup,
+        HangupBy::Callee => EndReason::CalleeHangup,
+        HangupBy::Admin => EndReason::AdminHangup,
+        HangupBy::Timer => EndReason::MaxDuration,
+        HangupBy::Switch => EndReason::ScriptEnded,
+    };
+    let mut end = End::new(by, reason.cause(200));
     for (leg, party, cseq) in [(CALLER, HangupBy::Caller, 7), (CALLEE, HangupBy::Callee, 8)] {
         if by == party {
             end.hung_up = Some((leg, 2));
@@ -63,7 +70,11 @@ pub(super) fn fail(status: u16, disposition: Disposition) -> CallChange {
     CallChange::Fail(Box::new(Fail {
         attempt: 0,
         by: HangupBy::Callee,
-        cause: Cause { status, text: Name::from("because") },
+        cause: Cause {
+            reason: EndReason::of_response(status),
+            status,
+            text: Name::from("because"),
+        },
         disposition,
         response: Bytes::from_static(b"SIP/2.0 486 Busy Here"),
         late_answer: None,

@@ -1,9 +1,9 @@
 //! CDR retention, cursors and purges.
 
 use holdline_model::{
-    CallChange, Cause, CdrCommand, CdrCursor, CdrFilter, CdrId, CdrRange, Command, CursorChange,
-    CursorCommand, CursorKind, CursorStart, Disposition, Fail, HangupBy, Millis, PlannedBatch,
-    PurgeCdrs, Rejection, Reply, SetConfig, UtcOffset, limits,
+    CallChange, CdrCommand, CdrCursor, CdrFilter, CdrId, CdrRange, Command, CursorChange,
+    CursorCommand, CursorKind, CursorStart, Disposition, EndReason, Fail, HangupBy, Millis,
+    PlannedBatch, PurgeCdrs, Rejection, Reply, SetConfig, UtcOffset, limits,
 };
 
 use super::{Cluster, admit, call_command};
@@ -20,7 +20,7 @@ fn with_cdrs(calls: u64) -> Cluster {
         cluster.run(&call_command(call, 1, 1, 2_000, change));
         let fail = Fail {
             attempt: 0,
-            cause: Cause { status: 486, text: "busy".into() },
+            cause: EndReason::Busy.cause_with(486, "busy"),
             by: HangupBy::Callee,
             disposition: Disposition::Busy,
             response: bytes::Bytes::new(),

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use holdline_model::limit::{ConcurrentConfig, Demand, Dimension, LimitConfig, Match};
 use holdline_model::program::{Destination, DialVerb, Instructions, Origin, Program, Verb};
 use holdline_model::{
-    Accepted, AckBody, CallChange, CallRecord, Cancel, CancelCause, Cause, Charge, Controller,
-    Dial, Disposition, Fail, HangupBy, LegId, LegState, LocalRequest, Millis, NewTarget, Offer,
-    OfferAnswered, Phase, Rejection, Reply, Script, ScriptChange, Sdp, Side, Target, Transfer,
-    TransferKind, limits,
+    Accepted, AckBody, CallChange, CallRecord, Cancel, CancelCause, Charge, Controller, Dial,
+    Disposition, EndReason, Fail, HangupBy, LegId, LegState, LocalRequest, Millis, NewTarget,
+    Offer, OfferAnswered, Phase, Rejection, Reply, Script, ScriptChange, Sdp, Side, Target,
+    Transfer, TransferKind, limits,
 };
 
 use super::calls::{CALLEE, CALLER, answer, dialog, end, fail};
@@ -58,7 +58,7 @@ pub(super) fn offer_answered(leg: LegId, status: u16) -> CallChange {
 
 pub(super) fn failure(attempt: u16, is_late_answer: bool) -> Box<Fail> {
     let late_answer = is_late_answer.then(|| Box::new(dialog("late")));
-    let cause = Cause { status: 488, text: "because".into() };
+    let cause = EndReason::OfferRejected.cause(488);
     Box::new(Fail { late_answer, ..Fail::new(attempt, HangupBy::Switch, cause) })
 }
 

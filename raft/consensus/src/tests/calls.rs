@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use holdline_model::{
-    AddressScope, Admit, CallChange, CallCommand, CallId, Cause, ClusterId, Command, Disposition,
-    Epoch, Fail, Flow, FormCluster, HangupBy, Incarnation, Millis, NodeId, NodeRole, NodeUp,
-    SlotId, Step,
+    AddressScope, Admit, CallChange, CallCommand, CallId, ClusterId, Command, Disposition,
+    EndReason, Epoch, Fail, Flow, FormCluster, HangupBy, Incarnation, Millis, NodeId, NodeRole,
+    NodeUp, SlotId, Step,
 };
 
 pub(super) const CLUSTER: ClusterId = ClusterId(77);
@@ -60,7 +60,7 @@ pub(super) fn fail(number: u64) -> Command {
     let fail = Fail {
         attempt: 0,
         by: HangupBy::Callee,
-        cause: Cause { status: 486, text: "Busy Here".into() },
+        cause: EndReason::Busy.cause_with(486, "Busy Here"),
         disposition: Disposition::Busy,
         response: Bytes::new(),
         late_answer: None,

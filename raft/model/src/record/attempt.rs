@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Name;
+use crate::{EndReason, Name};
 
 /// One INVITE to one target. Times are milliseconds after the call's admission.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,8 +26,8 @@ pub struct TrunkAttempt {
     pub over_ms: Option<u32>,
     /// The status code of the final response, or `None` if there was none.
     pub status: Option<u16>,
-    /// Whether the attempt was canceled because the target did not ring in time.
-    pub is_slow: bool,
+    /// Why the attempt failed. `None` if it was answered, or the call did not wait for its outcome.
+    pub end_reason: Option<EndReason>,
 }
 
 /// The attempts of a call in the order in which they started, at most

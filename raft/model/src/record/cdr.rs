@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::program::{Origin, Program};
 use crate::record::{
-    CallRecord, LegId, OwnerSpan, Relocation, RouteDecision, TransferKind, TrunkAttempts,
+    CallRecord, Cause, LegId, OwnerSpan, Relocation, RouteDecision, TransferKind, TrunkAttempts,
 };
 use crate::{CallId, CdrId, Millis, Name, UtcOffset};
 
@@ -90,6 +90,8 @@ pub struct CdrDetails {
     pub diverted_by: Option<String>,
     /// The Q.850 cause in the Reason header of the message that ended the call (RFC 3326).
     pub q850: Option<u8>,
+    /// Whether the call ended unnoticed during an outage, so that its end is dated back to it.
+    pub is_end_estimated: bool,
     /// Set if the media was relayed.
     pub media: Option<Box<crate::media::CdrMedia>>,
     /// Set in the CDR of a programmed call, and in those of the parties that its tenant pays for.
@@ -315,15 +317,6 @@ impl Disposition {
             Self::Canceled => "CANCELED",
         }
     }
-}
-
-/// The reason why a call ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cause {
-    /// The closest SIP status code. It is 200 for an answered call that was hung up normally.
-    pub status: u16,
-    /// A short human-readable description.
-    pub text: Name,
 }
 
 /// The party that ended a call.

@@ -42,9 +42,7 @@ pub use call::{
 };
 pub use cdr::plain_number;
 pub(crate) use cdr::user_of;
-pub use cdr::{
-    Cause, Cdr, CdrDetails, CdrProgram, Disposition, HangupBy, InvalidPattern, NumberPattern,
-};
+pub use cdr::{Cdr, CdrDetails, CdrProgram, Disposition, HangupBy, InvalidPattern, NumberPattern};
 pub use cdr_cursor::{
     CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
 };
@@ -54,7 +52,7 @@ pub use cluster::ClusterRecord;
 pub use config::ConfigVersion;
 pub use dialing::{BranchFailure, Dial};
 pub use dialog::{CseqShift, Dialog, Side};
-pub use end_reason::EndReason;
+pub use end_reason::{Cause, EndReason};
 pub use holdline_types::{Ha1, LegId, RateTerms};
 pub use interim::InterimRecord;
 pub use leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};

@@ -303,7 +303,7 @@ impl Script {
     pub fn bounded(cause: &Cause) -> Cause {
         let fits = |(at, it): &(usize, char)| at + it.len_utf8() <= limits::MAX_CAUSE_BYTES;
         let text: String = cause.text.char_indices().take_while(fits).map(|(_, it)| it).collect();
-        Cause { status: cause.status, text: text.into() }
+        Cause { text: text.into(), ..*cause }
     }
 }
 
@@ -377,13 +377,13 @@ impl Program {
     /// another tenant. Only the program's tenant may see it.
     #[must_use]
     pub fn concealed_failure(&self, end: &Cause) -> Option<&Cause> {
-        let script = EndReason::ScriptEnded.is_in(end).then_some(&self.script)?;
+        let script = (end.reason == EndReason::ScriptEnded).then_some(&self.script)?;
         if let ScriptStep::Ending(ScriptEnd::Failed(cause)) = &script.step {
             return Some(cause);
         }
         let is_finished = script.step == ScriptStep::Ending(ScriptEnd::Finished);
         let cause = script.failure.as_ref().map(|failure| &failure.cause);
-        cause.filter(|cause| is_finished && EndReason::NotDialed.is_in(cause))
+        cause.filter(|cause| is_finished && cause.reason == EndReason::NotDialed)
     }
 
     /// Returns the part that exceeds a limit.

@@ -172,7 +172,7 @@ pub(crate) fn dialog() -> Dialog {
 }
 
 pub(crate) fn cause() -> Cause {
-    Cause { status: 486, text: "busy".into() }
+    EndReason::Busy.cause_with(486, "busy")
 }
 
 pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
@@ -194,6 +194,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
             sent_callee: Some("77b".to_owned()),
             diverted_by: Some("sip:d@h".to_owned()),
             q850: Some(17),
+            is_end_estimated: true,
             media: Some(Box::new(holdline_model::media::CdrMedia {
                 callee: media::QUALITY,
                 ..Default::default()
@@ -828,7 +829,16 @@ pub(crate) fn cdr_retention() -> CdrRetention {
 
 fn attempts() -> TrunkAttempts {
     let (trunk, rang_ms, over_ms, status) = ("a".into(), Some(3), Some(4), Some(200));
-    [TrunkAttempt { target: 1, trunk, sent_ms: 2, rang_ms, over_ms, status, is_slow: true }].into()
+    [TrunkAttempt {
+        target: 1,
+        trunk,
+        sent_ms: 2,
+        rang_ms,
+        over_ms,
+        status,
+        end_reason: Some(EndReason::NoRinging),
+    }]
+    .into()
 }
 
 pub(crate) fn terms() -> CallTerms {
@@ -846,7 +856,7 @@ pub(crate) fn terms() -> CallTerms {
                 result: StirResult::Failed,
                 number: Some("1".into()),
                 origid: Some("o".into()),
-                failure: Some(Cause { status: 438, text: "s".into() }),
+                failure: Some(EndReason::NotVerified.cause_with(438, "s")),
             })),
             attestation: Some(Attestation::B),
             received_from: None,
@@ -857,7 +867,7 @@ pub(crate) fn terms() -> CallTerms {
         max_duration: Some(seconds(60)),
         interim_interval: Some(seconds(30)),
         calling_user: "a@h".parse().ok(),
-        rejection: Some(Cause { status: 403, text: "b".into() }),
+        rejection: Some(EndReason::Barred.cause_with(403, "b")),
         trunks: vec![TrunkTerms {
             advertise: Some("sbc.example.com".into()),
             name: "a".into(),

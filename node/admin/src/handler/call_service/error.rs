@@ -110,7 +110,7 @@ const GUIDE: &str = "docs/how-to/control-calls-by-api.md";
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::Cause;
+    use holdline_model::EndReason;
 
     use super::*;
 
@@ -123,7 +123,7 @@ mod tests {
             (402, None, (402, None)),
             (403, None, (422, None)),
         ] {
-            let cause = Cause { status, text: "limit".into() };
+            let cause = EndReason::LimitReached.cause_with(status, "a");
             let error = CallRequestError::from(CallError::Limited { cause, retry_after_ms });
             let response = error.into_response();
             let delay = response.headers().get(header::RETRY_AFTER).map(|it| it.to_str().unwrap());

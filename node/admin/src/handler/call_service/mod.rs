@@ -243,14 +243,12 @@ impl Calls {
     /// Removes the names of limits and rules, which may identify a carrier, from a rejection.
     fn rejected(&self, mut error: CallError) -> CallRequestError {
         if let CallError::Unroutable(cause) | CallError::Limited { cause, .. } = &mut error {
-            if *cause == EndReason::LimitReached.cause_with(403, "suspension") {
+            if cause.reason == EndReason::Suspended {
                 let text = "the tenant or the calling user is suspended".into();
-                let cause = Cause { status: 403, text };
+                let cause = Cause { text, ..*cause };
                 return CallError::Limited { cause, retry_after_ms: None }.into();
             }
-            let mut text = cause.text.to_string();
-            self.view.hide_cause(cause.status, &mut text);
-            cause.text = text.into();
+            *cause = self.view.cause(cause);
         }
         error.into()
     }

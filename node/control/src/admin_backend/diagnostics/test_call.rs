@@ -11,10 +11,11 @@ use holdline_api::{TestCallBody, TestCallView};
 use holdline_call::{Originate, USERS};
 use holdline_config::SELFTEST_TENANT;
 use holdline_model::program::CallError;
-use holdline_model::{CallId, Cause, Cdr, Disposition, HangupBy, Transport};
+use holdline_model::{CallId, Cdr, EndReason, Transport};
 use holdline_routing::Routing;
 use holdline_switch::shard::ToShard;
 use holdline_switch::shard_of;
+use holdline_trace::{CallEnding, EndingPhase, TraceVerdict};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -122,8 +123,11 @@ async fn evaluate(
     let call = match timeout(GRACE, admitted).await {
         Ok(Ok(Ok(call))) => call,
         Ok(Ok(Err(CallError::Unroutable(cause) | CallError::Limited { cause, .. }))) => {
-            let Cause { status, text } = cause;
-            return TestCallView { status: Some(status), ..failed(format!("{status}: {text}")) };
+            return TestCallView {
+                status: Some(cause.status),
+                end_reason: Some(cause.reason),
+                ..failed(TraceVerdict::new(&CallEnding::rejected(cause)).text)
+            };
         }
         _ => {
             let detail = "not admitted: check that the cluster has a quorum and a configuration";
@@ -140,38 +144,45 @@ async fn evaluate(
         }
     };
     let view = match timeout(ANSWER_TIMEOUT + GRACE, ended).await {
-        Ok(cdr) => verdict(cdr),
+        Ok(cdr) => verdict(&cdr),
         Err(_) => failed("no CDR was written: check that the cluster has a quorum".to_owned()),
     };
     TestCallView { call: Some(call.to_string()), ..view }
 }
 
-fn verdict(cdr: Cdr) -> TestCallView {
-    let trunk = cdr.trunk_out.filter(|trunk| trunk.as_str() != USERS);
-    let (first, last) = (cdr.attempts.first(), cdr.attempts.last());
-    let has_rung = last.is_some_and(|it| it.rang_ms.is_some());
-    let responded_ms = last.and_then(|it| it.rang_ms.or(it.status.and(it.over_ms)));
-    let Cause { status, text } = cdr.cause;
-    let (passed, detail) = match cdr.disposition {
-        Disposition::Answered => (true, "answered, hung up, CDR written".to_owned()),
-        Disposition::Busy if trunk.is_some() && status != 603 => {
-            (true, "busy, CDR written".to_owned())
-        }
-        _ if cdr.hangup_by != HangupBy::Timer => (false, format!("{status}: {text}")),
-        _ if has_rung => (true, "rang, canceled, CDR written".to_owned()),
-        _ if trunk.is_none() => (
-            false,
-            "the node cannot reach its own SIP address: check the host's firewall".to_owned(),
-        ),
-        _ => (false, format!("no ringing within {} s", ANSWER_TIMEOUT.as_secs())),
-    };
+fn verdict(cdr: &Cdr) -> TestCallView {
+    let ending = CallEnding::from(cdr);
+    let first = cdr.attempts.first();
+    let responded_ms =
+        cdr.attempts.last().and_then(|last| last.rang_ms.or(last.status.and(last.over_ms)));
+    let (passed, detail) = outcome(&ending);
     TestCallView {
         passed: Some(passed),
         detail,
-        trunk: trunk.map(|trunk| trunk.to_string()),
-        status: Some(if cdr.answered_at.is_some() { 200 } else { status }),
+        trunk: cdr.trunk_out.as_deref().filter(|trunk| *trunk != USERS).map(str::to_owned),
+        status: Some(if cdr.answered_at.is_some() { 200 } else { cdr.cause.status }),
+        end_reason: Some(cdr.cause.reason),
         pdd_ms: responded_ms.zip(first).map(|(at, first)| at.saturating_sub(first.sent_ms).into()),
         call: None,
+    }
+}
+
+/// Returns whether a test call has reached its callee, and the description of its outcome.
+fn outcome(ending: &CallEnding) -> (bool, String) {
+    let reason = ending.cause.reason;
+    let has_trunk = ending.trunk.as_deref().is_some_and(|trunk| trunk != USERS);
+    let is_silent =
+        matches!(reason, EndReason::NoResponse | EndReason::NoRinging | EndReason::Unreachable);
+    if ending.phase == EndingPhase::Answered {
+        (true, "answered, hung up, CDR written".to_owned())
+    } else if reason == EndReason::Busy && has_trunk {
+        (true, "busy, CDR written".to_owned())
+    } else if reason == EndReason::NoAnswer {
+        (true, "rang, canceled, CDR written".to_owned())
+    } else if is_silent && !has_trunk {
+        (false, "the node cannot reach its own SIP address: check the host's firewall".to_owned())
+    } else {
+        (false, TraceVerdict::new(ending).text)
     }
 }
 
@@ -183,3 +194,33 @@ const GRACE: Duration = Duration::from_secs(5);
 const PER_MINUTE: usize = 60;
 const MAX_KEPT: usize = 256;
 const MAX_DRAWS: u32 = 64;
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::Cause;
+
+    use super::*;
+
+    fn outcome_at_carrier(cause: Cause) -> (bool, String) {
+        outcome(&CallEnding { cause, phase: EndingPhase::Inviting, trunk: Some("a".into()) })
+    }
+
+    #[test]
+    fn an_icmp_error_is_reported_as_an_unreachable_trunk() {
+        let (passed, detail) = outcome_at_carrier(EndReason::Unreachable.cause(408));
+        assert!(!passed && detail.starts_with("Trunk problem: trunk a is unreachable"), "{detail}");
+    }
+
+    #[test]
+    fn an_unanswered_call_passes_only_if_it_rang_or_was_busy() {
+        for (cause, expected) in [
+            (EndReason::NoAnswer.cause(408), true),
+            (EndReason::Busy.cause_with(486, "Busy Here"), true),
+            (EndReason::Declined.cause_with(603, "Decline"), false),
+            (EndReason::NoRinging.cause(408), false),
+        ] {
+            let (passed, detail) = outcome_at_carrier(cause);
+            assert_eq!(passed, expected, "{detail}");
+        }
+    }
+}

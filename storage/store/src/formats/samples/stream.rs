@@ -3,7 +3,9 @@
 use holdline_model::event::*;
 use holdline_model::program::{CallEventKind, CallStatus, Origin};
 use holdline_model::stream::*;
-use holdline_model::{ClockReading, Command, Epoch, Millis, Money, Side, SlotId, UtcOffset};
+use holdline_model::{
+    ClockReading, Command, EndReason, Epoch, Millis, Money, Side, SlotId, UtcOffset,
+};
 
 use super::call_id;
 
@@ -21,7 +23,14 @@ pub(crate) fn events() -> [Event; 7] {
         metadata: [("k".into(), "v".into())].into(),
         side: Some(Side::Callee),
         party: Some("bob".into()),
-        end: Some(CallEnd { duration_ms: 9, price, currency, sip_status: 200, cause }),
+        end: Some(CallEnd {
+            duration_ms: 9,
+            price,
+            currency,
+            sip_status: 200,
+            end_reason: EndReason::Canceled,
+            cause,
+        }),
     };
     let contact = RegisteredContact { aor: super::aor(), contact: "sip:a@h".into() };
     let finding = super::alarm::event().alarm.finding;
