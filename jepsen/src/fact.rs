@@ -180,7 +180,6 @@ pub struct Final {
     pub node: u64,
     /// The applied log index.
     pub applied: u64,
-    /// Active calls.
     pub active_calls: u64,
     /// Active calls and tombstones.
     pub call_records: u64,

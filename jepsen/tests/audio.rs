@@ -50,7 +50,8 @@ impl Rig {
             Some(_) => Site::made(data, control).with_nodes_apart(),
             None => Site::claim(3).unwrap(),
         };
-        let (caller, callee) = (site.address(105, SIP_PORT), site.unknown_source());
+        let caller = site.address(105, SIP_PORT);
+        let callee = site.unknown_source();
         let options = ClusterOptions {
             interface: lan.map(|_| "eth0".into()),
             more: trunk_config("31", caller, RELAY) + &trunk_config("32", callee, "") + more,
@@ -78,7 +79,8 @@ impl Rig {
         since: Tick,
         select: impl Fn(u64) -> bool,
     ) -> Vec<Duration> {
-        let (end, mut gaps) = (self.clock.now() + SECOND, Vec::new());
+        let end = self.clock.now() + SECOND;
+        let mut gaps = Vec::new();
         for (_, call) in calls.iter().filter(|(node, _)| select(*node)) {
             call.audio_from(end).await.unwrap();
             gaps.extend(call.gaps(since));
@@ -154,7 +156,10 @@ async fn gap_table(lan: Option<&Lan>) {
     for ((title, limited, limit), mut gaps) in table {
         gaps.sort_unstable();
         let ms = |percent| percentile(&gaps, percent).unwrap().as_millis();
-        let (count, median, p99, max) = (gaps.len(), ms(50), ms(99), ms(100));
+        let count = gaps.len();
+        let median = ms(50);
+        let p99 = ms(99);
+        let max = ms(100);
         println!("gap: {title:<36} {count:>2} {median:>6} {p99:>6} {max:>6} {limit:>6}");
         exceeded.extend((ms(limited) > limit).then_some(title));
     }
@@ -184,7 +189,8 @@ async fn round(rig: &mut Rig, calls: &[(u64, Conversation)]) -> Vec<(Row, Vec<Du
     }
 
     let leader = rig.recover(calls).await;
-    let (victim, admin) = (leader % 3 + 1, rig.cluster.admin(leader));
+    let victim = leader % 3 + 1;
+    let admin = rig.cluster.admin(leader);
     let since = rig.clock.now();
     admin.send(api::drain_node(victim)).await.unwrap();
     rig.wait_taken_over(victim).await;
@@ -242,7 +248,8 @@ fn a_successor_takes_the_audio_from_a_holder_that_is_cut_off_from_the_cluster() 
         let mut rig = Rig::prepare(Some(lan), "");
         rig.cluster.start_all().await.unwrap();
         let call = rig.call(1).await;
-        let (since, address) = (rig.clock.now(), format!(" {}/", rig.cluster.sip(1).ip()));
+        let since = rig.clock.now();
+        let address = format!(" {}/", rig.cluster.sip(1).ip());
         let holds = |host| lan.ip(host, "address show eth0").unwrap().contains(&address);
         lan.ip("n1", "link set eth1 down").unwrap();
         while holds("n1") || !(holds("n2") || holds("n3")) {

@@ -60,8 +60,10 @@ fn a_rollback_composes_with_a_disk_fault() {
 
 /// Runs a fault with a shell command before each start of a node. `$n` is the number of that start.
 fn with_start_hook(fault: &str, hook: &str) -> (bool, String) {
-    let (jepsen, out) = (Path::new(env!("CARGO_BIN_EXE_jepsen")), dir(fault));
-    let (real, wrapper) = (jepsen.with_file_name("holdline"), format!("{out}.sh"));
+    let jepsen = Path::new(env!("CARGO_BIN_EXE_jepsen"));
+    let out = dir(fault);
+    let real = jepsen.with_file_name("holdline");
+    let wrapper = format!("{out}.sh");
     let count = r#"echo >>"$0.starts"; n=$(wc -l <"$0.starts")"#;
     let script = format!(
         "#!/bin/sh\nif [ \"$1\" = node ]; then {count}; {hook}; fi\nexec {real:?} \"$@\"\n"

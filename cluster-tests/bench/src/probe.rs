@@ -89,7 +89,8 @@ impl Probe {
         cps: u32,
         span: Duration,
     ) -> Result<ProbeResult> {
-        let (start, interval) = (Instant::now(), Duration::from_secs(1) / cps.max(1));
+        let start = Instant::now();
+        let interval = Duration::from_secs(1) / cps.max(1);
         let mut result = ProbeResult::default();
         for (to, number) in to.iter().cycle().zip(1_u32..) {
             if interval * number + CALL_DURATION > span {
@@ -102,7 +103,8 @@ impl Probe {
             result.calls += 1;
         }
         self.wait_ended(END_TIMEOUT).await;
-        let (caller, callee) = (self.caller.ledger(), self.callee.ledger());
+        let caller = self.caller.ledger();
+        let callee = self.callee.ledger();
         for call in caller.entries().iter().filter(|call| call.role == UaRole::Caller) {
             let completed = call.over && call.final_status() == Some(200);
             let delivered_once = callee.calls(&call.number).count() == 1;

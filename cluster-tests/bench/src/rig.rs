@@ -110,7 +110,8 @@ impl Rig {
 
     /// Measures how many cores the servers use while no call is set up or ended.
     pub(crate) async fn idle_cores(&self) -> f64 {
-        let (start, before) = (Instant::now(), self.system.usage());
+        let start = Instant::now();
+        let before = self.system.usage();
         sleep(IDLE_WINDOW).await;
         (self.system.usage() - before).cpu_s() / start.elapsed().as_secs_f64()
     }
@@ -143,7 +144,8 @@ impl Rig {
         run.add_details(&before, &after, sipp);
         run.details.add("memory_per_node", "MiB", memory_mib);
         if let Some((old, new)) = stored_before.zip(self.system.stored_calls()?) {
-            let (stored, completed) = (new - old, run.calls - run.failed);
+            let stored = new - old;
+            let completed = run.calls - run.failed;
             run.details.add("stored", "calls", stored as f64);
             // Kamailio writes after it has responded, so the last rows may be pending.
             let is_complete = stored >= completed * 99 / 100;
@@ -238,8 +240,10 @@ impl Run {
     }
 
     fn add_details(&mut self, before: &Counters, after: &Counters, sipp: Usage) {
-        let (calls, sample) = (self.calls as f64, &mut self.details);
-        let (old, new) = (&before.metrics, &after.metrics);
+        let calls = self.calls as f64;
+        let sample = &mut self.details;
+        let old = &before.metrics;
+        let new = &after.metrics;
         let commits = Histogram::between(COMMIT_DURATION, old, new);
         let syncs = Histogram::between("holdline_log_sync_duration_seconds", old, new);
         for (name, histogram) in [("commit", &commits), ("fsync", &syncs)] {

@@ -55,7 +55,9 @@ impl Rtpengine {
 
     /// Sends an offer or answer by the ng protocol, and returns the address in the rewritten SDP.
     async fn describe(&self, command: &str, call: u32, end: SocketAddr) -> Result<SocketAddr> {
-        let (ip, port, id) = (end.ip(), end.port(), call.to_string());
+        let ip = end.ip();
+        let port = end.port();
+        let id = call.to_string();
         let sdp = format!(
             "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\n\
              m=audio {port} RTP/AVP 0\r\na=rtpmap:0 PCMU/8000\r\n"

@@ -59,14 +59,16 @@ impl Histogram {
     /// there were no observations.
     pub(crate) fn quantile_ms(&self, quantile: f64) -> Option<f64> {
         let rank = quantile * self.count();
-        let (mut lower, mut below) = (0.0, 0.0);
+        let mut lower = 0.0;
+        let mut below = 0.0;
         for &(upper, cumulative) in &self.buckets {
             if cumulative >= rank && cumulative > below {
                 // The last bucket has no upper bound.
                 let width = if upper.is_finite() { upper - lower } else { 0.0 };
                 return Some((lower + width * (rank - below) / (cumulative - below)) * 1e3);
             }
-            (lower, below) = (upper, cumulative);
+            lower = upper;
+            below = cumulative;
         }
         None
     }
@@ -85,7 +87,8 @@ mod tests {
                  x_bucket{{le=\"+Inf\"}} {all}\n"
             ))]
         };
-        let (before, after) = (scrape(10, 5), scrape(10, 105));
+        let before = scrape(10, 5);
+        let after = scrape(10, 105);
         let histogram = Histogram::between("x", &before, &after);
         assert_eq!(histogram.count(), 100.0);
         for (quantile, expected) in [(0.5, 2.0), (0.99, 2.98)] {

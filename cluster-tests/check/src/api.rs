@@ -42,7 +42,8 @@ pub fn problems(history: &History, request: &Request, progress: Progress) -> Vec
     let [first, second] =
         request.parties.each_ref().map(|number| history.calls.get(number).unwrap_or(&nothing));
     let [placed, dialed] = [first, second].map(|party| party.dialogs().count());
-    let (is_created, own) = (!request.ids.is_empty(), first.bills.first());
+    let is_created = !request.ids.is_empty();
+    let own = first.bills.first();
     let is_named = |bill: &Bill| bill.is_own && request.ids.iter().all(|id| *id == bill.call);
     let is_of_call = |bill: &Bill| !bill.is_own && own.is_some_and(|own| own.call == bill.call);
     // After its ring timeout, a callee that answers is acknowledged too, but only to be hung up on.

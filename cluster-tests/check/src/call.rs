@@ -98,7 +98,8 @@ impl Case<'_> {
 
     /// A call ends as its parties decide.
     fn outcome(&self, invite: Event) -> Option<Finding> {
-        let (expected, response) = (self.call.plan.status?, self.call.response());
+        let expected = self.call.plan.status?;
+        let response = self.call.response();
         let status = response.map(|(status, _)| status);
         if self.owed(invite) == Some(503) {
             let allowance = (status == Some(503)).then_some(Allowance::SiteDown);
@@ -169,7 +170,8 @@ impl Case<'_> {
         if previous.final_status().is_some_and(|status| status >= 300 && status != 487) {
             return None;
         }
-        let (first, second) = (previous.events.first()?, self.call.callees[index].events.first()?);
+        let first = previous.events.first()?;
+        let second = self.call.callees[index].events.first()?;
         let is_gone = |it: &Incident| {
             it.from <= second.at
                 && (it.is_loss() || (it.strands_address() && it.condition == Condition::Restarting))
@@ -421,7 +423,8 @@ impl Case<'_> {
 
     /// Billing starts no later than the caller's receipt of the answer.
     fn underbilled(&self) -> Option<Finding> {
-        let (bye, bill) = (self.call.first_bye()?.0, self.call.bills.first()?);
+        let bye = self.call.first_bye()?.0;
+        let bill = self.call.bills.first()?;
         let billed_until = self.call.connected()? + bill.duration_ms;
         let shortage = bye.at.checked_sub(billed_until).filter(|shortage| *shortage > BILL_MS)?;
         // An outage is dated from the last recorded sign of service.

@@ -178,7 +178,8 @@ fn a_callee_is_rung_twice_or_hung_up_on_only_if_its_address_is_lost() {
     assert_eq!(after(answered).lost(5_000).found()[0], (H::CalleeHungUp, None));
     assert_eq!(after("6<INVITE").lost(2_000).found()[0], (H::Stranded, None));
     let unknown = || after("6<INVITE, 3000>200 INVITE");
-    let (hung_up, left) = ((H::CalleeHungUp, A::UnknownCallee), (H::Stranded, A::UnknownCallee));
+    let hung_up = (H::CalleeHungUp, A::UnknownCallee);
+    let left = (H::Stranded, A::UnknownCallee);
     unknown().lost(500).allows(&[hung_up, left, redialed]);
     let found_later = after("6<INVITE, 3000>200 INVITE, 17000<BYE").site(1, C::Off, 500, 16_000);
     found_later.allows(&[hung_up, left, redialed]);

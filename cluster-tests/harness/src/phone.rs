@@ -146,7 +146,8 @@ impl Phone {
 
     async fn send(&mut self, to: SocketAddr, lines: &str) -> Result<Registered, PhoneError> {
         let began = Instant::now();
-        let (mut challenges, mut stale) = (0, false);
+        let mut challenges = 0;
+        let mut stale = false;
         loop {
             self.cseq += 1;
             let credentials = self.credentials();

@@ -115,7 +115,8 @@ impl SippPlan {
         calls: u32,
         rate: u32,
     ) -> Self {
-        let (remote, calls) = (Some(remote), Some(calls));
+        let remote = Some(remote);
+        let calls = Some(calls);
         Self {
             scenario,
             local,
@@ -177,7 +178,8 @@ impl SippPlan {
             command.args(["-default_behaviors", "all,-abortunexp"]);
         }
         if let Some(calls) = self.calls {
-            let (rate, calls) = (self.rate.to_string(), calls.to_string());
+            let rate = self.rate.to_string();
+            let calls = calls.to_string();
             command.args(["-s", &self.number, "-r", &rate, "-m", &calls, "-l", "100000"]);
         }
         command.current_dir(&dir).stdin(Stdio::null()).stdout(output).stderr(errors);
@@ -321,7 +323,8 @@ fn placed_per_s(names: &[&str], rows: &[Vec<&str>], all: u64) -> f64 {
 fn response_time(line: &str) -> Option<(Duration, &str, Duration)> {
     let mut fields = line.split(';');
     let mut ms = || Duration::try_from_secs_f64(fields.next()?.parse::<f64>().ok()? / 1000.0).ok();
-    let (after, time) = (ms()?, ms()?);
+    let after = ms()?;
+    let time = ms()?;
     Some((after, fields.next()?, time))
 }
 
@@ -344,7 +347,8 @@ mod tests {
 
     #[test]
     fn reads_response_times() {
-        let (after, time) = (Duration::from_millis(1_004), Duration::from_micros(2500));
+        let after = Duration::from_millis(1_004);
+        let time = Duration::from_micros(2500);
         assert_eq!(response_time("1004;2.5;invite"), Some((after, "invite", time)));
         assert_eq!(response_time("Date_ms;response_time_ms;rtd_no"), None);
     }

@@ -57,12 +57,15 @@ pub struct AlarmLedger {
 impl WebhookSink {
     /// Starts a receiver, with HTTPS if certificates are given.
     pub async fn start(at: SocketAddr, tls: Option<UaCertificates>) -> io::Result<Self> {
-        let (listener, state) = (TcpListener::bind(at).await?, Arc::<SinkState>::default());
-        let (mut task, shared) = (JoinSet::new(), Arc::clone(&state));
+        let listener = TcpListener::bind(at).await?;
+        let state = Arc::<SinkState>::default();
+        let mut task = JoinSet::new();
+        let shared = Arc::clone(&state);
         task.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                let (state, tls) = (Arc::clone(&shared), tls.clone());
+                let state = Arc::clone(&shared);
+                let tls = tls.clone();
                 connections.spawn(tokio::time::timeout(Duration::from_secs(20), async move {
                     match tls {
                         Some(tls) => state.respond(tls.accept(stream).await?).await,
@@ -105,14 +108,16 @@ async fn all_alarms(admin: &Admin) -> Option<Vec<String>> {
 
 impl SinkState {
     async fn respond(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-        let (mut stream, mut head) = (BufReader::new(stream), String::new());
+        let mut stream = BufReader::new(stream);
+        let mut head = String::new();
         while stream.read_line(&mut head).await? > 2 {}
         let field = |name: &str| {
             head.lines().find_map(|it| it.strip_prefix(name)).unwrap_or_default().to_owned()
         };
         let mut body = vec![0; field("content-length: ").parse().map_err(io::Error::other)?];
         stream.read_exact(&mut body).await?;
-        let (id, signature) = (field("webhook-id: "), field("webhook-signature: "));
+        let id = field("webhook-id: ");
+        let signature = field("webhook-signature: ");
         let is_poison = String::from_utf8_lossy(&body).contains("poison");
         let taken = !is_poison && !self.rejects.load(Ordering::SeqCst);
         let post =
@@ -140,12 +145,13 @@ impl AlarmLedger {
         let json = |text: &String| serde_json::from_str::<Value>(text).unwrap_or_default();
         let mut alarms: Vec<_> = self.alarms.iter().map(json).collect();
         alarms.sort_by_key(|alarm| alarm["id"].as_u64());
-        let (mut faults, mut committed, mut lasting) =
-            (Vec::new(), BTreeSet::new(), BTreeMap::new());
+        let mut faults = Vec::new();
+        let mut committed = BTreeSet::new();
+        let mut lasting = BTreeMap::new();
         for alarm in &alarms {
             committed.extend(STEPS.iter().filter_map(|(step, _)| event(step, alarm)));
-            let (key, end) =
-                ((alarm["kind"].as_str(), alarm["subject"].as_str()), alarm["ended_at"].as_str());
+            let key = (alarm["kind"].as_str(), alarm["subject"].as_str());
+            let end = alarm["ended_at"].as_str();
             let earlier = lasting.insert(key, end);
             if earlier.is_some_and(|end| end.is_none() || end > alarm["started_at"].as_str()) {
                 faults.push(format!(
@@ -154,12 +160,15 @@ impl AlarmLedger {
                 ));
             }
         }
-        let (mut first, mut taken, mut newest) = (BTreeMap::new(), BTreeSet::new(), 0);
+        let mut first = BTreeMap::new();
+        let mut taken = BTreeSet::new();
+        let mut newest = 0;
         for post in &self.posts {
             let body = json(&post.body);
             let event =
                 body["type"].as_str().and_then(|it| event(it, &body["data"])).unwrap_or_default();
-            let (seq, content) = (body["seq"].as_u64().unwrap_or(u64::MAX), (&post.id, &post.body));
+            let seq = body["seq"].as_u64().unwrap_or(u64::MAX);
+            let content = (&post.id, &post.body);
             let found = [
                 (!committed.contains(&event), "was never committed"),
                 (

@@ -51,7 +51,8 @@ async fn tokens_and_certificates_work_on_every_node_until_expired_or_revoked() {
     let own = "\n[admin.tls]\ncertificate = \"own/node-3.pem\"\nkey = \"own/node-3.key\"\n";
     fs::write(&config, fs::read_to_string(&config).unwrap() + own).unwrap();
     cluster.start_all().await.unwrap();
-    let (as_user, dir) = (|line: &str| person(&cluster, line), cluster.dir());
+    let as_user = |line: &str| person(&cluster, line);
+    let dir = cluster.dir();
     let assert_rejected = |line: &str, why: &str| {
         let error = as_user(line).unwrap_err();
         assert!(error.contains(why), "{line}: {error}");
@@ -107,7 +108,8 @@ async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     let secret = root(&cluster, "token create ops --role operator");
-    let (one, three) = (cluster.admin(1).with_token(&secret), cluster.admin(3).with_token(&secret));
+    let one = cluster.admin(1).with_token(&secret);
+    let three = cluster.admin(3).with_token(&secret);
     let outsider = cluster.admin(1).with_token("hlt_guess");
     for n in 0..50 {
         outsider.request("GET", &format!("/v1/users/{n}")).await.unwrap();
@@ -166,7 +168,8 @@ async fn schemathesis_finds_no_5xx_and_no_data_leak_between_roles() {
             .unwrap();
     let numbers = stage.bring_up(4, 1).await.unwrap();
     stage.hang_up(&numbers[..2]).await.unwrap();
-    let (cluster, text) = (&stage.cluster, stage.cluster.initial_config());
+    let cluster = &stage.cluster;
+    let text = stage.cluster.initial_config();
     fs::write(cluster.dir().join("c.toml"), text + include_str!("schemathesis/canaries.toml"))
         .unwrap();
     root(cluster, "config apply c.toml");
@@ -175,7 +178,8 @@ async fn schemathesis_finds_no_5xx_and_no_data_leak_between_roles() {
         cluster.admin(1).put("/v1/users/canary-person@users.test", &user).await.unwrap().status,
         200
     );
-    let (calls, cdrs) = (cluster.admin(1).calls().await, cluster.admin(1).cdrs().await);
+    let calls = cluster.admin(1).calls().await;
+    let cdrs = cluster.admin(1).cdrs().await;
     let known =
         json!({"calls": calls.unwrap(), "cdrs": cdrs.unwrap(), "root": cluster.admin(1).token()});
 
@@ -188,8 +192,8 @@ async fn schemathesis_finds_no_5xx_and_no_data_leak_between_roles() {
         let scope = if tenant.is_empty() { String::new() } else { format!(" --tenant {tenant}") };
         let secret =
             root(cluster, &format!("token create fuzz-{role}{tenant} --role {role}{scope}"));
-        let (url, phases) =
-            (https(cluster, 1), set("SCHEMATHESIS_PHASES", "examples,coverage,fuzzing"));
+        let url = https(cluster, 1);
+        let phases = set("SCHEMATHESIS_PHASES", "examples,coverage,fuzzing");
         let line =
             format!("run {url}/v1/openapi.json --phases {phases} --checks {CHECKS} {OPTIONS}");
         let status = Command::new(set("SCHEMATHESIS", "schemathesis"))

@@ -68,7 +68,8 @@ async fn start(cluster: &mut Cluster, receiver: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_leader_delivers_pending_alarms_and_the_last_node_reports_no_quorum() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
-    let (at, dir) = (cluster.site().address(61, 8443), cluster.dir().to_owned());
+    let at = cluster.site().address(61, 8443);
+    let dir = cluster.dir().to_owned();
     UaCertificates::make(&dir, &[at.ip()]).unwrap();
     let sink = WebhookSink::start(at, Some(UaCertificates::read(&dir).unwrap())).await.unwrap();
     sink.reject(true);
@@ -138,7 +139,8 @@ async fn follower_conditions_raise_alarms_that_outlast_the_follower() {
     let protection = vec![("transactions_per_second".into(), "10".into())];
     let options = ClusterOptions { storage, protection, ..ClusterOptions::default() };
     let mut cluster = Cluster::prepare(&options).unwrap();
-    let (key, dir) = (rcgen::KeyPair::generate().unwrap(), cluster.dir().to_owned());
+    let key = rcgen::KeyPair::generate().unwrap();
+    let dir = cluster.dir().to_owned();
     certify(&cluster, &key, 9);
     let clocks = FakeClocks::make(&dir, 2).unwrap();
     let node = cluster.node(2).unwrap();
@@ -217,10 +219,12 @@ async fn a_stall_of_one_second_shows_in_the_metric_an_alarm_and_the_doctor_of_a_
 #[ignore = "needs Alertmanager; run with make chaos"]
 async fn alertmanager_alert_fires_is_resent_after_a_restart_and_resolves() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
-    let (at, dir) = (cluster.site().address(61, 9093), cluster.dir().to_owned());
+    let at = cluster.site().address(61, 9093);
+    let dir = cluster.dir().to_owned();
     write(&cluster, "am.yml", "route: {receiver: a}\nreceivers: [{name: a}]\n");
     let run = || {
-        let (name, listen) = ("prometheus-alertmanager", format!("--web.listen-address={at}"));
+        let name = "prometheus-alertmanager";
+        let listen = format!("--web.listen-address={at}");
         let args =
             ["--config.file=am.yml", "--storage.path=am", "--cluster.listen-address=", &listen];
         Program::start(
@@ -256,7 +260,8 @@ async fn alertmanager_alert_fires_is_resent_after_a_restart_and_resolves() {
 #[expect(clippy::disallowed_methods, reason = "statistics buckets use wall-clock time")]
 async fn a_carrier_that_turns_busy_is_an_anomaly() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
-    let (from, carrier) = (cluster.site().sipp_caller(), cluster.site().address(61, 5060));
+    let from = cluster.site().sipp_caller();
+    let carrier = cluster.site().address(61, 5060);
     let route = "[[route]]\nprefix = '+33'\ntrunks = ['b']\n";
     cluster.seed(&format!("[[trunk]]\nname = 'b'\naddress = '{carrier}'\n{route}{QUICK}")).unwrap();
     cluster.start_all().await.unwrap();
@@ -285,7 +290,8 @@ async fn rejected_calls_count_in_the_statistics_of_every_node_and_raise_an_alarm
     cluster.seed(QUICK).unwrap();
     cluster.start_all().await.unwrap();
     cli(&cluster, "trunk set sipp-caller channels=4");
-    let (site, dir) = (cluster.site(), cluster.dir());
+    let site = cluster.site();
+    let dir = cluster.dir();
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
     let callee = callee.start(dir, "callee").unwrap();
     // Each node must have read the counts once, because it exports only what is added later.
@@ -301,7 +307,8 @@ async fn rejected_calls_count_in_the_statistics_of_every_node_and_raise_an_alarm
     assert!(rejected >= 20 && answered + rejected == 53, "{answered} and {rejected}");
 
     for id in 1..=3 {
-        let (admin, query) = (cluster.admin(id), api::show_stats(&Default::default()));
+        let admin = cluster.admin(id);
+        let query = api::show_stats(&Default::default());
         let stats = crate::stats::once(&admin, query, |it| it.total.stats.attempts >= 53).await;
         let total = &stats.total.stats;
         assert_eq!((total.attempts, total.answered, total.rejected), (53, answered, rejected));

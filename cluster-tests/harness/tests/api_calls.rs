@@ -40,9 +40,10 @@ type Requests = Arc<Mutex<Vec<(String, String)>>>;
 /// `/next`, which dials 100100000 unless it is the first request there, which never gets a response.
 #[expect(clippy::disallowed_methods, reason = "the application ends with the test's runtime")]
 async fn open(options: ClusterOptions) -> (Stage, Requests) {
-    let (listener, requests) =
-        (TcpListener::bind("127.0.0.1:0").await.unwrap(), Requests::default());
-    let (address, seen) = (listener.local_addr().unwrap(), Arc::clone(&requests));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let requests = Requests::default();
+    let address = listener.local_addr().unwrap();
+    let seen = Arc::clone(&requests);
     let respond = move |Path(path): Path<String>, headers: HeaderMap| async move {
         let is_first = !seen.lock().iter().any(|(_, earlier)| *earlier == path);
         seen.lock().push((headers["webhook-id"].to_str().unwrap().to_owned(), path.clone()));
@@ -94,7 +95,8 @@ async fn hang_up(stage: &Stage, admin: &Admin, call: &str, numbers: &[String]) {
 async fn a_key_yields_the_same_call_after_its_node_has_died() {
     let (mut stage, _) = open(ClusterOptions::default()).await;
     let numbers = stage.numbers(2, ANSWERS).await.unwrap();
-    let (body, first) = (click_to_call(&numbers), stage.cluster.admin(1));
+    let body = click_to_call(&numbers);
+    let first = stage.cluster.admin(1);
     let call = create(&first, "k", &body).await;
     let owner = owner_of(&first, &call).await;
     assert_eq!(create(&stage.cluster.admin(owner), "k", &body).await, call);
@@ -115,7 +117,8 @@ async fn a_key_yields_the_same_call_after_its_node_has_died() {
 async fn a_witness_places_calls_while_their_owner_is_replaced() {
     let (mut stage, _) = open(ClusterOptions { witness: Some(3), ..Default::default() }).await;
     let numbers = stage.numbers(24, ANSWERS).await.unwrap();
-    let (leader, witness) = (stage.cluster.leader().await.unwrap(), stage.cluster.admin(3));
+    let leader = stage.cluster.leader().await.unwrap();
+    let witness = stage.cluster.admin(3);
     // Without an election, the requests are served at once, and half of them by a dead owner.
     stage.kill(if leader == 1 { 2 } else { 1 }).await.unwrap();
     let place = async |pair: &[String]| create(&witness, &pair[0], &click_to_call(pair)).await;

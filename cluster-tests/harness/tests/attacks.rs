@@ -24,7 +24,8 @@ async fn outsider(local: SocketAddr, nodes: Vec<SocketAddr>, ports: Vec<SocketAd
     for n in 0_u64.. {
         let at = nodes[usize::try_from(n).unwrap() % nodes.len()];
         let call = format!("hl{:04x}{:016x}", n % 64, n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let (from, to) = (format!("<sip:a@h>;tag={call}b"), format!("<sip:b@h>;tag={call}a"));
+        let from = format!("<sip:a@h>;tag={call}b");
+        let to = format!("<sip:b@h>;tag={call}a");
         let dialog = ManualDialog { from, to, call_id: format!("{call}c"), peer: at };
         match n % 6 {
             0 => thief.send_in_dialog(&dialog, "BYE", 9, "").await,

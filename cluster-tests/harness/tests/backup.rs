@@ -135,7 +135,8 @@ fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, ot
     damaged[whole.len() / 2] ^= 1;
     let config = dir.join("node-1.toml");
     let restore = |file: &Path, key: &str| {
-        let (file, config) = (file.to_str().unwrap(), config.to_str().unwrap());
+        let file = file.to_str().unwrap();
+        let config = config.to_str().unwrap();
         stderr(&holdline(
             cluster,
             &["snapshot", "restore", file, "--config", config, "--key-file", key],
@@ -154,7 +155,8 @@ fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, ot
         assert!(text.contains(what), "{what}: {text}");
         assert!(!dir.join("node-1").exists(), "{what}: no data directory may be created");
     }
-    let (file, config) = (file.display(), config.display());
+    let file = file.display();
+    let config = config.display();
     let line = format!("snapshot restore {file} --config {config} --key-file {key}");
     let line = format!("{line} --old-cluster-key-file missing");
     let text = stderr(&holdline(cluster, &line.split(' ').collect::<Vec<_>>()));

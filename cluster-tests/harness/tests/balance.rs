@@ -18,8 +18,8 @@ pub(crate) fn make_prepaid(cluster: &Cluster) {
 
 /// Checks that the balance is `paid` minus the prices of all CDRs, and returns it.
 pub(crate) async fn assert_reconciles(cluster: &Cluster, paid: &str) -> Money {
-    let (admin, money) =
-        (cluster.any_admin().unwrap(), |text: &str| text.parse::<Money>().unwrap());
+    let admin = cluster.any_admin().unwrap();
+    let money = |text: &str| text.parse::<Money>().unwrap();
     let cdrs = admin.cdrs().await.unwrap();
     let charged: Money = cdrs.iter().filter_map(|cdr| cdr.price.as_deref()).map(money).sum();
     let account = admin.fetch(api::get_balance("caller")).await.unwrap();

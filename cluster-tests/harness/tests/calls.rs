@@ -196,7 +196,8 @@ async fn in_dialog_request_to_another_node_gets_its_response_from_that_node() {
     let mut stage = open().await;
     let script = CalleeScript::answer_after_ms(20);
     let numbers = stage.numbers(30, script).await.unwrap();
-    let (to, other) = (stage.cluster.sip(1), stage.cluster.sip(2));
+    let to = stage.cluster.sip(1);
+    let other = stage.cluster.sip(2);
     let plan = |number: &String| CallerPlan {
         in_dialog_to: Some(other),
         ..CallerPlan::hold(number.clone(), to).hang_up_after_ms(500)

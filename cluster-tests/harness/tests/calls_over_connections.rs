@@ -153,7 +153,8 @@ async fn request_in_flight_to_a_stopping_node_is_processed() {
     const LIMIT: Duration = Duration::from_secs(10);
     let mut stage = Stage::open(&over_tcp(ClusterOptions::default()), 1).await.unwrap();
     let numbers = stage.numbers(1, CalleeScript::wait()).await.unwrap();
-    let (number, local) = (&numbers[0], stage.cluster.site().caller());
+    let number = &numbers[0];
+    let local = stage.cluster.site().caller();
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(SocketAddr::new(local.ip(), 0)).unwrap();
     let mut stream = socket.connect(stage.cluster.sip(2)).await.unwrap();

@@ -21,7 +21,8 @@ const LIMIT: Duration = Duration::from_secs(45);
 /// SIPp → Kamailio → Holdline → Kamailio → SIPp. Both proxies record-route.
 async fn through_two_proxies(kill_the_owner: bool) {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    let dir = cluster.dir().to_owned();
+    let site = cluster.site();
     let front = ProxyPlan { address: site.caller(), next: cluster.sip(1), challenges: false };
     let behind = ProxyPlan { address: site.callee(), next: site.sipp_callee(), challenges: false };
     let mut front = Proxy::start(front, &dir).await.unwrap();
@@ -68,10 +69,12 @@ async fn calls_between_two_kamailio_proxies_survive_a_takeover() {
 async fn changes_of_calls() {
     const CHANGED: u32 = 20;
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    let dir = cluster.dir().to_owned();
+    let site = cluster.site();
     let callee = SippPlan::callee(Scenario::Ours("uas_session.xml"), site.sipp_callee());
     let callee = callee.start(&dir, "callee").unwrap();
-    let (scenario, to) = (Scenario::Ours("uac_session.xml"), cluster.sip(2));
+    let scenario = Scenario::Ours("uac_session.xml");
+    let to = cluster.sip(2);
     let caller = SippPlan::caller(scenario, site.sipp_caller(), to, CHANGED, 10);
     let report = caller.start(&dir, "caller").unwrap().wait(LIMIT).await.unwrap();
     assert_eq!((report.failed, report.successful), (0, u64::from(CHANGED)), "{}", report.errors);

@@ -178,7 +178,8 @@ async fn correct_clocks(ahead_ms: i64, restart: Restart) {
         end(&stage, numbers).await;
     }
     let admin = stage.cluster.admin(1);
-    let (from, to) = (Some(from.to_string()), Some((unix_ms() + 2_000).to_string()));
+    let from = Some(from.to_string());
+    let to = Some((unix_ms() + 2_000).to_string());
     let new = admin.fetch(api::list_cdrs(&CdrsQuery { from, to, ..Default::default() })).await;
     assert_eq!(new.as_ref().unwrap().items.len(), 3, "new CDRs have the right time: {new:?}");
     assert_eq!(stage.cdrs_of(&old).await.unwrap().len(), 9, "no CDR may be deleted");

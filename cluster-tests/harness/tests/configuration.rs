@@ -19,7 +19,8 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// Runs a command that must succeed, and returns its output.
 pub(crate) fn run_ok(command: &mut Command) -> String {
     let Output { status, stdout, stderr } = command.output().unwrap();
-    let (printed, errors) = (String::from_utf8(stdout).unwrap(), String::from_utf8_lossy(&stderr));
+    let printed = String::from_utf8(stdout).unwrap();
+    let errors = String::from_utf8_lossy(&stderr);
     assert!(status.success(), "{command:?}: {printed}{errors}");
     printed
 }
@@ -86,7 +87,8 @@ async fn call(cluster: &Cluster, through: u64, number: &str, name: &str) -> bool
 #[tokio::test]
 async fn one_command_adds_a_carrier_on_all_nodes_and_can_be_rolled_back() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (file, text) = (cluster.dir().join("cluster.toml"), cluster.initial_config());
+    let file = cluster.dir().join("cluster.toml");
+    let text = cluster.initial_config();
     let path = file.to_str().unwrap().to_owned();
     let dir = cluster.dir().to_owned();
     let carrier = cluster.site().address(61, 5060);
@@ -203,15 +205,18 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
             + &format!("[[limits.concurrent]]\nname = \"all\"\ncalls = {}\n", 90_000 + mark)
     };
     let mut accepted = vec![(apply(&cluster, 0, &marked(0)).await.unwrap(), 0)];
-    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    let dir = cluster.dir().to_owned();
+    let site = cluster.site();
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
     let callee = callee.start(&dir, "callee").unwrap();
     let callers = [1_u16, 2, 3].map(|node| {
-        let (local, to) = ((site.sipp_caller().ip(), 5070 + node).into(), cluster.sip(node.into()));
+        let local = (site.sipp_caller().ip(), 5070 + node).into();
+        let to = cluster.sip(node.into());
         let plan = SippPlan::caller(Scenario::Ours("uac.xml"), local, to, seconds * rate, rate);
         SippPlan { hold_ms: 1_500, ..plan }.start(&dir, &format!("caller-{node}")).unwrap()
     });
-    let (mut each_second, mut dead) = (tokio::time::interval(Duration::from_secs(1)), None);
+    let mut each_second = tokio::time::interval(Duration::from_secs(1));
+    let mut dead = None;
     for mark in 1..=seconds {
         each_second.tick().await;
         if mark % (seconds / 2) == seconds / 6 {
@@ -261,7 +266,8 @@ async fn apply(cluster: &Cluster, turn: u32, text: &str) -> Option<u64> {
     let running: Vec<u64> = cluster.running().collect();
     let admin = cluster.admin(running[turn as usize % running.len()]);
     let set = admin.set_config(text, None).await.ok()?;
-    let (version, behind) = (set.version, &set.nodes_behind);
+    let version = set.version;
+    let behind = &set.nodes_behind;
     assert!(turn > 0 || behind.is_empty(), "{set:?}");
     for id in (1..=3).filter(|id| !behind.contains(id)) {
         assert!(running.contains(&id), "{set:?}");
@@ -298,7 +304,8 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     let mut stage =
         Stage::open(&ClusterOptions { nodes: 1, ..Default::default() }, 1).await.unwrap();
     let before = stage.bring_up(1, 1).await.unwrap();
-    let (cluster, admin) = (&stage.cluster, stage.cluster.admin(1));
+    let cluster = &stage.cluster;
+    let admin = stage.cluster.admin(1);
     let local = cluster.site().address(62, 5060);
     let mut phone = Phone::new(local, "8001", "users.test", PASSWORD, local).await.unwrap();
     assert_ne!(phone.register(cluster.sip(1), 600).await.unwrap().status, 200);
@@ -364,7 +371,8 @@ async fn initial_secrets_are_encrypted_and_survive_key_rotation_and_restore() {
     write(&cluster, "backup.key", &"07".repeat(32));
     cli(&cluster, "snapshot save c.hlb --key-file backup.key");
     cluster.kill(1).unwrap();
-    let (data, lost) = (cluster.dir().join("node-1"), cluster.dir().join("lost"));
+    let data = cluster.dir().join("node-1");
+    let lost = cluster.dir().join("lost");
     assert!(holds(&data, "its-user") && !holds(&data, PASSWORD) && !holds(&data, token));
     std::fs::rename(&data, lost).unwrap();
     let file = std::fs::read_to_string(&cluster.node(1).unwrap().config).unwrap();
@@ -427,7 +435,8 @@ async fn a_node_is_not_ready_and_processes_no_sip_until_the_cluster_is_configure
     write(&cluster, "node-1.toml", &file.replace("initial_config", "# initial_config"));
     cluster.restart(1).unwrap();
     cluster.init().await.unwrap();
-    let (admin, deadline) = (cluster.admin(1), Instant::now() + LIMIT);
+    let admin = cluster.admin(1);
+    let deadline = Instant::now() + LIMIT;
     loop {
         let checks =
             admin.request("GET", "/readyz?verbose").await.map(|it| it.body).unwrap_or_default();
@@ -438,7 +447,8 @@ async fn a_node_is_not_ready_and_processes_no_sip_until_the_cluster_is_configure
         assert!(Instant::now() < deadline, "{checks}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let (from, to) = (cluster.site().caller(), cluster.sip(1));
+    let from = cluster.site().caller();
+    let to = cluster.sip(1);
     let caller = tokio::net::UdpSocket::bind(from).await.unwrap();
     let invite = format!(
         "INVITE sip:1001@{to} SIP/2.0\r\nVia: SIP/2.0/UDP {from};branch=z9hG4bKearly\r\nMax-Forwards: 70\r\n\

@@ -31,7 +31,8 @@ pub(crate) async fn exchange(
 /// Opens the live stream of a console page, and waits until it shows `expected`.
 pub(crate) async fn wait_for_text(admin: &Admin, page: &str, expected: &str) {
     let stream = send(admin, &format!("GET /console/live/{page}"), "", "").await.unwrap();
-    let (mut lines, mut text) = (BufReader::new(stream).lines(), String::new());
+    let mut lines = BufReader::new(stream).lines();
+    let mut text = String::new();
     let deadline = Instant::now() + Duration::from_secs(30);
     while !text.contains(expected) {
         match timeout_at(deadline, lines.next_line()).await {
@@ -42,7 +43,8 @@ pub(crate) async fn wait_for_text(admin: &Admin, page: &str, expected: &str) {
 }
 
 async fn send(admin: &Admin, line: &str, fields: &str, body: &str) -> std::io::Result<TcpStream> {
-    let (host, token) = (admin.url().trim_start_matches("http://"), admin.token().unwrap());
+    let host = admin.url().trim_start_matches("http://");
+    let token = admin.token().unwrap();
     let mut stream = TcpStream::connect(host).await?;
     // The API rejects requests from web pages.
     let origin =
@@ -145,7 +147,8 @@ async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let tokens =
         [0, 1, 2, 3, 4].map(|n| run(&cluster, &format!("token create wall{n} --role operator")));
-    let (before, began) = (cluster.node(1).unwrap().usage(), Instant::now());
+    let before = cluster.node(1).unwrap().usage();
+    let began = Instant::now();
     let mut consoles = tokio::task::JoinSet::new();
     for n in 0..1_000 {
         let admin = cluster.admin(1).with_token(&tokens[n as usize % 5]);
@@ -159,7 +162,8 @@ async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
             }
         });
     }
-    let (admin, mut slowest) = (cluster.admin(1), Duration::ZERO);
+    let admin = cluster.admin(1);
+    let mut slowest = Duration::ZERO;
     let metrics = loop {
         sleep(Duration::from_millis(500)).await;
         let started = Instant::now();
@@ -173,7 +177,8 @@ async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
         }
         assert!(began.elapsed() < Duration::from_secs(120), "the node never shed load");
     };
-    let (after, seconds) = (cluster.node(1).unwrap().usage(), began.elapsed().as_secs_f64());
+    let after = cluster.node(1).unwrap().usage();
+    let seconds = began.elapsed().as_secs_f64();
     // An admin still gets a stream, so the response does not end.
     wait_for_text(&admin, "nodes", "Round-trip times").await;
     let pages = metrics.sum("holdline_console_renders_total", &[]) / seconds;

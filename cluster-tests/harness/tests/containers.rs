@@ -151,7 +151,8 @@ fn pods(cluster: &mut Cluster) -> Vec<String> {
     let names: Vec<_> = free.iter().map(name).collect();
     let path = |name| dir.join(name).display().to_string();
     for (id, name) in (1..).zip(&names) {
-        let (sip, admin) = (cluster.sip(id), cluster.site().node(id, ADMIN_PORT));
+        let sip = cluster.sip(id);
+        let admin = cluster.site().node(id, ADMIN_PORT);
         let node = cluster.node(id).unwrap();
         node.wrapper = ["sh", "-c", "exec \"$0\" node"].map(String::from).into();
         node.env = variables([

@@ -21,7 +21,8 @@ impl Trunk {
     /// Sends a request once, and returns the first response to it within 300 ms. The same number
     /// gives the same request.
     async fn send(&self, method: &str, number: &str) -> Option<String> {
-        let (from, to) = (self.socket.local_addr().unwrap(), self.to);
+        let from = self.socket.local_addr().unwrap();
+        let to = self.to;
         let id = number.trim_start_matches('+');
         let call_id = format!("Call-ID: {id}@trunk\r\n");
         let request = format!(

@@ -44,7 +44,8 @@ fn deck_of(prefixes: usize) -> String {
 
 /// Waits until a node is ready and a gauge has the given value.
 pub(crate) async fn has_gauge(cluster: &Cluster, id: u64, (name, value): (&str, usize)) {
-    let (admin, until) = (cluster.admin(id), Instant::now() + LIMIT);
+    let admin = cluster.admin(id);
+    let until = Instant::now() + LIMIT;
     loop {
         let found = admin.metrics().await.map(|it| it.sum(name, &[]) as usize);
         if found.as_ref().is_ok_and(|found| *found == value) && admin.ready().await {
@@ -58,7 +59,8 @@ pub(crate) async fn has_gauge(cluster: &Cluster, id: u64, (name, value): (&str, 
 /// Restores the cluster from a backup and adds a node. The restored log has no early entries, so
 /// the new node needs a snapshot.
 pub(crate) async fn restore_and_join(cluster: &mut Cluster, gauge: (&str, usize)) {
-    let (dir, nodes) = (cluster.dir().to_owned(), cluster.running().collect::<Vec<_>>());
+    let dir = cluster.dir().to_owned();
+    let nodes = cluster.running().collect::<Vec<_>>();
     fs::write(dir.join("key"), "07".repeat(32)).unwrap();
     fs::set_permissions(dir.join("key"), fs::Permissions::from_mode(0o600)).unwrap();
     cli(cluster, "snapshot save backup --key-file key");
@@ -69,7 +71,8 @@ pub(crate) async fn restore_and_join(cluster: &mut Cluster, gauge: (&str, usize)
     let restore = "snapshot restore backup --key-file key --config node-1.toml";
     run_ok(cluster.command().args(restore.split(' ')).current_dir(&dir));
     cluster.start_all().await.unwrap();
-    let (joiner, seed) = (nodes.len() as u64 + 1, cluster.site().node(1, RPC_PORT));
+    let joiner = nodes.len() as u64 + 1;
+    let seed = cluster.site().node(1, RPC_PORT);
     cluster.join(joiner, &Joiner::by(seed)).unwrap();
     for id in cluster.running() {
         has_gauge(cluster, id, gauge).await;
@@ -79,7 +82,8 @@ pub(crate) async fn restore_and_join(cluster: &mut Cluster, gauge: (&str, usize)
 
 /// Calls a number through a node. Returns the CDR if the call was answered.
 pub(crate) async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<CdrView> {
-    let (scenario, from) = (Scenario::Ours("uac.xml"), cluster.site().sipp_caller());
+    let scenario = Scenario::Ours("uac.xml");
+    let from = cluster.site().sipp_caller();
     let mut plan = SippPlan::caller(scenario, from, cluster.sip(through), 1, 1);
     plan.number = number.to_owned();
     let report = plan.start(cluster.dir(), number).unwrap().wait(LIMIT).await.unwrap();
@@ -155,7 +159,8 @@ pub(crate) fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
     let counts: Vec<_> = [(0.0, 0.0)].into_iter().chain(counts).collect();
     let rank = counts.last().unwrap().1 * 0.99;
     let at = counts.iter().position(|(_, count)| *count >= rank).unwrap();
-    let ((low, below), (high, within)) = (counts[at - 1], counts[at]);
+    let (low, below) = counts[at - 1];
+    let (high, within) = counts[at];
     low + (high - low) * (rank - below) / (within - below)
 }
 
@@ -164,10 +169,11 @@ pub(crate) fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
 #[ignore = "needs an optimized build and an idle machine; run with make chaos or make bench"]
 async fn a_million_prefixes_are_applied_at_200_cps() {
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
-    let (prefixes, rate) =
-        (size("HOLDLINE_DECK_PREFIXES", 1_000_000) as usize, size("HOLDLINE_DECK_CALLS", 200));
+    let prefixes = size("HOLDLINE_DECK_PREFIXES", 1_000_000) as usize;
+    let rate = size("HOLDLINE_DECK_CALLS", 200);
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    let dir = cluster.dir().to_owned();
+    let site = cluster.site();
     fs::write(dir.join("million.csv"), deck_of(prefixes)).unwrap();
     fs::File::open(dir.join("million.csv")).unwrap().sync_all().unwrap();
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
@@ -184,14 +190,19 @@ async fn a_million_prefixes_are_applied_at_200_cps() {
         cluster.nodes().map(|it| it.usage().rss_bytes >> 20).collect::<Vec<_>>()
     };
     sleep(Duration::from_secs(5)).await;
-    let (warm, early) = (commits(&cluster).await, resident(&cluster));
+    let warm = commits(&cluster).await;
+    let early = resident(&cluster);
     sleep(Duration::from_secs(15)).await;
-    let (before, small, began) = (commits(&cluster).await, resident(&cluster), Instant::now());
+    let before = commits(&cluster).await;
+    let small = resident(&cluster);
+    let began = Instant::now();
     // Upload to a node that owns no calls, because the owner's memory is still growing.
     let url = cluster.admin(3).url().to_owned();
     cli(&cluster, &format!("deck apply sipp-callee million.csv --trunk sipp-callee --url {url}"));
-    let (applied, after) = (began.elapsed(), commits(&cluster).await);
-    let (usual, beside) = (p99(&warm, &before), p99(&before, &after));
+    let applied = began.elapsed();
+    let after = commits(&cluster).await;
+    let usual = p99(&warm, &before);
+    let beside = p99(&before, &after);
     sleep(Duration::from_secs(3)).await;
     let large = resident(&cluster);
     // Assume that memory for calls keeps growing at the rate of the previous 15 s.

@@ -56,7 +56,8 @@ async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_b
             .await
             .unwrap();
     wait_output(&cluster, "doctor", &["3 of 3 nodes", "no problems found"]).await;
-    let (a, b) = (cluster.site().address(61, 5060), cluster.site().address(62, 5060));
+    let a = cluster.site().address(61, 5060);
+    let b = cluster.site().address(62, 5060);
     let _callee = SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.dir(), "a").unwrap();
     let text = format!(
         "[[trunk]]\nname = 'a'\naddress = '{a}'\ncredentials = {{ username = 'ursula', password = 'sesame-sesame' }}\n\
@@ -146,8 +147,8 @@ async fn test_call_log_reaches_a_collector_that_first_hung_and_then_returned_503
 
 /// Accepts one export request, responds with `status` and returns its log records.
 async fn take(collector: &TcpListener, status: u16) -> Vec<Value> {
-    let (mut stream, mut head) =
-        (BufReader::new(collector.accept().await.unwrap().0), String::new());
+    let mut stream = BufReader::new(collector.accept().await.unwrap().0);
+    let mut head = String::new();
     while stream.read_line(&mut head).await.unwrap() > 2 {}
     assert!(head.starts_with("POST /v1/logs "), "{head}");
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();

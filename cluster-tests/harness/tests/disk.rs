@@ -133,7 +133,8 @@ async fn node_with_a_full_disk_gives_its_calls_to_other_nodes() {
     stage.hang_up(&elsewhere).await.unwrap();
     stage.cluster.check_alive().unwrap();
     stage.expect_unharmed([held, elsewhere].concat()).await.unwrap();
-    let (here, there) = (admin.cdrs().await.unwrap(), stage.cluster.admin(2).cdrs().await.unwrap());
+    let here = admin.cdrs().await.unwrap();
+    let there = stage.cluster.admin(2).cdrs().await.unwrap();
     assert_eq!(here.len(), there.len(), "the full node must have all CDRs");
 
     for name in ["to-85", "to-94", "to-100"] {
@@ -224,7 +225,8 @@ async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
         let files = fs::read_dir(volumes[0].path().join("snapshots")).unwrap().flatten();
         files.map(|it| it.path()).filter(|it| it.extension() == Some("snap".as_ref())).max()
     };
-    let (before, admin) = (snapshots(), stage.cluster.admin(1));
+    let before = snapshots();
+    let admin = stage.cluster.admin(1);
     until("snapshots resume", async || {
         admin.request("POST", "/v1/limits/reset").await.unwrap();
         snapshots() != before
@@ -273,7 +275,8 @@ async fn node_exits_after_a_failed_fsync_without_retrying() {
     let library = faulty_sync(&dir).unwrap();
     let trigger = dir.join("fail-sync");
     let node = stage.cluster.node(2).unwrap();
-    let (data, text) = (node.data_dir.clone(), |path: &Path| path.to_str().unwrap().to_owned());
+    let data = node.data_dir.clone();
+    let text = |path: &Path| path.to_str().unwrap().to_owned();
     node.env = vec![
         ("LD_PRELOAD".to_owned(), text(&library)),
         ("FAIL_SYNC".to_owned(), text(&trigger)),

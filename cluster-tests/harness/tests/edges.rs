@@ -50,8 +50,10 @@ fn add_user(cluster: &Cluster, address: &str) {
 async fn spoofed_datagrams_do_not_get_the_victim_banned() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let cluster = Cluster::start(&options).await.unwrap();
-    let (node, site) = (cluster.sip(1), cluster.site());
-    let (victim, outsider) = (site.address(130, 0), site.address(131, 0));
+    let node = cluster.sip(1);
+    let site = cluster.site();
+    let victim = site.address(130, 0);
+    let outsider = site.address(131, 0);
     let domain = node.ip().to_string();
     add_user(&cluster, &format!("8001@{domain}"));
     // Guesses at the victim's own account would meet the limit per account, which is not about addresses.

@@ -87,7 +87,8 @@ pub(crate) async fn fill_log(cluster: &Cluster) {
 async fn encrypted_directory_contains_no_number_or_call_id() {
     let secrets = tempfile::tempdir().unwrap();
     let keys = keys(secrets.path());
-    let (first, second) = (&keys[0], &keys[1]);
+    let first = &keys[0];
+    let second = &keys[1];
     let options = ClusterOptions {
         raft: vec![("snapshot_threshold".into(), 40), ("trailing_logs".into(), 10)],
         more_per_node: encryption(&[first]),
@@ -99,7 +100,8 @@ async fn encrypted_directory_contains_no_number_or_call_id() {
     let up = stage.bring_up(5, 2).await.unwrap();
     fill_log(&stage.cluster).await;
     let cdrs = stage.cdrs_of(&finished).await.unwrap();
-    let (number, call_id) = (finished[0].clone(), cdrs[0].caller_call_id.clone());
+    let number = finished[0].clone();
+    let call_id = cdrs[0].caller_call_id.clone();
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
     }
@@ -116,7 +118,8 @@ async fn encrypted_directory_contains_no_number_or_call_id() {
 
     // With the wrong key or no key, the node fails to start and names the key that it needs.
     let config = dir.join("node-1.toml");
-    let (one, two) = (encryption(&[first]), encryption(&[second]));
+    let one = encryption(&[first]);
+    let two = encryption(&[second]);
     for (keys, what) in
         [(two.clone(), "the configured keys are"), (String::new(), "no key is configured")]
     {

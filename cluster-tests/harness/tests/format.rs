@@ -68,7 +68,8 @@ fn add_user(cluster: &Cluster, user: &str) {
 
 /// Registers a user, which succeeds only if its record is decoded correctly.
 async fn register(cluster: &Cluster, user: &str, node: u64) {
-    let (local, domain) = (cluster.site().backup(), cluster.sip(1).ip().to_string());
+    let local = cluster.site().backup();
+    let domain = cluster.sip(1).ip().to_string();
     let mut phone = Phone::new(local, user, &domain, PASSWORD, local).await.unwrap();
     assert_eq!(phone.register(cluster.sip(node), 600).await.unwrap().status, 200, "{user}");
 }
@@ -78,7 +79,8 @@ async fn stop_and_read_user_versions(cluster: &mut Cluster, id: u64) -> Vec<u8> 
     let node = cluster.node(id).unwrap();
     node.terminate(LIMIT).await.unwrap();
     let engine = RocksEngine::open(&node.data_dir.join("db"), &RocksOptions::default()).unwrap();
-    let (mut versions, all) = (Vec::new(), KeyRange { from: &[], to: &[0xff] });
+    let mut versions = Vec::new();
+    let all = KeyRange { from: &[], to: &[0xff] };
     engine
         .scan(Table::Users, all, ScanOrder::Forward, &mut |_, value| {
             versions.extend(value.first());
@@ -140,7 +142,8 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
 /// Runs `holdline upgrade` with a hook that has this test restart each node, with `holdline` for the
 /// old version and with `holdline-next` for any other. Returns the output and the restarted nodes.
 async fn upgrade(cluster: &mut Cluster, args: &[&str], status: i32) -> (String, Vec<u64>) {
-    let (order, log) = (cluster.dir().join("order"), cluster.dir().join("upgrade.log"));
+    let order = cluster.dir().join("order");
+    let log = cluster.dir().join("upgrade.log");
     let hook = "echo $UPGRADE_NODE $UPGRADE_VERSION > order.tmp && mv order.tmp order";
     let mut command = cluster.unconfirmed(&[&["upgrade", "--timeout", "60s"], args].concat());
     if !args.contains(&"--exec") {
@@ -148,7 +151,8 @@ async fn upgrade(cluster: &mut Cluster, args: &[&str], status: i32) -> (String, 
     }
     let file = fs::File::create(&log).unwrap();
     command.current_dir(cluster.dir()).stdout(file.try_clone().unwrap()).stderr(file);
-    let (mut child, mut restarted) = (command.stdin(Stdio::null()).spawn().unwrap(), Vec::new());
+    let mut child = command.stdin(Stdio::null()).spawn().unwrap();
+    let mut restarted = Vec::new();
     while child.try_wait().unwrap().is_none() {
         if let Ok(text) = fs::read_to_string(&order) {
             fs::remove_file(&order).unwrap();
@@ -176,7 +180,8 @@ async fn the_upgrade_command_goes_back_resumes_and_keeps_all_calls() {
     for id in 1..=3 {
         calls.extend(stage.bring_up(2, id).await.unwrap());
     }
-    let (cluster, new) = (&mut stage.cluster, format!("{OLD}+next"));
+    let cluster = &mut stage.cluster;
+    let new = format!("{OLD}+next");
 
     let (output, _) = upgrade(cluster, &[&new, "--exec", "exit 9"], 1).await;
     assert!(output.contains("failed (exit status: 9); it is back in service"), "{output}");
@@ -258,7 +263,8 @@ async fn the_upgrade_command_touches_no_node_while_another_is_down() {
     cluster.node(3).unwrap().program = Some(next_binary());
     cluster.start_all().await.unwrap();
     cluster.kill(3).unwrap();
-    let (admin, new) = (cluster.admin(1), format!("{OLD}+next"));
+    let admin = cluster.admin(1);
+    let new = format!("{OLD}+next");
     crate::until("node 3 is down", async || {
         admin.health().await.is_ok_and(|it| it.has_quorum() && it.voters_alive == 2)
     })

@@ -82,7 +82,9 @@ async fn every_view_shows_the_same_verdict_and_an_alarm_is_never_green() {
 /// Sends one INVITE, without retransmission, the moment that the node first reports ready.
 async fn call_when_ready(cluster: &Cluster, node: u64, round: u8) {
     let caller = Phone::new("caller", (cluster.site().caller().ip(), 6_000 + node as u16).into());
-    let (caller, admin, sip) = (caller.await, cluster.admin(node), cluster.sip(node));
+    let caller = caller.await;
+    let admin = cluster.admin(node);
+    let sip = cluster.sip(node);
     let deadline = Instant::now() + Duration::from_secs(60);
     while !admin.ready().await {
         assert!(Instant::now() < deadline, "node {node} is not ready");

@@ -23,7 +23,8 @@ async fn every_node_responds_to_options_from_sipsak() {
 #[tokio::test]
 async fn two_phones_talk_and_either_hangs_up() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    let dir = cluster.dir().to_owned();
+    let site = cluster.site();
     let plan =
         |user: &str, address| PhonePlan { user: user.to_owned(), address, proxy: cluster.sip(1) };
     // The switch forwards the called number, so it must be the callee's user name.

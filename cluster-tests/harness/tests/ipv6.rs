@@ -19,7 +19,8 @@ fn at(port: u16) -> SocketAddr {
 
 async fn open() -> Cluster {
     // All parties share `::1`, so all inbound calls match the first trunk.
-    let (callee, callee_tcp) = (at(CALLEE), at(CALLEE_TCP));
+    let callee = at(CALLEE);
+    let callee_tcp = at(CALLEE_TCP);
     let options = ClusterOptions {
         v6: true,
         more: format!(

@@ -32,7 +32,8 @@ async fn eavesdrop(front: SocketAddr, node: SocketAddr, captured: Capture) {
     for connection in 0.. {
         let (near, _) = listener.accept().await.unwrap();
         let Ok(far) = TcpStream::connect(node).await else { continue };
-        let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
+        let (near_in, near_out) = near.into_split();
+        let (far_in, far_out) = far.into_split();
         for (mut from, mut to, is_client) in [(near_in, far_out, true), (far_in, near_out, false)] {
             let captured = Arc::clone(&captured);
             tokio::spawn(async move {

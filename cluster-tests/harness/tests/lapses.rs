@@ -120,7 +120,8 @@ async fn a_failure_over_tcp_reaches_the_successor_of_a_stalled_node() {
 
 /// Returns an INVITE. Those for one number are attempts at the same call.
 fn invite(number: &str, transport: &str, from: SocketAddr) -> String {
-    let (id, port) = (number.trim_start_matches('+'), from.port());
+    let id = number.trim_start_matches('+');
+    let port = from.port();
     format!(
         "INVITE sip:{number}@switch SIP/2.0\r\nVia: SIP/2.0/{transport} {from};branch=z9hG4bK{id}-{port}\r\n\
          From: <sip:100@trunk>;tag=t\r\nTo: <sip:{number}@switch>\r\nCall-ID: {id}@trunk\r\n\
@@ -134,7 +135,8 @@ async fn an_invite_that_its_caller_has_abandoned_during_a_stall_rings_no_callee(
     let follower = stage.cluster.leader().await.unwrap() % 3 + 1;
     let numbers = stage.numbers(2, CalleeScript::ring_only()).await.unwrap();
     let socket = UdpSocket::bind((stage.cluster.site().caller().ip(), 0)).await.unwrap();
-    let (from, to) = (socket.local_addr().unwrap(), stage.cluster.sip(follower));
+    let from = socket.local_addr().unwrap();
+    let to = stage.cluster.sip(follower);
     stage.cluster.node(follower).unwrap().pause().await.unwrap();
     socket.send_to(invite(&numbers[0], "UDP", from).as_bytes(), to).await.unwrap();
     sleep(Duration::from_millis(2_500)).await;

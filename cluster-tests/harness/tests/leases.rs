@@ -45,7 +45,8 @@ impl Storm {
         let ends = || self.passed.iter().map(|(_, end)| *end);
         let span_ms = ends().max().unwrap() - ends().min().unwrap();
         let due = u64::from(rate) * span_ms / 1_000 + u64::from(burst);
-        let (passed, rejected) = (self.passed.len(), self.rejected);
+        let passed = self.passed.len();
+        let rejected = self.rejected;
         eprintln!("{passed} of {due} allowed in {span_ms} ms, {rejected} rejected");
         assert_eq!(worst, None, "rate x time + burst was exceeded");
         assert!(
@@ -82,7 +83,8 @@ async fn bring_back(mut cluster: Cluster, victim: u64) {
 /// Sends OPTIONS at a constant rate from the trunk's address.
 async fn options(from: SocketAddr, to: SocketAddr, rate: u32, seconds: u32) -> Outcomes {
     let socket = UdpSocket::bind(from).await.unwrap();
-    let (mut answered, mut rejected) = (Vec::new(), 0);
+    let mut answered = Vec::new();
+    let mut rejected = 0;
     let mut buffer = [0_u8; 2_048];
     let begun = Instant::now();
     let mut sent_at = Vec::new();
@@ -148,7 +150,8 @@ async fn options_stay_within_the_limit_when_a_node_dies() {
 
 /// Registers repeatedly at one node until `end`.
 async fn register(mut phone: Phone, to: SocketAddr, end: Instant) -> Outcomes {
-    let (mut accepted, mut rejected) = (Vec::new(), 0);
+    let mut accepted = Vec::new();
+    let mut rejected = 0;
     while Instant::now() < end {
         let begun = Instant::now();
         let response = phone.register(to, 600).await.unwrap();
@@ -193,7 +196,8 @@ async fn registrations_stay_within_the_limit_when_a_node_dies() {
 
 /// Requests `/v1/nodes` repeatedly until `end` or until the node is down.
 async fn query_nodes(admin: Admin, end: Instant) -> Outcomes {
-    let (mut answered, mut rejected) = (Vec::new(), 0);
+    let mut answered = Vec::new();
+    let mut rejected = 0;
     while Instant::now() < end {
         let begun = Instant::now();
         let Ok(response) = admin.request("GET", "/v1/nodes").await else { break };

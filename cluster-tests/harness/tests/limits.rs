@@ -21,7 +21,9 @@ const PROGRAMS_APART_MS: u64 = 100;
 /// Converts an API timestamp to milliseconds since the start of its month.
 fn ms(time: &str) -> u64 {
     let number = |from: usize, to: usize| time[from..to].parse::<u64>().unwrap();
-    let (day, hour, minute) = (number(8, 10), number(11, 13), number(14, 16));
+    let day = number(8, 10);
+    let hour = number(11, 13);
+    let minute = number(14, 16);
     (((day * 24 + hour) * 60 + minute) * 60 + number(17, 19)) * 1_000 + number(20, 23)
 }
 
@@ -69,7 +71,8 @@ async fn storm_with_kills(rate: u32, seconds: u32) {
         let of = reports.iter().filter_map(|report| report.measured.get(name));
         of.flatten().map(|(from, to)| (ms_since(begun, *from), ms_since(begun, *to))).collect()
     };
-    let (answered, rejected) = (spans("invite"), spans("rejected"));
+    let answered = spans("invite");
+    let rejected = spans("rejected");
     let failed: u64 = reports.iter().map(|report| report.failed).sum();
     let errors: Vec<&str> = reports.iter().map(|report| report.errors.as_str()).collect();
     let offered = usize::try_from(3 * rate * seconds).unwrap();
@@ -83,7 +86,8 @@ async fn storm_with_kills(rate: u32, seconds: u32) {
     );
     assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
     let admitted = admitted(&cdrs);
-    let (rate, burst) = (u64::from(rate), u64::from(burst));
+    let rate = u64::from(rate);
+    let burst = u64::from(burst);
     assert_eq!(excess(&admitted, rate, burst, NODES_APART_MS), None, "according to the CDRs");
     assert_eq!(excess(&answered, rate, burst, PROGRAMS_APART_MS), None, "according to the callers");
     let span_ms = admitted.last().unwrap().1 - admitted[0].0;
@@ -170,7 +174,8 @@ async fn tenant_is_unaffected_by_another_at_ten_times_its_share() {
     let storm = storm(&stage.cluster, 10, seconds);
     tokio::time::sleep(Duration::from_secs(1)).await;
     let beside = well_behaved_calls(&mut stage, count, apart).await;
-    let (mut answered, mut rejected) = (0, 0);
+    let mut answered = 0;
+    let mut rejected = 0;
     for caller in storm {
         let report = caller.wait(Duration::from_secs(60)).await.unwrap();
         let count = |name: &str| report.measured.get(name).map_or(0, Vec::len);

@@ -34,7 +34,8 @@ impl Rig {
     async fn start(options: &ClusterOptions, trunks: &[&str], more: &str) -> Self {
         let mut cluster = Cluster::prepare(options).unwrap();
         let clock = AudioClock::start().unwrap();
-        let (mut config, mut phones) = (more.to_owned(), Vec::new());
+        let mut config = more.to_owned();
+        let mut phones = Vec::new();
         for (keys, place) in trunks.iter().zip(0..) {
             let address = cluster.site().address(130 + place, SIP_PORT);
             config += &trunk_config(&format!("3{place}"), address, keys);
@@ -223,7 +224,9 @@ async fn unparsable_sdp_passes_only_without_the_relay(rig: &Rig) {
 async fn ports_run_out_and_are_reused(rig: &Rig) {
     // Each call takes four of the 512 ports. A slot runs out long before the node does.
     const CAPACITY: usize = 128;
-    let (mut active, mut total, mut has_run_out) = (Vec::new(), 0, false);
+    let mut active = Vec::new();
+    let mut total = 0;
+    let mut has_run_out = false;
     while total <= CAPACITY || !has_run_out {
         assert!(active.len() <= CAPACITY, "no call was rejected");
         let caller = rig.phones[0].dial("31001", rig.cluster.sip(1), muted()).unwrap();
@@ -312,8 +315,10 @@ async fn audio_resumes_after_the_relay_and_then_its_node_are_killed() {
     // The dead node's gossip port is free, so we can see what arrives there. Only the fact that it is
     // a port of the cluster protects it, as the port next to it shows.
     let at = |port| AudioStream::bind(&rig.clock, rig.cluster.site().node(1, port), G711::Pcmu);
-    let (gossip, other) = (at(GOSSIP_PORT).unwrap(), at(GOSSIP_PORT + 3).unwrap());
-    let (forbidden, allowed) = (aim_at(&rig, &gossip).await, aim_at(&rig, &other).await);
+    let gossip = at(GOSSIP_PORT).unwrap();
+    let other = at(GOSSIP_PORT + 3).unwrap();
+    let forbidden = aim_at(&rig, &gossip).await;
+    let allowed = aim_at(&rig, &other).await;
     other.receives(&allowed.callee.stream, 0).await.unwrap();
     assert_eq!(gossip.packets(&forbidden.callee.stream), 0);
     rig.cluster.pass().unwrap();
@@ -370,7 +375,8 @@ async fn sdes_keys_reach_no_file_and_survive_a_key_rotation_and_a_restart() {
     }
     assert_no_key();
 
-    let (config, [right, wrong]) = (dir.join("node-1.toml"), ["5e", "6f"].map(|it| it.repeat(32)));
+    let config = dir.join("node-1.toml");
+    let [right, wrong] = ["5e", "6f"].map(|it| it.repeat(32));
     rewrite(&config, &right, &wrong);
     rig.cluster.restart(1).unwrap();
     wait_logged(&dir.join("node-1.log"), "was written with another cluster key").await;

@@ -184,7 +184,8 @@ async fn new_node_replaces_the_leader() {
     // A node that announces the replaced node's address is its only listed owner.
     let cluster = &mut stage.cluster;
     cluster.prepare_join(5, &by(cluster, other)).unwrap();
-    let (file, address) = (cluster.node(5).unwrap().config.clone(), cluster.sip(old));
+    let file = cluster.node(5).unwrap().config.clone();
+    let address = cluster.sip(old);
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(file, text.replace(&cluster.sip(5).to_string(), &address.to_string())).unwrap();
     cluster.restart(5).unwrap();
@@ -360,7 +361,8 @@ fn faketime() -> Option<&'static str> {
 async fn expected_node_gets_its_reserved_id() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let rpc = cluster.site().node(4, RPC_PORT);
-    let (rpc, pop) = (rpc.to_string(), Some("fra".into()));
+    let rpc = rpc.to_string();
+    let pop = Some("fra".into());
     let request = api::add_member(&ExpectQuery { rpc, pop, ..Default::default() });
     let done = cluster.admin(2).change_members(request).await.unwrap();
     assert_eq!(done.node, 4);

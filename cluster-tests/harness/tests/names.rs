@@ -71,11 +71,12 @@ async fn call_fails_over_to_the_next_srv_target_and_later_calls_skip_the_dead_on
     let site = Site::claim(3).unwrap();
     let server = NameServer::start(site.address(53, 5353), 1).await.unwrap();
     let _silent = two_servers(&server, &site);
-    let (caller_at, callee_at) = (site.caller(), site.callee());
+    let caller_at = site.caller();
+    let callee_at = site.callee();
     let cluster = open(&server, site, "").await;
     wait(&cluster, "resolved", |trunk| resolves_to(trunk, callee_at)).await;
-    let (caller, callee) =
-        (Agent::start(caller_at, 1).unwrap(), Agent::start(callee_at, 2).unwrap());
+    let caller = Agent::start(caller_at, 1).unwrap();
+    let callee = Agent::start(callee_at, 2).unwrap();
     let script = CalleeScript::answer_after_ms(20);
     callee.order(vec![Order::Script("7".to_owned(), script)]).await.unwrap();
     let mut setups = Vec::new();
@@ -117,7 +118,8 @@ async fn stale_records_are_used_during_a_dns_outage_and_changes_are_followed() {
     let site = Site::claim(3).unwrap();
     let server = NameServer::start(site.address(53, 5353), 1).await.unwrap();
     two_servers(&server, &site);
-    let (callee, elsewhere) = (site.callee(), site.address(61, 5070));
+    let callee = site.callee();
+    let elsewhere = site.address(61, 5070);
     let cluster = open(&server, site, "").await;
     wait(&cluster, "resolved", |trunk| resolves_to(trunk, callee)).await;
     server.drop_queries(true);
@@ -152,7 +154,9 @@ async fn new_owner_keeps_the_committed_server() {
     let site = Site::claim(3).unwrap();
     let server = NameServer::start(site.address(53, 5353), 1).await.unwrap();
     two_servers(&server, &site);
-    let (caller_at, callee_at, elsewhere) = (site.caller(), site.callee(), site.address(61, 5070));
+    let caller_at = site.caller();
+    let callee_at = site.callee();
+    let elsewhere = site.address(61, 5070);
     // Bound so that any misdirected message is detected.
     let other = UdpSocket::bind(elsewhere).await.unwrap();
     let callee = UdpSocket::bind(callee_at).await.unwrap();

@@ -46,8 +46,10 @@ async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
     assert!(tested.contains("+4930555117 of tenant acme routes to trunk:office"), "{tested}");
 
     // Kill the importing node once another has stored the first few of about 100 pages.
-    let (file, url) = (write_numbers(&cluster, 100_000), cluster.admin(3).url().to_owned());
-    let (before, until) = (written_bytes(&cluster, 1).await, Instant::now() + LIMIT);
+    let file = write_numbers(&cluster, 100_000);
+    let url = cluster.admin(3).url().to_owned();
+    let before = written_bytes(&cluster, 1).await;
+    let until = Instant::now() + LIMIT;
     let mut import = cluster.operator(&["number", "import", &file, "--url", &url]);
     let mut import = import.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     while written_bytes(&cluster, 1).await < before + 100e3 {
@@ -83,29 +85,36 @@ async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
 async fn a_million_numbers_are_imported_at_200_cps() {
     const SECONDS: u32 = 110;
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
-    let (entries, rate) =
-        (size("HOLDLINE_NUMBERS", 1_000_000) as usize, size("HOLDLINE_NUMBER_CALLS", 200));
+    let entries = size("HOLDLINE_NUMBERS", 1_000_000) as usize;
+    let rate = size("HOLDLINE_NUMBER_CALLS", 200);
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    let dir = cluster.dir().to_owned();
+    let site = cluster.site();
     let file = write_numbers(&cluster, entries);
     // The calls are routed by the table while it is replaced.
     cli(&cluster, "number add +4930555100 trunk:sipp-callee");
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
     let callee = callee.start(&dir, "callee").unwrap();
-    let (scenario, calls) = (Scenario::Ours("uac.xml"), SECONDS * rate);
+    let scenario = Scenario::Ours("uac.xml");
+    let calls = SECONDS * rate;
     let mut caller = SippPlan::caller(scenario, site.sipp_caller(), cluster.sip(1), calls, rate);
     caller.number = "+4930555100".to_owned();
-    let (caller, started) = (caller.start(&dir, "caller").unwrap(), Instant::now());
+    let caller = caller.start(&dir, "caller").unwrap();
+    let started = Instant::now();
     sleep(Duration::from_secs(3)).await;
     let warm = commits(&cluster).await;
     sleep(Duration::from_secs(7)).await;
-    let (before, began) = (commits(&cluster).await, Instant::now());
+    let before = commits(&cluster).await;
+    let began = Instant::now();
     cli(&cluster, &format!("number import {file} --url {}", cluster.admin(1).url()));
-    let (imported, after) = (began.elapsed(), commits(&cluster).await);
+    let imported = began.elapsed();
+    let after = commits(&cluster).await;
     let began = Instant::now();
     cli(&cluster, "number add +4930555102 trunk:sipp-callee");
-    let (added, is_loaded) = (began.elapsed(), started.elapsed().as_secs() < SECONDS.into());
-    let (usual, beside) = (p99(&warm, &before), p99(&before, &after));
+    let added = began.elapsed();
+    let is_loaded = started.elapsed().as_secs() < SECONDS.into();
+    let usual = p99(&warm, &before);
+    let beside = p99(&before, &after);
     println!(
         "{entries} entries at {rate} CPS: imported in {imported:.1?}, one more added in {added:.1?}; \
          commit p99 {usual:.2} ms before, {beside:.2} ms during"

@@ -59,7 +59,8 @@ async fn drain_and_undrain_under_load_fail_no_call() {
 /// at that moment.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn byes_over_connections_are_processed_while_their_calls_move() {
-    let (caller_over, callee_over) = (SipTransport::Tcp, SipTransport::Tcp);
+    let caller_over = SipTransport::Tcp;
+    let callee_over = SipTransport::Tcp;
     // The calls are placed at 2,500 CPS.
     let options =
         ClusterOptions { caller_over, callee_over, overload: false, ..ClusterOptions::default() };

@@ -81,7 +81,8 @@ async fn ban_reaches_all_nodes_and_survives_a_restart_of_its_origin() {
 async fn flood_is_dropped_without_affecting_calls() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let held = stage.bring_up(20, 1).await.unwrap();
-    let (outsider, node) = (stage.cluster.site().unknown_source(), stage.cluster.sip(1));
+    let outsider = stage.cluster.site().unknown_source();
+    let node = stage.cluster.sip(1);
     let flood = tokio::task::spawn_blocking(move || {
         let socket = UdpSocket::bind(outsider).unwrap();
         for n in 0..8_000_u32 {

@@ -32,7 +32,8 @@ fn records_per_entry() -> u32 {
 static NOW: LazyLock<Millis> = LazyLock::new(|| UNIX_EPOCH.elapsed().unwrap().into());
 
 fn record(id: CdrId) -> Cdr {
-    let (at, number) = (*NOW, id.index * 100_000 + u64::from(id.position));
+    let at = *NOW;
+    let number = id.index * 100_000 + u64::from(id.position);
     Cdr {
         id,
         call: CallId { slot: SlotId(1), nonce: number },
@@ -146,7 +147,8 @@ async fn wait_records(admin: &Admin) {
 /// Checks that backfilled CDRs are in the node's statistics and are not scanned again after a
 /// restart.
 async fn counts_them_once(cluster: &mut Cluster, id: u64) {
-    let (admin, all) = (cluster.admin(id), ENTRIES * u64::from(records_per_entry()));
+    let admin = cluster.admin(id);
+    let all = ENTRIES * u64::from(records_per_entry());
     let counted = async || {
         let stats = crate::stats::complete(&admin, None).await;
         assert_eq!(stats.total.stats.attempts, all);

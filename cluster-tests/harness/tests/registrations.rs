@@ -271,7 +271,8 @@ async fn an_erased_number_is_gone_from_every_node_including_one_that_was_down() 
     import(&stage.cluster, &users, &domain).await;
     let script = CalleeScript::answer_after_ms(20);
     stage.callee.order(vec![Order::Script("80".into(), script)]).await.unwrap();
-    let (callee, first) = (stage.cluster.site().phones(), stage.cluster.sip(1));
+    let callee = stage.cluster.site().phones();
+    let first = stage.cluster.sip(1);
     for user in &users {
         let mut phone = Phone::new(callee, user, &domain, PASSWORD, callee).await.unwrap();
         assert_eq!(phone.register(stage.cluster.sip(1), 600).await.unwrap().status, 200);

@@ -44,7 +44,8 @@ async fn wait_purged(stage: &Stage, count: u64, within: Duration) {
 }
 
 async fn wait_alarm(stage: &Stage, kind: &str) {
-    let (admin, deadline) = (stage.cluster.any_admin().unwrap(), Instant::now() + 2 * KEEP);
+    let admin = stage.cluster.any_admin().unwrap();
+    let deadline = Instant::now() + 2 * KEEP;
     while !admin.fetch(api::list_alarms()).await.unwrap().items.iter().any(|it| it.kind == kind) {
         assert!(Instant::now() < deadline, "{kind} was not raised");
         tokio::time::sleep(Duration::from_millis(200)).await;

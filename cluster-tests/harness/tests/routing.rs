@@ -34,7 +34,9 @@ async fn call(cluster: &Cluster, number: &str) -> bool {
 async fn call_follows_its_route_test_and_can_be_replayed_from_its_cdr() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let site = cluster.site();
-    let (office, a, b) = (site.sipp_caller(), site.address(61, 5060), site.address(62, 5060));
+    let office = site.sipp_caller();
+    let a = site.address(61, 5060);
+    let b = site.address(62, 5060);
     let _callee = SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.dir(), "a").unwrap();
     let text = format!(
         "[[trunk]]\nname = 'office'\naddress = '{office}'\n\

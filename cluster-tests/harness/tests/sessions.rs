@@ -15,17 +15,22 @@ const LIMIT: Duration = Duration::from_secs(45);
 
 /// Kills the owner during the calls. All calls must complete and be billed once.
 async fn change_calls(leads: bool) {
-    let (calls, rate) = (90, 20);
+    let calls = 90;
+    let rate = 20;
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (dir, leading) = (cluster.dir().to_owned(), cluster.leader().await.unwrap());
+    let dir = cluster.dir().to_owned();
+    let leading = cluster.leader().await.unwrap();
     let owner = if leads { leading } else { leading % 3 + 1 };
     let site = cluster.site();
     let mut callee = SippPlan::callee(Scenario::Ours("uas_session.xml"), site.sipp_callee());
     // The callee exits after its last BYE, which is later than the callers' last 200.
-    (callee.lenient, callee.calls, callee.rate) = (true, Some(calls), rate);
+    callee.lenient = true;
+    callee.calls = Some(calls);
+    callee.rate = rate;
     let callee = callee.start(&dir, "callee").unwrap();
     let scenario = Scenario::Ours("uac_session.xml");
-    let (from, to) = (site.sipp_caller(), cluster.sip(owner));
+    let from = site.sipp_caller();
+    let to = cluster.sip(owner);
     let mut plan = SippPlan::caller(scenario, from, to, calls, rate);
     plan.lenient = true;
     let caller = plan.start(&dir, "caller").unwrap();

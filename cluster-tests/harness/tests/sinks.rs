@@ -38,7 +38,8 @@ async fn calls(stage: &mut Stage, count: usize, node: u64) -> Vec<CdrView> {
 }
 
 async fn wait_sink(stage: &Stage, name: &str, holds: impl Fn(&SinkView) -> bool) -> SinkView {
-    let (admin, mut last) = (stage.cluster.any_admin().unwrap(), None);
+    let admin = stage.cluster.any_admin().unwrap();
+    let mut last = None;
     until(&format!("the state of sink {name}"), async || {
         let view = admin.fetch(api::get_sink(name)).await.ok();
         if view != last {
@@ -145,7 +146,8 @@ async fn postgres_gets_each_cdr_once_through_an_outage_a_rejected_row_and_its_ow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_leader_posts_the_backlog_and_each_sink_has_its_own_filter() {
     let mut stage = open().await;
-    let (at, dir) = (stage.cluster.site().address(61, 8443), stage.cluster.dir().join("hook"));
+    let at = stage.cluster.site().address(61, 8443);
+    let dir = stage.cluster.dir().join("hook");
     fs::create_dir(&dir).unwrap();
     UaCertificates::make(&dir, &[at.ip()]).unwrap();
     let hook = WebhookSink::start(at, Some(UaCertificates::read(&dir).unwrap())).await.unwrap();
@@ -166,7 +168,8 @@ async fn a_new_leader_posts_the_backlog_and_each_sink_has_its_own_filter() {
     stage.cluster.kill(leader).unwrap();
     hook.reject(false);
     caught_up(&stage, "all").await;
-    let (mut received, posts) = (Vec::<CdrView>::new(), hook.posts());
+    let mut received = Vec::<CdrView>::new();
+    let posts = hook.posts();
     for post in posts.iter().filter(|post| post.taken) {
         let mut body: Value = serde_json::from_str(&post.body).unwrap();
         assert!(body["sink"] == "all" && post.signature.starts_with("v1,"), "{post:?}");
@@ -181,7 +184,8 @@ async fn a_new_leader_posts_the_backlog_and_each_sink_has_its_own_filter() {
 #[ignore = "restores a cluster; run by make chaos"]
 async fn a_restored_cluster_adds_its_cdrs_to_those_that_postgres_has() {
     let mut stage = open().await;
-    let (at, dir) = (stage.cluster.site().address(61, 5432), stage.cluster.dir().to_owned());
+    let at = stage.cluster.site().address(61, 5432);
+    let dir = stage.cluster.dir().to_owned();
     let database = PostgresServer::start(at).await.unwrap();
     let mut all = calls(&mut stage, 3, 1).await;
     add(&stage, &database.sink("db", at).replace("= 100", "= 5000")).await;

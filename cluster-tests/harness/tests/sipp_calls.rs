@@ -19,7 +19,8 @@ struct Outcome {
 
 async fn run(options: &ClusterOptions, caller: Scenario, callee: Scenario) -> Outcome {
     let cluster = Cluster::start(options).await.unwrap();
-    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    let dir = cluster.dir().to_owned();
+    let site = cluster.site();
     let callee = SippPlan::callee(callee, site.sipp_callee()).start(&dir, "callee").unwrap();
     let plan = SippPlan::caller(caller, site.sipp_caller(), cluster.sip(1), CALLS, RATE);
     let caller = plan.start(&dir, "caller").unwrap().wait(LIMIT).await.unwrap();
@@ -64,14 +65,16 @@ async fn the_caller_hangs_up() {
 
 #[tokio::test]
 async fn the_callee_hangs_up() {
-    let (caller, callee) = (Scenario::Ours("uac_waits.xml"), Scenario::Ours("uas_hangs_up.xml"));
+    let caller = Scenario::Ours("uac_waits.xml");
+    let callee = Scenario::Ours("uas_hangs_up.xml");
     let outcome = run(&ClusterOptions::default(), caller, callee).await;
     outcome.assert_all("ANSWERED", "callee").await;
 }
 
 #[tokio::test]
 async fn the_callee_is_busy() {
-    let (caller, callee) = (Scenario::Ours("uac_busy.xml"), Scenario::Ours("uas_busy.xml"));
+    let caller = Scenario::Ours("uac_busy.xml");
+    let callee = Scenario::Ours("uas_busy.xml");
     let outcome = run(&ClusterOptions::default(), caller, callee).await;
     outcome.assert_all("BUSY", "callee").await;
 }
@@ -79,13 +82,15 @@ async fn the_callee_is_busy() {
 #[tokio::test]
 async fn the_callee_does_not_answer() {
     let options = ClusterOptions { no_answer_timeout_ms: Some(3000), ..ClusterOptions::default() };
-    let (caller, callee) = (Scenario::Ours("uac_no_answer.xml"), Scenario::Ours("uas_rings.xml"));
+    let caller = Scenario::Ours("uac_no_answer.xml");
+    let callee = Scenario::Ours("uas_rings.xml");
     run(&options, caller, callee).await.assert_all("NO ANSWER", "timer").await;
 }
 
 #[tokio::test]
 async fn the_caller_cancels() {
-    let (caller, callee) = (Scenario::Ours("uac_cancel.xml"), Scenario::Ours("uas_rings.xml"));
+    let caller = Scenario::Ours("uac_cancel.xml");
+    let callee = Scenario::Ours("uas_rings.xml");
     let outcome = run(&ClusterOptions::default(), caller, callee).await;
     outcome.assert_all("CANCELED", "caller").await;
 }
@@ -93,7 +98,8 @@ async fn the_caller_cancels() {
 /// The benchmarks use this scenario, so it must not fail calls on reordered responses.
 #[tokio::test]
 async fn caller_scenario_accepts_a_180_after_the_200() {
-    let (site, dir) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
+    let site = Site::claim(1).unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let to = site.sipp_callee();
     let callee = tokio::net::UdpSocket::bind(to).await.unwrap();
     let plan = SippPlan::caller(Scenario::Ours("uac.xml"), site.sipp_caller(), to, 5, RATE);
@@ -127,7 +133,8 @@ async fn the_owner_is_killed_mid_call() {
     const MANY: u32 = 200;
     for leader in [false, true] {
         let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-        let (dir, leading) = (cluster.dir().to_owned(), cluster.leader().await.unwrap());
+        let dir = cluster.dir().to_owned();
+        let leading = cluster.leader().await.unwrap();
         let victim = if leader { leading } else { leading % 3 + 1 };
         let site = cluster.site();
         let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());

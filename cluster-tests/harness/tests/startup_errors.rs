@@ -56,8 +56,9 @@ async fn an_unknown_key() {
 async fn a_port_in_use() {
     let mut cluster = prepare();
     let site = cluster.site();
-    let (sip, rpc, admin) =
-        (site.node(1, SIP_PORT), site.node(1, RPC_PORT), site.node(1, ADMIN_PORT));
+    let sip = site.node(1, SIP_PORT);
+    let rpc = site.node(1, RPC_PORT);
+    let admin = site.node(1, ADMIN_PORT);
     {
         let _taken = UdpSocket::bind(sip).unwrap();
         let log_text = start_fails(&mut cluster).await;
@@ -92,10 +93,8 @@ async fn a_data_directory_of_another_cluster() {
 #[tokio::test]
 async fn a_data_directory_of_another_node() {
     let mut cluster = with_data().await;
-    let (own, other) = (
-        cluster.node(1).unwrap().data_dir.display().to_string(),
-        cluster.node(2).unwrap().data_dir.display().to_string(),
-    );
+    let own = cluster.node(1).unwrap().data_dir.display().to_string();
+    let other = cluster.node(2).unwrap().data_dir.display().to_string();
     edit(&mut cluster, &own, &other);
     let log_text = start_fails(&mut cluster).await;
     assert_contains(&log_text, &["data directory", &other, "node 2", "node 1"]);
@@ -119,10 +118,8 @@ async fn a_data_directory_of_another_format_version() {
 async fn a_data_directory_in_use() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     cluster.kill(1).unwrap();
-    let (own, other) = (
-        cluster.node(1).unwrap().data_dir.display().to_string(),
-        cluster.node(2).unwrap().data_dir.display().to_string(),
-    );
+    let own = cluster.node(1).unwrap().data_dir.display().to_string();
+    let other = cluster.node(2).unwrap().data_dir.display().to_string();
     edit(&mut cluster, &own, &other);
     let log_text = start_fails(&mut cluster).await;
     assert_contains(&log_text, &[&other]);

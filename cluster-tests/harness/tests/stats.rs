@@ -53,7 +53,8 @@ async fn cluster() -> Cluster {
 /// Starts the callees and callers. Each caller fails a call that ends with an unexpected status
 /// code.
 fn start_sipp(cluster: &Cluster, to: u64) -> [Vec<Sipp>; 2] {
-    let (site, directory) = (cluster.site(), cluster.dir());
+    let site = cluster.site();
+    let directory = cluster.dir();
     let callees = ["uas.xml", "uas_busy.xml", "uas_unavailable.xml"].into_iter().zip(61..);
     let callees = callees.map(|(file, host)| {
         let plan = SippPlan::callee(Scenario::Ours(file), site.address(host, 5060));
@@ -115,7 +116,9 @@ async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs(
     let has_active = |it: &StatsView| it.total.stats.answered >= it.total.stats.sdc + 15;
     once(&admin, api::show_stats(&Default::default()), has_active).await;
     cluster.kill(victim).unwrap();
-    let (mut placed, mut taken, mut slowest) = ([0; 3], [0; 3], Duration::ZERO);
+    let mut placed = [0; 3];
+    let mut taken = [0; 3];
+    let mut slowest = Duration::ZERO;
     for (count, caller) in placed.iter_mut().zip(callers) {
         let report = caller.wait(LIMIT).await.unwrap();
         slowest = slowest.max(*report.response_times["invite"].last().unwrap());
@@ -135,7 +138,8 @@ async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs(
         assert_stats(by_trunk.iter().find(|it| it.0 == TRUNKS[kind].0).unwrap(), only(taken));
         assert_stats(by_destination.iter().find(|it| it.0 == CALLS[kind].0).unwrap(), only(placed));
     }
-    let (cdrs, total) = (admin.cdrs().await.unwrap(), &by_trunk[0].1);
+    let cdrs = admin.cdrs().await.unwrap();
+    let total = &by_trunk[0].1;
     assert!(cdrs.iter().any(|cdr| cdr.takeovers > 0), "the kill hit no call");
     let billed: u64 = cdrs.iter().map(|cdr| cdr.duration_ms).sum();
     assert_eq!((total.duration_ms, total.acd_ms), (billed, Some(billed / placed[0])));

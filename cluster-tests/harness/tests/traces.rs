@@ -83,7 +83,8 @@ async fn kill_in(phases: &[StagePhase]) {
         // A node flushes its traces before it serves a query, so nothing before that query may be
         // missing.
         let owner = stage.choose(victim).await.unwrap();
-        let (mut cli, mut written) = (stage.cluster.command(), Instant::now());
+        let mut cli = stage.cluster.command();
+        let mut written = Instant::now();
         cli.args(["call", "trace", "--url", stage.cluster.admin(owner).url()]);
         let mut before_the_kill = |step: &str| {
             if step.starts_with("killing") {
@@ -158,7 +159,8 @@ async fn call(agent: &Agent, to: SocketAddr, number: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
     let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
-    let (to, limits) = (stage.cluster.sip(1), stage.cluster.dir().join("limits.toml"));
+    let to = stage.cluster.sip(1);
+    let limits = stage.cluster.dir().join("limits.toml");
     fs::write(&limits, "[[class]]\nname = \"acme\"\nassured = \"1/h\"\nburst = 2\n").unwrap();
     run_ok(stage.cluster.operator(&["limit", "set"]).arg(limits));
     let outsider = Agent::start(stage.cluster.site().unknown_source(), 7).unwrap();
@@ -247,7 +249,8 @@ async fn log_spans_follow_a_call_and_an_api_request_in_both_formats() {
         run_ok(stage.cluster.operator(&["snapshot", "save", "--key-file", &key]).arg(copy));
 
         let slot = u16::from_str_radix(&call[..4], 16).unwrap();
-        let (slot, call) = (format!("slot={slot}"), format!("call={call}"));
+        let slot = format!("slot={slot}");
+        let call = format!("call={call}");
         let node = stage.cluster.node(1).unwrap();
         let find = async |span: &[&str], event: &[&str]| {
             let found = || find_line(&node.log_tail(9_999), span, event);
@@ -295,7 +298,8 @@ async fn follow_streams_a_call_and_trace_settings_apply_immediately() {
     let mut follow =
         stage.cluster.operator(&["call", "trace", "100100000", "--follow", "--messages"]);
     let mut follow = follow.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let (mut text, mut shown) = (String::new(), BufReader::new(follow.stdout.take().unwrap()));
+    let mut text = String::new();
+    let mut shown = BufReader::new(follow.stdout.take().unwrap());
     BufReader::new(follow.stderr.take().unwrap()).read_line(&mut text).unwrap();
     let numbers = stage.bring_up(1, 1).await.unwrap();
     assert_eq!(ladder(&stage.cluster, "100100000")["verdict"], Value::Null);
@@ -326,8 +330,8 @@ async fn follow_streams_a_call_and_trace_settings_apply_immediately() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unwritable_trace_store_leaves_a_gap_and_failure_logs_are_rate_limited() {
     let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
-    let (admin, ring) =
-        (stage.cluster.admin(1), stage.cluster.node(1).unwrap().data_dir.join("traces"));
+    let admin = stage.cluster.admin(1);
+    let ring = stage.cluster.node(1).unwrap().data_dir.join("traces");
     let has = async |name: &str| admin.metrics().await.unwrap().sum(name, &[]) > 0.0;
     trace(&stage.cluster, &[]);
     fs::write(&ring, "not a directory").unwrap();
@@ -342,8 +346,8 @@ async fn unwritable_trace_store_leaves_a_gap_and_failure_logs_are_rate_limited()
         &["gap: node 1 dropped", " BYE ", "hung up"],
     );
 
-    let (outsider, mut number) =
-        (Agent::start(stage.cluster.site().unknown_source(), 7).unwrap(), 0);
+    let outsider = Agent::start(stage.cluster.site().unknown_source(), 7).unwrap();
+    let mut number = 0;
     until("log lines are suppressed", async || {
         for _ in 0..20 {
             number += 1;
@@ -381,14 +385,15 @@ async fn assert_streams(mut stream: impl AsyncRead + Unpin, expected: &[u8]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hep_collectors_get_the_same_packets_on_each_transport_while_others_hang_or_are_down() {
-    let (site, dir) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
+    let site = Site::claim(1).unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let [clear, secure, hanging, away] =
         [9060, 9061, 9062, 9063].map(|port| site.address(200, port));
     UaCertificates::make(dir.path(), &[secure.ip()]).unwrap();
     let ca = format!("tls_ca = {:?}\n", dir.path().join(AUTHORITY));
     let udp = UdpSocket::bind(clear).await.unwrap();
-    let (tcp, tls) =
-        (TcpListener::bind(clear).await.unwrap(), TcpListener::bind(secure).await.unwrap());
+    let tcp = TcpListener::bind(clear).await.unwrap();
+    let tls = TcpListener::bind(secure).await.unwrap();
     let _never_accepts = TcpListener::bind(hanging).await.unwrap();
     let more = [
         collector("hangs", hanging, "tls") + &ca,
@@ -400,8 +405,8 @@ async fn hep_collectors_get_the_same_packets_on_each_transport_while_others_hang
     let mut stage = one_node(site, more.concat()).await;
     let numbers = stage.bring_up(1, 1).await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
-    let (packets, call_id) =
-        (datagrams(&udp).await, stage.caller.ledger().entries()[0].call_id.clone());
+    let packets = datagrams(&udp).await;
+    let call_id = stage.caller.ledger().entries()[0].call_id.clone();
     assert!(packets.len() >= 10, "packets of both legs are expected");
     for packet in &packets {
         assert_contains(&String::from_utf8_lossy(packet), &["HEP3", "sesame", &call_id, "SIP/2.0"]);
@@ -410,7 +415,8 @@ async fn hep_collectors_get_the_same_packets_on_each_transport_while_others_hang
     let (stream, _) = timeout(LIMIT, tls.accept()).await.unwrap().unwrap();
     let stream = UaCertificates::read(dir.path()).unwrap().accept(stream).await.unwrap();
     assert_streams(stream, &packets.concat()).await;
-    let (admin, mut number) = (stage.cluster.admin(1), 5_000);
+    let admin = stage.cluster.admin(1);
+    let mut number = 5_000;
     let dropped = async |name: &str| {
         admin
             .metrics()
@@ -448,8 +454,10 @@ fn dissected(file: &std::path::Path, fields: &str) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs tshark and sngrep; run with make chaos"]
 async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep() {
-    let (site, dir) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
-    let (address, file) = (site.address(200, 9060), |name: &str| dir.path().join(name));
+    let site = Site::claim(1).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let address = site.address(200, 9060);
+    let file = |name: &str| dir.path().join(name);
     fs::write(file("rc"), "set eep.listen.pass sesame\nset eep.listen.uuid on\n").unwrap();
     let mut sngrep = Command::new("sngrep");
     sngrep.current_dir(dir.path()).args("-F -f rc -N -q -O collected.pcap -L".split(' '));

@@ -9,7 +9,8 @@ use tokio::time::timeout;
 
 /// Returns a dialog as an escaped Replaces value for a URI.
 fn escaped(dialog: &ManualDialog) -> String {
-    let (to_tag, from_tag) = (ManualDialog::tag(&dialog.to), ManualDialog::tag(&dialog.from));
+    let to_tag = ManualDialog::tag(&dialog.to);
+    let from_tag = ManualDialog::tag(&dialog.from);
     let name = format!("{};to-tag={to_tag};from-tag={from_tag}", dialog.call_id);
     name.replace('@', "%40").replace(';', "%3B").replace('=', "%3D")
 }
@@ -17,7 +18,8 @@ fn escaped(dialog: &ManualDialog) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn attended_and_blind_transfers_work_across_a_takeover() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (first, second) = (cluster.sip(1), cluster.sip(2));
+    let first = cluster.sip(1);
+    let second = cluster.sip(2);
     let site = cluster.site();
     let alice = Phone::new("alice", site.caller()).await;
     let bob = Phone::new("bob", site.callee()).await;

@@ -45,7 +45,8 @@ async fn wait(
 async fn one_node_pings_for_the_cluster_and_a_disabled_trunk_stays_disabled() {
     let mut options = ClusterOptions::default();
     let site = holdline_cluster_tests::cluster::Site::claim(3).unwrap();
-    let (mirror, unused) = (site.node(2, 5060), site.address(60, 5060));
+    let mirror = site.node(2, 5060);
+    let unused = site.address(60, 5060);
     options.more = format!(
         "[[trunk]]\nname = \"mirror\"\naddress = \"{mirror}\"\nsources = []\nprobe = true\n\
          [[trunk]]\nname = \"silent\"\naddress = \"{unused}\"\nsources = []\nprobe = true\n\
@@ -111,7 +112,8 @@ async fn circuit_breaker_opens_and_later_calls_skip_the_dead_trunk() {
     };
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
-    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    let dir = cluster.dir().to_owned();
+    let site = cluster.site();
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
     let callee = callee.start(&dir, "callee").unwrap();
     let scenario = Scenario::Ours("uac.xml");
@@ -181,7 +183,8 @@ async fn a_backup_trunk_gets_calls_again_after_both_trunks_responded_with_503() 
     let more = "[circuit_breaker]\nfailures = 1\nopen_ms = 1000\nopen_max_ms = 1000\n".to_owned();
     let options = ClusterOptions { nodes: 1, more, ..ClusterOptions::default() };
     let stage = Stage::open(&options, 1).await.unwrap();
-    let (cluster, mut placed) = (&stage.cluster, 0);
+    let cluster = &stage.cluster;
+    let mut placed = 0;
     let backup = Agent::start(cluster.site().backup(), 9).unwrap();
     // Places a call that the two trunks handle as given, and returns the trunk that answered it.
     let mut call = async |first: CalleeScript, second: CalleeScript| {
@@ -196,7 +199,8 @@ async fn a_backup_trunk_gets_calls_again_after_both_trunks_responded_with_503() 
         let cdr = cdrs.into_iter().find(|cdr| cdr.number() == number)?;
         cdr.trunk_out.filter(|_| cdr.disposition == "ANSWERED")
     };
-    let (fails, answers) = (|| CalleeScript::reject(503), || CalleeScript::answer_after_ms(10));
+    let fails = || CalleeScript::reject(503);
+    let answers = || CalleeScript::answer_after_ms(10);
     crate::until("both circuit breakers open", async || {
         assert_eq!(call(fails(), fails()).await, None);
         trunk(cluster, 1, "callee").await.state != "up"

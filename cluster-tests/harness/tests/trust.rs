@@ -79,15 +79,18 @@ fn operate(stage: &Stage, args: &[&str]) {
 async fn user_cannot_redirect_calls_by_registering_or_learn_a_withheld_number() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let stage = Stage::open(&options, 1).await.unwrap();
-    let (site, first) = (stage.cluster.site(), stage.cluster.sip(1));
+    let site = stage.cluster.site();
+    let first = stage.cluster.sip(1);
     let domain = first.ip().to_string();
     let lines = (1..=4).map(|n| format!("800{n}@{domain},{PASSWORD},acme\n")).collect::<String>();
     let file = stage.cluster.dir().join("users.csv");
     std::fs::write(&file, lines).unwrap();
     operate(&stage, &["user", "import", file.to_str().unwrap()]);
     stage.cluster.settle().await.unwrap();
-    let (carrier, inside) = (Peer::at(site.backup()).await, Peer::at(site.address(66, 6379)).await);
-    let (carriers, insides) = (site.backup(), site.address(66, 6379));
+    let carrier = Peer::at(site.backup()).await;
+    let inside = Peer::at(site.address(66, 6379)).await;
+    let carriers = site.backup();
+    let insides = site.address(66, 6379);
     let mut phones = Vec::new();
     for (user, contact, more) in [
         ("8001", format!("sip:+1900@{carriers}"), format!("Path: <sip:{carriers};lr>\r\n")),
@@ -119,7 +122,8 @@ async fn user_cannot_redirect_calls_by_registering_or_learn_a_withheld_number() 
     assert!(incoming.starts_with("INVITE ") && !incoming.contains("4930555"), "{incoming}");
 
     // A banned user's emergency call is still challenged, but an unknown source gets no response.
-    let (own, outsider) = (site.phones(), site.unknown_source());
+    let own = site.phones();
+    let outsider = site.unknown_source();
     for address in [own, outsider] {
         operate(&stage, &["ban", "add", &address.ip().to_string()]);
     }
@@ -150,7 +154,8 @@ async fn trunk_cannot_redirect_requests_or_call_outside_its_tenant() {
     };
     let mut stage = Stage::open_at(site, &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
-    let (site, first) = (stage.cluster.site(), stage.cluster.sip(1));
+    let site = stage.cluster.site();
+    let first = stage.cluster.sip(1);
     let inside = Peer::at(site.address(66, 6379)).await;
     let callee = Peer::at(site.sipp_callee()).await;
     let number = "9001".to_owned();

@@ -21,7 +21,9 @@ fn append_undecodable_entry(data_dir: &Path) -> u64 {
     let (term, leader, _committed): (u64, u64, bool) =
         decode_message(&log.vote().unwrap()).unwrap();
     let index = log.last_index().unwrap() + 1;
-    let (normal_payload, seen, horizon) = (1_u32, index - 1, 0_u64);
+    let normal_payload = 1_u32;
+    let seen = index - 1;
+    let horizon = 0_u64;
     let batch = (seen, horizon, vec![(1_u64, vec![250_u8, 1, 2, 3])]);
     let entry = encode_message(&(term, leader, index, normal_payload, batch)).unwrap();
     // Dropping the log waits for this write.

@@ -66,7 +66,8 @@ async fn assert_silent(phone: &Phone) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unknown_source_cannot_affect_another_call() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (at, site) = (cluster.sip(1), cluster.site());
+    let at = cluster.sip(1);
+    let site = cluster.site();
     let alice = Phone::new("alice", site.caller()).await;
     let bob = Phone::new("bob", site.callee()).await;
     let thief = Phone::new("thief", site.unknown_source()).await;
@@ -144,13 +145,15 @@ async fn unknown_source_cannot_affect_another_call() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_tenant_cannot_replace_a_dialog() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (at, site) = (cluster.sip(1), cluster.site());
+    let at = cluster.sip(1);
+    let site = cluster.site();
     let alice = Phone::new("alice", site.caller()).await;
     let bob = Phone::new("bob", site.callee()).await;
     let mallory = Phone::new("mallory", site.sipp_caller()).await;
     let (up, at_bob, _) = call((&alice, &bob), (&format!("sip:1001@{at}"), at), "1", "").await;
     for end in [&up, &at_bob] {
-        let (to, from) = (ManualDialog::tag(&end.to), ManualDialog::tag(&end.from));
+        let to = ManualDialog::tag(&end.to);
+        let from = ManualDialog::tag(&end.from);
         let name = format!("Replaces: {};to-tag={to};from-tag={from}\r\n", end.call_id);
         let id = if std::ptr::eq(end, &up) { "1" } else { "2" };
         mallory.send(at, &mallory.invite(&format!("sip:1009@{at}"), id, &name)).await;

@@ -75,8 +75,10 @@ impl Client {
         request.headers_mut().insert("Sec-WebSocket-Protocol", sip);
         let (socket, response) = tokio_tungstenite::client_async(request, stream).await.unwrap();
         assert_eq!(response.headers()["Sec-WebSocket-Protocol"], "sip");
-        let (user, domain) = (user.to_owned(), domain.to_owned());
-        let (device, name) = (device.to_owned(), name.to_owned());
+        let user = user.to_owned();
+        let domain = domain.to_owned();
+        let device = device.to_owned();
+        let name = name.to_owned();
         let start = STARTS.fetch_add(1, Ordering::Relaxed);
         Self { socket, user, domain, name, device, reg_id: 1, cseq: 0, call: 0, start }
     }
@@ -154,7 +156,8 @@ impl Client {
     async fn register(&mut self) {
         let uri = format!("sip:{}", self.domain);
         let to = format!("<sip:{}@{}>", self.user, self.domain);
-        let (device, reg_id) = (&self.device, self.reg_id);
+        let device = &self.device;
+        let reg_id = self.reg_id;
         let contact =
             format!("{};+sip.instance=\"<urn:uuid:{device}>\";reg-id={reg_id}", self.contact());
         let mut credentials: Option<String> = None;
@@ -205,7 +208,8 @@ impl Client {
     /// Calls a number and hangs up.
     async fn call(&mut self, number: &str) {
         self.call += 1;
-        let (call, uri) = (format!("call{}", self.call), format!("sip:{number}@{}", self.domain));
+        let call = format!("call{}", self.call);
+        let uri = format!("sip:{number}@{}", self.domain);
         let to = format!("<{uri}>");
         let mut credentials: Option<String> = None;
         let reply = loop {

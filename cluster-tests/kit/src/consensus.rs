@@ -51,7 +51,8 @@ impl Consensus {
     /// nodes in turn.
     #[must_use]
     pub fn new(at: Millis, addresses: &[SocketAddr], slots: u16) -> Self {
-        let (tables, replica) = (MapState::default(), Arc::default());
+        let tables = MapState::default();
+        let replica = Arc::default();
         let mut this = Self { tables, actions: Vec::new(), index: 0, replica };
         for (node, address) in (1..).map(NodeId).zip(addresses.iter().copied()) {
             this.apply(&Command::NodeUp(Box::new(NodeUp {
@@ -70,7 +71,8 @@ impl Consensus {
             })));
         }
         let members = this.tables.nodes.keys().copied().collect();
-        let (identifier_key, cluster) = (IDENTIFIER_KEY, ClusterId(1));
+        let identifier_key = IDENTIFIER_KEY;
+        let cluster = ClusterId(1);
         this.apply(&Command::FormCluster(FormCluster {
             identifier_key,
             cluster,
@@ -147,7 +149,8 @@ impl Consensus {
         let login_ha1 = logins.map(|login| ha1(&login, aor.domain(), password)).into();
         let ha1 = ha1(aor.user(), aor.domain(), password);
         let replace = self.users.contains_key(&aor);
-        let (tenant, changed_at) = (tenant.into(), Millis(0));
+        let tenant = tenant.into();
+        let changed_at = Millis(0);
         let record = UserRecord { aor, tenant, ha1, login_ha1, max_bindings: None, changed_at };
         self.apply(&Command::PutUser(Box::new(PutUser { record, replace })));
     }

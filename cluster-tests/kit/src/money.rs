@@ -21,7 +21,8 @@ pub const fn cents(cents: i128) -> Money {
 #[must_use]
 pub fn priced(routing: &Routing, tenants: &[&str]) -> Arc<Routing> {
     let table = holdline_deck::import(DECK, Default::default(), None, Millis(0)).unwrap().table;
-    let (name, version) = ("retail".into(), holdline_deck::rates_id(DECK));
+    let name = "retail".into();
+    let version = holdline_deck::rates_id(DECK);
     let deck = RateDeck { name, version, table: table.into(), exchange_rate: None, currency: None };
     let terms = SellTerms { deck: Some(deck), currency: None, unpriced: UnpricedPolicy::Pass };
     let terms = tenants.iter().map(|tenant| ((*tenant).to_owned(), terms.clone()));
@@ -32,7 +33,10 @@ impl Consensus {
     /// Commits a configuration whose only limit is this credit limit.
     pub fn set_credit_limit(&mut self, tenant: &str, limit: Money) {
         let version = self.config().unwrap().map_or(0, |it| it.version) + 1;
-        let (text, author, comment, at) = (String::new(), String::new(), String::new(), Millis(0));
+        let text = String::new();
+        let author = String::new();
+        let comment = String::new();
+        let at = Millis(0);
         let limits = SpendLimits { credit: Some(limit), ..SpendLimits::default() };
         let reply = self.apply(&Command::SetConfig(Box::new(SetConfig {
             config: ConfigVersion { version, text, at, author, comment, confirm_by: None },
@@ -52,8 +56,11 @@ impl Consensus {
 
     /// Commits a top-up with a new key.
     pub fn top_up(&mut self, tenant: &str, amount: Money) {
-        let (key, at) = (self.account(tenant).top_ups.to_string(), Millis(0));
-        let (tenant, note, actor) = (tenant.into(), String::new(), String::new());
+        let key = self.account(tenant).top_ups.to_string();
+        let at = Millis(0);
+        let tenant = tenant.into();
+        let note = String::new();
+        let actor = String::new();
         self.apply(&Command::TopUp(Box::new(TopUp { tenant, key, amount, note, actor, at })));
     }
 

@@ -117,7 +117,8 @@ fn a_call_is_answered_held_and_hung_up_by_the_caller() {
     assert!(pair.caller.1.call("100").unwrap().up());
     assert!(pair.callee.1.call("100").unwrap().up());
     pair.run(secs(60));
-    let (caller, callee) = (pair.caller.1.call("100").unwrap(), pair.callee.1.call("100").unwrap());
+    let caller = pair.caller.1.call("100").unwrap();
+    let callee = pair.callee.1.call("100").unwrap();
     assert!(caller.over && callee.over);
     assert_eq!((caller.count(Way::Sent, INVITE), caller.count(Way::Sent, BYE)), (1, 1));
     let talk = caller.sent(BYE).unwrap() - caller.sent(ACK).unwrap();

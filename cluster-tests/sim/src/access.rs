@@ -14,7 +14,9 @@ pub(crate) async fn audit_drain(
     node: NodeId,
     draining: bool,
 ) -> Result<u64, ClusterApiError> {
-    let (at, actor, digest) = (api.now(), format!("drains-{node}"), [node.0.to_le_bytes()[0]; 32]);
+    let at = api.now();
+    let actor = format!("drains-{node}");
+    let digest = [node.0.to_le_bytes()[0]; 32];
     let request = at.0 << 8 | node.0;
     api.audit(AuditEvent { at, request, actor: actor.clone(), ..AuditEvent::default() }).await?;
     if !draining {

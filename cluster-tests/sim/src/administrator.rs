@@ -56,7 +56,8 @@ impl Administrator {
     /// # Errors
     /// Fails if the state cannot be read.
     pub fn violations(&self, state: &StateReader, is_quiet: bool) -> anyhow::Result<Vec<String>> {
-        let (kept, acknowledged) = (state.configs(), self.0.lock());
+        let kept = state.configs();
+        let acknowledged = self.0.lock();
         let oldest = kept.first().map_or(0, |config| config.version);
         let lost = acknowledged.iter().filter(|(version, mark)| {
             *version >= oldest

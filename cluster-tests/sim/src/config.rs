@@ -75,7 +75,8 @@ impl Cluster {
     /// # Errors
     /// Fails if the configuration is invalid or the file cannot be written.
     pub fn config(&self, node: usize, dir: &Path) -> anyhow::Result<Config> {
-        let (mut text, mut initial) = (String::new(), String::new());
+        let mut text = String::new();
+        let mut initial = String::new();
         self.write(&mut text, node, dir)?;
         write_cluster_config(&mut initial, self.layout)?;
         std::fs::write(dir.with_file_name(CLUSTER_FILE), initial)?;
@@ -102,7 +103,8 @@ impl Cluster {
         }
         writeln!(text, "failback_delay_ms = {}", self.failback_delay_ms)?;
         writeln!(text, "initial_config = \"{}\"", dir.with_file_name(CLUSTER_FILE).display())?;
-        let (every, keep) = (self.snapshot_threshold, self.snapshot_threshold / 4);
+        let every = self.snapshot_threshold;
+        let keep = self.snapshot_threshold / 4;
         writeln!(text, "[cluster.raft]\nsnapshot_threshold = {every}\ntrailing_logs = {keep}")?;
         writeln!(text, "cdr_fetch_bytes_per_s = {}", self.cdr_fetch_bytes_per_s)?;
         writeln!(

@@ -31,7 +31,8 @@ async fn put(api: Arc<NodeApi>, cents: usize) -> anyhow::Result<()> {
         "prefix,rate,duration,increment\n1,0.{cents}1,1,1\n2,0.{cents}1,2,2\n10,0,1,1\n\
          3000000-3006998,0.1,1,1"
     );
-    let (file, (layout, before)) = (file.into_bytes(), Default::default());
+    let file = file.into_bytes();
+    let (layout, before) = Default::default();
     let rates = DeckApi(&api)
         .import_rates(DeckUpload { file, layout, before, is_merge: false, now: Millis(0) })
         .await??;

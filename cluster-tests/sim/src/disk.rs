@@ -86,7 +86,8 @@ impl Disk {
             let tables = Table::STATE.iter().filter(|table| (**table == Table::Cdrs) == are_cdrs);
             tables.fold(0_u64, |hash, table| hash.wrapping_add(sum(&engine, *table, EVERYTHING)))
         };
-        let (without_cdrs, cdrs) = (of(false), of(true));
+        let without_cdrs = of(false);
+        let cdrs = of(true);
         let shared = Shared { without_cdrs, cdrs, buffered: Vec::new(), sync_ms, lies };
         let observer = Arc::clone(&self.observer);
         Self { host: self.host, engine, observer, shared: Arc::new(Mutex::new(shared)) }

@@ -150,7 +150,8 @@ pub fn limit_clock_steps(mut planned: Vec<Planned>) -> Vec<Planned> {
 fn one(rng: &mut SimRng, nodes: usize) -> Fault {
     let count = u64::try_from(nodes).unwrap_or(u64::MAX);
     let mut node = || usize::try_from(rng.below(count)).unwrap_or(0);
-    let (one, step) = (node(), node());
+    let one = node();
+    let step = node();
     let other = (one + 1 + step % nodes.saturating_sub(1).max(1)) % nodes.max(1);
     match rng.below(27) {
         0 => Fault::CutOneWay(one, other),

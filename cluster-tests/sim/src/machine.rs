@@ -75,7 +75,8 @@ impl Machine for SimMachine {
         let wake = Box::new(move || wake.notify_one());
         let log = LogStore::open_without_thread(engine, group, options, wake)?;
         tasks.spawn(sync(log.clone(), self.disk.clone(), queued));
-        let (lease, cluster_id) = (data_dir.lease(), data_dir.cluster_id());
+        let lease = data_dir.lease();
+        let cluster_id = data_dir.cluster_id();
         Ok((data_dir, Storage { log, state, snapshots, lease, cluster_id }))
     }
 
@@ -85,9 +86,11 @@ impl Machine for SimMachine {
 
     fn simulated_links(&self) -> Option<Connect> {
         // The closure must not capture `self`, which would form a reference cycle with the node.
-        let (interface, hosts) = (self.interface.clone(), Arc::clone(&self.hosts));
+        let interface = self.interface.clone();
+        let hosts = Arc::clone(&self.hosts);
         Some(Connect::new(move |to, _user_timeout| {
-            let (interface, host) = (interface.clone(), hosts.get(&to).copied());
+            let interface = interface.clone();
+            let host = hosts.get(&to).copied();
             async move { interface.connect(to, host.ok_or(ErrorKind::AddrNotAvailable)?).await }
         }))
     }

@@ -176,7 +176,8 @@ pub fn in_place() -> bool {
         });
         thread.join().ok()
     };
-    let (first, second) = (sample(), sample());
+    let first = sample();
+    let second = sample();
     first.is_some_and(|(_, clock)| clock) && first == second
 }
 

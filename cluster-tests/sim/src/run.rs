@@ -95,7 +95,8 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     let nodes = plan.nodes.unwrap_or(if rng.chance(300) { 5 } else { 3 });
     let sites = plan.sites.map(|fault| fault.plan(plan.seed, nodes, &mut rng));
     let layout = sites.map_or(Layout::lan(nodes), |(_, layout)| layout);
-    let (plan, nodes) = (&Plan { sites: sites.map(|(fault, _)| fault), ..*plan }, layout.nodes);
+    let plan = &Plan { sites: sites.map(|(fault, _)| fault), ..*plan };
+    let nodes = layout.nodes;
     let is_scope_wrong = plan.mutant == Some(Mutant::ForeignAddress);
     let cluster = Cluster {
         layout,

@@ -57,7 +57,8 @@ impl Layout {
         if from.max(to) >= self.nodes {
             return (self.sites > 1).then_some(10);
         }
-        let (from, to) = (self.site_of(from), self.site_of(to));
+        let from = self.site_of(from);
+        let to = self.site_of(to);
         (from != to).then(|| [75, 35, 45][(from + to) % 3])
     }
 }

@@ -54,7 +54,8 @@ impl UserAgent {
 
     /// Sends one OPTIONS ping, without retransmissions.
     pub fn ping(&mut self, now_ms: u64, to: SocketAddr) {
-        let (id, uri) = (format!("ping-{now_ms:06}-{}", to.ip()), format!("sip:{to}"));
+        let id = format!("ping-{now_ms:06}-{}", to.ip());
+        let uri = format!("sip:{to}");
         let from = format!("<sip:{}>;tag=1", self.local);
         let ping = Draft::request(UaMethod::Options, &uri)
             .line("Via", &format!("SIP/2.0/UDP {};branch=z9hG4bK{id}", self.local))

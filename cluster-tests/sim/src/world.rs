@@ -95,7 +95,8 @@ impl World {
             let disk = Disk::new(id, Arc::new(checker.clone()));
             disk.set_sync(rng.between(0, 2));
             let clocks = clocks(rng, skew);
-            let (net, by_rpc) = (net.clone(), Arc::clone(&hosts_by_rpc));
+            let net = net.clone();
+            let by_rpc = Arc::clone(&hosts_by_rpc);
             hosts.push(Host::new(id, config, net, by_rpc, disk, clocks, metrics.clone()));
         }
         let base = Instant::now();
@@ -103,8 +104,8 @@ impl World {
             let interface = net.boot(HostId(layout.nodes + number));
             UserAgent::new(at, interface, rng.number(), base)
         };
-        let (caller, mut callees) =
-            (user_agent(CALLER, 0), [user_agent(CALLEE, 1), user_agent(BACKUP, 2)]);
+        let caller = user_agent(CALLER, 0);
+        let mut callees = [user_agent(CALLEE, 1), user_agent(BACKUP, 2)];
         callees[0].ignores_moves = Some(format!("sip:{IGNORES_MOVES}"));
         Ok(Self {
             layout,
@@ -290,7 +291,8 @@ impl World {
             Fault::Loss(rate) => self.net.set_links(|link| link.loss = rate),
             Fault::Delay(ms) => self.net.set_links(|link| link.jitter_us = ms * 1_000),
             Fault::Disorder(rate) => self.net.set_links(|link| {
-                (link.duplicate, link.reorder) = (rate, rate);
+                link.duplicate = rate;
+                link.reorder = rate;
             }),
             Fault::Kill(node) => self.crash(node, true),
             Fault::PowerCut(node) => self.crash(node, false),
@@ -345,7 +347,8 @@ impl World {
             Fault::Loss(_) => self.net.set_links(|link| link.loss = default_link.loss),
             Fault::Delay(_) => self.net.set_links(|link| link.jitter_us = default_link.jitter_us),
             Fault::Disorder(_) => self.net.set_links(|link| {
-                (link.duplicate, link.reorder) = (default_link.duplicate, default_link.reorder);
+                link.duplicate = default_link.duplicate;
+                link.reorder = default_link.reorder;
             }),
             Fault::Kill(node) | Fault::PowerCut(node) => self.boot(node)?,
             Fault::Blackout => {

@@ -19,7 +19,8 @@ fn trace(text: &str) -> &str {
 fn the_seed_determines_the_trace() {
     let of = |seed| {
         let args = ["--seed", seed, "--work-ms", "4000"];
-        let (first, second) = (sim(&args), sim(&args));
+        let first = sim(&args);
+        let second = sim(&args);
         assert_eq!(trace(&first.1), trace(&second.1), "{}{}", first.1, second.1);
         trace(&first.1).to_owned()
     };

@@ -16,7 +16,8 @@ fn check(history: &History) -> CheckResult {
     let Some((op, ledger)) = ledger.filter(|(_, it)| *it != AlarmLedger::default()) else {
         return CheckResult::idle(CHECKER.name, "no alarm deliveries");
     };
-    let (alarms, posts) = (ledger.alarms.len(), ledger.posts.len());
+    let alarms = ledger.alarms.len();
+    let posts = ledger.posts.len();
     let rejected = ledger.posts.iter().filter(|post| !post.taken).count();
     let findings = ledger.faults().into_iter().map(|detail| Finding::new(detail, &[op])).collect();
     CheckResult::of(

@@ -22,7 +22,8 @@ fn check(history: &History) -> CheckResult {
         Run::of(history).is_none_or(|run| run.planned.iter().all(|it| it.starts_with("kill-")));
     let progress = if must_dial { Progress::Dialed } else { Progress::Placed };
     let all = requested(history);
-    let (mut findings, mut connected) = (altered_requests(history), 0);
+    let mut findings = altered_requests(history);
+    let mut connected = 0;
     let of_call = Finding::of_calls(history);
     for (number, request) in &all {
         let is_connected = calls.calls.get(&request.parties[1]).is_some_and(is_billed);
@@ -62,7 +63,8 @@ fn requested(history: &History) -> BTreeMap<String, Request> {
 
 /// Finds requests to the application that reuse an id. The fallback URL gets the same request.
 fn altered_requests(history: &History) -> Vec<Finding> {
-    let (mut first, mut findings) = (BTreeMap::new(), Vec::new());
+    let mut first = BTreeMap::new();
+    let mut findings = Vec::new();
     for (op, FetchFact { id, body, .. }) in history.facts("fetch") {
         let (earlier, expected) = first.entry(id.clone()).or_insert_with(|| (op, body.clone()));
         if *expected != body {

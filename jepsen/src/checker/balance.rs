@@ -82,7 +82,8 @@ fn check(history: &History) -> CheckResult {
 /// Returns the sum of the top-ups that took effect, as the client sent them.
 fn top_ups(history: &History) -> (Money, Vec<Finding>) {
     let mut ledger: Vec<_> = history.facts::<TopUpFact>("ledger").collect();
-    let (mut paid, mut findings) = (Money::ZERO, Vec::new());
+    let mut paid = Money::ZERO;
+    let mut findings = Vec::new();
     for pair in pairs(history, &["top-up"]) {
         let Ok(sent) = edn::from_value::<TopUpFact>(&pair.invoke.value) else { continue };
         let is_it = |it: &TopUpFact| it.key == sent.key && money(&it.amount) == money(&sent.amount);
@@ -134,7 +135,8 @@ fn unexplained_overruns(
         calls.get(number).is_some_and(overlaps)
     };
     let unexplained = |(op, cdr): &(&HistoryOp, CdrView)| {
-        let (overrun, number) = (money(cdr.overrun.as_deref()?), cdr.number());
+        let overrun = money(cdr.overrun.as_deref()?);
+        let number = cdr.number();
         let detail = format!("call {number} overran by {overrun} although there was a quorum");
         (overrun > increment && !is_explained(number)).then(|| Finding::new(detail, &[*op]))
     };
@@ -158,7 +160,8 @@ mod tests {
         let top_up = TopUpFact { key: "a".into(), amount: "1".into() };
         let sample = HistoryBuilder::default().cdr("5.0", "103", 1_000).done();
         let (_, cdr) = sample.facts::<CdrView>("cdr").next().unwrap();
-        let (price, overrun) = (Some(price.to_owned()), overrun.map(str::to_owned));
+        let price = Some(price.to_owned());
+        let overrun = overrun.map(str::to_owned);
         let end_reason = holdline_model::EndReason::BalanceExhausted;
         let history = HistoryBuilder::default()
             .fact("prepaid", &Prepaid { tenant: "t".into(), increment: "0.01".into() })

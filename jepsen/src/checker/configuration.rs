@@ -34,7 +34,9 @@ fn check(history: &History) -> CheckResult {
     let newest_before = |op: &HistoryOp| {
         done.iter().filter(|it| it.1.index < op.index).map(|it| it.2.version).max().unwrap_or(0)
     };
-    let (mut marks, mut versions, mut findings) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let mut marks = BTreeMap::new();
+    let mut versions = BTreeMap::new();
+    let mut findings = Vec::new();
     for (invoke, end, ConfigFact { version, mark, parts, acting, .. }) in &done {
         let write = writes.get(mark).filter(|(write, _)| write.index < end.index);
         let violations = [
@@ -67,7 +69,8 @@ fn check(history: &History) -> CheckResult {
     if findings.is_empty() && (whole == 0 || acting == 0) {
         return CheckResult::idle(CHECKER.name, "no version was observed to be active");
     }
-    let (operations, versions) = (all.len(), marks.values().filter(|mark| **mark > 0).count());
+    let operations = all.len();
+    let versions = marks.values().filter(|mark| **mark > 0).count();
     let summary = format!("{operations} operations, {versions} versions, {whole} complete reads");
     CheckResult::of(CHECKER.name, summary, findings)
 }

@@ -69,7 +69,9 @@ fn accepted<'a>(
     channel: Channel,
     findings: &mut Vec<Finding>,
 ) -> Accepted<'a> {
-    let (mut first, mut taken, mut calls) = (BTreeMap::new(), BTreeSet::new(), Accepted::new());
+    let mut first = BTreeMap::new();
+    let mut taken = BTreeSet::new();
+    let mut calls = Accepted::new();
     let mut previous = "";
     for (op, delivery) in all.iter().filter(|(_, it)| it.channel == channel) {
         let EventFact { id, body, .. } = delivery;

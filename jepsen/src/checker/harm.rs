@@ -58,7 +58,8 @@ fn strays(history: &History, calls: &Calls) -> Vec<holdline_check::Finding> {
     let legs = all().flat_map(|call| &call.callees).filter(|leg| leg.final_status() == Some(200));
     let answered: BTreeSet<&String> = legs.map(|leg| &leg.call_id).collect();
     let unanswered = all().filter(|call| call.callees.is_empty()).count();
-    let (mut canceled, mut findings) = (BTreeSet::new(), Vec::new());
+    let mut canceled = BTreeSet::new();
+    let mut findings = Vec::new();
     for (_, StrayRecord { role, kind, call_id }) in history.facts("stray") {
         let is_cancel =
             (role, kind) == (UaRole::Callee, Some(CANCEL)) && !answered.contains(&call_id);

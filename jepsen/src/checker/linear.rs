@@ -43,7 +43,8 @@ enum Search {
 fn check(history: &History) -> CheckResult {
     let mut keys: BTreeMap<u64, Vec<RegisterOp<'_>>> = BTreeMap::new();
     for pair in pairs(history, &["write", "read"]) {
-        let (invoke, outcome) = (pair.invoke, pair.outcome());
+        let invoke = pair.invoke;
+        let outcome = pair.outcome();
         let write = invoke.f == "write";
         let known = if write { Some(invoke) } else { pair.end };
         let Some(register) = known.and_then(|op| edn::from_value::<RegisterFact>(&op.value).ok())

@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn detects_shared_missing_misplaced_and_leaked_ports() {
-        let (during, last) = (sample(false, &[1], 1), sample(true, &[], 0));
+        let during = sample(false, &[1], 1);
+        let last = sample(true, &[], 0);
         assert_eq!(verdict(11, &during, &last), Verdict::Valid);
         assert_eq!(verdict(9, &during, &last), Verdict::Invalid);
         assert_eq!(verdict(11, &sample(false, &[], 1), &last), Verdict::Invalid);

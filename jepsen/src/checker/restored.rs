@@ -33,7 +33,8 @@ fn check(history: &History) -> CheckResult {
     for (number, ops) in bills.iter().filter(|(_, ops)| ops.len() > 1) {
         findings.push(Finding::new(format!("{number} is billed {} times", ops.len()), ops));
     }
-    let (mut lost, mut answered) = (Vec::new(), 0);
+    let mut lost = Vec::new();
+    let mut answered = 0;
     for (op, call) in history.facts::<AnsweredFact>("answered") {
         answered += 1;
         if bills.contains_key(&call.number) {

@@ -58,7 +58,8 @@ mod tests {
     use super::*;
 
     fn verdict(ids: &[&str], exactly_once: bool, fault: u64) -> Verdict {
-        let (sink, ids) = ("s".to_owned(), ids.iter().map(|id| (*id).to_owned()).collect());
+        let sink = "s".to_owned();
+        let ids = ids.iter().map(|id| (*id).to_owned()).collect();
         let content = SinkContent { sink, exactly_once, answered_only: false, ids };
         let inject =
             Inject { id: 1, fault: "kill-leader".into(), targets: vec![2], leader: Some(2) };

@@ -49,7 +49,8 @@ fn down_ms(incident: &Incident, from: u64, until: u64) -> u64 {
 fn on_air(history: &History) -> CheckResult {
     let calls = Calls::of(history);
     let incidents = &calls.history.incidents;
-    let (mut findings, mut longest) = (Vec::new(), 0);
+    let mut findings = Vec::new();
+    let mut longest = 0;
     for site in calls.addresses.keys() {
         for (from, until) in silences(history, *site) {
             let everywhere = incidents.iter().filter(|incident| incident.site.is_none());
@@ -63,7 +64,8 @@ fn on_air(history: &History) -> CheckResult {
             }
         }
     }
-    let (mut pings, mut reported) = (0, BTreeSet::new());
+    let mut pings = 0;
+    let mut reported = BTreeSet::new();
     for (op, Ping { node, status }) in history.facts("ping") {
         let (Some(address), at) = (calls.addresses.get(&node), ms(op.time)) else { continue };
         let expected = incidents.owed(*address, at.saturating_sub(SAMPLE_MS / 10), at);

@@ -39,7 +39,8 @@ fn check(history: &History) -> CheckResult {
         if !may_claim(claim.failure_tolerance, nodes.saturating_sub(out.len() as u64), nodes) {
             let why: String =
                 out.iter().map(|(node, (_, why))| format!("; node {node} {why}")).collect();
-            let (node, claimed) = (claim.node, claim.failure_tolerance);
+            let node = claim.node;
+            let claimed = claim.failure_tolerance;
             let detail =
                 format!("node {node} reported green with failure tolerance {claimed}{why}");
             let lines: Vec<_> = out.values().map(|(op, _)| *op).chain([*op]).collect();
@@ -67,7 +68,9 @@ mod tests {
         let claim = HealthClaim { node: 1, green, failure_tolerance, requested_at: 10_000_000 };
         builder = builder.fact("health", &claim);
         for &(node, from, until) in outages {
-            let (why, from, until) = ("is dead".into(), from * 1_000_000, until * 1_000_000);
+            let why = "is dead".into();
+            let from = from * 1_000_000;
+            let until = until * 1_000_000;
             builder = builder.fact("out", &Outage { node, why, from, until, detection_ms: 3 });
         }
         check(&builder.done()).verdict

@@ -58,7 +58,10 @@ pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
         };
         let found =
             if caught { failed.join(", ") } else { format!("NOT DETECTED: {}", failed.join(", ")) };
-        let (name, about, run, checker) = (mutant.name, mutant.about, mutant.run, mutant.checker);
+        let name = mutant.name;
+        let about = mutant.about;
+        let run = mutant.run;
+        let checker = mutant.checker;
         println!("jepsen: mutant {name}: {found}; control run: {control}");
         table.add_row([name, about, run, checker, &found, &control]);
     }

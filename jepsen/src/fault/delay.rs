@@ -70,7 +70,8 @@ impl Fault for Delay {
         for from in world.ids().filter(|from| lateness == Lateness::Jitter || *from == target.node)
         {
             for to in world.ids().filter(|to| *to != from) {
-                let (from, to) = (Lan::host_name(from), Lan::host_name(to));
+                let from = Lan::host_name(from);
+                let to = Lan::host_name(to);
                 let rule =
                     format!("FORWARD -m physdev --physdev-in {from} --physdev-out {to} {TO_QUEUE}");
                 run(&format!("ip netns exec {namespace} iptables -I {rule}"))?;
@@ -112,7 +113,8 @@ fn connection(packet: &[u8]) -> Option<[u8; 12]> {
 fn schedule(lateness: Lateness) -> impl FnMut(&[u8], Instant) -> Instant {
     let mut rng = SplitMix64::seed_from_u64(7);
     // The start of the catch, and the connections that were caught, with their next release.
-    let (mut began, mut caught) = (None, BTreeMap::new());
+    let mut began = None;
+    let mut caught = BTreeMap::new();
     move |packet, now| match (lateness, connection(packet)) {
         (Lateness::Jitter, _) => now + Duration::from_micros(rng.random_range(LEAST_US..=MOST_US)),
         (Lateness::Held, None) => now,

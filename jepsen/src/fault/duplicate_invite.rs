@@ -47,8 +47,8 @@ impl Fault for DuplicateInvite {
     ) -> anyhow::Result<Evidence> {
         let deadline = Instant::now() + RESPONSE_LIMIT;
         loop {
-            let (sent, responses) =
-                (self.count(world, Way::Sent), self.count(world, Way::Received));
+            let sent = self.count(world, Way::Sent);
+            let responses = self.count(world, Way::Received);
             if responses >= sent || Instant::now() >= deadline {
                 let detail = format!("{sent} copies were sent, and {responses} got a response");
                 return Ok(Evidence::new(responses > 0, detail));

@@ -54,7 +54,6 @@ pub enum TargetRole {
 /// The selected target of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultTarget {
-    /// The targeted node.
     pub node: u64,
     /// The leader when the target was selected.
     pub leader: u64,

@@ -16,13 +16,11 @@ use serde_json::{Map, Value as Json};
 /// An EDN value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// `nil`.
     Nil,
     /// `true`, `false`.
     Bool(bool),
     /// `7`.
     Int(i64),
-    /// `"text"`.
     Text(String),
     /// `:word`.
     Keyword(String),

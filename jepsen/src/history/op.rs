@@ -57,7 +57,6 @@ impl OpType {
 }
 
 impl Process {
-    /// Returns a named process.
     #[must_use]
     pub fn named(name: &str) -> Self {
         Self::Named(name.to_owned())

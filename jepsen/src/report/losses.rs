@@ -26,7 +26,9 @@ fn write(out: &mut String, histories: &[&History]) -> std::fmt::Result {
     for history in histories {
         let run = Run::of(history).unwrap_or_default();
         let outcome = checker::Outcome::of(&checker::check_all(history)).label();
-        let (started, commit, world) = (&run.started, &run.commit, &run.world);
+        let started = &run.started;
+        let commit = &run.commit;
+        let world = &run.world;
         writeln!(
             out,
             "- {}, {started}, commit `{commit}`, world `{world}`, {outcome}:",

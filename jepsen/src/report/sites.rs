@@ -150,7 +150,8 @@ fn moved(seen: &Observed, calls: &[&Call], end: usize) -> String {
     let incidents = &seen.calls.history.incidents;
     let fault = incidents.last_loss().or_else(|| incidents.iter().find(|it| it.site.is_some()));
     slowest(calls, |call| {
-        let (events, lost) = (&call.ends()?[end].events, fault?.from);
+        let events = &call.ends()?[end].events;
+        let lost = fault?.from;
         let accepted =
             events.iter().skip_while(|it| it.kind != ACK).skip_while(|it| it.kind != ANSWER);
         let acks: Vec<u64> =

@@ -24,7 +24,8 @@ pub fn text(history: &History, results: &[CheckResult]) -> String {
 
 fn write(out: &mut String, history: &History, results: &[CheckResult]) -> std::fmt::Result {
     for result in results {
-        let (name, summary) = (result.checker, &result.summary);
+        let name = result.checker;
+        let summary = &result.summary;
         writeln!(out, "{:8} {name:13} {summary}", word(result.verdict))?;
         for finding in result.findings.iter().take(SHOWN) {
             match &finding.lines[..] {

@@ -59,7 +59,9 @@ fn draw(
     )?;
     let spans = spans(history, end);
     for (position, span) in spans.iter().enumerate() {
-        let (from, to, back) = (x(span.from), x(span.to).max(x(span.from) + 2), x(span.back));
+        let from = x(span.from);
+        let to = x(span.to).max(x(span.from) + 2);
+        let back = x(span.back);
         let name = escape(&span.name);
         // The table below the timeline maps numbers to names.
         let label = if spans.len() > NAMED { (position + 1).to_string() } else { name.clone() };
@@ -142,7 +144,8 @@ fn owners(
         }
         for (position, (from, own)) in steps.iter().enumerate() {
             let to = steps.get(position + 1).map_or(end, |next| next.0);
-            let (left, width) = (x(*from), x(to).saturating_sub(x(*from)));
+            let left = x(*from);
+            let width = x(to).saturating_sub(x(*from));
             if width > 0 && *own > 0 {
                 let opacity = 20 + 80 * own / total;
                 writeln!(

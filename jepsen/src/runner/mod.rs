@@ -138,7 +138,8 @@ impl Run<'_> {
         }
         for number in (1..=ADMINISTRATORS).filter(|_| self.plan.workload == Workload::Configuration)
         {
-            let (admins, rng) = (self.world.admins(), self.rng.fork());
+            let admins = self.world.admins();
+            let rng = self.rng.fork();
             observers.spawn(administer(number, admins, recorder.clone(), rng));
         }
         tokio::time::sleep(WARM_UP).await;
@@ -226,7 +227,8 @@ impl Run<'_> {
 
     /// Starts the workload's own traffic, after setting the limit that it is to exceed, if any.
     fn own_traffic(&mut self, traffic: &mut JoinSet<()>) -> anyhow::Result<()> {
-        let (agents, to) = (Arc::clone(&self.world.agents), self.addresses());
+        let agents = Arc::clone(&self.world.agents);
+        let to = self.addresses();
         let World { cluster, recorder, .. } = &self.world;
         if let Some(api_calls) = &self.api_calls {
             traffic.spawn(api_calls.traffic(to, self.rng.fork()));
@@ -332,7 +334,8 @@ async fn background(
         else {
             return;
         };
-        let (kind, via) = (*kind, *via);
+        let kind = *kind;
+        let via = *via;
         if calls.place(kind, via, 1, None).await.is_err() {
             return;
         }

@@ -170,7 +170,8 @@ impl Run<'_> {
         let seen = evidence(&mut self.world, fault.as_mut(), target).await;
         let seen = seen.context("cannot verify the fault's effect")?;
         (self.progress)(&format!("  {}", seen.detail));
-        let (took_effect, evidence) = (seen.took_effect, seen.detail);
+        let took_effect = seen.took_effect;
+        let evidence = seen.detail;
         recorder.fact("nemesis", "effect", &Effect { id, took_effect, evidence });
 
         target_calls.proceed().await?;
@@ -238,7 +239,8 @@ pub(super) async fn heal(
     since: Instant,
 ) -> anyhow::Result<()> {
     let recorder = world.recorder.clone();
-    let (from, until) = (recorder.nanos(since), recorder.nanos(Instant::now()));
+    let from = recorder.nanos(since);
+    let until = recorder.nanos(Instant::now());
     let detection_ms = u64::try_from(fault.detected_within().as_millis())?;
     for node in fault.takes_out(target) {
         let why = format!("is hit by {}", spec.name);

@@ -157,7 +157,8 @@ impl Plan {
         let is_suitable =
             |step: &Step| !request.fixed_addresses || step.severity() < Severity::Harsh;
         let mut wanted = Vec::new();
-        let (mut mix, mut once) = (false, false);
+        let mut mix = false;
+        let mut once = false;
         for name in &request.faults {
             match name.as_str() {
                 "mix" => mix = true,
@@ -199,7 +200,8 @@ impl Plan {
             }
             steps.push(step);
         }
-        let (seed, workload) = (request.seed, request.workload);
+        let seed = request.seed;
+        let workload = request.workload;
         Ok(Self { seed, workload, steps, skipped, request: request.clone() })
     }
 
@@ -299,7 +301,8 @@ impl Plan {
             Workload::Configuration => "configuration",
         };
         let faults = self.request.faults.join(",");
-        let (minutes, seed) = (self.request.minutes, self.seed);
+        let minutes = self.request.minutes;
+        let seed = self.seed;
         let transport = match self.request.transport {
             SipTransport::Udp => String::new(),
             other => format!(" --transport {}", other.param()),

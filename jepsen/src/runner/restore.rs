@@ -189,7 +189,8 @@ async fn bill(admins: Vec<(u64, Admin)>, recorder: Recorder, last: watch::Receiv
         nothing_new = if no_more && cdrs.is_empty() { nothing_new + 1 } else { 0 };
         for cdr in cdrs {
             let is_new = billed.insert(cdr.call.clone());
-            let (id, number) = (cdr.id.clone(), cdr.number().to_owned());
+            let id = cdr.id.clone();
+            let number = cdr.number().to_owned();
             recorder.fact("billing", "billed", &BilledFact { id, call: cdr.call, number, is_new });
             after = Some(cdr.id);
         }
@@ -218,7 +219,8 @@ fn record_ledgers(world: &World, recorder: &Recorder) {
         let placed = entry.sent(MessageKind::Request(UaMethod::Invite));
         let answered = entry.received(MessageKind::Response(200, UaMethod::Invite));
         if let (Some(placed), Some(answered)) = (placed, answered) {
-            let (placed, answered) = (recorder.nanos(placed), recorder.nanos(answered));
+            let placed = recorder.nanos(placed);
+            let answered = recorder.nanos(answered);
             let number = entry.number.clone();
             recorder.fact("caller", "answered", &AnsweredFact { number, placed, answered });
         }

@@ -133,7 +133,8 @@ impl SitesRun<'_> {
         let parties = self.set_up(self.target().await?.node).await?;
         let mut observers = self.observers().await?;
         let recorder = self.world.recorder.clone();
-        let (calls, agents) = (Arc::clone(&self.calls), Arc::clone(&self.world.agents));
+        let calls = Arc::clone(&self.calls);
+        let agents = Arc::clone(&self.world.agents);
         let (no_more, last) = watch::channel(false);
         let mut dialer = JoinSet::new();
         dialer.spawn(Dialer { calls, agents, sites: self.sites(), recorder }.run(last));
@@ -208,7 +209,8 @@ impl SitesRun<'_> {
     }
 
     async fn observers(&self) -> anyhow::Result<JoinSet<()>> {
-        let (mut tasks, recorder) = (watch_health(&self.world), &self.world.recorder);
+        let mut tasks = watch_health(&self.world);
+        let recorder = &self.world.recorder;
         let calls = Arc::clone(&self.calls);
         tasks.spawn(async move { calls.watch().await });
         for site in self.sites() {
@@ -224,9 +226,12 @@ impl SitesRun<'_> {
 
     /// Injects and heals the fault while the parties act, and waits for the cluster to converge.
     async fn run_fault(&mut self, parties: &Parties) -> anyhow::Result<()> {
-        let (spec, recorder) = (self.request.fault, self.world.recorder.clone());
-        let (node, leader) = (parties.site, self.world.leader().await?);
-        let (target, mut fault) = (FaultTarget { node, leader, count: 1 }, spec.make());
+        let spec = self.request.fault;
+        let recorder = self.world.recorder.clone();
+        let node = parties.site;
+        let leader = self.world.leader().await?;
+        let target = FaultTarget { node, leader, count: 1 };
+        let mut fault = spec.make();
         (self.progress)(&format!(
             "Fault at site {node} (the leader is at site {leader}): {}",
             spec.about
@@ -249,7 +254,8 @@ impl SitesRun<'_> {
         };
         let later = began + LATER.max(spec.lasts.saturating_sub(BEFORE_END));
         let (back, acted) = tokio::join!(nemesis, parties.act(later));
-        let (back, ()) = (back?, acted?);
+        let back = back?;
+        let () = acted?;
         let ms = u64::try_from(back.took.as_millis())?;
         let converged = Converged { after: Some(1), ok: back.ok, ms, missing: back.missing };
         recorder.fact("nemesis", "converged", &converged);

@@ -40,7 +40,8 @@ impl Registers {
     /// Creates one register per node.
     #[must_use]
     pub fn new(admins: Vec<(u64, Admin)>, recorder: Recorder) -> Arc<Self> {
-        let (known, processes) = (AtomicU64::new(0), AtomicU64::new(1));
+        let known = AtomicU64::new(0);
+        let processes = AtomicU64::new(1);
         Arc::new(Self { admins, recorder, known, processes })
     }
 

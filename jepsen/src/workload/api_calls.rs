@@ -80,8 +80,10 @@ impl ApiCalls {
     /// Fails if the server cannot listen, or the cluster rejects the configuration or the stream.
     pub async fn start(world: &World, seed: u64, has_events: bool) -> anyhow::Result<Self> {
         let at = SocketAddr::new(world.cluster.site().callee().ip(), 8080);
-        let (admins, recorder) = (world.admins(), world.recorder.clone());
-        let (server, mut tasks) = (Server::new(recorder.clone(), seed), JoinSet::new());
+        let admins = world.admins();
+        let recorder = world.recorder.clone();
+        let server = Server::new(recorder.clone(), seed);
+        let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&server).serve(TcpListener::bind(at).await?));
         configure(&world.cluster.admin(1), at, has_events).await?;
         let answers = |hang_up| CalleeScript {
@@ -117,7 +119,8 @@ impl ApiCalls {
     ) -> impl Future<Output = ()> + use<> {
         let client = Arc::clone(&self.client);
         async move {
-            let (mut calls, mut ticks) = (JoinSet::new(), tokio::time::interval(APART));
+            let mut calls = JoinSet::new();
+            let mut ticks = tokio::time::interval(APART);
             for sequence in 0_u64.. {
                 ticks.tick().await;
                 calls.spawn(Arc::clone(&client).call(sequence, rng.fork()));
@@ -148,7 +151,8 @@ impl ApiCalls {
 }
 
 async fn configure(admin: &Admin, at: SocketAddr, has_events: bool) -> anyhow::Result<()> {
-    let (config, ip) = (admin.fetch(api::get_config()).await?.text, at.ip());
+    let config = admin.fetch(api::get_config()).await?.text;
+    let ip = at.ip();
     // The trunk only gives the tenant a caller ID.
     let mut text = format!(
         r#"{config}
@@ -202,7 +206,8 @@ impl Client {
 
     /// Places one call of a random kind.
     async fn call(self: Arc<Self>, sequence: u64, mut rng: SplitMix64) {
-        let (kind, at) = (rng.random_range(0..100), self.at);
+        let kind = rng.random_range(0..100);
+        let at = self.at;
         let (first, second, from) = match kind {
             0..3 => (ANSWERS, BRIEF, "+4930555999"),
             3..8 => (RINGS, BRIEF, FROM),
@@ -223,7 +228,8 @@ impl Client {
         if self.has_events {
             body["status_callback"] = json!(format!("http://{at}/callback"));
         }
-        let (process, call) = (PROCESSES_FROM + sequence, ApiCallFact { number, party, id: None });
+        let process = PROCESSES_FROM + sequence;
+        let call = ApiCallFact { number, party, id: None };
         let Some(id) = self.create(process, &call, &body, &mut rng).await else { return };
         if second == PATIENT {
             self.give_orders(&id, &call.party, &mut rng).await;
@@ -247,7 +253,8 @@ impl Client {
         let nodes = self.admins.iter().cycle().skip(rng.random_range(0..self.admins.len()));
         let deadline = Instant::now() + RETRY_FOR;
         // An attempt with an unknown outcome may still take effect after a later one is rejected.
-        let (mut outcome, mut error) = (OpType::Fail, String::new());
+        let mut outcome = OpType::Fail;
+        let mut error = String::new();
         for (_, admin) in nodes.take_while(|_| Instant::now() < deadline) {
             let (status, text) = match admin.post("/v1/calls", Some(&call.number), body).await {
                 Ok(response) => (Some(response.status), response.body),

@@ -68,7 +68,8 @@ pub async fn pay(admins: Vec<(u64, Admin)>, recorder: Recorder, mut rng: SplitMi
     for process in TOP_UPS_FROM.. {
         let amount = format!("0.{:012}", rng.random_range(100_000_000_000_u64..500_000_000_000));
         let fact = TopUpFact { key: format!("payment-{process}"), amount };
-        let (amount, key) = (fact.amount.clone(), Some(fact.key.clone()));
+        let amount = fact.amount.clone();
+        let key = Some(fact.key.clone());
         let body = TopUpBody { amount, key, note: String::new() };
         recorder.invoke(process, "top-up", &fact);
         loop {
@@ -105,7 +106,8 @@ pub async fn final_balances(world: &World) -> anyhow::Result<()> {
         let balance = admin.fetch(api::get_balance(TENANT)).await?;
         world.recorder.fact("probe", "final-balance", &balance);
     }
-    let (admin, mut query) = (world.cluster.admin(1), PagingQuery::default());
+    let admin = world.cluster.admin(1);
+    let mut query = PagingQuery::default();
     loop {
         let page = admin.fetch(api::list_top_ups(TENANT, &query)).await?;
         for top_up in page.items {

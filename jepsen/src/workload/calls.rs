@@ -51,7 +51,8 @@ enum Parties {
 }
 
 const fn reinvite(after_ms: u64) -> PlannedRequest {
-    let (method, cancel) = (UaMethod::Invite, When::OnTrigger);
+    let method = UaMethod::Invite;
+    let cancel = When::OnTrigger;
     PlannedRequest { after_ms, method, has_offer: true, cancel, headers: &[] }
 }
 
@@ -77,7 +78,8 @@ const fn answer_movable(after_ms: u64) -> CalleeScript {
 
 impl Kind {
     const fn new(phase: &'static str, prefix: &'static str, script: fn() -> CalleeScript) -> Self {
-        let (hang_up, cancel) = (When::OnTrigger, When::OnTrigger);
+        let hang_up = When::OnTrigger;
+        let cancel = When::OnTrigger;
         let parties = Parties::Trunks;
         Self {
             phase,

@@ -35,7 +35,8 @@ pub async fn administer(
     recorder: Recorder,
     mut rng: SplitMix64,
 ) {
-    let (mut base, mut seen) = (String::new(), 0);
+    let mut base = String::new();
+    let mut seen = 0;
     // Each operation is a separate Jepsen process.
     for mark in number * EACH.. {
         let Some((via, admin)) = admins.choose(&mut rng) else { return };
@@ -92,7 +93,8 @@ async fn read(admin: &Admin, base: &mut String, fact: &mut ConfigFact) -> Result
     let config = admin.fetch(api::get_config()).await?;
     let (unmarked, marked) = config.text.split_once(MARKED).unwrap_or((&config.text, ""));
     unmarked.clone_into(base);
-    (fact.version, fact.mark) = (config.version, number(marked.lines().next()));
+    fact.version = config.version;
+    fact.mark = number(marked.lines().next());
     if fact.mark > 0 {
         let retention = admin.fetch(api::get_cdr_retention()).await?;
         let trunk = admin.fetch(api::get_trunk("marked")).await?.trunk;

@@ -26,10 +26,14 @@ const STRIDE: usize = 7_919;
 /// only grow, so they must be restarted after a restore.
 #[must_use]
 pub fn watch_health(world: &World) -> JoinSet<()> {
-    let (mut probes, seen) = (JoinSet::new(), Arc::default());
+    let mut probes = JoinSet::new();
+    let seen = Arc::default();
     for process in world.cluster.nodes() {
-        let (node, process, seen) = (process.id, process.watch(), Arc::clone(&seen));
-        let (admin, recorder) = (world.cluster.admin(node), world.recorder.clone());
+        let node = process.id;
+        let process = process.watch();
+        let seen = Arc::clone(&seen);
+        let admin = world.cluster.admin(node);
+        let recorder = world.recorder.clone();
         probes.spawn(HealthProbe { node, admin, process, seen, recorder }.watch());
     }
     probes
@@ -76,8 +80,8 @@ impl HealthProbe {
             let index = index.unwrap_or_else(|| self.seen.lock().applied);
             let requested_at = self.now();
             if let Ok(health) = self.admin.health().await {
-                let (green, failure_tolerance) =
-                    (unsettled(&health).is_none(), health.failure_tolerance as u64);
+                let green = unsettled(&health).is_none();
+                let failure_tolerance = health.failure_tolerance as u64;
                 let claim = HealthClaim { node: self.node, green, failure_tolerance, requested_at };
                 self.recorder.fact("probe", "health", &claim);
                 lacks = (health.applied_index < index).then(|| {
@@ -92,7 +96,8 @@ impl HealthProbe {
 
     /// Reads one known CDR after another, and keeps requesting one that the node lacks.
     async fn cdrs(&self) {
-        let (mut position, mut since) = (0, None);
+        let mut position = 0;
+        let mut since = None;
         loop {
             sleep(PAUSE * 2).await;
             let known = self.seen.lock().cdrs.clone();
@@ -105,7 +110,8 @@ impl HealthProbe {
                 }
             }
             let Some(wanted) = known.get(position) else { continue };
-            let (at, before) = (self.now(), position.checked_sub(1).and_then(|it| known.get(it)));
+            let at = self.now();
+            let before = position.checked_sub(1).and_then(|it| known.get(it));
             if let Some(ids) = self.ids_after(before, 1).await {
                 let why = format!("lacks CDR {wanted}");
                 since = (ids.first() != Some(wanted)).then(|| self.out(&why, since, at));

@@ -25,7 +25,8 @@ pub async fn sample_media(world: &World, is_final: bool) -> anyhow::Result<()> {
         let began = world.recorder.nanos(Instant::now());
         let mut relays = Vec::new();
         for process in world.cluster.nodes() {
-            let (node, metrics) = (process.id, world.cluster.admin(process.id).metrics().await?);
+            let node = process.id;
+            let metrics = world.cluster.admin(process.id).metrics().await?;
             #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
             let sessions = metrics.has(SESSIONS).then(|| metrics.sum(SESSIONS, &[]) as u64);
             let bound = process.relay_pid().map(udp_sockets).unwrap_or_default();
@@ -52,7 +53,8 @@ pub fn record_media_legs(world: &World) {
 }
 
 fn legs(world: &World) -> Vec<MediaLeg> {
-    let (callers, callees) = (world.agents.caller.ledger(), world.agents.callee.ledger());
+    let callers = world.agents.caller.ledger();
+    let callees = world.agents.callee.ledger();
     let legs_of = |caller: &Entry| {
         let from = caller.received(Kind::Response(200, UaMethod::Invite))?;
         let callee = callees.call(&caller.number)?;
@@ -66,7 +68,8 @@ fn legs(world: &World) -> Vec<MediaLeg> {
             // The switch has ended the call, at a time that the parties cannot know.
             Some(_) => from,
         };
-        let (from, until) = (world.recorder.nanos(from), world.recorder.nanos(until));
+        let from = world.recorder.nanos(from);
+        let until = world.recorder.nanos(until);
         Some([caller.remote_audio?, callee.remote_audio?].map(|address| MediaLeg {
             number: caller.number.clone(),
             address: address.to_string(),

@@ -47,7 +47,8 @@ impl Stores {
     pub async fn start(world: &World) -> anyhow::Result<Self> {
         let ip = world.cluster.site().callee().ip();
         let [at, via, via_s3, hook_at] = [5432, 6432, 6333, 6080].map(|it| SocketAddr::new(ip, it));
-        let (database, s3) = (PostgresServer::start(at).await?, S3Server::start(ip).await?);
+        let database = PostgresServer::start(at).await?;
+        let s3 = S3Server::start(ip).await?;
         let (holds, held) = watch::channel(false);
         let proxies = [
             withholding_proxy(via, at, held.clone()).await?,
@@ -75,14 +76,16 @@ impl Stores {
     /// Fails if a store cannot be read.
     pub async fn hold(&self, world: &World, leader: u64, fault: u64) -> anyhow::Result<()> {
         self.holds.send_replace(true);
-        let (admin, deadline) = (world.cluster.admin(leader), Instant::now() + WRITE_LIMIT);
+        let admin = world.cluster.admin(leader);
+        let deadline = Instant::now() + WRITE_LIMIT;
         for sink in ["postgres", "jsonl"] {
             while Instant::now() < deadline {
                 tokio::time::sleep(POLL).await;
                 let stored = block_in_place(|| self.newest(sink))?;
                 let Ok(view) = admin.fetch(api::get_sink(sink)).await else { continue };
                 if stored > view.cursor.parse()? {
-                    let (sink, stored) = (sink.to_owned(), stored.to_string());
+                    let sink = sink.to_owned();
+                    let stored = stored.to_string();
                     let ahead = SinkAhead { fault, sink, cursor: view.cursor, stored };
                     world.recorder.fact("sinks", "sink-ahead", &ahead);
                     break;
@@ -118,7 +121,8 @@ impl Stores {
             ("https", posted.map(|record| id_of(&record)).collect()),
         ];
         for (sink, ids) in contents {
-            let (exactly_once, answered_only) = (sink != "https", sink == "csv");
+            let exactly_once = sink != "https";
+            let answered_only = sink == "csv";
             let content = SinkContent { sink: sink.to_owned(), exactly_once, answered_only, ids };
             world.recorder.fact("sinks", "sink-content", &content);
         }

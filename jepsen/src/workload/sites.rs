@@ -42,7 +42,8 @@ pub struct Dialer {
 impl Dialer {
     /// Places calls until `last` is true, and then waits until each is answered or has failed.
     pub async fn run(self, last: watch::Receiver<bool>) {
-        let (this, mut attempts) = (Arc::new(self), JoinSet::new());
+        let this = Arc::new(self);
+        let mut attempts = JoinSet::new();
         let count = this.sites.len();
         let mut ticks = interval(CALL_APART / u32::try_from(count).unwrap_or(1));
         for first in (0..count).cycle().take_while(|_| !*last.borrow()) {
@@ -92,7 +93,9 @@ impl Dialer {
 /// Sends OPTIONS to a site and records each response, until dropped.
 pub async fn ping(socket: UdpSocket, (node, to): (u64, SocketAddr), recorder: Recorder) {
     let Ok(local) = socket.local_addr() else { return };
-    let (mut ticks, mut buffer, mut sent) = (interval(PING_APART), [0; 2048], 0);
+    let mut ticks = interval(PING_APART);
+    let mut buffer = [0; 2048];
+    let mut sent = 0;
     loop {
         tokio::select! {
             _ = ticks.tick() => {
@@ -111,7 +114,8 @@ pub async fn ping(socket: UdpSocket, (node, to): (u64, SocketAddr), recorder: Re
 }
 
 fn options(local: SocketAddr, to: SocketAddr, number: u32) -> Vec<u8> {
-    let (uri, id) = (format!("sip:{to}"), format!("ping-{}-{number}", local.port()));
+    let uri = format!("sip:{to}");
+    let id = format!("ping-{}-{number}", local.port());
     let names = [&format!("<sip:{local}>;tag={id}"), &format!("<{uri}>"), &id];
     Draft::request(UaMethod::Options, &uri)
         .line("Via", &format!("SIP/2.0/UDP {local};branch=z9hG4bK{id}"))

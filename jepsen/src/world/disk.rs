@@ -23,7 +23,8 @@ impl Disk {
     /// Fails if a command fails. Mounting requires root.
     pub fn mount(mount: &Path) -> Result<Self, CommandError> {
         let image = mount.with_extension("img");
-        let (image_text, mount_text) = (image.display(), mount.display());
+        let image_text = image.display();
+        let mount_text = mount.display();
         run(&format!("mkdir -p {mount_text}"))?;
         run(&format!("truncate -s {MEGABYTES}M {image_text}"))?;
         run(&format!("mkfs.ext4 -q -m 0 {image_text}"))?;

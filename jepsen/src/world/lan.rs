@@ -101,7 +101,8 @@ impl Lan {
         run_with(&format!("ip netns exec {router} tee /proc/sys/net/ipv4/ip_forward"), "1")?;
         let [a, b, _] = NETWORK;
         for id in 1..=nodes {
-            let (port, subnet) = (Self::host_name(id), format!("{a}.{b}.{id}.0/24"));
+            let port = Self::host_name(id);
+            let subnet = format!("{a}.{b}.{id}.0/24");
             let rule = format!("iifname {port} ip saddr != {subnet} counter name foreign drop");
             lan.nft(&format!("add rule ip chaos foreign_c {rule}\n"))?;
         }
@@ -330,7 +331,8 @@ impl Lan {
 
     /// Creates a host. `subnet` is the third octet of its data network if the hosts are sites.
     fn host(&self, name: &str, subnet: u64, own: u64, more: &[&str]) -> Result<(), LanError> {
-        let (ns, bridge) = (self.namespace(name), self.namespace("bridge"));
+        let ns = self.namespace(name);
+        let bridge = self.namespace("bridge");
         run(&format!("ip netns add {ns}"))?;
         run(&format!("ip -n {ns} link set lo up"))?;
         // A namespace inherits forwarding from the machine. A dead node's host would then pass packets
@@ -378,7 +380,8 @@ impl Drop for Lan {
 /// its site, or 0 for the user agents.
 fn one_way(packet: &[u8]) -> Duration {
     let site = |offset: usize| packet.get(offset).map_or(0, |octet| usize::from(*octet));
-    let (from, to) = (site(14), site(18));
+    let from = site(14);
+    let to = site(18);
     let between =
         || ROUND_TRIPS_MS.get(from.max(to).checked_sub(1)?)?.get(from.min(to).checked_sub(1)?);
     Duration::from_millis(*between().unwrap_or(&ACCESS_ROUND_TRIP_MS)) / 2

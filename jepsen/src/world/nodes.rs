@@ -112,7 +112,8 @@ impl World {
             }
         };
         let cluster = Cluster::prepare_at(site, &options)?;
-        let (over, callee_over) = (cluster.over(caller_over)?, cluster.over(options.callee_over)?);
+        let over = cluster.over(caller_over)?;
+        let callee_over = cluster.over(options.callee_over)?;
         let is_routed = matches!(&network, Network::Lan(lan) if lan.is_routed());
         let callee = if is_routed { carrier(cluster.site()) } else { cluster.site().callee() };
         let agents = Agents::new(
@@ -122,7 +123,8 @@ impl World {
         let tools = needs.iter().any(|need| matches!(need, Needs::Disk | Needs::Shim));
         let tools = if tools { Some(Tools::build(cluster.dir())?) } else { None };
         let agents = Arc::new(agents);
-        let (disks, clocks) = (BTreeMap::new(), BTreeMap::new());
+        let disks = BTreeMap::new();
+        let clocks = BTreeMap::new();
         let mut world = Self { cluster, agents, recorder, tools, disks, clocks, network };
         for id in world.ids() {
             world.prepare_node(id, needs).with_context(|| format!("preparing node {id}"))?;
@@ -498,7 +500,8 @@ fn carrier(site: &Site) -> SocketAddr {
 /// Returns the options for one node per PoP with a fixed address, and the shipped timers. Numbers
 /// that start with 3 go to a carrier that each site probes, so a site whose probes fail rejects calls.
 fn site_options(site: &Site, nodes: u64, over: SipTransport) -> anyhow::Result<ClusterOptions> {
-    let (address, transport) = (carrier(site), over.param());
+    let address = carrier(site);
+    let transport = over.param();
     let more = format!(
         r#"
 [probe]

@@ -40,7 +40,8 @@ impl DelayQueue {
         due: impl FnMut(&[u8], Instant) -> Instant + Send + 'static,
     ) -> std::io::Result<Self> {
         let namespace = File::open(format!("/run/netns/{namespace}"))?;
-        let (stop, delayed) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
+        let stop = Arc::<AtomicBool>::default();
+        let delayed = Arc::<AtomicU64>::default();
         let (bound, is_bound) = std::sync::mpsc::sync_channel(1);
         let shared = (Arc::clone(&stop), Arc::clone(&delayed));
         let work = move || match open(namespace, bytes) {

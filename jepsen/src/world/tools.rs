@@ -49,7 +49,8 @@ impl Tools {
         };
         let shim = source("fsync_shim.c", SHIM)?;
         let shutdown = source("ext4_shutdown.c", SHUTDOWN)?;
-        let (fsync_shim, ext4_shutdown) = (dir.join("fsync_shim.so"), dir.join("ext4_shutdown"));
+        let fsync_shim = dir.join("fsync_shim.so");
+        let ext4_shutdown = dir.join("ext4_shutdown");
         run(&format!("gcc -O1 -shared -fPIC -o {} {} -ldl", fsync_shim.display(), shim.display()))?;
         run(&format!("gcc -O1 -o {} {}", ext4_shutdown.display(), shutdown.display()))?;
         Ok(Self { fsync_shim, ext4_shutdown })

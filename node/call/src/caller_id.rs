@@ -39,7 +39,8 @@ pub(crate) fn of(admit: &Admit, invite: &Message, ours: IpAddr) -> String {
 /// display name if it names the number that the caller dialed. Returns `None` if that is just
 /// the plain URI.
 pub(crate) fn callee(dialled: &str, invite: &Message, author: Author) -> Option<String> {
-    let (to, ours) = (invite.to(), Uri::parse(dialled).ok()?);
+    let to = invite.to();
+    let ours = Uri::parse(dialled).ok()?;
     let plain = for_to_header(dialled, author);
     let mut uri = plain.clone();
     let theirs = Uri::parse(to.uri).ok().filter(|it| it.is_sip() == ours.is_sip());

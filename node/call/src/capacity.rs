@@ -208,7 +208,8 @@ mod tests {
         assert_eq!(taken(2, 50), (false, true));
         assert_eq!(taken(4, 50), (false, false));
         assert_eq!(taken(1, 200), (false, false));
-        let (one, other) = (Originator::Trunk("one".into()), Originator::Trunk("other".into()));
+        let one = Originator::Trunk("one".into());
+        let other = Originator::Trunk("other".into());
         capacity.bytes.store(800, Ordering::Relaxed);
         assert_eq!((capacity.has_capacity(&other), capacity.has_reserve(&other)), (false, true));
         capacity.bytes.store(900, Ordering::Relaxed);

@@ -81,7 +81,8 @@ pub(crate) fn translate(policy: DiversionPolicy, target: &mut Target, invite: &M
         return;
     }
     let (diversions, history) = values(Some(target), invite);
-    let (in_diversion, in_history) = (of_diversion(&diversions), of_history(&history));
+    let in_diversion = of_diversion(&diversions);
+    let in_history = of_history(&history);
     let has_history = match policy {
         DiversionPolicy::Relay => !history.is_empty(),
         DiversionPolicy::HistoryInfo | DiversionPolicy::Both => true,

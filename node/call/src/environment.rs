@@ -95,7 +95,8 @@ impl Environment {
 
     /// Returns the policy for requests that are too large for UDP.
     pub(crate) fn large(&self) -> LargeRequests<'_> {
-        let (listeners, without_tcp) = (&self.listeners, &self.without_tcp);
+        let listeners = &self.listeners;
+        let without_tcp = &self.without_tcp;
         LargeRequests { is_on: self.options.large_over_tcp, listeners, without_tcp }
     }
 

@@ -20,8 +20,10 @@ const SIDES: [&str; 2] = ["caller", "callee"];
 
 /// Returns the target whose INVITE replaces one end of another call.
 pub(crate) fn target(local: SocketAddr, other: &CallRecord, side: Side) -> Target {
-    let (uri, tag) = (uri(local), other.identifiers().outbound_tag(other.next_party()));
-    let (from, to) = (Some(format!("<{uri}>")), Some(format!("<{uri}>;tag={tag}")));
+    let uri = uri(local);
+    let tag = other.identifiers().outbound_tag(other.next_party());
+    let from = Some(format!("<{uri}>"));
+    let to = Some(format!("<{uri}>;tag={tag}"));
     let uri = format!("{uri};replaces={}", side.of(&SIDES));
     Target { from, to, ..Target::new(Target::USERS.into(), Flow::udp(local, local), uri) }
 }
@@ -49,7 +51,8 @@ pub(crate) fn accept(
     request: &ReceivedRequest,
     answer_by: Millis,
 ) -> Option<Link> {
-    let (ReceivedRequest { flow, message }, party) = (request, record.next_party());
+    let ReceivedRequest { flow, message } = request;
+    let party = record.next_party();
     let tag = CallIdentifier::from_tag(message.to().tag?.as_bytes())?;
     let is_possible =
         tag.party() == Some(party) && record.may_replace() && record.spare_targets() > 0;

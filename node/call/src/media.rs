@@ -91,7 +91,8 @@ impl PortPool {
 
 /// Returns the RTP ports of a slot.
 fn ports_of(range: &RangeInclusive<u16>, slot: SlotId, slots: u16) -> Vec<u16> {
-    let (slots, first) = (u32::from(slots.max(1)), u32::from(*range.start()).div_ceil(2));
+    let slots = u32::from(slots.max(1));
+    let first = u32::from(*range.start()).div_ceil(2);
     let skipped = (u32::from(slot.0) + slots - first % slots) % slots;
     let pairs = (first + skipped..u32::from(*range.end()).div_ceil(2)).step_by(slots as usize);
     pairs.filter_map(|pair| u16::try_from(pair * 2).ok()).collect()
@@ -288,7 +289,8 @@ impl Planner<'_> {
     /// Chooses the address of a leg among those that fail over with the anchor.
     fn leg(&self, anchor: SocketAddr, id: LegId) -> LegMedia {
         let Environment { listeners, routing, .. } = self.env;
-        let (view, flow) = (LegView::of(self.record, id), flow_of(self.record, id));
+        let view = LegView::of(self.record, id);
+        let flow = flow_of(self.record, id);
         let transports = [flow.transport].into_iter().chain(Transport::ALL);
         let lists = [routing.local_addresses(view.trunk()), &[]];
         let mut choices = lists.into_iter().flat_map(|it| transports.clone().map(move |t| (t, it)));
@@ -311,7 +313,8 @@ impl Planner<'_> {
     }
 
     fn policy(&self, leg: LegId) -> Arc<MediaPolicy> {
-        let (trunk, user) = (LegView::of(self.record, leg).trunk(), self.record.user_of(leg));
+        let trunk = LegView::of(self.record, leg).trunk();
+        let user = self.record.user_of(leg);
         let mut policy = self.env.routing.media_policy(trunk, user.as_ref().map(|it| it.domain()));
         // A browser cannot do without SRTP.
         if policy.srtp == SrtpMode::Off && is_browser(flow_of(self.record, leg)) {
@@ -449,7 +452,8 @@ fn flow_of(record: &CallRecord, leg: LegId) -> Flow {
 /// address in its SDP; without one, its Contact is used. A trunk within a private network may
 /// have media servers of its own there, so its Via must show the NAT too.
 fn is_behind_nat(record: &CallRecord, leg: LegId, in_sdp: Option<IpAddr>) -> bool {
-    let (view, source) = (LegView::of(record, leg), flow_of(record, leg).peer.ip().to_canonical());
+    let view = LegView::of(record, leg);
+    let source = flow_of(record, leg).peer.ip().to_canonical();
     let host = |uri: &str| Uri::parse(uri).ok()?.host_ip();
     let invite = || Message::parse(record.invite.clone()).ok().filter(|_| leg == LegId::Inbound);
     let sent_by = || host(&format!("sip:{}", invite()?.top_via().host));

@@ -144,7 +144,8 @@ impl CallOptions {
         if let Some(status) = self.failover_statuses.iter().find(|s| !(300..600).contains(*s)) {
             return Err(InvalidOptions::FailoverStatus { status: *status });
         }
-        let (expires, min_se) = (self.session_expires, self.min_se);
+        let expires = self.session_expires;
+        let min_se = self.min_se;
         if expires < min_se {
             return Err(InvalidOptions::SessionTimer { expires, min_se });
         }

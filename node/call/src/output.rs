@@ -48,7 +48,6 @@ pub struct CallPush {
     pub call: CallId,
     /// The index of the app among the call's targets.
     pub attempt: u16,
-    /// The tenant of the call.
     pub tenant: Name,
     /// The app's user.
     pub aor: Aor,

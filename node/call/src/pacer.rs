@@ -13,7 +13,8 @@ pub(crate) struct TrunkPacer(Mutex<BTreeMap<Name, u64>>);
 impl TrunkPacer {
     /// Reserves the next turn of a trunk that allows `rate` turns per second, and returns its time.
     pub(crate) fn reserve(&self, now: Millis, trunk: &Name, rate: NonZeroU32) -> Millis {
-        let (mut turns, now_us) = (self.0.lock(), now.0.saturating_mul(1_000));
+        let mut turns = self.0.lock();
+        let now_us = now.0.saturating_mul(1_000);
         turns.retain(|_, next_us| *next_us > now_us);
         let next_us = turns.entry(trunk.clone()).or_insert(now_us);
         let turn = Millis(*next_us / 1_000);

@@ -40,11 +40,14 @@ impl<'a> DialogName<'a> {
     fn parse(value: &'a str, names: [&str; 2]) -> Option<Self> {
         let mut parts = value.split(';').map(str::trim);
         let call_id = parts.next().filter(|call_id| !call_id.is_empty())?;
-        let (mut to_tag, mut from_tag, mut is_early_only) = (None, None, false);
+        let mut to_tag = None;
+        let mut from_tag = None;
+        let mut is_early_only = false;
         let [to_name, from_name] = names;
         for part in parts {
             let (name, tag) = part.split_once('=').unwrap_or((part, ""));
-            let (name, tag) = (name.trim(), tag.trim());
+            let name = name.trim();
+            let tag = tag.trim();
             if name.eq_ignore_ascii_case(to_name) {
                 to_tag = Some(tag);
             } else if name.eq_ignore_ascii_case(from_name) {
@@ -84,8 +87,8 @@ impl<'a> DialogName<'a> {
         let is_ours = CallIdentifier::from_tag(self.to_tag.as_bytes()).is_some();
         let (ours, theirs) =
             if is_ours { (self.to_tag, self.from_tag) } else { (self.from_tag, self.to_tag) };
-        let (call_id, [to_tag, from_tag]) =
-            (CallIdentifier::handed_over(call), proof_of(self.call_id, ours, theirs));
+        let call_id = CallIdentifier::handed_over(call);
+        let [to_tag, from_tag] = proof_of(self.call_id, ours, theirs);
         let early = if self.is_early_only { ";early-only" } else { "" };
         Some(format!("{call_id};to-tag={to_tag};from-tag={from_tag}{early}"))
     }
@@ -133,14 +136,16 @@ fn proof_of(call_id: &str, ours: &str, theirs: &str) -> [String; 2] {
 
 /// Formats a Replaces value for the peer of a dialog.
 pub(crate) fn replaces(dialog: &Dialog, is_early_only: bool) -> Option<String> {
-    let (ours, theirs) = (tag_of(&dialog.local)?, tag_of(&dialog.remote)?);
+    let ours = tag_of(&dialog.local)?;
+    let theirs = tag_of(&dialog.remote)?;
     let early = if is_early_only { ";early-only" } else { "" };
     Some(format!("{};to-tag={theirs};from-tag={ours}{early}", dialog.call_id))
 }
 
 /// Formats a Target-Dialog value for the peer of a dialog.
 pub(crate) fn target_dialog(dialog: &Dialog) -> Option<String> {
-    let (ours, theirs) = (tag_of(&dialog.local)?, tag_of(&dialog.remote)?);
+    let ours = tag_of(&dialog.local)?;
+    let theirs = tag_of(&dialog.remote)?;
     Some(format!("{};local-tag={theirs};remote-tag={ours}", dialog.call_id))
 }
 
@@ -244,13 +249,14 @@ mod tests {
     const OURS: &str = "hl0007000000000000feed";
 
     fn map(value: &str) -> String {
-        let (there, here) =
-            ("192.0.2.1:5060".parse().unwrap(), "203.0.113.1:5070".parse().unwrap());
+        let there = "192.0.2.1:5060".parse().unwrap();
+        let here = "203.0.113.1:5070".parse().unwrap();
         let contact = |local, host: Option<&str>| {
             let flow = holdline_model::Flow::udp(local, local);
             OurContact { flow, host: host.map(Into::into), via_host: None, secure: false }
         };
-        let (there, here) = (contact(there, Some("ams.example.com")), contact(here, None));
+        let there = contact(there, Some("ams.example.com"));
+        let here = contact(here, None);
         String::from_utf8(refer_to(value.as_bytes(), &there, &here)).unwrap()
     }
 

@@ -24,7 +24,8 @@ pub(crate) fn fields(options: &CallOptions, invite: &Message) -> Vec<String> {
     if !is_call || options.session_timer != SessionTimer::Insert || expires(invite).is_some() {
         return Vec::new();
     }
-    let (expires, min_se) = (options.session_expires.as_secs(), options.min_se.as_secs());
+    let expires = options.session_expires.as_secs();
+    let min_se = options.min_se.as_secs();
     let min_se = format!("{MIN_SE}: {min_se}");
     if supports_timers(invite) {
         return vec![format!("{SESSION_EXPIRES}: {expires}"), min_se];

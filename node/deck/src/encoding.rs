@@ -104,7 +104,8 @@ impl<'a> RatesDecoder<'a> {
 
     fn row(&mut self) -> Option<RateRow> {
         let prefix = DialPrefix(self.number::<u64>()?.swap_bytes());
-        let (tariff, destination) = (self.number()?, self.number()?);
+        let tariff = self.number()?;
+        let destination = self.number()?;
         Some(RateRow { prefix, tariff, destination, parent: 0, line: 0 })
     }
 
@@ -123,7 +124,8 @@ impl<'a> RatesDecoder<'a> {
     }
 
     fn number<T: TryFrom<u64>>(&mut self) -> Option<T> {
-        let (mut number, mut shift) = (0, 0);
+        let mut number = 0;
+        let mut shift = 0;
         loop {
             let byte = *self.0.split_off_first()?;
             number |= u64::from(byte & 0x7f).checked_shl(shift)?;

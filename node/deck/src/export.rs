@@ -60,7 +60,9 @@ impl RateTable {
 fn date(at: Millis) -> Option<String> {
     let seconds = i64::try_from(at.0 / 1_000).ok().filter(|seconds| *seconds > 0)?;
     let at = OffsetDateTime::from_unix_timestamp(seconds).ok()?;
-    let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
+    let year = at.year();
+    let month = u8::from(at.month());
+    let day = at.day();
     let (hour, minute, second) = at.to_hms();
     Some(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z"))
 }

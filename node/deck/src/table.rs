@@ -146,7 +146,8 @@ impl RateTable {
             [Jurisdiction::Interstate, Jurisdiction::Intrastate, Jurisdiction::Indeterminate]
                 .map(|jurisdiction| tariff.price(jurisdiction, 60))
         };
-        let (mut changes, mut old) = (RateChanges::default(), self.prices(at).peekable());
+        let mut changes = RateChanges::default();
+        let mut old = self.prices(at).peekable();
         for is in new.prices(at) {
             while old.next_if(|was| was.prefix < is.prefix).is_some() {
                 changes.removed += 1;
@@ -206,7 +207,8 @@ impl RateTable {
         let mut open: Vec<(DialPrefix, u32)> = Vec::new();
         for (row, index) in yielding(&mut self.rows).zip(0..) {
             while open.pop_if(|(prefix, _)| !prefix.is_prefix_of(row.prefix)).is_some() {}
-            (row.parent, row.line) = (open.last().map_or(u32::MAX, |(_, index)| *index), 0);
+            row.parent = open.last().map_or(u32::MAX, |(_, index)| *index);
+            row.line = 0;
             open.push((row.prefix, index));
         }
         self.prefixes = self.by_prefix().count();

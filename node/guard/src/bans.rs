@@ -232,7 +232,9 @@ impl Ban {
     pub fn from_text(block: Cidr, text: &str) -> Option<Self> {
         let mut words = text.split(' ');
         let mut number = || words.next()?.parse::<u64>().ok();
-        let (until, at, by) = (Millis(number()?), Millis(number()?), NodeId(number()?));
+        let until = Millis(number()?);
+        let at = Millis(number()?);
+        let by = NodeId(number()?);
         let reason = words.next()?.parse().ok()?;
         let scope = match words.next()? {
             "new" => BanScope::New,
@@ -427,7 +429,8 @@ mod tests {
                 unique.entry((ban.block, ban.at, ban.by)).or_insert(*ban);
             }
             let mut changes: Vec<Ban> = unique.into_values().collect();
-            let (mut one, mut other) = (bans(), bans());
+            let mut one = bans();
+            let mut other = bans();
             for ban in &changes {
                 one.merge(NOW, *ban);
             }

@@ -80,7 +80,8 @@ impl AdmissionGate {
             let may = emergency || due_ns - now_ns <= AHEAD_NS.max(period_ns);
             may.then(|| due_ns.saturating_add(period_ns))
         };
-        let (done, seen) = (Ordering::Relaxed, Ordering::Relaxed);
+        let done = Ordering::Relaxed;
+        let seen = Ordering::Relaxed;
         let closed = !emergency && self.closed.load(Ordering::Relaxed);
         if !closed && (period_ns == 0 || self.due_ns.fetch_update(done, seen, on_time).is_ok()) {
             self.admitted.fetch_add(1, Ordering::Relaxed);

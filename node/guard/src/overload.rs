@@ -217,7 +217,8 @@ impl OverloadController {
         if self.is_over(load) {
             self.over = self.over.saturating_add(1);
         } else if load.stalled_ns == 0 {
-            (self.over, self.stall_ns) = (0, 0);
+            self.over = 0;
+            self.stall_ns = 0;
         } else if self.over > 0 {
             // A starved cluster commits in bursts. The pauses between them are no sign of health.
             return self.state;

@@ -73,7 +73,8 @@ impl CountMin {
     /// Double hashing: the index in row i is the low half of the hash plus i times the high half.
     #[expect(clippy::cast_possible_truncation, reason = "splits the hash into halves")]
     fn indexes(&self, hash: u64) -> [usize; DEPTH] {
-        let (first, step) = (hash as u32, (hash >> 32) as u32 | 1);
+        let first = hash as u32;
+        let step = (hash >> 32) as u32 | 1;
         let mut index = first;
         std::array::from_fn(|_| {
             let found = index as usize & self.mask;

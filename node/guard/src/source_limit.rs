@@ -224,12 +224,14 @@ impl SourceEntry {
         cause: SourceLimitCause,
     ) -> SourceVerdict {
         if now_ns.saturating_sub(self.rejected_since_ns) >= options.ban_window_ns {
-            (self.rejected_since_ns, self.rejected) = (now_ns, 0);
+            self.rejected_since_ns = now_ns;
+            self.rejected = 0;
         }
         self.rejected = self.rejected.saturating_add(1);
         match options.ban_after {
             Some(after) if self.rejected >= after => {
-                (self.rejected_since_ns, self.rejected) = (now_ns, 0);
+                self.rejected_since_ns = now_ns;
+                self.rejected = 0;
                 SourceVerdict::Ban(cause)
             }
             Some(_) | None => SourceVerdict::Drop(cause),

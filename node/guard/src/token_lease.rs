@@ -83,7 +83,8 @@ impl LeasedTokens {
 
     /// Like [`Self::take`] for a retry, whose demand has already been recorded.
     pub fn take_again(&self, now_ns: u64, cost: Tokens) -> SpendOutcome {
-        let (done, seen) = (Ordering::Relaxed, Ordering::Relaxed);
+        let done = Ordering::Relaxed;
+        let seen = Ordering::Relaxed;
         let spend = |left: u64| left.checked_sub(cost.0);
         if self.is_valid(now_ns) && self.left.fetch_update(done, seen, spend).is_ok() {
             self.taken.fetch_add(cost.0, Ordering::Relaxed);
@@ -100,7 +101,8 @@ impl LeasedTokens {
     /// Reverts a [`LeasedTokens::take`] for work that was not done. Tokens that were already
     /// reported as spent stay spent, because the cluster has refilled their capacity.
     pub fn put_back(&self, cost: Tokens) {
-        let (done, seen) = (Ordering::Relaxed, Ordering::Relaxed);
+        let done = Ordering::Relaxed;
+        let seen = Ordering::Relaxed;
         let undo = |unreported: u64| unreported.checked_sub(cost.0);
         if self.unreported.fetch_update(done, seen, undo).is_ok() {
             self.taken.fetch_sub(cost.0, Ordering::Relaxed);
@@ -135,7 +137,8 @@ impl LeasedTokens {
 
     /// Removes up to `most` tokens from the balance, to return them to the cluster.
     fn draw(&self, most: Tokens) -> Tokens {
-        let (done, seen) = (Ordering::Relaxed, Ordering::Relaxed);
+        let done = Ordering::Relaxed;
+        let seen = Ordering::Relaxed;
         let part = |left: u64| Some(left - left.min(most.0));
         let before = self.left.fetch_update(done, seen, part).unwrap_or(0);
         let drawn = before.min(most.0);
@@ -181,7 +184,6 @@ pub struct TokenLeaseRequest {
     pub spent: Tokens,
     /// Tokens returned unspent.
     pub returned: Tokens,
-    /// Tokens requested.
     pub want: Tokens,
 }
 
@@ -224,7 +226,8 @@ impl TokenLeaser {
 
     /// Changes the minimum and maximum batch.
     pub fn set_batch(&mut self, least: Tokens, most: Tokens) {
-        (self.options.least, self.options.most) = (least, most.max(least));
+        self.options.least = least;
+        self.options.most = most.max(least);
     }
 
     /// Returns the request to propose now, if any. Call this several times per horizon. The same

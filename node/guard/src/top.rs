@@ -156,7 +156,9 @@ impl<K> CountingWindow<K> {
             self.keys.get_mut(self.least),
         ) && *least < count
         {
-            (*least, *least_hash, *least_key) = (count, hash, own());
+            *least = count;
+            *least_hash = hash;
+            *least_key = own();
             self.find_least();
         }
     }

@@ -91,8 +91,9 @@ impl TopList {
     pub fn from_text(text: &str) -> Option<Self> {
         let mut lines = text.lines();
         let mut numbers = lines.next()?.split(' ').map(str::parse::<u64>);
-        let (over_ms, total, error) =
-            (numbers.next()?.ok()?, numbers.next()?.ok()?, numbers.next()?.ok()?);
+        let over_ms = numbers.next()?.ok()?;
+        let total = numbers.next()?.ok()?;
+        let error = numbers.next()?.ok()?;
         let item = |line: &str| {
             let (count, key) = line.split_once(' ')?;
             Some(HeavyHitter { key: key.to_owned(), count: count.parse().ok()? })

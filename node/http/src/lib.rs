@@ -143,7 +143,8 @@ impl Client {
     }
 
     async fn send_with(&self, shared: Option<Agent>, request: Request) -> Result<Response, Error> {
-        let (client, (result, outcome)) = (self.clone(), oneshot::channel());
+        let client = self.clone();
+        let (result, outcome) = oneshot::channel();
         // Not on the runtime's blocking pool, where a hung server would delay the node's shutdown.
         let thread = std::thread::Builder::new().name("http".to_owned());
         thread.spawn(move || result.send(client.call_with(shared, request))).map_err(failed)?;
@@ -164,12 +165,14 @@ impl Client {
         let head = headers
             .into_iter()
             .fold(http::Request::get(url), |head, (name, value)| head.header(name, value));
-        let (is_shared, agent) = (shared.is_some(), shared.unwrap_or_else(|| self.agent()));
+        let is_shared = shared.is_some();
+        let agent = shared.unwrap_or_else(|| self.agent());
         let response = match body {
             Some((method, body)) => self.exchange(&agent, head.method(method).body(body)?)?,
             None => self.exchange(&agent, head.body(())?)?,
         };
-        let (status, mut body) = (response.status().as_u16(), response.into_body());
+        let status = response.status().as_u16();
+        let mut body = response.into_body();
         let body = match self.max_body_bytes {
             0 => {
                 // A connection is reused only once its response has been read.
@@ -221,7 +224,8 @@ impl Resolver for AddressPolicy {
             Err(ureq::Error::Io(_) | ureq::Error::HostNotFound) if is_tenants => self.empty(),
             found => found?,
         };
-        let (mut allowed, is_tls) = (self.empty(), uri.scheme_str() == Some("https"));
+        let mut allowed = self.empty();
+        let is_tls = uri.scheme_str() == Some("https");
         for address in found.iter().filter(|address| self.allows(address.ip(), is_tls)) {
             allowed.push(*address);
         }

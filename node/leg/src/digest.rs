@@ -89,7 +89,8 @@ impl LegView<'_> {
         challenge: &Challenge,
         (method, uri, nc): (&str, &str, u32),
     ) -> String {
-        let (username, ha1) = (&credentials.username, &credentials.ha1(&challenge.realm));
+        let username = &credentials.username;
+        let ha1 = &credentials.ha1(&challenge.realm);
         // Deterministic, so that every owner of the call builds the same request.
         let cnonce = &format!("{}{nc:x}", self.identifiers.call);
         ClientCredentials { username, ha1, method, uri, nc, cnonce }.to(challenge)

@@ -481,7 +481,8 @@ pub fn is_named(name: &str, pattern: &str) -> bool {
 /// Returns whether a header from outside a message's header section, such as a URI header, may
 /// cross the trust boundary.
 pub fn may_disclose(name: &str, value: &str, between: TrustBoundary) -> bool {
-    let (known, value) = (HeaderName::from_bytes(name.as_bytes()), value.as_bytes());
+    let known = HeaderName::from_bytes(name.as_bytes());
+    let value = value.as_bytes();
     match verdict(&Header { name: known, raw_name: name, value }) {
         HeaderRule::Pass => true,
         HeaderRule::Restricted(trust) => trust.allows(value, between),

@@ -261,16 +261,19 @@ impl<T> ActiveLeg<'_, T> {
     pub fn send(&mut self, dialog: &Dialog, mut request: Request<'_>, resend_at: Option<Millis>) {
         let cseq = request.kind.cseq().unwrap_or_else(|| dialog.local_cseq.saturating_add(1));
         if request.authorization.is_none() {
-            let (method, uri) = (request.method.as_str(), address(dialog).uri);
+            let method = request.method.as_str();
+            let uri = address(dialog).uri;
             request.authorization = self.view.preemptive(self.env.routing, method, uri, cseq);
         }
-        let (mut flow, mut bytes) = (dialog.flow, self.view.request(dialog, dialog.flow, &request));
+        let mut flow = dialog.flow;
+        let mut bytes = self.view.request(dialog, dialog.flow, &request);
         let mut over_udp = None;
         if matches!(request.kind, RequestKind::Relayed(_))
             && let Some(tcp) = self.env.large.instead(self.env.now, flow, bytes.len())
         {
             over_udp = Some(Box::new((flow, bytes)));
-            (flow, bytes) = (tcp, self.view.request(dialog, tcp, &request));
+            flow = tcp;
+            bytes = self.view.request(dialog, tcp, &request);
         }
         if request.kind.cseq().is_some() {
             self.leg.peer.used_cseq = self.leg.peer.used_cseq.max(cseq);
@@ -344,7 +347,8 @@ impl<T> ActiveLeg<'_, T> {
     pub fn cancel(&mut self, kind: RequestKind, reason: CancelReason, resend_at: Option<Millis>) {
         let invite = self.leg.client(kind, &Method::Invite);
         let Some(invite) = invite.filter(|it| !matches!(it.cancel, Cancel::Sent)) else { return };
-        let (flow, is_proceeding) = (invite.flow, invite.is_proceeding());
+        let flow = invite.flow;
+        let is_proceeding = invite.is_proceeding();
         let (true, Client::Invite(machine)) = (is_proceeding, &mut invite.machine) else {
             invite.cancel = Cancel::Wanted(reason);
             return;
@@ -441,7 +445,8 @@ impl<T> ActiveLeg<'_, T> {
     /// Handles a request that the transport could not send, without waiting for a timeout (section
     /// 8.1.3.1). Returns the peer's address if the request falls back from TCP to UDP.
     pub fn on_unsent(&mut self, kind: RequestKind, method: &Method) -> Option<SocketAddr> {
-        let (now, timers) = (self.env.now, self.env.timers);
+        let now = self.env.now;
+        let timers = self.env.timers;
         let client = self.leg.client(kind, method).filter(|client| client.is_pending())?;
         let fallback = client.over_udp.take().map(|over_udp| *over_udp);
         let without_tcp = fallback.as_ref().map(|(flow, _)| flow.peer);
@@ -605,7 +610,8 @@ impl<T> ActiveLeg<'_, T> {
     fn drain_servers(&mut self) {
         let id = self.leg.id;
         self.leg.servers.retain_mut(|server| {
-            let (to, method) = (server.reply_to, label(server.request.message.method()));
+            let to = server.reply_to;
+            let method = label(server.request.message.method());
             let drained = server.drain(self.env.now, |bytes| {
                 self.out.response(self.view.response_on(to), method, status_in(&bytes), bytes);
             });

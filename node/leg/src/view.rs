@@ -86,7 +86,8 @@ impl<'a> LegView<'a> {
     /// Selects one leg of a call.
     #[must_use]
     pub fn of(call: &'a CallRecord, id: LegId) -> Self {
-        let (identifiers, admission) = (call.identifiers(), &call.admission);
+        let identifiers = call.identifiers();
+        let admission = &call.admission;
         Self {
             id,
             target: call.target(id),
@@ -291,7 +292,8 @@ impl<'a> LegView<'a> {
     /// our Contact.
     #[must_use]
     pub fn is_dialog_of(&self, request: &Message) -> bool {
-        let (ours, theirs) = (request.to().tag, request.from().tag.unwrap_or_default());
+        let ours = request.to().tag;
+        let theirs = request.from().tag.unwrap_or_default();
         match (self.dialog(), self.target) {
             (Some(dialog), _) => is_named(dialog, request.call_id(), ours, theirs),
             (None, Some(target)) => self.is_of_party(target, request.call_id(), ours),
@@ -310,8 +312,9 @@ impl<'a> LegView<'a> {
         dialog: Option<&Dialog>,
         response: &Message,
     ) -> bool {
-        let (call_id, ours, number) =
-            (response.call_id(), response.from().tag, response.cseq().number);
+        let call_id = response.call_id();
+        let ours = response.from().tag;
+        let number = response.cseq().number;
         let is_of_party = || self.target.is_some_and(|it| self.is_of_party(it, call_id, ours));
         match (kind, dialog) {
             (RequestKind::Invite, _) => is_of_party() && number == self.invite_cseq(),
@@ -338,7 +341,8 @@ impl<'a> LegView<'a> {
     }
 
     pub(crate) fn branch(&self, kind: RequestKind) -> String {
-        let (leg, index) = (self.id, self.invite_cseq().saturating_sub(1));
+        let leg = self.id;
+        let index = self.invite_cseq().saturating_sub(1);
         self.identifiers.branch(&match kind {
             RequestKind::Invite => format!("i{index}"),
             RequestKind::Relayed(cseq) => format!("p{leg}-{cseq}"),
@@ -351,7 +355,8 @@ impl<'a> LegView<'a> {
 
     /// Returns the branch for the ACK of a 2xx, which is a transaction of its own.
     pub(crate) fn ack_branch(&self, kind: RequestKind) -> String {
-        let (leg, index) = (self.id, self.invite_cseq().saturating_sub(1));
+        let leg = self.id;
+        let index = self.invite_cseq().saturating_sub(1);
         self.identifiers.branch(&match kind {
             RequestKind::Invite => format!("a{index}"),
             RequestKind::Fork(hash) => format!("a{index}.{hash:016x}"),

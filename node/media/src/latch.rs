@@ -203,7 +203,8 @@ impl Latches {
         if self.report_at? > now {
             return None;
         }
-        let (rtp, rtcp) = (self.address(Component::Rtp), self.address(Component::Rtcp));
+        let rtp = self.address(Component::Rtp);
+        let rtcp = self.address(Component::Rtcp);
         let latch =
             Some(Latch { path: self.path, rtp, rtcp }).filter(|it| self.committed != Some(*it));
         self.report_at = latch.map(|_| now + REPEAT);

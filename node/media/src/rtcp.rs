@@ -154,7 +154,8 @@ impl Rewriter<'_> {
     }
 
     fn feedback(&mut self, part: Part<'_>) -> Option<()> {
-        let (media, details) = (u32_at(part.body, 4)?, part.body.get(8..)?);
+        let media = u32_at(part.body, 4)?;
+        let details = part.body.get(8..)?;
         match (part.kind, part.count) {
             // NACK.
             (RTPFB, 1) => {

@@ -89,7 +89,6 @@ impl Header {
         packet[8..12].copy_from_slice(&self.ssrc.to_be_bytes());
     }
 
-    /// Returns a new packet.
     pub(crate) fn packet(self, payload: &[u8]) -> Vec<u8> {
         let mut packet = [&[0x80; HEADER_BYTES], payload].concat();
         self.write(&mut packet);

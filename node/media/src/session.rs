@@ -148,7 +148,8 @@ impl ActiveSession {
             }
             Media::Rtcp => {
                 let route = to.route(cx, Protocol::Rtcp)?;
-                let (sender, receiver) = (&from.protection.numbering, &mut to.protection.numbering);
+                let sender = &from.protection.numbering;
+                let receiver = &mut to.protection.numbering;
                 Rewriter { cx, sender, receiver, out: spare }.rewrite(packet);
                 if spare.is_empty() {
                     return Err(Dropped::PayloadType);

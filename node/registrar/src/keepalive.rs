@@ -90,7 +90,9 @@ impl Keepalives {
         }
         // A pass that is late is completed first, so that the last users are never starved.
         if self.visited.is_none() && pass != self.pass {
-            (self.pass, self.visited, self.after) = (pass, Some(0), None);
+            self.pass = pass;
+            self.visited = Some(0);
+            self.after = None;
         }
         // The pass is planned to end a little early.
         let rate = (total.saturating_mul(1_050) / interval).max(MIN_RATE);
@@ -121,8 +123,8 @@ impl Keepalives {
             NatKeepalive::Off => false,
         };
         let is_udp = flow.transport == Transport::Udp;
-        let (interval, passes) =
-            (self.interval_ms(), if is_udp { 1 } else { PASSES_PER_CONNECTION });
+        let interval = self.interval_ms();
+        let passes = if is_udp { 1 } else { PASSES_PER_CONNECTION };
         let is_due = (self.pass.0 / interval + u64::from(flow.peer.port())).is_multiple_of(passes)
             && binding.path.is_empty()
             && binding.push.is_none()
@@ -155,7 +157,8 @@ impl Keepalives {
     #[must_use]
     pub fn refresh_by(&self, binding: &Binding) -> Option<Millis> {
         binding.push.as_ref()?;
-        let (interval, granted) = (self.interval_ms(), u64::from(binding.granted_s) * 1_000);
+        let interval = self.interval_ms();
+        let granted = u64::from(binding.granted_s) * 1_000;
         let next = self.pass.plus_ms(interval)..self.pass.plus_ms(2 * interval);
         let leads = [REFRESH_LEAD_MS.min(granted / 2), 0];
         leads
@@ -227,7 +230,8 @@ mod tests {
 
     /// Runs a node over `total` users in steps of 100 ms, and returns when it visits each user.
     fn visits(total: usize, times: std::ops::Range<u64>) -> Vec<Vec<u64>> {
-        let (mut node, mut visits) = (Keepalives::default(), vec![Vec::new(); total]);
+        let mut node = Keepalives::default();
+        let mut visits = vec![Vec::new(); total];
         for now in times.step_by(100) {
             let Some((after, count)) = node.due(Millis(now), total as u64) else { continue };
             assert!(count <= 530, "{count} users in one step");
@@ -253,8 +257,10 @@ mod tests {
 
     #[test]
     fn only_idle_phones_behind_nat_get_keepalives_by_default() {
-        let (mut node, now) = (Keepalives::default(), Millis(START + 10_000));
-        let (natted, public) = (binding("sip:a@10.0.0.2"), binding("sip:a@203.0.113.5"));
+        let mut node = Keepalives::default();
+        let now = Millis(START + 10_000);
+        let natted = binding("sip:a@10.0.0.2");
+        let public = binding("sip:a@203.0.113.5");
         assert!(node.needs_keepalive(now, &natted, true));
         assert!(node.needs_keepalive(now, &binding("sip:a@phone.invalid"), true));
         for other in [
@@ -274,7 +280,8 @@ mod tests {
 
     #[test]
     fn a_connection_gets_a_keepalive_every_two_minutes() {
-        let (mut node, mut phone) = (Keepalives::default(), binding("sip:a@10.0.0.2"));
+        let mut node = Keepalives::default();
+        let mut phone = binding("sip:a@10.0.0.2");
         phone.flow.transport = Transport::Tcp;
         let passes = (START + 100..START + 400_000).step_by(20_000).filter(|now| {
             node.due(Millis(*now), 1);
@@ -286,7 +293,8 @@ mod tests {
 
     #[test]
     fn a_successor_sends_the_keepalives_that_were_due_during_the_takeover() {
-        let (mut node, phone) = (Keepalives::default(), binding("sip:a@10.0.0.2"));
+        let mut node = Keepalives::default();
+        let phone = binding("sip:a@10.0.0.2");
         let at = |ms: u64| Millis(START + ms);
         assert!(!node.needs_keepalive(at(15_000), &binding("sip:earlier@10.0.0.3"), false));
         assert!(!node.needs_keepalive(at(20_000), &phone, false));
@@ -298,7 +306,8 @@ mod tests {
 
     #[test]
     fn an_app_is_notified_two_minutes_before_its_expiry_and_once_more_at_it() {
-        let (mut node, mut sent) = (Keepalives::default(), Vec::new());
+        let mut node = Keepalives::default();
+        let mut sent = Vec::new();
         for now in (START..START + 900_000).step_by(100) {
             if node.due(Millis(now), 1).is_some() {
                 assert_eq!(node.refresh_by(&binding("sip:a@10.0.0.2")), None);

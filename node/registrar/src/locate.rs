@@ -173,7 +173,8 @@ fn in_order(mut reachable: Vec<(&Binding, Target)>, max_parallel: usize) -> Vec<
         ranked.push(((Reverse(binding.q), is_further_flow), Target { device, ..target.clone() }));
     }
     ranked.sort_by_key(|(rank, _)| *rank);
-    let (mut previous, mut count) = (None, 0);
+    let mut previous = None;
+    let mut count = 0;
     let targets = ranked.into_iter().map(|(rank @ (_, is_further_flow), target)| {
         let parallel =
             previous.replace(rank) == Some(rank) && !is_further_flow && count < max_parallel;
@@ -227,7 +228,8 @@ mod tests {
 
     /// Returns the rounds of a call while PoP `lost` is replaced by PoP 9, such as "a2+b1, a1".
     fn rounds(bindings: &[Binding], lost: u8) -> String {
-        let (key, users) = (NonceKey::new([1; 32]), Arc::new(NoUsers::default()));
+        let key = NonceKey::new([1; 32]);
+        let users = Arc::new(NoUsers::default());
         let registrar = Registrar::new(RegistrarOptions::default(), key, users);
         let source = |flow: Flow| Some(if flow.local == pop(lost) { pop(9) } else { flow.local });
         let reachable = bindings.iter().filter_map(|it| registrar.reach(it, &|_| false, &source));

@@ -84,7 +84,8 @@ impl Registrar {
                     // Executing a retransmission again is safe: the state machine deduplicates
                     // commits, and a refresh is idempotent.
                     let ChallengeScope { slot, epoch, .. } = *scope;
-                    let (tenant, aor) = (user.tenant, aor.clone());
+                    let tenant = user.tenant;
+                    let aor = aor.clone();
                     Verified(VerifiedRegister { tenant, is_first, aor, request_hash, slot, epoch })
                 }
             }

@@ -105,7 +105,8 @@ impl Listeners {
     /// multi-homed node it must have the same IP address, because the peer may accept no other.
     #[must_use]
     pub fn over_tcp(&self, flow: Flow) -> Option<SocketAddr> {
-        let (group, ip) = (self.group(flow.local)?, flow.local.ip());
+        let group = self.group(flow.local)?;
+        let ip = flow.local.ip();
         let has_one_ip = of_kind(group, Transport::Udp, flow.peer).all(|addr| addr.ip() == ip);
         let fitting = of_kind(group, Transport::Tcp, flow.peer);
         let fitting = fitting.filter(|addr| has_one_ip || addr.ip() == ip);
@@ -171,7 +172,8 @@ mod tests {
                 listener(Transport::Udp, "[2001:db8::1]:5060"),
             ],
         ]);
-        let (here, peer) = (addr("192.0.2.1:5060"), addr("203.0.113.1:5060"));
+        let here = addr("192.0.2.1:5060");
+        let peer = addr("203.0.113.1:5060");
         let of = |transport, peer| listeners.address_for(here, transport, peer, &[]);
         assert_eq!(of(Transport::Udp, peer), Some(here));
         assert_eq!(of(Transport::Tls, peer), Some(addr("192.0.2.1:5061")));

@@ -82,7 +82,8 @@ impl OurContact {
 
 impl fmt::Display for OurContact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (transport, local) = (self.flow.transport, self.host_port());
+        let transport = self.flow.transport;
+        let local = self.host_port();
         match (transport, self.secure && transport.is_secure()) {
             (Transport::Udp, _) => write!(f, "<sip:{local}>"),
             (Transport::Tls, true) => write!(f, "<sips:{local}>"),

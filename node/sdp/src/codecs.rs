@@ -151,7 +151,8 @@ pub(crate) fn answer(
     offer: &Stream,
     to: &MediaPolicy,
 ) -> Vec<Format> {
-    let (offered, mut formats) = (allowed(offer, to), Vec::new());
+    let offered = allowed(offer, to);
+    let mut formats = Vec::new();
     let is_offered = |format: &Format| offered.iter().any(|it| it.is_same(format));
     let chosen = allowed(source, from).into_iter().filter(|it| !it.is_event());
     let chosen = chosen.filter_map(|it| {

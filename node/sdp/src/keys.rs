@@ -46,7 +46,8 @@ impl StreamKeys<'_> {
         let Self { keys, record, leg, stream } = self;
         let mut mac =
             Hmac::<Sha256>::new_from_slice(&keys.secret.0).expect("HMAC takes keys of any length");
-        let (call, at) = (record.call, record.admission.at.0);
+        let call = record.call;
+        let at = record.admission.at.0;
         mac.update(format!("sdp {call} {at} {leg} {stream} {purpose}").as_bytes());
         mac.finalize().into_bytes().into()
     }

@@ -124,7 +124,8 @@ impl<'a> Party<'a> {
 
     /// Returns the leg with which this one exchanges packets.
     pub(crate) fn partner(&self) -> Option<LegId> {
-        let (record, id) = (self.record, self.id());
+        let record = self.record;
+        let id = self.id();
         let is = |state, id| record.leg(id).is_some_and(|leg| leg.state == state);
         if !is(LegState::Inviting, LegId::Inbound) {
             let other = record.opposite(id)?;
@@ -138,7 +139,8 @@ impl<'a> Party<'a> {
 
     /// Returns the policy of the party that wrote `sdp`, which this party is sent.
     pub(crate) fn policy_of_author(&self, sdp: &[u8]) -> Option<&'a MediaPolicy> {
-        let (record, id) = (self.record, self.id());
+        let record = self.record;
+        let id = self.id();
         let usual = record.opposite(id).or_else(|| match record.controller {
             Controller::Join(side) => record.end_leg(side.other()),
             Controller::Bridge => Some(LegId::Inbound),

@@ -25,9 +25,7 @@ const HOST_PRIORITY: u32 = (126 << 24) + (65_535 << 8) + 256;
 /// What a description is to its recipient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role<'a> {
-    /// An offer.
     Offer,
-    /// An answer.
     Answer {
         /// The offer that the recipient made.
         offer: &'a [u8],
@@ -188,14 +186,16 @@ impl Writer {
         let version = field(2).parse::<u128>().unwrap_or(0).saturating_add(media.moves.into());
         self.line("v=0");
         if media.began_direct && source.origin.len() == 6 {
-            let (user, address) = (field(0), source.origin[3..].join(" "));
+            let user = field(0);
+            let address = source.origin[3..].join(" ");
             self.line(format_args!("o={user} {} {version} {address}", field(1)));
         } else {
             // An address of ours would have to outlast a move. RFC 8829 section 5.2.1 uses this one.
             self.line(format_args!("o=- {id} {version} IN IP4 0.0.0.0"));
         }
         self.line("s=-");
-        let (family, address) = (if self.address.is_ipv4() { 4 } else { 6 }, self.address);
+        let family = if self.address.is_ipv4() { 4 } else { 6 };
+        let address = self.address;
         self.line(format_args!("c=IN IP{family} {address}"));
         self.bandwidths(&source.bandwidths);
         self.line("t=0 0");
@@ -207,7 +207,8 @@ impl Writer {
 
     fn section(&mut self, section: &Section<'_>, keys: &StreamKeys<'_>) {
         let Section { media, listed, transport, relayed } = section;
-        let (profile, port) = (&transport.profile, relayed.as_ref().map_or(0, |it| it.port));
+        let profile = &transport.profile;
+        let port = relayed.as_ref().map_or(0, |it| it.port);
         let formats = relayed.iter().flat_map(|it| &it.formats);
         let numbers: Vec<_> = formats.map(|it| it.number.to_string()).collect();
         let list = if numbers.is_empty() { listed.clone() } else { numbers.join(" ") };
@@ -246,8 +247,8 @@ impl Writer {
         match transport.keying {
             Keying::Plain => {}
             Keying::Sdes { tag, suite } => {
-                let (suite, key) =
-                    (transport::suite_name(suite), BASE64_STANDARD.encode(keys.sdes()));
+                let suite = transport::suite_name(suite);
+                let key = BASE64_STANDARD.encode(keys.sdes());
                 self.line(format_args!("a=crypto:{tag} {suite} inline:{key}"));
             }
             Keying::Dtls { setup } => {
@@ -263,11 +264,13 @@ impl Writer {
             }
         }
         if transport.has_ice {
-            let (ice, address) = (keys.ice(), self.address);
+            let ice = keys.ice();
+            let address = self.address;
             self.line(format_args!("a=ice-ufrag:{}", ice.ufrag));
             self.line(format_args!("a=ice-pwd:{}", ice.password.0));
             for component in 1..=if transport.rtcp_mux { 1 } else { 2 } {
-                let (priority, port) = (HOST_PRIORITY - component, u32::from(port) + component - 1);
+                let priority = HOST_PRIORITY - component;
+                let port = u32::from(port) + component - 1;
                 self.line(format_args!(
                     "a=candidate:1 {component} UDP {priority} {address} {port} typ host"
                 ));

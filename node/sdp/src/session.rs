@@ -186,7 +186,8 @@ impl<'a> Peer<'a> {
 
     /// Returns an endpoint that forwards nowhere.
     fn endpoint(&self, stream: u8, port: u16, keys: &MediaKeys) -> Endpoint {
-        let (index, leg) = (usize::from(stream), self.party.id());
+        let index = usize::from(stream);
+        let leg = self.party.id();
         let keys = StreamKeys { keys, record: self.party.record, leg, stream: index };
         let local = SocketAddr::new(self.party.media.address, port);
         let Payloads { receives, sends, sends_events, receives_events } = self.payloads(index);
@@ -211,8 +212,8 @@ impl<'a> Peer<'a> {
         let Some((own, transport, protection)) = self.negotiated(index) else {
             // The peer's checks may overtake its answer.
             if let Some(offer) = self.first_offer(index).filter(|_| self.own.streams.is_empty()) {
-                (endpoint.ice, endpoint.rtcp_mux) =
-                    (offer.has_ice.then(|| keys.ice()), offer.rtcp_mux);
+                endpoint.ice = offer.has_ice.then(|| keys.ice());
+                endpoint.rtcp_mux = offer.rtcp_mux;
             }
             return endpoint;
         };

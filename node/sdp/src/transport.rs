@@ -63,7 +63,8 @@ pub(crate) struct Transport {
 impl Transport {
     /// Returns a transport with no keys and no options.
     pub(crate) fn plain(profile: &str) -> Self {
-        let (profile, keying) = (profile.to_owned(), Keying::Plain);
+        let profile = profile.to_owned();
+        let keying = Keying::Plain;
         Self { profile, keying, mid: None, has_ice: false, rtcp_mux: false }
     }
 
@@ -78,7 +79,8 @@ impl Transport {
         let has = |name| offer.is_rtp() && offer.value(name).is_some();
         // Neither of two lite agents sends checks (RFC 8445 section 6.1.1).
         let has_ice = has("ice-ufrag") && !has("ice-lite");
-        let (profile, mid) = (offer.profile.clone(), mid(offer));
+        let profile = offer.profile.clone();
+        let mid = mid(offer);
         Ok(Self { profile, keying, mid, has_ice, rtcp_mux: has("rtcp-mux") })
     }
 
@@ -102,7 +104,8 @@ impl Transport {
             // bytes of a retransmission.
             Some(it) if matches!(it.keying, Keying::Dtls { .. }) => {
                 let again = first.keying == Keying::DTLS_OFFER;
-                let (has_ice, rtcp_mux) = (it.has_ice || first.has_ice, it.rtcp_mux || again);
+                let has_ice = it.has_ice || first.has_ice;
+                let rtcp_mux = it.rtcp_mux || again;
                 Self { keying: Keying::DTLS_OFFER, has_ice, rtcp_mux, ..it }
             }
             Some(it) => it,
@@ -184,7 +187,8 @@ pub(crate) const fn suite_name(suite: SrtpSuite) -> &'static str {
 /// Parses the value of `a=crypto` (RFC 4568 section 9.1), if the relay supports all of it.
 fn crypto(value: &str) -> Option<Protection> {
     let mut fields = value.split(' ');
-    let (tag, name) = (fields.next()?.parse().ok()?, fields.next()?);
+    let tag = fields.next()?.parse().ok()?;
+    let name = fields.next()?;
     let suite = SUITES.into_iter().find(|it| suite_name(*it).eq_ignore_ascii_case(name))?;
     let info = fields.next()?.strip_prefix("inline:")?;
     // Only an MKI or a second key has a further colon. Session parameters other than the window

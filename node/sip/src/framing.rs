@@ -106,7 +106,8 @@ impl Framer {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
         }
-        (self.end, self.searched) = (None, 0);
+        self.end = None;
+        self.searched = 0;
         Ok(Some(StreamFrame::Message(message)))
     }
 

@@ -82,7 +82,9 @@ impl<S: RollupStore> StatsReader<'_, S> {
             limit: MAX_SUBJECTS,
             ..StatsQuery::default()
         };
-        let (mut found, mut evaluated, mut defect) = (Vec::new(), 0, None);
+        let mut found = Vec::new();
+        let mut evaluated = 0;
+        let mut defect = None;
         let reported: Vec<_> = known.iter().map(|it| &it.subject).collect();
         for by in [vec![Destination], vec![Trunk], vec![Destination, Trunk]] {
             if self.is_behind || (query.filter.has(Tenant) && by.contains(&Trunk)) {
@@ -135,7 +137,9 @@ fn detect(now: Millis, row: &StatsRow, known: &[Anomaly]) -> Option<Anomaly> {
 /// Returns the index at which the series becomes significantly worse, if there is one.
 fn change_point(shares: &[Ratio], metric: AnomalyMetric) -> Option<usize> {
     let all = shares.iter().copied().fold(Ratio::default(), Ratio::plus);
-    let (mut before, mut best, mut most) = (Ratio::default(), None, 0.0);
+    let mut before = Ratio::default();
+    let mut best = None;
+    let mut most = 0.0;
     for (index, share) in shares.iter().enumerate().filter(|(_, it)| it.whole > 0) {
         let after = Ratio { part: all.part - before.part, whole: all.whole - before.whole };
         if before.whole >= MIN_BEFORE
@@ -144,7 +148,8 @@ fn change_point(shares: &[Ratio], metric: AnomalyMetric) -> Option<usize> {
         {
             let g = 2.0 * (likelihood(before) + likelihood(after) - likelihood(all));
             if g > most {
-                (best, most) = (Some(index), g);
+                best = Some(index);
+                most = g;
             }
         }
         before = before.plus(*share);

@@ -32,7 +32,8 @@ impl MinuteLoad {
             self.0.add(started_at.since(minute) / 1_000 * KINDS + STARTED, 1);
         }
         let second = |at: Millis| at.since(minute).div_ceil(1_000).min(60);
-        let (joined, left) = (second(started_at), ended_at.map_or(60, second));
+        let joined = second(started_at);
+        let left = ended_at.map_or(60, second);
         if joined < left {
             self.0.add(joined * KINDS + JOINED, 1);
             self.0.add(left * KINDS + LEFT, 1);
@@ -54,7 +55,8 @@ impl MinuteLoad {
     }
 
     pub(crate) fn peak(&self) -> Peak {
-        let (mut peak, mut calls) = (Peak::default(), 0_u32);
+        let mut peak = Peak::default();
+        let mut calls = 0_u32;
         for (key, count) in self.0.iter() {
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             match key % KINDS {

@@ -71,7 +71,8 @@ impl<S: RollupStore> StatsReader<'_, S> {
         }
         let is_total = !Dimension::ALL.into_iter().any(|it| query.names(it));
         let defect = set.defect.filter(|it| !is_total || *it != RollupDefect::Overflowed);
-        let (coverage, omitted) = (self.coverage(period.start, defect), set.omitted);
+        let coverage = self.coverage(period.start, defect);
+        let omitted = set.omitted;
         let mut rejections = set.rejections();
         let mut rows = self.finished(set)?;
         if !query.by.is_empty() {
@@ -103,7 +104,9 @@ impl<S: RollupStore> StatsReader<'_, S> {
         query: &'q StatsQuery,
         also: &[&Subject],
     ) -> Result<RowSet<'q>, S::Error> {
-        let (period, rows, rejections) = (query.period(self.now), BTreeMap::new(), BTreeMap::new());
+        let period = query.period(self.now);
+        let rows = BTreeMap::new();
+        let rejections = BTreeMap::new();
         let mut set =
             RowSet { query, period: period.clone(), rows, omitted: 0, defect: None, rejections };
         set.rows.extend(query.by.is_empty().then(<(Subject, StatsRow)>::default));
@@ -212,7 +215,8 @@ impl RowSet<'_> {
     /// Returns the rollups that cover the period: one per step, or the fewest possible if the query
     /// has no step.
     fn keys(&self) -> Vec<RollupKey> {
-        let (mut keys, mut at) = (Vec::new(), self.period.start);
+        let mut keys = Vec::new();
+        let mut at = self.period.start;
         while at < self.period.end {
             let fits =
                 |it: &Resolution| it.floor(at) == at && at.plus_ms(it.ms()) <= self.period.end;
@@ -248,7 +252,8 @@ impl RowSet<'_> {
         row.stats.tally.add_rejected(&group, count);
         let mut key = (group.tenant, group.trunk, group.reason, group.status);
         if self.rejections.len() >= MAX_ROWS && !self.rejections.contains_key(&key) {
-            (key.0, key.1) = (crate::OTHER.into(), crate::OTHER.into());
+            key.0 = crate::OTHER.into();
+            key.1 = crate::OTHER.into();
         }
         *self.rejections.entry(key).or_default() += count;
     }

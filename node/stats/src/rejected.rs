@@ -40,7 +40,8 @@ impl<S: RollupStore> StatsReader<'_, S> {
                 .with(TrunkIn, Some(calls.trunk_in.clone()));
             let Some(row) = set.rows.get(&subject) else { continue };
             if row.series.iter().rev().take(2).any(|(_, point)| point.tally.rejected > 0) {
-                let (tally, count) = (&row.stats.tally, calls.count);
+                let tally = &row.stats.tally;
+                let count = calls.count;
                 let share = Ratio { part: 0, whole: tally.attempts() + tally.pending };
                 let known = shares.entry(subject).or_insert(RejectedShare { share, mostly: calls });
                 known.share.part += count;
@@ -55,8 +56,8 @@ impl<S: RollupStore> StatsReader<'_, S> {
 
 impl fmt::Display for RejectedShare {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Ratio { part, whole }, RejectedCalls { tenant, trunk_in, reason, status, count }) =
-            (self.share, &self.mostly);
+        let Ratio { part, whole } = self.share;
+        let RejectedCalls { tenant, trunk_in, reason, status, count } = &self.mostly;
         write!(
             f,
             "{part} of {whole} calls of tenant {tenant} from {trunk_in} were rejected in the last \

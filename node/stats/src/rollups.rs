@@ -27,7 +27,8 @@ pub(crate) type RollupKey = (Resolution, Millis);
 impl<S: RollupStore> Rollups<S> {
     /// Opens the rollups and resumes from the last checkpoint.
     pub fn open(store: S) -> Result<Self, S::Error> {
-        let (progress, mut cached) = (store.progress()?, BTreeMap::new());
+        let progress = store.progress()?;
+        let mut cached = BTreeMap::new();
         let last = progress.ended_at.unwrap_or_default();
         for at in Minute.within(recent(last)..last) {
             cached.extend(store.read(Minute, at)?.map(|rollup| ((Minute, at), rollup)));
@@ -78,14 +79,16 @@ impl<S: RollupStore> Rollups<S> {
                 loads.iter().for_each(|(subject, seizure)| rollup.load(at, subject, seizure));
             }
         }
-        (self.progress.cursor, self.progress.ended_at) = (Some(cdr.id), Some(cdr.ended_at));
+        self.progress.cursor = Some(cdr.id);
+        self.progress.ended_at = Some(cdr.ended_at);
         Ok(seizures)
     }
 
     /// Skips the CDRs up to `last`, which were purged before they were counted. Their calls had
     /// ended by `until`.
     pub fn skip_purged(&mut self, last: CdrId, until: Millis) {
-        (self.progress.cursor, self.progress.purged_until) = (Some(last), Some(until));
+        self.progress.cursor = Some(last);
+        self.progress.purged_until = Some(until);
     }
 
     /// Starts a checkpoint of everything counted so far. Returns false if one is already in
@@ -94,7 +97,8 @@ impl<S: RollupStore> Rollups<S> {
         if self.is_saving() {
             return false;
         }
-        (self.saving, self.due) = (Some(self.progress), self.unwritten.clone());
+        self.saving = Some(self.progress);
+        self.due = self.unwritten.clone();
         true
     }
 

@@ -161,8 +161,9 @@ impl Seizure {
                 // did not as canceled.
                 seizure.status = last.status.or(Some(if over_at.is_some() { 408 } else { 487 }));
                 seizure.ended_at = over_at.or(self.ended_at);
-                (seizure.duration_ms, seizure.is_completed, seizure.is_ended_locally) =
-                    (None, false, false);
+                seizure.duration_ms = None;
+                seizure.is_completed = false;
+                seizure.is_ended_locally = false;
             }
             all.push(seizure);
         }

@@ -83,12 +83,14 @@ impl<S: RollupStore> StatsReader<'_, S> {
     /// # Errors
     /// Fails if the store cannot be read.
     pub fn summary(&self, query: SummaryQuery) -> Result<Result<Summary, SummaryError>, S::Error> {
-        let (period, step) = (query.period(self.now), query.step);
+        let period = query.period(self.now);
+        let step = query.step;
         let (keys, gaps) = match query.by.iter().all(|it| it.is_stored()) {
             true => split(period.clone(), step, self.now),
             false => (Vec::new(), vec![period.clone()]),
         };
-        let (sums, coverage) = (BTreeMap::new(), Coverage::Complete);
+        let sums = BTreeMap::new();
+        let coverage = Coverage::Complete;
         let mut summary = Summary { query, period: period.clone(), gaps, coverage, sums };
         let mut defect = None;
         for key in &keys {
@@ -151,14 +153,17 @@ impl Summary {
     }
 
     fn add(&mut self, at: Millis, group: &CdrGroup, more: &CdrTotals) -> Result<(), SummaryError> {
-        let (mut row, mut is_merged) = (CdrGroup::default(), false);
+        let mut row = CdrGroup::default();
+        let mut is_merged = false;
         row.currency = group.currency;
         let mut is_match = true;
         for dimension in CdrDimension::ALL.into_iter().filter(|it| self.query.names(*it)) {
-            let (own, wanted) = (group.value(dimension), self.query.filter.value(dimension));
+            let own = group.value(dimension);
+            let wanted = self.query.filter.value(dimension);
             let is_wanted = wanted.is_none_or(|wanted| is_selected(dimension, own, wanted));
             if own.is_some_and(|it| it.as_str() == OTHER) {
-                (is_merged, is_match) = (true, is_match && is_wanted);
+                is_merged = true;
+                is_match = is_match && is_wanted;
             } else if !is_wanted {
                 return Ok(());
             }
@@ -227,7 +232,9 @@ fn split(
     now: Millis,
 ) -> (Vec<RollupKey>, Vec<Range<Millis>>) {
     let usable = || Resolution::ALL.into_iter().filter(|it| step.is_none_or(|step| *it <= step));
-    let (mut keys, mut gaps, mut at) = (Vec::new(), Vec::<Range<Millis>>::new(), period.start);
+    let mut keys = Vec::new();
+    let mut gaps = Vec::<Range<Millis>>::new();
+    let mut at = period.start;
     while at < period.end {
         // No call has ended in the future, so the current rollups fit a period that includes now.
         let fits = |it: &Resolution| {

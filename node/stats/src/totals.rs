@@ -61,7 +61,8 @@ impl CdrGroup {
     /// Returns the group of a CDR in the dimensions that rollups store.
     pub(crate) fn of_cdr(cdr: &Cdr) -> Self {
         let route = cdr.decision.as_ref().and_then(|it| it.route.as_deref());
-        let (tenant, trunk_in) = (Some(cdr.tenant.clone()), Some(cdr.trunk_in.clone()));
+        let tenant = Some(cdr.tenant.clone());
+        let trunk_in = Some(cdr.trunk_in.clone());
         let to = Some(destination(cdr.callee(), route));
         let values = [tenant, trunk_in, cdr.trunk_out.clone(), to, None, None];
         Self { values, currency: cdr.currency() }
@@ -99,7 +100,8 @@ pub struct CdrTotals {
 
 impl CdrTotals {
     pub(crate) fn of_cdr(cdr: &Cdr) -> Self {
-        let (rating, is_answered) = (&cdr.rating, cdr.answered_at.is_some());
+        let rating = &cdr.rating;
+        let is_answered = cdr.answered_at.is_some();
         Self {
             calls: 1,
             answered: is_answered.into(),
@@ -160,7 +162,8 @@ impl StoredTotals {
     /// Adds a CDR. As the rollup fills, a new group has its destination and then its trunks replaced
     /// by [`OTHER`]. Tenants and currencies are never replaced: the configuration bounds them.
     pub(crate) fn add(&mut self, resolution: Resolution, cdr: &Cdr) {
-        let (mut group, capacity) = (CdrGroup::of_cdr(cdr), MAX_GROUPS[resolution as usize]);
+        let mut group = CdrGroup::of_cdr(cdr);
+        let capacity = MAX_GROUPS[resolution as usize];
         for (dimension, quarters) in
             [(CdrDimension::Destination, 2), (CdrDimension::TrunkIn, 3), (CdrDimension::Trunk, 4)]
         {

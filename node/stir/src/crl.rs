@@ -59,7 +59,8 @@ fn issuer_of(entry: &RevokedCertificate<'_>) -> Option<Vec<u8>> {
 
 /// Returns whether the holder of a certificate has signed a list.
 pub(crate) fn is_signed_by(list: &CertificateRevocationList<'_>, by: &X509Certificate<'_>) -> bool {
-    let (key, signature) = (&by.public_key().subject_public_key.data, &list.signature_value.data);
+    let key = &by.public_key().subject_public_key.data;
+    let signature = &list.signature_value.data;
     let mut algorithms = webpki::ALL_VERIFICATION_ALGS.iter();
     algorithms.any(|it| it.verify_signature(key, list.tbs_cert_list.as_ref(), signature).is_ok())
 }

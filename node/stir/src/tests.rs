@@ -61,7 +61,8 @@ struct Pki {
 }
 
 fn authority(name: &str, issuer: Option<&Ca>) -> (String, Ca) {
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    let key = KeyPair::generate().unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let certificate =
@@ -93,24 +94,29 @@ fn tn_auth_list(list: &[u8]) -> Vec<CustomExtension> {
 
 impl Pki {
     fn new() -> Self {
-        let (dir, (root_pem, root)) = (TempDir::new().unwrap(), authority("root", None));
+        let dir = TempDir::new().unwrap();
+        let (root_pem, root) = authority("root", None);
         let key = KeyPair::generate().unwrap();
         let names = CertificateParams::new(["127.0.0.1".into(), "localhost".into()]).unwrap();
         let chain = vec![names.signed_by(&key, &root).unwrap().der().clone()];
         let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
         let tls = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
-        let (tls, server) = (Arc::new(tls.unwrap()), Arc::<Server>::default());
+        let tls = Arc::new(tls.unwrap());
+        let server = Arc::<Server>::default();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (port, shared) = (listener.local_addr().unwrap().port(), Arc::clone(&server));
+        let port = listener.local_addr().unwrap().port();
+        let shared = Arc::clone(&server);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (server, tls) = (Arc::clone(&shared), Arc::clone(&tls));
+                let server = Arc::clone(&shared);
+                let tls = Arc::clone(&tls);
                 std::thread::spawn(move || server.respond(tls, stream));
             }
         });
         let path = |name| dir.path().join(name);
         std::fs::write(path("root.pem"), root_pem).unwrap();
-        let (max_age, fetch_timeout) = (Duration::from_secs(60), Duration::from_secs(10));
+        let max_age = Duration::from_secs(60);
+        let fetch_timeout = Duration::from_secs(10);
         let options = StirOptions {
             signing: Some(SigningOptions {
                 key: path("key.pem"),
@@ -146,9 +152,11 @@ impl Pki {
 
     /// Creates our key and certificate, and publishes the chain at `/a.pem`.
     fn issue(&self, change: impl FnOnce(&mut CertificateParams)) {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.custom_extensions = tn_auth_list(CODE);
-        (params.serial_number, params.not_after) = (Some(SERIAL.into()), date_time_ymd(2028, 1, 1));
+        params.serial_number = Some(SERIAL.into());
+        params.not_after = date_time_ymd(2028, 1, 1);
         change(&mut params);
         let chain = params.signed_by(&key, &self.ca.1).unwrap().pem() + &self.ca.0;
         self.write("key.pem", key.serialize_pem());
@@ -183,7 +191,8 @@ async fn outcome(stir: &Stir, now: Millis, url: &str, number: &str) -> String {
 #[tokio::test]
 async fn a_certificate_is_fetched_once_until_it_leaves_the_cache() {
     let pki = Pki::new();
-    let (stir, url) = (pki.load(), pki.url("/a.pem"));
+    let stir = pki.load();
+    let url = pki.url("/a.pem");
     let all = futures::future::join_all((0..50).map(|_| outcome(&stir, NOW, &url, NUMBER))).await;
     assert_eq!(all, ["ok"; 50]);
     let (stir, _) = stir.reload(&pki.options);
@@ -214,7 +223,8 @@ async fn unsuitable_certificates_get_437() {
 async fn a_range_of_numbers_limits_the_authority() {
     let pki = Pki::new();
     pki.issue(|it| it.custom_extensions = tn_auth_list(RANGE));
-    let (stir, url) = (pki.load(), pki.url("/a.pem"));
+    let stir = pki.load();
+    let url = pki.url("/a.pem");
     for (number, is_covered) in
         [(NUMBER, true), ("12025550199", true), ("12025550200", false), ("12025550099", false)]
     {
@@ -226,7 +236,8 @@ async fn a_range_of_numbers_limits_the_authority() {
 async fn a_configured_list_revokes_as_soon_as_it_changes() {
     let mut pki = Pki::new();
     pki.verifying().crls = vec![pki.write("crl", revocation_of(SERIAL + 1, &pki.ca.1))];
-    let (stir, url) = (pki.load(), pki.url("/a.pem"));
+    let stir = pki.load();
+    let url = pki.url("/a.pem");
     assert_eq!(outcome(&stir, NOW, &url, NUMBER).await, "ok");
     pki.write("crl", revocation_of(SERIAL, &pki.ca.1));
     let (stir, _) = stir.reload(&pki.options);
@@ -241,7 +252,8 @@ async fn the_list_that_a_certificate_names_must_be_authentic_and_outlasts_an_out
     pki.serve("/crl", revocation_of(SERIAL, &authority("ca", None).1));
     assert_eq!(pki.outcome().await, "ok", "another key has signed the list");
     pki.serve("/crl", revocation_of(SERIAL, &pki.ca.1));
-    let (stir, url) = (pki.load(), pki.url("/a.pem"));
+    let stir = pki.load();
+    let url = pki.url("/a.pem");
     assert_eq!(outcome(&stir, NOW, &url, NUMBER).await, "437 the certificate is revoked");
     pki.serve("/crl", "broken");
     let later = outcome(&stir, NOW.plus_ms(7_200_000), &url, NUMBER).await;
@@ -258,8 +270,8 @@ fn an_indirect_list_revokes_the_certificates_of_the_issuer_that_it_names() {
     let pki = Pki::new();
     let chain = certificate::chain(&pki.server.pages.lock()["/a.pem"]);
     let signer = &certificate::parse_all(&chain).unwrap()[0];
-    let (time, algorithm) =
-        (b"\x17\x0d270101000000Z", b"\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02");
+    let time = b"\x17\x0d270101000000Z";
+    let algorithm = b"\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02";
     let names = der(0x30, &[&der(0xa4, &[signer.issuer().as_raw()])]);
     let issuer = der(0x30, &[&der(0x30, &[b"\x06\x03\x55\x1d\x1d", &der(0x04, &[&names])])]);
     for (extensions, is_revoked) in [(&issuer[..], true), (&[], false)] {

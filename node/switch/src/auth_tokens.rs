@@ -64,7 +64,8 @@ impl AuthTokens {
     /// # Errors
     /// The token cannot be read or decrypted.
     pub async fn stored(&self, tenant: &Name) -> Result<Option<String>, AuthTokenError> {
-        let (state, tenant) = (self.raft.state(), tenant.clone());
+        let state = self.raft.state();
+        let tenant = tenant.clone();
         let read = offload(&self.tasks, move || state.keyed::<AuthToken>(tenant.as_bytes()));
         let token = read.await.map_err(unavailable)??;
         Ok(token.map(|it| self.cipher.decrypt_auth_token(&it)).transpose()?)

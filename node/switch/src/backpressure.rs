@@ -83,7 +83,8 @@ mod tests {
     use super::*;
 
     fn input(transport: Transport, call_id: &str) -> Input {
-        let (local, peer) = ("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:5060".parse().unwrap());
+        let local = "192.0.2.1:5060".parse().unwrap();
+        let peer = "192.0.2.7:5060".parse().unwrap();
         let text = format!(
             "OPTIONS sip:h SIP/2.0\r\nVia: SIP/2.0/TCP 192.0.2.7;branch=z9hG4bK1\r\n\
              From: <sip:a@h>;tag=1\r\nTo: <sip:b@h>\r\nCall-ID: {call_id}\r\nCSeq: 1 OPTIONS\r\n\
@@ -103,7 +104,8 @@ mod tests {
     #[tokio::test]
     async fn messages_from_connections_wait_in_order_and_datagrams_are_dropped() {
         let (queue, mut shard) = mpsc::channel(1);
-        let (shards, backlog) = ([queue], BackpressureQueue::default());
+        let shards = [queue];
+        let backlog = BackpressureQueue::default();
         assert!(backlog.offer(&shards, 0, input(Transport::Udp, "1")));
         assert!(!backlog.offer(&shards, 0, input(Transport::Udp, "dropped")));
         assert!(backlog.offer(&shards, 0, input(Transport::Tcp, "2")));

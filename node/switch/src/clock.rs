@@ -112,7 +112,8 @@ impl Clock {
             tokio::time::sleep(pause).await;
             self.wait_until_set().await;
             pause = CLOCK_SAVE_INTERVAL;
-            let (time_file, now) = (time_file.clone(), self.read());
+            let time_file = time_file.clone();
+            let now = self.read();
             if let Ok(Err(error)) = offload(&tasks, move || time_file.write(now)).await {
                 warn!(event = "clock.write_failed", %error, "cannot store the current time in the data directory");
             }

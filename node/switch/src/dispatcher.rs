@@ -404,7 +404,8 @@ impl Dispatcher {
     /// Responds with 503. Retry-After is short, because peers avoid this node for that long.
     fn reject(&self, flow: Flow, message: Message, reason: &'static str) {
         holdline_metrics::sip_requests_rejected_total(reason).increment(1);
-        let (sender, uri) = (flow.peer.ip().into(), message.request_uri().unwrap_or_default());
+        let sender = flow.peer.ip().into();
+        let uri = message.request_uri().unwrap_or_default();
         if *message.method() == Method::Invite
             && let Some(trunk) = self.config.borrow().routing.source_of(&sender, &NoNames, uri)
         {
@@ -454,7 +455,8 @@ impl Dispatcher {
     fn probe_response(&self, probe: ProbeId, flow: Flow, message: &Message) {
         match message.status().filter(|_| probe.matches_response(message)) {
             Some(status) if probe.node == self.me => {
-                let (number, from) = (probe.number, flow.peer.ip());
+                let number = probe.number;
+                let from = flow.peer.ip();
                 self.to_trunks.send(ToTrunks::ProbeResponse { number, status, from });
             }
             Some(_) | None => dropped("stray_probe"),

@@ -130,7 +130,9 @@ impl Egress {
     /// reports it as unsent. `is_current` means that a read barrier has already refreshed the
     /// bindings.
     fn without_connection(&self, streams: &Streams, stranded: &Stranded, is_current: bool) {
-        let (flow, message, hops) = (stranded.flow, &stranded.message, stranded.hops);
+        let flow = stranded.flow;
+        let message = &stranded.message;
+        let hops = stranded.hops;
         let bytes = message.bytes();
         let found = self.flows.find(message, flow, self.table.load().lost());
         if let KnownFlow::Flow(known) = found {

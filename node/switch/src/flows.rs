@@ -210,7 +210,8 @@ mod tests {
     #[test]
     fn finds_a_device_by_contact_as_the_only_binding_or_by_source_address() {
         let gone = flow("198.51.100.1:1000");
-        let (a, b) = ("sip:u@a.invalid", "sip:u@b.invalid");
+        let a = "sip:u@a.invalid";
+        let b = "sip:u@b.invalid";
         let find = |bindings: &[Binding], contact: &str| {
             pick(&record(bindings), Millis(1), contact, gone, &BTreeSet::new())
                 .map(|flow| flow.peer.to_string())
@@ -237,7 +238,8 @@ mod tests {
 
     #[test]
     fn skips_a_flow_at_a_lost_address_and_never_substitutes_another_device() {
-        let (contact, gone) = ("sip:u@a.invalid", flow("198.51.100.1:1000"));
+        let contact = "sip:u@a.invalid";
+        let gone = flow("198.51.100.1:1000");
         let older = binding(contact, "198.51.100.1:2000");
         let mut newer = binding(contact, "198.51.100.1:3000");
         newer.flow.local = "192.0.2.2:5080".parse().unwrap();

@@ -36,12 +36,14 @@ impl KeepaliveSender {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
         self.clock.wait_until_set().await;
-        let (mut walk, mut held) = (Keepalives::default(), BTreeSet::new());
+        let mut walk = Keepalives::default();
+        let mut held = BTreeSet::new();
         let mut steps = tokio::time::interval(STEP);
         steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             steps.tick().await;
-            let (state, now) = (self.raft.state(), self.clock.now());
+            let state = self.raft.state();
+            let now = self.clock.now();
             let total = state.registrar_totals().bindings;
             walk.options = self.config.borrow().shared.registrar.keepalive;
             let mut page = Vec::new();

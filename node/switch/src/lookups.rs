@@ -56,7 +56,8 @@ impl PendingLookups {
                 }));
             }
             Query::Certificate(url) => {
-                let (stir, now) = (Arc::clone(&self.config.borrow().stir), self.clock.utc());
+                let stir = Arc::clone(&self.config.borrow().stir);
+                let now = self.clock.utc();
                 self.certificates.push(Box::pin(async move {
                     stir.fetch(now, &url).await;
                     Input::Queried { call, query }

@@ -59,7 +59,8 @@ pub(crate) async fn follow(
     let mut logged: BTreeMap<Name, Result<Arc<Location>, LocateError>> = BTreeMap::new();
     loop {
         let active = Arc::clone(&config.borrow_and_update());
-        let (trunks, is_configured) = (active.host_names(), active.version > 0);
+        let trunks = active.host_names();
+        let is_configured = active.version > 0;
         drop(active);
         if trunks.is_empty() {
             looked_up.fetch_or(is_configured, Ordering::Relaxed);

@@ -15,7 +15,8 @@ use holdline_sip::message::{Address, Message, Method, Uri};
 
 /// Returns the address to connect to in place of the lost connection.
 pub(crate) fn find(message: &Message, flow: Flow) -> SocketAddr {
-    let (ip, default) = (flow.peer.ip(), flow.transport.default_port());
+    let ip = flow.peer.ip();
+    let default = flow.transport.default_port();
     if !message.is_request() {
         return SocketAddr::new(ip, message.top_via().port.unwrap_or(default));
     }

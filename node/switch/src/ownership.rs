@@ -94,7 +94,8 @@ impl OwnershipProgress {
     /// Updates the address counts, and returns whether they changed.
     fn set_addresses(&mut self, missing: usize, elsewhere: usize, now: Instant) -> bool {
         let before = *self;
-        (self.addresses_missing, self.addresses_elsewhere) = (missing, elsewhere);
+        self.addresses_missing = missing;
+        self.addresses_elsewhere = elsewhere;
         self.missing_since = (missing > 0).then_some(self.missing_since.unwrap_or(now));
         *self != before
     }
@@ -177,7 +178,8 @@ impl SlotReconciler {
             return;
         }
         *announced = Some(now);
-        let (raft, at) = (self.raft.clone(), self.clock.now());
+        let raft = self.raft.clone();
+        let at = self.clock.now();
         let command = Command::NodeUp(Box::new(NodeUp { at, ..self.announcement.clone() }));
         self.tasks.spawn(async move {
             if let Err(error) = raft.propose(&command).await {
@@ -312,7 +314,8 @@ impl SlotReconciler {
     /// Notifies the shards if the lost addresses or this node's home address changed.
     async fn follow_addresses(&self, known: &mut Arc<Addresses>) {
         let table = self.table.load();
-        let (lost, home) = (table.lost().clone(), table.home_of(self.me));
+        let lost = table.lost().clone();
+        let home = table.home_of(self.me);
         let draining = table.draining().clone();
         let found = Addresses { lost, draining, forwarded: table.forwarded().clone(), home };
         if **known == found {
@@ -412,7 +415,8 @@ impl SlotReconciler {
     /// Requests this node's addresses while no leader can have moved them, and otherwise only those
     /// that no other node can take. Returns the requested addresses.
     fn follow_lease(&self) -> BTreeSet<SocketAddr> {
-        let (is_live, now) = (self.progress.borrow().is_live, self.clock.monotonic());
+        let is_live = self.progress.borrow().is_live;
+        let now = self.clock.monotonic();
         let may = is_live && self.lease.may_hold_addresses(now);
         let wanted =
             if may { self.table.load().addresses_of(self.me) } else { self.fixed_addresses() };
@@ -537,7 +541,8 @@ mod tests {
     #[test]
     fn the_time_without_an_address_is_reset_only_when_all_are_bound() {
         let mut progress = OwnershipProgress::default();
-        let (start, wait) = (tokio::time::Instant::now().into_std(), Duration::from_secs(5));
+        let start = tokio::time::Instant::now().into_std();
+        let wait = Duration::from_secs(5);
         progress.set_addresses(2, 0, start);
         progress.set_addresses(1, 0, start + wait);
         assert_eq!(progress.addresses_missing_for(start + wait), wait);

@@ -36,7 +36,8 @@ impl Default for ParkedSends {
 impl ParkedSends {
     /// Parks a message. Returns false if its queue is full.
     pub(crate) fn park(&self, now: Millis, flow: Flow, bytes: Bytes) -> bool {
-        let (listener, deadline) = ((flow.transport, flow.local), now.plus_ms(MAX_DELAY_MS));
+        let listener = (flow.transport, flow.local);
+        let deadline = now.plus_ms(MAX_DELAY_MS);
         self.queue.lock().push_until(listener, (flow, bytes), deadline).is_ok()
     }
 
@@ -58,7 +59,8 @@ impl ParkedSends {
         now: Millis,
         is_ours: impl Fn(SocketAddr) -> bool,
     ) -> Vec<Listener> {
-        let (_turn, mut queue) = (self.flushing.lock(), self.queue.lock());
+        let _turn = self.flushing.lock();
+        let mut queue = self.queue.lock();
         let mut dropped = queue.take_if(|(_, address), _| !is_ours(*address)).len();
         for (flow, _) in queue.expire(now) {
             dropped += 1 + queue.take(&(flow.transport, flow.local)).len();

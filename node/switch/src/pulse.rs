@@ -63,8 +63,10 @@ mod tests {
 
     #[test]
     fn a_loop_is_stalled_from_ten_seconds_after_its_last_beat_until_its_next() {
-        let (start, pulses) = (tokio::time::Instant::now().into_std(), Pulses::default());
-        let (busy, stuck) = (pulses.add("busy"), pulses.add("stuck"));
+        let start = tokio::time::Instant::now().into_std();
+        let pulses = Pulses::default();
+        let busy = pulses.add("busy");
+        let stuck = pulses.add("stuck");
         let at = |second| {
             busy.beat();
             pulses.stalled(start + Duration::from_secs(second))

@@ -97,8 +97,10 @@ pub type DeckTables = BTreeMap<Name, Arc<RateTable>>;
 /// Builds the routing table of a configuration, with the decks of its trunks and tenants.
 pub fn rated_routing(shared: &SharedConfig, tables: &DeckTables) -> Routing {
     let loaded = |deck: &DeckConfig, currency| {
-        let (name, exchange_rate) = (deck.name.clone(), deck.exchange_rate);
-        let (version, table) = (deck.rates?, Arc::clone(tables.get(&name)?));
+        let name = deck.name.clone();
+        let exchange_rate = deck.exchange_rate;
+        let version = deck.rates?;
+        let table = Arc::clone(tables.get(&name)?);
         Some(RateDeck { name, version, table, exchange_rate, currency })
     };
     let mut by_trunk = BTreeMap::new();
@@ -107,7 +109,8 @@ pub fn rated_routing(shared: &SharedConfig, tables: &DeckTables) -> Routing {
         by_trunk.extend(deck.trunks.iter().map(|trunk| (trunk.clone(), rates.clone())));
     }
     let by_tenant = shared.tenants.iter().filter_map(|tenant| {
-        let (currency, unpriced) = (shared.billed_in(&tenant.rating), tenant.rating.unpriced);
+        let currency = shared.billed_in(&tenant.rating);
+        let unpriced = tenant.rating.unpriced;
         let deck = loaded(shared.sell_deck(&tenant.rating)?, currency);
         Some((tenant.name.to_string(), SellTerms { deck, currency, unpriced }))
     });

@@ -59,7 +59,8 @@ impl Registrant {
         let mut poll = tokio::time::interval(POLL_INTERVAL);
         poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The local state is read only once it has this task's own commits.
-        let (mut last_index, mut reported) = (0, BTreeMap::new());
+        let mut last_index = 0;
+        let mut reported = BTreeMap::new();
         loop {
             tokio::select! {
                 Some((command, index)) = proposals.next() => {
@@ -100,7 +101,8 @@ impl Registrant {
     }
 
     fn reconcile(&self, core: &mut Registrations, reported: &mut BTreeMap<Name, u32>) {
-        let (state, version) = (self.raft.state(), self.config.borrow().version);
+        let state = self.raft.state();
+        let version = self.config.borrow().version;
         // A configuration that is not the newest may lack a trunk that another node has registered.
         if state.config().is_none_or(|newest| newest.version != version) {
             return;
@@ -110,7 +112,8 @@ impl Registrant {
         if !has_accounts && reported.is_empty() && stored(&state).is_none_or(|all| all.is_empty()) {
             return;
         }
-        let (env, now) = (self.surroundings(), self.clock.now());
+        let env = self.surroundings();
+        let now = self.clock.now();
         let Some(stored) = stored(&state) else { return };
         reported.values_mut().for_each(|count| *count = 0);
         for trunk in env.routing.trunks().iter().filter(|it| it.policy.account.is_some()) {
@@ -127,8 +130,10 @@ impl Registrant {
     }
 
     fn surroundings(&self) -> Surroundings {
-        let (table, me) = (self.egress.table.load(), self.egress.me);
-        let (config, nodes) = (Arc::clone(&self.config.borrow()), self.raft.state().nodes());
+        let table = self.egress.table.load();
+        let me = self.egress.me;
+        let config = Arc::clone(&self.config.borrow());
+        let nodes = self.raft.state().nodes();
         let node = |id| nodes.iter().find(|node| node.node == id);
         let mut addresses: Vec<_> = table.addresses().into_iter().collect();
         addresses.retain(|address| !table.rejects_new_calls(*address));

@@ -167,7 +167,8 @@ fn progress(event: &Event) {
             debug!(%call, %trunk, "admitted");
         }
         Event::Limited { class, shortage, status } => {
-            let (shortage, status) = (shortage.as_str(), status.to_string());
+            let shortage = shortage.as_str();
+            let status = status.to_string();
             holdline_metrics::limit_calls_rejected_total(shortage, status).increment(1);
             debug!(%class, shortage, "call rejected by a limit");
         }

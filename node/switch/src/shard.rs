@@ -222,7 +222,8 @@ impl Shard {
         let mut inputs = Vec::with_capacity(BATCH);
         let mut decided = Vec::with_capacity(BATCH);
         let mut ready = Vec::new();
-        let (mut stopped, mut timer) = (pin!(stop.cancelled()), pin!(sleep(Duration::ZERO)));
+        let mut stopped = pin!(stop.cancelled());
+        let mut timer = pin!(sleep(Duration::ZERO));
         loop {
             // Only ever move the timer earlier. Resetting it on every iteration costs more than a
             // spurious wake-up.
@@ -523,7 +524,8 @@ impl Shard {
         // A copy of an undecided request must share its outcome.
         if !self.replies.is_placing(&call.key.key) {
             let protection = &self.parts.protection;
-            let (from, to) = (call.from.to_string(), call.to.to_string());
+            let from = call.from.to_string();
+            let to = call.to.to_string();
             protection.tops.call(protection.clock.elapsed_ns(), &call.tenant, &from, &to);
             protection.enter(local.ip(), None, self.delay(now, None)).map_err(|closed| {
                 CallError::Limited {
@@ -677,7 +679,8 @@ impl Shard {
                     self.send(flow, bytes);
                 }
                 Output::Propose(command) if is_lost_by_mutant(now, &command) => {
-                    let (call, step) = (command.call, command.step);
+                    let call = command.call;
+                    let step = command.step;
                     let undecided = Input::Decided { call, step, outcome: Err(Undecided) };
                     self.parts.engine.handle(now, undecided);
                 }
@@ -686,7 +689,8 @@ impl Shard {
                     if admits {
                         self.new_invites.admitted();
                     }
-                    let (call, step) = (command.call, command.step);
+                    let call = command.call;
+                    let step = command.step;
                     tracing::debug!(step = step.0, "proposing");
                     let tapped = Some(self.parts.tap.proposed(now, &self.parts.engine, &command));
                     let proposed = ProposedFor::Call { call, step, admits, tapped };
@@ -734,7 +738,8 @@ impl Shard {
             Event::Ordered { call, id, result } => self.replies.decided((*call, Some(*id)), result),
             Event::Authenticated { outcome: Authentication::Wrong { issued_to } } => {
                 self.parts.protection.auth_failed(*issued_to);
-                let (reason, from) = ("wrong_password", *issued_to);
+                let reason = "wrong_password";
+                let from = *issued_to;
                 if self.rejections.may_log(now, from, reason) {
                     report::rejected(None, from, "REGISTER or INVITE", reason);
                 }
@@ -754,7 +759,8 @@ impl Shard {
                 report::register_failed(user.as_ref(), flow.peer.ip(), *status, cause);
             }
             Event::RequestRejected { reason, method, flow } => {
-                let (reason, from) = (reason.as_str(), flow.peer.ip());
+                let reason = reason.as_str();
+                let from = flow.peer.ip();
                 if self.rejections.may_log(now, from, reason) {
                     report::rejected(self.parts.engine.trunk(*flow), from, method, reason);
                 }

@@ -158,7 +158,8 @@ impl Switch {
         switch.start_trunk_monitor(runtime, parts, &active, channels, trunk_calls)?;
         switch.start_registrations(runtime, responses)?;
         switch.start_reconciler(runtime, parts, publish_progress);
-        let (locator, looked_up) = (parts.locator.clone(), Arc::clone(&switch.names_looked_up));
+        let locator = parts.locator.clone();
+        let looked_up = Arc::clone(&switch.names_looked_up);
         tasks.spawn(names::follow(locator, parts.config.clone(), looked_up, halt.clone()));
         Ok(switch)
     }
@@ -222,7 +223,8 @@ impl Switch {
         let raft = &parts.raft;
         let capacity = Arc::new(CallCapacity::new(runtime.config.sip.capacity));
         let logins = Arc::new(LoginCounter::new(raft.state()));
-        let (me, clock) = (runtime.config.node.id, runtime.clock.clone());
+        let me = runtime.config.node.id;
+        let clock = runtime.clock.clone();
         runtime.spawn(Arc::clone(&logins).run(me, raft.clone(), clock));
         let directory: Arc<dyn Directory> = Arc::new(StateDirectory {
             state: raft.state(),
@@ -318,7 +320,8 @@ impl Switch {
         let names = KnownNames(self.locator.clone());
         runtime.spawn(Registrant { raft, egress, clock, names, config }.run(responses, seed()?));
         let (raft, egress, clock, config) = parts();
-        let (push, tasks) = (Arc::clone(&self.push), runtime.tasks.clone());
+        let push = Arc::clone(&self.push);
+        let tasks = runtime.tasks.clone();
         runtime.spawn(KeepaliveSender { raft, egress, clock, config, push, tasks }.run());
         Ok(())
     }
@@ -387,7 +390,8 @@ fn start_protection(
     };
     let broadcast = parts.gossip.broadcast();
     tasks.spawn(ban_sync::run(Arc::clone(&protection), ban_events, broadcast, halt.clone()));
-    let (ports, raft) = (parts.ports.clone(), parts.raft.clone());
+    let ports = parts.ports.clone();
+    let raft = parts.raft.clone();
     tasks.spawn(overload::run(Arc::clone(&protection), ports, raft, halt.clone()));
     tasks.spawn(token_leases::run(renewer, halt.clone()));
     Ok(protection)

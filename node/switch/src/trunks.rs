@@ -31,7 +31,6 @@ use crate::report;
 pub(crate) enum ToTrunks {
     /// The outcome of a call attempt.
     Outcome(CallOutcome),
-    /// A response to a probe.
     ProbeResponse {
         /// The probe's sequence number.
         number: u64,

@@ -109,7 +109,8 @@ impl UnansweredRequests {
     /// Returns the requests to redeliver now, each with its [`Message::arrived`], and forgets those
     /// that have timed out.
     pub(crate) fn due(&self, now: Millis) -> Vec<(Flow, Bytes, Option<Millis>)> {
-        let (mut queue, mut due) = (self.queue.lock(), Vec::new());
+        let mut queue = self.queue.lock();
+        let mut due = Vec::new();
         queue.expire(now);
         queue.take_if(|_, UnansweredRequest { flow, arrived, client, .. }| {
             if client.next_timer().is_some_and(|at| at <= now) {
@@ -169,7 +170,8 @@ mod tests {
     use super::*;
 
     fn flow(transport: Transport) -> Flow {
-        let (local, peer) = ("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:999".parse().unwrap());
+        let local = "192.0.2.1:5060".parse().unwrap();
+        let peer = "192.0.2.7:999".parse().unwrap();
         Flow::new(transport, local, peer)
     }
 
@@ -190,7 +192,8 @@ mod tests {
 
     #[test]
     fn redelivers_a_request_on_the_udp_retransmission_schedule() {
-        let (requests, now) = (UnansweredRequests::default(), Millis(7));
+        let requests = UnansweredRequests::default();
+        let now = Millis(7);
         let bye = message("BYE sip:h SIP/2.0", "BYE").with_arrival(Some(Millis(90_000)));
         requests.track(now, flow(Transport::Tcp), &bye);
         let first = (flow(Transport::Tcp), bye.bytes().clone(), bye.arrived());
@@ -201,7 +204,8 @@ mod tests {
 
     #[test]
     fn an_invite_that_was_read_after_a_pause_does_not_outlive_the_tombstone_of_its_call() {
-        let (requests, call_ended) = (UnansweredRequests::default(), Millis(7));
+        let requests = UnansweredRequests::default();
+        let call_ended = Millis(7);
         let read = call_ended.plus_ms(5_000);
         requests.track(read, flow(Transport::Tcp), &message("INVITE sip:h SIP/2.0", "INVITE"));
         let moments = (0..400).map(|tenths| read.plus_ms(tenths * 100));
@@ -212,7 +216,8 @@ mod tests {
 
     #[test]
     fn a_response_ends_tracking_and_acks_and_datagrams_are_not_tracked() {
-        let (requests, now) = (UnansweredRequests::default(), Millis(7));
+        let requests = UnansweredRequests::default();
+        let now = Millis(7);
         requests.track(now, flow(Transport::Udp), &message("BYE sip:h SIP/2.0", "BYE"));
         requests.track(now, flow(Transport::Tcp), &message("ACK sip:h SIP/2.0", "ACK"));
         assert!(requests.is_empty());
@@ -230,7 +235,8 @@ mod tests {
 
     #[test]
     fn a_final_response_to_an_invite_is_redelivered_until_it_is_acknowledged() {
-        let (requests, now) = (UnansweredRequests::default(), Millis(7));
+        let requests = UnansweredRequests::default();
+        let now = Millis(7);
         requests.track(now, flow(Transport::Tcp), &message("SIP/2.0 180 Ringing", "INVITE"));
         requests.track(now, flow(Transport::Tcp), &message("SIP/2.0 200 OK", "BYE"));
         assert!(requests.is_empty(), "neither gets an ACK");
@@ -242,7 +248,8 @@ mod tests {
 
     #[test]
     fn responses_that_get_no_ack_leave_capacity_for_requests() {
-        let (requests, now) = (UnansweredRequests::default(), Millis(7));
+        let requests = UnansweredRequests::default();
+        let now = Millis(7);
         let response = message("SIP/2.0 200 OK", "INVITE");
         let text = std::str::from_utf8(response.bytes()).unwrap();
         for number in 0..MAX_REQUESTS {
@@ -256,7 +263,8 @@ mod tests {
 
     #[test]
     fn a_canceled_invite_is_not_redelivered() {
-        let (requests, now) = (UnansweredRequests::default(), Millis(7));
+        let requests = UnansweredRequests::default();
+        let now = Millis(7);
         let cancel = message("CANCEL sip:h SIP/2.0", "CANCEL");
         requests.track(now, flow(Transport::Tcp), &message("INVITE sip:h SIP/2.0", "INVITE"));
         requests.track(now, flow(Transport::Tcp), &cancel);

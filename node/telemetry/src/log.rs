@@ -168,7 +168,8 @@ mod tests {
             tracing::info_span!("call", %from).in_scope(|| tracing::info!(%from, "from {from}"));
         };
         let buffer = Buffer::default();
-        let (one, other) = (buffer.clone(), buffer.clone());
+        let one = buffer.clone();
+        let other = buffer.clone();
         let text = fmt().with_ansi(false).with_writer(move || one.clone());
         tracing::subscriber::with_default(text.fmt_fields(EscapedFields).finish(), log);
         let json = fmt().with_writer(move || EscapedLine(other.clone())).json();

@@ -43,7 +43,8 @@ const fn metric(name: &'static str, kind: MetricKind, help: &'static str) -> Met
 #[must_use]
 pub fn render() -> String {
     let samples = METRICS.iter().filter_map(|(Metric { name, kind, help, .. }, read)| {
-        let (kind, value) = (kind.as_str(), read()?);
+        let kind = kind.as_str();
+        let value = read()?;
         Some(format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n\n"))
     });
     samples.collect()

@@ -21,13 +21,15 @@ pub(crate) fn is_kept(content_type: &[u8], options: &TraceOptions) -> bool {
 /// Appends a body to `kept`, without what `options` excludes.
 pub(crate) fn mask(body: &[u8], content_type: &[u8], options: &TraceOptions, kept: &mut Vec<u8>) {
     let boundary = boundary(content_type);
-    let (mut is_in_sdp, mut is_in_part_head) = (boundary.is_none(), false);
+    let mut is_in_sdp = boundary.is_none();
+    let mut is_in_part_head = false;
     for whole in body.split_inclusive(|byte| *byte == b'\n') {
         let text = whole.trim_ascii();
         let is_boundary = (text.strip_prefix(b"--").zip(boundary))
             .is_some_and(|(rest, boundary)| rest.starts_with(boundary));
         if is_boundary {
-            (is_in_sdp, is_in_part_head) = (false, true);
+            is_in_sdp = false;
+            is_in_part_head = true;
         } else if is_in_part_head {
             is_in_part_head = !text.is_empty();
             is_in_sdp |=
@@ -87,7 +89,8 @@ mod tests {
     use super::*;
 
     fn masked(content_type: &str, body: &str) -> String {
-        let (mut kept, options) = (Vec::new(), TraceOptions::default());
+        let mut kept = Vec::new();
+        let options = TraceOptions::default();
         assert!(is_kept(content_type.as_bytes(), &options));
         mask(body.as_bytes(), content_type.as_bytes(), &options, &mut kept);
         assert_eq!(kept.len(), body.len());

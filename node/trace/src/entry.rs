@@ -142,7 +142,8 @@ impl LegQuality {
     /// Describes the totals for a ladder.
     pub(crate) fn text(&self) -> String {
         let Self { leg, quality, .. } = self;
-        let (loss, mos) = (quality.loss_percent(), quality.mos().unwrap_or_default());
+        let loss = quality.loss_percent();
+        let mos = quality.mos().unwrap_or_default();
         let jitter = f64::from(quality.jitter_us) / 1_000.0;
         format!("audio from leg {leg}: {loss:.1}% lost, jitter {jitter:.1} ms, MOS {mos:.1}")
     }

@@ -27,7 +27,8 @@ struct Capture {
 
 impl Capture {
     fn of_message(message: &CapturedMessage) -> Self {
-        let (ends, is_reliable) = (message.ends(), message.flow.transport.is_reliable());
+        let ends = message.ends();
+        let is_reliable = message.flow.transport.is_reliable();
         Self { ends, is_reliable, payload_type: SIP, payload: message.bytes.clone() }
     }
 
@@ -35,8 +36,10 @@ impl Capture {
     /// are in milliseconds.
     fn of_quality(at: Millis, LegQuality { leg, peer, local, quality }: &LegQuality) -> Self {
         let ms = |us: u32| f64::from(us) / 1_000.0;
-        let (jitter, mos) = (ms(quality.jitter_us), quality.mos().unwrap_or_default());
-        let (packets, lost) = (quality.packets, quality.lost);
+        let jitter = ms(quality.jitter_us);
+        let mos = quality.mos().unwrap_or_default();
+        let packets = quality.packets;
+        let lost = quality.lost;
         let mut fields = vec![
             format!(r#""TYPE":"FINAL","REPORT_NAME":"{leg}","REPORT_TS":{}"#, at.0 / 1_000),
             format!(r#""SRC_IP":"{}","SRC_PORT":{}"#, peer.ip(), peer.port()),

@@ -26,7 +26,8 @@ impl Ladder {
     pub fn pcapng(&self) -> io::Result<Vec<u8>> {
         let comment =
             |text: String| EnhancedPacketOption::Common(CommonOption::Comment(text.into()));
-        let (mut packets, mut notes) = (Vec::new(), Vec::new());
+        let mut packets = Vec::new();
+        let mut notes = Vec::new();
         for row in &self.rows {
             let Some((message, to)) = row.message.as_ref().zip(row.to) else {
                 notes.push(comment(row.text.clone()));
@@ -59,12 +60,13 @@ impl Ladder {
 
 /// Wraps a message in a UDP datagram (RFC 768) and an IPv4 (RFC 791) or IPv6 (RFC 8200) packet.
 fn datagram(message: &CapturedMessage) -> Vec<u8> {
-    let (payload, (from, to)) = (escaped(&message.bytes), message.ends());
+    let payload = escaped(&message.bytes);
+    let (from, to) = message.ends();
     let length = payload.len() as u16 + 8;
     let (mut ip, addresses) = match (from.ip(), to.ip()) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
-            let ([high, low], addresses) =
-                ((length + 20).to_be_bytes(), [from.octets(), to.octets()].concat());
+            let [high, low] = (length + 20).to_be_bytes();
+            let addresses = [from.octets(), to.octets()].concat();
             let head = [0x45, 0, high, low, 0, 0, 0, 0, HOP_LIMIT, UDP];
             ([&head[..], &checksum(&[&head, &addresses])].concat(), addresses)
         }

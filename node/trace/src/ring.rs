@@ -135,7 +135,8 @@ impl RingWriter {
     /// Returns a writer for new segments in the same directory, which [`Self::replace`] adopts.
     pub(crate) fn sibling(&self) -> io::Result<Self> {
         let compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
-        let (directory, key) = (self.directory.clone(), self.key);
+        let directory = self.directory.clone();
+        let key = self.key;
         Ok(Self { directory, key, segments: VecDeque::new(), open: None, compressor })
     }
 
@@ -170,7 +171,8 @@ impl RingWriter {
         let first = self.segments.back().map_or(at, |(last, _)| at.max(last.first.plus_ms(1)));
         let name = format!("{}-{:032x}", first.0, u128::from_le_bytes(salt));
         let segment = Segment { first, path: self.directory.join(name) };
-        let (key, [index, data]) = (segment.key(&self.key), segment.files());
+        let key = segment.key(&self.key);
+        let [index, data] = segment.files();
         // Do not create parent directories: a data directory that was deleted must stay deleted.
         if !self.directory.exists() {
             fs::create_dir(&self.directory)?;
@@ -220,7 +222,9 @@ impl Segment {
     fn select(&self, wanted: Option<&[u32]>) -> io::Result<Vec<BlockLocation>> {
         let [index, _] = self.files();
         let index = unless_gone(fs::read(index))?.unwrap_or_default();
-        let (mut rest, mut offset, mut found) = (index.as_slice(), 0, Vec::new());
+        let mut rest = index.as_slice();
+        let mut offset = 0;
+        let mut found = Vec::new();
         while let Some((at, length, terms)) = index_line(&mut rest) {
             let has = |term| terms.binary_search_by_key(term, |it| u32::from_le_bytes(*it)).is_ok();
             if wanted.is_none_or(|wanted| wanted.iter().any(has)) {
@@ -239,7 +243,8 @@ impl Segment {
             vec![0; (location.length as usize).min(holdline_codec::MAX_MESSAGE_BYTES)];
         File::open(data).ok()?.read_exact_at(&mut encrypted, location.offset).ok()?;
         keys.iter().find_map(|key| {
-            let (mut block, context) = (encrypted.clone(), Aad::from(location.at.0.to_le_bytes()));
+            let mut block = encrypted.clone();
+            let context = Aad::from(location.at.0.to_le_bytes());
             let packed =
                 self.key(key).open_in_place(nonce(location.offset), context, &mut block).ok()?;
             zstd::decode_all(&*packed).ok()
@@ -264,7 +269,8 @@ impl Segment {
 fn index_line<'a>(rest: &mut &'a [u8]) -> Option<(Millis, u32, &'a [[u8; 4]])> {
     let at = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?);
     let mut number = || Some(u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?));
-    let (length, count) = (number()?, number()?);
+    let length = number()?;
+    let count = number()?;
     Some((Millis(at), length, rest.split_off(..(count as usize).checked_mul(4)?)?.as_chunks().0))
 }
 

@@ -52,10 +52,8 @@ fn admit(n: u64) -> Admit {
 
 impl TracingNode {
     fn new(options: TraceOptions) -> Self {
-        let (directory, keys) = (
-            tempfile::tempdir().unwrap(),
-            TraceKeys { hashing: [1; 16], encryption: vec![[2; 32]] },
-        );
+        let directory = tempfile::tempdir().unwrap();
+        let keys = TraceKeys { hashing: [1; 16], encryption: vec![[2; 32]] };
         let mut writer = TraceWriter::open(directory.path(), keys.clone()).unwrap();
         writer.set_limits(MIB, Millis(0)).unwrap();
         let reader = TraceReader { directory: directory.path().to_owned(), keys: keys.clone() };
@@ -404,7 +402,9 @@ fn a_script_failure_is_shown_once_and_names_no_limit_to_a_tenant() {
 fn a_rejected_api_request_is_found_by_its_number() {
     let mut node = TracingNode::new(TraceOptions::default());
     let ending = CallEnding::rejected(EndReason::ForeignCallerId.cause_with(403, "why"));
-    let (tenant, from, to) = ("odd".into(), "+1".into(), "+492".into());
+    let tenant = "odd".into();
+    let from = "+1".into();
+    let to = "+492".into();
     let call = UnplacedCall { key: [1; 32], tenant, from, to, ending };
     node.round([Observation::NotPlaced(Box::new(call))]);
     let found = node.find("+492").summaries.remove(0);
@@ -419,7 +419,8 @@ fn is_callers_trunk(trunk: &str) -> bool {
 fn a_tenant_does_not_see_the_messages_of_a_caller_that_its_number_has_forwarded() {
     for has_foreign_caller in [false, true] {
         let mut node = TracingNode::new(TraceOptions::default());
-        let (mut admit, mut terms) = (admit(1), holdline_model::CallTerms::default());
+        let mut admit = admit(1);
+        let mut terms = holdline_model::CallTerms::default();
         terms.decision.has_foreign_caller = has_foreign_caller;
         admit.terms = Some(terms.into());
         let admitted = Box::new(AdmittedCall::new(id(1), &admit));
@@ -475,14 +476,17 @@ fn a_failed_register_is_found_by_its_user_and_a_successful_one_is_not_traced() {
 #[test]
 fn an_erasure_removes_the_traces_of_a_number_and_no_others() {
     let mut node = TracingNode::new(TraceOptions::default());
-    let (erased, kept, diverted) = (30_123_456, 30_123_457, 30_999_999);
+    let erased = 30_123_456;
+    let kept = 30_123_457;
+    let diverted = 30_999_999;
     for n in [erased, kept, diverted] {
         node.begin(n);
     }
     let header = "INVITE sip:x@h SIP/2.0\r\nDiversion: <sip:030123456@h>";
     node.round([Observation::Received(flow(7), message(header, diverted, ""))]);
     [erased, kept, diverted].into_iter().for_each(|n| node.end(n, 486, "Busy"));
-    let (number, before) = ("+4930123456".parse().unwrap(), ladder(&[&node], kept).rows);
+    let number = "+4930123456".parse().unwrap();
+    let before = ladder(&[&node], kept).rows;
     let erasure = node.reader.find_number(&number).unwrap();
     assert_eq!((erasure.traces(), erasure.segments()), (2, 1));
     node.writer.erase(&erasure, 0).unwrap();
@@ -515,7 +519,8 @@ fn collectors_get_the_audio_quality_of_traced_calls_only() {
         capture_id: None,
         tls_ca: Default::default(),
     };
-    let (tenants, collectors) = (vec!["even".into()], vec![collector.clone()]);
+    let tenants = vec!["even".into()];
+    let collectors = vec![collector.clone()];
     let mut node = TracingNode::new(TraceOptions { tenants, collectors, ..Default::default() });
     let heard = MediaQuality { packets: 950, lost: 50, jitter_us: 1_500, round_trip_us: Some(800) };
     let quality = vec![(LegId::Inbound, MediaQuality::default()), (LegId::Outbound(0), heard)];

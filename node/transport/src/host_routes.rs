@@ -61,7 +61,8 @@ impl Snapshot {
                 IpAddr::V6(mask) => mask.to_bits().count_ones(),
             };
             // `eth0:1` is a label for an address of `eth0`.
-            let (ip, interface) = (ip(it.address?)?, it.interface_name.split(':').next()?.into());
+            let ip = ip(it.address?)?;
+            let interface = it.interface_name.split(':').next()?.into();
             Some(InterfaceAddress {
                 interface,
                 ip,

@@ -60,7 +60,8 @@ pub(crate) fn next_error(socket: &impl AsRawFd, local: SocketAddr) -> Option<Opt
     let read = read.ok()?;
     let is_unreachable =
         read.cmsgs().is_ok_and(|mut messages| messages.any(|it| is_icmp_unreachable(&it)));
-    let (peer, length) = (read.address.and_then(address), read.bytes);
+    let peer = read.address.and_then(address);
+    let length = read.bytes;
     let peer = peer.filter(|_| is_unreachable);
     let quoted = space.get(..length).unwrap_or_default();
     Some(peer.map(|peer| Datagram::new(local, peer, Bytes::copy_from_slice(quoted))))

@@ -96,7 +96,8 @@ impl SocketBacklog {
 
 impl Default for SocketBacklog {
     fn default() -> Self {
-        let (dropped, kernel_total) = (AtomicU64::new(0), AtomicU32::new(0));
+        let dropped = AtomicU64::new(0);
+        let kernel_total = AtomicU32::new(0);
         Self { least_ns: AtomicU64::new(NONE), dropped, kernel_total }
     }
 }

@@ -86,7 +86,8 @@ fn read<S: SockaddrLike + Copy>(
         space.chunks_exact_mut(size.bytes).map(|space| [IoSliceMut::new(space)]).collect();
     let fd = socket.as_raw_fd();
     let received = recvmmsg(fd, headers, slices.iter_mut(), MsgFlags::MSG_DONTWAIT, None)?;
-    let (mut count, mut first) = (0, KernelStamp::default());
+    let mut count = 0;
+    let mut first = KernelStamp::default();
     for message in received {
         let stamp = message.cmsgs().map(KernelStamp::read).unwrap_or_default();
         // The first datagram waited longest, and arrived before any that were dropped while it was

@@ -76,7 +76,6 @@ pub enum SendOutcome {
     Sent,
     /// The source address is not bound, typically because it moved to another node.
     UnknownFrom,
-    /// The send buffer is full.
     BufferFull,
     /// The datagram is too large.
     TooLong,

@@ -47,7 +47,8 @@ impl Lan {
         ip(&format!("-n {} link add br0 type bridge forward_delay 0", lan.ns("bridge")))?;
         ip(&format!("-n {} link set br0 up", lan.ns("bridge")))?;
         for (number, host) in [OLD, NEW, CLIENT].into_iter().enumerate() {
-            let (ns, bridge) = (lan.ns(host), lan.ns("bridge"));
+            let ns = lan.ns(host);
+            let bridge = lan.ns("bridge");
             lan.add(host)?;
             ip(&format!("-n {bridge} link add {host} type veth peer name eth0 netns {ns}"))?;
             ip(&format!("-n {bridge} link set {host} master br0"))?;
@@ -202,7 +203,8 @@ fn poll(socket: &UdpSocket, server: SocketAddr, until: &str, limit: Duration) ->
 /// Kills the old owner's process, which leaves the address on its host, and starts the new owner.
 /// Returns how long the client received no response, or `None` if that exceeded two seconds.
 fn take_over(lan: &Lan, addr: SocketAddr, announce: bool) -> Option<Duration> {
-    let (stop_old, stop_new) = (CancellationToken::new(), CancellationToken::new());
+    let stop_old = CancellationToken::new();
+    let stop_new = CancellationToken::new();
     let stop = stop_old.clone();
     let old = lan.on(OLD, async move || serve(addr, OLD, true, stop).await);
     let (first_tx, first_rx) = std::sync::mpsc::sync_channel(1);
@@ -364,7 +366,8 @@ fn a_multi_homed_host_finds_the_interface_of_each_address_and_peer() {
         ip(&format!("-n {} {command}", lan.ns(OLD))).unwrap();
     }
     let found = lan.on(OLD, async || {
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
         let (sockets, _) = Sockets::new(SocketOptions::default(), tasks, stop);
         let netlink = Netlink::new(NetlinkOptions::new("eth0"));
         for addr in ["10.77.0.60", "203.0.113.60"] {
@@ -387,10 +390,12 @@ fn a_lingering_address_is_renewed_until_another_host_has_it() {
     let Some(lan) = Lan::or_skip("linger") else { return };
     let cases = [("10.77.0.110:5060", true), ("[fd77::110]:5060", true)];
     let unannounced = [("10.77.0.111:5060", false), ("[fd77::111]:5060", false)];
-    let (stop, mut hosts) = (CancellationToken::new(), Vec::new());
+    let stop = CancellationToken::new();
+    let mut hosts = Vec::new();
     let all = cases.into_iter().chain(unannounced).map(|(it, is)| (it.parse().unwrap(), is));
     let all: Vec<(SocketAddr, bool)> = all.collect();
-    let (wanted, stopped) = (all.iter().map(|it| it.0).collect::<BTreeSet<_>>(), stop.clone());
+    let wanted = all.iter().map(|it| it.0).collect::<BTreeSet<_>>();
+    let stopped = stop.clone();
     let (lingering, is_lingering) = std::sync::mpsc::sync_channel(1);
     hosts.push(lan.on(OLD, async move || {
         let tasks = TaskTracker::new();
@@ -414,7 +419,8 @@ fn a_lingering_address_is_renewed_until_another_host_has_it() {
     for (addr, announce) in all {
         let is_kept = || lan.addresses(OLD).contains(&format!("{}/", addr.ip()));
         assert!(is_kept(), "{addr} outlasts its lifetime");
-        let (stopped, begin) = (stop.clone(), Instant::now());
+        let stopped = stop.clone();
+        let begin = Instant::now();
         hosts.push(lan.on(NEW, async move || serve(addr, NEW, announce, stopped).await));
         while is_kept() {
             assert!(begin.elapsed() < Duration::from_secs(5), "{addr} is not released");

@@ -418,7 +418,8 @@ async fn sockets_work_on_a_simulated_network() {
     let stop = CancellationToken::new();
     let (sockets, mut batches) =
         Sockets::on_wire(wire.clone(), SocketOptions::default(), TaskTracker::new(), stop);
-    let (here, there) = (addr("192.0.2.1:5060"), addr("192.0.2.2:5060"));
+    let here = addr("192.0.2.1:5060");
+    let there = addr("192.0.2.2:5060");
     assert_eq!(sockets.bind(here).unwrap(), here);
     assert_eq!(sockets.send(here, there, b"hello"), SendOutcome::Sent);
     let echo = next(&mut batches).await;
@@ -434,7 +435,8 @@ async fn undeliverable_datagrams_are_reported_and_do_not_affect_others() {
         let (sockets, mut batches) = sockets(SocketOptions::default());
         let mut undelivered = sockets.undelivered();
         let local = sockets.bind(SocketAddr::new(ip.parse().unwrap(), 0)).unwrap();
-        let (closed, peer) = (client(ip).local_addr().unwrap(), client(ip));
+        let closed = client(ip).local_addr().unwrap();
+        let peer = client(ip);
         let to = peer.local_addr().unwrap();
         for _ in 0..20 {
             assert_eq!(sockets.send(local, closed, b"INVITE"), SendOutcome::Sent);

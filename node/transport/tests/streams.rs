@@ -450,8 +450,10 @@ fn bench() -> Bench {
 
 #[tokio::test]
 async fn trunks_at_one_address_have_a_connection_and_a_certificate_each() {
-    let (mut near, mut far) = (bench(), bench());
-    let (flow, pin) = (near.flow_to(&far), far.sign_own("hub.test"));
+    let mut near = bench();
+    let mut far = bench();
+    let flow = near.flow_to(&far);
+    let pin = far.sign_own("hub.test");
     far.verify_clients(ClientCertificates::Optional);
     let trunks = ["acme", "globex"].map(|name| {
         let own = bench();
@@ -472,11 +474,13 @@ async fn trunks_at_one_address_have_a_connection_and_a_certificate_each() {
 
 #[tokio::test]
 async fn a_trunk_is_verified_by_its_own_name_and_ca_whatever_the_request_names() {
-    let (mut near, mut far) = (bench(), bench());
+    let mut near = bench();
+    let mut far = bench();
     let wildcard = rcgen::SanType::DnsName("*.carrier.test".try_into().unwrap());
     write_certificate_for(far.dir.path(), 2040, vec![wildcard]);
     far.streams.tls().load(&far.files).unwrap();
-    let (flow, with_ca) = (near.flow_to(&far), Tls::for_trunk("it"));
+    let flow = near.flow_to(&far);
+    let with_ca = Tls::for_trunk("it");
     with_ca.load(&TlsFiles { ca: far.files.ca.clone(), ..near.files.clone() }).unwrap();
     for (trunk, name, wildcards, has_ca, is_reached) in [
         ("good", "a.carrier.test", true, true, true),
@@ -495,8 +499,10 @@ async fn a_trunk_is_verified_by_its_own_name_and_ca_whatever_the_request_names()
 
 #[tokio::test]
 async fn a_changed_pin_closes_the_connection_that_the_old_one_admitted() {
-    let (mut near, mut far) = (bench(), bench());
-    let (flow, pin) = (near.flow_to(&far).of_trunk("it"), far.sign_own("hub.test"));
+    let mut near = bench();
+    let mut far = bench();
+    let flow = near.flow_to(&far).of_trunk("it");
+    let pin = far.sign_own("hub.test");
     let mut seen = Vec::new();
     for pin in [pin, pin, [0; 32]] {
         near.streams.set_trunks([(TrunkKey::of("it"), pinning(pin))].into());
@@ -508,8 +514,10 @@ async fn a_changed_pin_closes_the_connection_that_the_old_one_admitted() {
 
 #[tokio::test]
 async fn a_required_client_certificate_must_be_trusted_or_pinned() {
-    let (mut near, mut far) = (bench(), bench());
-    let (ours, theirs) = (near.sign_own("pbx.test"), far.sign_own("hub.test"));
+    let mut near = bench();
+    let mut far = bench();
+    let ours = near.sign_own("pbx.test");
+    let theirs = far.sign_own("hub.test");
     let flow = near.flow_to(&far).of_trunk("hub");
     near.streams.set_trunks([(TrunkKey::of("hub"), pinning(theirs))].into());
     far.verify_clients(ClientCertificates::Required);
@@ -523,7 +531,10 @@ async fn a_required_client_certificate_must_be_trusted_or_pinned() {
 
 #[tokio::test]
 async fn the_certificate_is_chosen_by_sni() {
-    let (mut near, mut far, exact, wildcard) = (bench(), bench(), bench(), bench());
+    let mut near = bench();
+    let mut far = bench();
+    let exact = bench();
+    let wildcard = bench();
     let default = far.sign_own("default.test");
     let cases = [
         ("a.x.test", exact.sign_own("a.x.test")),

@@ -32,7 +32,8 @@ where
     let inspector = Arc::new(inspector);
     incoming
         .map(move |connection| {
-            let (trust, inspector) = (trust.clone(), Arc::clone(&inspector));
+            let trust = trust.clone();
+            let inspector = Arc::clone(&inspector);
             async move {
                 let connection = match connection {
                     Ok(connection) => connection,
@@ -78,7 +79,8 @@ impl NodeTls {
         let failed = |text: &str| PeerRejection::Handshake(text.to_owned());
         let generation = self.revocations.generation();
         let server = self.tls.server().ok_or_else(|| failed("this node has no certificate"))?;
-        let (began, address) = (Instant::now(), (inspector.peer_of)(&connection));
+        let began = Instant::now();
+        let address = (inspector.peer_of)(&connection);
         let hello = LazyConfigAcceptor::new(Acceptor::default(), connection);
         let handshake = before(began + HANDSHAKE_TIMEOUT, hello).await?;
         if let Some(joins) = &self.joins

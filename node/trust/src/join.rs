@@ -308,7 +308,8 @@ mod tests {
             .unwrap()
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(forged.into())));
-        let (token, (client, server)) = (JoinToken::generate(&KEY).unwrap(), connection().await);
+        let token = JoinToken::generate(&KEY).unwrap();
+        let (client, server) = connection().await;
         let accept = TlsAcceptor::from(Arc::new(config)).accept(server);
         let (response, accepted) = tokio::join!(token.exchange(client, b"token"), accept);
         assert!(is_tls_error(&response.unwrap_err(), &CertificateError::BadSignature.into()));

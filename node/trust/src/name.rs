@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn parses_only_canonical_names() {
-        let (cluster, node) = (NameHash(0xbeef), NodeId(4));
+        let cluster = NameHash(0xbeef);
+        let node = NodeId(4);
         assert_eq!(of_node(cluster, node), "node-4.c000000000000beef.holdline");
         assert_eq!(parse(&of_node(cluster, node)), Some(CertificateName { cluster, node }));
         for odd in [

@@ -150,7 +150,8 @@ mod tests {
             let mut begun = 0;
             let quiet = 300;
             for round in 0..quiet * 2 {
-                let (me, other) = (rng.random_range(0..members), rng.random_range(0..members));
+                let me = rng.random_range(0..members);
+                let other = rng.random_range(0..members);
                 match rng.random_range(0..8) {
                     0 if round < quiet && begun < 4 => {
                         begun += 1;

@@ -87,7 +87,8 @@ async fn peers_are_identified_by_certificate_until_they_are_removed() {
     let revocations = one.revocations.clone();
     let (address, mut accepted) = listening(one).await;
     let (dialed, served) = tokio::join!(two.dial(address, None), next(&mut accepted));
-    let (mut dialed, mut served) = (dialed.unwrap(), served.unwrap());
+    let mut dialed = dialed.unwrap();
+    let mut served = served.unwrap();
     assert_eq!(served.connect_info(), CertifiedNode(NodeId(2)));
     assert_eq!(dialed.connect_info(), CertifiedNode(NodeId(1)));
     let mut read = [0; 5];
@@ -173,7 +174,8 @@ async fn a_holder_of_the_key_is_accepted_until_the_key_is_rotated() {
     assert!(served.is_none());
     let two = derived(old, 2);
     let (dialed, served) = tokio::join!(two.dial(address, None), next(&mut accepted));
-    let (mut dialed, mut served) = (dialed.unwrap(), served.unwrap());
+    let mut dialed = dialed.unwrap();
+    let mut served = served.unwrap();
     assert_eq!(served.connect_info(), CertifiedNode(NodeId(2)));
     assert!(arrives(&mut dialed, &mut served).await);
     // Node 1 accepts a new key, activates it, and then drops the old one.

@@ -87,7 +87,8 @@ pub const fn direction(origin: Origin) -> &'static str {
 /// Returns the form fields that all requests for a call have.
 #[must_use]
 pub fn call_fields(call: &CallFields<'_>) -> Vec<(String, String)> {
-    let (from, to) = (party_name(call.from), party_name(call.to));
+    let from = party_name(call.from);
+    let to = party_name(call.to);
     let fields = [
         ("AccountSid", account_sid(call.tenant)),
         ("ApiVersion", API_VERSION.to_owned()),

@@ -93,7 +93,8 @@ fn parties(dial: Node<'_, '_>) -> Result<Parties, DocumentError> {
 
 /// Rejects other attributes than these, and child elements of anything but `Dial`.
 fn check(node: Node<'_, '_>, attributes: &[&str]) -> Result<(), DocumentError> {
-    let (element, is_dial) = (node.tag_name().name(), node.has_tag_name("Dial"));
+    let element = node.tag_name().name();
+    let is_dial = node.has_tag_name("Dial");
     let is_implied = |name, value| {
         is_dial && IMPLIED.iter().any(|(known, values)| *known == name && values.contains(&value))
     };

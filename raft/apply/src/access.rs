@@ -185,7 +185,8 @@ fn append<S: State>(
     logged_at: Millis,
 ) -> Result<(), S::Error> {
     log.last += 1;
-    let (seq, name) = (log.last, event.chain());
+    let seq = log.last;
+    let name = event.chain();
     let mut chain = state.keyed::<AuditChain>(name.as_bytes())?.unwrap_or_else(|| AuditChain {
         name,
         tenant: event.tenant.clone(),
@@ -195,8 +196,10 @@ fn append<S: State>(
     if chain.entries == 0 {
         chain.oldest_at = logged_at;
     }
-    let (previous, hash) = (chain.head, event.hash(seq, &chain.head));
-    (chain.last, chain.head) = (seq, hash);
+    let previous = chain.head;
+    let hash = event.hash(seq, &chain.head);
+    chain.last = seq;
+    chain.head = hash;
     chain.entries += 1;
     chain.bytes += event.bytes();
     state.put_keyed(chain.name.as_bytes(), &chain)?;
@@ -223,7 +226,8 @@ fn purge<'a, S: State>(
             let Some((key, oldest)) = found.next() else { break };
             state.delete_keyed::<AuditEntry>(&key)?;
             chain.evicted += u64::from(!chain.has_expired_entries(retention, now));
-            (chain.purged, chain.anchor) = (oldest.seq, oldest.hash);
+            chain.purged = oldest.seq;
+            chain.anchor = oldest.hash;
             chain.entries = chain.entries.saturating_sub(1);
             chain.bytes = chain.bytes.saturating_sub(oldest.event.bytes());
             chain.oldest_at = found.next().map_or(now, |(_, next)| next.logged_at);

@@ -264,7 +264,8 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
             size(&it.offer).or(index(record.spare_targets() > 0 && !it.target.parallel))
         }
         CallChange::Attempt(it) => {
-            let (at, known) = (usize::from(it.index), record.targets.len());
+            let at = usize::from(it.index);
+            let known = record.targets.len();
             index(it.index >= record.round().end && at <= known && at < known + it.targets.len())
                 .or_else(|| targets_out_of_bounds(known, &it.targets))
                 .or_else(|| size(&it.best.as_ref()?.response))

@@ -285,7 +285,8 @@ fn of_party(
     slot: &SlotRecord,
     (party, late): (&ChargedParty, Option<LegId>),
 ) -> Cdr {
-    let (charge, leg) = (party.charge.clone(), late.unwrap_or(party.leg()));
+    let charge = party.charge.clone();
+    let leg = late.unwrap_or(party.leg());
     let started_at = call.utc_offset.to_utc(party.started_at);
     let answered_at = party.answer.map(|(_, at)| call.utc_offset.to_utc(at));
     let ended_at = call.ended_at.max(answered_at.unwrap_or(started_at));
@@ -305,7 +306,8 @@ fn of_party(
         }
         (by, _) => by,
     };
-    let (callee, decision) = ((Some(leg), late.is_some()), charge.decision.as_ref());
+    let callee = (Some(leg), late.is_some());
+    let decision = charge.decision.as_ref();
     let rating = rating(record, callee, decision, duration_ms, call.hangup_by);
     let late_ms = u32::try_from(party.started_at.since(record.admission.at)).unwrap_or(u32::MAX);
     // A script or an API request may present a user, who has not placed the call.

@@ -75,7 +75,8 @@ pub(crate) fn configure(retention: &mut CdrRetention, keep_ms: u64, at: Millis, 
 fn activate(retention: &mut CdrRetention, keep_ms: u64) {
     // A new version number invalidates purges that were computed with the old retention.
     retention.version += u64::from(retention.keep_ms != keep_ms);
-    (retention.keep_ms, retention.pending) = (keep_ms, None);
+    retention.keep_ms = keep_ms;
+    retention.pending = None;
 }
 
 /// Records the parts of `range` that are neither purged nor recorded already.
@@ -107,7 +108,8 @@ fn raise_floor(
     if purge.before <= retention.floor {
         return Ok(());
     }
-    let (expected, current) = (purge.version, retention.version);
+    let expected = purge.version;
+    let current = retention.version;
     if expected != current {
         return Err(Rejection::CdrRetention { expected, current });
     }

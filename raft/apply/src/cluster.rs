@@ -108,7 +108,8 @@ pub(crate) fn set_trunk<S: State>(
 
 /// Removes expired tombstones.
 pub(crate) fn sweep<S: LimitState>(state: &mut S, sweep: Sweep) -> Result<ApplyOutcome, S::Error> {
-    let (mut swept, mut last_ended) = (0, 0);
+    let mut swept = 0;
+    let mut last_ended = 0;
     for (at, call) in state.expired(sweep.up_to, limits::SWEEP_LIMIT)? {
         state.delete_expiry(at, call)?;
         if let Some(end) = state.call(call)?.and_then(|record| record.end) {

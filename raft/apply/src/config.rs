@@ -18,7 +18,8 @@ pub(crate) fn set<S: LimitState>(
     set: &SetConfig,
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
-    let (new, newest) = (&set.config, state.config()?);
+    let new = &set.config;
+    let newest = state.config()?;
     let current = newest.as_ref().map_or(0, |config| config.version);
     let is_confirmed = newest.is_none_or(|config| config.confirm_by.is_none());
     let proposed = new.version;

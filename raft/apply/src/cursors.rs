@@ -51,7 +51,8 @@ pub(crate) fn apply(
                 return Err(out_of_bounds("a commit that moves the cursor backward"));
             }
             cursor.position = resolve(CursorStart::After(to), oldest, entry)?;
-            (cursor.fence, cursor.at) = (run, *at);
+            cursor.fence = run;
+            cursor.at = *at;
         }
         CursorChange::Claim => cursor.fence = entry.index,
         CursorChange::Plan { fence, .. } | CursorChange::Advance { fence, .. }
@@ -68,7 +69,8 @@ pub(crate) fn apply(
         }
         CursorChange::Advance { to, .. } => {
             cursor.position = resolve(CursorStart::After(to), oldest, entry)?;
-            (cursor.planned, cursor.at) = (cursor.planned.filter(|it| it.last > to), *at);
+            cursor.planned = cursor.planned.filter(|it| it.last > to);
+            cursor.at = *at;
         }
         CursorChange::Seek(start) => {
             let position = resolve(start, oldest, entry)?;
@@ -113,10 +115,12 @@ pub(crate) fn configure(
 /// Moves each sink past the purged CDRs, and records that it missed them. A consumer stays, so that
 /// its next export fails.
 pub(crate) fn skip_purged(retention: &mut CdrRetention) {
-    let (floor, purged) = (retention.floor, retention.last_purged());
+    let floor = retention.floor;
+    let purged = retention.last_purged();
     for cursor in &mut retention.cursors {
         if cursor.kind == CursorKind::Sink && cursor.position < purged {
-            (cursor.position, cursor.missed_before) = (purged, Some(floor));
+            cursor.position = purged;
+            cursor.missed_before = Some(floor);
             cursor.planned = cursor.planned.filter(|it| it.last > purged);
         }
     }

@@ -37,7 +37,8 @@ pub(crate) fn enqueue<S: State>(
     program: Option<&Program>,
     actions: &mut Vec<Action>,
 ) -> Result<(), S::Error> {
-    let (table, kind) = (table(state)?, event.kind());
+    let table = table(state)?;
+    let kind = event.kind();
     let webhooks = (table.filters.iter())
         .filter(|it| it.events.contains(&kind) && it.sees(event.tenant.as_ref()))
         .map(|it| (QueueId::Webhook(it.name.clone()), None));
@@ -148,7 +149,8 @@ impl<S: State> QueueWriter<'_, S> {
     }
 
     fn push(&mut self, list: List, delivery: Delivery) -> Result<(), S::Error> {
-        let (since, extent) = (self.at, self.extent(list));
+        let since = self.at;
+        let extent = self.extent(list);
         let number = extent.next;
         extent.next += 1;
         extent.len += 1;
@@ -171,7 +173,8 @@ impl<S: State> QueueWriter<'_, S> {
     /// Advances the start of a list past removed records, so that no scan has to skip them again.
     fn find_first(&mut self, list: List) -> Result<(), S::Error> {
         let Extent { first, next, len, .. } = *self.extent(list);
-        let (state, id) = (&*self.state, &self.queue.id);
+        let state = &*self.state;
+        let id = &self.queue.id;
         // A full queue gets here for every event, and a lookup costs much less than a scan.
         let mut oldest = state.keyed::<Delivery>(&id.key_of(list, first))?;
         if oldest.is_none() {
@@ -204,7 +207,8 @@ impl<S: State> QueueWriter<'_, S> {
 
     fn lose_oldest(&mut self) -> Result<(), S::Error> {
         self.queue.lost += u64::from(self.pop(List::Dead)?.is_some());
-        (self.queue.lost_at, self.queue.used_at) = (Some(self.at), self.at);
+        self.queue.lost_at = Some(self.at);
+        self.queue.used_at = self.at;
         Ok(())
     }
 
@@ -238,8 +242,8 @@ impl<S: State> QueueWriter<'_, S> {
         limit: usize,
     ) -> Result<Vec<Delivery>, S::Error> {
         let Queue { id, dead, .. } = &self.queue;
-        let (from, to) =
-            (id.key_of(List::Dead, first.max(dead.first)), id.key_of(List::Dead, last));
+        let from = id.key_of(List::Dead, first.max(dead.first));
+        let to = id.key_of(List::Dead, last);
         let in_range = usize::try_from(last.saturating_sub(first)).unwrap_or(usize::MAX);
         let limit = limit.min(MAX_PER_COMMAND).min(in_range.saturating_add(1));
         let found = self.state.scan_keyed::<Delivery>(&from, limit.min(dead.len as usize))?;

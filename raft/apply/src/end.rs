@@ -36,7 +36,8 @@ pub(crate) fn apply<S: LimitState>(
         ending.at = ran_out_at.unwrap_or(ending.at);
     }
     let cdr = cdr::compose(position, &record, slot, &ending);
-    let (id, outcome) = (cdr.id, Outcome::of(&cdr));
+    let id = cdr.id;
+    let outcome = Outcome::of(&cdr);
     let charged = cdr::active_parties(&record);
     let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);
     if !(mutant::is("cdr-on-the-owner-only") && elsewhere()) {

@@ -44,7 +44,8 @@ pub(crate) struct Events<'a> {
 
 impl<'a> Events<'a> {
     pub(crate) fn new(position: LogPosition, actions: &'a mut Vec<Action>) -> Self {
-        let (index, position) = (position.index, position.position.try_into().unwrap_or(u16::MAX));
+        let index = position.index;
+        let position = position.position.try_into().unwrap_or(u16::MAX);
         Self { next: EventId { index, position, number: 0 }, actions }
     }
 
@@ -205,7 +206,8 @@ impl<'a> Events<'a> {
 
     /// Reports an alarm that was just raised or cleared. A silence does not suppress the event.
     pub(crate) fn alarm<S: State>(&mut self, state: &mut S, alarm: &Alarm) -> Result<(), S::Error> {
-        let (id, finding) = (alarm.id, alarm.finding.clone());
+        let id = alarm.id;
+        let finding = alarm.finding.clone();
         let trunk = (finding.key.kind == TRUNK_DOWN).then(|| Name::from(&*finding.key.subject));
         let (of_alarm, of_trunk) = match alarm.ended_at {
             None => (EventBody::AlarmRaised(id, finding), trunk.map(EventBody::TrunkDown)),
@@ -224,7 +226,8 @@ impl<'a> Events<'a> {
         at: Millis,
         event: CallEvent,
     ) -> Result<(), S::Error> {
-        let (utc, tenant) = (record.admission.utc_offset.to_utc(at), tenant_of(record).clone());
+        let utc = record.admission.utc_offset.to_utc(at);
+        let tenant = tenant_of(record).clone();
         self.emit(state, (at, utc), Some(tenant), EventBody::Call(event), record.program.as_deref())
     }
 

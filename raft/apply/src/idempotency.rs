@@ -41,7 +41,8 @@ pub(crate) fn placed<S: State>(
     call: CallId,
     at: Millis,
 ) -> Result<(), S::Error> {
-    let (attempt, fingerprint) = (call.nonce, key.fingerprint);
+    let attempt = call.nonce;
+    let fingerprint = key.fingerprint;
     let record = IdempotencyRecord { attempt, fingerprint, at, state: AttemptState::Placed(call) };
     let max_count = if key.is_drawn { RequestKey::MAX_DRAWN } else { RequestKey::MAX_SENT };
     enqueue(state, key.key, &record, max_count)?;
@@ -170,7 +171,8 @@ mod tests {
 
     #[test]
     fn drawn_keys_displace_neither_sent_keys_nor_admin_keys() {
-        let (map, tenant) = (&mut MapState::default(), &"acme".into());
+        let map = &mut MapState::default();
+        let tenant = &"acme".into();
         let call = |nonce| CallId { slot: holdline_model::SlotId(1), nonce };
         let drawn = |it: u64| RequestKey::new(tenant, None, u128::from(it).to_be_bytes(), b"");
         let sent = RequestKey::new(tenant, Some(b"k"), [0; 16], b"");

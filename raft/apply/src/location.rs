@@ -13,8 +13,10 @@ pub(crate) fn replace<S: State>(
     mut after: LocationRecord,
 ) -> Result<(), S::Error> {
     forget_former(&mut after);
-    let (had, has) = (before.map_or(0, |record| record.bindings.len()), after.bindings.len());
-    let (old_end, new_end) = (before.and_then(LocationRecord::next_end), after.next_end());
+    let had = before.map_or(0, |record| record.bindings.len());
+    let has = after.bindings.len();
+    let old_end = before.and_then(LocationRecord::next_end);
+    let new_end = after.next_end();
     move_expiry(state, &after, old_end, new_end)?;
     if had != has {
         let mut totals = state.registrar_totals()?;

@@ -23,7 +23,6 @@ pub enum Action {
         from: Option<NodeId>,
         /// The new owner.
         to: NodeId,
-        /// The new epoch.
         epoch: Epoch,
         /// The reason for the move.
         reason: TransferReason,
@@ -88,6 +87,7 @@ pub(crate) fn fenced<S: State>(
     proposed: Epoch,
 ) -> Result<Option<Rejection>, S::Error> {
     let Some(record) = state.slot(slot)? else { return Ok(Some(Rejection::UnknownSlot { slot })) };
-    let (current, owner) = (record.epoch, record.owner);
+    let current = record.epoch;
+    let owner = record.owner;
     Ok((current != proposed).then_some(Rejection::StaleEpoch { slot, proposed, current, owner }))
 }

@@ -39,7 +39,8 @@ pub(crate) fn advance_horizon<S: State>(state: &mut S, to: u64) -> Result<u64, S
     }
     state.put_keyed(&[], &Horizon(to))?;
     // Scanning from the old horizon skips the storage engine's markers of earlier deletions.
-    let (mut from, end) = (reply_key(before, 0), reply_key(to, 0));
+    let mut from = reply_key(before, 0);
+    let end = reply_key(to, 0);
     loop {
         let replies = state.scan_keyed::<RememberedReply>(&from, SCAN_LIMIT)?;
         let is_last = replies.len() < SCAN_LIMIT;

@@ -30,7 +30,8 @@ pub(crate) fn put_user<S: State>(
     if before.is_none() {
         let mut totals = state.registrar_totals()?;
         if totals.users >= limits::MAX_USERS {
-            let (what, limit) = ("users".to_owned(), limits::MAX_USERS);
+            let what = "users".to_owned();
+            let limit = limits::MAX_USERS;
             return Ok(Err(Rejection::RegistrarFull { what, limit }));
         }
         totals.users += 1;
@@ -268,7 +269,8 @@ pub(crate) fn sweep_bindings<S: State>(
     sweep: SweepBindings,
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
-    let (mut swept, mut events) = (0_u32, Events::new(position, actions));
+    let mut swept = 0_u32;
+    let mut events = Events::new(position, actions);
     for (at, aor) in state.ended_bindings(sweep.up_to, limits::SWEEP_LIMIT)? {
         let Some(before) = state.location(&aor)? else {
             state.delete_binding_end(at, &aor)?;

@@ -19,7 +19,9 @@ pub(crate) fn apply<S: LimitState>(
         return Ok(Err(Rejection::UnknownSlot { slot: id.slot }));
     };
     if slot.epoch != *epoch {
-        let (proposed, current, owner) = (*epoch, slot.epoch, slot.owner);
+        let proposed = *epoch;
+        let current = slot.epoch;
+        let owner = slot.owner;
         return Ok(Err(Rejection::StaleEpoch { slot: id.slot, proposed, current, owner }));
     }
     let key = StandaloneRecord::key(*id);

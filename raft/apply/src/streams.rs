@@ -69,7 +69,8 @@ pub(crate) fn tick<S: State>(state: &mut S, clock: ClockReading) -> Result<Apply
     let is_expired = |event: Event| event.at.0.abs_diff(clock.utc().0) >= RETENTION_MS;
     let mut budget = limits::SWEEP_LIMIT as u64;
     for (key, mut ring) in state.scan_keyed::<EventRing>(&[], MAX_RINGS)? {
-        let (first, stored) = (ring.first, ring.next - ring.first);
+        let first = ring.first;
+        let stored = ring.next - ring.first;
         let mut count = stored.saturating_sub(interests.capacity(&ring.scope)).min(budget);
         while count < stored.min(budget)
             && state.keyed(&ring.event_key(first + count))?.is_none_or(is_expired)

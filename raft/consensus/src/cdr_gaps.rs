@@ -33,7 +33,8 @@ pub(crate) struct GapFiller {
 pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
     let mut source = None;
     let mut pause = POLL_INTERVAL;
-    let (mut was_lacking, mut stalled_since) = (false, None);
+    let mut was_lacking = false;
+    let mut stalled_since = None;
     loop {
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -45,7 +46,8 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
                 tracing::info!(event = "cdr.backfill_completed", "fetched all missing CDRs");
                 holdline_metrics::cdr_backfill_active().set(0.0);
             }
-            (pause, stalled_since) = (POLL_INTERVAL, None);
+            pause = POLL_INTERVAL;
+            stalled_since = None;
             continue;
         };
         if !std::mem::replace(&mut was_lacking, true) {
@@ -109,7 +111,8 @@ impl GapFiller {
                     continue;
                 }
             };
-            let (records, bytes) = (batch.records.len() as u64, batch.bytes());
+            let records = batch.records.len() as u64;
+            let bytes = batch.bytes();
             let state = self.handle.state();
             let store = move || -> Result<(), CdrBatchError> {
                 state.fill_cdr_gap(&batch)?;

@@ -36,7 +36,8 @@ impl ClockOffsets {
         let mut read = Self::default();
         for _ in 0..READS {
             let before = nanos(ClockId::CLOCK_MONOTONIC);
-            let (boot, wall) = (nanos(ClockId::CLOCK_BOOTTIME), nanos(ClockId::CLOCK_REALTIME));
+            let boot = nanos(ClockId::CLOCK_BOOTTIME);
+            let wall = nanos(ClockId::CLOCK_REALTIME);
             read = Self { boot: boot.saturating_sub(before), wall: wall.saturating_sub(before) };
             // Being descheduled between the reads would look like a pause, so retry in that case.
             if nanos(ClockId::CLOCK_MONOTONIC).saturating_sub(before) < SHORT {

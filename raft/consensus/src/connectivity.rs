@@ -78,7 +78,8 @@ pub(crate) async fn probe_members(handle: RaftHandle) {
     let RaftShared { peers, leadership, .. } = &*handle.shared;
     let mut leadership = leadership.clone();
     // Each member has one probe in flight, so that a silent member does not delay the others.
-    let (mut probes, mut in_flight) = (FuturesUnordered::new(), BTreeSet::from([peers.node()]));
+    let mut probes = FuturesUnordered::new();
+    let mut in_flight = BTreeSet::from([peers.node()]);
     let mut was_cut_off = false;
     loop {
         let seen = leadership.borrow_and_update().clone();
@@ -105,7 +106,8 @@ pub(crate) async fn probe_members(handle: RaftHandle) {
 /// Probes one member, and returns `node` when the next probe is due.
 async fn probe(handle: &RaftHandle, node: NodeId, address: NodeAddress) -> NodeId {
     let RaftShared { peers, lease, .. } = &*handle.shared;
-    let (mut client, sent) = (peers.client(&address, Lane::Control), clock::now());
+    let mut client = peers.client(&address, Lane::Control);
+    let sent = clock::now();
     let response = timeout(PROBE_TIMEOUT, client.path_probe(peers.envelope(node, Bytes::new())));
     let response = if peers.is_cut(node) { None } else { response.await.ok() };
     if mutant::is("trusts-reset")
@@ -199,8 +201,9 @@ fn better_connected(handle: &RaftHandle, now: Instant) -> Option<NodeId> {
     if !handle.shared.leadership.borrow().is_me || handle.shared.detours.borrow().is_empty() {
         return None;
     }
-    let (contacts, impairments, status) =
-        (handle.contacts(), handle.impairments(), handle.status());
+    let contacts = handle.contacts();
+    let impairments = handle.impairments();
+    let status = handle.status();
     let is_eligible = |node| {
         contacts.nodes.get(&node).is_some_and(|it| it.verdict == Liveness::Alive)
             && !impairments.contains_key(&node)

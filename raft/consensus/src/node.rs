@@ -106,7 +106,8 @@ impl RaftNode {
     ) -> Result<Self, StartError> {
         options.validate()?;
         let config = Arc::new(options.tuning.config(&options.name, options.group)?);
-        let (found, named) = (storage.state.group(), options.group);
+        let found = storage.state.group();
+        let named = options.group;
         if found != named {
             return Err(StartError::OtherGroup { found, named });
         }
@@ -124,7 +125,8 @@ impl RaftNode {
         let snapshots = Snapshots::new(storage.snapshots, options.group, tasks.clone());
         let applied = Publisher::default();
         let pending = PendingSyncs::default();
-        let (log, kept) = (storage.log, Arc::clone(&state));
+        let log = storage.log;
+        let kept = Arc::clone(&state);
         let written = LogStorage::new(log.clone(), kept, tasks.clone(), pending.clone());
         let machine = StateMachine::new(state, snapshots.clone(), applied.clone());
         let network = Network::new(peers.clone(), snapshots.clone());
@@ -169,8 +171,10 @@ impl RaftParts {
         let rules = LeaseTimes::of(tuning);
         let failure_detector = FailureDetector::new(rules, peers.max_lease().clone(), clock::now());
         let lease = Lease::new(pending, rules.applies_within());
-        let (proposed, origins) = (ProposalCount::default(), ProposalOrigins::default());
-        let (participation, (evict, evicted)) = (Participation::default(), watch::channel(None));
+        let proposed = ProposalCount::default();
+        let origins = ProposalOrigins::default();
+        let participation = Participation::default();
+        let (evict, evicted) = watch::channel(None);
         tasks.spawn(leadership::follow(
             observer.clone(),
             participation.clone(),
@@ -248,7 +252,8 @@ fn leader_affinity(
             after: tuning.leader_affinity_delay,
             report_interval: tuning.lease_renew,
         };
-        let (handle, cancel) = (handle.clone(), cancel.clone());
+        let handle = handle.clone();
+        let cancel = cancel.clone();
         tasks.spawn(placement::leader_affinity(handle, proposed, origins, far, cancel));
     }
 }
@@ -327,7 +332,8 @@ impl JoinTasks {
 
     fn bootstrap(&self, options: &RaftOptions) -> Bootstrap {
         let shared = &self.handle.shared;
-        let (connect, tuning) = (options.connect.clone(), options.tuning.clone());
+        let connect = options.connect.clone();
+        let tuning = options.tuning.clone();
         let join_client =
             JoinClient::new(&options.secret, options.cluster.clone(), connect, tuning);
         Bootstrap {

@@ -250,7 +250,8 @@ mod tests {
     fn view(me: u64, size: u64, broken: &[(u64, u64)]) -> (Reachability, Instant) {
         let is_broken = |a, b| broken.contains(&(a, b)) || broken.contains(&(b, a));
         let start = clock::now();
-        let (mut view, now) = (voters(me, size, start), start + 2_000 * MS);
+        let mut view = voters(me, size, start);
+        let now = start + 2_000 * MS;
         // The second round sees the first one's result.
         for node in (1..=size).chain(1..=size).filter(|node| !is_broken(me, *node)) {
             let missed = (1..=size).filter(|other| is_broken(node, *other));
@@ -354,7 +355,8 @@ mod tests {
     /// may hold its addresses, given responses as (node, sent, term, is leaderless).
     fn hold(size: u64, now: u32, responses: &[(u64, u32, u64, bool)]) -> Option<u128> {
         let start = clock::now();
-        let (mut view, now) = (voters(1, size, start), start + now * MS);
+        let mut view = voters(1, size, start);
+        let now = start + now * MS;
         view.granted(Grant { term: 1, requested: start, full_lease: 300 * MS });
         for (node, sent, term, is_leaderless) in responses.iter().copied() {
             let report = PeerReport { term, is_leaderless, ..report([]) };

@@ -31,10 +31,12 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
             marks = CommitMarks::default();
             continue;
         }
-        let (observer, now) = (&handle.shared.observer, clock::now());
+        let observer = &handle.shared.observer;
+        let now = clock::now();
         marks.record(now, observer.last_log().unwrap_or(0), within);
         let keeps_up = observer.applied() >= marks.due(now, within);
-        let (me, impairments) = (handle.shared.peers.node(), handle.impairments());
+        let me = handle.shared.peers.node();
+        let impairments = handle.impairments();
         let is_unfit =
             handle.shared.lease.is_declined() || handle.shared.failure_detector.excludes(me);
         if (keeps_up && !is_unfit) || Instant::now() < next_try {

@@ -185,9 +185,12 @@ impl Restore<'_> {
     }
 
     fn handed_to(&self, mut slot: SlotRecord, node: NodeId) -> SlotRecord {
-        (slot.preferred_owner, slot.owner) = (node, node);
+        slot.preferred_owner = node;
+        slot.owner = node;
         slot.epoch.0 += 1;
-        let (epoch, since, reason) = (slot.epoch, self.at.now, TransferReason::Failure);
+        let epoch = slot.epoch;
+        let since = self.at.now;
+        let reason = TransferReason::Failure;
         slot.history.push(OwnerSpan { node, epoch, since, reason });
         let excess = slot.history.len().saturating_sub(limits::SLOT_HISTORY);
         slot.history.drain(..excess);
@@ -197,7 +200,9 @@ impl Restore<'_> {
     /// Ends all calls and removes their tombstones. Returns the last index used and the number of
     /// calls.
     fn end_calls(&self, store: &StateStore, applied: &LogId) -> Result<(u64, u64), RestoreError> {
-        let (reader, mut index, mut ended) = (store.reader(), applied.index, 0);
+        let reader = store.reader();
+        let mut index = applied.index;
+        let mut ended = 0;
         for slot in reader.slots() {
             let mut up = Vec::new();
             reader
@@ -236,7 +241,8 @@ impl Restore<'_> {
         record: &CallRecord,
         slot: &SlotRecord,
     ) -> Result<(), RestoreError> {
-        let (by, call) = (HangupBy::Switch, record.call);
+        let by = HangupBy::Switch;
+        let call = record.call;
         let cause = EndReason::Restored.cause(503);
         let change = match record.phase {
             Phase::Inviting => CallChange::Fail(Box::new(Fail::new(record.attempt, by, cause))),
@@ -244,8 +250,11 @@ impl Restore<'_> {
                 CallChange::End(End::new(by, cause))
             }
         };
-        let (epoch, step, at) = (slot.epoch, record.step.next(), self.at.now);
-        let (attempts, media) = (None, None);
+        let epoch = slot.epoch;
+        let step = record.step.next();
+        let at = self.at.now;
+        let attempts = None;
+        let media = None;
         let command = Command::Call(CallCommand {
             call,
             epoch,
@@ -369,7 +378,8 @@ mod tests {
 
     #[test]
     fn a_backup_from_a_clock_that_was_ahead_is_restored_with_higher_and_distinct_indexes() {
-        let (today, next_year) = (1_800_000_000_000, 1_800_000_000_000 + YEAR_MS);
+        let today = 1_800_000_000_000;
+        let next_year = 1_800_000_000_000 + YEAR_MS;
         let ahead = first_index_at(Millis(next_year)) + 4_711;
         for (saved_at, applied, trust_clock) in
             [(today, ahead, false), (next_year, ahead, true), (next_year, 4_711, true)]

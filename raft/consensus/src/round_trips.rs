@@ -96,7 +96,8 @@ pub(crate) async fn measure(
         round_trips.retain(|node| seen.members.contains_key(&node));
         let others = seen.members.iter().filter(|(node, _)| **node != peers.node());
         let pending = others.map(|(node, address)| {
-            let (peers, node) = (&peers, *node);
+            let peers = &peers;
+            let node = *node;
             // Ignore an unresponsive member here. The failure detector deals with it.
             async move { Some((node, timeout(TIMEOUT, peers.probe(node, address)).await.ok()??)) }
         });

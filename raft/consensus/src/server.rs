@@ -220,12 +220,14 @@ impl Raft for RaftService {
         &self,
         request: Request<Streaming<Append>>,
     ) -> Result<Response<Self::AppendsStream>, Status> {
-        let (peers, participation, identity) =
-            (self.peers.clone(), self.participation.clone(), certified(&request));
+        let peers = self.peers.clone();
+        let participation = self.participation.clone();
+        let identity = certified(&request);
         let leases = peers.max_lease().record_header(request.metadata())?;
         let failure_detector = self.failure_detector.clone();
         let open = move |append: Append| {
-            let (leader, append) = (append.from, open(&peers, &participation, identity, append)?);
+            let leader = append.from;
+            let append = open(&peers, &participation, identity, append)?;
             failure_detector.on_leader_message(leader, clock::now());
             leases.record().map(|()| append)
         };
@@ -258,7 +260,8 @@ impl Raft for RaftService {
         let leases = self.peers.max_lease().record_header(request.metadata())?;
         let mut frames = request.into_inner();
         let head = snapshot_stream::head(&mut frames).await?;
-        let (leader, head) = (head.from, self.open(identity, head)?);
+        let leader = head.from;
+        let head = self.open(identity, head)?;
         let file = snapshot_stream::file(&mut frames, &self.snapshots, &head).await?;
         let snapshot = Snapshot { meta: head.meta, snapshot: SnapshotData { file: Some(file) } };
         leases.record()?;
@@ -291,7 +294,8 @@ impl Raft for RaftService {
         &self,
         request: Request<Streaming<Propose>>,
     ) -> Result<Response<Self::ProposalsStream>, Status> {
-        let (this, identity) = (Arc::new(self.clone()), certified(&request));
+        let this = Arc::new(self.clone());
+        let identity = certified(&request);
         let handler = move |proposal| {
             let this = Arc::clone(&this);
             async move { this.propose(identity, proposal).await }
@@ -305,7 +309,8 @@ impl Raft for RaftService {
         &self,
         request: Request<Streaming<LeaseRequest>>,
     ) -> Result<Response<Self::LeasesStream>, Status> {
-        let (this, identity) = (self.clone(), certified(&request));
+        let this = self.clone();
+        let identity = certified(&request);
         let handler = move |request| std::future::ready(this.lease(identity, request));
         Ok(Response::new(exchange::serve(request.into_inner(), handler)))
     }
@@ -314,7 +319,8 @@ impl Raft for RaftService {
         &self,
         request: Request<wire::PathProbe>,
     ) -> Result<Response<wire::PeerReport>, Status> {
-        let (member, _padding) = (request.get_ref().from, self.take(request)?);
+        let member = request.get_ref().from;
+        let _padding = self.take(request)?;
         self.failure_detector.on_path_probe(member, clock::now());
         Ok(Response::new(self.handle.peer_report(clock::now())))
     }

@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn lag_excludes_the_indexes_that_a_restore_skipped() {
-        let (first, last) = (5_000, 5_040);
+        let first = 5_000;
+        let last = 5_040;
         assert_eq!(
             (of_this_generation(last + 1, last, first), of_this_generation(7, last, first)),
             (41, 7)

@@ -102,12 +102,14 @@ impl Accounts {
                 continue;
             }
             let account = self.edit(tenant);
-            (account.limits, account.reached) = (new, None);
+            account.limits = new;
+            account.reached = None;
             let is_lower = |new: Option<Money>, old: Option<Money>| {
                 new.is_some_and(|new| old.is_none_or(|old| new < old))
             };
             if is_lower(new.credit, old.credit) || is_lower(new.daily, old.daily) {
-                (account.revoked_at, has_revoked) = (index, true);
+                account.revoked_at = index;
+                has_revoked = true;
             } else if !new.is_limited() {
                 account.revoked_at = 0;
             }
@@ -149,7 +151,8 @@ impl Accounts {
     /// reserves for new payers, and extends at the answer. `renews` extends or shortens all that are
     /// answered.
     pub fn follow(&mut self, record: &mut CallRecord, at: Millis, index: u64, renews: bool) {
-        let (utc, mut reservations) = (record.admission.utc_offset.to_utc(at), Vec::new());
+        let utc = record.admission.utc_offset.to_utc(at);
+        let mut reservations = Vec::new();
         for payer in record.payers() {
             let held = record.reservation(payer.party);
             let is_current = |it: &&Reservation| match payer.final_ms {
@@ -192,7 +195,8 @@ impl Accounts {
         if price == Money::ZERO && held.is_none() {
             return;
         }
-        let (utc, account) = (cdr.ended_at, self.edit(&cdr.tenant));
+        let utc = cdr.ended_at;
+        let account = self.edit(&cdr.tenant);
         if let Some((left, _)) = account.available(utc) {
             let covered = held.map_or(Money::ZERO, |it| it.amount) + left.max(Money::ZERO);
             cdr.rating.overrun = (price - covered).max(Money::ZERO);
@@ -224,7 +228,8 @@ fn reserve(
         left += account.reserved;
     }
     account.reservations = account.reservations.saturating_add(1);
-    let (rate, party) = (payer.rate, payer.party);
+    let rate = payer.rate;
+    let party = payer.party;
     if let Some(paid_ms) = payer.final_ms {
         // The price is known, and is held until the end of the call writes its CDR.
         let amount = rate.charge(paid_ms).min(left.max(held.map_or(Money::ZERO, |it| it.amount)));
@@ -259,7 +264,8 @@ fn affordable_ms(rate: &Rate, budget: Money, most_ms: u64) -> u64 {
     if rate.charge(most_ms) <= budget {
         return most_ms;
     }
-    let (mut affordable_s, mut too_long_s) = (0, most_ms.div_ceil(1_000));
+    let mut affordable_s = 0;
+    let mut too_long_s = most_ms.div_ceil(1_000);
     while too_long_s - affordable_s > 1 {
         let middle_s = affordable_s.midpoint(too_long_s);
         match rate.charge(middle_s * 1_000) <= budget {

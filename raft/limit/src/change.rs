@@ -13,7 +13,6 @@ use crate::{Bucket, ClassLevels, FraudCounter, FraudKey, LimitClock, TrunkNames}
 /// The key of a stored record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LimitRecord {
-    /// The [`LimitSettings`].
     Settings,
     /// The clock and the bucket levels of all classes.
     Levels,

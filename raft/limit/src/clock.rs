@@ -62,7 +62,8 @@ impl LimitClock {
 
     /// Processes a timestamp from `node`. Returns the milliseconds by which the clock advanced.
     pub fn advance(&mut self, node: NodeId, stamp: Millis) -> u64 {
-        let (now_ms, stamp) = (self.now_ms, stamp.0);
+        let now_ms = self.now_ms;
+        let stamp = stamp.0;
         let is_alone = self.timelines.is_empty();
         let timeline = self.timelines.entry(node).or_insert_with(|| {
             if is_alone {
@@ -126,7 +127,8 @@ impl NodeClock {
     }
 
     fn advance_to(&mut self, stamp: u64, target: u64, now_ms: u64) {
-        (self.stamp, self.at_ms) = (stamp, target);
+        self.stamp = stamp;
+        self.at_ms = target;
         self.behind_ms = self.behind_ms.min(now_ms.saturating_sub(target));
         if stamp.saturating_sub(self.minute) < MINUTE_MS {
             return;
@@ -134,7 +136,8 @@ impl NodeClock {
         if self.behind_ms > TOLERATED_MS {
             self.at_ms = self.at_ms.saturating_add(self.behind_ms);
         }
-        (self.minute, self.behind_ms) = (stamp, u64::MAX);
+        self.minute = stamp;
+        self.behind_ms = u64::MAX;
     }
 }
 

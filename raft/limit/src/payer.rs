@@ -22,19 +22,23 @@ pub(crate) struct Payer {
 
 impl Payer {
     pub(crate) fn of_admit(it: &Admit) -> Self {
-        let (terms, target) = (it.terms.as_deref(), it.targets.first());
+        let terms = it.terms.as_deref();
+        let target = it.targets.first();
         let user = calling_user(&it.trunk, &it.from, terms);
         Self::new((&it.tenant, user), &it.demand, terms.map(|it| &it.decision), target)
     }
 
     pub(crate) fn of_record(record: &CallRecord) -> Self {
-        let (it, terms, target) = (&record.admission, record.terms(), record.targets.first());
+        let it = &record.admission;
+        let terms = record.terms();
+        let target = record.targets.first();
         let user = calling_user(&it.trunk, &it.from, terms);
         Self::new((&it.tenant, user), &it.demand, terms.map(|it| &it.decision), target)
     }
 
     pub(crate) fn of_party(record: &CallRecord, party: &ChargedParty) -> Self {
-        let (it, target) = (&party.charge, record.targets.get(usize::from(party.tried.start)));
+        let it = &party.charge;
+        let target = record.targets.get(usize::from(party.tried.start));
         let user = calling_user(&it.trunk, &it.from, None);
         Self::new((&it.tenant, user), &it.demand, it.decision.as_ref(), target)
     }

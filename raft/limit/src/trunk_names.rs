@@ -75,7 +75,8 @@ impl TrunkNames {
         let [was, is] =
             [&before[..], trunks].map(|all| all.iter().map(|it| &it.name).collect::<BTreeSet<_>>());
         for (position, trunk) in before.iter().enumerate().filter(|it| !is.contains(&it.1.name)) {
-            let (address, removed_in) = (trunk.address.clone(), self.updates);
+            let address = trunk.address.clone();
+            let removed_in = self.updates;
             let former = FormerTrunk { address, removed_in, position, renamed_to: None };
             self.former.insert(trunk.name.clone(), former);
         }

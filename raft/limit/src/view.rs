@@ -15,7 +15,6 @@ pub struct LimitView {
     pub version: u64,
     /// The classes, with parents before their children.
     pub classes: Vec<ClassView>,
-    /// The per-key limits.
     pub per_key: Vec<PerKeyView>,
     /// The concurrent call limits.
     pub concurrent: Vec<ConcurrentView>,
@@ -26,7 +25,6 @@ pub struct LimitView {
 /// The configuration and usage of a class.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassView {
-    /// The name of the class.
     pub name: Name,
     /// The name of its parent; `None` for a root.
     pub parent: Option<Name>,
@@ -96,7 +94,8 @@ impl LimitTable {
     /// Returns a summary of all limits.
     #[must_use]
     pub fn view(&self) -> LimitView {
-        let (plan, now_ms) = (self.plan(), self.now_ms());
+        let plan = self.plan();
+        let now_ms = self.now_ms();
         let name_of = |at: usize| plan.classes.get(at).map(|class| class.name.clone());
         let classes = plan.classes.iter().enumerate().map(|(at, class)| {
             let level = self.levels().level(at);
@@ -178,7 +177,8 @@ fn per_key_view(
         is_open.then(|| (value, Tokens(bucket.level(per_key.shape))))
     });
     let emptiest = first(open, |(_, tokens)| *tokens);
-    let (rate, size) = (Rate::Absolute(per_key.shape.rate), Tokens(per_key.shape.size));
+    let rate = Rate::Absolute(per_key.shape.rate);
+    let size = Tokens(per_key.shape.size);
     PerKeyView { name: per_key.name.clone(), by: per_key.by, rate, size, emptiest, count }
 }
 

@@ -16,7 +16,6 @@ pub enum AlarmCommand {
     Review(AlarmReview),
     /// An operator acknowledges an alarm. Only the first acknowledgement is recorded.
     Acknowledge {
-        /// The ID of the alarm.
         id: u64,
         /// The operator and their comment.
         note: OperatorNote,
@@ -146,7 +145,6 @@ pub struct Alarm {
 pub struct Finding {
     /// The kind of problem and the affected resource.
     pub key: AlarmKey,
-    /// The severity.
     pub severity: Severity,
     /// A description of the problem.
     pub cause: String,

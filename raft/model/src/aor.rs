@@ -69,7 +69,6 @@ impl Aor {
         self.0.split_once('@').map_or("", |(user, _)| user)
     }
 
-    /// Returns the domain.
     #[must_use]
     pub fn domain(&self) -> &str {
         self.0.split_once('@').map_or("", |(_, domain)| domain)

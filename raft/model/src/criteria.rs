@@ -89,7 +89,8 @@ impl<'a> From<&'a Cdr> for SearchedCall<'a> {
 
 impl<'a> From<&'a CallRecord> for SearchedCall<'a> {
     fn from(call: &'a CallRecord) -> Self {
-        let (admission, target) = (&call.admission, call.targets.get(usize::from(call.attempt)));
+        let admission = &call.admission;
+        let target = call.targets.get(usize::from(call.attempt));
         Self {
             numbers: [admission.from.as_str(), admission.to.as_str()].map(crate::record::user_of),
             hides_caller: call.terms().is_some_and(|terms| terms.decision.hides_caller),
@@ -163,7 +164,8 @@ mod tests {
 
     #[test]
     fn a_call_must_meet_every_criterion_and_hidden_trunks_do_not_match() {
-        let (office, carrier) = (Name::from("office"), Name::from("carrier"));
+        let office = Name::from("office");
+        let carrier = Name::from("carrier");
         let call = SearchedCall {
             numbers: ["+4930", "+4420"],
             hides_caller: false,

@@ -19,7 +19,6 @@ use crate::{ConfigVersion, Keyed, Keyspace, Millis, Name};
 /// The metadata of a set of rates, stored under its ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRates {
-    /// The ID of the rates.
     pub id: RatesId,
     /// The deck for which they were first staged.
     pub deck: Name,

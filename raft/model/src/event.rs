@@ -77,7 +77,6 @@ pub enum EventType {
 }
 
 impl EventType {
-    /// All types.
     pub const ALL: [Self; 14] = [
         Self::Call(CallEventKind::Initiated),
         Self::Call(CallEventKind::Ringing),

@@ -115,7 +115,8 @@ impl PersonalNumber {
     }
 
     fn in_text(&self, text: &[u8]) -> Match {
-        let (mut best, mut has_plus) = (Match::None, false);
+        let mut best = Match::None;
+        let mut has_plus = false;
         for run in text.chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit()) {
             if run.len() >= MIN_DIGITS_IN_TEXT {
                 best = best.max(self.compare(has_plus, run));
@@ -216,7 +217,8 @@ impl CdrField {
     }
 
     fn of(self, cdr: &Cdr) -> Option<&str> {
-        let (details, decision) = (&cdr.details, cdr.decision.as_ref());
+        let details = &cdr.details;
+        let decision = cdr.decision.as_ref();
         match self {
             Self::From => Some(&cdr.from),
             Self::ReceivedFrom => decision?.received_from.as_deref(),
@@ -235,7 +237,8 @@ impl CdrField {
     }
 
     fn erase(self, cdr: &mut Cdr) {
-        let (details, decision) = (&mut cdr.details, cdr.decision.as_mut());
+        let details = &mut cdr.details;
+        let decision = cdr.decision.as_mut();
         let (text, replacement) = match self {
             Self::From => {
                 // A user's address is that of a person's device, and a trunk's is not.

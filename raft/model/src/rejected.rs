@@ -78,11 +78,13 @@ impl RejectedCounts {
             group.trunk = OTHER.into();
         }
         if is_full(&group, MAX_GROUPS / 8 * 7) {
-            (group.tenant, group.pop) = (OTHER.into(), OTHER.into());
+            group.tenant = OTHER.into();
+            group.pop = OTHER.into();
         }
         // Room is left for one group with and one without CDRs.
         if is_full(&group, MAX_GROUPS - 2) {
-            (group.reason, group.status) = (OTHER.into(), 500);
+            group.reason = OTHER.into();
+            group.status = 500;
         }
         let sum = self.0.entry(group).or_default();
         *sum = sum.saturating_add(count);

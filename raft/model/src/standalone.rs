@@ -26,7 +26,6 @@ impl Keyed for StandaloneRecord {
 }
 
 impl StandaloneRecord {
-    /// Returns the key of a record.
     #[must_use]
     pub fn key(id: CallId) -> Vec<u8> {
         [&id.slot.0.to_be_bytes()[..], &id.nonce.to_be_bytes()].concat()
@@ -93,7 +92,6 @@ impl SubscriptionEnd {
 /// A subscription to the dialogs of a user (RFC 4235), with the content of its last NOTIFY.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch {
-    /// The watched user.
     pub user: Aor,
     /// The number of NOTIFY requests so far. It is the CSeq number of the last one, and one more
     /// than the version of its document.

@@ -27,7 +27,6 @@ pub trait State {
     /// Writes the cluster's format.
     fn put_format(&mut self, format: Format) -> Result<(), Self::Error>;
 
-    /// Returns the disabled trunks.
     fn disabled_trunks(&self) -> Result<DisabledTrunks, Self::Error>;
     /// Writes the disabled trunks.
     fn put_disabled_trunks(&mut self, record: &DisabledTrunks) -> Result<(), Self::Error>;
@@ -57,14 +56,12 @@ pub trait State {
     /// Removes the record of this type under a key, if there is one.
     fn delete_keyed<R: Keyed>(&mut self, key: &[u8]) -> Result<(), Self::Error>;
 
-    /// Returns a node.
     fn node(&self, node: NodeId) -> Result<Option<NodeRecord>, Self::Error>;
     /// Returns all nodes, ordered by ID.
     fn nodes(&self) -> Result<Vec<NodeRecord>, Self::Error>;
     /// Writes a node.
     fn put_node(&mut self, record: &NodeRecord) -> Result<(), Self::Error>;
 
-    /// Returns a slot.
     fn slot(&self, slot: SlotId) -> Result<Option<SlotRecord>, Self::Error>;
     /// Returns all slots, ordered by ID.
     fn slots(&self) -> Result<Vec<SlotRecord>, Self::Error>;
@@ -94,7 +91,6 @@ pub trait State {
     /// Returns up to `limit` tombstones that expire at or before `up_to`, earliest first.
     fn expired(&self, up_to: Millis, limit: usize) -> Result<Vec<(Millis, CallId)>, Self::Error>;
 
-    /// Returns a user.
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Self::Error>;
     /// Writes a user.
     fn put_user(&mut self, record: UserRecord) -> Result<(), Self::Error>;

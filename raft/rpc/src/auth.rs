@@ -146,7 +146,8 @@ impl RpcAuthenticator {
         active_format: ActiveFormat,
         service: &'static str,
     ) -> Self {
-        let (secret, logged) = (secret.clone(), Arc::default());
+        let secret = secret.clone();
+        let logged = Arc::default();
         Self { secret, active_format, service, cluster, is_open_to_newcomers: false, logged }
     }
 
@@ -194,7 +195,8 @@ fn format_mismatch(request: &Request<()>, ours: Format) -> Option<String> {
         return Some(format!("the {FORMAT_HEADER} or {READS_HEADER} header is missing or invalid"));
     };
     if Format::known(active_format.0.into()).is_none() {
-        let (oldest, newest) = (Format::OLDEST, Format::newest());
+        let oldest = Format::OLDEST;
+        let newest = Format::newest();
         return Some(format!(
             "the caller uses format {active_format}, but this node supports only {oldest} to {newest}"
         ));

@@ -81,7 +81,8 @@ impl Connect {
     /// Returns a channel to `address` that connects on first use.
     #[must_use]
     pub fn channel(&self, address: &NodeAddress, endpoint: &Endpoint) -> Channel {
-        let (connect, address) = (self.clone(), address.clone());
+        let connect = self.clone();
+        let address = address.clone();
         endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             connect.clone().open(address.clone()).map_ok(TokioIo::new).boxed()
         }))

@@ -159,7 +159,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_name_follows_its_host_and_keeps_its_last_address_while_dns_fails() {
         let zone = Zone::default();
-        let (names, address) = (names(&zone), "node:7060".parse().unwrap());
+        let names = names(&zone);
+        let address = "node:7060".parse().unwrap();
         for (response, expected, queries) in [
             (Some(Err("no such host".to_owned())), None, 1),
             (Some(Ok(vec![ip(1)])), Some(ip(1)), 2),

@@ -12,10 +12,8 @@ use sha2::{Digest as _, Sha256};
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum Transport {
-    /// UDP.
     #[default]
     Udp,
-    /// TCP.
     Tcp,
     /// TLS over TCP.
     Tls,
@@ -143,7 +141,6 @@ impl Flow {
         Self { trunk: has_identity.then(|| TrunkKey::of(trunk)), ..self }
     }
 
-    /// Returns a UDP flow.
     #[must_use]
     pub const fn udp(local: SocketAddr, peer: SocketAddr) -> Self {
         Self::new(Transport::Udp, local, peer)

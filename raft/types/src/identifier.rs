@@ -43,7 +43,6 @@ pub enum IdentifierKind {
 pub struct CallIdentifier<'a> {
     /// The call that it refers to. Meaningless when `kind` is [`IdentifierKind::Stateless`].
     pub call: CallId,
-    /// The kind of identifier.
     pub kind: IdentifierKind,
     mac: Option<u64>,
     /// The bytes that the MAC covers.
@@ -55,7 +54,6 @@ pub struct CallIdentifier<'a> {
 pub struct CallIdentifiers {
     /// The ID of the call.
     pub call: CallId,
-    /// The call's signing key.
     pub signing_key: CallKey,
 }
 

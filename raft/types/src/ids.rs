@@ -137,7 +137,8 @@ impl CallId {
     /// that a traceback request leads to the CDR.
     #[must_use]
     pub fn origid(self) -> String {
-        let (high, low) = (self.nonce >> 48, self.nonce & 0xffff_ffff_ffff);
+        let high = self.nonce >> 48;
+        let low = self.nonce & 0xffff_ffff_ffff;
         format!("0000{:04x}-{high:04x}-8000-8000-{low:012x}", self.slot.0)
     }
 }

@@ -122,7 +122,8 @@ impl Money {
     /// Multiplies by `times / over`, rounding half away from zero.
     #[must_use]
     pub fn scaled(self, times: u64, over: u64) -> Self {
-        let (product, over) = (self.0.saturating_mul(times.into()), i128::from(over.max(1)));
+        let product = self.0.saturating_mul(times.into());
+        let over = i128::from(over.max(1));
         Self(product.saturating_add(product.signum() * (over / 2)) / over)
     }
 }
@@ -152,8 +153,10 @@ impl FromStr for Money {
 /// Prints at least four decimal places, as carriers do.
 impl fmt::Display for Money {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (units, one) = (self.0.unsigned_abs(), Self::ONE.0.unsigned_abs());
-        let (sign, fraction) = (if self.0 < 0 { "-" } else { "" }, format!("{:012}", units % one));
+        let units = self.0.unsigned_abs();
+        let one = Self::ONE.0.unsigned_abs();
+        let sign = if self.0 < 0 { "-" } else { "" };
+        let fraction = format!("{:012}", units % one);
         write!(f, "{sign}{}.{:0<4}", units / one, fraction.trim_end_matches('0'))
     }
 }

@@ -63,7 +63,8 @@ impl RateTerms {
     /// Returns the billed duration of a call that lasted `ms`. A started second counts in full.
     #[must_use]
     pub fn billed_seconds(&self, ms: u64) -> u64 {
-        let (minimum, step) = (u64::from(self.minimum_s), u64::from(self.increment_s.max(1)));
+        let minimum = u64::from(self.minimum_s);
+        let step = u64::from(self.increment_s.max(1));
         match ms.div_ceil(1_000) {
             0 => 0,
             seconds => minimum + seconds.saturating_sub(minimum).next_multiple_of(step),

@@ -13,7 +13,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub struct Tokens(pub u64);
 
 impl Tokens {
-    /// One token.
     pub const ONE: Self = Self(1_000_000_000);
     /// The largest amount allowed in a configuration.
     pub const MAX: Self = Self(1_000_000_000 * Self::ONE.0);
@@ -83,7 +82,8 @@ pub fn decimal(text: &str, unit: u64) -> Option<u128> {
 
 impl fmt::Display for Tokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (whole, rest) = (self.0 / Self::ONE.0, self.0 % Self::ONE.0);
+        let whole = self.0 / Self::ONE.0;
+        let rest = self.0 % Self::ONE.0;
         if rest == 0 {
             return write!(f, "{whole}");
         }

@@ -44,7 +44,8 @@ impl TestNode {
 
     fn apply(&self, slots: u16, mark: &[u8]) {
         let mut batch = self.state.batch();
-        let (cluster, formed_at) = (ClusterId(7), Millis(1));
+        let cluster = ClusterId(7);
+        let formed_at = Millis(1);
         batch
             .put_cluster(&ClusterRecord {
                 cluster,
@@ -67,7 +68,9 @@ impl TestNode {
 }
 
 fn slot(number: u16) -> SlotRecord {
-    let (preferred_owner, owner, epoch) = (NodeId(1), NodeId(2), Epoch(3));
+    let preferred_owner = NodeId(1);
+    let owner = NodeId(2);
+    let epoch = Epoch(3);
     SlotRecord {
         slot: SlotId(number),
         preferred_owner,
@@ -112,8 +115,10 @@ fn log_and_state_survive_a_restart_and_purging_waits_for_a_flush() {
 
 #[test]
 fn a_node_installs_the_snapshot_of_another() {
-    let (here, there) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    let (source, sink) = (TestNode::open(here.path()), TestNode::open(there.path()));
+    let here = TempDir::new().unwrap();
+    let there = TempDir::new().unwrap();
+    let source = TestNode::open(here.path());
+    let sink = TestNode::open(there.path());
     source.apply(64, b"new");
     sink.apply(100, b"old");
     let built = source.state.build_snapshot(&source.snapshots).unwrap();

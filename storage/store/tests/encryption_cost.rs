@@ -20,7 +20,8 @@ const BYTES: usize = 500;
 fn measures_the_cost_of_encryption() {
     // The first round is a warm-up.
     for round in 0..3 {
-        let (plaintext, encrypted) = (write_and_read(false), write_and_read(true));
+        let plaintext = write_and_read(false);
+        let encrypted = write_and_read(true);
         if round > 0 {
             eprintln!("(write, read) per value: plaintext {plaintext:?}, encrypted {encrypted:?}");
         }

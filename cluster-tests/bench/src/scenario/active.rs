@@ -100,7 +100,8 @@ async fn kill(
     let _base_load = rig.start_callers(Load { seconds: 20, ..load })?;
     sleep(Duration::from_secs(2)).await;
     let metrics = rig.system.metrics().await?;
-    let (active, before) = (total(&metrics, ACTIVE_CALLS), Progress::of(&metrics));
+    let active = total(&metrics, ACTIVE_CALLS);
+    let before = Progress::of(&metrics);
     let of_owner = metrics.get(usize::try_from(owner - 1)?).context("the owner was not scraped")?;
     let slots = of_owner.sum("holdline_slots_owned", &[]);
     let gained_before = total(&metrics, SLOTS_GAINED) - of_owner.sum(SLOTS_GAINED, &[]);
@@ -176,8 +177,12 @@ async fn end_calls(probe: &Probe, numbers: &[String]) -> Result<u64> {
 /// Adds the response times of the BYEs sent after the kill. Returns how many of these calls did
 /// not end correctly.
 fn add_bye_times(caller: &Agent, numbers: &[String], kill: Instant, sample: &mut Sample) -> u64 {
-    let (ledger, bye) = (caller.ledger(), Kind::Request(UaMethod::Bye));
-    let (mut responses, mut retransmitted, mut waits, mut lost) = (vec![], vec![], vec![], 0);
+    let ledger = caller.ledger();
+    let bye = Kind::Request(UaMethod::Bye);
+    let mut responses = vec![];
+    let mut retransmitted = vec![];
+    let mut waits = vec![];
+    let mut lost = 0;
     for call in numbers.iter().flat_map(|number| ledger.calls(number)) {
         match (call.sent(bye), call.received(Kind::Response(200, UaMethod::Bye))) {
             (Some(sent), Some(received)) if call.over && call.anomalies.is_empty() => {
@@ -200,7 +205,8 @@ fn add_bye_times(caller: &Agent, numbers: &[String], kill: Instant, sample: &mut
 /// Scrapes the surviving nodes until they have recovered 90 % of the `active` calls and the count
 /// has stopped growing. Calls that end during the takeover are never recovered.
 async fn watch_recovery(system: &System, active: f64) -> Result<Vec<Progress>> {
-    let (mut history, start) = (Vec::<Progress>::new(), Instant::now());
+    let mut history = Vec::<Progress>::new();
+    let start = Instant::now();
     let mut last_growth = start;
     loop {
         let now = Progress::of(&system.metrics().await?);
@@ -223,7 +229,8 @@ async fn watch_recovery(system: &System, active: f64) -> Result<Vec<Progress>> {
 
 /// Restarts the killed node and returns the time until it is ready, which includes the failback.
 async fn restart(system: &mut System, node: u64) -> Result<Duration> {
-    let (cluster, start) = (system.cluster()?, Instant::now());
+    let cluster = system.cluster()?;
+    let start = Instant::now();
     cluster.restart(node)?;
     while !cluster.admin(node).ready().await {
         ensure!(start.elapsed() < RESTART_TIMEOUT, "node {node} did not become ready");

@@ -28,7 +28,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
         let mut baseline = None;
         for listener in ["none", "stream", "webhook"] {
             let (arrivals, mut arrived) = mpsc::channel(MAX_EVENTS);
-            let (mut options, mut tasks) = (args.cluster(), JoinSet::new());
+            let mut options = args.cluster();
+            let mut tasks = JoinSet::new();
             if listener == "webhook" {
                 options.more = start_webhook(&mut tasks, arrivals.clone()).await?;
             }
@@ -47,8 +48,10 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
             tokio::time::sleep(Duration::from_secs(1)).await;
             rig.system.stop()?;
 
-            let (sample, parameters) = (&mut run.summary, json!({ "listener": listener }));
-            let (parameters, cpu) = (load.parameters(parameters), sample.get("cpu"));
+            let sample = &mut run.summary;
+            let parameters = json!({ "listener": listener });
+            let parameters = load.parameters(parameters);
+            let cpu = sample.get("cpu");
             baseline = baseline.or(cpu);
             sample.add("cpu_ratio", "x", cpu.zip(baseline).map(|(cpu, baseline)| cpu / baseline));
             let events: Vec<_> = std::iter::from_fn(|| arrived.try_recv().ok()).collect();
@@ -73,7 +76,8 @@ pub(super) async fn connect(admin: &Admin) -> Result<BufReader<TcpStream>> {
     let path = holdline_api::stream_events::PATH;
     let request =
         format!("GET {path} HTTP/1.0\r\nhost: {host}\r\nauthorization: Bearer {token}\r\n\r\n");
-    let (mut stream, mut status) = (BufReader::new(TcpStream::connect(host).await?), String::new());
+    let mut stream = BufReader::new(TcpStream::connect(host).await?);
+    let mut status = String::new();
     stream.write_all(request.as_bytes()).await?;
     stream.read_line(&mut status).await?;
     ensure!(status.contains(" 200 "), "the stream was rejected: {status}");
@@ -96,7 +100,8 @@ pub(super) async fn start_webhook(
     arrivals: Arrivals,
 ) -> Result<String> {
     let socket = TcpListener::bind("127.0.0.1:0").await?;
-    let (address, secret) = (socket.local_addr()?, "A".repeat(32));
+    let address = socket.local_addr()?;
+    let secret = "A".repeat(32);
     tasks.spawn(serve(socket, arrivals));
     Ok(format!("[[webhook]]\nname = 'bench'\nurl = 'http://{address}/'\nsecret = '{secret}'"))
 }

@@ -22,7 +22,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
         let mut rig = Rig::start(SystemKind::Holdline3, &args.cluster(), load).await?;
         let node = rig.system.ingress_node()?;
         let admin = rig.system.cluster()?.admin(node);
-        let (start, mut mib) = (Instant::now(), 0.0);
+        let start = Instant::now();
+        let mut mib = 0.0;
         let mut run = tokio::select! {
             run = rig.run(load) => run?,
             Err(error) = download(&admin, mib_per_s, &mut mib), if mib_per_s > 0 => return Err(error),
@@ -46,7 +47,8 @@ async fn download(admin: &Admin, mib_per_s: u32, mib: &mut f64) -> Result<Infall
         "GET {path} HTTP/1.1\r\nhost: {host}\r\nauthorization: Bearer {token}\r\n\
          connection: close\r\n\r\n"
     );
-    let (start, mut buffer) = (Instant::now(), vec![0; 64 << 10]);
+    let start = Instant::now();
+    let mut buffer = vec![0; 64 << 10];
     loop {
         let mut stream = TcpStream::connect(host).await.context("cannot connect to the API")?;
         stream.write_all(request.as_bytes()).await?;

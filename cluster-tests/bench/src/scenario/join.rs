@@ -76,7 +76,8 @@ async fn join(system: &mut System) -> Result<Sample> {
     let baseline_start = system.metrics().await?;
     sleep(BASELINE).await;
     let join_start = system.metrics().await?;
-    let (cluster, start) = (system.cluster()?, Instant::now());
+    let cluster = system.cluster()?;
+    let start = Instant::now();
     let seed = cluster.site().node(1, RPC_PORT);
     cluster.join(NEW_NODE, &Joiner::by(seed))?;
     loop {
@@ -141,7 +142,8 @@ async fn prepare(options: &ClusterOptions, cdrs: u64) -> Result<Cluster> {
         fs::remove_dir_all(&cluster.node(id)?.data_dir)?;
     }
     let node = cluster.node(1)?;
-    let (data_dir, config) = (node.data_dir.clone(), node.config.clone());
+    let data_dir = node.data_dir.clone();
+    let config = node.config.clone();
     let mut restore = Command::new(cluster.program());
     restore.args(["snapshot", "restore", &backup, "--key-file", &key, "--config"]).arg(config);
     execute(restore)?;

@@ -30,7 +30,8 @@ const SETUP_LIMIT: Duration = Duration::from_secs(30);
 const DRAIN_MS: u32 = 100;
 
 pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
-    let (calls, seconds) = (args.calls.unwrap_or(200), args.value(args.seconds, 10, 3));
+    let calls = args.calls.unwrap_or(200);
+    let seconds = args.value(args.seconds, 10, 3);
     let parameters = json!({ "calls": calls, "seconds": seconds });
     let has_rtpengine = rtpengine::is_installed();
     if !has_rtpengine {
@@ -58,7 +59,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
 
 async fn through_rtpengine(calls: u32, seconds: u32) -> Result<Outcome> {
     let site = Site::claim(1)?;
-    let (mut phones, relay) = (Phones::bind(&site)?, Rtpengine::start(&site).await?);
+    let mut phones = Phones::bind(&site)?;
+    let relay = Rtpengine::start(&site).await?;
     for call in 0..calls {
         phones.calls.push(relay.connect(call, addresses(&site)).await?);
     }
@@ -80,7 +82,8 @@ async fn through_holdline(args: &Args, calls: u32, seconds: u32) -> Result<Outco
 
 /// Starts the caller and the callee that signal for [`Phones`].
 pub(super) async fn start_agents(site: &Site) -> Result<[Agent; 2]> {
-    let (caller, callee) = (Agent::start(site.caller(), 1)?, Agent::start(site.callee(), 2)?);
+    let caller = Agent::start(site.caller(), 1)?;
+    let callee = Agent::start(site.callee(), 2)?;
     callee.order(vec![Order::Script("1".into(), CalleeScript::answer_after_ms(10))]).await?;
     Ok([caller, callee])
 }
@@ -158,7 +161,8 @@ impl Phones {
 
     /// Spreads the packets evenly over the milliseconds. Returns how many were sent and received.
     pub(super) async fn talk(&mut self, seconds: u32) -> Result<(u32, u32)> {
-        let (mut sent, mut received) = (0, 0);
+        let mut sent = 0;
+        let mut received = 0;
         let mut ticks = interval(Duration::from_millis(1));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
         let mut packet = [0x55; 12 + SAMPLES_PER_PACKET as usize];

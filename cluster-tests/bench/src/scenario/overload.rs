@@ -35,7 +35,8 @@ struct Step {
 }
 
 pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
-    let (mut cps, mut peak) = (args.rate.unwrap_or(200), 0.0_f64);
+    let mut cps = args.rate.unwrap_or(200);
+    let mut peak = 0.0_f64;
     while cps <= MAX_CPS {
         let step = step(args, cps, recorder).await.with_context(|| format!("at {cps} CPS"))?;
         peak = peak.max(step.goodput);
@@ -83,9 +84,11 @@ async fn step(args: &Args, cps: u32, recorder: &mut Recorder<'_>) -> Result<Step
     let established = stage.bring_up(ESTABLISHED_CALLS, node).await?;
 
     let scenario = Scenario::Ours("uac_limited.xml");
-    let (local, to) = (stage.cluster.site().sipp_caller(), stage.cluster.sip(node));
+    let local = stage.cluster.site().sipp_caller();
+    let to = stage.cluster.sip(node);
     let mut caller = SippPlan::caller(scenario, local, to, cps * load.seconds, cps);
-    (caller.hold_ms, caller.processors) = (load.hold_ms, sipp_cores);
+    caller.hold_ms = load.hold_ms;
+    caller.processors = sipp_cores;
     let caller = caller.start(stage.cluster.dir(), "caller")?;
     tokio::time::sleep(load.span() / 2).await;
     let hung_up = stage.hang_up(&established).await;

@@ -58,8 +58,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
     let admin = system.cluster()?.any_admin()?;
     tasks.spawn(events::follow(events::connect(&admin).await?, to_stream));
     let mut rig = Rig::around(system, load).await?;
-    let (mut phones, agents) =
-        (Phones::bind(rig.system.site())?, media::start_agents(rig.system.site()).await?);
+    let mut phones = Phones::bind(rig.system.site())?;
+    let agents = media::start_agents(rig.system.site()).await?;
     let mut listeners = [("webhook", posted, 0), ("stream", streamed, 0)];
     let mut count_events = || {
         listeners.each_mut().map(|(name, arrived, completed)| {
@@ -70,13 +70,17 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
         })
     };
 
-    let (callers, start) = (rig.start_callers(load)?, Instant::now());
-    let (mut history, mut sent, mut received) = (History::new(), 0.0, 0.0);
+    let callers = rig.start_callers(load)?;
+    let start = Instant::now();
+    let mut history = History::new();
+    let mut sent = 0.0;
+    let mut received = 0.0;
     // No sample is taken after the load has ended, because it would hide growth.
     while start.elapsed().as_secs() + u64::from(ROUND_SECONDS) + 1 < load.seconds.into() {
         let round = talk(&mut phones, &agents, &rig.system, args.calls.unwrap_or(20)).await;
         let packets = recorder.ok(round).unwrap_or_default();
-        (sent, received) = (sent + f64::from(packets.0), received + f64::from(packets.1));
+        sent = sent + f64::from(packets.0);
+        received = received + f64::from(packets.1);
         rig.system.check_alive()?;
         recorder.ok(take_samples(rig.system.cluster()?, start, &mut history));
         count_events();
@@ -187,7 +191,8 @@ fn check_flat(history: &History, parameters: &Value, recorder: &mut Recorder<'_>
     let third = history.values().map(Vec::len).min().unwrap_or(0) / 3;
     ensure!(third > 0, "the run was too short for three samples: raise --seconds");
     for (id, samples) in history {
-        let (mut sample, mut parameters) = (Sample::default(), parameters.clone());
+        let mut sample = Sample::default();
+        let mut parameters = parameters.clone();
         parameters["node"] = (*id).into();
         for (column, (name, unit, noise)) in RESOURCES.into_iter().enumerate() {
             let [early, late] = [third, 0].map(|skipped| {

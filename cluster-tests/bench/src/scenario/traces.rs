@@ -37,7 +37,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
             let mut rig = Rig::start(SystemKind::Holdline3, &options, load).await?;
             let nodes = rig.system.cluster()?.nodes();
             let rings: Vec<PathBuf> = nodes.map(|node| node.data_dir.join("traces")).collect();
-            let (mut ring_bytes, mut running) = (0, Box::pin(rig.run(load)));
+            let mut ring_bytes = 0;
+            let mut running = Box::pin(rig.run(load));
             let mut run = loop {
                 tokio::select! {
                     run = &mut running => break run?,

@@ -33,7 +33,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
             let usage = system.usage() - before;
             system.stop()?;
 
-            let (calls, mut sample) = (result.calls as f64, Sample::default());
+            let calls = result.calls as f64;
+            let mut sample = Sample::default();
             sample.add("placed", "calls", calls);
             sample.add("failed", "calls", result.failed as f64);
             sample.add("cpu", "ms/call", usage.cpu_s() * 1e3 / calls);

@@ -351,8 +351,9 @@ impl Dialog {
         let Self { options, direction, version, .. } = self;
         let address = options.advertised.unwrap_or_else(|| self.stream.local());
         let host = format!("IN IP{} {}", if address.is_ipv4() { 4 } else { 6 }, address.ip());
-        let (port, codec, name) =
-            (address.port(), options.codec.payload_type(), options.codec.name());
+        let port = address.port();
+        let codec = options.codec.payload_type();
+        let name = options.codec.name();
         let sdp = format!(
             "v=0\r\no=phone {port} {version} {host}\r\ns=-\r\nc={host}\r\nt=0 0\r\n\
              m=audio {port} RTP/AVP {codec} {EVENTS}\r\na=rtpmap:{codec} {name}/8000\r\n\

@@ -44,7 +44,8 @@ pub struct AudioClock {
 impl AudioClock {
     pub fn start() -> Result<Self, AudioError> {
         let clock = Self { started: Instant::now(), members: Arc::default() };
-        let (started, members) = (clock.started, Arc::downgrade(&clock.members));
+        let started = clock.started;
+        let members = Arc::downgrade(&clock.members);
         thread::Builder::new().name("audio".into()).spawn(move || {
             while let Some(members) = members.upgrade() {
                 let clock = Self { started, members };

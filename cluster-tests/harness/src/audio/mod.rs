@@ -79,14 +79,16 @@ impl Conversation {
     /// Returns the longest gap at the caller and at the callee. See [`AudioStream::longest_gap`].
     #[must_use]
     pub fn gaps(&self, since: Tick) -> [Duration; 2] {
-        let (caller, callee) = (&self.caller.stream, &self.callee.stream);
+        let caller = &self.caller.stream;
+        let callee = &self.callee.stream;
         [caller.longest_gap(callee, since), callee.longest_gap(caller, since)]
     }
 
     /// Returns the number of packets that either end has received from anyone but the other.
     #[must_use]
     pub fn foreign_packets(&self) -> usize {
-        let (caller, callee) = (&self.caller.stream, &self.callee.stream);
+        let caller = &self.caller.stream;
+        let callee = &self.callee.stream;
         caller.foreign_packets(callee) + callee.foreign_packets(caller)
     }
 
@@ -104,7 +106,8 @@ mod tests {
 
     #[tokio::test]
     async fn two_phones_measure_a_gap_and_count_foreign_packets() {
-        let (site, clock) = (Site::claim(0).unwrap(), AudioClock::start().unwrap());
+        let site = Site::claim(0).unwrap();
+        let clock = AudioClock::start().unwrap();
         let [alice, bob] =
             [site.caller(), site.callee()].map(|at| AudioPhone::bind(&clock, at).unwrap());
         let call = Conversation::start((&alice, &bob), "1", site.callee()).await.unwrap();

@@ -209,7 +209,8 @@ impl Rtp {
         let Some(to) = self.to.filter(|_| !self.is_muted) else { return };
         self.sequence = self.sequence.wrapping_add(1);
         let timestamp = tick.wrapping_mul(SAMPLES as u32).to_be_bytes();
-        let (sequence, ssrc) = (self.sequence.to_be_bytes(), self.id.to_be_bytes());
+        let sequence = self.sequence.to_be_bytes();
+        let ssrc = self.id.to_be_bytes();
         let packet = [&[0x80, kind][..], &sequence, &timestamp, &ssrc, payload].concat();
         // The receiver counts a failed send as a gap.
         let _lost = self.socket.send_to(&packet, to);

@@ -35,7 +35,8 @@ impl G711 {
     /// Returns the linear value of a sample (ITU-T G.711 tables 1 and 2).
     fn expand(self, sample: u8) -> i32 {
         let bits = i32::from(if self == Self::Pcmu { !sample } else { sample ^ 0x55 });
-        let (segment, step) = (bits >> 4 & 7, bits & 15);
+        let segment = bits >> 4 & 7;
+        let step = bits & 15;
         let magnitude = match (self, segment) {
             (Self::Pcmu, _) => (((step << 3) + 132) << segment) - 132,
             (Self::Pcma, 0) => (step << 4) + 8,

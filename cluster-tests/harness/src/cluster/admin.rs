@@ -184,7 +184,6 @@ impl Admin {
         self.with_timeout(MEMBERSHIP_TIMEOUT).fetch(request).await
     }
 
-    /// Removes a member.
     pub async fn remove_member(&self, id: u64) -> Result<MembershipChangeView, ClientError> {
         let query = api::SuccessorQuery { yes: true, ..Default::default() };
         self.change_members(api::remove_member(id, &query)).await

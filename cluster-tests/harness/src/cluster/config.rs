@@ -453,7 +453,9 @@ impl ClusterOptions {
     ) -> std::fmt::Result {
         if self.has_tls() {
             let path = |name: &str| data_dir.with_file_name(name).display().to_string();
-            let (certificate, key, ca) = (path(CERTIFICATE), path(KEY), path(AUTHORITY));
+            let certificate = path(CERTIFICATE);
+            let key = path(KEY);
+            let ca = path(AUTHORITY);
             writeln!(text, "\n[sip.tls]\ncertificate = \"{certificate}\"\nkey = \"{key}\"")?;
             writeln!(text, "ca = \"{ca}\"")?;
             if self.caller_certificate.is_some() {
@@ -474,7 +476,8 @@ impl ClusterOptions {
             writeln!(text, "\n[[sip.listener]]\naddress = \"{address}\"\ntransport = \"ws\"")?;
         }
         for over in [SipTransport::Udp, SipTransport::Tcp].into_iter().filter(|_| self.v6) {
-            let (port, over) = (v6_port(id), over.param());
+            let port = v6_port(id);
+            let over = over.param();
             writeln!(text, "\n[[sip.listener]]\naddress = \"[::1]:{port}\"")?;
             writeln!(text, "transport = \"{over}\"")?;
         }

@@ -226,7 +226,8 @@ impl NodeProcess {
     /// scheduled.
     pub async fn pause(&self) -> Result<(), NodeProcessError> {
         self.signal(Signal::STOP)?;
-        let (id, since) = (self.id, Instant::now());
+        let id = self.id;
+        let since = Instant::now();
         while !self.is_paused()? {
             if since.elapsed() > STOPPING {
                 let cause =

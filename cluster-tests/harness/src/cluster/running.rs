@@ -298,7 +298,8 @@ impl Cluster {
     /// Waits up to 10 s until all running nodes agree on a running leader, and returns its ID.
     pub async fn leader(&mut self) -> Result<u64, ClusterError> {
         let limit = Duration::from_secs(10);
-        let (mut leader, running) = (None, self.running().collect::<Vec<_>>());
+        let mut leader = None;
+        let running = self.running().collect::<Vec<_>>();
         self.wait(limit, "all running nodes agree on a leader", |all| {
             leader = all.first().and_then(|health| health.leader);
             leader.is_some_and(|id| running.contains(&id))
@@ -337,7 +338,8 @@ impl Cluster {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                let (what, seen) = ("nodes ready".to_owned(), format!("nodes {still:?} are not"));
+                let what = "nodes ready".to_owned();
+                let seen = format!("nodes {still:?} are not");
                 return Err(ClusterError::Late { what, limit, seen });
             }
             waiting = still;
@@ -411,7 +413,8 @@ impl Cluster {
                 return Ok(cdrs);
             }
             if Instant::now() >= deadline {
-                let (what, seen) = (format!("{count} CDRs"), format!("{} CDRs", cdrs.len()));
+                let what = format!("{count} CDRs");
+                let seen = format!("{} CDRs", cdrs.len());
                 return Err(ClusterError::Late { what, limit, seen });
             }
             tokio::time::sleep(POLL).await;

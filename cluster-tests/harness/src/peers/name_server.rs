@@ -46,7 +46,8 @@ impl NameServer {
 
     /// Replaces the A and AAAA records of `name`.
     pub fn host(&self, name: &str, addresses: &[IpAddr]) {
-        let (mut v4, mut v6) = (Vec::new(), Vec::new());
+        let mut v4 = Vec::new();
+        let mut v6 = Vec::new();
         for address in addresses {
             match address {
                 IpAddr::V4(ip) => v4.push(RData::A(A(*ip))),
@@ -68,9 +69,11 @@ impl NameServer {
     /// Replaces the NAPTR records of `name`. Each is order, preference, service and replacement.
     pub fn naptr(&self, name: &str, offers: &[(u16, u16, &str, &str)]) {
         let record = |(order, preference, services, replacement): &(u16, u16, &str, &str)| {
-            let (flags, services) = (b"s".as_slice().into(), services.as_bytes().into());
+            let flags = b"s".as_slice().into();
+            let services = services.as_bytes().into();
             let replacement = to_name(replacement);
-            let (order, preference) = (*order, *preference);
+            let order = *order;
+            let preference = *preference;
             RData::NAPTR(NAPTR::new(
                 order,
                 preference,

@@ -95,7 +95,8 @@ impl Program {
 
     /// Fails if the process has exited.
     pub fn check_alive(&mut self) -> Result<(), PeerError> {
-        let (name, printed) = (self.name, self.printed());
+        let name = self.name;
+        let printed = self.printed();
         match self.child.try_wait() {
             Ok(None) => Ok(()),
             Ok(Some(status)) => Err(PeerError::Failed {

@@ -66,7 +66,8 @@ impl PostgresServer {
     /// connections without a password.
     pub async fn start_replicated(at: [SocketAddr; 2]) -> anyhow::Result<[Self; 2]> {
         let [primary, standby] = at.map(|at| Self::new(at, "-c synchronous_standby_names=*"));
-        let (mut primary, mut standby) = (primary?, standby?);
+        let mut primary = primary?;
+        let mut standby = standby?;
         primary.create("host all,replication all 127.0.0.0/8 trust").await?;
         let copy = format!("-D data -R -c fast -d postgres://holdline@{}", primary.at);
         output(standby.command("pg_basebackup").args(copy.split(' ')))?;
@@ -101,7 +102,8 @@ impl PostgresServer {
 
     /// Starts the server again after [`Self::crash`].
     pub async fn resume(&mut self) -> anyhow::Result<()> {
-        let (mut command, dir) = (self.command("postgres"), self.dir.path().display());
+        let mut command = self.command("postgres");
+        let dir = self.dir.path().display();
         let settings =
             format!("-D data -h {} -p {} -k {dir} {}", self.at.ip(), self.at.port(), self.settings);
         command.args(settings.split(' '));
@@ -182,7 +184,8 @@ pub struct S3Server {
 impl S3Server {
     /// Starts SeaweedFS, which takes ten fixed ports on `ip`.
     pub async fn start(ip: IpAddr) -> anyhow::Result<Self> {
-        let (dir, at) = (tempfile::tempdir()?, SocketAddr::new(ip, 8333));
+        let dir = tempfile::tempdir()?;
+        let at = SocketAddr::new(ip, 8333);
         let login = serde_json::json!([{"accessKey": "key", "secretKey": STORE_SECRET}]);
         let users = serde_json::json!([{"name": "t", "credentials": login, "actions": ["Admin"]}]);
         fs::write(dir.path().join("s3.json"), format!("{{\"identities\": {users}}}"))?;
@@ -269,7 +272,8 @@ pub async fn withholding_proxy(
     server: SocketAddr,
     holds: watch::Receiver<bool>,
 ) -> std::io::Result<JoinSet<()>> {
-    let (listener, mut task) = (TcpListener::bind(at).await?, JoinSet::new());
+    let listener = TcpListener::bind(at).await?;
+    let mut task = JoinSet::new();
     task.spawn(async move {
         let mut connections = JoinSet::new();
         while let Ok((client, _)) = listener.accept().await {

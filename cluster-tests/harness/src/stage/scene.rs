@@ -157,7 +157,8 @@ impl Scene {
         numbers: &[String],
         kill: Kill,
     ) -> Result<(), StageError> {
-        let (caller, callee) = (&stage.caller, &stage.callee);
+        let caller = &stage.caller;
+        let callee = &stage.callee;
         match self.phase {
             StagePhase::Committed => {
                 Stage::trigger_all(callee, numbers, Trigger::Ring).await?;
@@ -197,7 +198,8 @@ impl Scene {
 
 /// Returns the calls for which either party has received any message.
 fn calls_with_messages(stage: &Stage, numbers: &[String]) -> Vec<String> {
-    let (caller, callee) = (stage.caller.ledger(), stage.callee.ledger());
+    let caller = stage.caller.ledger();
+    let callee = stage.callee.ledger();
     let received = |number: &&String| {
         let answered = |call: &Entry| call.events.iter().any(|event| event.way == Way::Received);
         caller.call(number).is_some_and(answered) || callee.call(number).is_some()

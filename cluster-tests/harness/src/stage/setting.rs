@@ -58,7 +58,8 @@ impl Stage {
     }
 
     fn set(cluster: Cluster, options: &ClusterOptions, seed: u64) -> Result<Self, StageError> {
-        let (caller, callee) = (cluster.site().caller(), cluster.site().callee());
+        let caller = cluster.site().caller();
+        let callee = cluster.site().callee();
         let caller_over = cluster.over(options.caller_over)?;
         let callee_over = cluster.over(options.callee_over)?;
         let caller = Agent::start_over(caller_over, caller, seed.wrapping_mul(2))?;

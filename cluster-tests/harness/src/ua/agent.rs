@@ -155,7 +155,8 @@ impl Agent {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(AgentError::Stopped(self.local)),
                 Err(_) => {
-                    let (address, what) = (self.local, what.to_owned());
+                    let address = self.local;
+                    let what = what.to_owned();
                     return Err(AgentError::Late { address, what, limit });
                 }
             }
@@ -230,7 +231,8 @@ impl Run {
 
     fn read_ready(&mut self) {
         for _ in 0..READ_BATCH {
-            let (direct, buffer) = (&self.direct, &mut self.buffer);
+            let direct = &self.direct;
+            let buffer = &mut self.buffer;
             let read = self.socket.try_io(Interest::READABLE, || direct.recv_from(buffer));
             let Ok((length, from)) = read else { return };
             self.take(length, from);

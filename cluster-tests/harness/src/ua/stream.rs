@@ -99,7 +99,8 @@ impl UaStreams {
         socket.listen(QUEUE)?;
         let listener = TcpListener::from_std(socket.into())?;
         let (inbox, received) = mpsc::channel(MESSAGES);
-        let (table, tasks) = (Mutex::default(), TaskTracker::new());
+        let table = Mutex::default();
+        let tasks = TaskTracker::new();
         let sent = Mutex::default();
         let closed = AtomicU64::new(0);
         let inner =
@@ -150,7 +151,8 @@ impl Inner {
     /// Replaces UDP with the actual transport in Via and Contact.
     fn written_for(&self, datagram: &Bytes) -> Bytes {
         let text = String::from_utf8_lossy(datagram);
-        let (local, name) = (self.local, self.over.param());
+        let local = self.local;
+        let name = self.over.param();
         let via = format!("SIP/2.0/{} {local};", name.to_uppercase());
         text.replace(&format!("SIP/2.0/UDP {local};"), &via)
             .replace(&format!("@{local}>"), &format!("@{local};transport={name}>"))

@@ -30,7 +30,8 @@ pub(super) struct Browser {
 
 impl Browser {
     pub(super) async fn start(dir: &Path) -> Self {
-        let (profile, end) = (dir.join("chromium"), Instant::now() + TIMEOUT);
+        let profile = dir.join("chromium");
+        let end = Instant::now() + TIMEOUT;
         let mut command = Command::new("chromium");
         command.args(FLAGS.split(' ')).arg(format!("--user-data-dir={}", profile.display()));
         command.arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*");
@@ -120,7 +121,8 @@ impl Browser {
             "it.scrollIntoView({block: 'center'}); window.box = it.getBoundingClientRect()";
         self.with(selector, "", locate).await;
         let mut event = self.eval("({x: box.x + box.width / 2, y: box.y + box.height / 2})").await;
-        (event["button"], event["clickCount"]) = ("left".into(), 1.into());
+        event["button"] = "left".into();
+        event["clickCount"] = 1.into();
         for kind in ["mousePressed", "mouseReleased"] {
             event["type"] = kind.into();
             self.call("Input.dispatchMouseEvent", event.clone()).await;

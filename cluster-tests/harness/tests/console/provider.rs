@@ -48,8 +48,8 @@ impl Provider {
         let tls = rustls::ServerConfig::builder().with_no_client_auth();
         let tls = tls.with_single_cert(vec![own.cert.der().clone()], private.into()).unwrap();
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (issuer, key) =
-            (format!("https://{}", socket.local_addr().unwrap()), KeyPair::generate().unwrap());
+        let issuer = format!("https://{}", socket.local_addr().unwrap());
+        let key = KeyPair::generate().unwrap();
         let metadata = json!({
             "issuer": issuer, "authorization_endpoint": format!("{issuer}/authorize?realm=1"),
             "token_endpoint": format!("{issuer}/token"), "jwks_uri": format!("{issuer}/keys"),
@@ -74,7 +74,8 @@ impl Provider {
 
     /// Returns the `[admin.oidc]` section for this provider.
     pub(super) fn section(&self) -> String {
-        let (issuer, dir) = (&self.issuer, self.dir.path().display());
+        let issuer = &self.issuer;
+        let dir = self.dir.path().display();
         format!(
             "[admin.oidc]\nissuer = '{issuer}'\nclient_id = 'holdline'\nca_file = '{dir}/ca.pem'\n\
              client_secret_file = '{dir}/secret'\ngrant = [\n\

@@ -256,7 +256,9 @@ fn record(call: &mut Committed, change: &CallChange) {
             }
             let transfer = dial.transfer.as_ref();
             call.refers.extend(transfer.and_then(|it| Some(it.refer?.cseq)));
-            (call.canceled, call.declined, call.has_joined) = (false, false, false);
+            call.canceled = false;
+            call.declined = false;
+            call.has_joined = false;
         }
         CallChange::Redial(targets) => {
             call.start_party(targets);
@@ -264,7 +266,8 @@ fn record(call: &mut Committed, change: &CallChange) {
         }
         CallChange::Woken(it) => {
             if let Some(target) = call.targets.get_mut(usize::from(it.attempt)) {
-                (target.flow, target.asleep) = (it.flow, None);
+                target.flow = it.flow;
+                target.asleep = None;
             }
         }
         CallChange::Relocated(it) => {
@@ -273,7 +276,8 @@ fn record(call: &mut Committed, change: &CallChange) {
         }
         CallChange::Accepted(it) => {
             call.accepted.insert(it.attempt, call.late_offer);
-            (call.answered, call.is_ringing) = (true, false);
+            call.answered = true;
+            call.is_ringing = false;
         }
         CallChange::Script(it) => {
             call.has_dropped |= matches!(**it, ScriptChange::Dropped { .. });
@@ -312,7 +316,8 @@ fn record(call: &mut Committed, change: &CallChange) {
         CallChange::Early(early) => call.early.push(early.response.clone()),
         CallChange::Cancel(_) => call.canceled = true,
         CallChange::Answer(_) => {
-            (call.answered, call.is_ringing) = (true, false);
+            call.answered = true;
+            call.is_ringing = false;
             if call.is_scripted {
                 let tried = (0..).take_while(|it| call.is_tried(*it)).count();
                 call.bridged = u16::try_from(tried).unwrap_or(u16::MAX);

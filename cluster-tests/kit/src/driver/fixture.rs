@@ -118,7 +118,8 @@ pub fn response_tagged(request: &Message, status: u16, sdp: &str, tag: &str) -> 
 
 /// Returns a request from the caller in the dialog that our response created.
 pub fn request_from_caller(method: &str, cseq: u32, answer: &Message, sdp: &str) -> String {
-    let (from, to) = (answer.from().text(), answer.to().text());
+    let from = answer.from().text();
+    let to = answer.to().text();
     let call_id = answer.call_id();
     in_dialog(method, cseq, "192.0.2.10", (&from, &to, call_id), sdp)
 }

@@ -257,7 +257,8 @@ impl World {
     pub fn commit_held(&mut self) {
         for command in std::mem::take(&mut self.held) {
             let reply = self.state.apply(&Command::Call(command.clone()));
-            let (call, step) = (command.call, command.step);
+            let call = command.call;
+            let step = command.step;
             // A duplicate proposal may be applied after the call has advanced.
             let committed = self.state.calls.get(&call).map(|record| record.step);
             let late = committed.is_some_and(|committed| step < committed);
@@ -297,7 +298,8 @@ impl World {
     /// Reports the outcome of the withheld proposals as unknown.
     pub fn leave_held_undecided(&mut self) {
         for command in std::mem::take(&mut self.held) {
-            let (call, step) = (command.call, command.step);
+            let call = command.call;
+            let step = command.step;
             self.input(Input::Decided { call, step, outcome: Err(Undecided) });
         }
     }
@@ -317,10 +319,12 @@ impl World {
     pub fn replace_engine(&mut self, configure: impl FnOnce(&mut CallEngine)) -> CallEngine {
         let successor = NodeId(3 - self.owner.0);
         self.state.transfer(self.now, self.owner, successor, TransferReason::Failure);
-        (self.owner, self.epoch) = (successor, self.state.slots[&SLOT].epoch);
+        self.owner = successor;
+        self.epoch = self.state.slots[&SLOT].epoch;
         let old = std::mem::replace(&mut self.engine, (self.build)(&self.state, self.epoch));
         configure(&mut self.engine);
-        (self.suspended, self.decide) = (false, Decide::Commit);
+        self.suspended = false;
+        self.decide = Decide::Commit;
         self.held.clear();
         self.sent.clear();
         self.load_outages();
@@ -344,7 +348,8 @@ impl World {
     /// Delivers a message that reached the first node at `arrived`.
     pub fn receive_queued(&mut self, flow: Flow, bytes: impl Into<Bytes>, arrived: Millis) {
         let bytes = bytes.into();
-        let (whose, ours) = (flow.peer.ip().to_string(), flow.local.ip().to_string());
+        let whose = flow.peer.ip().to_string();
+        let ours = flow.local.ip().to_string();
         self.topology.record_received(&whose, &ours, &bytes);
         let message = Message::parse(bytes).unwrap().with_arrival(Some(arrived));
         self.input(Input::Sip { flow, message, slot: SLOT });

@@ -262,7 +262,8 @@ impl<T: Time> Call<T> {
     pub(super) fn forget(&mut self, cx: &mut Cx<'_, T>) {
         let byes = self.clients.iter_mut().filter(|it| it.method == UaMethod::Bye);
         byes.for_each(Client::abandon);
-        (self.is_forgotten, cx.entry.over) = (true, true);
+        self.is_forgotten = true;
+        cx.entry.over = true;
     }
 
     /// Returns whether a BYE was sent or accepted.

@@ -72,7 +72,8 @@ impl<T> Client<T> {
 impl<T: Time> Call<T> {
     /// Sends the initial INVITE, or a copy of it.
     pub(super) fn invite(&mut self, cx: &mut Cx<'_, T>, plan: &CallerPlan, to: SocketAddr) {
-        let (path, user) = (cx.path, self.user());
+        let path = cx.path;
+        let user = self.user();
         let uri = format!("sip:{}@{}", plan.number, plan.to);
         let name = if path.flavor == Flavor::Plain { "" } else { "\"Alice, A.\" " };
         let from = format!("{name}<sip:{user}@{}>;tag={}", path.host, self.tag);
@@ -178,13 +179,15 @@ impl<T: Time> Call<T> {
 
     fn send_cancel(&mut self, cx: &mut Cx<'_, T>, index: usize) {
         let invite = &self.clients[index];
-        let (to, cancel) = (invite.to, invite.sibling(UaMethod::Cancel, &invite.request));
+        let to = invite.to;
+        let cancel = invite.sibling(UaMethod::Cancel, &invite.request);
         self.start(cx, UaMethod::Cancel, to, &cancel);
     }
 
     /// Sends the ACK for a 2xx, unless it was sent before. It answers an offer in the 2xx.
     pub(super) fn acknowledge(&mut self, cx: &mut Cx<'_, T>, index: usize) {
-        let (client, is_initial) = (&self.clients[index], self.is_initial(index));
+        let client = &self.clients[index];
+        let is_initial = self.is_initial(index);
         let (Some(200..=299), None, Some(dialog)) = (client.status(), &client.ack, &self.dialog)
         else {
             return;
@@ -287,12 +290,15 @@ impl<T: Time> Call<T> {
     }
 
     fn on_final(&mut self, cx: &mut Cx<'_, T>, index: usize, response: &UaMessage, status: u16) {
-        let (kind, is_initial) = (Kind::of(response), self.is_initial(index));
+        let kind = Kind::of(response);
+        let is_initial = self.is_initial(index);
         cx.record_received(kind, false);
         self.agenda.retain(|(_, it)| ![Step::Cancel(index), Step::GiveUp(index)].contains(it));
         let client = &mut self.clients[index];
-        (client.resend, client.state) = (None, State::Completed(status, response.raw.clone()));
-        let (method, planned) = (client.method, client.planned);
+        client.resend = None;
+        client.state = State::Completed(status, response.raw.clone());
+        let method = client.method;
+        let planned = client.planned;
         if status < 300 && matches!(method, UaMethod::Invite | UaMethod::Update) {
             self.media.agree(&client.request.body, &response.body);
             cx.entry.remote_audio = self.media.remote_audio();
@@ -334,7 +340,8 @@ impl<T: Time> Call<T> {
             self.dialog.iter_mut().for_each(|dialog| dialog.refresh_target(response, cx.path));
             return self.acknowledge(cx, index);
         };
-        let (ack, duplicate_to) = (plan.ack, plan.duplicate_to);
+        let ack = plan.ack;
+        let duplicate_to = plan.duplicate_to;
         self.is_confirmed = true;
         self.open_dialog(cx, response);
         if let Some(to) = duplicate_to {
@@ -366,7 +373,8 @@ impl<T: Time> Call<T> {
 
     /// Handles a final response in a transaction that has completed or timed out.
     fn on_final_again(&self, cx: &mut Cx<'_, T>, index: usize, response: &UaMessage, status: u16) {
-        let (kind, client) = (Kind::of(response), &self.clients[index]);
+        let kind = Kind::of(response);
+        let client = &self.clients[index];
         if matches!(client.method, UaMethod::Bye | UaMethod::Cancel) {
             return cx.record_received(kind, true);
         }
@@ -388,7 +396,8 @@ impl<T: Time> Call<T> {
 
     pub(super) fn tick_client(&mut self, cx: &mut Cx<'_, T>, index: usize) {
         let Some(resend) = &mut self.clients[index].resend else { return };
-        let (due, has_ended) = (resend.due(cx.now), self.has_ended());
+        let due = resend.due(cx.now);
+        let has_ended = self.has_ended();
         let client = &mut self.clients[index];
         match due {
             Due::Nothing => {}
@@ -407,7 +416,8 @@ impl<T: Time> Call<T> {
         let client = &self.clients[index];
         cx.anomaly(Anomaly::Unanswered(client.method));
         // An INVITE times out together with its CANCEL.
-        let (method, invite) = (client.method, self.pending_invite(client.request.branch()));
+        let method = client.method;
+        let invite = self.pending_invite(client.request.branch());
         cx.entry.over |= invite.is_some_and(|invite| self.is_initial(invite));
         invite.into_iter().chain([index]).for_each(|index| self.clients[index].abandon());
         if method == UaMethod::Bye {

@@ -152,7 +152,8 @@ impl UaDialog {
 
     /// Sends all requests to `to`, with the Request-URI `uri`.
     pub(super) fn pin(&mut self, uri: &str, to: SocketAddr) {
-        (self.target, self.fixed) = (uri.to_owned(), Some(to));
+        self.target = uri.to_owned();
+        self.fixed = Some(to);
     }
 
     /// Takes the remote target from a target refresh request or its 2xx (section 12.2).

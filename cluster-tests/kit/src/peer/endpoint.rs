@@ -176,7 +176,8 @@ impl<T: Time> Endpoint<T> {
     }
 
     fn place(&mut self, now: T, ledger: &mut Ledger<T>, plan: CallerPlan) {
-        let (tag, call_id) = (self.ids.token(), self.ids.token());
+        let tag = self.ids.token();
+        let call_id = self.ids.token();
         let entry = Entry::new(&plan.number, UaRole::Caller, &call_id);
         let index = self.add(ledger, entry, Call::new(Role::Caller(plan.clone()), tag));
         self.with(now, ledger, index, |call, cx| call.invite(cx, &plan, plan.to));
@@ -193,7 +194,8 @@ impl<T: Time> Endpoint<T> {
     }
 
     fn unknown(&mut self, now: T, ledger: &mut Ledger<T>, from: SocketAddr, message: UaMessage) {
-        let (kind, is_new) = (Kind::of(&message), message.tag("to").is_none());
+        let kind = Kind::of(&message);
+        let is_new = message.tag("to").is_none();
         let status = match kind {
             Kind::Request(UaMethod::Invite) if is_new => {
                 return self.take(now, ledger, from, message);
@@ -264,7 +266,9 @@ impl<T: Time> Endpoint<T> {
         let (Some(call), Some(entry)) = (self.calls.get_mut(index), ledger.entry(index)) else {
             return;
         };
-        let (path, ids, out) = (&self.path, &mut self.ids, &mut self.out);
+        let path = &self.path;
+        let ids = &mut self.ids;
+        let out = &mut self.out;
         handle(&mut call.machine, &mut Cx { now, from: self.from, path, entry, ids, out });
         let next = call.machine.deadline();
         if let Some(old) = std::mem::replace(&mut call.armed, next) {

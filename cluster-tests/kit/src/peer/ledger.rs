@@ -270,7 +270,8 @@ pub struct Ledger<T> {
 
 impl<T> Default for Ledger<T> {
     fn default() -> Self {
-        let (entries, strays) = (Vec::new(), Vec::new());
+        let entries = Vec::new();
+        let strays = Vec::new();
         Self { entries, by_number: HashMap::new(), strays, unrecorded_strays: 0 }
     }
 }

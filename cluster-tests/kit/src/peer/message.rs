@@ -108,8 +108,8 @@ impl UaMessage {
     pub fn parse(datagram: &Bytes) -> Result<Self, Malformed> {
         let end = datagram.windows(4).position(|w| w == b"\r\n\r\n").ok_or(Malformed::NoEnd)?;
         let head = std::str::from_utf8(&datagram[..end]).map_err(|_| Malformed::NotText)?;
-        let (mut lines, mut fields) =
-            (head.split("\r\n"), Vec::<(Range<_>, Range<_>)>::with_capacity(16));
+        let mut lines = head.split("\r\n");
+        let mut fields = Vec::<(Range<_>, Range<_>)>::with_capacity(16);
         let first = lines.next().unwrap_or_default();
         let start = read_start(first).ok_or(Malformed::BadStart)?;
         let mut head = String::with_capacity(end);
@@ -128,7 +128,9 @@ impl UaMessage {
                 fields.push((append(long_name(name.trim())), append(value.trim())));
             }
         }
-        let (body, raw, cseq) = (datagram.slice(end + 4..), datagram.clone(), (0, UaMethod::Other));
+        let body = datagram.slice(end + 4..);
+        let raw = datagram.clone();
+        let cseq = (0, UaMethod::Other);
         let mut message = Self { start, body, raw, head, fields, cseq, branch: String::new() };
         message.cseq = message.check()?;
         message.branch = syntax::param(message.top_via(), "branch").unwrap_or_default().to_owned();
@@ -316,7 +318,9 @@ fn read_start(line: &str) -> Option<UaStartLine> {
         return (100..700).contains(&status).then_some(UaStartLine::Response { status });
     }
     let mut parts = line.split(' ');
-    let (method, uri, version) = (parts.next()?, parts.next()?, parts.next()?);
+    let method = parts.next()?;
+    let uri = parts.next()?;
+    let version = parts.next()?;
     let whole = version == "SIP/2.0" && parts.next().is_none() && !method.is_empty();
     whole.then(|| UaStartLine::Request { method: UaMethod::read(method), uri: uri.to_owned() })
 }

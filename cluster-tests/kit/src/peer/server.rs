@@ -105,7 +105,8 @@ impl<T: Time> Call<T> {
         if self.servers[index].status().is_some() {
             return;
         }
-        let (request, path) = (&self.servers[index].request, cx.path);
+        let request = &self.servers[index].request;
+        let path = cx.path;
         let is_invite = request.cseq().1 == UaMethod::Invite;
         let tag = (status > 100).then_some(self.tag.as_str());
         let mut draft = path.product(Draft::response(request, status, tag), "Server");
@@ -153,7 +154,8 @@ impl<T: Time> Call<T> {
         request: UaMessage,
         (from, at): (SocketAddr, SocketAddr),
     ) {
-        let (kind, method) = (Kind::of(&request), request.cseq().1);
+        let kind = Kind::of(&request);
+        let method = request.cseq().1;
         if method == UaMethod::Ack {
             return self.on_ack(cx, &request, at);
         }
@@ -183,7 +185,8 @@ impl<T: Time> Call<T> {
 
     /// Validates a new request (RFC 3261 section 12.2.2). Returns a status if it gets no further.
     fn validate(&mut self, cx: &mut Cx<'_, T>, request: &UaMessage, at: SocketAddr) -> Option<u16> {
-        let (kind, (number, method)) = (Kind::of(request), request.cseq());
+        let kind = Kind::of(request);
+        let (number, method) = request.cseq();
         let dialog =
             self.dialog.as_mut().filter(|_| self.is_confirmed || method == UaMethod::Prack);
         let dialog = match (method, dialog) {
@@ -218,7 +221,8 @@ impl<T: Time> Call<T> {
 
     fn on_in_dialog(&mut self, cx: &mut Cx<'_, T>, index: usize) {
         let request = &self.servers[index].request;
-        let (kind, method) = (Kind::of(request), request.cseq().1);
+        let kind = Kind::of(request);
+        let method = request.cseq().1;
         let is_relayed = request.header(MARKER).is_some();
         let is_glare = self.clients.iter().any(|it| it.method == method && it.is_pending());
         let (status, wait_ms) = match (method, self.in_dialog()) {
@@ -280,7 +284,8 @@ impl<T: Time> Call<T> {
     }
 
     fn on_ack(&mut self, cx: &mut Cx<'_, T>, ack: &UaMessage, at: SocketAddr) {
-        let (kind, has_ended) = (Kind::of(ack), self.has_ended());
+        let kind = Kind::of(ack);
+        let has_ended = self.has_ended();
         let is_its = |it: &Server<T>| it.request.cseq() == (ack.cseq().0, UaMethod::Invite);
         let index = self.servers.iter().position(is_its);
         let Some((index, status)) = index.and_then(|it| Some((it, self.servers[it].status()?)))
@@ -319,7 +324,8 @@ impl<T: Time> Call<T> {
 
     pub(super) fn tick_server(&mut self, cx: &mut Cx<'_, T>, index: usize) {
         let Some(resend) = &mut self.servers[index].resend else { return };
-        let (due, has_ended) = (resend.due(cx.now), self.has_ended());
+        let due = resend.due(cx.now);
+        let has_ended = self.has_ended();
         let is_initial = !self.is_caller() && index == 0;
         let server = &mut self.servers[index];
         let is_accepted = server.status().is_some_and(|status| status < 300);

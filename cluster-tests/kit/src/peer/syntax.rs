@@ -60,7 +60,10 @@ pub(super) fn sent_by(via: &str) -> Option<SocketAddr> {
 
 /// Splits a header value at its commas, except those in quotes or angle brackets.
 pub(super) fn split_list(value: &str) -> Vec<&str> {
-    let (mut quoted, mut escaped, mut angle, mut start) = (false, false, false, 0);
+    let mut quoted = false;
+    let mut escaped = false;
+    let mut angle = false;
+    let mut start = 0;
     let mut parts = Vec::new();
     for (at, c) in value.char_indices() {
         match c {
@@ -98,7 +101,9 @@ pub(crate) fn streams(sdp: &[u8]) -> Vec<&[u8]> {
 pub(super) fn origin(sdp: &[u8]) -> Option<([&str; 3], u64)> {
     let line = std::str::from_utf8(sdp).ok()?.lines().find_map(|line| line.strip_prefix("o="))?;
     let mut fields = line.splitn(4, ' ');
-    let (user, session, version) = (fields.next()?, fields.next()?, fields.next()?);
+    let user = fields.next()?;
+    let session = fields.next()?;
+    let version = fields.next()?;
     Some(([user, session, fields.next()?], version.parse().ok()?))
 }
 

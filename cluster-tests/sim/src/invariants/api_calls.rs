@@ -83,7 +83,8 @@ fn number(party: u8, request: u64) -> String {
 }
 
 fn new_call(request: u64) -> NewCall {
-    let (tenant, key) = (Name::from(TENANT), request.to_be_bytes());
+    let tenant = Name::from(TENANT);
+    let key = request.to_be_bytes();
     let party = |party| Destination::Number(number(party, request));
     NewCall {
         key: RequestKey::new(&tenant, Some(&key), [0; 16], &key),

@@ -25,7 +25,9 @@ pub(crate) fn pay(hosts: &[Host], now_ms: u64) {
     let due = if now_ms.is_multiple_of(EVERY_MS) { 2 } else { 0 };
     for host in hosts.iter().cycle().skip(turn).take(due) {
         let Some(api) = host.started().map(|started| started.api) else { continue };
-        let (key, note, actor) = (turn.to_string(), String::new(), host.id.to_string());
+        let key = turn.to_string();
+        let note = String::new();
+        let actor = host.id.to_string();
         host.spawn(async move {
             let at = api.now();
             let top_up = TopUp { tenant: TENANT.into(), key, amount: AMOUNT, note, actor, at };
@@ -58,7 +60,8 @@ impl Charges {
             self.unlimited += account.charged - self.total;
         }
         self.unlimited = self.unlimited.min(excess(account));
-        (self.total, self.had_limit) = (account.charged, has_limit);
+        self.total = account.charged;
+        self.had_limit = has_limit;
     }
 
     fn is_overspent(self, account: &Account) -> bool {
@@ -86,7 +89,8 @@ pub(crate) fn violations(
     cdrs: &[Cdr],
     charges: Charges,
 ) -> anyhow::Result<Vec<String>> {
-    let (account, ledger) = (account(state)?, state.scan_keyed(&[], usize::MAX)?);
+    let account = account(state)?;
+    let ledger = state.scan_keyed(&[], usize::MAX)?;
     let keys = ledger.into_iter().map(|(_, entry): (_, LedgerEntry)| entry.top_up.key);
     let paid = AMOUNT.scaled(keys.collect::<BTreeSet<_>>().len() as u64, 1);
     let ratings = || cdrs.iter().map(|cdr| &cdr.rating);

@@ -49,7 +49,9 @@ impl Sequence {
         let body = std::str::from_utf8(&message.body).ok()?;
         let origin = body.lines().find_map(|line| line.strip_prefix("o="))?;
         let mut words = origin.split(' ');
-        let (user, session, version) = (words.next()?, words.next()?, words.next()?);
+        let user = words.next()?;
+        let session = words.next()?;
+        let version = words.next()?;
         let version: u64 = version.parse().ok()?;
         let key = (to, message.call_id().to_owned(), format!("{user} {session}"));
         let highest = self.versions.entry(key).or_insert(version);

@@ -19,7 +19,6 @@ pub enum SimInbox {
     Sip(mpsc::Sender<Vec<Datagram>>),
     /// A node's gossip socket.
     Gossip(mpsc::Sender<(SocketAddr, Bytes)>),
-    /// A user agent.
     UserAgent,
 }
 
@@ -160,7 +159,8 @@ impl NetState {
             self.counts.unbound += 1;
             return None;
         };
-        let (host, inbox) = (*host, inbox.clone());
+        let host = *host;
+        let inbox = inbox.clone();
         if self.link(from_host, host).drops(bytes.len()) {
             self.lose(from_host, from, to);
             return None;

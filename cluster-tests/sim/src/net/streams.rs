@@ -205,10 +205,12 @@ impl NetState {
             return self.put(connection, 1, SegmentKind::Reset);
         };
         listener.waiting.push_back(connection);
-        let (run, waker) = (listener.run, listener.waker.take());
+        let run = listener.run;
+        let waker = listener.waker.take();
         self.later.extend(waker.map(Later::Wake));
         if let Some(end) = self.end(connection, 1) {
-            (end.run, end.state) = (run, StreamEndState::Open);
+            end.run = run;
+            end.state = StreamEndState::Open;
         }
         self.put(connection, 1, SegmentKind::SynAck);
     }
@@ -422,7 +424,8 @@ impl AsyncWrite for SimStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !std::mem::replace(&mut self.shut, true) {
-            let (connection, end) = (self.connection, self.end);
+            let connection = self.connection;
+            let end = self.end;
             self.interface.net.lock().put(connection, end, SegmentKind::Fin);
         }
         Poll::Ready(Ok(()))

@@ -12,7 +12,8 @@ use crate::world::{USER_AGENTS, World};
 
 impl Run {
     pub(super) fn play_between_sites(&mut self, fault: SiteFault) -> anyhow::Result<()> {
-        let (layout, nodes) = (self.world.layout, self.world.layout.nodes);
+        let layout = self.world.layout;
+        let nodes = self.world.layout.nodes;
         let leader = self.world.leader().context("the cluster has no leader")?;
         // The target is the leader in half of the runs.
         let step = if self.rng.chance(500) { 0 } else { self.rng.between(1, nodes as u64 - 1) };
@@ -36,7 +37,8 @@ impl Run {
             }
             SiteFault::Path => {
                 let other = layout.site_with((layout.site_of(target) + 1) % layout.sites);
-                let (faults, ends) = (cuts(&other), [site, other].concat());
+                let faults = cuts(&other);
+                let ends = [site, other].concat();
                 self.cut(&faults, ends, Condition::PathDown, FAULT_MS)?;
             }
             SiteFault::RollingRestart => {

@@ -39,7 +39,8 @@ impl Listener {
         std::thread::spawn(move || {
             body.lines().map_while(Result::ok).all(|line| sender.blocking_send(line).is_ok())
         });
-        let (mut id, mut data) = (None, None);
+        let mut id = None;
+        let mut data = None;
         while let Some(line) = lines.recv().await {
             if let Some(value) = line.strip_prefix("id: ") {
                 id = Some(value.to_owned());

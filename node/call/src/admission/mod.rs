@@ -253,7 +253,8 @@ impl<'r> Router<'r> {
             numbers.screened.route_by = Some(RouteBy::Trunk(trunk.clone()));
         } else if named.target.is_none() {
             numbers.screened.uri = numbers.screened.uri.or_else(|| in_to.clone());
-            let (routing, screened) = (&self.env.routing, &mut numbers.screened);
+            let routing = &self.env.routing;
+            let screened = &mut numbers.screened;
             if *request.message.method() != Method::Invite
                 || !routing.deliver_from(&caller.trunk, screened, self.steps)
             {
@@ -300,7 +301,8 @@ impl<'r> Router<'r> {
         (caller, numbers): (&Caller, &CallNumbers),
         uri: &str,
     ) -> Result<Option<Vec<Target>>, Unroutable> {
-        let (env, registrar) = (self.env, self.registrar);
+        let env = self.env;
+        let registrar = self.registrar;
         let callee = Callee { env, registrar, call: &numbers.screened, uri };
         match callee.locate(now) {
             LocatedUri::Foreign => Ok(None),
@@ -338,7 +340,8 @@ impl<'r> Router<'r> {
         uri: &str,
         dialled_by: Option<&Rules>,
     ) -> CallNumbers {
-        let (routing, number) = (&self.env.routing, Routing::number(invite.from().uri));
+        let routing = &self.env.routing;
+        let number = Routing::number(invite.from().uri);
         let asserted =
             if routing.has_rules() { rewrite::asserted_numbers(invite) } else { Vec::new() };
         let origin = self.origin(now, caller, &number);

@@ -42,8 +42,8 @@ impl Router<'_> {
         uri: &str,
     ) {
         if uri.contains(';') && self.env.routing.is_network(&caller.trunk) {
-            let (uri, origin) =
-                (screened.routed_uri(uri).to_owned(), self.origin(now, caller, calling));
+            let uri = screened.routed_uri(uri).to_owned();
+            let origin = self.origin(now, caller, calling);
             self.env.routing.accept_portability(&uri, &origin, screened, self.steps);
         }
     }

@@ -31,7 +31,8 @@ impl Lookup<'_> {
         let admission = &record.admission;
         let server =
             router.env.routing.trunk(&from.trunk).filter(|_| !admission.demand.is_emergency)?;
-        let (rules, called) = (&server.policy.inbound, &admission.demand.called);
+        let rules = &server.policy.inbound;
+        let called = &admission.demand.called;
         let result = Routing::portability(contact, called, rules);
         if !from.is_lookup {
             // An ordinary redirect server may look numbers up too, and leave the routing to us.
@@ -60,7 +61,8 @@ impl Lookup<'_> {
         result: &RouteBy,
     ) -> Redirected {
         let Self { record, from } = self;
-        let (routing, admission) = (Arc::clone(&router.env.routing), &record.admission);
+        let routing = Arc::clone(&router.env.routing);
+        let admission = &record.admission;
         let number = if let RouteBy::Ported(number) = result { number.as_deref() } else { None };
         let origin = router.origin(now, caller, &admission.demand.caller);
         let routed = CallOrigin { tenant: &admission.tenant, route_by: Some(result), ..origin };
@@ -98,7 +100,8 @@ impl Lookup<'_> {
         let mut targets = Vec::new();
         for target in found {
             if target.trunk != from.trunk && router.may_receive_invite(record, &target) {
-                let (uri, redirects) = (with_portability(&target.uri, number), from.redirects);
+                let uri = with_portability(&target.uri, number);
+                let redirects = from.redirects;
                 let target = Target { uri, redirects, fields: diversions().collect(), ..target };
                 targets.extend(router.builder(now).further(rewriter, target));
             }

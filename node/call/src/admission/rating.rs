@@ -13,7 +13,8 @@ pub(super) fn price(
     origin: &CallOrigin<'_>,
     steps: &mut Steps,
 ) -> (Pricing, Option<Cause>) {
-    let (number, is_emergency) = (&admit.demand.called, admit.demand.is_emergency);
+    let number = &admit.demand.called;
+    let is_emergency = admit.demand.is_emergency;
     // A target that replaces another dialog was not selected by a route.
     for target in admit.targets.iter_mut().filter(|it| it.cost.is_none() && !is_emergency) {
         target.cost = routing.cost_rate(&target.trunk, number, origin);

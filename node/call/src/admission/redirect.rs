@@ -235,7 +235,8 @@ impl Router<'_> {
         contact: &str,
         (redirection, invite): (&Message, &Message),
     ) {
-        let (from, to) = (self.env.routing.trust(from), self.env.routing.trust(&target.trunk));
+        let from = self.env.routing.trust(from);
+        let to = self.env.routing.trust(&target.trunk);
         let between = TrustBoundary { from, to, is_withheld: is_withheld(invite) };
         let mut fields = embedded_fields(contact);
         for name in CARRIED {
@@ -297,7 +298,8 @@ impl Router<'_> {
             return self.env.reached_from(flow, target.into_iter().collect());
         }
         let is_emergency = self.is_routed_emergency(now, (caller, numbers), uri);
-        let (env, registrar) = (self.env, self.registrar);
+        let env = self.env;
+        let registrar = self.registrar;
         let callee = Callee { env, registrar, call: &numbers.screened, uri: routed };
         match callee.locate(now) {
             LocatedUri::Targets(_) | LocatedUri::Absent if is_emergency => {}
@@ -315,7 +317,8 @@ impl Router<'_> {
                 return Vec::new();
             }
         }
-        let (routing, names) = (&self.env.routing, &*self.env.names);
+        let routing = &self.env.routing;
+        let names = &*self.env.names;
         let choice = match is_same {
             true => self.selector.choose(routing, names, &trunk_request),
             false => self.selector.choose_with_lookup(routing, names, &trunk_request, self.steps),

@@ -55,12 +55,14 @@ impl Rewriter<'_> {
     /// Applies the rules to a target. Returns `None` if the edits exceed the size limits of a
     /// record.
     pub(crate) fn target(&self, target: Target, steps: &mut Steps) -> Option<Target> {
-        let (record, invite) = (self.record, self.invite);
+        let record = self.record;
+        let invite = self.invite;
         let stages = self.stages(Some(&target.trunk));
         if stages.iter().all(|(_, rules)| *rules == Rules::NONE) {
             return Some(target);
         }
-        let (from, to) = (record.admission.caller_id.clone(), format!("<{}>", record.admission.to));
+        let from = record.admission.caller_id.clone();
+        let to = format!("<{}>", record.admission.to);
         // The caller is withheld from this user, so Copy actions must not leak the identity.
         let is_hidden = target.trunk.as_str() == USERS && is_withheld(invite);
         let shown = target.from.clone().unwrap_or_else(|| from.clone());
@@ -222,7 +224,8 @@ impl DraftInvite<'_> {
             let new = address.and_then(|it| with_uri(identity, &with_user_phone(it.uri)?, true));
             new.unwrap_or_else(|| identity.to_owned())
         };
-        (self.from, self.to) = (marked(&self.from), marked(&self.to));
+        self.from = marked(&self.from);
+        self.to = marked(&self.to);
         // A device's Contact must stay as it was registered.
         let is_trunk = self.target.trunk.as_str() != USERS;
         if let Some(uri) = with_user_phone(&self.target.uri).filter(|_| is_trunk) {

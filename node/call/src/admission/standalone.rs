@@ -79,7 +79,8 @@ impl Router<'_> {
     /// Returns the user that a Request-URI stands for, by name or by a number. The numbers of a PBX
     /// stand for its extensions.
     fn user_at(&mut self, now: Millis, call: &IdentifiedCall) -> Option<Aor> {
-        let (message, uri) = (&call.request.message, call.request.message.request_uri()?);
+        let message = &call.request.message;
+        let uri = call.request.message.request_uri()?;
         if self.registrar.tenant_of(uri).is_some() {
             return self.registrar.local_aor(uri);
         }
@@ -91,14 +92,16 @@ impl Router<'_> {
 
     /// Returns the user who sent a request, with its name or one of its numbers in From.
     fn sender_of(&self, call: &IdentifiedCall) -> Option<Aor> {
-        let (caller, message) = (&call.caller, &call.request.message);
+        let caller = &call.caller;
+        let message = &call.request.message;
         let by_name = || self.registrar.placed_by(&caller.trunk, message.from().uri);
         super::calling_user(self.env, self.registrar, caller, message.from().uri).or_else(by_name)
     }
 
     /// Admits a subscription to the dialogs of a user, who must belong to the subscriber's tenant.
     fn watching(&self, id: CallId, call: &IdentifiedCall, user: &Aor) -> Result<Admit, Unroutable> {
-        let (flow, message) = (call.request.flow, &call.request.message);
+        let flow = call.request.flow;
+        let message = &call.request.message;
         if self.tenant_of(user).as_ref() != Some(&call.caller.tenant) {
             return Err(TRANSIT);
         }
@@ -137,8 +140,10 @@ impl Router<'_> {
     ) -> Result<Destinations, Unroutable> {
         let tenant = mailbox.as_ref().and_then(|user| self.tenant_of(user));
         let Some((user, tenant)) = mailbox.zip(tenant) else { return self.route(now, call) };
-        let (flow, message) = (call.request.flow, &call.request.message);
-        let (routing, names) = (&self.env.routing, &*self.env.names);
+        let flow = call.request.flow;
+        let message = &call.request.message;
+        let routing = &self.env.routing;
+        let names = &*self.env.names;
         let targets = self.selector.voicemail(routing, names, (&tenant, user.user()), flow.local);
         let targets = self.env.reached_from(flow, targets);
         let Some(first) = targets.first() else {
@@ -168,8 +173,10 @@ impl Router<'_> {
         mut destinations: Destinations,
         is_lamp: bool,
     ) -> Result<Admit, Unroutable> {
-        let (method, caller) = (call.request.message.method(), &call.caller);
-        let (routing, screened) = (&self.env.routing, &destinations.numbers.screened);
+        let method = call.request.message.method();
+        let caller = &call.caller;
+        let routing = &self.env.routing;
+        let screened = &destinations.numbers.screened;
         // Anyone may call and write to the numbers in the table, and a user to the users of any
         // tenant, but not watch or signal them.
         let transit = routing.trunk(&caller.trunk).filter(|_| !is_lamp);

@@ -268,7 +268,8 @@ impl StirEditor<'_> {
     }
 
     fn sign(&mut self, now: Millis, call: &mut StirCall<'_>, draft: &mut DraftInvite<'_>) {
-        let (trunk, utc) = (draft.target.trunk.clone(), self.env.utc_offset.to_utc(now));
+        let trunk = draft.target.trunk.clone();
+        let utc = self.env.utc_offset.to_utc(now);
         let Some(claims) = self.claims(utc, call, draft) else {
             return self.steps.record(|| format!("trunk \"{trunk}\": no signature is added"));
         };
@@ -277,7 +278,8 @@ impl StirEditor<'_> {
             Kind::Base | Kind::Div(_) => "div",
         };
         self.steps.record(|| {
-            let (orig, dest) = (&claims.orig, claims.dest.join(", "));
+            let orig = &claims.orig;
+            let dest = claims.dest.join(", ");
             format!("trunk \"{trunk}\": signed from {orig} to {dest} as {kind}")
         });
         let known = call.signed.iter().find(|(known, _)| *known == claims).map(|it| it.1.clone());

@@ -50,7 +50,8 @@ impl Bridge {
         invite: ReceivedRequest,
         is_successor: bool,
     ) {
-        (self.has_no_offer, self.is_successor) = (!invite.message.has_sdp(), is_successor);
+        self.has_no_offer = !invite.message.has_sdp();
+        self.is_successor = is_successor;
         cx.leg(CALLER).serve(Served::Invite, invite, None);
     }
 
@@ -151,7 +152,8 @@ impl Bridge {
     }
 
     pub(super) fn forget_ringing(&mut self) {
-        (self.ringing, self.early_again_at) = (None, None);
+        self.ringing = None;
+        self.early_again_at = None;
     }
 
     /// Returns the early dialog of a request if it is not yet in the record. Relayed requests are a
@@ -292,7 +294,9 @@ pub(super) fn needs_commit(cx: &Scope<'_>, attempt: u16, message: &Message) -> b
 
 /// Handles a provisional response for which [`needs_commit`] holds.
 pub(super) fn on_early_media(cx: &mut Scope<'_>, attempt: u16, message: Message) {
-    let (record, leg, response) = (cx.record, LegId::Outbound(attempt), message.bytes().clone());
+    let record = cx.record;
+    let leg = LegId::Outbound(attempt);
+    let response = message.bytes().clone();
     if !record.is_pending(attempt) || record.is_given_up() {
         return;
     }
@@ -327,7 +331,8 @@ pub(super) fn relay_to_caller(cx: &mut Scope<'_>, attempt: u16, message: &Messag
 
 /// Builds the change that answers the caller with a target's 2xx.
 pub(super) fn answer(cx: &Scope<'_>, callee: Accepted, success: &Message) -> Option<CallChange> {
-    let (record, invite) = (cx.record, invite_of(cx)?);
+    let record = cx.record;
+    let invite = invite_of(cx)?;
     let tag = caller_tag(record, callee.attempt, success);
     let caller = cx.view(CALLER).inbound_dialog(invite, &tag, cx.env.hosts());
     let longest = record.terms().map_or(cx.env.options.max_call_duration, |it| it.max_duration);

@@ -29,7 +29,8 @@ impl Budget {
 
     /// Proposes a renewal or the end if one is due. Returns `false` if there is nothing to do.
     pub(super) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
-        let (reservations, now) = (cx.record.reservations(), cx.now);
+        let reservations = cx.record.reservations();
+        let now = cx.now;
         let Some((reason, until)) = reservations.iter().find_map(|it| it.exhausted.zip(it.until))
         else {
             self.verify_by = None;
@@ -65,7 +66,8 @@ impl Budget {
 /// Returns whether a tenant that pays for the call has lost money or gained a limit since the call's
 /// reservations were checked.
 fn is_revoked(cx: &Scope<'_>) -> bool {
-    let (record, revocations) = (cx.record, &cx.env.revocations);
+    let record = cx.record;
+    let revocations = &cx.env.revocations;
     let checked_at = record.funds.as_ref().map_or(0, |funds| funds.checked_at);
     let mut payers = record.payers().filter(|payer| payer.answered_at.is_some());
     !revocations.is_empty()

@@ -117,7 +117,8 @@ impl Branch {
         if std::mem::replace(&mut self.is_released, true) {
             return;
         }
-        let (record, attempt) = (cx.record, self.attempt);
+        let record = cx.record;
+        let attempt = self.attempt;
         let early = self.early.take().and_then(|it| Message::parse(it).ok());
         let early = early.filter(|it| it.to().tag.is_some());
         let dialog = early.and_then(|early| callee_dialog(record, attempt, &early, cx.env.hosts()));
@@ -220,14 +221,16 @@ impl Dialer {
         attempt: u16,
         resend_at: Option<Millis>,
     ) {
-        let (record, sent_at) = (cx.record, resend_at.is_none().then_some(cx.now));
+        let record = cx.record;
+        let sent_at = resend_at.is_none().then_some(cx.now);
         let Some(invite) = self.invite.as_deref() else { return };
         if record.asleep(attempt).is_some() {
             return self.waker.start(cx, attempt);
         }
         // The last round waits for Timer B, because no other target could take the call.
         let has_next = usize::from(record.round().end) < record.targets.len();
-        let (leg, mut silent_at) = (LegId::Outbound(attempt), None);
+        let leg = LegId::Outbound(attempt);
+        let mut silent_at = None;
         let is_resumed = record.early_of(attempt).is_some() || cx.view(leg).is_cut();
         // The target may be ringing, and its responses lost with a silent node. It is then neither blamed
         // nor abandoned before the address is declared dead.
@@ -259,7 +262,8 @@ impl Dialer {
         message: &Message,
         is_known: bool,
     ) -> bool {
-        let (record, status) = (cx.record, status_of(message));
+        let record = cx.record;
+        let status = status_of(message);
         let is_pending = record.is_pending(attempt);
         if let Some(branch) = self.branch(attempt) {
             // A lookup has only a final response, so its 100 Trying is no progress.
@@ -298,7 +302,8 @@ impl Dialer {
     pub(super) fn ringing(&mut self, record: &CallRecord, attempt: u16, message: &Message) {
         self.ringing.retain(|early| is_uncommitted(record, early));
         if self.ringing.iter().all(|early| early.attempt != attempt) {
-            let (status, ringing) = (status_of(message), message.bytes().clone());
+            let status = status_of(message);
+            let ringing = message.bytes().clone();
             let early = Early { attempt, status, response: Bytes::new(), rseq: None, ringing };
             self.ringing.reserve_exact(1);
             self.ringing.push(early);
@@ -317,7 +322,8 @@ impl Dialer {
         attempt: u16,
         message: &Message,
     ) -> Option<Accepted> {
-        let (record, leg) = (cx.record, LegId::Outbound(attempt));
+        let record = cx.record;
+        let leg = LegId::Outbound(attempt);
         let Some(dialog) = callee_dialog(record, attempt, message, cx.env.hosts()) else {
             cx.out.dropped(DropReason::StrayResponse);
             return None;
@@ -351,13 +357,15 @@ impl Dialer {
 
     /// Handles a failure response: proposes a redirect, a retry, failover, or the end of dialing.
     pub(super) fn on_failure(&mut self, cx: &mut Scope<'_>, attempt: u16, message: Message) {
-        let (record, leg) = (cx.record, LegId::Outbound(attempt));
+        let record = cx.record;
+        let leg = LegId::Outbound(attempt);
         if !record.is_pending(attempt) {
             // The consequences are already committed, so the ACK may be sent.
             cx.leg(leg).ack_failure(RequestKind::Invite, &message, None);
             return self.finish_loser(cx, leg);
         }
-        let (status, response) = (status_of(&message), message.bytes().clone());
+        let status = status_of(&message);
+        let response = message.bytes().clone();
         let is_open = record.round().len() == 1 && !record.is_given_up();
         let is_shared = record.script().is_some_and(Script::is_simultaneous);
         if is_shared
@@ -487,8 +495,12 @@ impl Dialer {
     /// Acts on the committed outcome of dialing.
     pub(super) fn stop(&mut self, cx: &mut Scope<'_>) {
         self.cancel_unwanted(cx, None);
-        (self.invite, self.redirected, self.release_at, self.over_at) = (None, None, None, None);
-        (self.ringing, self.waker) = (Vec::new(), Waker::default());
+        self.invite = None;
+        self.redirected = None;
+        self.release_at = None;
+        self.over_at = None;
+        self.ringing = Vec::new();
+        self.waker = Waker::default();
     }
 
     /// Releases the targets that were given up before their address was declared dead. Their CANCEL has
@@ -502,7 +514,8 @@ impl Dialer {
 
     /// Cancels the legs that are no longer wanted, and drops the INVITE transactions that are over.
     pub(super) fn cancel_unwanted(&mut self, cx: &mut Scope<'_>, resend_at: Option<Millis>) {
-        let (record, mut is_any_ringing) = (cx.record, false);
+        let record = cx.record;
+        let mut is_any_ringing = false;
         for attempt in self.branches.iter().map(|branch| branch.attempt).collect::<Vec<_>>() {
             let id = LegId::Outbound(attempt);
             let is_unwanted = |leg: &LegRecord| match leg.state {
@@ -595,7 +608,8 @@ impl Dialer {
 
     /// Acts on the next deadline that is due. Returns `false` if there is none.
     pub(super) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
-        let (record, now) = (cx.record, cx.now);
+        let record = cx.record;
+        let now = cx.now;
         if !record.is_dialing() {
             return false;
         }
@@ -620,7 +634,8 @@ impl Dialer {
             }
             _ if record.answer_by <= now => cancel(cx, CancelCause::NoAnswer, None),
             (None, _, Some(branch)) => {
-                (branch.silent_at, branch.slow_at) = (None, None);
+                branch.silent_at = None;
+                branch.slow_at = None;
                 cx.push(CallEvent::Silent(branch.attempt));
             }
             (None, _, None) => return self.waker.act(cx),
@@ -655,7 +670,8 @@ fn progress_deadline(cx: &Scope<'_>, attempt: u16, resend_at: Option<Millis>) ->
 
 /// Returns the round to try if a trunk does not ring in time. A user's device has no such limit.
 fn round_after_slow(cx: &Scope<'_>, attempt: u16) -> Option<u16> {
-    let (record, end) = (cx.record, cx.record.round().end);
+    let record = cx.record;
+    let end = cx.record.round().end;
     let slow = record.target(LegId::Outbound(attempt))?;
     if slow.trunk.as_str() == Target::USERS || record.round().len() > 1 {
         return None;
@@ -743,7 +759,8 @@ pub(super) fn is_recorded(record: &CallRecord, leg: LegId, success: &Message) ->
 /// Treats a redirect that may not be followed as a failure of the target that sent it.
 pub(super) fn not_forwarded(cx: &mut Scope<'_>, cause: Cause, trigger: CallEvent) {
     let CallEvent::Response(LegId::Outbound(attempt), _, redirect) = &trigger else { return };
-    let (call, outcome) = (cx.record.call, TransferOutcome::Rejected(cause));
+    let call = cx.record.call;
+    let outcome = TransferOutcome::Rejected(cause);
     cx.out.event(Event::Transfer { call, kind: TransferKind::Forward, outcome });
     let failure =
         BranchFailure { attempt: *attempt, status: 480, response: redirect.bytes().clone() };
@@ -769,7 +786,8 @@ pub(super) fn skip_full_target(record: &CallRecord, rejected: CallChange) -> Opt
 
 /// Gives up a party whose last target is at its concurrent call limit.
 pub(super) fn on_all_full(cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
-    let (record, cause) = (cx.record, EndReason::TrunkFull.cause(UNAVAILABLE));
+    let record = cx.record;
+    let cause = EndReason::TrunkFull.cause(UNAVAILABLE);
     if record.is_dialing() {
         fail(cx, Fail::new(record.attempt, HangupBy::Switch, cause), trigger);
     } else {
@@ -780,7 +798,8 @@ pub(super) fn on_all_full(cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
 /// Returns a copy of a target with credentials (401, 407) or a longer session interval (422), if
 /// the failure asks for that and we can comply.
 fn retry(cx: &Scope<'_>, attempt: u16, failure: &Message) -> Option<Target> {
-    let (view, targets) = (cx.view(LegId::Outbound(attempt)), &cx.record.targets);
+    let view = cx.view(LegId::Outbound(attempt));
+    let targets = &cx.record.targets;
     let target = view.target.filter(|_| targets.len() < limits::MAX_TARGETS)?;
     let fields = if failure.status() == Some(422) {
         session_timer::longer(target, failure)?
@@ -806,7 +825,8 @@ fn retry(cx: &Scope<'_>, attempt: u16, failure: &Message) -> Option<Target> {
 /// Handles the failure or timeout of a target: proposes the end of its leg, the next round, or the
 /// end of dialing.
 fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent) {
-    let (record, trigger) = (cx.record, Some(trigger));
+    let record = cx.record;
+    let trigger = Some(trigger);
     let BranchFailure { attempt, status, .. } = failure;
     let has_responded = !failure.response.is_empty();
     let earlier = record.best.as_deref().filter(|best| rank(best) <= rank(&failure));
@@ -847,8 +867,8 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     let outcome = match contacts.and_then(|left| Message::parse(left).ok()) {
         Some(left) => {
             let cause = EndReason::NextContact.cause_with(status_of(&left), best.status);
-            let (disposition, response) =
-                (Disposition::of_failure(best.status), left.bytes().clone());
+            let disposition = Disposition::of_failure(best.status);
+            let response = left.bytes().clone();
             Fail { disposition, response, ..Fail::new(best.attempt, HangupBy::Switch, cause) }
         }
         None => failed_with(cx, best),
@@ -906,8 +926,10 @@ fn next_round(
     is_to_user: bool,
     reached: &[Option<Device>],
 ) -> Option<u16> {
-    let (targets, index) = (&cx.record.targets, usize::from(cx.record.round().end));
-    let (failed, next) = (targets.get(usize::from(cx.record.attempt))?, targets.get(index)?);
+    let targets = &cx.record.targets;
+    let index = usize::from(cx.record.round().end);
+    let failed = targets.get(usize::from(cx.record.attempt))?;
+    let next = targets.get(index)?;
     // The contacts of a 3xx are also tried in turn (section 8.1.3.4). A redirect that preceded the
     // admission of this call does not count.
     let is_contact = next.redirects > targets.first()?.redirects;
@@ -934,7 +956,8 @@ fn is_udp_fallback(tcp: &Target, udp: &Target) -> bool {
 /// Returns the peer's address if the target after this leg's is its UDP fallback.
 pub(super) fn udp_fallback(record: &CallRecord, leg: LegId) -> Option<SocketAddr> {
     let LegId::Outbound(attempt) = leg else { return None };
-    let (tried, next) = (record.target(leg)?, record.targets.get(usize::from(attempt) + 1)?);
+    let tried = record.target(leg)?;
+    let next = record.targets.get(usize::from(attempt) + 1)?;
     is_udp_fallback(tried, next).then_some(tried.flow.peer)
 }
 

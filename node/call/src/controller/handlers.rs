@@ -89,7 +89,8 @@ impl Commit {
             is_in(*id, LegState::Closed)
                 || (is_in(*id, LegState::Releasing) && notified != Some(*id))
         });
-        let (released, was_transferring) = (released.collect(), transfer::is_in_progress(record));
+        let released = released.collect();
+        let was_transferring = transfer::is_in_progress(record);
         let was_answered = record.answer.is_some();
         let moving = record
             .ends
@@ -218,7 +219,8 @@ impl Handlers {
     /// Repeats the ACKs, 2xx responses and NOTIFY of a takeover if they went through a silent node whose
     /// address has now been declared dead. The move's re-INVITE must not overtake them.
     pub(super) fn repeat_after_loss(&mut self, cx: &mut Scope<'_>) {
-        let (record, now) = (cx.record, cx.now);
+        let record = cx.record;
+        let now = cx.now;
         let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
         if self.relay.since_takeover(now).is_none_or(|ms| ms >= timeout_ms) {
             return;
@@ -256,7 +258,8 @@ impl Handlers {
 
     /// Handles a request that has matched a leg (RFC 3261 section 12.2.2).
     pub(super) fn on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
-        let (method, cseq) = (request.message.method().clone(), request.message.cseq().number);
+        let method = request.message.method().clone();
+        let cseq = request.message.cseq().number;
         let is_of_invite = leg == LegId::Inbound && cseq == cx.record.admission.cseq;
         if method == Method::Cancel && is_of_invite {
             return cx.push(CallEvent::Request(leg, request));
@@ -631,7 +634,8 @@ impl Handlers {
     }
 
     fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
-        let (message, record) = (&request.message, cx.record);
+        let message = &request.message;
+        let record = cx.record;
         if vacancy::is_ours(record, leg, message) {
             if let Err(rejection) = vacancy::on_request(cx, leg, &request) {
                 self.relay.reject(cx, leg, &request, rejection);
@@ -866,7 +870,9 @@ impl Handlers {
 
     /// Acts on the committed outcome of our own re-INVITE.
     fn on_offer_answered(&mut self, cx: &mut Scope<'_>, change: &OfferAnswered, commit: &Commit) {
-        let (record, leg, status) = (cx.record, change.leg, change.status);
+        let record = cx.record;
+        let leg = change.leg;
+        let status = change.status;
         if !matches!(status, 481 | 408 | dialer::FLOW_FAILED) {
             self.liveness.mark_active(record, leg);
             self.bridge.on_activity(record, leg, &Method::Invite);
@@ -943,7 +949,8 @@ impl Handlers {
     }
 
     fn on_admitted(&mut self, cx: &mut Scope<'_>) {
-        let (call, admission) = (cx.record.call, &cx.record.admission);
+        let call = cx.record.call;
+        let admission = &cx.record.admission;
         cx.out.event(Event::Admitted { call, trunk: admission.trunk.clone() });
         if !admission.permit.marks.is_empty() {
             cx.out.event(Event::Marked { call });
@@ -969,7 +976,8 @@ impl Handlers {
         trigger: Option<CallEvent>,
         commit: &Commit,
     ) {
-        let (call, cdr) = (cx.record.call, commit.cdr);
+        let call = cx.record.call;
+        let cdr = commit.cdr;
         if let CallChange::End(end) = change {
             cx.out.event(Event::Ended {
                 call,

@@ -80,7 +80,8 @@ impl Hangup {
 /// Handles a BYE, or the CANCEL of the initial INVITE.
 pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
     let record = cx.record;
-    let (is_bye, cseq) = (*request.message.method() == Method::Bye, request.message.cseq().number);
+    let is_bye = *request.message.method() == Method::Bye;
+    let cseq = request.message.cseq().number;
     let is_caller = record.side_of(leg) == Some(Side::Caller);
     match (record.leg(leg).map(|leg| leg.state), record.phase) {
         // The caller retransmits the CANCEL, which then reaches the successor call.
@@ -117,7 +118,8 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
                 let relayed = record.dialog(*other).map_or(0, |it| it.relayed_cseq(cseq));
                 *number = relayed.min(Dialog::MAX_CSEQ - 1).max(*number);
             }
-            (end.hung_up, end.q850) = (Some((leg, cseq)), q850_of(&request.message));
+            end.hung_up = Some((leg, cseq));
+            end.q850 = q850_of(&request.message);
             cx.propose(CallChange::End(end), Some(CallEvent::Request(leg, request)));
         }
         // A retransmission, a BYE that crossed ours, or a CANCEL after the final response, which has

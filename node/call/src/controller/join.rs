@@ -51,7 +51,8 @@ impl Join {
 
     /// Proposes the next step toward connecting the two ends. Returns `false` if there is none.
     pub(super) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
-        let (record, now) = (cx.record, cx.now);
+        let record = cx.record;
+        let now = cx.now;
         self.retry_at.take_if(|at| *at <= now);
         if record.cancel.is_some() {
             return false;
@@ -176,7 +177,8 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     if record.phase != Phase::Confirmed || record.vacant_end().is_some() {
         return None;
     }
-    let (caller, callee) = (end(Side::Caller)?, end(Side::Callee)?);
+    let caller = end(Side::Caller)?;
+    let callee = end(Side::Callee)?;
     // SDP that the peers exchange with each other is relayed, so it cannot differ.
     let may_differ = caller.offers() > 0 || callee.offers() > 0;
     let is_settled = caller.offer().is_none() && callee.offer().is_none();
@@ -239,7 +241,8 @@ pub(super) fn on_response(
             ..offer.clone()
         }))
     } else {
-        let (status, sdp) = (status_of(&response), Sdp::in_message(response.bytes()));
+        let status = status_of(&response);
+        let sdp = Sdp::in_message(response.bytes());
         let target = cx.new_target(leg, &response, None);
         let session_by = session_timer::expiry(record, cx.now, TimerRewrite::Keep, &response);
         CallChange::OfferAnswered(Box::new(OfferAnswered { leg, status, sdp, target, session_by }))

@@ -170,8 +170,10 @@ impl Liveness {
             // An outstanding probe may be about to time out because we could not receive.
             self.abandon_probe(cx, side);
             let watch = side.of_mut(&mut self.watches).get_or_insert_default();
-            (watch.probe_at, watch.verification) = (Some(at), Verification::Probing);
-            (watch.silent_rounds, watch.is_active) = (0, false);
+            watch.probe_at = Some(at);
+            watch.verification = Verification::Probing;
+            watch.silent_rounds = 0;
+            watch.is_active = false;
             watch.silent_at = None;
         }
     }
@@ -179,7 +181,8 @@ impl Liveness {
     /// Records that a peer has used its dialog, which is as good as a response to a probe.
     pub(super) fn mark_active(&mut self, record: &CallRecord, leg: LegId) {
         if let Some(watch) = record.side_of(leg).and_then(|side| self.watch(side)) {
-            (watch.is_active, watch.missed) = (true, 0);
+            watch.is_active = true;
+            watch.missed = 0;
         }
     }
 
@@ -229,7 +232,8 @@ impl Liveness {
         if Side::BOTH.into_iter().all(is_settled) && self.confirm_survival(cx) {
             return true;
         }
-        let (record, now) = (cx.record, cx.now);
+        let record = cx.record;
+        let now = cx.now;
         for side in Side::BOTH.into_iter().filter(|_| record.phase == Phase::Confirmed) {
             let is_due =
                 self.watch(side).and_then(|it| it.probe_at.take_if(|at| *at <= now)).is_some();
@@ -334,7 +338,8 @@ impl Liveness {
         if status_of(&response) == 408 && schedule(cx, side).is_some_and(|it| it.is_excused) {
             return self.on_timeout(cx, leg);
         }
-        let (status, is_update) = (status_of(&response), *response.method() == Method::Update);
+        let status = status_of(&response);
+        let is_update = *response.method() == Method::Update;
         watch.missed = 0;
         watch.no_update |= is_update && matches!(status, 405 | 501);
         match status {
@@ -393,7 +398,8 @@ impl Liveness {
             return cx.push(CallEvent::Gone(leg, 408));
         }
         for watch in self.watches.iter_mut().flatten() {
-            (watch.verification, watch.probe_at) = (Verification::Probing, Some(cx.now));
+            watch.verification = Verification::Probing;
+            watch.probe_at = Some(cx.now);
         }
     }
 

@@ -55,7 +55,8 @@ impl Call {
     /// 4.3): both use connections, the connections differ, and the number of Vias is the same. The first
     /// attempt may be delivered after the second, and must not replace it.
     pub(crate) fn is_restart(&self, env: &Environment, request: &ReceivedRequest) -> bool {
-        let (before, flow) = (self.caller_flow(), request.flow);
+        let before = self.caller_flow();
+        let flow = request.flow;
         let vias =
             |request: &ReceivedRequest| request.message.header_values(HeaderName::Via).count();
         before.transport.is_reliable()

@@ -63,7 +63,8 @@ pub(super) fn propose(
     (from, request): (LegId, &ReceivedRequest),
     needed: &Needed,
 ) -> Result<(), Rejection> {
-    let (record, cseq) = (cx.record, request.message.cseq().number);
+    let record = cx.record;
+    let cseq = request.message.cseq().number;
     let mut media = record.media.as_deref().cloned().ok_or(NO_PORTS)?;
     match *needed {
         Needed::Reject(rejection) => return Err(rejection),
@@ -99,7 +100,8 @@ pub(super) fn play(media: &mut CallMedia, cseq: u32, digit: Digit) {
 /// Proposes another anchor: a new one if the call's is lost and no leg's move has taken the media along,
 /// or the former one if a peer has declined a planned move. Returns whether it did.
 pub(super) fn act(cx: &mut Scope<'_>) -> bool {
-    let (record, env) = (cx.record, cx.env);
+    let record = cx.record;
+    let env = cx.env;
     let is_relayed = record.phase == Phase::Confirmed && env.media.is_some();
     let Some(media) = record.media.as_deref().filter(|_| is_relayed) else { return false };
     let mut next = if relocation::may_return(cx) && has_declined_relay(cx) {
@@ -225,7 +227,8 @@ pub(super) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bo
 
 /// Proposes the CSeq number of the INFO for a digit that has arrived as an RTP event.
 pub(super) fn on_digit(cx: &mut Scope<'_>, digit: Digit) {
-    let (record, to) = (cx.record, digit.to);
+    let record = cx.record;
+    let to = digit.to;
     // A move acknowledges only our latest request, so none may follow a re-INVITE of ours.
     let is_free = record.leg(to).is_some_and(|leg| !leg.is_leaving() && leg.offer().is_none());
     let is_up = matches!(record.phase, Phase::Answered | Phase::Confirmed);
@@ -253,7 +256,8 @@ pub(super) fn send_digit(cx: &mut Scope<'_>, request: &LocalRequest, digit: Digi
 
 /// Parses the digit of an INFO. Neither format has an RFC, and both are in common use.
 fn digit_in(info: &Message, to: LegId) -> Option<Digit> {
-    let (kind, body) = (info.content_type()?, std::str::from_utf8(info.body()).ok()?);
+    let kind = info.content_type()?;
+    let body = std::str::from_utf8(info.body()).ok()?;
     let field = |name: &str| {
         let mut fields = body.lines().filter_map(|line| line.split_once('='));
         fields.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())

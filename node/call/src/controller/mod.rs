@@ -192,7 +192,9 @@ impl Call {
 
     fn split<'a>(&'a mut self, ctx: &'a mut Ctx<'_>) -> (Scope<'a>, &'a mut Handlers) {
         let Self { record, legs, agenda, handlers, .. } = self;
-        let (now, env, users) = (ctx.now, ctx.env, ctx.users);
+        let now = ctx.now;
+        let env = ctx.env;
+        let users = ctx.users;
         (Scope { now, env, users, out: ctx.out, record, legs, agenda }, handlers)
     }
 
@@ -421,7 +423,8 @@ impl Call {
         }
         // The caller has a provisional response and no longer retransmits, so the rejection needs a
         // transaction that retransmits it until the ACK.
-        let (reason, flow) = (rejection.1, invite.flow);
+        let reason = rejection.1;
+        let flow = invite.flow;
         ctx.out.event(Event::RequestRejected { reason, method: "INVITE", flow });
         self.record.failed(&Fail::new(0, HangupBy::Switch, cause), ctx.now, CdrId::default());
         bridge::send_failure(&mut self.split(ctx).0, None);

@@ -240,7 +240,8 @@ fn check(cx: &Scope<'_>, bridge: &Bridge, from: LegId, is_in_doubt: bool) -> Opt
 /// Handles the CANCEL of a re-INVITE (section 9.2). It needs no commit, because a re-INVITE can
 /// always succeed despite a CANCEL.
 pub(super) fn on_cancel(cx: &mut Scope<'_>, from: LegId, cancel: &ReceivedRequest) {
-    let (cseq, branch) = (cancel.message.cseq().number, cancel.message.top_via().branch);
+    let cseq = cancel.message.cseq().number;
+    let branch = cancel.message.top_via().branch;
     let is_known = cx
         .record
         .leg(from)
@@ -270,7 +271,8 @@ pub(super) fn on_response(
     (to, sent_cseq): (LegId, u32),
     response: Message,
 ) {
-    let (status, kind) = (status_of(&response), RequestKind::Relayed(sent_cseq));
+    let status = status_of(&response);
+    let kind = RequestKind::Relayed(sent_cseq);
     if to == LegId::Inbound && (200..300).contains(&status) {
         // The caller could not accept a re-INVITE without having our 2xx.
         bridge.mark_acked(cx);
@@ -318,7 +320,8 @@ fn settled(
     (to, sent_cseq): (LegId, u32),
     response: &Message,
 ) -> Option<CallChange> {
-    let (record, is_success) = (cx.record, status_of(response) < 300);
+    let record = cx.record;
+    let is_success = status_of(response) < 300;
     let sessions = record.legs.iter().flat_map(|leg| &leg.session);
     let known = sessions.flat_map(|it| it.reinvite.iter().chain(&it.previous));
     let known = known.filter(|it| {
@@ -402,8 +405,8 @@ fn ack(cx: &mut Scope<'_>, known: &Reinvite, resend_at: Option<Millis>) {
     if known.exchange.is_local() {
         return;
     }
-    let (mut leg, kind) =
-        (cx.leg(known.exchange.to), RequestKind::Relayed(known.exchange.sent_cseq));
+    let mut leg = cx.leg(known.exchange.to);
+    let kind = RequestKind::Relayed(known.exchange.sent_cseq);
     if known.is_success() {
         let body = (!known.ack.is_empty()).then(|| AckBody::Relayed(known.ack.clone()));
         leg.ack(kind, body.as_ref(), resend_at);

@@ -85,7 +85,8 @@ impl Relay {
         from: LegId,
         request: &ReceivedRequest,
     ) -> bool {
-        let (message, cseq) = (&request.message, request.message.cseq().number);
+        let message = &request.message;
+        let cseq = request.message.cseq().number;
         if is_superseded(cx, from, message) {
             return true;
         }
@@ -122,7 +123,8 @@ impl Relay {
         from: LegId,
         request: &Message,
     ) -> Option<Rejection> {
-        let (cseq, seen) = (request.cseq().number, cx.leg(from).leg.peer.seen_cseq);
+        let cseq = request.cseq().number;
+        let seen = cx.leg(from).leg.peer.seen_cseq;
         let to =
             cx.record.opposite(from).filter(|_| cseq > seen && *request.method() != Method::Bye);
         // The numbers at the top of the other dialog's range must remain for our BYE.
@@ -312,7 +314,8 @@ pub(super) fn cseq_to_commit(
     let to = record
         .opposite(from)
         .filter(|_| matches!(record.phase, Phase::Answered | Phase::Confirmed))?;
-    let (dialog, cseq) = (record.dialog(to)?, request.cseq().number);
+    let dialog = record.dialog(to)?;
+    let cseq = request.cseq().number;
     let sent_cseq = dialog.relayed_cseq(cseq);
     let is_ahead = sent_cseq > dialog.local_cseq.saturating_add(limits::CSEQ_AHEAD);
     is_ahead.then_some(CallChange::CseqAdvanced(Exchange { from, cseq, to, sent_cseq }))
@@ -328,8 +331,8 @@ pub(super) fn start(
     rseq: Option<u32>,
     resend_at: Option<Millis>,
 ) {
-    let (is_invite, cseq) =
-        (*request.message.method() == Method::Invite, request.message.cseq().number);
+    let is_invite = *request.message.method() == Method::Invite;
+    let cseq = request.message.cseq().number;
     let note = Relayed {
         to,
         sent_cseq: dialog.relayed_cseq(cseq),
@@ -352,7 +355,8 @@ fn transmit(
     (message, note): (&Message, &Relayed),
     resend_at: Option<Millis>,
 ) {
-    let (kind, to) = (RequestKind::Relayed(note.sent_cseq), cx.view(note.to));
+    let kind = RequestKind::Relayed(note.sent_cseq);
+    let to = cx.view(note.to);
     let mut request = Request::new(kind, message.method().clone(), Content::Relayed(message));
     request.authorization.clone_from(&note.authorization);
     if let Some(rseq) = note.rseq {
@@ -363,7 +367,8 @@ fn transmit(
     if let Some((value, source)) =
         message.header(HeaderName::ReferTo).and_then(|it| Some((it, cx.dialog(from)?)))
     {
-        let (there, here) = (cx.view(from).contact(&source), to.contact(dialog));
+        let there = cx.view(from).contact(&source);
+        let here = to.contact(dialog);
         let value = match cx.may_direct(from, to.id) {
             true => replaces::refer_to(value, &there, &here),
             // The sender may refer only to one of our dialogs, which is then reached at our address.
@@ -423,7 +428,8 @@ pub(super) fn source<'a>(
 /// Handles the final response to a relayed request other than INVITE. Provisional ones are not
 /// relayed (RFC 4320).
 pub(super) fn on_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, response: Message) {
-    let (status, is_update) = (status_of(&response), *response.method() == Method::Update);
+    let status = status_of(&response);
+    let is_update = *response.method() == Method::Update;
     if is_challenge(status) || (status < 300 && (is_update || *response.method() == Method::Prack))
     {
         return cx.push(CallEvent::Response(to, RequestKind::Relayed(sent_cseq), response));
@@ -566,7 +572,8 @@ pub(super) fn on_renumbered(
         return;
     };
     let Some(note) = served.note.clone() else { return };
-    let (key, message) = (served.key, served.request.message.clone());
+    let key = served.key;
+    let message = served.request.message.clone();
     let note = Relayed { sent_cseq: dialog.relayed_cseq(exchange.cseq), authorization, ..note };
     transmit(cx, exchange.from, dialog, (&message, &note), None);
     if let Some(served) = cx.leg(exchange.from).leg.served_mut(key) {
@@ -583,7 +590,8 @@ pub(super) fn leave_early_dialog(cx: &mut Scope<'_>) {
         let Some(ServerTransaction { request, note: Some(note), .. }) = leg.leg.served(key) else {
             continue;
         };
-        let (to, kind) = (note.to, RequestKind::Relayed(note.sent_cseq));
+        let to = note.to;
+        let kind = RequestKind::Relayed(note.sent_cseq);
         let response = match *request.message.method() == Method::Prack {
             // It acknowledges a response that we sent, so it gets a 2xx (RFC 3262 section 3).
             true => reply::plain(request, 200),

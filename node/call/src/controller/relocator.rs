@@ -262,7 +262,8 @@ impl Move {
 
     /// Looks every T2 for a flow that is not being probed, and proposes the CSeq number for its probe.
     fn probe(&mut self, cx: &mut Scope<'_>, leg: LegId) -> bool {
-        let (now, timers) = (cx.now, cx.env.options.timers);
+        let now = cx.now;
+        let timers = cx.env.options.timers;
         if self.search_at.is_some_and(|at| !self.has_come(cx, at)) {
             return false;
         }
@@ -292,7 +293,8 @@ impl Move {
             state.is_proceeding(RequestKind::Own(offer.request.cseq)) == Some(true)
         });
         let Some(flow) = other_flow(cx, leg.id).filter(|_| !has_responded) else {
-            (self.search_at, self.wake_at) = (Some(next), Some(next));
+            self.search_at = Some(next);
+            self.wake_at = Some(next);
             return false;
         };
         if !self.has_turn(cx, leg.id) {
@@ -308,7 +310,8 @@ impl Move {
 
     /// Proposes the re-INVITE that tells the peer our new address, or gives it up.
     fn announce(&mut self, cx: &mut Scope<'_>, bridge: &Bridge, leg: &LegRecord) -> bool {
-        let (record, timers) = (cx.record, cx.env.options.timers);
+        let record = cx.record;
+        let timers = cx.env.options.timers;
         let Some(path) = leg.path() else { return false };
         // The callee of an API call may have no other end yet.
         let of = record.opposite(leg.id).unwrap_or(leg.id);
@@ -353,7 +356,8 @@ impl Move {
         if reinvite::fail_pending(cx) {
             return true;
         }
-        (self.due_since, self.retry_at) = (None, None);
+        self.due_since = None;
+        self.retry_at = None;
         self.give_up_at.get_or_insert(give_up_at);
         join::propose_offer(cx, leg.id, of, leg.sdp.local.clone());
         true
@@ -439,7 +443,8 @@ fn registered_flows(cx: &Scope<'_>, leg: LegId) -> Vec<Flow> {
 /// Returns a flow that is more likely to reach a silent peer than the leg's own. A NAT admits only the
 /// flow on which its device has registered, and a firewall may know only the leg's first address.
 fn other_flow(cx: &Scope<'_>, leg: LegId) -> Option<Flow> {
-    let (view, lost) = (cx.view(leg), &cx.env.addresses.lost);
+    let view = cx.view(leg);
+    let lost = &cx.env.addresses.lost;
     let own = view.dialog()?.flow;
     let mut flows = registered_flows(cx, leg);
     if flows.is_empty() {
@@ -491,7 +496,8 @@ fn is_relaying(cx: &Scope<'_>) -> bool {
 /// Acknowledges the 2xx responses that a peer may still be sending to a dead address, and stops our
 /// requests from there. A peer ignores an ACK that it does not expect.
 pub(super) fn settle_invites(cx: &mut Scope<'_>, id: LegId) {
-    let (record, addresses) = (cx.record, &cx.env.addresses);
+    let record = cx.record;
+    let addresses = &cx.env.addresses;
     let offered = record.leg(id).and_then(|it| it.session.as_ref()?.offer_cseq);
     let relayed = record.opposite(id).and_then(|from| record.leg(from)?.reinvite());
     let relayed = relayed.filter(|it| it.exchange.to == id && it.is_pending());
@@ -573,8 +579,10 @@ fn is_caller_reachable(cx: &Scope<'_>) -> bool {
 /// Returns the pending and untried targets as a new party, each from an address that works. The new
 /// Call-ID keeps a callee from taking the INVITE for a copy of the first (RFC 3261 section 8.2.2.2).
 fn moved_targets(cx: &Scope<'_>) -> Vec<Target> {
-    let (record, env) = (cx.record, cx.env);
-    let (round, party) = (record.round(), record.next_party());
+    let record = cx.record;
+    let env = cx.env;
+    let round = record.round();
+    let party = record.next_party();
     let remaining = (0..)
         .zip(&record.targets)
         .filter(|(index, _)| *index >= round.end || record.is_pending(*index));

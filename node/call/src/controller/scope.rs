@@ -121,7 +121,8 @@ impl CallEvent {
     fn is_duplicate_of(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Request(leg, one), Self::Request(other_leg, other)) => {
-                let (one, other) = (one.message.cseq(), other.message.cseq());
+                let one = one.message.cseq();
+                let other = other.message.cseq();
                 (leg, one.number, one.method) == (other_leg, other.number, other.method)
             }
             (Self::Response(leg, kind, one), Self::Response(other_leg, other_kind, other)) => {
@@ -269,7 +270,8 @@ impl Outbox {
         if *message.method() == Method::Register && message.to().tag.is_none() {
             let uri = Uri::parse(message.to().uri).ok();
             let user = uri.and_then(|uri| Aor::new(uri.user?, uri.host).ok());
-            let (flow, request) = (*flow, message.bytes().clone());
+            let flow = *flow;
+            let request = message.bytes().clone();
             self.event(Event::RegisterFailed { user, flow, request, status, cause, reason });
         }
     }
@@ -381,7 +383,8 @@ impl<'a> Scope<'a> {
         let Environment { options, routing, .. } = self.env;
         let env =
             LegEnv { now: self.now, timers: options.timers, routing, large: self.env.large() };
-        let (leg, lost) = (&mut self.legs[index], &self.env.addresses.lost);
+        let leg = &mut self.legs[index];
+        let lost = &self.env.addresses.lost;
         let is_left = |local| view.dialog().is_some_and(|dialog| dialog.flow.local != local);
         leg.peer.connection.take_if(|it| lost.contains(&it.local) && is_left(it.local));
         ActiveLeg { leg, view, env, out: self.out }
@@ -420,7 +423,8 @@ impl<'a> Scope<'a> {
         if flow.is_some_and(|came| is_trunk && !self.is_from_peer(id, came)) {
             return None;
         }
-        let (known, reach) = (self.dialog(id)?, self.view(id).reach(self.env.hosts()));
+        let known = self.dialog(id)?;
+        let reach = self.view(id).reach(self.env.hosts());
         dialog::new_target(&known, message, flow.unwrap_or(known.flow), reach)
     }
 
@@ -558,7 +562,9 @@ impl<'a> Scope<'a> {
 
     /// Returns the planner of the call's media, if this node has a relay.
     pub(super) fn planner<'b>(&'b mut self, record: &'b CallRecord) -> Option<Planner<'b>> {
-        let (env, directory, pool) = (self.env, &*self.users.directory, &mut self.out.ports);
+        let env = self.env;
+        let directory = &*self.users.directory;
+        let pool = &mut self.out.ports;
         Some(Planner { env, relay: env.media.as_ref()?, directory, pool, record })
     }
 
@@ -624,7 +630,8 @@ impl<'a> Scope<'a> {
         trigger: Option<CallEvent>,
     ) {
         debug_assert!(self.agenda.proposal.is_none(), "a call has one proposal in flight");
-        let (record, observed) = (self.record, self.agenda.attempts.as_slice());
+        let record = self.record;
+        let observed = self.agenda.attempts.as_slice();
         let is_new = record.is_dialing() && *record.attempts != *observed;
         let arrived = if matches!(change, CallChange::Admit(_)) {
             Some(self.agenda.caller_wait.since)
@@ -716,7 +723,8 @@ pub(super) fn dialog_of<'a>(
     if let Some(dialog) = record.dialog(id) {
         return Some(Cow::Borrowed(dialog));
     }
-    let (view, early) = (LegView::of(record, id), early_response(record)?);
+    let view = LegView::of(record, id);
+    let early = early_response(record)?;
     Some(Cow::Owned(match record.side_of(id)? {
         Side::Caller => {
             let invite = legs.iter().find_map(|leg| leg.served(Served::Invite))?;

@@ -78,7 +78,8 @@ impl Interpreter {
             }
             ScriptStep::Paused(_) if is_due => propose(cx, ScriptChange::Resumed, None),
             ScriptStep::Connected { .. } if is_due => {
-                let (by, cause) = (HangupBy::Timer, EndReason::TimeLimit.cause(200));
+                let by = HangupBy::Timer;
+                let cause = EndReason::TimeLimit.cause(200);
                 match script.outlasts_party() {
                     true => propose(cx, ScriptChange::Dropped { by, cause }, None),
                     false => hangup::end(cx, liveness, (by, cause), None),
@@ -182,7 +183,8 @@ pub(super) fn report_end(cx: &mut Scope<'_>) {
         cx.record.script()
         && *cause == Script::too_many_requests()
     {
-        let (call, cause) = (cx.record.call, cause.clone());
+        let call = cx.record.call;
+        let cause = cause.clone();
         cx.out.event(Event::ScriptFailed { call, reason: "too_many_requests", cause });
     }
 }

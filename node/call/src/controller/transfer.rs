@@ -120,7 +120,8 @@ impl Transfers {
         self.notify_at.take_if(|at| *at <= cx.now);
         let record = cx.record;
         if let Some(referral) = record.referral().filter(|it| it.is_open && it.notice.is_none()) {
-            let (leg, status) = (referral.leg, progress(record, referral));
+            let leg = referral.leg;
+            let status = progress(record, referral);
             if status > referral.notified && self.notify_at.is_none() && !is_busy(cx, leg) {
                 let notice = Notice { request: cx.next_request(leg), status };
                 cx.propose(CallChange::Notify(notice), None);
@@ -246,7 +247,8 @@ pub(super) fn on_routed(
     (relay, bridge): (&mut Relay, &mut Bridge),
     referred: Box<Referred>,
 ) {
-    let (record, leg) = (cx.record, referred.leg);
+    let record = cx.record;
+    let leg = referred.leg;
     if is_retransmission(cx, leg, &referred.request)
         || relay.is_retransmission(cx, leg, &referred.request)
     {
@@ -291,7 +293,8 @@ pub(super) fn on_routed(
 
 /// Sends the 202 if a request is the REFER that has been accepted. Returns whether it is.
 pub(super) fn is_retransmission(cx: &mut Scope<'_>, leg: LegId, request: &ReceivedRequest) -> bool {
-    let (record, message) = (cx.record, &request.message);
+    let record = cx.record;
+    let message = &request.message;
     let is_it = |it: &&Referral| {
         (it.leg, it.refer.cseq) == (leg, message.cseq().number)
             && *message.method() == Method::Refer

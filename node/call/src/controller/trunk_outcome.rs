@@ -32,7 +32,8 @@ pub(super) struct TrunkReport {
 /// Records that a target was sent its INVITE. `since` is `None` if a previous owner sent it; the
 /// earliest possible time is then assumed.
 pub(super) fn attempt_sent(cx: &mut Scope<'_>, target: u16, since: Option<Millis>) -> TrunkReport {
-    let (record, known) = (cx.record, &mut cx.agenda.attempts);
+    let record = cx.record;
+    let known = &mut cx.agenda.attempts;
     let trunk = record.trunk_of(LegId::Outbound(target)).cloned().unwrap_or_default();
     if since.is_some() {
         cx.env.trunks.attempted(&trunk);
@@ -143,7 +144,8 @@ impl TrunkReport {
     fn report(&self, cx: &mut Scope<'_>, attempt: u16, result: InviteOutcome) {
         let Some(target) = cx.record.target(LegId::Outbound(attempt)) else { return };
         let tried_at = self.since.unwrap_or(cx.now);
-        let (trunk, peer) = (target.trunk.clone(), target.flow.peer);
+        let trunk = target.trunk.clone();
+        let peer = target.flow.peer;
         let is_failure = matches!(result, InviteOutcome::Failed { .. } | InviteOutcome::Slow);
         let customer = is_failure.then(|| customer(cx, &trunk)).flatten();
         cx.out.event(Event::Trunk(CallOutcome { trunk, tried_at, peer, customer, result }));

@@ -37,9 +37,11 @@ pub(super) fn on_request(
     from: LegId,
     request: &ReceivedRequest,
 ) -> Result<(), Rejection> {
-    let (record, message) = (cx.record, &request.message);
+    let record = cx.record;
+    let message = &request.message;
     let (leg, dialog) = record.leg(from).zip(record.dialog(from)).ok_or(NO_DIALOG)?;
-    let (cseq, is_invite) = (message.cseq().number, *message.method() == Method::Invite);
+    let cseq = message.cseq().number;
+    let is_invite = *message.method() == Method::Invite;
     if reply::has_bad_extension(message) {
         return Err((ErrorResponse::BadExtension, RejectReason::BadExtension));
     }
@@ -57,8 +59,8 @@ pub(super) fn on_request(
     if !cx.may_change(from) {
         return Err(TOO_MANY);
     }
-    let (exchange, response) =
-        (Exchange::local(from, cseq), success(message, &sdp).ok_or(NO_DIALOG)?);
+    let exchange = Exchange::local(from, cseq);
+    let response = success(message, &sdp).ok_or(NO_DIALOG)?;
     let ([target, _], session_by) = relay::refreshed(cx, exchange, request, &response);
     let targets = [target, None];
     let change = if is_invite {
@@ -85,7 +87,8 @@ pub(super) fn confirm_update(cx: &mut Scope<'_>, from: LegId, request: &Received
 
 /// Returns our answer to an offer, or our own offer if that is empty.
 fn next_sdp(cx: &Scope<'_>, leg: &LegRecord, offer: &[u8]) -> Result<Bytes, Rejection> {
-    let (record, local) = (cx.record, &leg.sdp.local);
+    let record = cx.record;
+    let local = &leg.sdp.local;
     if leg.offer().is_some() {
         return Err(GLARE);
     }

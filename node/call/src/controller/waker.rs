@@ -34,7 +34,8 @@ impl Waker {
         let target = record.target(LegId::Outbound(attempt));
         let Some((target, app)) = target.zip(record.asleep(attempt)) else { return };
         let to = cx.users.binding_of(app).and_then(|binding| binding.push);
-        let (until, has_push_failed) = (cx.now + cx.users.push_wait(), to.is_none());
+        let until = cx.now + cx.users.push_wait();
+        let has_push_failed = to.is_none();
         self.0.push(Wait { attempt, poll_at: cx.now, until, has_push_failed });
         // The notification is sent even if the app has just registered, as it may be asleep again.
         if let Some(to) = to.filter(|_| !record.is_given_up()) {
@@ -53,7 +54,8 @@ impl Waker {
     /// Stops waiting for a REGISTER that nothing will cause.
     pub(super) fn on_push_failed(&mut self, cx: &Scope<'_>, attempt: u16) {
         for wait in self.0.iter_mut().filter(|wait| wait.attempt == attempt) {
-            (wait.has_push_failed, wait.poll_at) = (true, cx.now);
+            wait.has_push_failed = true;
+            wait.poll_at = cx.now;
         }
     }
 
@@ -64,7 +66,8 @@ impl Waker {
     /// Proposes the address of an app that can be dialed, or gives one up. Returns `false` if there is
     /// neither.
     pub(super) fn act(&mut self, cx: &mut Scope<'_>) -> bool {
-        let (record, now) = (cx.record, cx.now);
+        let record = cx.record;
+        let now = cx.now;
         self.0.retain(|wait| wait.is_wanted(record));
         let Some(index) = self.0.iter().position(|wait| wait.poll_at <= now) else { return false };
         let mut wait = self.0.swap_remove(index);

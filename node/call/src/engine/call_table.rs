@@ -84,7 +84,8 @@ impl CallTable {
     /// unknown.
     pub(crate) fn feed(&mut self, ctx: &mut Ctx<'_>, id: CallId, input: CallInput) -> bool {
         let Some(call) = self.calls.get_mut(&id) else { return false };
-        let (was_finished, before) = (call.is_finished(), TrunkCalls::position(call.record()));
+        let was_finished = call.is_finished();
+        let before = TrunkCalls::position(call.record());
         let fate = call.handle(ctx, input);
         self.trunk_calls.moved(before, call.record());
         match (call.is_delayed(), self.delayed.contains(&id)) {

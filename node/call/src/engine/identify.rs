@@ -70,11 +70,13 @@ impl Authenticator<'_> {
             self.out.dropped(DropReason::NotOwner);
             return None;
         };
-        let (message, routing) = (&request.message, &*self.env.routing);
+        let message = &request.message;
+        let routing = &*self.env.routing;
         // Devices keep registrar and proxy credentials apart, and send the latter preemptively.
         let as_registrar = matches!(message.method(), Method::Register | Method::Options);
         let scope = ChallengeScope { realm: "", slot, epoch, as_registrar };
-        let (source, aor) = (source_of(self.env, request), self.claimed_user(message));
+        let source = source_of(self.env, request);
+        let aor = self.claimed_user(message);
         let named = named_in(self.env, request);
         let mut checked = match &named {
             Some(named) => self.check_trunk(now, scope, request, named),
@@ -200,7 +202,8 @@ impl Authenticator<'_> {
         (credentials, trunk, secret): &Named<'_>,
     ) -> Checked {
         let scope = ChallengeScope { realm: &credentials.realm, ..scope };
-        let (hash, hashes) = (hash_request(request), [secret.ha1(credentials)]);
+        let hash = hash_request(request);
+        let hashes = [secret.ha1(credentials)];
         let login = Login::Trunk(&trunk.name);
         match self.registrar.verify_login(
             now,
@@ -334,7 +337,8 @@ pub(super) fn without_tech_prefix(
     caller: &Caller,
     request: ReceivedRequest,
 ) -> ReceivedRequest {
-    let (trunk, uri) = (routing.trunk(&caller.trunk), request.message.request_uri());
+    let trunk = routing.trunk(&caller.trunk);
+    let uri = request.message.request_uri();
     let uri = trunk.zip(uri).and_then(|(trunk, uri)| trunk.without_tech_prefix(uri));
     match uri.and_then(|uri| with_request_uri(&uri, &request.message)) {
         Some(message) => {

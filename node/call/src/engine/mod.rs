@@ -605,7 +605,8 @@ impl CallEngine {
         }
         self.event(Event::Request { method: label(message.method()) });
         let request = ReceivedRequest { flow, message };
-        let (method, tag) = (request.message.method(), request.message.to().tag);
+        let method = request.message.method();
+        let tag = request.message.to().tag;
         if loopback::is_loopback_request(flow, &request.message) {
             if let Some(bytes) = loopback::response(&request) {
                 self.out.response(flow, label(method), 200, bytes);
@@ -652,7 +653,8 @@ impl CallEngine {
         if let Err(reason) = call.check_response(&self.env, (leg, kind), flow, &message) {
             return self.dropped(reason);
         }
-        let (id, record) = (branch.call, is_redirection(&message).then(|| call.record().clone()));
+        let id = branch.call;
+        let record = is_redirection(&message).then(|| call.record().clone());
         // A redirect is resolved before its headers are filtered for the caller.
         let redirected =
             record.and_then(|record| self.router().redirected(now, &record, leg, &message));
@@ -705,7 +707,8 @@ impl CallEngine {
                 if !sender::accepts(&self.env, &mut self.out, (call.record(), leg), &request) {
                     return;
                 }
-                let (id, ReceivedRequest { flow, message }) = (call.record().call, request);
+                let id = call.record().call;
+                let ReceivedRequest { flow, message } = request;
                 match call.filter(&self.env, leg, message) {
                     Some(message) => {
                         _ = self.feed(
@@ -728,7 +731,8 @@ impl CallEngine {
         }
         let may_disclose = self.unreadable.take(now.0.saturating_mul(1_000_000), UNREADABLE);
         if let Some(trunk) = self.env.source(flow).filter(|_| may_disclose) {
-            let (trunk, why) = (trunk.name.clone(), error.explanation.to_string());
+            let trunk = trunk.name.clone();
+            let why = error.explanation.to_string();
             self.event(Event::Unreadable { trunk, why });
         }
         let Some(bytes) = reply::malformed(error, flow) else {
@@ -829,7 +833,8 @@ impl CallEngine {
             let Some(call) = self.calls.get(ended).filter(|_| !self.calls.contains(id)) else {
                 continue;
             };
-            let (record, flow) = (call.record().clone(), call.caller_flow());
+            let record = call.record().clone();
+            let flow = call.caller_flow();
             match self.router().successor(now, &record, id, flow) {
                 Ok(admission) => self.admit(now, id, admission, true),
                 Err(why) => self.not_admitted(why),

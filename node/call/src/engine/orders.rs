@@ -54,7 +54,8 @@ fn plan_transfer(
     if let (None, Err(why)) = (&record.answer, record.check_order(order)) {
         return Some(Err(CallError::Conflict(why.to_owned())));
     }
-    let (kind, timeout) = (TransferKind::Transfer, router.env.options.answer_timeout);
+    let kind = TransferKind::Transfer;
+    let timeout = router.env.options.answer_timeout;
     let party = PartyOrder { tenant, kind, side: *side, to, caller_id: None, timeout };
     Some(router.plan_party(now, record, party))
 }

@@ -133,7 +133,8 @@ impl CallEngine {
         records.sort_by_key(turn);
         let ended = EndedCalls::of(&records);
         let pacer = |from| ResendPacer::new(from, slot, ended);
-        let (mut first, mut later) = (pacer(now), pacer(now.plus_ms(OLDER_AFTER_MS)));
+        let mut first = pacer(now);
+        let mut later = pacer(now.plus_ms(OLDER_AFTER_MS));
         for record in records {
             let id = record.call;
             let resend_at = match record.phase {

@@ -77,7 +77,8 @@ impl TestedCall {
         let at = self.at.map_or(now, |at| engine.env.utc_offset.to_cluster(at));
         match self.route(&mut engine, at, flow) {
             Ok(record) if record.targets.is_empty() && record.program.is_none() => {
-                (found.rejection, found.record) = (Some(rejection_of(&record).0), Some(record));
+                found.rejection = Some(rejection_of(&record).0);
+                found.record = Some(record);
             }
             Ok(record) => {
                 let headers = (0..).map(|attempt| headers(&record, attempt).unwrap_or_default());
@@ -110,7 +111,8 @@ impl TestedCall {
                 format!("call from {source}, tenant {tenant}, at PoP {}", router.env.options.pop)
             });
         }
-        let (id, named) = (CallId { slot: SlotId(0), nonce: 0 }, NamedDialogs::default());
+        let id = CallId { slot: SlotId(0), nonce: 0 };
+        let named = NamedDialogs::default();
         let call =
             IdentifiedCall { request, slot: id.slot, caller: Caller { tenant, trunk }, named };
         let destinations = router.route(now, &call).map_err(Unroutable::cause)?;

@@ -189,7 +189,8 @@ impl CallEngine {
         let received = call.request.clone();
         call.request = without_tech_prefix(&self.env.routing, &call.caller, call.request);
         let routed = self.router().standalone(now, id, epoch, &mut call);
-        (call.request, call.named) = (received, NamedDialogs::default());
+        call.request = received;
+        call.named = NamedDialogs::default();
         match routed {
             Ok(record) => {
                 let bounds = self.registrar.subscription_bounds();

@@ -90,9 +90,11 @@ impl AwaitingCertificates {
         let (Some(times), Some(fetches)) = (times, fetches.checked_sub(1)) else {
             return Err(failure(unverified, "timed out"));
         };
-        let (deadline, slot) = (*since + times.fetch_timeout, call.slot);
+        let deadline = *since + times.fetch_timeout;
+        let slot = call.slot;
         let transaction = rejected_invites::key(&call.request.message);
-        let (is_first, due) = (!self.waiting.contains(&url), self.next_timer());
+        let is_first = !self.waiting.contains(&url);
+        let due = self.next_timer();
         self.waiting
             .push_until(url.clone(), Unverified { fetches, ..unverified }, deadline)
             .map_err(|call| failure(call, "too many calls are waiting"))?;
@@ -100,7 +102,8 @@ impl AwaitingCertificates {
         self.due = Some(due.map_or(deadline, |due| due.min(deadline)));
         if is_first {
             // The calls have no ID yet, and the URL identifies them.
-            let (call, query) = (CallId { slot, nonce: 0 }, Query::Certificate(url));
+            let call = CallId { slot, nonce: 0 };
+            let query = Query::Certificate(url);
             out.outputs.push_back(Output::Query { call, query });
         }
         Ok(())
@@ -158,12 +161,14 @@ fn verification(
     now: Millis,
     call: &IdentifiedCall,
 ) -> Option<Result<Verification, Missing>> {
-    let (keys, trunk) = (env.stir.as_deref()?, env.routing.trunk(&call.caller.trunk)?);
+    let keys = env.stir.as_deref()?;
+    let trunk = env.routing.trunk(&call.caller.trunk)?;
     // An INVITE that replaces a dialog is authorized by that dialog's identifiers.
     if trunk.policy.stir.verify == VerifyPolicy::Off || call.named.target.is_some() {
         return None;
     }
-    let (invite, now) = (&call.request.message, env.utc_offset.to_utc(now));
+    let invite = &call.request.message;
+    let now = env.utc_offset.to_utc(now);
     let request_uri = invite.request_uri().unwrap_or_default();
     let in_to = env.routing.called_in_to(&trunk.name, request_uri, invite.to().uri);
     let called = in_to.as_deref().unwrap_or(request_uri);

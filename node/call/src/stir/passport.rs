@@ -60,7 +60,8 @@ impl Claims {
         let ppt = match &self.kind {
             Kind::Base => return None,
             Kind::Shaken { attest, origid } => {
-                (claims["attest"], claims["origid"]) = (json!(attest.as_str()), json!(origid));
+                claims["attest"] = json!(attest.as_str());
+                claims["origid"] = json!(origid);
                 "shaken"
             }
             Kind::Div(number) => {

@@ -56,7 +56,8 @@ impl Verifier<'_> {
         if !is_caller(&self.trunk.policy.inbound, &self.calling(), &base.claims.orig) {
             return Ok(invalid("the signature is for another calling number"));
         }
-        let (now, max_age) = (self.now.0 / 1_000, self.times.max_age.as_secs());
+        let now = self.now.0 / 1_000;
+        let max_age = self.times.max_age.as_secs();
         if used.iter().any(|it| it.claims.iat > now + max_age) {
             return Ok(invalid("the signature's date is in the future"));
         }

@@ -153,7 +153,8 @@ fn a_duplicate_cdr_is_detected() {
 
 #[test]
 fn a_call_that_stays_at_a_lost_address_is_detected() {
-    let (name, mutant) = ("move_caller_hangs_up", Mutant::KeepsAddress);
+    let name = "move_caller_hangs_up";
+    let mutant = Mutant::KeepsAddress;
     let found = violations(name, mutant, InFlight::Lost, before_each_decision);
     assert_found(&found, "sent from 10.1.0.1:5060");
     assert_found(&found, "Callee 0 is left connected or ringing");

@@ -90,7 +90,8 @@ impl ModelNode {
             engine.set_routing(super::versions::routing(routing, id.0));
         }
         // Each node has another key, to show that a successor needs only the key in the call's record.
-        let (identifier_key, key) = (IdentifierKey::new([byte; 16]), NonceKey::new(NONCE_KEY));
+        let identifier_key = IdentifierKey::new([byte; 16]);
+        let key = NonceKey::new(NONCE_KEY);
         engine = if script.bindings.is_empty() {
             engine.with_registrar(
                 RegistrarOptions::default(),
@@ -119,7 +120,8 @@ impl ModelNode {
             // A client does not repeat an order while this node is still working on it.
             Stimulus::Place if self.engine.live_calls() > 0 => {}
             Stimulus::Place => {
-                let (slot, local) = (SlotId(0), address(NodeId(1)));
+                let slot = SlotId(0);
+                let local = address(NodeId(1));
                 _ = self.engine.place(now, slot, local, &application::new_call(script));
             }
             Stimulus::Order(call, id, order) => self.engine.order(now, call, id, order),

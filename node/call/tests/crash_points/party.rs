@@ -134,7 +134,8 @@ impl Party {
     }
 
     pub(crate) fn outcome(&self, is_lossy: bool) -> PartyOutcome {
-        let (invite, entry) = (self.invite(), self.calls().next().map(|(_, entry)| entry));
+        let invite = self.invite();
+        let entry = self.calls().next().map(|(_, entry)| entry);
         let received = |kind| entry.and_then(|entry| entry.received(kind));
         let byes = [
             (received(Kind::Response(200, UaMethod::Bye)), Way::Sent),

@@ -214,7 +214,8 @@ fn ending_violation(
         hung_up_at.max(world.taken_over_at) + if is_prompt { PROMPTLY } else { EVENTUALLY };
     let mut reachable = ends.iter().filter(|it| it.is_reachable(world));
     if let Some(late) = reachable.find(|it| it.ended_at().is_none_or(|at| at > deadline)) {
-        let (name, at) = (&late.party.name, late.ended_at());
+        let name = &late.party.name;
+        let at = late.ended_at();
         return Some(format!("{name} got the BYE of {hung_up_at:?} at {at:?}"));
     }
     let error = BILLING_ERROR + outage;

@@ -23,7 +23,8 @@ const SILENT_MS: u64 = 3_700;
 fn replay() {
     if let Ok(text) = std::env::var(REPLAY) {
         let point = Point::parse(&text).unwrap_or_else(|| panic!("{REPLAY}={text}: no such point"));
-        let (faulted, baseline) = (run(&point), run(&point.baseline()));
+        let faulted = run(&point);
+        let baseline = run(&point.baseline());
         for traced in &faulted.trace {
             println!("{}", traced.line(START));
         }
@@ -34,7 +35,9 @@ fn replay() {
     }
     let mut point = Point::new(script("early_media"), Flavor::Proxied);
     point.faults = vec![Fault::AfterSend(3), Fault::BeforeInput(2)];
-    (point.loss, point.seed, point.order) = (100, 7, Some(1));
+    point.loss = 100;
+    point.seed = 7;
+    point.order = Some(1);
     let again = Point::parse(&point.text()).expect("a point's text form parses");
     let lines = |run: &Run| run.trace.iter().map(|traced| traced.line(START)).collect::<Vec<_>>();
     assert_eq!(lines(&run(&point)), lines(&run(&again)));

@@ -35,7 +35,8 @@ impl TraceEntry {
             Self::Applied { at, node, command, reply } => {
                 let change = format!("{:?}", command.change);
                 let change: String = change.chars().take_while(|c| *c != '(').collect();
-                let (call, step) = (command.call, command.step);
+                let call = command.call;
+                let step = command.step;
                 format!(
                     "{:>7} log    node {node} {call} step {step} {change} => {reply:?}",
                     at - start

@@ -140,7 +140,8 @@ pub(crate) fn against(run: &Run, baseline: &Run) -> Vec<String> {
     if run.point.script.race {
         return violations;
     }
-    let (got, expected) = (&run.outcome, &baseline.outcome);
+    let got = &run.outcome;
+    let expected = &baseline.outcome;
     if let Some(moves) = run.point.script.moves {
         // A call that was admitted goes on, and its callee responds as before.
         let differs = got.cdrs.iter().zip(&expected.cdrs).any(|(one, other)| one.0 != other.0);
@@ -202,8 +203,8 @@ fn rtp_address(sdp: &[u8]) -> Option<SocketAddr> {
 
 /// Returns where the relay forwards the audio that a peer sends to the address in its last SDP.
 fn relayed_to(world: &World, peer: &Media) -> Option<SocketAddr> {
-    let (local, endpoints) =
-        (rtp_address(peer.remote.last()?)?, &world.session.as_ref()?.endpoints);
+    let local = rtp_address(peer.remote.last()?)?;
+    let endpoints = &world.session.as_ref()?.endpoints;
     let from = endpoints.iter().find(|it| it.local == local)?;
     endpoints.iter().find(|it| Some(it.leg) == from.forward_to)?.remote
 }
@@ -312,7 +313,8 @@ fn media_violations(world: &World, outcome: &Outcome) -> Option<String> {
 /// Checks that the target of a transfer is billed once if it was dialed, and that the transferor has
 /// learned the outcome.
 fn transfer_violations(world: &World) -> Vec<String> {
-    let (script, mut violations) = (world.script(), Vec::new());
+    let script = world.script();
+    let mut violations = Vec::new();
     let charged = world.consensus.cdrs.iter().filter(|cdr| cdr.details.kind.is_some());
     let billed: Vec<&str> = charged.map(|cdr| cdr.callee_call_id.as_str()).collect();
     let dialed = world.parties.last().and_then(|it| it.invite()).filter(|_| script.transfers);
@@ -329,7 +331,8 @@ fn transfer_violations(world: &World) -> Vec<String> {
 /// Checks that a prepaid call has spent the whole balance, and more only during an outage.
 fn money_violation(world: &World) -> Option<String> {
     let Limit::Prepaid(paid) = world.script().limit else { return None };
-    let (account, cdrs) = (world.consensus.account("acme"), &world.consensus.cdrs);
+    let account = world.consensus.account("acme");
+    let cdrs = &world.consensus.cdrs;
     let charged: Money = cdrs.iter().filter_map(|cdr| cdr.rating.price).sum();
     let overrun: Money = cdrs.iter().map(|cdr| cdr.rating.overrun).sum();
     // A renewal and the end are two commits, and each takeover may repeat one.

@@ -103,7 +103,8 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(point: &Point) -> Self {
-        let (script, addresses) = (point.script, [1, 2, 3].map(NodeId).map(address));
+        let script = point.script;
+        let addresses = [1, 2, 3].map(NodeId).map(address);
         let mut consensus = Consensus::new(Millis(START), &addresses, SLOTS);
         script.limit.set(&mut consensus, Millis(START));
         if !script.bindings.is_empty() {
@@ -320,7 +321,8 @@ impl World {
         self.topology.record_received(&self.parties[party].name, &to.ip().to_string(), &bytes);
         let Some(node) = self.holder.filter(|_| !self.down.contains(&to)) else { return };
         let message = Message::parse(bytes).expect("the switch can parse a peer's message");
-        let (slot, is_response) = (slot_of(&message), !message.is_request());
+        let slot = slot_of(&message);
+        let is_response = !message.is_request();
         self.stimulate(node, Input::Sip { flow: Flow::udp(to, from), message, slot });
         // The input may have triggered a crash or suspension.
         let is_active = self.node(node).is_some_and(|node| node.alive && !node.suspended);
@@ -340,8 +342,9 @@ impl World {
     fn with_party(&mut self, index: usize, act: impl FnOnce(&mut Party, Duration)) {
         act(&mut self.parties[index], Duration::from_millis(self.now - START));
         while let Some(datagram) = self.parties[index].endpoint.poll() {
-            let (from, to, bytes) =
-                (self.parties[index].endpoint.path.source, datagram.to, datagram.bytes);
+            let from = self.parties[index].endpoint.path.source;
+            let to = datagram.to;
+            let bytes = datagram.bytes;
             self.parties[index].opened.insert(to);
             self.relay.peer_sent(UaMessage::parse(&bytes).expect("a peer's message is valid"));
             let arrives = self.transmit(|| Due::ToSwitch(from, to, bytes.clone()));
@@ -352,7 +355,8 @@ impl World {
     /// Feeds an input to an engine and processes its outputs in order, stopping if the node
     /// crashes.
     fn feed(&mut self, id: NodeId, input: impl Into<Stimulus>) {
-        let (now, script) = (Millis(self.now), self.point.script);
+        let now = Millis(self.now);
+        let script = self.point.script;
         let Some(node) = self.node(id).filter(|node| node.alive) else { return };
         node.handle(now, script, input.into());
         loop {
@@ -420,7 +424,8 @@ impl World {
         self.violations.extend(found.into_iter().flatten().map(|it| format!("node {id}: {it}")));
         let Some(node) = self.node(id) else { return };
         node.counts.sends += 1;
-        let (fault, k) = (node.fault, node.counts.sends);
+        let fault = node.fault;
+        let k = node.counts.sends;
         if fault == Some(Fault::LostSend(k)) {
             return self.at(BEFORE_RESEND_MS, Due::Kill(id));
         }
@@ -446,7 +451,8 @@ impl World {
             [Fault::BeforeDecision(k), Fault::UnknownCommitted(k), Fault::UnknownLost(k)]
                 .contains(fault)
         });
-        let (call, step) = (command.call, command.step);
+        let call = command.call;
+        let step = command.step;
         self.at(self.point.commit_ms, Due::Apply(id, Box::new(command), fault));
         if mutant == Mutant::SendsEarly {
             self.at(0, Due::Decided(id, call, step, Ok(Reply::Done)));
@@ -454,7 +460,8 @@ impl World {
     }
 
     fn apply(&mut self, id: NodeId, command: &CallCommand, fault: Option<Fault>) {
-        let (call, step) = (command.call, command.step);
+        let call = command.call;
+        let step = command.step;
         if matches!(fault, Some(Fault::UnknownLost(_))) {
             self.at(REPLY_MS, Due::Decided(id, call, step, Err(Undecided)));
             return;

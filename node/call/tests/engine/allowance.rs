@@ -20,7 +20,8 @@ struct Script {
 
 impl Allowance for Script {
     fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed {
-        let (tenant, trunk) = (request.tenant.to_owned(), request.trunk.to_owned());
+        let tenant = request.tenant.to_owned();
+        let trunk = request.trunk.to_owned();
         self.requests.lock().push((request.operation, tenant, trunk, again));
         self.verdicts.lock().pop_front().unwrap_or(Allowed::Pass)
     }

@@ -157,7 +157,8 @@ fn a_2xx_from_another_fork_gets_a_bye_and_then_an_ack() {
 fn both_dialogs_are_recorded_per_rfc_3261_section_12() {
     let mut world = World::new();
     let (invite, ok) = world.up();
-    let ([caller, callee], identifiers) = (world.dialogs(), world.record().identifiers());
+    let [caller, callee] = world.dialogs();
+    let identifiers = world.record().identifiers();
     assert_eq!(caller.call_id, "call1@192.0.2.10");
     assert_eq!(caller.route_set, ["<sip:192.0.2.10;lr>"]);
     assert_eq!(caller.remote_target, "sip:alice@192.0.2.10:5060");

@@ -306,9 +306,11 @@ fn a_test_call_to_the_loopback_destination_completes_without_a_peer() {
     };
     world.engine.originate(world.now, &order).unwrap();
     world.pump();
-    let (mut methods, mut sent) = (Vec::new(), world.sent());
+    let mut methods = Vec::new();
+    let mut sent = world.sent();
     while !sent.is_empty() {
-        let (flow, message) = (sent[0].flow, sent.remove(0).message());
+        let flow = sent[0].flow;
+        let message = sent.remove(0).message();
         assert_eq!(flow.peer, addr(OURS));
         methods.extend(message.is_request().then(|| message.method().to_string()));
         world.input(Input::Sip { flow, message, slot: SLOT });
@@ -342,7 +344,8 @@ fn a_trunk_or_a_route_hands_over_all_calls_but_barred_ones_and_emergency_calls()
     let by_route: fn(&mut [Trunk], &mut Vec<Route>) = |trunks, routes| {
         trunks[0].policy.transit = vec!["acme".into()];
         routes[0].priority = 2;
-        let (name, application) = (Some("ivr".into()), Some("ivr".into()));
+        let name = Some("ivr".into());
+        let application = Some("ivr".into());
         routes.push(Route { name, application, ..Route::default() });
     };
     for change in [by_trunk, by_route] {
@@ -426,8 +429,10 @@ fn an_explicit_caller_id_replaces_every_trace_of_the_caller() {
 #[test]
 fn a_route_test_names_the_application() {
     let mut world = world();
-    let (now, engine) = (world.now, world.take_over());
-    let (from, to) = ("sip:1@c".to_owned(), format!("tel:{IVR}"));
+    let now = world.now;
+    let engine = world.take_over();
+    let from = "sip:1@c".to_owned();
+    let to = format!("tel:{IVR}");
     let call = TestedCall { from, to, trunk: Some("carrier".into()), ..TestedCall::default() };
     let found =
         call.explain(engine, now, Flow::udp(addr(OURS), addr(CARRIER)), &TrunksView::default());
@@ -525,7 +530,8 @@ fn a_transfer_screens_a_party_that_stays_on_the_tenants_own_trunk() {
         let ack = driver::request_from_caller("ACK", ok.cseq().number, &ok, "");
         world.receive(addr(OFFICE), ack);
         world.sent();
-        let (tenant, carol) = ("acme".into(), "+33123".parse().unwrap());
+        let tenant = "acme".into();
+        let carol = "+33123".parse().unwrap();
         give(world, 2, Order::Transfer { tenant, side: Side::Caller, to: carol });
         let sent = sent_invite(world).unwrap();
         assert_eq!(Routing::number(sent.from().uri), expected, "{to}");

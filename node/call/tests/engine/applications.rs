@@ -420,7 +420,8 @@ fn the_action_gets_the_outcome_and_its_party_joins_by_reinvite() {
     world.receive(target(0), request_from_callee("BYE", 1, &bob));
     world.expect(["200 BYE > target0"]);
     let action = fetch(&mut world);
-    let (status, duration) = (CallStatus::Completed, Duration::from_secs(4));
+    let status = CallStatus::Completed;
+    let duration = Duration::from_secs(4);
     let outcome = DialOutcome { status, sip_status: 200, party: BOB.parse().ok(), duration };
     assert_eq!((&action.dialed, action.status), (&Some(outcome), CallStatus::InProgress));
     world.input(Input::MediaTimedOut { call: action.call });
@@ -477,7 +478,8 @@ fn the_switch_answers_the_reinvite_of_an_anchor_that_is_alone() {
 fn the_switch_responds_to_the_other_requests_of_an_anchor_that_is_alone() {
     let mut world = world();
     let (ok, _) = left_alone(&mut world);
-    let (same, other_codec) = (sdp("alice", 4000), sdp("alice", 4000).replace("AVP 8", "AVP 9"));
+    let same = sdp("alice", 4000);
+    let other_codec = sdp("alice", 4000).replace("AVP 8", "AVP 9");
     for (method, cseq, offer, status, answer) in [
         ("INFO", 2, "", 200, String::new()),
         ("UPDATE", 3, "", 200, String::new()),

@@ -175,7 +175,8 @@ fn a_call_that_did_not_survive_the_outage_is_billed_to_its_start() {
 fn with_paying_callee(limit: i128) -> World {
     let mut trunks = routing().trunks().to_vec();
     for trunk in &mut trunks {
-        (trunk.policy.transit, trunk.policy.refer) = (vec!["*".into()], ReferPolicy::Handle);
+        trunk.policy.transit = vec!["*".into()];
+        trunk.policy.refer = ReferPolicy::Handle;
     }
     let callee = trunks.iter_mut().find(|it| it.name.as_str() == "carrier-a").unwrap();
     callee.tenant = "bobs".into();

@@ -151,7 +151,8 @@ impl Cluster {
         if self.loses_address {
             self.env.sites.remove(0);
         }
-        (self.owner, self.core) = (successor, Registrations::new(self.env.clone(), [2; 32]));
+        self.owner = successor;
+        self.core = Registrations::new(self.env.clone(), [2; 32]);
     }
 
     /// Counts a step, and returns whether the owner has survived to take it.
@@ -225,7 +226,8 @@ fn the_binding_survives_a_crash_between_any_two_steps() {
     {
         for crash_at in 1.. {
             let mut cluster = Cluster::new(vec![Trunk { transport, ..account("carrier", "acme") }]);
-            (cluster.crash_at, cluster.loses_address) = (Some(crash_at), loses_address);
+            cluster.crash_at = Some(crash_at);
+            cluster.loses_address = loses_address;
             cluster.carrier.min_expires_s = 900;
             // The first exchange has two challenges and a 423, and two refreshes follow.
             for _ in 0..130 {
@@ -262,7 +264,8 @@ fn an_idle_registration_is_renewed_at_once_only_if_its_flow_is_gone() {
 fn a_deposed_owner_cannot_commit_a_request() {
     let mut cluster = Cluster::new(vec![account("carrier", "acme")]);
     cluster.pass(1_000);
-    let (env, stored) = (cluster.env.clone(), cluster.state.trunk_registrations());
+    let env = cluster.env.clone();
+    let stored = cluster.state.trunk_registrations();
     cluster.core.reconcile(START.plus_ms(61_000), env, stored);
     let Some(RegistrationOutput::Propose(mut refresh)) = cluster.core.poll() else { panic!() };
     cluster.crash();
@@ -361,7 +364,8 @@ fn a_silent_server_of_the_proxy_is_left_for_the_next_one() {
         Cluster::new(vec![Trunk { proxy: Some(proxy), ..account("carrier", "acme") }]);
     cluster.pass(1_000);
     assert!(cluster.carrier.requests.is_empty(), "the name is not resolved");
-    (cluster.env.names, cluster.carrier.silent) = (Arc::new(TwoServers), vec![target(0)]);
+    cluster.env.names = Arc::new(TwoServers);
+    cluster.carrier.silent = vec![target(0)];
     cluster.pass(33_000);
     assert_eq!(cluster.carrier.requests.len(), 11, "retransmissions until Timer F");
     assert_eq!(cluster.record().failure.as_deref(), Some("no response from 198.51.100.1:5060"));
@@ -391,14 +395,16 @@ fn registered(accounts: &[Trunk]) -> (driver::World, Vec<String>) {
     let routing = Routing::new(trunks, vec![route("+1", "carrier"), route("+49", "pbx")]);
     let routing = Arc::new(routing.unwrap());
     let mut world = driver::World::of(move |state, _| {
-        let (key, directory) = (NonceKey::new(NONCE_KEY), state.directory(IDENTIFIER_KEY));
+        let key = NonceKey::new(NONCE_KEY);
+        let directory = state.directory(IDENTIFIER_KEY);
         let mut engine = CallEngine::new(CallOptions::default(), Arc::clone(&routing), [7; 32]);
         engine.set_listeners(Arc::new(listeners()));
         engine.with_registrar(RegistrarOptions::default(), key, directory)
     });
     for record in cluster.state.trunk_registrations() {
         let record = TrunkRegistration { version: 1, ..record };
-        let (slot, epoch) = (driver::SLOT, world.epoch);
+        let slot = driver::SLOT;
+        let epoch = world.epoch;
         let command = holdline_model::SetTrunkRegistration { slot, epoch, record, is_over: false };
         world.state.apply(&Command::TrunkRegistration(Box::new(command)));
     }
@@ -407,7 +413,8 @@ fn registered(accounts: &[Trunk]) -> (driver::World, Vec<String>) {
 
 #[test]
 fn calls_leave_from_the_registered_address_and_name_the_account_where_configured() {
-    let (ours, alice) = ("sip:acme@carrier.test", "sip:alice@192.0.2.1");
+    let ours = "sip:acme@carrier.test";
+    let alice = "sip:alice@192.0.2.1";
     for (header, from, asserted) in [
         (None, alice, None),
         (Some(AccountHeader::From), ours, Some(format!("\"Alice\" <{alice}>"))),

@@ -162,7 +162,8 @@ const THREE: [(&str, u16); 3] = [(DESK, 1_000), (SOFT, 1_000), (CELL, 500)];
 fn devices_with_equal_q_values_ring_in_parallel_on_separate_branches() {
     let mut call = ForkedCall::to(&THREE);
     assert_eq!(call.sent(), ["100 INVITE > caller", "INVITE > desk", "INVITE > soft"]);
-    let (desk, soft) = (call.invite(DESK), call.invite(SOFT));
+    let desk = call.invite(DESK);
+    let soft = call.invite(SOFT);
     assert_ne!(desk.top_via().branch, soft.top_via().branch);
     assert_eq!((desk.cseq().number, soft.cseq().number), (1, 2));
     assert_eq!(values(desk, "Supported"), ["timer"], "100rel is not offered");

@@ -154,7 +154,8 @@ fn each_diversion_is_listed_and_a_loop_is_stopped() {
 
 /// Returns the INVITE that a carrier with this policy receives for a call with these headers.
 fn translated(policy: DiversionPolicy, fields: &str) -> Message {
-    let (mut world, mut trunks) = (World::new(), routing().trunks().to_vec());
+    let mut world = World::new();
+    let mut trunks = routing().trunks().to_vec();
     trunks[1].policy.diversion = policy;
     world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
     world.receive(caller(), invite("1").replace("X-Custom", &format!("{fields}\r\nX-Custom")));
@@ -173,10 +174,8 @@ const HISTORY: [&str; 3] = [
 
 #[test]
 fn the_history_is_translated_into_the_header_that_the_trunk_expects() {
-    let (diversion, history) = (
-        format!("Diversion: {}", DIVERSION.join(", ")),
-        format!("History-Info: {}", HISTORY.join(",")),
-    );
+    let diversion = format!("Diversion: {}", DIVERSION.join(", "));
+    let history = format!("History-Info: {}", HISTORY.join(","));
     for fields in [&diversion, &history, &format!("{diversion}\r\n{history}")] {
         for (policy, expected) in [
             (DiversionPolicy::Diversion, [&DIVERSION[..], &[]]),
@@ -241,7 +240,8 @@ fn the_cdr_has_what_was_sent_the_q850_cause_and_who_forwarded_the_call() {
     );
 
     let reason = |text: String| text.replacen("\r\n", "\r\nReason: Q.850;cause=31\r\n", 1);
-    let (mut canceled, mut hung_up) = (World::new(), World::new());
+    let mut canceled = World::new();
+    let mut hung_up = World::new();
     canceled.inviting();
     canceled.receive(caller(), reason(cancel("1")));
     let (_, ok) = hung_up.up();

@@ -78,7 +78,8 @@ impl Directory for Counted {
 
 /// Returns a world with the user `alice`, and a trunk with the login `pbx` at any address.
 fn world() -> (World, Arc<Counts>) {
-    let (mut world, counts) = (World::new(), Arc::<Counts>::default());
+    let mut world = World::new();
+    let counts = Arc::<Counts>::default();
     let directory = Arc::new(Counted(world.state.directory(IDENTIFIER_KEY), Arc::clone(&counts)));
     let options = RegistrarOptions { domains: vec![DOMAIN.to_owned()], ..Default::default() };
     extend(&mut world.engine, |it| it.with_registrar(options, NonceKey::new(NONCE_KEY), directory));

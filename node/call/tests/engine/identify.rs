@@ -44,7 +44,8 @@ fn challenges(response: &Message) -> Vec<String> {
 /// Adds credentials for a challenge to a request.
 fn signed(request: &str, challenge: &str, (username, password): (&str, &str), uri: &str) -> String {
     let challenge = Challenge::best([challenge.as_bytes()].into_iter()).unwrap();
-    let (ha1, method) = (&ha1(username, &challenge.realm, password), request.split(' ').next());
+    let ha1 = &ha1(username, &challenge.realm, password);
+    let method = request.split(' ').next();
     let credentials =
         ClientCredentials { username, ha1, method: method.unwrap(), uri, nc: 1, cnonce: "c" };
     request.replacen("\r\n", &format!("\r\nAuthorization: {}\r\n", credentials.to(&challenge)), 1)
@@ -188,7 +189,8 @@ fn a_trunk_that_requires_sha_256_is_challenged_again_after_the_md5_of_a_domain()
 
 #[test]
 fn the_logins_and_digests_of_common_clients_are_accepted_once() {
-    let (mut world, uri) = (World::new(), "sip:example.com");
+    let mut world = World::new();
+    let uri = "sip:example.com";
     for (id, (login, digest_uri, qop, status)) in [
         ("alice@example.com", uri, true, 200),
         ("alice@", uri, true, 200),

@@ -25,7 +25,8 @@ const PHONES: &str = "198.51.100.9";
 fn routing_with(change: impl Fn(&mut [Trunk])) -> Arc<Routing> {
     let mut trunks = routing().trunks().to_vec();
     for carrier in &mut trunks[1..] {
-        (carrier.tenant, carrier.policy.refer) = ("carriers".into(), ReferPolicy::Handle);
+        carrier.tenant = "carriers".into();
+        carrier.policy.refer = ReferPolicy::Handle;
     }
     trunks[0].policy.transit = vec!["carriers".into()];
     change(&mut trunks);
@@ -240,9 +241,11 @@ fn a_refer_is_carried_out_unless_the_trunk_may_be_referred_and_takes_it() {
         world.receive(caller(), refer(&ok, 2, CAROL));
         world.summaries().remove(0)
     };
-    let (relayed, handled, rejected) =
-        ("REFER > target0", "202 REFER > caller", "403 REFER > caller");
-    let (with, without) = ("Allow: INVITE, REFER", "Allow: INVITE, BYE");
+    let relayed = "REFER > target0";
+    let handled = "202 REFER > caller";
+    let rejected = "403 REFER > caller";
+    let with = "Allow: INVITE, REFER";
+    let without = "Allow: INVITE, BYE";
     assert_eq!(outcome(ReferPolicy::Auto, Trust::Trusted, with), relayed);
     assert_eq!(outcome(ReferPolicy::Auto, Trust::Trusted, without), handled);
     assert_eq!(outcome(ReferPolicy::Auto, Trust::Untrusted, with), handled);
@@ -631,7 +634,8 @@ fn receiver_of(world: &World, message: &Message) -> u16 {
         assert!(entry.sources.contains(&from), "{entry:?} drops packets from {from}");
         assert_eq!([&entry.security, &exit.security], [&Security::Plain; 2]);
         assert_eq!(endpoints.len(), 2, "Alice has left the session");
-        (from, to) = (exit.local.ip(), exit.remote.unwrap());
+        from = exit.local.ip();
+        to = exit.remote.unwrap();
     }
     assert_eq!(to.ip().to_string(), PHONES);
     to.port()

@@ -77,7 +77,8 @@ fn a_call_is_relayed_if_a_side_asks_for_it_or_is_behind_nat() {
 fn an_unacceptable_offer_gets_488_only_where_the_relay_is_required() {
     let required = MediaPolicy { srtp: SrtpMode::Required, ..MediaPolicy::default() };
     let filtered = MediaPolicy { codecs: vec!["G722".into()], ..MediaPolicy::default() };
-    let (garbage, plain) = ("v=0\r\nm=audio many\r\n", sdp("192.0.2.10"));
+    let garbage = "v=0\r\nm=audio many\r\n";
+    let plain = sdp("192.0.2.10");
     for (policy, offer, expected) in [
         (relay(), garbage, "488 INVITE > caller"),
         (relay(), &sdp("pbx.example.com"), "488 INVITE > caller"),
@@ -94,7 +95,8 @@ fn an_unacceptable_offer_gets_488_only_where_the_relay_is_required() {
 
 #[test]
 fn ports_are_held_across_a_takeover_and_freed_when_the_call_ends() {
-    let (mut world, offer) = (world(&relay(), 2), sdp("192.0.2.10"));
+    let mut world = world(&relay(), 2);
+    let offer = sdp("192.0.2.10");
     let ok = connect(&mut world);
     world.replace_engine(|engine| configure(engine, &relay(), 2));
     assert_eq!(dial(&mut world, "2", "+1555", &offer).summary(), "503 INVITE > caller");
@@ -175,7 +177,8 @@ fn a_media_timeout_hangs_up_both_sides() {
 
 #[test]
 fn no_body_carries_the_callers_address_past_the_relay() {
-    let (real, decoy) = (sdp("192.0.2.10"), sdp("192.0.2.99"));
+    let real = sdp("192.0.2.10");
+    let decoy = sdp("192.0.2.99");
     let parts = format!(
         "--x\r\nContent-Type: text/plain\r\n\r\n{decoy}\r\n\
          --x\r\nContent-Type: application/sdp\r\n\r\n{real}\r\n--x--\r\n"
@@ -234,14 +237,16 @@ fn an_encoded_or_second_sdp_part_is_dropped_and_other_parts_pass() {
 #[test]
 fn a_tenant_cannot_take_all_ports_but_its_emergency_calls_can() {
     // Two of the 16 pairs are the reserve. The tenant gets two thirds of the others.
-    let (mut world, offer) = (world(&relay(), 16), sdp("192.0.2.10"));
+    let mut world = world(&relay(), 16);
+    let offer = sdp("192.0.2.10");
     let is_dialed =
         |n: &u8| dial(&mut world, &n.to_string(), "+1555", &offer).summary() == "INVITE > target0";
     assert_eq!((0..8).filter(is_dialed).count(), 5);
     assert!(body(&dial(&mut world, "8", "+1112", &offer)).contains("m=audio 200"));
 
     let mut trunks = routing().trunks().to_vec();
-    (trunks[0].policy.media, trunks[0].tenant) = (Arc::new(relay()), "other".into());
+    trunks[0].policy.media = Arc::new(relay());
+    trunks[0].tenant = "other".into();
     trunks[0].policy.transit = vec!["*".into()];
     world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
     assert!(body(&dial(&mut world, "9", "+1555", &offer)).contains("m=audio 200"));
@@ -249,9 +254,11 @@ fn a_tenant_cannot_take_all_ports_but_its_emergency_calls_can() {
 
 #[test]
 fn calls_from_a_carrier_count_against_the_quota_of_the_called_tenant() {
-    let (mut world, offer) = (world(&relay(), 16), sdp("192.0.2.10"));
+    let mut world = world(&relay(), 16);
+    let offer = sdp("192.0.2.10");
     let mut trunks = routing().trunks().to_vec();
-    (trunks[0].policy.media, trunks[0].tenant) = (Arc::new(relay()), "default".into());
+    trunks[0].policy.media = Arc::new(relay());
+    trunks[0].tenant = "default".into();
     trunks[0].policy.transit = vec!["*".into()];
     world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
     let is_dialed =
@@ -284,7 +291,8 @@ fn an_answer_that_the_relay_cannot_carry_ends_the_call() {
 #[test]
 fn a_direct_call_moves_to_the_relay_only_if_its_next_target_needs_it() {
     for policy in [MediaPolicy::default(), relay()] {
-        let (mut world, offer) = (world(&MediaPolicy::default(), 2), sdp("192.0.2.10"));
+        let mut world = world(&MediaPolicy::default(), 2);
+        let offer = sdp("192.0.2.10");
         let mut trunks = routing().trunks().to_vec();
         trunks[2].policy.media = Arc::new(policy.clone());
         world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());

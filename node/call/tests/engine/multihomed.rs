@@ -34,7 +34,8 @@ fn two_nodes() -> Listeners {
 
 fn routing_with(transport: Transport, local: TrunkLocal) -> Arc<Routing> {
     let mut carrier = trunk("carrier-a", target(0));
-    (carrier.transport, carrier.policy.local) = (transport, local);
+    carrier.transport = transport;
+    carrier.policy.local = local;
     let trunks = vec![trunk("pbx", caller()), carrier, trunk("carrier-b", target(1))];
     Arc::new(Routing::new(trunks, routes()).unwrap().with_version(1))
 }
@@ -89,7 +90,8 @@ fn a_leg_uses_the_address_toward_its_trunk_also_after_takeover_and_relocation() 
         assert_from(&info, addr(OUTSIDE[0]), OUTSIDE[0]);
 
         world.take_over();
-        let (lost, home) = ([switch(), addr(OUTSIDE[0])].into(), Some(second_address()));
+        let lost = [switch(), addr(OUTSIDE[0])].into();
+        let home = Some(second_address());
         world.input(Input::Addresses(Arc::new(Addresses { lost, home, ..Addresses::default() })));
         world.pass(100);
         let sent = world.sent();

@@ -150,7 +150,8 @@ impl Names for Cache {
 
 /// Returns a world with an empty cache and a ringing call, and a 200 whose Contact is a host name.
 fn answering_by_name() -> (World, Arc<Cache>, String) {
-    let (mut world, cache) = (World::new(), Arc::new(Cache::default()));
+    let mut world = World::new();
+    let cache = Arc::new(Cache::default());
     extend(&mut world.engine, |it| it.with_names(cache.clone()));
     let ok = String::from_utf8(response(&world.ringing(), 200, SDP).into()).unwrap();
     (world, cache, ok.replace(&format!("bob@{}", target(0)), "bob@media.test"))
@@ -187,7 +188,8 @@ fn a_query_without_a_result_times_out_and_later_events_follow_in_order() {
 
 #[test]
 fn the_wait_of_a_bye_for_a_peers_slow_name_server_is_billed() {
-    let (mut world, cache) = (World::new(), Arc::new(Cache::default()));
+    let mut world = World::new();
+    let cache = Arc::new(Cache::default());
     extend(&mut world.engine, |it| it.with_names(cache));
     let (ok, reinvite) = reinviting(&mut world);
     let accepted = String::from_utf8(response(&reinvite, 200, SDP).into()).unwrap();

@@ -149,7 +149,8 @@ fn screening(default: Option<&str>) -> World {
     };
     let mut world = ruled_world(rules.clone(), |trunks, _| {
         let office = &mut trunks[1].policy;
-        (office.inbound, office.redirect) = (rules, RedirectPolicy::Forward);
+        office.inbound = rules;
+        office.redirect = RedirectPolicy::Forward;
         office.transit = vec!["telco".into()];
     });
     Device::new().sign_in(&mut world);
@@ -304,8 +305,10 @@ fn the_called_number_is_taken_from_to_only_if_the_trunk_is_configured_so() {
 #[test]
 fn a_route_test_explains_the_number_table() {
     let mut world = world();
-    let (now, engine) = (world.now, world.take_over());
-    let (from, to) = ("sip:1@c".to_owned(), "tel:+4930400".to_owned());
+    let now = world.now;
+    let engine = world.take_over();
+    let from = "sip:1@c".to_owned();
+    let to = "tel:+4930400".to_owned();
     let call = TestedCall { from, to, trunk: Some("carrier".into()), ..TestedCall::default() };
     let found =
         call.explain(engine, now, Flow::udp(addr(OURS), addr(CARRIER)), &TrunksView::default());

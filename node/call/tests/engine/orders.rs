@@ -479,7 +479,8 @@ fn a_hangup_during_the_offer_releases_every_leg_and_acknowledges_every_2xx() {
 fn redirect(world: &mut World) {
     let carol = DialVerb::to(Destination::Number("+2555".into()));
     let verbs = vec![Verb::Pause(Duration::from_secs(60)), Verb::Dial(carol)];
-    let (tenant, instructions) = ("acme".into(), Instructions::Verbs(verbs));
+    let tenant = "acme".into();
+    let instructions = Instructions::Verbs(verbs);
     order(world, 5, Order::Redirect { tenant, dialect: Dialect::Json, instructions }).unwrap();
     let sent = world.sent();
     assert!(sent.iter().any(|it| it.summary() == "BYE > target0"), "{sent:?}");
@@ -642,7 +643,8 @@ fn a_callee_that_a_redirect_has_canceled_costs_only_a_late_answer() {
         let bob = call_bob(&mut world);
         world.respond(&bob, 180, "");
         let carol = DialVerb::to(Destination::Number("+1255".into()));
-        let (tenant, instructions) = ("acme".into(), Instructions::Verbs(vec![Verb::Dial(carol)]));
+        let tenant = "acme".into();
+        let instructions = Instructions::Verbs(vec![Verb::Dial(carol)]);
         let redirect = Order::Redirect { tenant, dialect: Dialect::Json, instructions };
         order(&mut world, 1, redirect).unwrap();
         world.expect_sent("CANCEL > target0");

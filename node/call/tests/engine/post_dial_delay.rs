@@ -18,7 +18,8 @@ fn trying(world: &mut World, number: &str) -> Sent {
 }
 
 fn with_limit(seconds: u64) -> World {
-    let (mut world, mut trunks) = (World::new(), routing().trunks().to_vec());
+    let mut world = World::new();
+    let mut trunks = routing().trunks().to_vec();
     trunks[1].policy.progress_timeout = Some(Duration::from_secs(seconds));
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes()).unwrap()));
     world

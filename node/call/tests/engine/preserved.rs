@@ -8,7 +8,8 @@ use holdline_sip::message::Message;
 use super::driver::*;
 
 fn world_with(change: impl FnOnce(&mut [Trunk])) -> World {
-    let (mut world, mut trunks) = (World::new(), routing().trunks().to_vec());
+    let mut world = World::new();
+    let mut trunks = routing().trunks().to_vec();
     change(&mut trunks);
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes()).unwrap()));
     world

@@ -71,7 +71,8 @@ fn to_devices(world: &mut World) -> Vec<Sent> {
 
 #[test]
 fn supported_services_are_confirmed_and_others_are_rejected_or_ignored() {
-    let (apns, fcm) = ("*;+sip.pns=\"apns\"", "*;+sip.pns=\"fcm\"");
+    let apns = "*;+sip.pns=\"apns\"";
+    let fcm = "*;+sip.pns=\"fcm\"";
     let own_refresh = contact("h", PUSH).replace(">", ">;+sip.pnsreg");
     let proxied =
         contact("h", "pn-provider=acme;pn-prid=1") + "Feature-Caps: *;+sip.pns=\"acme\"\r\n";
@@ -209,7 +210,8 @@ fn the_app_rings_once_whichever_step_the_owner_dies_after() {
     for last in 1..=STEPS {
         let (mut world, again) = asleep();
         (*world).decide = Decide::Withhold;
-        let (mut notified, mut invites) = (Vec::new(), Vec::new());
+        let mut notified = Vec::new();
+        let mut invites = Vec::new();
         for step in 1..=last {
             let is_last = step == last;
             match step {

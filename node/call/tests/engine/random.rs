@@ -97,7 +97,8 @@ fn execute(world: &mut World, received: &mut Received, script_step: ScriptStep) 
                     world.receive(target(0), answer);
                 } else {
                     let answer = String::from_utf8_lossy(&answer).into_owned();
-                    let (bob, alice) = (target(0).to_string(), caller().to_string());
+                    let bob = target(0).to_string();
+                    let alice = caller().to_string();
                     world.receive(caller(), answer.replace(&bob, &alice));
                 }
             }

@@ -29,7 +29,8 @@ const CHEAP: &str = "prefix,rate,increment\n49,0.012,1/1\n4917,0.07,1/1\n";
 fn deck(name: &str, file: &str) -> RateDeck {
     let imported = holdline_deck::import(file.as_bytes(), Default::default(), None, Millis(0));
     let table = imported.unwrap().table;
-    let (version, currency) = (holdline_deck::rates_id(&table.encode()), "EUR".parse().ok());
+    let version = holdline_deck::rates_id(&table.encode());
+    let currency = "EUR".parse().ok();
     RateDeck { name: name.into(), version, table: table.into(), exchange_rate: None, currency }
 }
 
@@ -90,7 +91,8 @@ fn talk(world: &mut World, ms: u64) {
 /// Formats the billed seconds, price and cost of a CDR.
 fn amounts(cdr: &holdline_model::Cdr) -> String {
     let text = |it: Option<Money>| it.map_or("-".to_owned(), |it| it.to_string());
-    let (rating, pricing) = (&cdr.rating, cdr.pricing().as_str());
+    let rating = &cdr.rating;
+    let pricing = cdr.pricing().as_str();
     let seconds = rating.billed_seconds.map_or("-".to_owned(), |it| it.to_string());
     format!("{pricing} {seconds} {} {}", text(rating.price), text(rating.cost))
 }
@@ -111,7 +113,8 @@ fn calls_are_priced_as_the_sample_decks_expect() {
     for (name, file) in [("us-jurisdiction.csv", us), ("az-spreadsheet.csv", az)] {
         for case in all[name]["prices"].as_array().unwrap() {
             let text = |key: &str| case[key].as_str().unwrap();
-            let (sell, costs) = (vec![("acme", deck(name, file))], vec![deck("carrier-a", file)]);
+            let sell = vec![("acme", deck(name, file))];
+            let costs = vec![deck("carrier-a", file)];
             let mut world = Setup { sell, costs, ..Setup::default() }.world();
             let at = humantime::parse_rfc3339(&format!("{}T00:00:00Z", text("at"))).unwrap();
             world.now = Millis::from(at.duration_since(UNIX_EPOCH).unwrap());
@@ -119,7 +122,8 @@ fn calls_are_priced_as_the_sample_decks_expect() {
             let invite = invite_to("1", text("to"), SDP);
             world.receive(caller(), invite.replacen("sip:alice@", "sip:+13125550100@", 1));
             talk(&mut world, case["seconds"].as_u64().unwrap() * 1_000);
-            let (seconds, price) = (&case["billed_seconds"], text("price"));
+            let seconds = &case["billed_seconds"];
+            let price = text("price");
             assert_eq!(amounts(world.cdr()), format!("rated {seconds} {price} {price}"), "{case}");
             checked += 1;
         }
@@ -182,7 +186,8 @@ fn digits(rng: &mut SplitMix64, length: std::ops::RangeInclusive<usize>) -> Stri
 fn ten_thousand_random_calls_are_priced_as_by_an_independent_oracle() {
     for seed in 0..10 {
         let mut rng = SplitMix64::seed_from_u64(seed);
-        let (retail, wholesale) = (Oracle::random(&mut rng), Oracle::random(&mut rng));
+        let retail = Oracle::random(&mut rng);
+        let wholesale = Oracle::random(&mut rng);
         let sell = vec![("acme", deck("retail", &retail.file()))];
         let costs = vec![deck("carrier-a", &wholesale.file())];
         let routing = Setup { sell, costs, ..Setup::default() }.routing();
@@ -197,8 +202,10 @@ fn ten_thousand_random_calls_are_priced_as_by_an_independent_oracle() {
             world.engine.set_routing(Arc::clone(&routing));
             world.receive(caller(), invite_to("1", &format!("+{number}"), SDP));
             talk(&mut world, ms);
-            let (cdr, rating) = (world.cdr(), &world.cdr().rating);
-            let (sell, cost) = (cdr.pricing().rate().unwrap(), rating.cost_rate.as_ref().unwrap());
+            let cdr = world.cdr();
+            let rating = &world.cdr().rating;
+            let sell = cdr.pricing().rate().unwrap();
+            let cost = rating.cost_rate.as_ref().unwrap();
             let found = [
                 (sell.prefix.to_string(), rating.billed_seconds.unwrap(), rating.price.unwrap().0),
                 (cost.prefix.to_string(), rating.cost_seconds.unwrap(), rating.cost.unwrap().0),
@@ -215,7 +222,8 @@ fn the_rates_at_the_start_survive_a_takeover_with_new_decks_and_follow_a_failove
     world.receive(caller(), invite_to("1", "+4930", SDP));
     let first = world.expect_sent("INVITE > target0");
     let new = "prefix,rate\n49,9\n";
-    let (sell, costs) = (vec![("acme", deck("retail", new))], vec![deck("carrier-b", new)]);
+    let sell = vec![("acme", deck("retail", new))];
+    let costs = vec![deck("carrier-b", new)];
     world.take_over_with(Setup { sell, costs, ..Setup::default() }.routing());
     world.respond(&first, 503, "");
     let second = world.expect_sent("INVITE > target1");
@@ -373,7 +381,8 @@ fn an_attempt_that_its_caller_left_during_a_cut_costs_only_the_operator() {
                 let mut world = Setup::default().world();
                 let sent = ring_after_cut(&mut world, cut_ms, is_taken_over);
                 end(&mut world, &sent);
-                let (cdr, case) = (world.cdr(), (index, cut_ms, is_taken_over));
+                let cdr = world.cdr();
+                let case = (index, cut_ms, is_taken_over);
                 let is_free = cdr.duration_ms == 0 && cdr.rating.price == Some(Money::ZERO);
                 assert_eq!(is_free, has_left && cut_ms > 100, "{case:?}");
                 assert!(cdr.rating.cost > Some(Money::ZERO), "{case:?}");
@@ -591,9 +600,11 @@ fn a_call_to_another_tenants_user_is_not_free() {
 
 #[test]
 fn a_route_test_shows_the_sell_price() {
-    let (from, to) = ("sip:1@h".to_owned(), "sip:+1555@h".to_owned());
+    let from = "sip:1@h".to_owned();
+    let to = "sip:+1555@h".to_owned();
     let call = TestedCall { from, to, trunk: Some("pbx".into()), ..TestedCall::default() };
-    let (engine, flow) = (Setup::default().world().engine, Flow::udp(switch(), caller()));
+    let engine = Setup::default().world().engine;
+    let flow = Flow::udp(switch(), caller());
     let steps = call.explain(engine, START, flow, &TrunksView::default()).steps;
     let expected =
         "sell price: deck \"retail\" has +1 at 0.1200 per minute, billed 60/60 plus 0.0100";
@@ -619,9 +630,11 @@ fn a_long_call_has_one_interim_record_an_hour_and_one_cdr() {
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     assert_eq!(amounts(world.cdr()), "rated 9000 18.0100 4.5000");
 
-    let (before, at) = (CdrId { position: 0, ..world.cdr().id }, world.now);
+    let before = CdrId { position: 0, ..world.cdr().id };
+    let at = world.now;
     let retention = world.state.cdr_retention().unwrap();
-    let (floor, version) = (retention.floor, retention.version);
+    let floor = retention.floor;
+    let version = retention.version;
     let purge = PurgeCdrs { before, records: 1, floor, version, forced: true, at };
     world.state.apply(&Command::Cdr(CdrCommand::Purge(purge)));
     assert_eq!(interim(&world), [""; 0], "they are purged like CDRs");

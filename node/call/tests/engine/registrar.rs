@@ -554,7 +554,8 @@ fn wrong_passwords_count_against_the_address_that_received_the_nonce() {
 
 #[test]
 fn the_right_password_is_accepted_only_from_the_address_that_received_the_nonce() {
-    let (mut world, mut device) = (World::new(), Device::new());
+    let mut world = World::new();
+    let mut device = Device::new();
     let text = device.register();
     device.challenged(&world.answer(&text));
     let text = device.register();

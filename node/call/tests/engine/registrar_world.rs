@@ -99,7 +99,8 @@ impl World {
         change(&mut options);
         let mut driver = driver::World::of(move |state, epoch| {
             let seed = [epoch.0.to_le_bytes()[0]; 32];
-            let (key, directory) = (NonceKey::new(NONCE_KEY), state.directory(IDENTIFIER_KEY));
+            let key = NonceKey::new(NONCE_KEY);
+            let directory = state.directory(IDENTIFIER_KEY);
             let mut engine = CallEngine::new(CallOptions::default(), routing(), seed);
             prepare(&mut engine);
             engine.with_registrar(options.clone(), key, directory)

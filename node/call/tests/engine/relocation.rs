@@ -198,7 +198,8 @@ fn three_calls() -> World {
 
 #[test]
 fn a_trunks_own_rate_overrides_the_default() {
-    let (mut world, mut trunks) = (three_calls(), routing().trunks().to_vec());
+    let mut world = three_calls();
+    let mut trunks = routing().trunks().to_vec();
     let carrier = trunks.iter_mut().find(|it| &*it.name == "carrier-a").unwrap();
     carrier.policy.relocation_rate = NonZeroU32::new(5);
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes()).unwrap()));
@@ -926,7 +927,8 @@ fn the_silence_of_our_own_address_is_not_taken_for_that_of_a_trunk() {
         let ours = world.expect_sent("INVITE > target0").message();
         world.receive(target(0), response(&ours, 100, ""));
         world.pass(9_000);
-        let (forwarded, home) = ([switch()].into(), Some(second_address()));
+        let forwarded = [switch()].into();
+        let home = Some(second_address());
         let silent =
             Input::Addresses(Arc::new(Addresses { forwarded, home, ..Addresses::default() }));
         world.replace_engine(|engine| engine.handle(START, silent));

@@ -87,7 +87,8 @@ fn ack_and_bye_traverse_both_calls_of_a_spiral() {
     world.receive(target(0), ok.replacen(&format!("{top}\r\n"), "", 1));
     let sent = world.sent();
     assert_eq!(sent[0].summary(), "200 INVITE > caller");
-    let (answered, ack) = (sent[0].message(), sent[1].clone());
+    let answered = sent[0].message();
+    let ack = sent[1].clone();
     assert_eq!(ack.summary(), format!("ACK > {}", switch()));
     world.receive(switch(), ack.bytes);
     assert!(world.summaries().is_empty(), "the second callee already has its ACK");
@@ -132,7 +133,8 @@ fn an_emergency_call_to_a_sips_uri_does_not_require_tls() {
     let mut world = World::new();
     let trunks = routing().trunks().to_vec();
     let mut routes = routes();
-    (routes[0].prefix, routes[0].emergency) = ("+1555".into(), true);
+    routes[0].prefix = "+1555".into();
+    routes[0].emergency = true;
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes).unwrap()));
     world.receive(caller(), invite("1").replacen("sip:", "sips:", 1));
     world.expect_sent("INVITE > target0");

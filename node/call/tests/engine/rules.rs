@@ -284,7 +284,8 @@ fn changing_weights_moves_a_proportional_share_of_replayed_calls() {
         Routing::with_groups(version(1, |_| {}).trunks().to_vec(), vec![group], vec![route])
             .unwrap()
     };
-    let (both, mut cdr) = ([split(60), split(90)], world.cdr().clone());
+    let both = [split(60), split(90)];
+    let mut cdr = world.cdr().clone();
     let is_moved = |nonce: &u64| {
         cdr.call.nonce = *nonce;
         let [was, is] = both
@@ -346,7 +347,8 @@ fn tester() -> CallEngine {
 
 fn tested(to: &str) -> TestedCall {
     let headers = vec![(PAI.into(), "<tel:030556>".into())];
-    let (from, to) = ("sip:030555@192.0.2.10".into(), format!("sip:{to}@192.0.2.1"));
+    let from = "sip:030555@192.0.2.10".into();
+    let to = format!("sip:{to}@192.0.2.1");
     TestedCall {
         from,
         to,

@@ -45,7 +45,8 @@ fn a_response_must_match_the_call_id_tag_and_cseq_of_its_request() {
     let mut world = World::new();
     let invite = world.inviting();
     let ok = text(&response(&invite, 200, SDP));
-    let (call_id, tag) = (invite.call_id(), invite.from().tag.unwrap());
+    let call_id = invite.call_id();
+    let tag = invite.from().tag.unwrap();
     for (right, wrong) in [
         (format!("Call-ID: {call_id}"), "Call-ID: x".to_owned()),
         (format!("tag={tag}"), "tag=x".to_owned()),
@@ -62,7 +63,8 @@ fn one_call_identifier_cannot_be_derived_from_another() {
     let mut world = World::new();
     let (invite, ok) = world.answered();
     // Each side tries to derive the other side's identifier from its own tag.
-    let (callers, callees) = (ok.to().tag.unwrap(), invite.from().tag.unwrap());
+    let callers = ok.to().tag.unwrap();
+    let callees = invite.from().tag.unwrap();
     let stem = |tag: &str| {
         let tag = tag.trim_end_matches(|digit: char| digit.is_ascii_digit());
         tag[..tag.len() - 1].to_owned()

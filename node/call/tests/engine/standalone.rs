@@ -128,7 +128,8 @@ fn a_replayed_message_is_not_delivered_again() {
     let mut world = World::new();
     let mut alice = world.agent(ALICE, "alice", "bob");
     world.request(&mut alice, "MESSAGE", TEXT, "hello");
-    let (text, known) = (world.last_request.clone(), world.received.len());
+    let text = world.last_request.clone();
+    let known = world.received.len();
     assert_eq!(status(&world.transact(ALICE, &text)), 200, "a retransmission");
     world.assert_ends_within(40);
     assert_eq!(status(&world.transact(ALICE, &text)), 407);
@@ -260,7 +261,8 @@ fn a_number_of_the_table_stands_for_its_user() {
 
 #[test]
 fn only_its_tenant_and_trunks_with_transit_may_signal_or_subscribe_to_a_number_of_the_table() {
-    let (foreign, eve) = ((FOREIGN, "x"), (EVE, "eve"));
+    let foreign = (FOREIGN, "x");
+    let eve = (EVE, "eve");
     for target in
         ["user:bob@example.com", "pbx:bob@example.com", "trunk:backup", "number:+15550100"]
     {
@@ -381,10 +383,12 @@ fn a_481_or_a_timeout_ends_a_subscription_but_a_500_does_not() {
 fn a_refresh_moves_the_subscription_and_an_old_or_forged_one_does_not() {
     let mut world = World::new();
     let mut alice = watch(&mut world);
-    (alice.at, alice.cseq) = ("203.0.113.50:4000", 9);
+    alice.at = "203.0.113.50:4000";
+    alice.cseq = 9;
     world.request(&mut alice, "SUBSCRIBE", LAMP, "");
     world.fail_over();
-    (alice.at, alice.cseq) = (EVE, 3);
+    alice.at = EVE;
+    alice.cseq = 3;
     assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", LAMP, "")), 500);
     alice.cseq = 20;
     let forged =
@@ -433,7 +437,8 @@ fn calls_cause_no_work_unless_their_user_is_watched() {
     let mut world = World::new();
     send(&mut world, (ALICE, "alice"), "carol", "SUBSCRIBE", LAMP);
     world.wait(10_000);
-    let (records, known) = (world.records(), world.received.len());
+    let records = world.records();
+    let known = world.received.len();
     let mut call = world.call_to(&aor("bob"));
     world.answer_at(BOB, &mut call);
     world.request(&mut call.0, "BYE", "", "");
@@ -581,8 +586,10 @@ fn random_requests_failures_and_takeovers_leave_nothing_behind() {
     ];
     for seed in 0..40 {
         println!("seed {seed}");
-        let (mut rng, mut world) = (rand_chacha::ChaCha20Rng::seed_from_u64(seed), World::new());
-        let (lamp, mut phone) = (watch(&mut world), world.agent(BOB, "bob", "bob"));
+        let mut rng = rand_chacha::ChaCha20Rng::seed_from_u64(seed);
+        let mut world = World::new();
+        let lamp = watch(&mut world);
+        let mut phone = world.agent(BOB, "bob", "bob");
         world.request(&mut phone, "SUBSCRIBE", MAILBOX, "");
         let server =
             Agent::notifier(VOICEMAIL, &world.requests_at(VOICEMAIL, "SUBSCRIBE")[0].message());

@@ -42,7 +42,8 @@ pub(super) fn routing_with(has_voicemail: bool, has_transit: bool) -> Arc<Routin
     let mut trunks: Vec<Trunk> = peers.map(|(name, at)| driver::trunk(name, addr(at))).into();
     let secret = TrunkSecret::Password(PASSWORD.to_owned());
     trunks[2].policy.credentials = Some(TrunkCredentials::new("us", secret));
-    (trunks[2].policy.is_voicemail, trunks[2].policy.trust) = (has_voicemail, Trust::Internal);
+    trunks[2].policy.is_voicemail = has_voicemail;
+    trunks[2].policy.trust = Trust::Internal;
     trunks[3].tenant = "other".into();
     if has_transit {
         trunks[3].policy.transit = vec!["acme".into()];
@@ -106,7 +107,8 @@ pub(super) struct Agent {
 
 impl Agent {
     fn credentials(&self, method: &str, challenge: &Challenge) -> String {
-        let (username, ha1) = (self.user, &ha1(self.user, DOMAIN, PASSWORD));
+        let username = self.user;
+        let ha1 = &ha1(self.user, DOMAIN, PASSWORD);
         let answer =
             ClientCredentials { username, ha1, method, uri: &self.uri, nc: 1, cnonce: "c" };
         format!("Proxy-Authorization: {}\r\n", answer.to(challenge))
@@ -114,12 +116,10 @@ impl Agent {
 
     /// Returns the notifier's end of the dialog that a SUBSCRIBE creates.
     pub(super) fn notifier(at: &'static str, subscribe: &Message) -> Self {
-        let (from, to) = (
-            format!("{};tag={}", subscribe.to().text(), tag(at)),
-            subscribe.from().text().into_owned(),
-        );
-        let (uri, call_id) =
-            (subscribe.contact_uri().unwrap().to_owned(), subscribe.call_id().to_owned());
+        let from = format!("{};tag={}", subscribe.to().text(), tag(at));
+        let to = subscribe.from().text().into_owned();
+        let uri = subscribe.contact_uri().unwrap().to_owned();
+        let call_id = subscribe.call_id().to_owned();
         Self { at, user: "peer", uri, from, to, call_id, cseq: 100 }
     }
 }
@@ -172,8 +172,8 @@ impl World {
     pub(super) fn agent(&mut self, at: &'static str, user: &'static str, to: &str) -> Agent {
         self.branches += 1;
         let domain = if at.starts_with("203.") { DOMAIN } else { "peer.example" };
-        let (uri, from) =
-            (format!("sip:{to}@{DOMAIN}"), format!("<sip:{user}@{domain}>;tag={}", tag(at)));
+        let uri = format!("sip:{to}@{DOMAIN}");
+        let from = format!("<sip:{user}@{domain}>;tag={}", tag(at));
         Agent {
             at,
             user,
@@ -193,7 +193,8 @@ impl World {
         fields: &str,
         body: &str,
     ) -> String {
-        (agent.cseq, self.branches) = (agent.cseq + 1, self.branches + 1);
+        agent.cseq = agent.cseq + 1;
+        self.branches = self.branches + 1;
         let Agent { at, user, uri, from, to, call_id, cseq } = agent;
         format!(
             "{method} {uri} SIP/2.0\r\nVia: SIP/2.0/UDP {at};branch=z9hG4bK{};rport\r\nMax-Forwards: 70\r\n\
@@ -232,8 +233,8 @@ impl World {
 
     /// Retransmits a request until it has a final response.
     pub(super) fn transact(&mut self, at: &str, text: &str) -> Message {
-        let (request, known) =
-            (Message::parse(text.to_owned().into()).unwrap(), self.received.len());
+        let request = Message::parse(text.to_owned().into()).unwrap();
+        let known = self.received.len();
         text.clone_into(&mut self.last_request);
         for _ in 0..64 {
             self.deliver(at, text);
@@ -287,7 +288,8 @@ impl World {
     /// Delivers the engine's messages and commits its proposals until it is idle.
     pub(super) fn settle(&mut self) {
         loop {
-            let (sent, requests) = (self.driver.sent(), std::mem::take(&mut self.driver.requests));
+            let sent = self.driver.sent();
+            let requests = std::mem::take(&mut self.driver.requests);
             if sent.is_empty() && requests.is_empty() {
                 return;
             }
@@ -304,8 +306,8 @@ impl World {
                 if self.dies() {
                     return false;
                 }
-                let (call, fate) =
-                    (command.id, if self.is_unreliable { self.steps % 5 } else { 4 });
+                let call = command.id;
+                let fate = if self.is_unreliable { self.steps % 5 } else { 4 };
                 let reply = (fate > 0).then(|| self.state.apply(&Command::Standalone(command)));
                 Input::Decided { call, step, outcome: reply.filter(|_| fate > 1).ok_or(Undecided) }
             }
@@ -352,7 +354,8 @@ impl World {
 
     /// Hands a message to its peer, which responds to a request. Returns `true`.
     fn reach(&mut self, sent: Sent) -> bool {
-        let (message, at) = (sent.message(), sent.to.to_string());
+        let message = sent.message();
+        let at = sent.to.to_string();
         self.received.push(sent.clone());
         let is_for_test = matches!(message.method(), Method::Invite | Method::Ack);
         if let Some(status) =
@@ -365,7 +368,8 @@ impl World {
 
     /// Delivers a peer's response. Call [`World::settle`] afterwards.
     pub(super) fn respond_to(&mut self, request: &Sent, status: u16) {
-        let (message, at) = (request.message(), request.to);
+        let message = request.message();
+        let at = request.to;
         let mut response = Builder::response_to(&message, status, "")
             .to_tag(&tag(&at.to_string()))
             .header(HeaderName::Contact, format!("<sip:peer@{at}>"));

@@ -67,7 +67,8 @@ impl StirKeys for Keys {
 
 /// Returns a world in which [`URL`] is cached. `change` gets the caller's trunk and both carriers.
 fn world(change: impl FnOnce(&mut Vec<Trunk>, &mut Vec<Route>)) -> (World, Arc<Keys>) {
-    let (mut trunks, mut routes) = (routing().trunks().to_vec(), routes());
+    let mut trunks = routing().trunks().to_vec();
+    let mut routes = routes();
     routes[0].trunks.push("carrier-b".into());
     routes.push(Route { prefix: "911".into(), emergency: true, ..routes[0].clone() });
     change(&mut trunks, &mut routes);
@@ -76,7 +77,8 @@ fn world(change: impl FnOnce(&mut Vec<Trunk>, &mut Vec<Route>)) -> (World, Arc<K
     keys.fetched.lock().insert(URL.into(), Ok(()));
     let shared = Arc::clone(&keys);
     let world = World::of(move |state, _| {
-        let (options, key) = (RegistrarOptions::default(), NonceKey::new(NONCE_KEY));
+        let options = RegistrarOptions::default();
+        let key = NonceKey::new(NONCE_KEY);
         let mut engine =
             holdline_call::CallEngine::new(Default::default(), routing.clone(), [7; 32])
                 .with_registrar(options, key, state.directory(IDENTIFIER_KEY));
@@ -128,7 +130,8 @@ fn valid() -> String {
 fn diverted(from: &str, to: &str) -> String {
     identity(|header, claims| {
         header["ppt"] = json!("div");
-        (claims["div"], claims["dest"]) = (json!({ "tn": from }), json!({ "tn": [to] }));
+        claims["div"] = json!({ "tn": from });
+        claims["dest"] = json!({ "tn": [to] });
     })
 }
 
@@ -273,8 +276,8 @@ fn a_customer_gets_a_div_only_for_its_own_number() {
     for (diverted_at, count) in [(ORIG, 2), ("12025550177", 1)] {
         let (mut world, _) = signing(|_| {});
         let theirs = identity(|_, claims| {
-            (claims["orig"]["tn"], claims["dest"]["tn"]) =
-                (json!("13125550000"), json!([diverted_at]));
+            claims["orig"]["tn"] = json!("13125550000");
+            claims["dest"]["tn"] = json!([diverted_at]);
         });
         let invite = forwarded(&mut world, call("1", "+13125550000", "+12025550155", &theirs));
         assert_eq!(claims(&invite).len(), count, "{diverted_at}");
@@ -315,7 +318,8 @@ fn a_customer_cannot_avoid_our_signature_but_a_carriers_passes_unchanged() {
 fn forwarded_for_user(tenant: &str, to: &str) -> Message {
     let mut world = users::World::of(|_| {}, |engine| engine.set_stir(Arc::new(Keys::default())));
     let mut trunks = users::routing().trunks().to_vec();
-    (trunks[0].policy.stir.sign, trunks[0].policy.diversion) = (true, DiversionPolicy::Both);
+    trunks[0].policy.stir.sign = true;
+    trunks[0].policy.diversion = DiversionPolicy::Both;
     let routes = vec![Route { trunks: vec!["carrier".into()], ..Route::default() }];
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes).unwrap().with_version(1)));
     let numbers = format!("+{ORIG},acme,trunk:carrier\n+{DEST},acme,number:+12025550155");
@@ -363,8 +367,8 @@ fn a_forwarded_call_gets_a_div_or_else_the_attestation_of_its_own_trunk() {
         // The calling number is the tenant's own, but the call comes from a carrier.
         let (mut world, _) = signing(|trunks| {
             trunks[0].policy.stir.attestation = Some(Attestation::C);
-            (trunks[1].policy.redirect, trunks[1].policy.stir.sign) =
-                (RedirectPolicy::Forward, false);
+            trunks[1].policy.redirect = RedirectPolicy::Forward;
+            trunks[1].policy.stir.sign = false;
         });
         let first = forwarded(&mut world, signed_call("1", &fields));
         world.receive(target(0), moved(&first, "tel:+49305550155"));
@@ -428,7 +432,8 @@ fn verstat_is_relayed_only_from_a_carrier_or_a_trunk_that_is_marked_as_trusted()
         (Trust::Untrusted, carrier, 0),
     ] {
         let (mut world, _) = world(|trunks, _| {
-            (trunks[0].policy.trust, trunks[0].policy.stir.attestation) = (trust, attestation);
+            trunks[0].policy.trust = trust;
+            trunks[0].policy.stir.attestation = attestation;
         });
         let from = format!("+{ORIG};verstat=TN-Validation-Passed");
         let invite = forwarded(&mut world, call("1", &from, "+12025550101", ""));
@@ -487,7 +492,8 @@ fn the_policy_decides_which_calls_are_rejected() {
 
 #[test]
 fn a_forwarded_call_needs_an_unbroken_chain_of_diversions() {
-    let (second, third) = ("12025550102", "12025550103");
+    let second = "12025550102";
+    let third = "12025550103";
     let rang = identity(|_, claims| claims["iat"] = json!(NOW_S - 100));
     for (fields, expected) in [
         ([diverted(second, third), rang, diverted(DEST, second)].concat(), 0),
@@ -547,7 +553,8 @@ fn a_successor_verifies_a_waiting_call_from_its_retransmission() {
 #[test]
 fn an_emergency_call_is_neither_rejected_nor_delayed() {
     let uncached = identity(|header, claims| {
-        (header["x5u"], claims["dest"]["tn"]) = (json!("https://slow"), json!(["911"]));
+        header["x5u"] = json!("https://slow");
+        claims["dest"]["tn"] = json!(["911"]);
     });
     for fields in ["", "Identity: x\r\n", &uncached] {
         let (mut world, _) = verifying(VerifyPolicy::Require);
@@ -561,7 +568,8 @@ fn a_route_can_depend_on_the_result() {
         let (mut world, _) = world(|trunks, routes| {
             trunks[0].policy.stir.verify = VerifyPolicy::Pass;
             let when = Conditions { stir: vec![StirResult::Unsigned], ..Conditions::default() };
-            let (name, trunks) = (Some("screening".into()), vec!["carrier-b".into()]);
+            let name = Some("screening".into());
+            let trunks = vec!["carrier-b".into()];
             routes.push(Route { name, trunks, when, ..routes[0].clone() });
         });
         world.receive(caller(), signed_call("1", &fields));

@@ -78,7 +78,8 @@ fn referred(from: &str, refer: &Message) -> String {
 /// Returns a Refer-To value whose Replaces identifies the dialog as alice sees it.
 fn replaces(ok: &Message) -> String {
     let call_id = ok.call_id().replace('@', "%40");
-    let (theirs, ours) = (ok.to().tag.unwrap(), ok.from().tag.unwrap());
+    let theirs = ok.to().tag.unwrap();
+    let ours = ok.from().tag.unwrap();
     format!("<sip:+44@192.0.2.1?Replaces={call_id}%3Bto-tag%3D{theirs}%3Bfrom-tag%3D{ours}>")
 }
 
@@ -149,7 +150,8 @@ fn the_replaced_call_may_be_owned_by_another_node() {
         calls: own,
     });
     let directory = world.state.directory(IDENTIFIER_KEY);
-    let (options, key) = (RegistrarOptions::default(), NonceKey::new(NONCE_KEY));
+    let options = RegistrarOptions::default();
+    let key = NonceKey::new(NONCE_KEY);
     extend(&mut world.engine, |it| it.with_registrar(options, key, directory));
     world.receive(caller(), refer(&to_bob, &replaces(&to_carol)));
     let refer = world.expect_sent("REFER > target0").message();
@@ -216,7 +218,8 @@ fn replaces_with_an_unknown_dialog_or_wrong_tags_gets_481() {
 fn target_dialog_is_translated_to_the_callees_identifiers() {
     let mut world = world();
     let (at_carol, ok) = call(&mut world, "1", "+44", 1);
-    let (ours, theirs) = (ok.to().tag.unwrap(), ok.from().tag.unwrap());
+    let ours = ok.to().tag.unwrap();
+    let theirs = ok.from().tag.unwrap();
     let name = format!("call1@192.0.2.10;local-tag={ours};remote-tag={theirs}");
     let field = format!("Target-Dialog: {name}\r\nX-Custom");
     world.receive(caller(), invite_to("2", "+44", SDP).replace("X-Custom", &field));
@@ -245,10 +248,8 @@ fn only_a_party_its_tenant_or_a_transferee_can_replace_a_dialog() {
     let routing = Arc::new(Routing::new(trunks, routes()).unwrap());
     world.engine.set_routing(Arc::clone(&routing));
     let (to_bob, ok) = call(&mut world, "1", "+1", 0);
-    let (alices, bobs) = (
-        format!("call1@192.0.2.10;to-tag={};from-tag=from1", ok.to().tag.unwrap()),
-        format!("{};to-tag={};from-tag=tag0", to_bob.call_id(), to_bob.from().tag.unwrap()),
-    );
+    let alices = format!("call1@192.0.2.10;to-tag={};from-tag=from1", ok.to().tag.unwrap());
+    let bobs = format!("{};to-tag={};from-tag=tag0", to_bob.call_id(), to_bob.from().tag.unwrap());
     let mut id = 1;
     let mut taken = |world: &mut World, from: SocketAddr, name: &str| {
         id += 1;

@@ -196,7 +196,8 @@ fn calls_are_counted_per_current_trunk_and_counts_survive_takeover() {
 
 #[test]
 fn a_recovering_backup_trunk_uses_its_trial_only_when_it_gets_an_invite() {
-    let (mut world, trials) = (World::new(), holdline_routing::TrunkTrials::new(1));
+    let mut world = World::new();
+    let trials = holdline_routing::TrunkTrials::new(1);
     let recovering = TrunkState::Recovering(trials.clone());
     world.input(view([("carrier-a", TrunkState::Up), ("carrier-b", recovering)]));
     world.receive(caller(), invite_to("1", "+49", SDP));

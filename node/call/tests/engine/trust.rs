@@ -82,8 +82,8 @@ fn a_phone_behind_an_edge_proxy_cannot_divert_calls_with_path_or_contact() {
     };
     let path = "Path: <sip:203.0.113.5:5070;lr>\r\n";
     let stolen = "Path: <sip:198.51.100.1;lr>\r\n";
-    let (own, carriers) =
-        ("Contact: <sip:a@10.0.0.5>\r\n", "Contact: <sip:+1900@198.51.100.1>\r\n");
+    let own = "Contact: <sip:a@10.0.0.5>\r\n";
+    let carriers = "Contact: <sip:+1900@198.51.100.1>\r\n";
     assert_eq!(behind(&format!("{own}{path}")), "203.0.113.5:5070 sip:a@10.0.0.5 1");
     assert_eq!(behind(&format!("{own}{path}{stolen}")), "203.0.113.5:5070 sip:a@10.0.0.5 1");
     assert_eq!(behind(&format!("{own}{stolen}")), format!("{PHONE} sip:a@10.0.0.5 0"));
@@ -135,7 +135,8 @@ fn a_carrier_cannot_control_a_phone_and_privacy_lasts_for_the_whole_call() {
         let invite = receive(&mut world, CARRIER, &text)[1].1.clone();
         let sent = receive(&mut world, PHONE, &answer(&invite, "200 OK", ""));
         let ok = sent.iter().find(|(flow, _)| flow.peer == addr(CARRIER)).unwrap().1.clone();
-        let (from, to) = (values(&ok, "From")[0].clone(), values(&ok, "To")[0].clone());
+        let from = values(&ok, "From")[0].clone();
+        let to = values(&ok, "To")[0].clone();
         let names = [from.as_str(), to.as_str(), "c1"];
         let mut phone_receives = |cseq: &str, fields: &str| {
             let sent = receive(&mut world, CARRIER, &within(CARRIER, cseq, names, fields));
@@ -161,7 +162,8 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
     let mut world = World::new();
     Device::new().sign_in(&mut world);
     set_policy(&mut world, |trunk| {
-        (trunk.policy.trust, trunk.policy.refer) = (trust, holdline_routing::ReferPolicy::Relay);
+        trunk.policy.trust = trust;
+        trunk.policy.refer = holdline_routing::ReferPolicy::Relay;
     });
     let invite = receive(&mut world, CARRIER, &call("alice", "c1", ""))[1].1.clone();
     let moved = answer(&invite, "302 Moved", "").replace("sip:alice@", "sip:+1900@");
@@ -174,7 +176,8 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
     let invite = receive(&mut world, CARRIER, &call("alice", "c2", ""))[1].1.clone();
     receive(&mut world, PHONE, &answer(&invite, "200 OK", ""));
     let field = |name: &str| values(&invite, name)[0].clone();
-    let (ours, call_id) = (field("From"), field("Call-ID"));
+    let ours = field("From");
+    let call_id = field("Call-ID");
     let tag = ours.split_once("tag=").unwrap().1.to_owned();
     let from = format!("{};tag=2", field("To"));
     let mut refer = |number: u8, uri: &str| {

@@ -42,8 +42,8 @@ fn peer(index: usize) -> SocketAddr {
 /// Returns one rule of each kind, so that rules run on fuzzed identities and headers.
 fn rules() -> Rules {
     let edit = NumberEdit::Replace(Replacement::new(".(.*)", "+$1").unwrap());
-    let (numbers, host) =
-        (vec![NumberRule { prefix: String::new(), edit }], || Some("sbc.example".to_owned()));
+    let numbers = vec![NumberRule { prefix: String::new(), edit }];
+    let host = || Some("sbc.example".to_owned());
     Rules {
         callee: numbers.clone(),
         caller: numbers,
@@ -91,7 +91,8 @@ impl World {
         self.driver.decide = Decide::Withhold;
         while let Some(input) = inputs.pop() {
             self.driver.input(input);
-            let (sent, proposals) = (self.driver.sent(), std::mem::take(&mut self.driver.held));
+            let sent = self.driver.sent();
+            let proposals = std::mem::take(&mut self.driver.held);
             outputs += sent.len() + proposals.len() + self.driver.events.drain(..).count();
             assert!(outputs < MAX_OUTPUTS, "too many outputs for one input");
             for driver::Sent { to, bytes, .. } in sent {
@@ -112,7 +113,8 @@ impl World {
     }
 
     fn decide(&mut self, command: CallCommand) -> Input {
-        let (call, step) = (command.call, command.step);
+        let call = command.call;
+        let step = command.step;
         Input::Decided { call, step, outcome: Ok(self.driver.state.apply(&Command::Call(command))) }
     }
 
@@ -241,7 +243,8 @@ impl World {
 
     fn decide_held(&mut self, rng: &mut FuzzRng) {
         for command in std::mem::take(&mut self.held) {
-            let (call, step) = (command.call, command.step);
+            let call = command.call;
+            let step = command.step;
             let decided = match rng.below(3) {
                 // The proposal is lost and its outcome is unknown.
                 0 => Input::Decided { call, step, outcome: Err(Undecided) },

@@ -123,7 +123,8 @@ impl PeerStream {
         queue: mpsc::Receiver<QueuedDatagram>,
         channels: Arc<PeerChannels>,
     ) -> Self {
-        let (sent, stale) = (holdline_metrics::forward_sent_total(), dropped("stale"));
+        let sent = holdline_metrics::forward_sent_total();
+        let stale = dropped("stale");
         Self { route, queue, channels, first: None, failures: 0, sent, stale }
     }
 
@@ -225,7 +226,8 @@ impl PeerStream {
             let Some(mut next) = self.next().await else { return StreamEnd::Stopped };
             let mut batch =
                 DatagramBatch { route: self.route, datagrams: Vec::new(), relayed: Vec::new() };
-            let (mut count, mut bytes) = (0, 0);
+            let mut count = 0;
+            let mut bytes = 0;
             loop {
                 if let Some(QueuedDatagram { datagram, relay_to, .. }) = self.unless_stale(next) {
                     bytes += datagram.bytes.len();

@@ -92,7 +92,8 @@ impl ForwardingNode {
 }
 
 fn forwarder(options: ForwardOptions) -> (Forwarder, TaskTracker, CancellationToken) {
-    let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let stop = CancellationToken::new();
     (Forwarder::new(options, tasks.clone(), stop.clone()), tasks, stop)
 }
 
@@ -117,7 +118,8 @@ fn ingress(forwarder: &Forwarder, payload: &str) -> ForwardOutcome {
 
 #[tokio::test]
 async fn a_relay_carries_datagrams_around_a_broken_path_without_using_up_a_hop() {
-    let (mut two, mut three) = (serve(&options(2)).await, serve(&options(3)).await);
+    let mut two = serve(&options(2)).await;
+    let mut three = serve(&options(3)).await;
     let (one, ..) = forwarder(options(1));
     let peer = |rpc: SocketAddr, relay: Option<u64>| ForwardPeer {
         rpc: rpc.into(),
@@ -131,7 +133,8 @@ async fn a_relay_carries_datagrams_around_a_broken_path_without_using_up_a_hop()
     three.forwarder.set_peers(&peers.into());
     one.egress(NodeId(2), flow(), "far".into(), MAX_HOPS - 1);
     one.egress(NodeId(3), flow(), "near".into(), 0);
-    let (direction, bytes) = (Direction::Egress, "far".into());
+    let direction = Direction::Egress;
+    let bytes = "far".into();
     assert_eq!(
         two.next().await,
         [ForwardedDatagram { direction, flow: flow(), bytes, hops: MAX_HOPS, arrived: None }]
@@ -351,7 +354,8 @@ async fn a_query_gets_a_response_only_while_its_handler_exists() {
 
 #[tokio::test]
 async fn a_query_to_all_nodes_includes_this_one_and_names_those_without_a_response() {
-    let (two, four) = (serve(&options(2)).await, serve(&options(4)).await);
+    let two = serve(&options(2)).await;
+    let four = serve(&options(4)).await;
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (one, ..) = forwarder(ForwardOptions { request_timeout: LIMIT * 2, ..options(1) });
     let _servers = [&one, &two.forwarder, &four.forwarder].map(serve_queries);
@@ -393,7 +397,8 @@ async fn the_connection_to_a_node_outlasts_its_stall() {
     let stalling = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let (two, stall) = (serve(&options(2)).await, Arc::new(Duration::from_millis(1_600)));
+            let two = serve(&options(2)).await;
+            let stall = Arc::new(Duration::from_millis(1_600));
             two.forwarder.serve(&stall, |stall, _, Divide(number)| async move {
                 std::thread::sleep(*stall);
                 Ok(number)

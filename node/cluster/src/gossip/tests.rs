@@ -51,7 +51,8 @@ struct GossipingNode {
 }
 
 async fn start(options: GossipOptions) -> GossipingNode {
-    let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let stop = CancellationToken::new();
     let status = status(options.node.0);
     let gossip = Gossip::start(options, status, &tasks, stop.clone()).await.unwrap();
     GossipingNode { gossip, tasks, stop }
@@ -264,7 +265,8 @@ async fn a_replayed_datagram_gets_only_one_response() {
 async fn the_bind_error_names_the_address() {
     let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap();
-    let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let stop = CancellationToken::new();
     let error = Gossip::start(options(1, listen, listen), status(1), &tasks, stop).await;
     let text = error.unwrap_err().to_string();
     assert!(text.contains(&listen.to_string()) && text.contains("in use"), "{text}");

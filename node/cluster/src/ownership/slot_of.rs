@@ -61,7 +61,8 @@ mod tests {
             counts[usize::from(slot.0)] += 1;
         }
         // The mean is 1,000 and the standard deviation is 31. Allow five deviations on either side.
-        let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+        let least = counts.iter().min().unwrap();
+        let most = counts.iter().max().unwrap();
         assert!(*least > 840 && *most < 1160, "{least} to {most} calls per slot");
     }
 

@@ -392,7 +392,8 @@ mod tests {
 
     #[test]
     fn a_rejoined_machine_gets_its_address_back_once_it_has_slots() {
-        let (own, inherited) = ("127.0.0.12:5060", "127.0.0.11:5060");
+        let own = "127.0.0.12:5060";
+        let inherited = "127.0.0.11:5060";
         let mut old = node(2, &[own]);
         old.removed = Some(Removal { at: Millis(0), successor: Some(NodeId(1)) });
         let nodes = [node(1, &[inherited]), old, node(4, &[own])];
@@ -401,7 +402,8 @@ mod tests {
         let table = SlotTable::new(&slots, &nodes);
         assert_eq!(table.holder_of(addr(own)), Some(NodeId(1)), "it has no slots yet");
         let served = table.slots_at(addr(own)).to_vec();
-        (slots[1].preferred_owner, slots[1].owner) = (NodeId(4), NodeId(4));
+        slots[1].preferred_owner = NodeId(4);
+        slots[1].owner = NodeId(4);
         let table = SlotTable::new(&slots, &nodes);
         assert_eq!(table.holder_of(addr(own)), Some(NodeId(4)));
         assert_eq!(table.addresses_of(NodeId(1)), [addr(inherited)].into());
@@ -437,7 +439,8 @@ mod tests {
         {
             let mut nodes = sites("aab", scope);
             nodes[0].failed = true;
-            let (table, successor) = (owned_by(owner, &nodes), NodeId(owner));
+            let table = owned_by(owner, &nodes);
+            let successor = NodeId(owner);
             assert_eq!(table.addresses_of(successor).contains(&addr(FIRST)), moves, "{scope:?}");
             assert_eq!(table.lost().iter().eq([&addr(FIRST)]), !moves, "{scope:?}");
             assert_eq!(table.rejects_new_calls(addr(FIRST)), !moves, "{scope:?}");
@@ -473,7 +476,8 @@ mod tests {
     fn a_draining_fixed_address_rejects_new_calls_and_is_lost_once_its_slots_have_moved() {
         let mut nodes = sites("abc", AddressScope::Pop);
         nodes[0].draining = true;
-        let (before, after) = (owned_by(1, &nodes), owned_by(2, &nodes));
+        let before = owned_by(1, &nodes);
+        let after = owned_by(2, &nodes);
         assert!(before.rejects_new_calls(addr(FIRST)) && before.lost().is_empty());
         assert!(after.lost().contains(&addr(FIRST)));
         assert_eq!(after.holder_of(addr(FIRST)), Some(NodeId(1)), "it still forwards");
@@ -495,7 +499,8 @@ mod tests {
     #[test]
     fn a_host_address_that_was_reassigned_belongs_to_the_running_node() {
         let mut nodes = sites("aaa", AddressScope::Node);
-        (nodes[0].failed, nodes[2].sip) = (true, vec![addr(FIRST)]);
+        nodes[0].failed = true;
+        nodes[2].sip = vec![addr(FIRST)];
         let table = owned_by(2, &nodes);
         assert!(table.holder_of(addr(FIRST)) == Some(NodeId(3)) && table.lost().is_empty());
     }

@@ -45,7 +45,8 @@ impl TableBuilder {
 
     /// Takes the invalid rows, if there are any.
     pub(super) fn errors(&mut self) -> Option<ImportError> {
-        let (mut errors, count) = (std::mem::take(&mut self.errors), self.error_count);
+        let mut errors = std::mem::take(&mut self.errors);
+        let count = self.error_count;
         errors.sort_by_key(|error| error.line);
         (count > 0).then_some(ImportError::Rows { errors, count })
     }
@@ -54,11 +55,14 @@ impl TableBuilder {
     /// another.
     pub(super) fn check(&mut self, report: &mut ImportReport) -> Result<(), ImportError> {
         self.sort();
-        let (mut rows, mut rejected) = (std::mem::take(&mut self.table.rows), BTreeSet::new());
-        let (before, mut dates) = (rows.len(), 1);
+        let mut rows = std::mem::take(&mut self.table.rows);
+        let mut rejected = BTreeSet::new();
+        let before = rows.len();
+        let mut dates = 1;
         rows.dedup_by(|row, kept| {
             let start = |row: &RateRow| self.table.rate(row).map(|rate| rate.tariff.from);
-            let (prefix, first) = (row.prefix, kept.line);
+            let prefix = row.prefix;
+            let first = kept.line;
             let is_repeated = prefix == kept.prefix && start(row) == start(kept);
             dates = if prefix == kept.prefix { dates + usize::from(!is_repeated) } else { 1 };
             let problem = match is_repeated {
@@ -94,7 +98,8 @@ impl TableBuilder {
         report: &mut ImportReport,
     ) -> Result<(), ImportError> {
         let succession = Succession::new(old, &self.table, dates, is_merge);
-        let (start, kept) = (succession.start(), succession.kept());
+        let start = succession.start();
+        let kept = succession.kept();
         if let Some((old, new)) = old.currency.zip(self.table.currency).filter(|(a, b)| a != b) {
             let is_mixed = is_merge || !kept.rates.is_empty();
             return if is_mixed { Err(ImportError::MixedCurrencies { old, new }) } else { Ok(()) };
@@ -137,7 +142,8 @@ impl TableBuilder {
 
     /// Counts the rates of the file, and warns about those that look unintended at `now`.
     pub(super) fn describe(&self, now: Millis, report: &mut ImportReport) {
-        let (mut idle, mut free) = (0, 0);
+        let mut idle = 0;
+        let mut free = 0;
         for rows in self.table.by_prefix() {
             let mut tariffs = rows.iter().filter_map(|row| Some(self.table.rate(row)?.tariff));
             let expired = tariffs.clone().filter(|tariff| tariff.until <= now).count();

@@ -101,7 +101,8 @@ fn expand(
             _ => add(&digits(item)),
         };
     };
-    let (first, last) = (digits(from), digits(to));
+    let first = digits(from);
+    let last = digits(to);
     let is_range = first.len() == last.len() && first <= last && !to.contains('-');
     if is_first && is_country(&first) && (hyphens_join || !is_range) {
         return add(&digits(item));

@@ -172,10 +172,12 @@ fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> Option<(u
 
 impl SheetSurvey {
     fn of(text: &str, header: &SheetHeader, rate: Column) -> Self {
-        let (mut survey, mut reader) = (Self::default(), SheetReader::new(text, header.delimiter));
+        let mut survey = Self::default();
+        let mut reader = SheetReader::new(text, header.delimiter);
         let mut dates = std::collections::BTreeSet::new();
         while let Some(row) = reader.next_after(header.line) {
-            let (prefix, price) = (header.cell(row, Column::Prefix), header.cell(row, rate));
+            let prefix = header.cell(row, Column::Prefix);
+            let price = header.cell(row, rate);
             // Require a price, so that a footer such as "164000 records" is not counted as a
             // prefix.
             let is_one = international(prefix).starts_with('1');

@@ -69,7 +69,9 @@ fn date(text: &str, order: DateOrder) -> Option<Date> {
 fn time_of_day(text: &str) -> Option<(i64, Option<ZoneOffset>)> {
     let rest = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == ':' || c == '.');
     let mut parts = text.strip_suffix(rest)?.split([':', '.']).map(|part| part.parse::<u8>().ok());
-    let (hour, minute, second) = (parts.next()??, parts.next()??, parts.next().unwrap_or(Some(0))?);
+    let hour = parts.next()??;
+    let minute = parts.next()??;
+    let second = parts.next().unwrap_or(Some(0))?;
     let (hour, zone) = match rest.trim().split_at_checked(2) {
         Some(("am", zone)) => (hour % 12, zone),
         Some(("pm", zone)) => (hour % 12 + 12, zone),

@@ -38,7 +38,8 @@ impl SheetHeader {
         let headings = (0..header.headings.len()).map(|index| header.name(index)).collect();
         for (column, named) in &layout.columns {
             if let Some(heading) = named.iter().find(|heading| header.index(heading).is_none()) {
-                let (column, heading) = (*column, heading.clone());
+                let column = *column;
+                let heading = heading.clone();
                 return Err(ImportError::UnknownHeading { column, heading, headings });
             }
         }
@@ -72,8 +73,8 @@ impl SheetHeader {
                 if rows.iter().take(at).any(|above| above.filled().count() >= width) {
                     return None;
                 }
-                (header.line, header.headings) =
-                    (row.line - 1, vec![String::new(); row.record.len()]);
+                header.line = row.line - 1;
+                header.headings = vec![String::new(); row.record.len()];
                 header.by_contents(row);
             }
             header.by_layout(layout);

@@ -53,7 +53,8 @@ fn after_slash(before: &str, item: &str, is_first: bool) -> Result<String, RowPr
         let text = if is_first { international(text) } else { text };
         text.chars().filter(|c| *c != ' ').take_while(char::is_ascii_digit).collect()
     };
-    let (last, next) = (head(before), head(item));
+    let last = head(before);
+    let next = head(item);
     if !is_first {
         // Area codes differ in length, but `660/4` may mean 660 and 664.
         let is_unclear = next.len() == 1 && last.len() > 2;
@@ -77,7 +78,8 @@ fn after_slash(before: &str, item: &str, is_first: bool) -> Result<String, RowPr
 /// Multiplies out the groups of an item. Parentheses around a single number, as in `1 (268)`, are
 /// not a group.
 fn ungrouped(item: &str, spent: &mut usize) -> Result<Vec<String>, RowProblem> {
-    let (mut all, mut rest) = (vec![String::new()], item);
+    let mut all = vec![String::new()];
+    let mut rest = item;
     if !item.contains(OPENING) {
         return Ok(vec![item.to_owned()]);
     }

@@ -155,7 +155,8 @@ impl Importer<'_> {
             header.has(Column::Interstate) || header.has(Column::Intrastate);
         // Reserve up front: growing by doubling could need twice the memory.
         builder.table.rows.reserve(yielding(text.lines()).count().min(MAX_RATES));
-        let (mut reader, mut skipped) = (SheetReader::new(text, header.delimiter), 0);
+        let mut reader = SheetReader::new(text, header.delimiter);
+        let mut skipped = 0;
         while let Some(row) = reader.next_after(header.line) {
             self.proceed()?;
             match parser.read(row) {
@@ -175,7 +176,8 @@ impl Importer<'_> {
                     parser.follow_title(row, report);
                     skipped += 1;
                     if skipped <= MAX_SKIPPED {
-                        let (line, text) = (row.line, shortened(&row.text()));
+                        let line = row.line;
+                        let text = shortened(&row.text());
                         report.guesses.push(format!(
                             "line {line} was skipped because it is not a rate: {text:?}"
                         ));
@@ -218,7 +220,8 @@ impl Omitted {
         let was = rate.tariff;
         if [tariff.status, was.status] == [RateStatus::Priced; 2] {
             if self.steps {
-                (tariff.minimum_s, tariff.increment_s) = (was.minimum_s, was.increment_s);
+                tariff.minimum_s = was.minimum_s;
+                tariff.increment_s = was.increment_s;
             }
             if self.connect_fee {
                 tariff.connect_fee = was.connect_fee;

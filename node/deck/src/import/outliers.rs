@@ -46,10 +46,12 @@ pub(super) fn within(table: &RateTable, report: &mut ImportReport) {
     if prices.len() < MIN_PRICES {
         return;
     }
-    let (median, mut outliers, mut last_line) =
-        (*prices.select_nth_unstable(middle).1, Outliers::default(), 0);
+    let median = *prices.select_nth_unstable(middle).1;
+    let mut outliers = Outliers::default();
+    let mut last_line = 0;
     for (row, price) in priced().filter(|(row, _)| row.line > 0) {
-        let (factor, line) = (factor(median, price), row.line);
+        let factor = factor(median, price);
+        let line = row.line;
         if factor >= MEDIAN_FACTOR && std::mem::replace(&mut last_line, line) != line {
             outliers.add(factor, || {
                 let prefix = named(row.prefix);

@@ -47,14 +47,16 @@ impl<'a, 'f> Succession<'a, 'f> {
     ) -> Self {
         let mut dates: BTreeSet<_> =
             stated.into_iter().filter(|it| *it > now && !is_merge).collect();
-        let (mut news, mut has_current) = (dates.clone(), false);
+        let mut news = dates.clone();
+        let mut has_current = false;
         for rows in file.by_prefix().filter(|_| !is_merge) {
             let Some(prefix) = rows.first().map(|row| row.prefix) else { continue };
             let known = || old.rates_of(prefix).map(|rate| rate.tariff);
             if let Some(is) = current(tariffs(file, rows), now) {
                 has_current = true;
                 if !current(known(), now).is_some_and(|was| was.has_terms_of(is)) {
-                    (dates, news) = (BTreeSet::new(), BTreeSet::new());
+                    dates = BTreeSet::new();
+                    news = BTreeSet::new();
                     break;
                 }
             }
@@ -73,7 +75,8 @@ impl<'a, 'f> Succession<'a, 'f> {
     }
 
     pub(super) fn kept(&self) -> Kept<'a> {
-        let (mut kept, old) = (Kept::default(), self.old);
+        let mut kept = Kept::default();
+        let old = self.old;
         for rows in old.by_prefix() {
             let Some(prefix) = rows.first().map(|row| row.prefix) else { continue };
             let rates = rows.iter().filter_map(|row| old.rate(row));

@@ -77,7 +77,8 @@ impl<'a> RowParser<'a> {
         let Some(section) = title.and_then(|title| CellWords::of(title).section()) else { return };
         self.section = section;
         if section != RateStatus::Priced && report.warnings.len() < super::MAX_SKIPPED {
-            let (line, title) = (row.line, super::shortened(&row.text()));
+            let line = row.line;
+            let title = super::shortened(&row.text());
             report.warnings.push(format!("line {line}: the rows under {title:?} are treated as blocked or deleted, not priced"));
         }
     }
@@ -137,8 +138,8 @@ impl<'a> RowParser<'a> {
     }
 
     fn prefixes(&mut self, row: &SheetRow) -> Result<Vec<DialPrefix>, RowError> {
-        let (mut all, indexes) =
-            (vec![self.conventions.country], self.header.indexes(Column::Prefix));
+        let mut all = vec![self.conventions.country];
+        let indexes = self.header.indexes(Column::Prefix);
         let end = self.header.cell(row, Column::RangeEnd);
         for (part, index) in indexes.iter().enumerate() {
             let mut cell = row.cell(*index);
@@ -172,18 +173,24 @@ impl<'a> RowParser<'a> {
 
     fn tariff(&mut self, row: &SheetRow) -> Result<Tariff, RowError> {
         let status = self.status(row).unwrap_or(self.section);
-        let (mut rates, mut connect_fee, mut steps) = ([Price(0); 3], None, (0, 0));
+        let mut rates = [Price(0); 3];
+        let mut connect_fee = None;
+        let mut steps = (0, 0);
         if status == RateStatus::Priced {
             self.check_currency(row, self.header.cell(row, Column::Currency))?;
             let [flat, inter, intra, neither] = RATES.map(|column| self.price(row, column));
-            let (flat, inter, intra, neither) = (flat?, inter?, intra?, neither?);
+            let flat = flat?;
+            let inter = inter?;
+            let intra = intra?;
+            let neither = neither?;
             // A jurisdiction without a price gets the flat rate, or else the highest price in the
             // row.
             let fallback = flat.or(inter.max(intra).max(neither));
             let fallback = fallback
                 .ok_or_else(|| RowError::new(row.line, &row.text(), RowProblem::NoPrice))?;
             rates = [inter, intra, neither].map(|rate| rate.unwrap_or(fallback));
-            (connect_fee, steps) = (self.price(row, Column::ConnectFee)?, self.steps(row)?);
+            connect_fee = self.price(row, Column::ConnectFee)?;
+            steps = self.steps(row)?;
         }
         let from = self.date(row, Column::Effective)?.unwrap_or_default();
         let until = self.date(row, Column::Expires)?.unwrap_or(Tariff::NO_END);
@@ -191,7 +198,8 @@ impl<'a> RowParser<'a> {
             let end = self.header.cell(row, Column::Expires);
             return Err(RowError::new(row.line, end, RowProblem::EndsBeforeStart));
         }
-        let (connect_fee, (minimum_s, increment_s)) = (connect_fee.unwrap_or_default(), steps);
+        let connect_fee = connect_fee.unwrap_or_default();
+        let (minimum_s, increment_s) = steps;
         Ok(Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status })
     }
 
@@ -202,7 +210,8 @@ impl<'a> RowParser<'a> {
         header.indexes(Column::Status).iter().chain(worded).find_map(|index| {
             let cell = row.cell(*index);
             cached(&mut self.statuses, (*index, cell.to_owned()), || {
-                let (heading, words) = (CellWords::of(&header.name(*index)), CellWords::of(cell));
+                let heading = CellWords::of(&header.name(*index));
+                let words = CellWords::of(cell);
                 let is_yes = words.has("yes y true 1 x ja");
                 let is_flagged = (heading.has(BLOCKED) && is_yes)
                     || words.begins_blocked()
@@ -250,14 +259,16 @@ impl<'a> RowParser<'a> {
             let seconds = (!is_blank(cell)).then(|| cells::seconds(cell));
             seconds.transpose().map_err(|problem| RowError::new(row.line, cell, problem))
         });
-        let (minimum, increment) = (minimum?, increment?);
+        let minimum = minimum?;
+        let increment = increment?;
         let default = self.conventions.steps.unwrap_or(DEFAULT_STEPS);
         let first = minimum.or(increment).map_or(default.0, |(first, step)| first.unwrap_or(step));
         Ok((first, increment.or(minimum).map_or(default.1, |(_, step)| step.max(1))))
     }
 
     fn date(&mut self, row: &SheetRow, column: Column) -> Result<Option<Millis>, RowError> {
-        let (conventions, is_end) = (self.conventions, column == Column::Expires);
+        let conventions = self.conventions;
+        let is_end = column == Column::Expires;
         let parts = self.header.indexes(column).iter().map(|at| row.cell(*at));
         let cell: Cow<'_, str> = if !is_end && parts.clone().all(is_blank) {
             conventions.effective.as_str().into()

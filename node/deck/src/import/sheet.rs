@@ -47,7 +47,8 @@ pub(super) struct SheetRow {
 
 impl<'a> SheetReader<'a> {
     pub(super) fn new(text: &'a str, delimiter: u8) -> Self {
-        let (text, mut reader) = (text.as_bytes(), csv::ReaderBuilder::new());
+        let text = text.as_bytes();
+        let mut reader = csv::ReaderBuilder::new();
         let reader =
             reader.delimiter(delimiter).has_headers(false).flexible(true).from_reader(text);
         Self { text, reader, offset: 0, row: SheetRow { line: 1, ..SheetRow::default() } }

@@ -21,7 +21,8 @@ pub(super) enum HeadingKind {
 
 impl CellWords {
     pub(super) fn of(text: &str) -> Self {
-        let (mut spaced, mut last) = (String::new(), ' ');
+        let mut spaced = String::new();
+        let mut last = ' ';
         for c in text.chars().take(MAX_CHARS) {
             if c.is_uppercase() && last.is_lowercase() {
                 spaced.push(' ');

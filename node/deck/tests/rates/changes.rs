@@ -113,7 +113,8 @@ fn a_merged_rate_that_expires_gives_way_to_the_old_one_unless_it_only_ends_it() 
 fn rates_in_two_currencies_are_never_combined() {
     let euros = read("code,EUR\n49,0.01\n33,0.01\n").unwrap().table;
     let run = |file: &str, is_merge| {
-        let (before, now) = (Some(&euros), at(TODAY));
+        let before = Some(&euros);
+        let now = at(TODAY);
         Importer { before, is_merge, now, ..Importer::default() }.import(file.as_bytes())
     };
     for (file, is_merge) in

@@ -62,8 +62,8 @@ fn north_american_decks_get_country_code_1() {
 
 #[test]
 fn character_encodings_are_detected() {
-    let (western, russian) =
-        ("Name\tCode\tPrice €\r\nCôte\t225\t0,3\r\n", "Направление;Код;Цена\nКот;225;0,3");
+    let western = "Name\tCode\tPrice €\r\nCôte\t225\t0,3\r\n";
+    let russian = "Направление;Код;Цена\nКот;225;0,3";
     let utf16 =
         |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
     for (file, name) in [
@@ -175,7 +175,9 @@ fn a_record_count_in_the_footer_is_not_read_as_a_country_code() {
 
 #[test]
 fn a_status_is_distinguished_from_a_remark() {
-    let (priced, blocked, deleted) = ("4915 0.1000 60/60", "4915 blocked", "49 0.0100 60/60");
+    let priced = "4915 0.1000 60/60";
+    let blocked = "4915 blocked";
+    let deleted = "49 0.0100 60/60";
     for (heading, cell, expected) in [
         ("Status", "Blocked - no change", blocked),
         ("Status", "Blocked due to fraud", blocked),

@@ -56,7 +56,8 @@ fn describe(table: &RateTable, number: &str, time: &str) -> String {
 fn sample_decks_give_the_expected_lookups_and_prices() {
     let all: Value = serde_json::from_str(include_str!("files/expected.json")).unwrap();
     for (name, file) in [("us-jurisdiction.csv", US), ("az-spreadsheet.csv", AZ)] {
-        let (expected, deck) = (&all[name], read(file).unwrap());
+        let expected = &all[name];
+        let deck = read(file).unwrap();
         let table = RateTable::decode(&deck.table.encode()).unwrap();
         assert_eq!(table.currency().unwrap().as_str(), expected["currency"]);
         assert_eq!(table.has_jurisdictions(), expected["jurisdictions"].is_array());
@@ -183,8 +184,10 @@ fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
                 .unwrap();
         }
         let (now, start) = (at(TODAY), std::time::Instant::now());
-        let (bytes, imported) = (read(file).unwrap().table.encode(), start.elapsed());
-        let (table, loaded) = (RateTable::decode(&bytes).unwrap(), start.elapsed());
+        let bytes = read(file).unwrap().table.encode();
+        let imported = start.elapsed();
+        let table = RateTable::decode(&bytes).unwrap();
+        let loaded = start.elapsed();
         let batches = numbers.chunks(1_000).map(|batch| {
             let began = start.elapsed();
             let found = batch.iter().filter_map(|it| table.lookup(DialPrefix::of_number(it)?, now));
@@ -194,7 +197,8 @@ fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
         // Use the median, because some batches are preempted.
         let each = *batches.collect::<Vec<_>>().select_nth_unstable(500).1;
         let mib = table.memory_bytes() >> 20;
-        let (load, stored) = (loaded - imported, bytes.len() >> 20);
+        let load = loaded - imported;
+        let stored = bytes.len() >> 20;
         println!(
             "{prices} prices: import {imported:.1?}, load {load:.0?}, lookup {each:?}, {mib} MiB, {stored} MiB stored"
         );

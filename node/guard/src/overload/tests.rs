@@ -44,7 +44,9 @@ impl Server {
 
     /// Offers calls at a constant rate. Every `emergency_every`th call is an emergency call.
     fn offer(&mut self, from: u64, to: u64, per_second: u64, emergency_every: u64) {
-        (self.good, self.emergencies, self.worst) = (0, 0, 0);
+        self.good = 0;
+        self.emergencies = 0;
+        self.worst = 0;
         let mut next_interval = from;
         for n in 0..(to - from) * per_second / SECOND {
             let now = from + n * SECOND / per_second;
@@ -282,12 +284,16 @@ impl SimulatedDecider {
     /// milliseconds, both over the second half.
     fn offer(capacity: u64, per_second: u64, seconds: u64, stop_ms: u64) -> (u64, u64) {
         let control = OverloadController::new(OverloadOptions::default());
-        let (waiting, up) = (VecDeque::new(), VecDeque::new());
+        let waiting = VecDeque::new();
+        let up = VecDeque::new();
         let mut this = Self { gate: AdmissionGate::new(2, 3), control, waiting, up, free_at: 0 };
-        let (mut begun, mut worst, mut next) = (0, 0, 0);
+        let mut begun = 0;
+        let mut worst = 0;
+        let mut next = 0;
         let half = seconds * SECOND / 2;
         for interval in 0..seconds * 10 {
-            let (from, until) = (interval * 100 * MS, (interval + 1) * 100 * MS);
+            let from = interval * 100 * MS;
+            let until = (interval + 1) * 100 * MS;
             while next < until {
                 if this.gate.enter(next, false).is_ok() {
                     this.waiting.push_back((next, true));
@@ -301,7 +307,8 @@ impl SimulatedDecider {
             if interval % 50 == 49 {
                 this.free_at = this.free_at.max(from) + stop_ms * MS;
             }
-            let (mut least, mut decided) = (None, 0);
+            let mut least = None;
+            let mut decided = 0;
             while this.free_at < until
                 && let Some((at, comes)) = this.waiting.pop_front()
             {
@@ -389,14 +396,16 @@ fn slow_disks(sync_ms: u64, target_ms: u64, per_second: u64, seed: u64) -> u64 {
     let mut random = |below: u64| rng.random_range(0..below);
     let options =
         OverloadOptions { commit_target_ns: target_ms * MS, ..OverloadOptions::default() };
-    let (gate, mut control) = (AdmissionGate::new(2, 3), OverloadController::new(options));
+    let gate = AdmissionGate::new(2, 3);
+    let mut control = OverloadController::new(options);
     let mut rejected = [0; 90];
     for (interval, rejected) in rejected.iter_mut().enumerate() {
         let from = interval as u64 * 100 * MS;
         let mut decided = 0;
         for n in 0..per_second / 10 {
             let entered = gate.enter(from + n * SECOND / per_second, false).is_ok();
-            (decided, *rejected) = (decided + u64::from(entered), *rejected + u64::from(!entered));
+            decided = decided + u64::from(entered);
+            *rejected = *rejected + u64::from(!entered);
         }
         let sync = if interval < 10 { 2 } else { sync_ms };
         let commit_ns = (0..3).map(|_| sync * MS + random(sync * MS)).min().unwrap();

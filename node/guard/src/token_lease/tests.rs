@@ -58,8 +58,8 @@ fn threads_never_spend_more_than_was_granted() {
 
 #[test]
 fn an_empty_bucket_reports_when_to_retry() {
-    let (leased_tokens, mut leaser) =
-        (LeasedTokens::new(), TokenLeaser::new(TokenLeaserOptions::default()));
+    let leased_tokens = LeasedTokens::new();
+    let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
     assert_eq!(leased_tokens.take(0, Tokens::ONE), SpendOutcome::NotYet);
     let request = leaser.next_request(MS, &leased_tokens).unwrap();
     assert_eq!(
@@ -83,8 +83,8 @@ fn an_empty_bucket_reports_when_to_retry() {
 
 #[test]
 fn a_request_with_an_unknown_outcome_is_repeated_unchanged() {
-    let (leased_tokens, mut leaser) =
-        (LeasedTokens::new(), TokenLeaser::new(TokenLeaserOptions::default()));
+    let leased_tokens = LeasedTokens::new();
+    let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
     leased_tokens.take(0, Tokens::ONE);
     let request = leaser.next_request(MS, &leased_tokens);
     for _ in 0..50 {
@@ -98,8 +98,8 @@ fn a_request_with_an_unknown_outcome_is_repeated_unchanged() {
 
 #[test]
 fn without_demand_all_tokens_are_returned_once() {
-    let (leased_tokens, mut leaser) =
-        (LeasedTokens::new(), TokenLeaser::new(TokenLeaserOptions::default()));
+    let leased_tokens = LeasedTokens::new();
+    let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
     leased_tokens.take(0, Tokens::ONE);
     leaser.next_request(MS, &leased_tokens).unwrap();
     leaser.replied(&leased_tokens, (MS, 2 * MS), tokens(4), VALID_MS, 0);
@@ -217,7 +217,8 @@ fn demand_below_the_rate_is_met() {
 proptest! {
     #[test]
     fn every_granted_token_is_accounted_for(steps in prop::collection::vec((0_u64..300, 0_u32..3, 1_u64..40), 1..300)) {
-        let (leased_tokens, mut leaser) = (LeasedTokens::new(), TokenLeaser::new(TokenLeaserOptions::default()));
+        let leased_tokens = LeasedTokens::new();
+        let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
         let mut bucket = ClusterBucket::new(50, 100);
         let mut now = 0;
         for (ms, what, count) in steps {

@@ -70,7 +70,9 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
         buffer: vec![0; MAX_PACKET_BYTES + 1],
     };
     let mut events = Events::with_capacity(MAX_EVENTS);
-    let (mut reader, mut messages, mut state) = (Reader::default(), Vec::new(), Input::Ready);
+    let mut reader = Reader::default();
+    let mut messages = Vec::new();
+    let mut state = Input::Ready;
     loop {
         if state == Input::Ready {
             state = reader.read(input, &mut messages)?;
@@ -189,7 +191,8 @@ impl Process {
 
     /// Does what is due, and returns the time until the next timer.
     fn run_timers(&mut self) -> Option<Duration> {
-        let (relay, now) = (self.relay.as_mut()?, now());
+        let relay = self.relay.as_mut()?;
+        let now = now();
         self.sockets.retry(now);
         relay.tick(now);
         act(&mut relay.cx, &mut self.sockets, &mut self.writer);

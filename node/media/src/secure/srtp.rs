@@ -286,7 +286,8 @@ impl Search {
         // of the right counter in every cycle.
         for _ in 0..4 + packet.last()? % 5 {
             if self.next == self.counters.end {
-                (self.next, self.state) = (self.counters.start, None);
+                self.next = self.counters.start;
+                self.state = None;
             }
             let (context, position) = match &mut self.state {
                 Some(state) => state,

@@ -106,7 +106,8 @@ fn queued_digits_are_played_without_audio() {
     let mut rig = Rig::new(|_| {});
     let mut sent = rig.put(|it| it.digits = vec![played(1), played(2)]);
     sent.extend(rig.wait(1_000));
-    let (first, last) = (header_of(&sent[0].packet), header_of(&sent[9].packet));
+    let first = header_of(&sent[0].packet);
+    let last = header_of(&sent[9].packet);
     assert_eq!((sent.len(), last.ssrc, last.sequence - first.sequence), (10, first.ssrc, 9));
     assert_eq!(last.timestamp.wrapping_sub(first.timestamp), 140 * 8);
 }

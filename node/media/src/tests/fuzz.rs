@@ -70,7 +70,8 @@ fn no_packet_panics_or_reaches_a_third_party() {
         println!("seed {seed}");
         let mut rng = ChaCha20Rng::seed_from_u64(seed);
         let mut rig = Rig::start(session(), !seed);
-        let (samples, mut phone) = (samples(rig.now), Srtp::new(&keys().1).unwrap());
+        let samples = samples(rig.now);
+        let mut phone = Srtp::new(&keys().1).unwrap();
         for step in 1..1_000u16 {
             if step % 50 == 0 {
                 rig.put(|it| reconfigure(&mut rng, it, &certificate));

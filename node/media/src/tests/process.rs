@@ -22,7 +22,8 @@ fn wait_for_status(node: &mut UnixStream, is_expected: impl Fn(&RelayStatus) -> 
 #[test]
 fn the_process_retries_binds_forwards_while_its_output_is_full_and_ends_with_its_input() {
     let bind = || UdpSocket::bind("127.0.42.1:0").unwrap();
-    let (phones, occupied) = ([bind(), bind()], [bind(), bind()]);
+    let phones = [bind(), bind()];
+    let occupied = [bind(), bind()];
     let mut session = session();
     for (side, endpoint) in session.endpoints.iter_mut().enumerate() {
         endpoint.local = occupied[side].local_addr().unwrap();

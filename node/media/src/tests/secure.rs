@@ -25,7 +25,8 @@ fn is_heard(rig: &mut Rig, srtp: &mut Srtp, sequence: u16) -> bool {
 fn no_index_is_used_twice_while_earlier_relays_still_send() {
     let session = sdes().0.session;
     let mut rigs = [0, 1, 2].map(|seed| Rig::start(session.clone(), seed));
-    let (mut rtp, mut reports) = (HashSet::new(), HashSet::new());
+    let mut rtp = HashSet::new();
+    let mut reports = HashSet::new();
     // The source wraps, repeats itself, and jumps both ways.
     for (round, first) in [65_530u16, 65_530, 40_000, 65_530, 100].into_iter().enumerate() {
         for rig in &mut rigs {
@@ -106,7 +107,8 @@ fn dtls(is_client: bool) -> Rig {
 
 /// Runs a handshake as B, and returns B's context if B has completed it.
 fn handshake(rig: &mut Rig, secret: &MediaSecret, is_client: bool) -> Option<Srtp> {
-    let (identity, ours) = (Identity::new(secret).unwrap(), fingerprint(&SECRET).unwrap());
+    let identity = Identity::new(secret).unwrap();
+    let ours = fingerprint(&SECRET).unwrap();
     let mut dtls = Dtls::new(&identity, is_client, ours, rig.now).unwrap();
     let mut sent = rig.drain();
     for _flight in 0..6 {

@@ -218,9 +218,12 @@ fn assign(
         }
         tenants.push(tenant);
     }
-    let (mut counts, mut edits, mut example) = (NumberCounts::default(), Vec::new(), None);
+    let mut counts = NumberCounts::default();
+    let mut edits = Vec::new();
+    let mut example = None;
     for (row, tenant) in rows.iter().zip(&tenants) {
-        let (mut same, mut other) = (0, 0);
+        let mut same = 0;
+        let mut other = 0;
         for old in table
             .within(row.range)
             .filter(|it| context.author_tenant().is_none_or(|own| own == it.tenant))
@@ -266,7 +269,8 @@ fn owner(
     Row { range, tenant, target, .. }: &Row<'_>,
     context: &dyn NumberContext,
 ) -> Result<Name, NumberCause> {
-    let (author, named) = (context.author_tenant(), Some(*tenant).filter(|it| !it.is_empty()));
+    let author = context.author_tenant();
+    let named = Some(*tenant).filter(|it| !it.is_empty());
     if author.zip(named).is_some_and(|(author, named)| author != named) {
         return Err(NumberCause::NotOwned(*range));
     }

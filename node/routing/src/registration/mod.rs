@@ -386,12 +386,14 @@ impl Registrations {
             draft.former.clear();
         }
         if !is_wanted {
-            let (mut draft, flow) = (draft?, self.env.moved(last?.flow)?);
+            let mut draft = draft?;
+            let flow = self.env.moved(last?.flow)?;
             draft.replace_contact(None);
             return self.propose_request(now, id, &draft, (flow, 1));
         }
         let trunk = self.trunks.get(&id.account)?;
-        let (account, flow) = (trunk.policy.account.as_ref()?, self.env.flow(trunk, id, last)?);
+        let account = trunk.policy.account.as_ref()?;
+        let flow = self.env.flow(trunk, id, last)?;
         let mut draft = draft.unwrap_or_else(|| Draft::first(account, self.rng.random()));
         draft.register(trunk, account, &self.env.contact(Some(trunk), flow));
         let configured = u32::try_from(account.expires.as_secs()).unwrap_or(MAX_DEMAND_S);
@@ -406,8 +408,10 @@ impl Registrations {
         draft: &Draft,
         (flow, round): (Flow, u8),
     ) -> Option<()> {
-        let (slot, holder) = (self.env.owned_slot(id)?, self.env.site(flow.local)?.holder);
-        let (trunk, entry) = (self.trunks.get(&id.account), self.entries.get(id));
+        let slot = self.env.owned_slot(id)?;
+        let holder = self.env.site(flow.local)?.holder;
+        let trunk = self.trunks.get(&id.account);
+        let entry = self.entries.get(id);
         let credentials = trunk.and_then(|trunk| trunk.policy.credentials.as_ref());
         let bytes =
             draft.build(&self.env.contact(trunk, flow), (slot.0, self.rng.random()), credentials);
@@ -443,7 +447,8 @@ impl Registrations {
             status == 423 && (draft.expires_s.saturating_add(1)..=MAX_DEMAND_S).contains(min)
         });
         if let Some(min) = min_expires_s {
-            (draft.expires_s, record.min_expires_s) = (min, min);
+            draft.expires_s = min;
+            record.min_expires_s = min;
         }
         let credentials =
             self.trunks.get(&id.account).and_then(|it| it.policy.credentials.as_ref());
@@ -480,17 +485,20 @@ impl Registrations {
         result: Result<u32, (String, u32)>,
     ) {
         let Some(entry) = self.entries.get_mut(id) else { return };
-        let (record, is_over) = (&mut entry.record, entry.request.expires() == Some(0));
+        let record = &mut entry.record;
+        let is_over = entry.request.expires() == Some(0);
         let outcome = match result {
             // A binding that could not be removed expires by itself.
             _ if is_over => RegistrationOutcome::Unregistered,
             Ok(expires_s) => {
                 let is_new = record.failures > 0 || !record.is_registered(now);
                 // The carrier's time started at some point after the request was proposed.
-                let (since, life_ms) = (record.at, u64::from(expires_s) * 1_000);
+                let since = record.at;
+                let life_ms = u64::from(expires_s) * 1_000;
                 record.expires_at = Some(since.plus_ms(life_ms));
                 record.at = since.plus_ms(life_ms - REFRESH_LEAD_MS.min(life_ms / 2));
-                (record.failures, record.failure) = (0, None);
+                record.failures = 0;
+                record.failure = None;
                 RegistrationOutcome::Registered { is_new, expires_s }
             }
             Err((failure, retry_after_s)) => {
@@ -515,7 +523,8 @@ impl Entry {
     fn propose(&mut self, is_over: bool) -> RegistrationOutput {
         self.record.version += 1;
         self.activity = Activity::Proposing { is_over };
-        let ((slot, epoch), record) = (self.slot, self.record.clone());
+        let (slot, epoch) = self.slot;
+        let record = self.record.clone();
         RegistrationOutput::Propose(Box::new(SetTrunkRegistration { slot, epoch, record, is_over }))
     }
 

@@ -158,8 +158,11 @@ impl Draft {
             let Some(((challenge, nc), secret)) = challenge.as_ref().zip(credentials) else {
                 continue;
             };
-            let (username, ha1) = (&secret.username, &secret.ha1(&challenge.realm));
-            let (method, nc, cnonce) = ("REGISTER", *nc, &format!("{random:016x}"));
+            let username = &secret.username;
+            let ha1 = &secret.ha1(&challenge.realm);
+            let method = "REGISTER";
+            let nc = *nc;
+            let cnonce = &format!("{random:016x}");
             let value = ClientCredentials { username, ha1, method, uri, nc, cnonce }.to(challenge);
             builder = builder.header(header, value);
         }

@@ -14,7 +14,6 @@ use crate::{CallOrigin, RuleStage, Rules};
 /// A rate deck, as it prices the calls of a trunk or a tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RateDeck {
-    /// Name of the deck.
     pub name: Name,
     /// The ID of its rates.
     pub version: RatesId,
@@ -62,7 +61,8 @@ impl Routing {
             (RuleStage::Outbound, self.trunk(trunk).map_or(Rules::NONE, |it| &it.policy.outbound)),
         ];
         // A translation changes only the format of a number, so `caller` does not follow it.
-        let (mut caller, mut shown) = (origin.caller, origin.caller.to_owned());
+        let mut caller = origin.caller;
+        let mut shown = origin.caller.to_owned();
         for (stage, rules) in stages {
             let Some(next) = rules.calling(stage, &shown, origin) else { break };
             if next != rules.translated_caller(&shown) {
@@ -141,7 +141,8 @@ impl RateDeck {
         let Some(rate) = self.rate(number, origin) else {
             return format!("deck \"{}\" has no rate for {number}", self.name);
         };
-        let (tariff, jurisdiction) = (rate.tariff, Jurisdiction::of(origin.caller, number));
+        let tariff = rate.tariff;
+        let jurisdiction = Jurisdiction::of(origin.caller, number);
         let priced = [
             Some(format!("at {}", tariff.rate(jurisdiction))),
             self.table.currency().map(ToString::to_string),

@@ -127,7 +127,8 @@ impl Routing {
         let unassigned = || EndReason::NumberUnassigned.cause(404);
         match &target {
             NumberTarget::User(name) | NumberTarget::Pbx(name) => {
-                let (aor, owner) = (name.parse().map_err(|_| unassigned())?, Some(tenant.into()));
+                let aor = name.parse().map_err(|_| unassigned())?;
+                let owner = Some(tenant.into());
                 let is_pbx = matches!(target, NumberTarget::Pbx(_));
                 call.route_by = Some(RouteBy::User(UserDestination { aor, owner, is_pbx }));
             }

@@ -59,7 +59,8 @@ impl Routing {
             dialled_by: (is_to_user && uri == cdr.to).then_some(Rules::NONE),
         };
         let mut screened = self.screen(&call, &mut Steps::default());
-        let (translated, shown) = (screened.uri.take(), screened.caller.take());
+        let translated = screened.uri.take();
+        let shown = screened.caller.take();
         let uri = translated.as_deref().unwrap_or(uri);
         let origin = CallOrigin { caller: shown.as_deref().unwrap_or(origin.caller), ..origin };
         if !self.deliver_from(&cdr.trunk_in, &mut screened, &mut Steps::default()) {

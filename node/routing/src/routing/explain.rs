@@ -109,8 +109,8 @@ impl Selector {
                     health.and_then(|it| it.quality).map(|ner| format!(", quality {ner} %"))
                 }
             };
-            let (detail, backup) =
-                (detail.unwrap_or_default(), if rank > 0 { ", backup" } else { "" });
+            let detail = detail.unwrap_or_default();
+            let backup = if rank > 0 { ", backup" } else { "" };
             steps.record(|| format!("trunk \"{}\" {state}{detail}{backup}", trunk.name));
             if let Some(rate) = routing.explain_rate(trunk, &rated, &request.origin) {
                 steps.record(|| rate);

@@ -301,7 +301,8 @@ impl Routing {
     /// match takes precedence, followed by the longest matching CIDR prefix and then the port. There
     /// are several if technical prefixes or credentials distinguish them.
     pub fn sources(&self, sender: &Sender, names: &dyn Names) -> Vec<&Trunk> {
-        let (mut best, mut trunks) = (None, Vec::new());
+        let mut best = None;
+        let mut trunks = Vec::new();
         for trunk in &self.trunks {
             let claim = trunk.claims(sender, names);
             if claim > best {
@@ -323,7 +324,8 @@ impl Routing {
     #[must_use]
     pub fn source_of(&self, sender: &Sender, names: &dyn Names, uri: &str) -> Option<&Trunk> {
         let claims = self.trunks.iter().filter_map(|trunk| {
-            let (claim, length) = (trunk.claims(sender, names)?, trunk.policy.tech_prefix.len());
+            let claim = trunk.claims(sender, names)?;
+            let length = trunk.policy.tech_prefix.len();
             let is_dialed = length == 0 || trunk.without_tech_prefix(uri).is_some();
             is_dialed.then_some(((claim, length), trunk))
         });
@@ -377,7 +379,8 @@ impl Routing {
         let members = found.group.tiers.iter().flatten();
         let user = dialled.stripped(found.route.strip);
         let trunks = members.filter_map(|member| self.trunks.get(member.trunk));
-        let (mut rng, avoid) = (SplitMix64::seed_from_u64(0), |_| false);
+        let mut rng = SplitMix64::seed_from_u64(0);
+        let avoid = |_| false;
         let mut draw = ServerSelection { names: &crate::NoNames, avoid: &avoid, rng: &mut rng };
         let targets = trunks.flat_map(|trunk| trunk.targets(&user, local, &mut draw, 1));
         targets.take(limits::MAX_TARGETS).collect()
@@ -504,7 +507,8 @@ fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
                 **name != trunk.name && username.zip(*other).is_none_or(|(one, two)| one == two)
             });
             if let Some((first, _)) = rival {
-                let (first, second) = ((*first).clone(), trunk.name.clone());
+                let first = (*first).clone();
+                let second = trunk.name.clone();
                 return Err(match (source, domain) {
                     (Some((block, _)), _) => RoutingError::SharedSource { first, second, block },
                     (None, Some((name, ..))) => {
@@ -529,7 +533,8 @@ fn resolve_group(
         return Err(RoutingError::EmptyGroup { group: name });
     }
     if members.len() > TrunkGroup::MAX_MEMBERS {
-        let (count, max) = (members.len(), TrunkGroup::MAX_MEMBERS);
+        let count = members.len();
+        let max = TrunkGroup::MAX_MEMBERS;
         return Err(RoutingError::TooManyMembers { group: name, count, max });
     }
     // The sort is stable, so members of equal priority keep their configured order.
@@ -559,7 +564,9 @@ fn resolve_route(
     names: &HashMap<Name, usize>,
     groups: &mut Vec<ResolvedGroup>,
 ) -> Result<ResolvedRoute, RoutingError> {
-    let (prefix, trunks, group) = (route.prefix.clone(), route.trunks.clone(), route.group.clone());
+    let prefix = route.prefix.clone();
+    let trunks = route.trunks.clone();
+    let group = route.group.clone();
     if prefix.contains(['-', '.', '(', ')']) {
         return Err(RoutingError::SeparatorInPrefix { prefix });
     }
@@ -570,7 +577,8 @@ fn resolve_route(
         },
         Some(group) => return Err(RoutingError::TrunksAndGroup { prefix, group }),
         None if !route.has_trunks() => {
-            let (policy, when_down) = (Policy::InOrder, WhenDown::Try);
+            let policy = Policy::InOrder;
+            let when_down = WhenDown::Try;
             groups.push(ResolvedGroup { policy, when_down, tiers: Vec::new() });
             groups.len().saturating_sub(1)
         }
@@ -593,7 +601,8 @@ fn group_of_route(
         return Err(RoutingError::NoTrunks { prefix });
     }
     if trunks.len() > limits::MAX_TARGETS {
-        let (count, max) = (trunks.len(), limits::MAX_TARGETS);
+        let count = trunks.len();
+        let max = limits::MAX_TARGETS;
         return Err(RoutingError::TooManyTrunks { prefix, count, max });
     }
     let mut tier = Vec::with_capacity(trunks.len());

@@ -64,7 +64,8 @@ impl Routing {
     /// response. Returns `None` if they exclude it.
     #[must_use]
     pub fn redirected_to(&self, mut target: Target, request: &TrunkRequest<'_>) -> Option<Target> {
-        let (trunk, none) = (self.trunk(&target.trunk)?, Route::default());
+        let trunk = self.trunk(&target.trunk)?;
+        let none = Route::default();
         let route = self.route(request.uri, &request.origin).unwrap_or(&none);
         let number = self.dialled(request.uri, &request.origin).map(|dialled| dialled.number());
         let called = number.as_deref().unwrap_or_default();

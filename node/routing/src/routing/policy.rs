@@ -138,7 +138,9 @@ impl PeerSecret {
     /// Returns a secret with the default algorithms.
     #[must_use]
     pub fn new(username: &str, realm: &str, password: &str) -> Self {
-        let (username, realm, password) = (username.into(), realm.into(), password.into());
+        let username = username.into();
+        let realm = realm.into();
+        let password = password.into();
         Self { username, realm, password, algorithms: Algorithms::default() }
     }
 

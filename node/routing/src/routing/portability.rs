@@ -105,7 +105,8 @@ impl Selector {
         if request.is_emergency || request.origin.route_by.is_some() || !is_number(request.uri) {
             return choice;
         }
-        let (route_by, state) = (RouteBy::Trunk(trunk.clone()), self.view.trunks.get(trunk));
+        let route_by = RouteBy::Trunk(trunk.clone());
+        let state = self.view.trunks.get(trunk);
         let is_down = matches!(state.map(|it| &it.state), Some(TrunkState::Down { .. }));
         let origin = CallOrigin { route_by: Some(&route_by), ..request.origin };
         match (!is_down).then(|| self.choose(routing, names, &TrunkRequest { origin, ..*request }))

@@ -26,7 +26,6 @@ use crate::{CallOrigin, Names};
 /// The call for which trunks are selected.
 #[derive(Clone, Copy, Debug)]
 pub struct TrunkRequest<'a> {
-    /// The Request-URI.
     pub uri: &'a str,
     /// The caller's Call-ID.
     pub call_id: &'a str,
@@ -289,7 +288,8 @@ impl Selector {
         cost: &dyn Fn(&ResolvedMember) -> Option<Price>,
         sorted: &mut SortedTrunks<'a>,
     ) -> (Vec<TrunkCandidate<'a>>, Vec<TrunkCandidate<'a>>) {
-        let (mut usable, mut down) = (Vec::new(), Vec::new());
+        let mut usable = Vec::new();
+        let mut down = Vec::new();
         for (position, member) in members.iter().enumerate() {
             let trunk = routing.trunks.get(member.trunk).filter(|trunk| reaches(trunk));
             let Some(trunk) = trunk.filter(|it| !self.is_excluded(&it.name)) else { continue };

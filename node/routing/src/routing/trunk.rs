@@ -188,7 +188,8 @@ impl Trunk {
             (TrunkAddress::Name(host), _) => draw.servers(host),
         };
         servers.truncate(limit);
-        let (uri, routes) = (self.uri(user), self.routes());
+        let uri = self.uri(user);
+        let routes = self.routes();
         let target = |ServerAddress { transport, address }: ServerAddress| {
             let flow = Flow::new(transport, local, address);
             Target { routes: routes.clone(), ..Target::new(self.name.clone(), flow, uri.clone()) }

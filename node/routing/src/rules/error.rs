@@ -24,7 +24,6 @@ pub enum RuleError {
 }
 
 impl RuleError {
-    /// Creates a [`RuleError::Invalid`].
     #[must_use]
     pub fn invalid(found: &str, expected: &'static str, next_step: &'static str) -> Self {
         Self::Invalid { found: found.to_owned(), expected, next_step }

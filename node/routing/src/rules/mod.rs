@@ -41,9 +41,7 @@ pub struct Rules {
 /// Replacement host parts for identity headers. `None` keeps the original.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hosts {
-    /// Host of From.
     pub from: Option<String>,
-    /// Host of To.
     pub to: Option<String>,
     /// Host of P-Asserted-Identity, P-Preferred-Identity and Remote-Party-ID.
     pub asserted: Option<String>,

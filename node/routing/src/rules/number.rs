@@ -219,7 +219,8 @@ mod tests {
     #[test]
     fn numbers_are_formatted_by_the_countrys_dial_plan() {
         use NumberFormat::{Digits, E164, International, National};
-        let (de, us) = (Country::new(49), Country::new(1));
+        let de = Country::new(49);
+        let us = Country::new(1);
         let it = Country { national_prefix: String::new(), ..Country::new(39) };
         for (country, format, number, expected) in [
             (&de, E164, "030123456", "+4930123456"),

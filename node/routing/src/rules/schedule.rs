@@ -95,7 +95,8 @@ fn days(text: &str) -> Option<u8> {
     let day = |name: &str| DAYS.iter().position(|day| day.eq_ignore_ascii_case(name));
     text.split(',').try_fold(0, |days, range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let (first, last) = (day(first)?, day(last)?);
+        let first = day(first)?;
+        let last = day(last)?;
         let last = if last < first { last + 7 } else { last };
         Some((first..=last).fold(days, |days, day| days | (1 << (day % 7))))
     })
@@ -103,7 +104,8 @@ fn days(text: &str) -> Option<u8> {
 
 fn minute(text: &str) -> Option<u16> {
     let (hour, minute) = text.split_once(':')?;
-    let (hour, minute) = (hour.parse::<u8>().ok()?, minute.parse::<u8>().ok()?);
+    let hour = hour.parse::<u8>().ok()?;
+    let minute = minute.parse::<u8>().ok()?;
     Some(u16::from(hour) * 60 + u16::from(minute)).filter(|all| minute < 60 && *all <= 24 * 60)
 }
 

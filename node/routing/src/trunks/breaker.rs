@@ -102,7 +102,8 @@ impl Breaker {
         let BreakerState::Closed { failures, only } = &mut self.state else { return false };
         if only.is_some() && customer != *only {
             // Failures that only one customer saw do not count towards the threshold for others.
-            (*failures, *only) = (0, None);
+            *failures = 0;
+            *only = None;
         } else if *failures == 0 {
             *only = customer;
         }

@@ -201,14 +201,16 @@ impl TrunkEntry {
     ) {
         let Some(published) = published else { return };
         if published.reachability != is.reachability {
-            let (trunk, reachability) = (name.clone(), is.reachability);
+            let trunk = name.clone();
+            let reachability = is.reachability;
             out.push_back(TrunkOutput::Event(TrunkEvent::ReachabilityChanged {
                 trunk,
                 reachability,
             }));
         }
         if published.state != is.state {
-            let (trunk, state) = (name.clone(), is.state.clone());
+            let trunk = name.clone();
+            let state = is.state.clone();
             out.push_back(TrunkOutput::Event(TrunkEvent::StateChanged { trunk, state }));
         }
     }

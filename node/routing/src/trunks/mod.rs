@@ -139,11 +139,19 @@ pub enum TrunkEvent {
         is_alive: bool,
     },
     /// The trunk's reachability changed, as determined by this node or by the PoP's prober.
-    ReachabilityChanged { trunk: Name, reachability: Reachability },
-    /// The trunk's state changed.
-    StateChanged { trunk: Name, state: TrunkState },
+    ReachabilityChanged {
+        trunk: Name,
+        reachability: Reachability,
+    },
+    StateChanged {
+        trunk: Name,
+        state: TrunkState,
+    },
     /// A call failed in a way that counts against the trunk.
-    Failed { trunk: Name, result: InviteOutcome },
+    Failed {
+        trunk: Name,
+        result: InviteOutcome,
+    },
 }
 
 /// Tracks the health of all trunks. See the module documentation.
@@ -283,7 +291,8 @@ impl Trunks {
             InviteOutcome::First { .. } | InviteOutcome::Progress => false,
         };
         if counts {
-            let (trunk, result) = (outcome.trunk.clone(), outcome.result);
+            let trunk = outcome.trunk.clone();
+            let result = outcome.result;
             self.out.push_back(TrunkOutput::Event(TrunkEvent::Failed { trunk, result }));
         }
     }

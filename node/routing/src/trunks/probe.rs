@@ -201,8 +201,8 @@ impl TrunkProbe {
     }
 
     fn pause(&self, options: &ProbeOptions) -> u64 {
-        let (suspect, usual) =
-            (Millis::from(options.doubt_interval).0, Millis::from(options.interval).0);
+        let suspect = Millis::from(options.doubt_interval).0;
+        let usual = Millis::from(options.interval).0;
         match self.reachability {
             Reachability::Reachable => usual,
             Reachability::Suspect => suspect,
@@ -303,7 +303,9 @@ mod tests {
             }
             seen.push(bench.probe.reachability().as_str());
         }
-        let (active, probing, grey) = ("reachable", "suspect", "unreachable");
+        let active = "reachable";
+        let probing = "suspect";
+        let grey = "unreachable";
         assert_eq!(seen, [probing, active, probing, probing, grey, grey, grey, grey, active]);
     }
 

@@ -34,7 +34,6 @@ impl ProbeId {
         is_response && message.call_id() == self.call_id()
     }
 
-    /// Returns the probe's Call-ID.
     #[must_use]
     pub fn call_id(&self) -> String {
         format!("probe{}.{:016x}", self.node, self.number)

@@ -47,11 +47,14 @@ fn address(index: u8) -> SocketAddr {
 impl World {
     fn new(seed: u64) -> Self {
         let mut rng = SplitMix64::seed_from_u64(seed);
-        let (mut trunks, mut members, mut watched) = (Vec::new(), Vec::new(), Vec::new());
+        let mut trunks = Vec::new();
+        let mut members = Vec::new();
+        let mut watched = Vec::new();
         for index in 0..rng.random_range(2..=5) {
-            let (name, address) =
-                (Name::from(format!("t{index}")), TrunkAddress::from(address(index)));
-            let (transport, is_probed) = (Transport::Udp, rng.random_ratio(1, 3));
+            let name = Name::from(format!("t{index}"));
+            let address = TrunkAddress::from(address(index));
+            let transport = Transport::Udp;
+            let is_probed = rng.random_ratio(1, 3);
             trunks.push(Trunk {
                 name: name.clone(),
                 tenant: "acme".into(),
@@ -89,7 +92,8 @@ impl World {
         });
         let nodes = nodes.collect();
         let routing = Routing::with_groups(trunks, vec![group], vec![route]).unwrap();
-        let (reports, failing) = (BTreeMap::new(), BTreeMap::new());
+        let reports = BTreeMap::new();
+        let failing = BTreeMap::new();
         Self { rng, now: Millis(1_000), routing, nodes, reports, failing }
     }
 
@@ -136,7 +140,9 @@ impl World {
             if self.rng.random_ratio(1, 10) {
                 return;
             }
-            let (trunk, peer, tried_at) = (target.trunk, target.flow.peer, self.now);
+            let trunk = target.trunk;
+            let peer = target.flow.peer;
+            let tried_at = self.now;
             let result = self.failing.get(&peer).copied().unwrap_or(InviteOutcome::Progress);
             self.feed(
                 node,

@@ -79,7 +79,8 @@ impl Bench {
     }
 
     fn outcome(&mut self, result: InviteOutcome) {
-        let (trunk, tried_at) = ("b".into(), self.now);
+        let trunk = "b".into();
+        let tried_at = self.now;
         self.feed(TrunkInput::Outcome(CallOutcome {
             trunk,
             tried_at,
@@ -207,7 +208,9 @@ fn each_trunk_has_one_prober_and_only_a_lost_nodes_trunks_move() {
     };
     let prober_of = |trunk: &str, cluster: &ClusterReports| {
         let of = |me| {
-            let (name, address, transport) = (trunk.into(), carrier().into(), Transport::Udp);
+            let name = trunk.into();
+            let address = carrier().into();
+            let transport = Transport::Udp;
             let watched = WatchedTrunk {
                 local: crate::TrunkLocal::default(),
                 name,
@@ -226,10 +229,12 @@ fn each_trunk_has_one_prober_and_only_a_lost_nodes_trunks_move() {
         assert_eq!(found.len(), 1, "all nodes agree");
         found.into_iter().next().unwrap()
     };
-    let (all, fewer) = (cluster(&[1, 2, 3]), cluster(&[1, 3]));
+    let all = cluster(&[1, 2, 3]);
+    let fewer = cluster(&[1, 3]);
     let mut of: BTreeMap<NodeId, u32> = BTreeMap::new();
     for name in (0..300).map(|n| format!("trunk-{n}")) {
-        let (before, after) = (prober_of(&name, &all), prober_of(&name, &fewer));
+        let before = prober_of(&name, &all);
+        let after = prober_of(&name, &fewer);
         *of.entry(before).or_default() += 1;
         assert!(before == NodeId(2) || before == after, "{name} moved from {before} to {after}");
     }
@@ -377,7 +382,8 @@ fn a_disabled_trunk_stays_disabled_when_its_settings_change() {
 fn a_probe_leaves_from_the_listener_for_its_transport_and_trunk() {
     use holdline_model::Listener;
     let addr = |text: &str| text.parse::<SocketAddr>().unwrap();
-    let (inside, outside) = (addr("10.0.0.1:5061"), addr("10.1.0.1:5061"));
+    let inside = addr("10.0.0.1:5061");
+    let outside = addr("10.1.0.1:5061");
     let advertised = Some(addr("203.0.113.1:5061"));
     let listeners = Listeners::new(vec![vec![
         Listener::new(Transport::Udp, local()),

@@ -56,7 +56,8 @@ fn media(call: &mut CallRecord) -> &mut CallMedia {
 }
 
 fn early(call: &mut CallRecord, attempt: u16, sdp: &str) {
-    let (response, ringing) = (message(sdp), Bytes::new());
+    let response = message(sdp);
+    let ringing = Bytes::new();
     change(call, &CallChange::Early(Early { attempt, status: 183, response, rseq: None, ringing }));
 }
 
@@ -169,8 +170,8 @@ fn the_policy_selects_the_first_offer() {
 
 #[test]
 fn an_answer_that_does_not_match_is_blocked() {
-    let (secure, best_effort) =
-        (format!("RTP/SAVP 8\na=crypto:1 {KEY}"), format!("RTP/AVP 8\na=crypto:1 {KEY}"));
+    let secure = format!("RTP/SAVP 8\na=crypto:1 {KEY}");
+    let best_effort = format!("RTP/AVP 8\na=crypto:1 {KEY}");
     for (offer, policy, answer, expected) in [
         (ASTERISK, srtp(SrtpMode::Required), "RTP/AVP 8", Security::Blocked),
         (BARESIP, any_policy(), "RTP/AVP 8", Security::Blocked),
@@ -196,7 +197,8 @@ fn retransmissions_are_identical_after_the_record_has_advanced() {
     assert_eq!(rewrite(&call, A, &browser, answering(ASTERISK)), ok);
 
     let hold = ASTERISK.replace("sendrecv", "sendonly");
-    let (reinvite, before) = (rewrite(&call, B, &hold, Role::Offer), session(&call));
+    let reinvite = rewrite(&call, B, &hold, Role::Offer);
+    let before = session(&call);
     let exchange = Exchange { from: A, cseq: 2, to: B, sent_cseq: 2 };
     let pending = Reinviting { exchange, flow: call.admission.flow, request: message(&hold) };
     change(&mut call, &CallChange::Reinviting(pending.into()));
@@ -247,7 +249,8 @@ fn the_laws_of_g711_are_converted_only_if_they_differ() {
 
 #[test]
 fn a_leg_with_info_is_never_sent_events() {
-    let (info, answer) = (MediaPolicy { dtmf: DtmfMode::Info, ..any_policy() }, audio("RTP/AVP 8"));
+    let info = MediaPolicy { dtmf: DtmfMode::Info, ..any_policy() };
+    let answer = audio("RTP/AVP 8");
     let call = answered(call(ASTERISK, Transport::Udp, [any_policy(), info]), &answer);
     assert!(!rewrite(&call, B, ASTERISK, Role::Offer).contains("telephone-event"));
     assert!(rewrite(&call, A, &answer, answering(ASTERISK)).contains("RTP/AVP 8 96\n"));
@@ -290,7 +293,8 @@ fn the_silence_of_an_unreachable_end_times_out_sooner() {
     assert_eq!(limit(&call), (Some(60), vec![]), "a move may be a planned one");
     media(&mut call).watched = vec![B];
     assert_eq!(limit(&call), (Some(30), vec![B]));
-    (media(&mut call).watched, media(&mut call).outdated) = (Vec::new(), vec![A]);
+    media(&mut call).watched = Vec::new();
+    media(&mut call).outdated = vec![A];
     assert_eq!(limit(&call), (None, vec![A]));
 }
 
@@ -298,7 +302,8 @@ fn the_silence_of_an_unreachable_end_times_out_sooner() {
 fn a_move_changes_the_version_and_the_ice_credentials() {
     let mut call = call(ASTERISK, Transport::Wss, [any_policy(), any_policy()]);
     let before = endpoint(&call, B, 0).ice;
-    (media(&mut call).moves, media(&mut call).began_direct) = (2, true);
+    media(&mut call).moves = 2;
+    media(&mut call).began_direct = true;
     assert_eq!(endpoint(&call, B, 0).ice, before, "the call is back at its first anchor");
     media(&mut call).anchor = "10.0.0.2:5060".parse().unwrap();
     let offer = rewrite(&call, B, ASTERISK, Role::Offer);
@@ -334,7 +339,8 @@ fn the_caller_hears_one_ringing_target_and_no_joining_one() {
     let mut call = answered(call, ASTERISK);
     assert!(session(&call).endpoints.iter().all(|it| it.leg != C));
     change(&mut call, &CallChange::AckSeen(Bytes::new()));
-    (call.controller, call.legs[2].state) = (Controller::Join(Side::Callee), LegState::Joining);
+    call.controller = Controller::Join(Side::Callee);
+    call.legs[2].state = LegState::Joining;
     assert_eq!((forwards(&call), session(&call).timeout), ([Some(B), Some(A), None], None));
 }
 

@@ -25,7 +25,8 @@ fn mutated_descriptions_cause_no_panic_and_reveal_no_address() {
     let corpus = samples.map(|it| it.replace('\n', "\r\n").into_bytes());
     for seed in seeds(1_000) {
         let mut rng = FuzzRng::new(seed);
-        let (valid, mut sdp) = (rng.pick(&samples), corpus[rng.below(corpus.len())].clone());
+        let valid = rng.pick(&samples);
+        let mut sdp = corpus[rng.below(corpus.len())].clone();
         mutation::mutate(&mut rng, &mut sdp, &corpus);
         let _case = Case { seed, bytes: &sdp };
         let transport = if rng.once_in(2) { Transport::Wss } else { Transport::Udp };

@@ -6,7 +6,8 @@ use super::params::{DigestParams, quoted};
 /// Returns the header value of a challenge for one algorithm.
 #[must_use]
 pub fn challenge(realm: &str, nonce: &str, algorithm: Algorithm, stale: bool) -> String {
-    let (realm, algorithm) = (quoted(realm), algorithm.as_str());
+    let realm = quoted(realm);
+    let algorithm = algorithm.as_str();
     let stale = if stale { ", stale=true" } else { "" };
     format!("Digest realm={realm}, nonce=\"{nonce}\", algorithm={algorithm}, qop=\"auth\"{stale}")
 }

@@ -159,7 +159,8 @@ impl ClientCredentials<'_> {
     #[must_use]
     pub fn to(&self, challenge: &Challenge) -> String {
         let Challenge { realm, algorithm, nonce, opaque, has_qop, stale: _ } = challenge;
-        let (ha1, nc) = (algorithm.of(self.ha1), format!("{:08x}", self.nc));
+        let ha1 = algorithm.of(self.ha1);
+        let nc = format!("{:08x}", self.nc);
         let ha2 = algorithm.hex(&[self.method.as_bytes(), self.uri.as_bytes()]);
         let mut parts: Vec<&[u8]> = vec![ha1.as_bytes(), nonce.as_bytes()];
         if *has_qop {

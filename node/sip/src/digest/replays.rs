@@ -67,7 +67,8 @@ impl NonceReplays {
     /// their entries may have been removed.
     pub fn set_bounds(&mut self, now: Millis, life_ms: u64, limit: NonZeroUsize) {
         self.floor = self.floor.max(now.0.checked_sub(self.life_ms).map(Millis));
-        (self.life_ms, self.limit) = (life_ms, limit);
+        self.life_ms = life_ms;
+        self.limit = limit;
     }
 
     /// Checks and records one use of a nonce. `request` is a fingerprint of the request.

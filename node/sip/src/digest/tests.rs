@@ -65,7 +65,8 @@ fn computes_the_examples_of_rfc_7616() {
         nc: 1,
         cnonce: "f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ",
     };
-    let (md5, sha256) = (challenge("MD5"), challenge("SHA-256"));
+    let md5 = challenge("MD5");
+    let sha256 = challenge("SHA-256");
     let best = Challenge::best([md5.as_bytes(), sha256.as_bytes()].into_iter()).expect("known");
     assert_eq!(best.algorithm, Algorithm::Sha256, "regardless of their order");
     assert!(credentials.to(&best).contains(SHA256));
@@ -130,7 +131,8 @@ fn nonce(issued: u64, salt: u64) -> Nonce {
 
 #[test]
 fn any_node_can_verify_a_nonce_and_it_cannot_be_forged() {
-    let (ours, others) = (NonceKey::new([1; 32]), NonceKey::new([2; 32]));
+    let ours = NonceKey::new([1; 32]);
+    let others = NonceKey::new([2; 32]);
     let text = ours.sign(&nonce(1_700_000_000_000, 9), "example.com");
     let node_b = NonceKey::new([1; 32]);
     assert_eq!(node_b.read(&text, "example.com"), Some(nonce(1_700_000_000_000, 9)));
@@ -192,7 +194,8 @@ fn replays(limit: usize) -> NonceReplays {
 #[test]
 fn a_count_is_accepted_once_and_its_retransmission_is_recognized() {
     let mut replays = replays(8);
-    let (n, at) = (nonce(0, 1), Millis(10));
+    let n = nonce(0, 1);
+    let at = Millis(10);
     assert_eq!(replays.record(at, &n, 1, 100), NonceUse::First);
     assert_eq!(replays.record(at, &n, 1, 100), NonceUse::Retransmission);
     assert_eq!(replays.record(at, &n, 1, 101), NonceUse::Replayed);
@@ -206,7 +209,8 @@ fn a_count_is_accepted_once_and_its_retransmission_is_recognized() {
 
 #[test]
 fn extending_the_lifetime_does_not_revive_an_expired_nonce() {
-    let (mut replays, later) = (replays(8), Millis(3 * LIFE_MS));
+    let mut replays = replays(8);
+    let later = Millis(3 * LIFE_MS);
     assert_eq!(replays.record(Millis(1), &nonce(0, 1), 1, 100), NonceUse::First);
     assert_eq!(replays.record(later, &nonce(later.0, 2), 1, 101), NonceUse::First);
     replays.set_bounds(later, 9 * LIFE_MS, NonZeroUsize::MAX);

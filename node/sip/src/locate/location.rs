@@ -35,7 +35,8 @@ impl Location {
     /// Creates a location with a single address.
     #[must_use]
     pub fn at(transport: Transport, address: SocketAddr) -> Self {
-        let (ip, port) = (address.ip(), address.port());
+        let ip = address.ip();
+        let port = address.port();
         let name = ip.to_string();
         let server = LocatedServer { name, transport, port, weight: 0, addresses: vec![ip] };
         Self { groups: vec![vec![server]] }
@@ -89,7 +90,8 @@ fn select(left: &[&LocatedServer], rng: &mut impl FnMut(u32) -> u32) -> usize {
 
 impl LocatedServer {
     fn all(&self) -> impl Iterator<Item = ServerAddress> + '_ {
-        let (transport, port) = (self.transport, self.port);
+        let transport = self.transport;
+        let port = self.port;
         self.addresses
             .iter()
             .map(move |ip| ServerAddress { transport, address: SocketAddr::new(*ip, port) })

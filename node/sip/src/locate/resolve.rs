@@ -272,7 +272,8 @@ impl<K: DnsView> Resolution<'_, K> {
         usable.dedup();
         usable.truncate(MAX_ADDRESSES);
         if usable.is_empty() && !all.is_empty() {
-            let (request, query) = (self.request.to_string(), query.to_string());
+            let request = self.request.to_string();
+            let query = query.to_string();
             self.failed.get_or_insert(LocateError::NoFamily { request, query });
         }
         Ok(usable)
@@ -288,7 +289,8 @@ impl<K: DnsView> Resolution<'_, K> {
                 Ok(None)
             }
             CacheLookup::Failed(reason) => {
-                let (request, query) = (self.request.to_string(), query.to_string());
+                let request = self.request.to_string();
+                let query = query.to_string();
                 Err(LocateError::Failed { request, query, reason })
             }
             CacheLookup::Unknown => {
@@ -301,7 +303,8 @@ impl<K: DnsView> Resolution<'_, K> {
     }
 
     fn into_error(self) -> LocateError {
-        let (request, queries) = (self.request.to_string(), self.not_found);
+        let request = self.request.to_string();
+        let queries = self.not_found;
         self.failed.unwrap_or(LocateError::NoRecords { request, queries })
     }
 }

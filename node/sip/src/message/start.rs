@@ -12,13 +12,11 @@ use super::uri::Uri;
 /// The start line of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start<'a> {
-    /// A request.
     Request {
         method: &'a Method,
         /// The Request-URI. [`Uri::parse`] always succeeds on it.
         uri: &'a str,
     },
-    /// A response.
     Response {
         /// The status code, from 100 to 699.
         status: u16,

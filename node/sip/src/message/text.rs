@@ -151,7 +151,9 @@ impl<'a> ListItems<'a> {
             // brackets.
             return Ok(text.len());
         }
-        let (mut quoted, mut escaped, mut angle) = (false, false, false);
+        let mut quoted = false;
+        let mut escaped = false;
+        let mut angle = false;
         for (index, byte) in text.iter().enumerate() {
             match byte {
                 _ if escaped => escaped = false,

@@ -55,7 +55,8 @@ impl<'a> Uri<'a> {
     pub fn parse(raw: &'a str) -> Result<Self, UriError> {
         let marks = UriMarks::find(raw)?;
         let colon = marks.colon.ok_or(UriError::NoScheme)?;
-        let (scheme, rest) = (piece(raw, 0, colon), piece(raw, colon + 1, raw.len()));
+        let scheme = piece(raw, 0, colon);
+        let rest = piece(raw, colon + 1, raw.len());
         if !is_scheme(scheme) || rest.is_empty() {
             return Err(UriError::NoScheme);
         }
@@ -176,7 +177,8 @@ impl UriMarks {
                 b'@' if marks.at.is_some() => marks.second_at = true,
                 b'@' => {
                     marks.at = Some(index);
-                    (marks.semicolon, marks.question) = (None, None);
+                    marks.semicolon = None;
+                    marks.question = None;
                 }
                 b'?' if marks.question.is_none() => marks.question = Some(index),
                 b';' if marks.semicolon.is_none() && marks.question.is_none() => {

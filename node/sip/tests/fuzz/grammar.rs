@@ -111,7 +111,8 @@ pub(crate) fn message(rng: &mut FuzzRng) -> Generated {
     generated.call_id = format!("{}@{}", rng.text(TOKEN, 1, 20), host(rng, true));
     generated.cseq = u32::try_from(rng.draw() % (1 << 31)).unwrap();
     generated.branch = format!("z9hG4bK{}", rng.text(TOKEN, 1, 20));
-    (generated.from_uri, generated.from_tag) = (uri(rng, is_plain), rng.text(TOKEN, 1, 16));
+    generated.from_uri = uri(rng, is_plain);
+    generated.from_tag = rng.text(TOKEN, 1, 16);
     generated.to_uri = uri(rng, is_plain);
     generated.to_tag = rng.once_in(2).then(|| rng.text(TOKEN, 1, 16));
     generated.contact = rng.once_in(2).then(|| uri(rng, is_plain));
@@ -134,7 +135,8 @@ fn write(rng: &mut FuzzRng, generated: &mut Generated) {
     }
     let routes: Vec<String> =
         (0..rng.below(4)).map(|_| format!("<{};lr>", sip(rng, true))).collect();
-    (generated.vias, generated.routes) = (vias.len(), routes.len());
+    generated.vias = vias.len();
+    generated.routes = routes.len();
     let mut writer = HeaderWriter { rng, is_plain: generated.is_plain, end, lines: Vec::new() };
     writer.list("Via", Some("v"), &vias);
     writer.header("From", Some("f"), &from);

@@ -106,7 +106,8 @@ fn once(rng: &mut FuzzRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
 fn line(rng: &mut FuzzRng, bytes: &mut Vec<u8>) {
     let mut lines: Vec<Vec<u8>> =
         bytes.split_inclusive(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
-    let (one, two) = (rng.below(lines.len()), rng.below(lines.len()));
+    let one = rng.below(lines.len());
+    let two = rng.below(lines.len());
     if lines.is_empty() {
         return;
     }

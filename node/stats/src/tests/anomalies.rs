@@ -44,7 +44,8 @@ fn a_failure_is_reported_once_for_the_affected_subject_until_it_ends() {
 #[test]
 fn a_long_outage_does_not_become_the_baseline() {
     let log = traffic(140, |minute, _, trunk| (20..120).contains(&minute) && trunk == "carrier-b");
-    let (mut node, mut known) = (Node::at(0, &log), Vec::new());
+    let mut node = Node::at(0, &log);
+    let mut known = Vec::new();
     for minute in (5..140).step_by(10) {
         node.advance_to(minute * MINUTE, &log);
         known = node.reader().compare(HOUR, None, &known).unwrap().anomalies;
@@ -56,7 +57,8 @@ fn a_long_outage_does_not_become_the_baseline() {
 fn noise_small_samples_and_a_burst_of_ringing_calls_are_not_anomalies() {
     for seed in 0..150 {
         let mut draw = rng(seed);
-        let (calls, asr) = (30 + draw(200), 10 + draw(85));
+        let calls = 30 + draw(200);
+        let asr = 10 + draw(85);
         let random = (0..calls)
             .map(|_| call(draw(HOUR), "+33", &[("a", if draw(100) < asr { 200 } else { 503 })]));
         assert_eq!(anomalies_at(60, &log(random)), [""; 0], "seed {seed}");

@@ -22,7 +22,8 @@ fn counts_and_peaks_match_a_brute_force_count_including_active_calls() {
         for row in report.rows.iter().chain([&report.total]) {
             let trunk = row.subject.value(Dimension::Trunk);
             let own = log.iter().filter(|it| trunk.is_none() || trunk == it.trunk_out.as_ref());
-            let (mut started, mut up) = (vec![0_u32; 86_400], vec![0_u32; 86_400]);
+            let mut started = vec![0_u32; 86_400];
+            let mut up = vec![0_u32; 86_400];
             let ms = |at: Millis| at.since(Resolution::Day.floor(START)) as usize;
             let mut live = 0;
             for cdr in own.filter(|it| it.started_at <= node.now) {
@@ -66,7 +67,9 @@ fn crashes_do_not_change_the_rollups_and_expired_minutes_are_removed() {
         rollups.save_some(now, usize::MAX).unwrap();
     };
     checkpoint(&mut steady.rollups);
-    let (mut rollups, mut draw, mut crashes) = (Node::at(0, &[]).rollups, rng(7), 0);
+    let mut rollups = Node::at(0, &[]).rollups;
+    let mut draw = rng(7);
+    let mut crashes = 0;
     while let Some(cdr) = log.get(rollups.progress().cursor.map_or(0, |id| id.index as usize)) {
         rollups.fold(now, cdr).unwrap();
         match draw(60) {

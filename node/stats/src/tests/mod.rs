@@ -33,7 +33,8 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
         over_ms: Some(n * 1_000 + 1_000),
         status: (status > 0).then_some(status),
     });
-    let (started_at, status) = (START.plus_ms(after_ms), tried.last().map_or(404, |it| it.1));
+    let started_at = START.plus_ms(after_ms);
+    let status = tried.last().map_or(404, |it| it.1);
     let over_at = started_at.plus_ms(tried.len() as u64 * 1_000);
     let duration_ms = if status == 200 { MINUTE } else { 0 };
     Cdr {
@@ -91,15 +92,19 @@ impl Node {
     }
 
     fn advance_to(&mut self, after_ms: u64, log: &[Cdr]) {
-        let (now, cursor) = (START.plus_ms(after_ms), self.rollups.progress().cursor);
-        (self.now, self.live) = (now, Vec::new());
+        let now = START.plus_ms(after_ms);
+        let cursor = self.rollups.progress().cursor;
+        self.now = now;
+        self.live = Vec::new();
         for cdr in log.iter().filter(|it| Some(it.id) > cursor && it.started_at <= now) {
             if cdr.ended_at <= now {
                 self.rollups.fold(now, cdr).unwrap();
                 continue;
             }
             for mut seizure in Seizure::from_cdr(cdr) {
-                (seizure.ended_at, seizure.duration_ms, seizure.quality) = (None, None, None);
+                seizure.ended_at = None;
+                seizure.duration_ms = None;
+                seizure.quality = None;
                 seizure.status = cdr.answered_at.filter(|at| *at <= now).map(|_| 200);
                 self.live.push(seizure);
             }

@@ -33,12 +33,14 @@ fn since_start(by: &[CdrDimension]) -> SummaryQuery {
 
 #[test]
 fn totals_equal_the_sums_of_the_cdrs_for_any_period_and_step() {
-    let (mut below, age) = (rng(7), 40 * DAY);
+    let mut below = rng(7);
+    let age = 40 * DAY;
     let calls: Vec<_> = (0..1_500)
         .map(|n| {
             // Most calls are recent, so that minutes, hours and days all have some.
             let after_ms = age - 2 * MINUTE - below([age - HOUR, 2 * DAY, 2 * HOUR][n % 3]);
-            let (trunk, number) = (["a", "b"][n % 2], ["+331", "+491", "+441"][below(3) as usize]);
+            let trunk = ["a", "b"][n % 2];
+            let number = ["+331", "+491", "+441"][below(3) as usize];
             let cdr = call(after_ms, number, &[(trunk, 200)]);
             rated(cdr, ["EUR", "USD"][below(2) as usize], below(1 << 60), below(1 << 60))
         })
@@ -52,7 +54,8 @@ fn totals_equal_the_sums_of_the_cdrs_for_any_period_and_step() {
         let mut ends = [(); 2].map(|()| START.plus_ms(age - below(span)));
         ends.sort();
         let step = [None, Some(Resolution::Day), Some(Resolution::Hour), Some(Resolution::Minute)];
-        let (step, to) = (step[round % 4], Some(ends[1]).filter(|_| round % 5 > 0));
+        let step = step[round % 4];
+        let to = Some(ends[1]).filter(|_| round % 5 > 0);
         let by = vec![Trunk, Destination];
         let query = SummaryQuery { from: Some(ends[0]), to, by, step, ..SummaryQuery::default() };
         let summary = summarize(&node, &log, query);
@@ -99,7 +102,8 @@ fn currencies_are_kept_apart_and_rejected_calls_join_their_tenant() {
     node.reject(0, ("no_route", 404, true), 1);
     let summary = summarize(&node, &log, since_start(&[Tenant]));
     let describe = |SummaryRow { group, totals, .. }: SummaryRow| {
-        let (Ratio { part, whole }, margin) = (totals.asr(), (totals.price - totals.cost).0);
+        let Ratio { part, whole } = totals.asr();
+        let margin = (totals.price - totals.cost).0;
         format!("{} {part}/{whole} {} {margin}", group.currency.unwrap(), totals.rejected)
     };
     for rows in [summary.rows(), summary.totals()] {
@@ -113,7 +117,8 @@ fn currencies_are_kept_apart_and_rejected_calls_join_their_tenant() {
 #[test]
 fn missing_acks_are_counted_per_user_without_storing_the_user() {
     let mut cdr = Cdr { hangup_by: HangupBy::Timer, ..call(0, "+331", &[("a", 200)]) };
-    (cdr.details.user, cdr.rating.is_ack_missing) = ("eve@h".parse().ok(), true);
+    cdr.details.user = "eve@h".parse().ok();
+    cdr.rating.is_ack_missing = true;
     let log = log([cdr.clone(), cdr, call(0, "+331", &[("a", 200)])]);
     let node = Node::at(HOUR, &log);
     let rows = summarize(&node, &log, since_start(&[User])).rows();

@@ -107,10 +107,13 @@ impl Fetcher {
 
     async fn fetch(&self, client: Client, fetch: &Fetch, token: &str) -> Fetched {
         let client = Client { max_body_bytes: MAX_DOCUMENT_BYTES as u64, ..client };
-        let (application, mut steps) = (&fetch.application, Vec::new());
-        let (mut endpoint, mut failed) = (&application.endpoint, None);
+        let application = &fetch.application;
+        let mut steps = Vec::new();
+        let mut endpoint = &application.endpoint;
+        let mut failed = None;
         loop {
-            let (address, started) = (address_of(&endpoint.url), self.clock.now());
+            let address = address_of(&endpoint.url);
+            let started = self.clock.now();
             let request = signed(fetch, endpoint, failed.as_ref(), token, self.clock.utc());
             let to = EndpointUse {
                 tenant: &fetch.tenant,
@@ -159,7 +162,8 @@ impl Fetcher {
         let took = self.clock.monotonic().saturating_duration_since(started);
         holdline_metrics::application_request_duration_seconds().record(took.as_secs_f64());
         if self.endpoints.lock().end(self.clock.now(), to, result.as_ref().err()) {
-            let (tenant, application) = (to.tenant, to.application.map(Name::as_str));
+            let tenant = to.tenant;
+            let application = to.application.map(Name::as_str);
             info!(event = "application.recovered", %tenant, application, "an application works again");
         }
         result
@@ -167,7 +171,8 @@ impl Fetcher {
 
     /// Fails a request that cannot be signed. The cause is for the operator.
     fn unsigned(&self, fetch: &Fetch, cause: &str) -> Fetched {
-        let (now, text) = (self.clock.now(), "the request could not be signed".to_owned());
+        let now = self.clock.now();
+        let text = "the request could not be signed".to_owned();
         self.report(now, fetch, "unsigned", Some(cause));
         Fetched { result: Err(text.clone()), steps: vec![(now, text)] }
     }

@@ -14,12 +14,13 @@ const HANGUP: &str = "<Response><Hangup/></Response>";
 
 /// Responds to every request in the same way. Returns its URL and the requests that it receives.
 fn server(status: u16, body: &'static str) -> (String, Receiver<String>) {
-    let (listener, (received, requests)) =
-        (TcpListener::bind("127.0.0.1:0").unwrap(), sync_channel(16));
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (received, requests) = sync_channel(16);
     let url = format!("http://{}/voice", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let (mut stream, mut request) = (BufReader::new(stream.unwrap()), String::new());
+            let mut stream = BufReader::new(stream.unwrap());
+            let mut request = String::new();
             while stream.read_line(&mut request).unwrap() > 2 {}
             let length = request.lines().find_map(|it| it.strip_prefix("content-length: "));
             let length = length.map_or(0, |it| it.parse().unwrap());
@@ -81,7 +82,8 @@ async fn the_fallback_learns_why_the_endpoint_has_failed() {
         (500, HANGUP, "HTTP status 500", 11200),
     ];
     for (status, body, cause, code) in cases {
-        let ((url, _), (fallback, requests)) = (server(status, body), server(200, HANGUP));
+        let (url, _) = server(status, body);
+        let (fallback, requests) = server(200, HANGUP);
         let fetch = fetch(Dialect::Twilio, &url, Some(&fallback));
         let Fetched { result, steps } = run(&Fetcher::new(Clock::start()), &fetch).await;
         assert_eq!(result, Ok(vec![Verb::Hangup]));
@@ -100,9 +102,10 @@ async fn an_internal_address_is_not_requested() {
 
 #[tokio::test]
 async fn an_open_breaker_goes_straight_to_the_fallback() {
-    let ((url, requests), (fallback, _)) = (server(503, ""), server(200, HANGUP));
-    let (fetcher, fetch) =
-        (Fetcher::new(Clock::start()), fetch(Dialect::Json, &url, Some(&fallback)));
+    let (url, requests) = server(503, "");
+    let (fallback, _) = server(200, HANGUP);
+    let fetcher = Fetcher::new(Clock::start());
+    let fetch = fetch(Dialect::Json, &url, Some(&fallback));
     for _ in 0..=MIN_FAILURES {
         assert_eq!(run(&fetcher, &fetch).await.result, Ok(vec![Verb::Hangup]));
     }
@@ -124,8 +127,11 @@ fn fail(endpoints: &mut Endpoints, now: u64, to: &EndpointUse<'_>, status: u16) 
 
 #[test]
 fn an_open_breaker_allows_one_trial_at_a_time_and_affects_no_other_tenant() {
-    let (endpoints, acme, other) = (&mut Endpoints::default(), "acme".into(), "other".into());
-    let (to, due) = (endpoint(&acme, "a"), Millis(TRIAL_INTERVAL_MS));
+    let endpoints = &mut Endpoints::default();
+    let acme = "acme".into();
+    let other = "other".into();
+    let to = endpoint(&acme, "a");
+    let due = Millis(TRIAL_INTERVAL_MS);
     fail(endpoints, 0, &to, 500);
     assert_eq!(endpoints.begin(Millis(due.0 - 1), &to), Err(Failure::BreakerOpen));
     assert_eq!(endpoints.begin(Millis(0), &endpoint(&other, "a")), Ok(()));
@@ -138,7 +144,8 @@ fn an_open_breaker_allows_one_trial_at_a_time_and_affects_no_other_tenant() {
 
 #[test]
 fn client_errors_raise_the_alarm_for_a_while_but_open_no_breaker() {
-    let (endpoints, acme) = (&mut Endpoints::default(), "acme".into());
+    let endpoints = &mut Endpoints::default();
+    let acme = "acme".into();
     fail(endpoints, 0, &endpoint(&acme, "a"), 404);
     assert_eq!(endpoints.begin(Millis(0), &endpoint(&acme, "a")), Ok(()));
     assert_eq!([MEMORY_MS - 1, MEMORY_MS].map(|it| endpoints.failing(Millis(it)).len()), [1, 0]);
@@ -146,7 +153,9 @@ fn client_errors_raise_the_alarm_for_a_while_but_open_no_breaker() {
 
 #[test]
 fn a_tenant_has_a_bounded_number_of_breakers_and_requests() {
-    let (endpoints, acme, other) = (&mut Endpoints::default(), "acme".into(), "other".into());
+    let endpoints = &mut Endpoints::default();
+    let acme = "acme".into();
+    let other = "other".into();
     for it in 0..=MAX_FAILING as u64 {
         fail(endpoints, it, &endpoint(&acme, &it.to_string()), 500);
     }

@@ -38,8 +38,8 @@ impl Relay for ChildRelay {
         if let Some(stderr) = child.stderr.take() {
             runtime.spawn(log(stderr));
         }
-        let ((commands, to_child), (from_child, events)) =
-            (mpsc::channel(QUEUE), mpsc::channel(QUEUE));
+        let (commands, to_child) = mpsc::channel(QUEUE);
+        let (from_child, events) = mpsc::channel(QUEUE);
         runtime.tasks.spawn(run(child, to_child, from_child, runtime.halt.clone()));
         Ok(RelayLink { commands, events })
     }
@@ -88,7 +88,8 @@ async fn read(
     events: &mpsc::Sender<FromRelay>,
     checks_left: &AtomicU32,
 ) -> io::Result<()> {
-    let (mut stdout, mut body) = (BufReader::new(stdout), Vec::new());
+    let mut stdout = BufReader::new(stdout);
+    let mut body = Vec::new();
     loop {
         let length = stdout.read_u32().await? as usize;
         if length > MAX_FRAME_BYTES {
@@ -115,7 +116,8 @@ async fn watchdog(checks_left: &AtomicU32) {
 }
 
 async fn log(stderr: ChildStderr) {
-    let (mut stderr, mut line) = (BufReader::new(stderr), Vec::new());
+    let mut stderr = BufReader::new(stderr);
+    let mut line = Vec::new();
     while let Ok(1..) = (&mut stderr).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await {
         let text = String::from_utf8_lossy(&line).into_owned();
         warn!(
@@ -148,8 +150,8 @@ mod tests {
     async fn run_script(script: &str, halt: CancellationToken) {
         let mut command = Command::new("sh");
         command.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let ((_commands, to_child), (from_child, mut events)) =
-            (mpsc::channel(1), mpsc::channel(1));
+        let (_commands, to_child) = mpsc::channel(1);
+        let (from_child, mut events) = mpsc::channel(1);
         let ran = run(command.kill_on_drop(true).spawn().unwrap(), to_child, from_child, halt);
         timeout(Duration::from_secs(8), ran).await.unwrap();
         assert!(events.recv().await.is_none());

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_failure_is_reported_while_sockets_stay_unbound_or_crashes_repeat() {
-        let (health, start) = (MediaHealth::default(), tokio::time::Instant::now().into_std());
+        let health = MediaHealth::default();
+        let start = tokio::time::Instant::now().into_std();
         let fails = |second, unbound, is_stable| {
             let now = start + Duration::from_secs(second);
             let status =

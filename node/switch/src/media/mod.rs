@@ -159,7 +159,8 @@ impl Supervisor {
 
     /// Handles `first` and all effects that are waiting.
     fn follow_effects(&mut self, mut first: Option<AppliedEffect>) {
-        let (mut has_moved, mut has_missed) = (false, false);
+        let mut has_moved = false;
+        let mut has_missed = false;
         while let Some(effect) = first.take().or_else(|| self.applied.next().now_or_never()) {
             match effect {
                 AppliedEffect::Action(Action::MediaChanged(call)) => self.sessions.mark(call),
@@ -177,7 +178,8 @@ impl Supervisor {
     /// Reads the slot table itself, because the slot reconciler may be busy loading calls.
     fn follow_table(&mut self) {
         // The nodes are read first: slots that are read after this incarnation's entry are current.
-        let (me, nodes) = (&self.me, self.state.nodes());
+        let me = &self.me;
+        let nodes = self.state.nodes();
         let table = SlotTable::new(&self.state.slots(), &nodes);
         let held = if nodes.iter().any(|it| (it.node, it.incarnation) == (me.node, me.incarnation))
         {
@@ -204,8 +206,10 @@ impl Supervisor {
     /// Reads a batch of stale calls and scans one slot. The steps are short, so that a long scan
     /// neither delays new calls nor misses further effects.
     async fn read(&mut self) {
-        let (state, keys) = (self.state.clone(), Arc::clone(&self.keys));
-        let (calls, held) = (self.sessions.take_stale(BATCH), self.sessions.anchors());
+        let state = self.state.clone();
+        let keys = Arc::clone(&self.keys);
+        let calls = self.sessions.take_stale(BATCH);
+        let held = self.sessions.anchors();
         let slot = self.unscanned.pop_front();
         let work = move || {
             let read = |call| (call, read_call(&state, call, &held, &keys));

@@ -73,7 +73,8 @@ impl Reports {
                     self.retry(reports).await;
                     continue;
                 }
-                let (state, me) = (raft.state(), runtime.config.node.id);
+                let state = raft.state();
+                let me = runtime.config.node.id;
                 let check = move || still_held(&state, me, reports);
                 reports = holdline_raft::offload(&runtime.tasks, check).await.unwrap_or_default();
             }

@@ -99,7 +99,8 @@ impl Sessions {
         self.outbox.clear();
         self.endpoints.clear();
         self.stale.extend(std::mem::take(&mut self.running).into_keys());
-        (self.has_changed, self.is_restarting) = (true, true);
+        self.has_changed = true;
+        self.is_restarting = true;
     }
 
     /// Returns the addresses that carry sessions, if they may have changed.
@@ -194,7 +195,8 @@ mod tests {
 
     #[test]
     fn a_session_outlasts_its_anchor_by_the_overlap() {
-        let (mut sessions, end) = (running(), Instant::now() + Duration::from_secs(60));
+        let mut sessions = running();
+        let end = Instant::now() + Duration::from_secs(60);
         sessions.hold(BTreeSet::new(), end);
         sessions.hold(BTreeSet::new(), end + Duration::from_secs(1));
         assert!(settle(&mut sessions, Some(0)).is_empty());

@@ -104,7 +104,8 @@ impl Allowances {
 
     /// Returns the buckets of the tenants that have sent API requests lately, and forgets the others.
     pub(super) fn of_tenants(&self) -> Vec<ClassTokens> {
-        let (now_ns, limits) = (self.clock.elapsed_ns(), self.limits.load());
+        let now_ns = self.clock.elapsed_ns();
+        let limits = self.limits.load();
         let mut tenants = self.tenants.lock();
         tenants.retain(|_, (_, used_ns)| now_ns.saturating_sub(*used_ns) < TENANT_IDLE_NS);
         let classes = tenants.iter().map(|(tenant, (leased_tokens, _))| {
@@ -133,7 +134,8 @@ impl Allowances {
             false => leased_tokens.take(now_ns, Tokens::ONE),
         };
         drop(tenants);
-        let (class, status) = (ApiRate::LIMIT.into(), TOO_MANY_REQUESTS);
+        let class = ApiRate::LIMIT.into();
+        let status = TOO_MANY_REQUESTS;
         match outcome {
             SpendOutcome::Taken => Allowed::Pass,
             SpendOutcome::Empty { retry_after_ms } => {

@@ -163,7 +163,9 @@ fn read(line: &str) -> Option<Ban> {
 /// Logs the line that the fail2ban filter matches. `source` is an address, never a prefix.
 pub(super) fn log(source: IpAddr, ban: &Ban, now: Millis) {
     let for_s = ban.until.since(now) / 1000;
-    let (block, by, reason) = (ban.block, ban.by, ban.reason);
+    let block = ban.block;
+    let by = ban.by;
+    let reason = ban.reason;
     // Logged outside any span, because a span would precede the target that fail2ban matches.
     tracing::warn!(
         target: LOG_TARGET, parent: None,

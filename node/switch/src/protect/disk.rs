@@ -166,7 +166,8 @@ fn export_metrics(now: DiskFill, usage: DiskUsage) {
 }
 
 fn log_change(now: DiskFill, usage: DiskUsage) {
-    let (used_percent, free_bytes) = (usage.used_percent(), usage.free_bytes);
+    let used_percent = usage.used_percent();
+    let free_bytes = usage.free_bytes;
     match now {
         DiskFill::Enough => info!(
             event = "disk.recovered",

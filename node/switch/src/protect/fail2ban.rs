@@ -34,7 +34,8 @@ fn expressions() -> Vec<Regex> {
         let line = FILTER.lines().find_map(|line| line.strip_prefix(key)?.trim().strip_prefix('='));
         line.expect(key).trim().to_owned()
     };
-    let (text, json) = (value("_text"), value("_json"));
+    let text = value("_text");
+    let json = value("_json");
     let lines = FILTER.lines().skip_while(|line| !line.starts_with("failregex"));
     let lines = lines
         .take_while(|line| !line.is_empty())

@@ -178,7 +178,8 @@ mod tests {
     fn reports_the_slowest_queue_and_measures_commits_separately() {
         let pressure = Pressure::new(2);
         let start = crate::clock::Clock::start().monotonic();
-        let (mut slow, mut fast) = (Pressure::shard(1), Pressure::dispatcher());
+        let mut slow = Pressure::shard(1);
+        let mut fast = Pressure::dispatcher();
         for watch in [&mut slow, &mut fast] {
             watch.taken(&pressure, start, false);
         }

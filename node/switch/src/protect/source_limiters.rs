@@ -44,7 +44,8 @@ impl SourceLimiters {
 
     /// Returns the number of tracked sources and the capacity.
     pub(super) fn sources(&self) -> (usize, usize) {
-        let (unverified, verified) = (self.unverified.sources(), self.verified.sources());
+        let unverified = self.unverified.sources();
+        let verified = self.verified.sources();
         (unverified.0 + verified.0, unverified.1 + verified.1)
     }
 }

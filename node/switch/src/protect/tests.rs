@@ -62,7 +62,8 @@ struct BanTask {
 
 fn start() -> BanTask {
     let (protection, events) = protection();
-    let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let stop = CancellationToken::new();
     tasks.spawn(ban_sync::run(
         Arc::clone(&protection),
         events,
@@ -131,7 +132,8 @@ fn bye() -> Bytes {
 /// Adds credentials for a challenge that was sent to `given_to`.
 fn with_credentials(request: &Bytes, now: Millis, issued_to: &str) -> Bytes {
     let issued_to = issued_to.parse().unwrap();
-    let (slot, epoch) = (SlotId(0), holdline_model::Epoch(1));
+    let slot = SlotId(0);
+    let epoch = holdline_model::Epoch(1);
     let nonce = holdline_sip::digest::Nonce { issued: now, slot, epoch, salt: 1, issued_to };
     let nonce = key().sign(&nonce, "example.com");
     let credentials = format!(

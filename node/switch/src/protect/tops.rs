@@ -158,7 +158,8 @@ mod tests {
 
     #[test]
     fn merges_the_gossiped_lists_of_other_nodes() {
-        let (one, other) = (tops(), tops());
+        let one = tops();
+        let other = tops();
         one.call(SECOND, "acme", "sip:1@a", "sip:9@b");
         for _ in 0..3 {
             other.call(SECOND, "acme", "sip:2@a", "sip:9@b");

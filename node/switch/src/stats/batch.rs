@@ -26,7 +26,8 @@ impl StatsBatch {
     /// Copies the active calls one page at a time, because the lock blocks apply.
     pub(super) fn read_calls(&mut self, state: &StateReader) -> Result<(), StateError> {
         loop {
-            let (after, before) = (self.up.last().map(|(call, _)| *call), self.up.len());
+            let after = self.up.last().map(|(call, _)| *call);
+            let before = self.up.len();
             self.up.reserve(CALLS_AT_ONCE);
             state.limits(|table| {
                 let page = table.calls_after(after).take(CALLS_AT_ONCE);

@@ -113,7 +113,8 @@ impl CdrFold {
     }
 
     pub(super) fn count(&mut self, batch: StatsBatch) -> Result<(), StateError> {
-        let (now, elapsed_ms) = (self.expiry_date(), self.clock.elapsed_ms());
+        let now = self.expiry_date();
+        let elapsed_ms = self.clock.elapsed_ms();
         if let Some(last) = batch.purged {
             self.rollups.skip_purged(last, batch.cdrs.first().map_or(batch.at, |cdr| cdr.ended_at));
         }
@@ -132,7 +133,8 @@ impl CdrFold {
         let up = batch.up.iter().filter(|(call, _)| !ended.contains(call));
         self.live = up.flat_map(|(_, up)| Seizure::of_live(up)).collect();
         let has_caught_up = self.is_behind && !batch.has_more;
-        (self.read_at, self.is_behind) = (batch.at, batch.has_more);
+        self.read_at = batch.at;
+        self.is_behind = batch.has_more;
         if !self.is_behind {
             self.fresh_until_ms = elapsed_ms + (batch.up.len() as u64 / 1_000 * 50).min(5_000);
         }

@@ -92,7 +92,9 @@ impl StatsMeters {
 impl SeriesMeters {
     fn new(by: Dimension, name: &Name, (status, outcome): SeriesKey) -> Self {
         let has_pdd = matches!(by, Dimension::Trunk | Dimension::Pop);
-        let (by, outcome, status) = (by.as_str(), outcome.as_str(), format!("{status:x<3}"));
+        let by = by.as_str();
+        let outcome = outcome.as_str();
+        let status = format!("{status:x<3}");
         Self {
             attempts: holdline_metrics::stats_attempts_total(by, name.to_string(), outcome, status),
             talk: holdline_metrics::stats_talk_seconds_total(by, name.to_string()),

@@ -50,7 +50,8 @@ pub struct StatsService {
 impl StatsService {
     /// Starts the task that aggregates CDRs.
     pub(crate) fn start(runtime: &NodeRuntime, state: StateReader) -> Arc<Self> {
-        let (clock, tasks) = (runtime.clock.clone(), runtime.tasks.clone());
+        let clock = runtime.clock.clone();
+        let tasks = runtime.tasks.clone();
         let (fold, query_lock, anomalies, rejected, is_behind) = Default::default();
         let service = Arc::new(Self {
             state,
@@ -93,7 +94,8 @@ impl StatsService {
 
     async fn run(self: Arc<Self>) {
         self.clock.wait_until_set().await;
-        let (mut pause, mut evaluated_ms) = (FOLD_EVERY, [None; 2]);
+        let mut pause = FOLD_EVERY;
+        let mut evaluated_ms = [None; 2];
         loop {
             tokio::time::sleep(pause).await;
             pause = match self.step(&mut evaluated_ms).await {
@@ -150,7 +152,8 @@ impl StatsService {
         if matches!(found.coverage, Coverage::CatchingUp(_)) {
             return Ok(());
         }
-        let (state, found) = (self.state.clone(), found.anomalies);
+        let state = self.state.clone();
+        let found = found.anomalies;
         self.anomalies.send_replace(Some(found.clone()));
         if found != stored {
             flatten(offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await)?;
@@ -164,7 +167,8 @@ impl StatsService {
         read: impl FnOnce(&CdrFold) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, StatsError> {
         let mut guard = Arc::clone(&self.fold).lock_owned().await;
-        let (state, clock) = (self.state.clone(), self.clock.clone());
+        let state = self.state.clone();
+        let clock = self.clock.clone();
         let fetched = offload(&self.tasks, move || {
             let fold = guard.take().map_or_else(|| CdrFold::open(state, clock), Ok)?;
             let batch = guard.insert(fold).fetch(is_query)?;

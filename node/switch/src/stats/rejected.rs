@@ -41,7 +41,8 @@ struct Uncommitted {
 impl RejectedCalls {
     /// Starts the task that commits the counts of this run of the node.
     pub(crate) fn start(runtime: &NodeRuntime, raft: RaftHandle, me: &NodeUp) -> Arc<Self> {
-        let (clock, pop) = (runtime.clock.clone(), me.pop.clone());
+        let clock = runtime.clock.clone();
+        let pop = me.pop.clone();
         let calls =
             Arc::new(Self { clock, pop, pending: Mutex::default(), changed: Notify::new() });
         runtime.spawn(Arc::clone(&calls).run(raft, me.clone()));
@@ -64,8 +65,10 @@ impl RejectedCalls {
     }
 
     async fn run(self: Arc<Self>, raft: RaftHandle, me: NodeUp) {
-        let (node, incarnation, mut meter, mut batch) =
-            (me.node, me.incarnation, Meter::default(), 0);
+        let node = me.node;
+        let incarnation = me.incarnation;
+        let mut meter = Meter::default();
+        let mut batch = 0;
         loop {
             let oldest = self.pending.lock().minutes.pop_first();
             let Some((at, counts)) = oldest else {

@@ -57,7 +57,8 @@ async fn run(
     dropped: Counter,
 ) {
     let mut encoder = HepEncoder::new(to.clone(), me);
-    let (mut open, mut warn_at) = (None, Instant::now());
+    let mut open = None;
+    let mut warn_at = Instant::now();
     while let Some(batch) = batches.recv().await {
         let send = Box::pin(async {
             let mut socket = match open.take().filter(HepSocket::is_current) {

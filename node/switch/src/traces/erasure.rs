@@ -30,7 +30,8 @@ pub(super) struct Erasures {
 
 impl Default for Erasures {
     fn default() -> Self {
-        let (last_id, failed_at) = (AtomicU64::new(0), AtomicU64::new(0));
+        let last_id = AtomicU64::new(0);
+        let failed_at = AtomicU64::new(0);
         Self {
             places: Arc::new(Semaphore::new(MAX_PENDING)),
             turn: Mutex::new(()),
@@ -60,14 +61,15 @@ impl Traces {
         let place =
             Arc::clone(&self.erasures.places).try_acquire_owned().map_err(io::Error::other)?;
         self.run_job(RingJob::Flush).await?;
-        let (reader, id) =
-            (self.reader.clone(), self.erasures.last_id.fetch_add(1, Ordering::Relaxed));
+        let reader = self.reader.clone();
+        let id = self.erasures.last_id.fetch_add(1, Ordering::Relaxed);
         let Some(marker) = offload(&self.tasks, move || reader.begin_erasure(id)).await?? else {
             return Ok(Some(0));
         };
         let this = Arc::clone(self);
         let task = self.tasks.spawn(async move {
-            let (_place, _turn) = (place, this.erasures.turn.lock().await);
+            let _place = place;
+            let _turn = this.erasures.turn.lock().await;
             this.rewrite(number, marker).await.inspect_err(|error| {
                 this.erasures.failed_at.store(this.clock.utc().0, Ordering::Relaxed);
                 tracing::error!(

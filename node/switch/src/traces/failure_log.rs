@@ -72,7 +72,8 @@ impl FailureLog {
 
 /// Starts the task that writes the lines of all shards until `stop` is cancelled.
 pub(super) fn start(tasks: &TaskTracker, stop: CancellationToken) -> mpsc::Sender<FailedCall> {
-    let ((lines, mut queued), blocking) = (mpsc::channel(QUEUE), tasks.clone());
+    let (lines, mut queued) = mpsc::channel(QUEUE);
+    let blocking = tasks.clone();
     tasks.spawn(stop.run_until_cancelled_owned(async move {
         let mut calls = Vec::new();
         while queued.recv_many(&mut calls, QUEUE).await > 0 {

@@ -112,14 +112,16 @@ impl Traces {
         if self.fill.is_none() {
             return Ok(NodeTraces::default());
         }
-        let (clock, until) = (self.clock.clone(), self.clock.monotonic() + SEARCH_TIMEOUT);
+        let clock = self.clock.clone();
+        let until = self.clock.monotonic() + SEARCH_TIMEOUT;
         let read = async {
             let permit =
                 Arc::clone(&self.readers).acquire_owned().await.map_err(io::Error::other)?;
             let (done, written) = oneshot::channel();
             self.jobs.send(RingJob::Flush(done)).await.map_err(io::Error::other)?;
             let _or_dropped = written.await;
-            let (reader, oldest) = (self.reader.clone(), self.oldest(&self.options()));
+            let reader = self.reader.clone();
+            let oldest = self.oldest(&self.options());
             let loss = *self.loss.0.lock();
             let search =
                 move || (reader.query(&request, oldest, || clock.monotonic() > until), permit).0;

@@ -30,7 +30,8 @@ impl Recording {
     pub(super) fn new(traces: Arc<Traces>, config: &Config) -> Self {
         let start = |_| RingThread::start(traces.reader.clone(), Arc::clone(&traces.loss));
         let disk = traces.fill.as_ref().map(start);
-        let (me, ring_bytes) = (config.node.id, config.storage.trace_bytes);
+        let me = config.node.id;
+        let ring_bytes = config.storage.trace_bytes;
         Self { traces, me, ring_bytes, disk, last_bound: None, collectors: Vec::new() }
     }
 

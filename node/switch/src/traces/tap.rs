@@ -79,7 +79,8 @@ impl TraceTap {
 
     /// Observes an input before the engine handles it.
     pub(crate) fn input(&mut self, now: Millis, input: &Input) {
-        (self.has_message, self.rejection) = (false, None);
+        self.has_message = false;
+        self.rejection = None;
         self.skips_next = false;
         match input {
             // The call's trace already has this message as a sent one.
@@ -129,7 +130,8 @@ impl TraceTap {
         engine: &CallEngine,
         command: &CallCommand,
     ) -> TappedProposal {
-        let (call, mut trunk) = (command.call, None);
+        let call = command.call;
+        let mut trunk = None;
         if let CallChange::Admit(admit) = &command.change {
             self.observe(now, || Observation::Began(Box::new(AdmittedCall::new(call, admit))));
             trunk = Some(admit.trunk.clone());
@@ -252,7 +254,8 @@ impl TraceTap {
                 let Some(permit) = engine.record(*call).map(|it| &it.admission.permit) else {
                     return;
                 };
-                let (hold_ms, is_marked) = (permit.hold_ms, !permit.marks.is_empty());
+                let hold_ms = permit.hold_ms;
+                let is_marked = !permit.marks.is_empty();
                 self.note(
                     now,
                     *call,

@@ -52,9 +52,11 @@ fn labels(query: &str, known: &SeriesLabels) -> Result<BTreeSet<String>, String>
 #[test]
 fn rules_and_dashboards_use_only_declared_metrics_and_labels() {
     let read = |path| std::fs::read_to_string(path).unwrap();
-    let (rules, tests) =
-        (read(deploy("prometheus/rules.yml")), read(deploy("prometheus/rules_test.yml")));
-    let (mut known, mut record, mut queries) = (scraped(), None, 0);
+    let rules = read(deploy("prometheus/rules.yml"));
+    let tests = read(deploy("prometheus/rules_test.yml"));
+    let mut known = scraped();
+    let mut record = None;
+    let mut queries = 0;
     assert_eq!(labels("rate(holdline_gone_total[5m])", &known), Err("holdline_gone_total".into()));
     assert_eq!(labels("holdline_bans_active{trunk=\"a\"}", &known), Err("trunk".into()));
     for (key, value) in rules.lines().filter_map(|line| line.trim().split_once(": ")) {

@@ -105,7 +105,8 @@ fn the_events_reference_is_current() {
         let start = format!("{level}!(");
         for arguments in sources.iter().flat_map(|source| source.split(&start).skip(1)) {
             let mut parts = arguments.split('"');
-            let (before, name) = (parts.next().unwrap(), parts.next().unwrap());
+            let before = parts.next().unwrap();
+            let name = parts.next().unwrap();
             assert!(before.ends_with("event = "), "no event name in {start}{before}\"{name}\"");
             levels.entry(name.to_owned()).or_default().insert(level);
         }

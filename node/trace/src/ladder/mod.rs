@@ -160,7 +160,8 @@ impl<'a> LadderBuilder<'a> {
             }),
             TraceEvent::Routed(route) => self.routed(route),
             TraceEvent::Committed { change, took_us } => {
-                let (ms, tenths) = (took_us / 1_000, took_us % 1_000 / 100);
+                let ms = took_us / 1_000;
+                let tenths = took_us % 1_000 / 100;
                 self.note(RowKind::Commit, &format!("{change} committed in {ms}.{tenths} ms"));
             }
             TraceEvent::Passed { hold_ms, is_marked, skipped } => {
@@ -210,7 +211,8 @@ impl<'a> LadderBuilder<'a> {
 
     fn message(&mut self, message: &'a CapturedMessage) {
         let head = MessageHead::read(&message.bytes);
-        let (method, status) = (String::from_utf8_lossy(head.method), head.status());
+        let method = String::from_utf8_lossy(head.method);
+        let status = head.status();
         let is_retransmission = !self.seen.insert(message);
         let peer = match message.leg {
             Side::Caller => 0,
@@ -221,7 +223,8 @@ impl<'a> LadderBuilder<'a> {
         // The 487 of a canceled trunk says nothing about the callee that follows it.
         let is_response = is_response && !self.slow.contains(&peer);
         if peer > 0 && !is_retransmission && (is_response || head.is_initial_invite()) {
-            (self.callee, self.last_status) = (Some(peer), status);
+            self.callee = Some(peer);
+            self.last_status = status;
         }
         let text = match head.status_line().map(String::from_utf8_lossy) {
             Some(line) if method == "INVITE" => line.into_owned(),
@@ -229,7 +232,8 @@ impl<'a> LadderBuilder<'a> {
             None => method.into_owned(),
         };
         let (from, to) = if message.is_sent { (self.node, peer) } else { (peer, self.node) };
-        let (message, row) = (Some(message.clone()), self.row(RowKind::Message, &text));
+        let message = Some(message.clone());
+        let row = self.row(RowKind::Message, &text);
         self.rows.push(LadderRow { from, to: Some(to), status, is_retransmission, message, ..row });
     }
 
@@ -250,7 +254,8 @@ impl<'a> LadderBuilder<'a> {
 
     fn routed(&mut self, route: &'a RouteTaken) {
         self.targets.splice(..0, route.targets.iter().cloned());
-        (self.limits, self.ending) = (&route.limits, None);
+        self.limits = &route.limits;
+        self.ending = None;
         if route.targets.is_empty() {
             return;
         }
@@ -377,7 +382,8 @@ impl<'a> LadderBuilder<'a> {
     }
 
     fn row(&self, kind: RowKind, text: &str) -> LadderRow {
-        let (at, from) = (self.at, self.node);
+        let at = self.at;
+        let from = self.node;
         let text = printable(&text[..text.floor_char_boundary(MAX_TEXT_BYTES)]);
         LadderRow {
             at,

@@ -62,7 +62,8 @@ impl Ladder {
             }));
         }
         for row in &mut self.rows {
-            (row.from, row.to) = (moved[row.from], row.to.map(|to| moved[to]));
+            row.from = moved[row.from];
+            row.to = row.to.map(|to| moved[to]);
         }
         let verdict = self.ending.take().map(|ending| TraceVerdict::for_tenant(&ending, &is_own));
         Self { call: self.call.for_tenant(&is_own), participants: columns, verdict, ..self }

@@ -111,7 +111,8 @@ impl Recorder {
 
     /// Ends the current round and returns the data to keep.
     pub fn finish(&mut self, now: Millis) -> Vec<TraceBatch> {
-        let (mut batches, mut batch) = (Vec::new(), TraceBatch::default());
+        let mut batches = Vec::new();
+        let mut batch = TraceBatch::default();
         let is_flooded = self.traces.len() > self.calls.len() + MAX_WITHOUT_CALL;
         let mut rejected = Vec::new();
         for entry in self.round.drain(..) {
@@ -227,7 +228,8 @@ impl Recorder {
         let trace = self.keys.trace(&key, &[], std::net::Ipv4Addr::UNSPECIFIED.into());
         let Some(open) = self.open(trace, at) else { return };
         open.summary.belongs_to(tenant);
-        (open.summary.from, open.summary.to) = (from, to);
+        open.summary.from = from;
+        open.summary.to = to;
         self.add(trace, at, TraceEvent::Application("API request: place a call".to_owned()));
         self.add(trace, at, TraceEvent::Ended(Box::new(ending)));
     }

@@ -58,14 +58,17 @@ impl OpenTrace {
     /// Describes the trace of a registration, which is found by `aor` or by its user part.
     pub(super) fn registers(&mut self, aor: &Name, call_id: &str) {
         let summary = &mut self.summary;
-        (summary.from, summary.to) = (aor.clone(), "registrar".into());
+        summary.from = aor.clone();
+        summary.to = "registrar".into();
         summary.aliases = aor.split('@').take(1).map(Name::from).collect();
         summary.call_id = shortened(call_id.into());
     }
 
     /// Adds a call that the INVITE resulted in. Returns the oldest call if it had to be evicted.
     pub(super) fn begin(&mut self, admitted: &AdmittedCall, has_moved: bool) -> Option<CallId> {
-        (self.is_active, self.is_answered, self.has_changed) = (true, false, true);
+        self.is_active = true;
+        self.is_answered = false;
+        self.has_changed = true;
         self.has_moved |= has_moved;
         self.first_message = None;
         self.targets = admitted.targets.iter().map(|(trunk, _)| trunk.clone()).collect();
@@ -96,7 +99,8 @@ impl OpenTrace {
         self.summary.is_failure = ending.is_failure();
         let is_rejected = ending.phase == EndingPhase::Admission && ending.is_failure();
         self.summary.rejection = is_rejected.then(|| ending.detail().unwrap_or_default().into());
-        (self.is_active, self.has_changed) = (false, true);
+        self.is_active = false;
+        self.has_changed = true;
     }
 
     /// Records that the slot moved to another node, so this node will not see the call end. Returns

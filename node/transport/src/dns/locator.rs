@@ -93,7 +93,8 @@ impl Locator {
     /// Creates a locator without a DNS client. It resolves only IP address literals.
     #[must_use]
     pub fn without_dns(capabilities: LocateCapabilities) -> Self {
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
         Self::build(None, capabilities, LocatorOptions::default(), tasks, stop)
     }
 
@@ -113,7 +114,8 @@ impl Locator {
         let cache = DnsCache::new(options.cache.clone());
         let state = LocatorState { cache, found: BTreeMap::new(), pending: HashMap::new() };
         let semaphore = Semaphore::new(options.concurrent.max(1));
-        let (state, created_at) = (Mutex::new(state), Instant::now());
+        let state = Mutex::new(state);
+        let created_at = Instant::now();
         Self {
             inner: Arc::new(LocatorShared {
                 resolver,
@@ -165,8 +167,8 @@ impl Locator {
             let pending: Option<Vec<_>> =
                 queries.into_iter().map(|query| self.query(query)).collect();
             let Some(pending) = pending else {
-                let (request, reason) =
-                    (request.to_string(), "too many DNS queries are pending".into());
+                let request = request.to_string();
+                let reason = "too many DNS queries are pending".into();
                 return Err(LocateError::Failed { request, query: first, reason });
             };
             join_all(pending.into_iter().map(|mut end| async move {
@@ -175,7 +177,8 @@ impl Locator {
             }))
             .await;
         }
-        let (request, query) = (request.to_string(), "the DNS records".to_owned());
+        let request = request.to_string();
+        let query = "the DNS records".to_owned();
         let reason = "they expire before resolution completes".to_owned();
         Err(LocateError::Failed { request, query, reason })
     }

@@ -190,10 +190,8 @@ impl ConnectionQuota {
                 QuotaExceeded::Source => "source",
             });
         })?;
-        let (shared, until) = (
-            Arc::clone(&self.shared),
-            Instant::now() + self.shared.options.unauthenticated_timeout,
-        );
+        let shared = Arc::clone(&self.shared);
+        let until = Instant::now() + self.shared.options.unauthenticated_timeout;
         let is_trusted = AtomicBool::new(is_known);
         Ok(Arc::new(ConnectionPermit { shared, id, source, until, is_trusted, revoked }))
     }

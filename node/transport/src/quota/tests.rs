@@ -50,8 +50,8 @@ async fn a_flood_of_idle_connections_does_not_lock_out_another_source() {
 #[tokio::test(start_paused = true)]
 async fn an_unauthenticated_connection_times_out() {
     let quota = quota(OPTIONS);
-    let (silent, known) =
-        (quota.acquire(from(1)).unwrap(), quota.acquire([10, 0, 0, 1].into()).unwrap());
+    let silent = quota.acquire(from(1)).unwrap();
+    let known = quota.acquire([10, 0, 0, 1].into()).unwrap();
     tokio::time::sleep(OPTIONS.unauthenticated_timeout).await;
     assert!(is_revoked(&silent).await && !is_revoked(&known).await);
 }

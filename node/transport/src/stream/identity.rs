@@ -66,7 +66,8 @@ fn verify_chain(
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<(), webpki::Error> {
     let verify = |usage: KeyUsage| {
-        let (leaf, anchors) = (EndEntityCert::try_from(leaf)?, &roots.roots);
+        let leaf = EndEntityCert::try_from(leaf)?;
+        let anchors = &roots.roots;
         leaf.verify_for_usage(algorithms.all, anchors, intermediates, now, usage, None, None)
             .map(drop)
     };
@@ -88,7 +89,8 @@ fn is_homemade(
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> bool {
     let Ok((_, leaf)) = x509_parser::parse_x509_certificate(leaf) else { return false };
-    let (issuer, validity) = (leaf.issuer().as_raw(), leaf.validity());
+    let issuer = leaf.issuer().as_raw();
+    let validity = leaf.validity();
     let period = validity.not_before.timestamp()..=validity.not_after.timestamp();
     let is_version_1 = leaf.version() == X509Version::V1;
     let mut anchors = roots.roots.iter().filter(|it| it.name_constraints.is_none());

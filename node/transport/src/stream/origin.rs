@@ -38,7 +38,8 @@ fn covers(allowed: &str, origin: &str) -> bool {
         return true;
     }
     let Some(host) = host_of(origin) else { return false };
-    let (host, allowed) = (host.to_ascii_lowercase(), allowed.to_ascii_lowercase());
+    let host = host.to_ascii_lowercase();
+    let allowed = allowed.to_ascii_lowercase();
     let beneath = host.strip_suffix(&allowed);
     beneath.is_some_and(|beneath| beneath.is_empty() || beneath.ends_with('.'))
 }

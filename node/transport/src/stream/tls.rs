@@ -139,7 +139,8 @@ impl LoadedTls {
     pub(super) fn sip_client(&self, policy: CertificatePolicy) -> Arc<ClientConfig> {
         let mut client = ClientConfig::clone(&self.plain_client);
         client.resumption = rustls::client::Resumption::disabled();
-        let (roots, algorithms) = (Arc::clone(&self.roots), self.algorithms);
+        let roots = Arc::clone(&self.roots);
+        let algorithms = self.algorithms;
         let verifier = SipVerifier { policy, roots, algorithms };
         client.dangerous().set_certificate_verifier(Arc::new(verifier));
         Arc::new(client)
@@ -302,7 +303,8 @@ impl Tls {
         roots: RootCertStore,
         clients: ClientCertificates,
     ) -> Result<LoadedTls, rustls::Error> {
-        let (roots, chains) = (Arc::new(roots), Arc::new(Chains(chains)));
+        let roots = Arc::new(roots);
+        let chains = Arc::new(Chains(chains));
         let provider = Arc::new(crypto::ring::default_provider());
         let algorithms = provider.signature_verification_algorithms;
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -311,7 +313,8 @@ impl Tls {
         let server = match clients {
             ClientCertificates::Ignored => server.with_no_client_auth(),
             ClientCertificates::Required if self.port != SIP => {
-                let (roots, provider) = (Arc::clone(&roots), Arc::clone(&provider));
+                let roots = Arc::clone(&roots);
+                let provider = Arc::clone(&provider);
                 let inner = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
                 let inner = inner.map_err(|error| rustls::Error::General(error.to_string()))?;
                 server.with_client_cert_verifier(match self.is_revoked.clone() {
@@ -352,7 +355,8 @@ impl Tls {
 
 /// Reads a certificate and its key, each in PEM or DER.
 fn read_chain((certificate, key): (&PathBuf, &PathBuf)) -> Result<Chain, TlsError> {
-    let (chain, bytes) = (certificates(certificate)?, read_file(key, KEY)?);
+    let chain = certificates(certificate)?;
+    let bytes = read_file(key, KEY)?;
     let key = PrivateKeyDer::from_pem_slice(&bytes).or_else(|error| {
         PrivateKeyDer::try_from(bytes.clone()).map_err(|_| unreadable(key, KEY, &error))
     })?;

@@ -21,7 +21,8 @@ use crate::sockets::readable;
 pub(super) fn listen() -> io::Result<BoxStream<'static, Claim>> {
     // One interface of this host may receive what another has sent.
     let own: Vec<_> = getifaddrs()?.filter_map(|it| it.address?.as_link_addr()?.addr()).collect();
-    let (arp, ipv6) = (open(ETHERTYPE_ARP)?, open(ETHERTYPE_IPV6)?);
+    let arp = open(ETHERTYPE_ARP)?;
+    let ipv6 = open(ETHERTYPE_IPV6)?;
     // The kernel must discard all other IPv6 packets, which include the relayed media.
     ipv6.attach_filter(&[
         SockFilter::new(LOAD_BYTE, 0, 0, 20),

@@ -188,7 +188,8 @@ mod tests {
 
     #[test]
     fn announcements_are_claims_and_probes_are_not() {
-        let (v4, v6) = (IpAddr::from([192, 0, 2, 7]), "2001:db8::7".parse().unwrap());
+        let v4 = IpAddr::from([192, 0, 2, 7]);
+        let v6 = "2001:db8::7".parse().unwrap();
         for addr in [v4, v6] {
             for frame in announcements(MAC, addr) {
                 assert_eq!(parse_claim(&frame), Some((Claim::Holds(addr), MAC)));

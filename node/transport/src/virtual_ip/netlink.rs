@@ -142,7 +142,8 @@ impl AddressMover for Netlink {
         let mut message = self.message(addr)?;
         let mut life = CacheInfo::default();
         let seconds = u32::try_from(self.options.lifetime.as_secs()).unwrap_or(u32::MAX).max(1);
-        (life.ifa_preferred, life.ifa_valid) = (seconds, seconds);
+        life.ifa_preferred = seconds;
+        life.ifa_valid = seconds;
         message.attributes.push(AddressAttribute::CacheInfo(life));
         self.execute("add", addr, Errno::EEXIST, async move |handle| {
             let mut request = handle.address().add(message.header.index, addr, 0);

@@ -129,7 +129,8 @@ impl Reconciler {
                 self.step_address(addr, is_wanted, now);
             } else if let Some(address) = self.addresses.get_mut(&addr) {
                 // Only its successor announces the address from now on.
-                (address.announcements, address.renew_at) = (Vec::new(), None);
+                address.announcements = Vec::new();
+                address.renew_at = None;
             }
         }
         self.addresses.retain(|addr, address| {
@@ -287,7 +288,8 @@ impl Reconciler {
                     event = "virtual_ip.moved", %addr, action = action.as_str(),
                     "virtual IP moved"
                 );
-                (address.renew_at, address.has_conflict) = (renew_at, false);
+                address.renew_at = renew_at;
+                address.has_conflict = false;
                 address.state = match action {
                     AddressAction::Acquire | AddressAction::Renew => AddressState::Acquired,
                     AddressAction::Release => AddressState::Released,

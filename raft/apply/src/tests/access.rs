@@ -27,7 +27,8 @@ impl Cluster {
 
     /// Appends events of 10 kB that are like `event`.
     fn audit(&mut self, event: &AuditEvent, requests: &[u64], at: u64) {
-        let (at, details) = (Millis(at), vec!["x".repeat(10_000)]);
+        let at = Millis(at);
+        let details = vec!["x".repeat(10_000)];
         let event = AuditEvent { at, details, ..event.clone() };
         let events = requests.iter().map(|&request| AuditEvent { request, ..event.clone() });
         self.access(AccessCommand::Audit { node: NodeId(1), events: events.collect(), at })
@@ -68,8 +69,9 @@ fn token_names_and_the_quota_of_tokens_are_per_tenant() {
     cluster.put_token("ann", 1, None).unwrap();
     let mut put = |number, name: &str, tenant: &str, creator: &str| {
         cluster.put_like(number, |it| {
-            (it.name, it.tenant, it.created_by) =
-                (name.into(), Some(tenant.into()), creator.into());
+            it.name = name.into();
+            it.tenant = Some(tenant.into());
+            it.created_by = creator.into();
         })
     };
     let rejected = |error| Err(Rejection::Token(error));
@@ -150,7 +152,8 @@ fn entries_are_purged_by_age_also_from_a_chain_that_gets_no_new_ones() {
     let read = event("acme", None, AuditKind::Read, 200);
     (1..=3).for_each(|request| cluster.audit(&read, &[request], request));
     for (at, kept) in [(3, &[3][..]), (4, &[])] {
-        let (chains, at) = (vec![read.chain()], Millis(retention.keep_ms + at));
+        let chains = vec![read.chain()];
+        let at = Millis(retention.keep_ms + at);
         cluster.access(AccessCommand::PurgeAudit { chains, at }).unwrap();
         assert_eq!(cluster.chain(&read.chain()), kept);
     }

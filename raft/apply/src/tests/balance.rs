@@ -41,7 +41,9 @@ fn prepaid(balance: i128) -> Cluster {
 
 pub(super) fn admission(call: u64, terms: RateTerms) -> Box<Admit> {
     let CallChange::Admit(mut admit) = admit() else { unreachable!() };
-    let (deck, version, prefix) = ("retail".into(), RatesId([1; 16]), "1".into());
+    let deck = "retail".into();
+    let version = RatesId([1; 16]);
+    let prefix = "1".into();
     let rate = Rate { deck, version, prefix, terms, exchange_rate: None, currency: None };
     let pricing = Pricing::Rated(Arc::new(rate));
     let decision = RouteDecision { pricing, ..RouteDecision::default() };
@@ -68,8 +70,12 @@ impl Cluster {
     }
 
     fn top_up(&mut self, key: &str, amount: i128) -> Reply {
-        let (key, note, actor) = (key.to_owned(), String::new(), "ann".to_owned());
-        let (tenant, amount, at) = ("acme".into(), cents(amount), Millis(self.index));
+        let key = key.to_owned();
+        let note = String::new();
+        let actor = "ann".to_owned();
+        let tenant = "acme".into();
+        let amount = cents(amount);
+        let at = Millis(self.index);
         self.run(&Command::TopUp(Box::new(TopUp { tenant, key, amount, note, actor, at })))
     }
 
@@ -231,7 +237,8 @@ fn the_daily_limit_starts_again_at_midnight() {
 fn emergency_calls_and_free_calls_need_no_money() {
     let mut cluster = prepaid(-100);
     let mut emergency = admission(1, PER_SECOND);
-    (emergency.demand.is_emergency, emergency.demand.emergency_throttled) = (true, true);
+    emergency.demand.is_emergency = true;
+    emergency.demand.emergency_throttled = true;
     assert_eq!(shortage(cluster.step(1, 2_000, CallChange::Admit(emergency))), None);
     let free = RateTerms { per_minute: Price(0), ..PER_SECOND };
     assert_eq!(shortage(cluster.dial(2, 2_000, free)), None);
@@ -300,7 +307,9 @@ proptest! {
     fn the_account_agrees_with_the_records_and_is_never_overspent(
         steps in prop::collection::vec((0..5_u8, 1..12_u64, 0..4_000_u64), 1..120),
     ) {
-        let (mut cluster, mut now, mut paid) = (prepaid(20), 0, 20);
+        let mut cluster = prepaid(20);
+        let mut now = 0;
+        let mut paid = 20;
         for (kind, call, pause_ms) in steps {
             now += pause_ms;
             cluster.talk(now);

@@ -15,7 +15,8 @@ fn key(tenant: &str, request: &str) -> RequestKey {
 fn place(cluster: &mut Cluster, call: CallId, (epoch, at): (u64, u64), key: RequestKey) -> Reply {
     let mut change = admit();
     if let CallChange::Admit(admit) = &mut change {
-        (admit.call_id, admit.key) = (call.to_string(), Some(Box::new(key)));
+        admit.call_id = call.to_string();
+        admit.key = Some(Box::new(key));
     }
     cluster.run(&call_command(call, epoch, 1, at, change))
 }

@@ -123,7 +123,8 @@ fn a_call_whose_ack_timed_out_is_billed_and_flagged() {
         cluster.call(1, 2, 5_000, answer());
         let mut end = end(HangupBy::Timer);
         if let CallChange::End(end) = &mut end {
-            (end.ack_timed_out, end.is_ack_missing) = (ack_timed_out, ack_timed_out);
+            end.ack_timed_out = ack_timed_out;
+            end.is_ack_missing = ack_timed_out;
         }
         assert!(matches!(cluster.call(1, 3, 37_000, end), Reply::Ended(_)));
         let cdr = &cluster.state.cdrs[0];

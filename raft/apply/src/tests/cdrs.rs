@@ -54,7 +54,8 @@ fn change(cluster: &mut Cluster, name: &str, change: CursorChange) -> Reply {
 }
 
 fn create(cluster: &mut Cluster, name: &str, after: CdrId) -> Reply {
-    let (filter, start) = (CdrFilter::default(), CursorStart::After(after));
+    let filter = CdrFilter::default();
+    let start = CursorStart::After(after);
     change(cluster, name, CursorChange::Create { filter, start })
 }
 
@@ -78,8 +79,10 @@ fn claim(cluster: &mut Cluster) -> u64 {
 }
 
 fn purge(cluster: &mut Cluster, before: CdrId, forced: bool) -> Reply {
-    let (floor, version) = (cluster.state.retention.floor, cluster.state.retention.version);
-    let (records, at) = (1, Millis(9_000));
+    let floor = cluster.state.retention.floor;
+    let version = cluster.state.retention.version;
+    let records = 1;
+    let at = Millis(9_000);
     let purge = PurgeCdrs { before, records, floor, version, forced, at };
     cluster.run(&Command::Cdr(CdrCommand::Purge(purge)))
 }

@@ -108,7 +108,8 @@ impl World {
     }
 
     fn suspend(&mut self, customer: Customer, hangs_up: bool) {
-        let (since, by) = (Millis(self.now), SuspendedBy::Token("root".into()));
+        let since = Millis(self.now);
+        let by = SuspendedBy::Token("root".into());
         let suspension = Suspension { since, by, reason: String::new(), hangs_up };
         self.run(&Command::Customer(Box::new(CustomerCommand::Suspend(customer, suspension))));
     }
@@ -158,7 +159,8 @@ fn emergency(admit: &mut Admit) {
 }
 
 fn of_other(admit: &mut Admit) {
-    (admit.tenant, admit.trunk) = ("other".into(), "other-in".into());
+    admit.tenant = "other".into();
+    admit.trunk = "other-in".into();
 }
 
 fn by(name: &'static str) -> impl Fn(&mut Admit) {
@@ -171,7 +173,9 @@ fn by(name: &'static str) -> impl Fn(&mut Admit) {
 fn rate(per_minute: u64) -> Arc<Rate> {
     let per_minute = Price(per_minute * Price::ONE.0);
     let terms = RateTerms { per_minute, minimum_s: 1, increment_s: 1, ..RateTerms::default() };
-    let (deck, prefix, version) = ("retail".into(), "882".into(), RatesId([0; 16]));
+    let deck = "retail".into();
+    let prefix = "882".into();
+    let version = RatesId([0; 16]);
     Arc::new(Rate { deck, version, prefix, terms, exchange_rate: None, currency: None })
 }
 
@@ -227,7 +231,8 @@ fn rejected<T>(text: &str) -> Result<T, String> {
 #[test]
 fn the_channels_of_a_tenant_count_its_calls_and_transfers_only() {
     let mut world = World::new(|it| it.tenants = [("acme".into(), channels(1))].into());
-    let (first, foreign) = (world.established(plain), world.established(of_other));
+    let first = world.established(plain);
+    let foreign = world.established(of_other);
     assert_eq!(world.call(plain), rejected("503 tenant.channels"));
     assert_eq!(world.next(foreign, transfer()), rejected("503 tenant.channels"));
     assert_eq!(world.next(first, end(HangupBy::Caller)), Ok(()));
@@ -275,7 +280,8 @@ fn the_channels_of_a_trunk_count_both_directions_and_a_full_trunk_is_skipped() {
 #[test]
 fn the_cps_of_a_trunk_also_holds_for_calls_that_fail_over_to_it() {
     let mut world = World::new(|it| it.trunks = [("out-2".into(), cps(1))].into());
-    let (targets, best) = (Vec::new(), None);
+    let targets = Vec::new();
+    let best = None;
     let failover =
         CallChange::Attempt(Box::new(Attempt { index: 1, targets, best, cancels: false }));
     let [first, second] = [(); 2].map(|()| world.call(plain).expect("admitted"));
@@ -294,12 +300,14 @@ fn a_suspension_stops_calls_and_transfers_until_it_is_ended() {
     assert_eq!(world.next(foreign, transfer()), rejected("403 suspension"));
     assert_eq!(world.call(by("alice")), rejected("403 suspension"));
     let forwarded = |admit: &mut Admit| {
-        (admit.tenant, admit.demand.foreign_tenant) = ("other".into(), Some("acme".into()));
+        admit.tenant = "other".into();
+        admit.demand.foreign_tenant = Some("acme".into());
     };
     assert_eq!(world.call(forwarded), rejected("403 suspension"));
     assert!(world.call(of_other).is_ok() && world.call(emergency).is_ok());
     let throttled = |admit: &mut Admit| {
-        (admit.demand.is_emergency, admit.demand.emergency_throttled) = (true, true);
+        admit.demand.is_emergency = true;
+        admit.demand.emergency_throttled = true;
     };
     assert!(world.call(throttled).is_ok());
     world.configure(|_| {});
@@ -327,7 +335,8 @@ fn the_suspension_of_a_user_affects_no_other_user() {
 #[test]
 fn hanging_up_covers_what_the_tenant_pays_for_except_emergency_calls() {
     let mut world = World::new(|_| {});
-    let (own, transferred) = (world.established(plain), world.established(of_other));
+    let own = world.established(plain);
+    let transferred = world.established(of_other);
     assert_eq!(world.next(transferred, transfer()), Ok(()));
     let ringing = world.call(plain).expect("admitted");
     world.established(emergency);
@@ -381,7 +390,9 @@ fn too_many_attempts_raise_an_alarm_that_clears_with_the_window() {
 
 #[test]
 fn one_concurrent_call_too_many_suspends_the_user_and_ends_its_calls() {
-    let (is_per_user, suspends, hangs_up) = (true, true, true);
+    let is_per_user = true;
+    let suspends = true;
+    let hangs_up = true;
     let rule = FraudRule { max_concurrent: Some(1), is_per_user, suspends, hangs_up, ..rule() };
     let mut world = World::with_rule(rule);
     let first = world.established(by("alice"));
@@ -421,7 +432,8 @@ fn spend_is_checked_while_calls_run_and_a_resumed_tenant_starts_from_zero() {
 
 #[test]
 fn a_rule_matches_by_the_sell_rate_or_else_the_cost_and_counts_transfers() {
-    let (prefixes, min_rate) = (Vec::new(), Some(Money::ONE.scaled(2, 1)));
+    let prefixes = Vec::new();
+    let min_rate = Some(Money::ONE.scaled(2, 1));
     let rule = FraudRule { prefixes, min_rate, max_attempts: Some(2), suspends: true, ..rule() };
     let mut world = World::with_rule(rule);
     assert!(world.call(plain).is_ok() && world.call(priced(1)).is_ok());

@@ -13,7 +13,8 @@ impl Cluster {
     }
 
     fn stage(&mut self, rates: u8, index: u16, chunks: u16) -> Reply {
-        let (chunk, at) = (RatesChunk(self.index.to_string().into()), Millis(0));
+        let chunk = RatesChunk(self.index.to_string().into());
+        let at = Millis(0);
         self.deck(DeckCommand::Stage { id: id(rates), deck: "a".into(), chunks, index, chunk, at })
     }
 
@@ -46,7 +47,8 @@ impl Cluster {
 
 #[test]
 fn chunks_are_staged_in_order_and_only_complete_rates_are_pinned() {
-    let (mut cluster, unknown) = (Cluster::new(), Reply::Rejected(Rejection::UnknownRates(id(1))));
+    let mut cluster = Cluster::new();
+    let unknown = Reply::Rejected(Rejection::UnknownRates(id(1)));
     assert_eq!(cluster.stage(1, 1, 2), unknown);
     cluster.stage(1, 0, 2);
     let once = cluster.state.clone();
@@ -80,7 +82,9 @@ fn abandoned_and_old_rates_are_dropped() {
 #[test]
 fn a_drop_that_races_with_an_activation_never_removes_active_rates() {
     for (decided, applied) in [(0, 0), (0, 1), (0, 2), (1, 1), (1, 2), (2, 2)] {
-        let (mut cluster, mut drops, mut is_pinned) = (Cluster::new(), Vec::new(), false);
+        let mut cluster = Cluster::new();
+        let mut drops = Vec::new();
+        let mut is_pinned = false;
         cluster.stage(1, 0, 1);
         for step in 0..3 {
             if step == decided {

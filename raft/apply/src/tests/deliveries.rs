@@ -52,7 +52,8 @@ fn event(index: u64, tenant: Option<&str>, kind: CallEventKind) -> Event {
         party: None,
         end: None,
     };
-    let (id, tenant) = (EventId { index, ..EventId::default() }, tenant.map(Name::from));
+    let id = EventId { index, ..EventId::default() };
+    let tenant = tenant.map(Name::from);
     Event { id, at: START, tenant, body: EventBody::Call(call) }
 }
 
@@ -152,7 +153,8 @@ fn acknowledgements_may_come_in_any_order_and_twice() {
 
 #[test]
 fn dead_letters_are_replayed_in_order_or_deleted() {
-    let (mut cluster, day) = (Cluster::with_pending(4), START + RETRY_FOR);
+    let mut cluster = Cluster::with_pending(4);
+    let day = START + RETRY_FOR;
     let mut change = |change, at| cluster.change_queue(crm(), change, at);
     assert_eq!(change(DeliveryChange::Expire, Millis(day.0 - 1)), Reply::Count(0));
     assert_eq!(change(DeliveryChange::Expire, day), Reply::Count(4));
@@ -166,7 +168,8 @@ fn dead_letters_are_replayed_in_order_or_deleted() {
 
 #[test]
 fn the_queue_of_a_removed_webhook_ends_and_its_numbers_are_not_used_again() {
-    let (mut cluster, mut at) = (Cluster::with_pending(2), START);
+    let mut cluster = Cluster::with_pending(2);
+    let mut at = START;
     cluster.set_webhooks(Vec::new());
     for wait in [RETRY_FOR, KEEP_DEAD_LETTERS] {
         at = at + wait;
@@ -183,8 +186,10 @@ fn the_queue_of_a_removed_webhook_ends_and_its_numbers_are_not_used_again() {
 
 #[test]
 fn a_full_queue_gives_up_its_oldest_events_and_counts_what_it_loses() {
-    let (mut cluster, id) = (Cluster::new(), QueueId::Callbacks("acme".into()));
-    let (program, capacity) = (program(&[CallEventKind::Held]), u64::from(id.capacity()));
+    let mut cluster = Cluster::new();
+    let id = QueueId::Callbacks("acme".into());
+    let program = program(&[CallEventKind::Held]);
+    let capacity = u64::from(id.capacity());
     for index in 0..2 * capacity + 3 {
         cluster.enqueue(&event(index, Some("acme"), CallEventKind::Held), START, Some(&program));
     }

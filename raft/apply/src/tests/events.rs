@@ -25,7 +25,8 @@ impl Cluster {
     }
 
     fn listen(&mut self, tenant: Option<&str>) -> Reply {
-        let (scope, until) = (tenant.map(Into::into), Millis(RETENTION_MS));
+        let scope = tenant.map(Into::into);
+        let until = Millis(RETENTION_MS);
         self.stream(StreamCommand::Listen { scope, until })
     }
 
@@ -59,7 +60,8 @@ fn listening() -> Cluster {
 }
 
 fn early() -> CallChange {
-    let (response, ringing) = (Bytes::new(), Bytes::from_static(b"SIP/2.0 180 Ringing"));
+    let response = Bytes::new();
+    let ringing = Bytes::from_static(b"SIP/2.0 180 Ringing");
     CallChange::Early(Early { attempt: 0, status: 180, response, rseq: None, ringing })
 }
 
@@ -104,7 +106,8 @@ fn each_step_of_a_call_is_one_event_in_its_own_tenants_ring() {
 
 #[test]
 fn a_failed_call_reveals_neither_a_withheld_number_nor_the_carriers_text() {
-    let (mut cluster, mut admit) = (listening(), admission(1, PER_SECOND));
+    let mut cluster = listening();
+    let mut admit = admission(1, PER_SECOND);
     let decision = RouteDecision { hides_caller: true, ..RouteDecision::default() };
     admit.terms = Some(Arc::new(CallTerms { decision, ..CallTerms::default() }));
     cluster.changes([CallChange::Admit(admit), attempt(1), fail(486, Disposition::Busy)]);
@@ -129,7 +132,8 @@ fn a_number_is_found_in_the_cause_of_an_event_and_erased() {
 
 /// Returns a cluster whose call was answered by a party to which `payer` has forwarded it.
 fn forwarded_by(payer: &str) -> Cluster {
-    let (mut cluster, admit) = (listening(), admission(1, PER_SECOND));
+    let mut cluster = listening();
+    let admit = admission(1, PER_SECOND);
     let decision = admit.terms.as_ref().map(|it| it.decision.clone());
     let charge = Charge {
         kind: TransferKind::Forward,
@@ -208,7 +212,9 @@ fn a_takeover_is_reported_once_per_epoch_and_only_for_an_active_call() {
     let mut cluster = listening();
     cluster.changes([admit()]);
     let report = |cluster: &mut Cluster, epoch| {
-        let (slot, epoch, calls) = (CALL.slot, Epoch(epoch), vec![CALL]);
+        let slot = CALL.slot;
+        let epoch = Epoch(epoch);
+        let calls = vec![CALL];
         cluster.stream(StreamCommand::TakenOver(TakenOver { slot, epoch, at: Millis(0), calls }))
     };
     report(&mut cluster, 1);
@@ -255,7 +261,9 @@ fn a_trunks_alarm_is_also_an_event_of_the_trunk_and_no_tenant_sees_either() {
     let mut cluster = listening();
     cluster.listen(Some("acme"));
     let key = AlarmKey { kind: "trunk_down".to_owned(), subject: "carrier".to_owned() };
-    let (cause, next_step, severity) = (String::new(), String::new(), Severity::Critical);
+    let cause = String::new();
+    let next_step = String::new();
+    let severity = Severity::Critical;
     let begin = vec![Finding { key: key.clone(), severity, cause, next_step }];
     let raise = AlarmReview { begin, ..AlarmReview::default() };
     let clear = AlarmReview { revision: 1, end: vec![key], ..AlarmReview::default() };
@@ -281,7 +289,8 @@ fn a_full_ring_drops_only_its_own_oldest_events() {
         let change = CallChange::Admit(admission(nonce, PER_SECOND));
         cluster.run(&call_command(CallId { nonce, ..CALL }, 1, 1, 2_000, change));
     }
-    let (all, own) = (cluster.events(None), cluster.events(Some("acme")));
+    let all = cluster.events(None);
+    let own = cluster.events(Some("acme"));
     assert_eq!((all.len(), &own[..]), (101, &all[16..]));
     assert_eq!(cluster.ring(Some("acme")).unwrap().complete_after, all[15].id);
 }
@@ -291,7 +300,8 @@ fn an_interest_and_its_events_expire_and_leave_nothing_behind() {
     let mut cluster = listening();
     cluster.changes([admit(), answer()]);
     let tick = |cluster: &mut Cluster, ms| {
-        let (now, offset) = (Millis(RETENTION_MS + ms), UtcOffset(0));
+        let now = Millis(RETENTION_MS + ms);
+        let offset = UtcOffset(0);
         cluster.stream(StreamCommand::Tick(ClockReading { now, offset }));
     };
     let first = cluster.events(None)[0].id;

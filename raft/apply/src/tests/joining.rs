@@ -81,7 +81,8 @@ pub(super) fn program(origin: Origin) -> Box<Program> {
     let verbs =
         vec![Verb::Dial(dial.clone()), Verb::Dial(DialVerb { is_sequential: true, ..dial })];
     let (dialect, from, to, metadata, callback) = Default::default();
-    let (tenant, script) = ("acme".into(), Script::new(Instructions::Verbs(verbs)));
+    let tenant = "acme".into();
+    let script = Script::new(Instructions::Verbs(verbs));
     Box::new(Program { tenant, origin, dialect, from, to, metadata, callback, script })
 }
 
@@ -122,7 +123,9 @@ pub(super) fn origination() -> Vec<CallChange> {
 impl Cluster {
     /// Returns a cluster that allows `calls` concurrent calls on each outbound trunk.
     pub(super) fn with_trunk_limit(calls: u32) -> Self {
-        let (name, matches, by) = ("lines".into(), Match::default(), Some(Dimension::TrunkOut));
+        let name = "lines".into();
+        let matches = Match::default();
+        let by = Some(Dimension::TrunkOut);
         let concurrent = vec![ConcurrentConfig { name, matches, by, calls, status: None }];
         let mut cluster = Self::new();
         let config = LimitConfig { concurrent, ..LimitConfig::default() };
@@ -268,7 +271,8 @@ fn a_new_remote_target_applies_to_one_leg() {
 
 #[test]
 fn changes_out_of_order_are_rejected() {
-    let (replacement, origination) = (replacement(), origination());
+    let replacement = replacement();
+    let origination = origination();
     for (before, change) in [
         (&replacement[..1], accepted(0)),
         (&replacement[..1], offer(CALLER, CALLEE)),

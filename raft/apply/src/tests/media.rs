@@ -17,7 +17,8 @@ const CALLEE: LegId = LegId::Outbound(0);
 
 fn media(legs: &[LegId]) -> CallMedia {
     let anchor = flow("127.0.0.31:5060").local;
-    let (address, advertised) = (anchor.ip(), anchor.ip());
+    let address = anchor.ip();
+    let advertised = anchor.ip();
     let leg = |&leg| LegMedia { leg, address, advertised, ports: vec![2], policy: Arc::default() };
     CallMedia {
         tenant: "acme".into(),

@@ -41,7 +41,9 @@ fn preferred_owners(cluster: &Cluster) -> Vec<u64> {
 fn empty(cluster: &mut Cluster, node: u64, to: u64) {
     let slots = cluster.state.slots.values().filter(|slot| slot.owner == NodeId(node));
     let moves = slots.map(|s| SlotMove { slot: s.slot, expected: s.epoch, to: NodeId(to) });
-    let (moves, reason, at) = (moves.collect(), TransferReason::Drain, Millis(2_500));
+    let moves = moves.collect();
+    let reason = TransferReason::Drain;
+    let at = Millis(2_500);
     cluster.run(&Command::TransferSlots(TransferSlots { moves, reason, at }));
 }
 
@@ -98,7 +100,9 @@ fn a_removed_node_leaves_its_slots_to_its_successor_and_cannot_return() {
     let gone = Reply::Rejected(Rejection::NodeRemoved { node: NodeId(3) });
     assert_eq!(cluster.run(&node_up(NodeId(3), 99)), gone);
     let step = SlotMove { slot: SlotId(0), expected: holdline_model::Epoch(1), to: NodeId(3) };
-    let (moves, reason, at) = (vec![step], TransferReason::Failure, Millis(4_000));
+    let moves = vec![step];
+    let reason = TransferReason::Failure;
+    let at = Millis(4_000);
     let back = Command::TransferSlots(TransferSlots { moves, reason, at });
     assert_eq!(cluster.run(&back), gone, "a removed node gets no slots");
     assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)));

@@ -30,7 +30,8 @@ impl Cluster {
 
 #[test]
 fn only_a_completely_staged_change_to_the_current_version_is_activated() {
-    let (mut cluster, missing) = (Cluster::new(), Err(Rejection::NumbersNotStaged));
+    let mut cluster = Cluster::new();
+    let missing = Err(Rejection::NumbersNotStaged);
     assert_eq!(cluster.stage_page(id(1, 1)), missing);
     for page in [id(1, 0), id(1, 0), id(2, 0)] {
         assert_eq!(cluster.stage_page(page), Ok(()));

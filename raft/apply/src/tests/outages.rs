@@ -84,7 +84,8 @@ fn a_takeover_outside_the_scope_of_the_address_is_an_outage_since_the_last_known
         cluster.state.nodes.get_mut(&NodeId(1)).unwrap().address_scope = scope;
         cluster.state.nodes.get_mut(&NodeId(2)).unwrap().pop = pop.into();
         cluster.move_call(2, TransferReason::Failure, 5_000);
-        let (slots, addresses) = (Some(vec![CALL.slot]), Vec::new());
+        let slots = Some(vec![CALL.slot]);
+        let addresses = Vec::new();
         let outage = Outage { since: Millis(4_000), until: Millis(5_000), slots, addresses };
         assert_eq!(cluster.outages(), vec![outage.clone(); count], "{scope:?} {pop}");
         cluster.move_call(1, TransferReason::Failback, 65_000);
@@ -112,7 +113,8 @@ fn the_loss_of_an_address_is_an_outage_for_its_calls_in_the_slots_of_other_nodes
         let used = call.legs.iter().find_map(|leg| Some(leg.dialog.as_ref()?.flow.local)).unwrap();
         dead.sip = vec![if has_leg_there { used } else { "127.0.0.99:5060".parse().unwrap() }];
         dead.address_scope = AddressScope::Node;
-        let (node, incarnation) = (dead.node, dead.incarnation);
+        let node = dead.node;
+        let incarnation = dead.incarnation;
         let set =
             SetFailed { at: Millis(5_000), node, incarnation, failed: true, since: Millis(4_500) };
         cluster.run(&Command::SetFailed(set));
@@ -130,7 +132,8 @@ fn a_witness_does_not_save_the_addresses_of_a_failed_node() {
         let dead = cluster.state.nodes.get_mut(&NodeId(2)).unwrap();
         dead.sip = vec!["127.0.0.99:5060".parse().unwrap()];
         dead.address_scope = AddressScope::Pop;
-        let (node, incarnation) = (dead.node, dead.incarnation);
+        let node = dead.node;
+        let incarnation = dead.incarnation;
         let set =
             SetFailed { at: Millis(5_000), node, incarnation, failed: true, since: Millis(4_500) };
         cluster.run(&Command::SetFailed(set));
@@ -143,9 +146,12 @@ fn the_outage_of_an_address_begins_when_its_node_fell_silent() {
     let mut cluster = Cluster::with_call();
     let dead = cluster.state.nodes.get_mut(&NodeId(1)).unwrap();
     dead.address_scope = AddressScope::Node;
-    let (node, incarnation, addresses) = (dead.node, dead.incarnation, dead.sip.clone());
+    let node = dead.node;
+    let incarnation = dead.incarnation;
+    let addresses = dead.sip.clone();
     cluster.run(&Command::InService(Millis(8_000)));
-    let (since, at) = (Millis(4_400), Millis(8_900));
+    let since = Millis(4_400);
+    let at = Millis(8_900);
     cluster.run(&Command::SetFailed(SetFailed { at, node, incarnation, failed: true, since }));
     let outage = Outage { since, until: at, slots: Some(Vec::new()), addresses };
     assert_eq!(cluster.outages().last(), Some(&outage));
@@ -156,7 +162,8 @@ fn a_takeover_does_not_mark_a_node_as_failed_and_a_restart_clears_the_mark() {
     let mut cluster = Cluster::with_call();
     let is_failed = |cluster: &Cluster| cluster.state.nodes[&NodeId(1)].failed;
     let incarnation = cluster.state.nodes[&NodeId(1)].incarnation;
-    let (at, node) = (Millis(6_000), NodeId(1));
+    let at = Millis(6_000);
+    let node = NodeId(1);
     let set = |failed| Command::SetFailed(SetFailed { at, node, incarnation, failed, since: at });
     cluster.move_call(2, TransferReason::Failure, 5_000);
     assert!(!is_failed(&cluster));

@@ -53,7 +53,8 @@ fn admission() -> impl Strategy<Value = CallChange> {
     (targets(), origin).prop_map(|(mut targets, origin)| {
         targets.retain(|_| origin != Some(Origin::Inbound));
         let CallChange::Admit(mut admit) = admit() else { panic!("not an admission") };
-        (admit.targets, admit.program) = (targets, origin.map(program));
+        admit.targets = targets;
+        admit.program = origin.map(program);
         CallChange::Admit(admit)
     })
 }
@@ -122,7 +123,8 @@ fn in_dialog() -> impl Strategy<Value = CallChange> {
         }),
         leg().prop_map(|from| CallChange::ReinviteAcked { from, ack: Bytes::from_static(b"ACK") }),
         exchange().prop_map(|exchange| {
-            let (targets, sdp) = ([None, None], ["v=0 offer", "v=0 answer"].map(Bytes::from));
+            let targets = [None, None];
+            let sdp = ["v=0 offer", "v=0 answer"].map(Bytes::from);
             CallChange::Updated(Box::new(Updated { exchange, targets, sdp, session_by: None }))
         }),
         (0u32..3)

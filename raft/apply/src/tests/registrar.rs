@@ -298,7 +298,8 @@ fn the_previous_contacts_of_a_device_are_kept() {
     assert_eq!(run(&mut cluster, register(6, 6, vec![moved("sip:a@2", 6)])), Reply::Done);
     assert_eq!(former(&cluster), ["sip:a@3", "sip:a@4"], "a current contact is not a previous one");
     for turn in 0..40 {
-        let (cseq, contact) = (7 + turn, format!("sip:a@more{turn}"));
+        let cseq = 7 + turn;
+        let contact = format!("sip:a@more{turn}");
         let change = vec![moved(&contact, cseq)];
         assert_eq!(run(&mut cluster, register(u128::from(cseq), cseq, change)), Reply::Done);
     }

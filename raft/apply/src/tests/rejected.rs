@@ -5,14 +5,17 @@ use holdline_model::rejected::*;
 use super::*;
 
 fn group(tenant: &str, destination: &str) -> RejectedGroup {
-    let (tenant, destination) = (tenant.into(), destination.into());
+    let tenant = tenant.into();
+    let destination = destination.into();
     RejectedGroup { tenant, destination, status: 503, ..RejectedGroup::default() }
 }
 
 impl Cluster {
     fn reject(&mut self, (node, run, batch): (u64, u64, u64), at: u64, count: u64) {
         let counts = RejectedCounts([(group("acme", "+49"), count)].into());
-        let (node, incarnation, at) = (NodeId(node), Incarnation(run), Millis(at));
+        let node = NodeId(node);
+        let incarnation = Incarnation(run);
+        let at = Millis(at);
         let command = CountRejected { node, incarnation, batch, at, counts };
         assert_eq!(self.run(&Command::CountRejected(Box::new(command))), Reply::Done);
     }

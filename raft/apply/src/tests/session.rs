@@ -76,7 +76,8 @@ fn the_previous_reinvite_is_kept_in_case_its_ack_was_lost() {
     let pending = reinviting(exchange(CALLER, 10));
     cluster.call(1, 4, 4_100, CallChange::Reinviting(Box::new(pending)));
     let state = session(&cluster);
-    let (before, now) = (state.previous.expect("kept"), state.reinvite.expect("pending"));
+    let before = state.previous.expect("kept");
+    let now = state.reinvite.expect("pending");
     assert_eq!((before.exchange.cseq, before.status, before.request.len()), (9, 200, 0));
     assert!(now.is_pending() && now.exchange.cseq == 10);
 }

@@ -86,7 +86,8 @@ impl CdrSurvey {
     }
 
     fn count(&self, round: &Round) -> CdrCopies {
-        let (me, now) = (self.peers.node(), clock::now());
+        let me = self.peers.node();
+        let now = clock::now();
         let is_current = |node, it: &Received| {
             now.saturating_duration_since(it.requested_at) < MAX_AGE
                 && it.incarnation == self.incarnation(node)
@@ -117,7 +118,8 @@ impl CdrSurvey {
         if peers.is_cut(node) {
             return None;
         }
-        let (requested_at, incarnation) = (clock::now(), self.incarnation(node));
+        let requested_at = clock::now();
+        let incarnation = self.incarnation(node);
         let mut client = peers.client(&at, Lane::Control);
         let response = timeout(TIMEOUT, client.cdr_gaps(peers.envelope(node, ()))).await;
         let report = response.ok()?.ok()?.into_inner()?;

@@ -96,7 +96,8 @@ impl Founding {
             None if options.quarantined => Holding::Quarantined,
             None => Holding::Nothing,
         };
-        let (connect, tuning) = (options.connect.clone(), options.tuning.clone());
+        let connect = options.connect.clone();
+        let tuning = options.tuning.clone();
         Ok(Self {
             me: options.node,
             name: options.name.clone(),
@@ -210,7 +211,8 @@ impl Founding {
         let others = self.members.iter().filter(|(node, _)| **node != self.me);
         let pending =
             others.map(|(node, it)| async move { (*node, &it.rpc, self.greet(&it.rpc).await) });
-        let (mut absent, mut members) = (Vec::new(), Vec::new());
+        let mut absent = Vec::new();
+        let mut members = Vec::new();
         for (node, address, response) in join_all(pending).await {
             match response {
                 Ok(it) if it.node != node || it.name != self.name => {
@@ -255,7 +257,9 @@ impl Founding {
         voters: &BTreeSet<NodeId>,
         has_lease: bool,
     ) -> Vec<FoundingProblem> {
-        let (me, holding, mut peers) = (self.me, self.holding(), self.peers.lock().clone());
+        let me = self.me;
+        let holding = self.holding();
+        let mut peers = self.peers.lock().clone();
         if let Some((holder, theirs)) = self.unlisted_member() {
             if matches!(holding, Holding::Cluster(_)) {
                 // This node was initialized again while the rest of its old cluster was down.
@@ -309,7 +313,8 @@ impl Founding {
         fresh: ClusterId,
         force: bool,
     ) -> Result<Founded, InitError> {
-        let (me, holding) = (self.me, self.holding());
+        let me = self.me;
+        let holding = self.holding();
         let cluster = match holding {
             Holding::Restored(cluster) => cluster,
             Holding::Cluster(_) | Holding::Nothing | Holding::Quarantined => fresh,

@@ -119,7 +119,8 @@ pub(super) fn problems(
             None => FoundingProblem::NotInitialized { node: me },
         }];
     };
-    let (mut problems, mut empty) = (Vec::new(), Vec::new());
+    let mut problems = Vec::new();
+    let mut empty = Vec::new();
     for (node, held) in peers {
         match held.cluster() {
             None => empty.push(*node),
@@ -149,7 +150,8 @@ mod tests {
     #[test]
     fn each_combination_of_data_has_its_own_explanation() {
         use Holding::{Cluster, Nothing, Quarantined, Restored};
-        let (ours, theirs) = (ClusterId(7), ClusterId(8));
+        let ours = ClusterId(7);
+        let theirs = ClusterId(8);
         let codes = |holding, peers: &[Holding], has_quorum| {
             let peers = (2..).map(NodeId).zip(peers.iter().copied()).collect();
             let found = problems(NodeId(1), holding, &peers, has_quorum);

@@ -12,7 +12,8 @@ use crate::wire::{Holding, JoinRejection};
 
 /// Polls the silent members, and logs the problems that it finds. Returns if this node was removed.
 pub(crate) async fn watch(bootstrap: &Bootstrap) {
-    let (mut logged, mut logged_at) = (Vec::new(), clock::now());
+    let mut logged = Vec::new();
+    let mut logged_at = clock::now();
     loop {
         tokio::time::sleep(INTERVAL).await;
         // A node without a cluster ID greets the others in `enter`.
@@ -24,10 +25,12 @@ pub(crate) async fn watch(bootstrap: &Bootstrap) {
         let problems = bootstrap.handle.founding_problems();
         if problems != logged || clock::now() - logged_at >= LOG_INTERVAL {
             for problem in &problems {
-                let (code, next_step) = (problem.code(), problem.next_step());
+                let code = problem.code();
+                let next_step = problem.next_step();
                 tracing::warn!(event = "bootstrap.waiting", code, "{problem}; {next_step}");
             }
-            (logged, logged_at) = (problems, clock::now());
+            logged = problems;
+            logged_at = clock::now();
         }
     }
 }
@@ -35,7 +38,8 @@ pub(crate) async fn watch(bootstrap: &Bootstrap) {
 impl Bootstrap {
     /// Records what the silent members hold. Returns a rejection if this node was removed.
     async fn greet_silent_members(&self) -> Option<JoinRejection> {
-        let (now, founding) = (clock::now(), self.founding());
+        let now = clock::now();
+        let founding = self.founding();
         let has_lease = self.handle.lease().is_valid(now);
         let responded = self.handle.last_response();
         let is_silent = |node| {

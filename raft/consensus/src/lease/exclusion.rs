@@ -55,7 +55,8 @@ impl Exclusion {
                 roles.witnesses.contains(node),
             )
         });
-        let (mut kept, mut nodes) = (BTreeSet::new(), BTreeMap::new());
+        let mut kept = BTreeSet::new();
+        let mut nodes = BTreeMap::new();
         for node in candidates {
             if let Some(peer) = kept.iter().copied().find(|peer| is_broken(node, *peer)) {
                 nodes.insert(node, peer);

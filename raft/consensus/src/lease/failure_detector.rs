@@ -195,7 +195,8 @@ impl FailureDetector {
             state.committed = CommitMarks::default();
             state.reports = BTreeMap::new();
             state.exclusion = Exclusion::default();
-            (state.topology, state.topology_changed) = (Topology::default(), None);
+            state.topology = Topology::default();
+            state.topology_changed = None;
         }
         state.nodes = others.map(|n| (n, known.get(&n).copied().unwrap_or_default())).collect();
     }
@@ -271,7 +272,8 @@ impl FailureDetector {
             state.topology_changed = None;
         } else if now >= *state.topology_changed.get_or_insert(now) + timeout * 3 / 8 {
             state.exclusion = state.exclusion.next(&topology, &roles());
-            (state.topology, state.topology_changed) = (topology, None);
+            state.topology = topology;
+            state.topology_changed = None;
         }
     }
 

@@ -42,7 +42,8 @@ pub(crate) async fn watch_nodes(
             _ = tick.tick(), if leads => {
                 let now = clock::now();
                 failure_detector.committed(observer.committed(), now);
-                let (me, report) = (peers.node(), self_report(&lease, &peers));
+                let me = peers.node();
+                let report = self_report(&lease, &peers);
                 failure_detector.review(me, report, now, || roles(me, &observer));
                 if !observer.is_reconfigured() {
                     let seen = leadership.borrow();

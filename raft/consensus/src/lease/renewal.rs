@@ -134,7 +134,8 @@ async fn settle(lease: &Lease, peers: &Peers, leadership: &Leadership) -> bool {
     if peers.time().is_known() {
         return true;
     }
-    let (me, voters) = (peers.node(), &leadership.voters);
+    let me = peers.node();
+    let voters = &leadership.voters;
     let others =
         leadership.members.iter().filter(|(node, _)| **node != me && voters.contains(node));
     let mut poll: FuturesUnordered<_> = others.map(|(node, at)| peers.probe(*node, at)).collect();
@@ -210,7 +211,8 @@ async fn request_lease(
     let request = peers.envelope(node, request);
     let limit = peers.tuning().response_timeout();
     // Read the clocks before sending, so that the lease starts no later than the request.
-    let (ahead, sent) = (ClockOffsets::read(), clock::now());
+    let ahead = ClockOffsets::read();
+    let sent = clock::now();
     let open =
         |requests| async move { peers.client(&address, Lane::Control).leases(requests).await };
     let pending = stream.pool.call(request, open);

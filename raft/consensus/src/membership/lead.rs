@@ -267,7 +267,8 @@ impl MembershipLeader {
         }
         let mut votes = self.votes();
         votes.alive.remove(&node);
-        let (before, after) = (votes.tolerance(), votes.after(None, Some(node)).tolerance());
+        let before = votes.tolerance();
+        let after = votes.after(None, Some(node)).tolerance();
         if before.failure_tolerance().is_none() || after.failure_tolerance().is_none() {
             return Err(ChangeError::LosesQuorum { before, after });
         }
@@ -332,7 +333,8 @@ impl MembershipLeader {
         remove: Option<NodeId>,
     ) -> Result<(crate::Tolerance, crate::Tolerance), ChangeError> {
         let votes = self.votes();
-        let (before, after) = (votes.tolerance(), votes.after(add, remove).tolerance());
+        let before = votes.tolerance();
+        let after = votes.after(add, remove).tolerance();
         if before.failure_tolerance().is_none()
             || after.failure_tolerance().is_none()
             || after.voters == 0

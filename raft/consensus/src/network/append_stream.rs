@@ -165,7 +165,8 @@ fn outgoing<S>(
 where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
-    let (peers, target) = (link.peers.clone(), link.target);
+    let peers = link.peers.clone();
+    let target = link.target;
     let hold = peers.tuning().non_quorum_delay;
     let delay = AppendDelay { followers: peers.followers().clone(), target, hold };
     // Boxed because `unfold` moves its state for every append.
@@ -177,7 +178,8 @@ where
         while peers.pause().is_paused(request.vote.leader_id.term, clock::now()) {
             sleep(peers.tuning().heartbeat).await;
         }
-        let (now, count) = (clock::now(), request.entries.len());
+        let now = clock::now();
+        let count = request.entries.len();
         pending.push(now, count > 0);
         #[cfg(test)]
         peers.entries_sent().fetch_add(count, std::sync::atomic::Ordering::Relaxed);
@@ -188,7 +190,9 @@ where
 
 impl<S> OutgoingAppends<S> {
     const fn new(input: S) -> Self {
-        let (held, sent_commit, due) = (None, None, None);
+        let held = None;
+        let sent_commit = None;
+        let due = None;
         Self { input, held, sent_commit, due, had_entries: false, ended: false, delay_until: None }
     }
 
@@ -212,7 +216,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
     async fn next(&mut self) -> Option<AppendRequest> {
         let request = self.next_due().await?;
         if request.leader_commit != self.sent_commit {
-            (self.sent_commit, self.due) = (request.leader_commit, None);
+            self.sent_commit = request.leader_commit;
+            self.due = None;
         }
         self.had_entries |= !request.entries.is_empty();
         Some(request)
@@ -440,7 +445,8 @@ mod tests {
     fn delay(ago: Duration) -> (AppendDelay, impl Sized) {
         let followers = Followers::default();
         followers.lead(NodeId(1), &(1..=3).map(NodeId).collect());
-        let (quorum, delayed) = (PendingAppends::default(), PendingAppends::default());
+        let quorum = PendingAppends::default();
+        let delayed = PendingAppends::default();
         let open = [(2, &quorum), (3, &delayed)].map(|(id, it)| followers.opened(NodeId(id), it));
         quorum.push(clock::now().checked_sub(ago).unwrap(), true);
         (AppendDelay { followers, target: NodeId(3), hold: Duration::from_secs(60) }, open)

@@ -51,7 +51,8 @@ impl Network {
     }
 
     fn link(&self, target: NodeId, member: &Member, lane: Lane) -> MemberNetwork {
-        let (peers, snapshots) = (self.peers.clone(), self.snapshots.clone());
+        let peers = self.peers.clone();
+        let snapshots = self.snapshots.clone();
         MemberNetwork {
             peers,
             snapshots,
@@ -214,7 +215,8 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
             let pending = client.snapshot_offer(offer);
             let limit = option.soft_ttl();
             let wanted = self.within(RPCTypes::InstallSnapshot, limit, pending).await?;
-            let (to, snapshots) = (self.target, &self.snapshots);
+            let to = self.target;
+            let snapshots = &self.snapshots;
             let bytes = snapshot.snapshot.file.as_ref().map_or(0, SnapshotFile::bytes);
             let transfer_time =
                 snapshot_stream::transfer_time(bytes, self.peers.tuning().snapshot_bytes_per_s);

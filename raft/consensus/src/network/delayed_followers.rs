@@ -140,7 +140,8 @@ impl FollowersState {
     /// the others.
     fn choose(&mut self) {
         let needed = self.needed.unwrap_or(0);
-        let (voters, streams) = (&self.voters, &self.streams);
+        let voters = &self.voters;
+        let streams = &self.streams;
         let can = |node: &NodeId| voters.contains(node) && streams.contains_key(node);
         self.quorum.retain(can);
         let mut others: Vec<_> = voters

@@ -94,7 +94,8 @@ pub(crate) async fn probe_paths(
     cancel: CancellationToken,
 ) {
     // Each member has one round in flight, so that a silent member does not delay the others.
-    let (mut rounds, mut in_flight) = (FuturesUnordered::new(), BTreeSet::from([peers.node()]));
+    let mut rounds = FuturesUnordered::new();
+    let mut in_flight = BTreeSet::from([peers.node()]);
     loop {
         let members = leadership.borrow_and_update().members.clone();
         peers.paths().failing.lock().retain(|node, _| members.contains_key(node));
@@ -154,7 +155,8 @@ mod tests {
     /// Returns whether the path is a black hole after these rounds, one second apart.
     fn is_black_hole(rounds: &[Delivery]) -> bool {
         let second = Duration::from_secs(1);
-        let (paths, mut now) = (Paths::new(second), clock::now());
+        let paths = Paths::new(second);
+        let mut now = clock::now();
         for delivery in rounds {
             paths.record(NodeId(2), *delivery, now);
             now += second;

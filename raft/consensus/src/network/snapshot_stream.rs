@@ -43,7 +43,8 @@ pub(super) fn frames(
     let head = SnapshotHead { vote, meta, bytes, from };
     let head = SnapshotFrame::Head(peers.envelope(to, head));
     let tuning = peers.tuning();
-    let (chunk, rate) = (tuning.snapshot_chunk_bytes.get(), tuning.snapshot_bytes_per_s);
+    let chunk = tuning.snapshot_chunk_bytes.get();
+    let rate = tuning.snapshot_bytes_per_s;
     stream::once(async { head }).chain(body(snapshots.clone(), file, from, chunk, rate))
 }
 
@@ -230,10 +231,12 @@ mod tests {
 
     #[tokio::test]
     async fn an_interrupted_transfer_resumes_where_it_stopped() {
-        let (there, here) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+        let there = TempDir::new().unwrap();
+        let here = TempDir::new().unwrap();
         let (file, head) = built(&there);
         assert!(file.bytes() > 3 * CHUNK as u64, "{}", file.bytes());
-        let (sender, receiver) = (snapshots(&there), snapshots(&here));
+        let sender = snapshots(&there);
+        let receiver = snapshots(&here);
         let offered = SnapshotOffered { last: head(0).meta.last_log_id, bytes: file.bytes() };
         assert_eq!(wanted(&receiver, &offered).await.unwrap(), 0);
         let mut broken = Box::pin(sent(&sender, &file, 0).take(2));
@@ -255,9 +258,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_flipped_bit_is_detected_and_the_next_transfer_starts_from_zero() {
-        let (there, here) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+        let there = TempDir::new().unwrap();
+        let here = TempDir::new().unwrap();
         let (file, head) = built(&there);
-        let (sender, receiver) = (snapshots(&there), snapshots(&here));
+        let sender = snapshots(&there);
+        let receiver = snapshots(&here);
         let mut nth = 0;
         let flipped = sent(&sender, &file, 0).map(move |frame| {
             nth += 1;

@@ -68,7 +68,8 @@ impl Decider {
         batch = drop_overdue(batch).await;
         // Apply recognizes copies only if they carry the same `seen`, so it must not change once an
         // attempt may have taken effect.
-        let (mut seen, mut in_doubt) = (0, false);
+        let mut seen = 0;
+        let mut in_doubt = false;
         while !batch.is_empty() {
             let to = self.destination();
             batch = drop_deposed(batch, to.is_me.then_some(to.term)).await;

@@ -46,7 +46,8 @@ impl ProposalWriter {
         let mut writes = FuturesUnordered::new();
         let mut cancelled = pin!(cancel.cancelled());
         loop {
-            let (in_flight, may_begin) = (writes.len(), writes.len() < self.writes.get());
+            let in_flight = writes.len();
+            let may_begin = writes.len() < self.writes.get();
             tokio::select! {
                 biased;
                 () = &mut cancelled => break,
@@ -118,14 +119,17 @@ mod tests {
     /// Submits a proposal at each time, and returns the start and size of each write. All times are
     /// in milliseconds.
     async fn writes(arrivals: &[u64], commit: u64, max_writes: usize) -> Vec<(u128, usize)> {
-        let (start, writes) = (Instant::now(), RefCell::new(Vec::new()));
+        let start = Instant::now();
+        let writes = RefCell::new(Vec::new());
         let (queue, waiting) = mpsc::channel(arrivals.len());
         let submit = async move {
             for &id in arrivals {
                 sleep_until(start + Duration::from_millis(id)).await;
                 let reply_to = ReplyTo { token: id, to: mpsc::channel(1).0 };
-                let (command, submitted) = (bytes::Bytes::new(), clock::now());
-                let (term, deadline) = (None, submitted);
+                let command = bytes::Bytes::new();
+                let submitted = clock::now();
+                let term = None;
+                let deadline = submitted;
                 let it = PendingProposal { id, command, term, reply_to, submitted, deadline };
                 queue.try_send(it).unwrap();
             }

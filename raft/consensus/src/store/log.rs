@@ -165,7 +165,8 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         I::IntoIter: OptionalSend,
     {
         let encode = |entry: LogEntry| {
-            let (index, bytes) = (entry.index(), to_bytes(&entry)?);
+            let index = entry.index();
+            let bytes = to_bytes(&entry)?;
             // Caching before the append is safe, because a failed append stops Raft.
             self.reader.newest.push(entry, bytes.len());
             Ok((index, bytes))
@@ -196,7 +197,8 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         // Flush in the background, because a flush is slow and Raft waits for this method.
         let before = purging.lock().replace(log_id);
         if before.is_none() {
-            let (state, purging) = (Arc::clone(state), Arc::clone(purging));
+            let state = Arc::clone(state);
+            let purging = Arc::clone(purging);
             reader.tasks.spawn(Self::purge_when_flushed(reader.clone(), state, purging));
         }
         Ok(())

@@ -46,7 +46,8 @@ impl NewestEntries {
         let cached = self.0.lock();
         let first = cached.front()?.0.log_id.index;
         let place = |index: u64| usize::try_from(index.checked_sub(first)?).ok();
-        let (from, to) = (place(range.start)?, place(range.end)?);
+        let from = place(range.start)?;
+        let to = place(range.end)?;
         let wanted = (from <= to && to <= cached.len()).then(|| cached.range(from..to))?;
         let bytes: usize = wanted.clone().map(|(_, bytes)| bytes).sum();
         (bytes <= max_bytes).then(|| wanted.map(|(entry, _)| entry.clone()).collect())

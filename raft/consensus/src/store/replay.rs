@@ -49,7 +49,8 @@ impl Replay {
         let entry: LogEntry = from_bytes(entry)?;
         let id = entry.log_id();
         let mut batch = self.state.batch();
-        let (mut commands, mut expired) = (Vec::new(), Vec::new());
+        let mut commands = Vec::new();
+        let mut expired = Vec::new();
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(entries) => {

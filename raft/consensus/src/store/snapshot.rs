@@ -226,7 +226,8 @@ impl Snapshots {
             "installing a snapshot"
         );
         self.invalidate();
-        let (store, group) = (self.store.clone(), self.group);
+        let store = self.store.clone();
+        let group = self.group;
         let install = move || {
             let own = file.path().parent() == Some(store.dir());
             let file = if own { file } else { adopt(&store, group, &file)? };
@@ -243,7 +244,8 @@ impl Snapshots {
         &self,
         run: impl FnOnce(&SnapshotStore, GroupId) -> Result<T, E> + Send + 'static,
     ) -> io::Result<T> {
-        let (store, group) = (self.store.clone(), self.group);
+        let store = self.store.clone();
+        let group = self.group;
         let done = offload(&self.tasks, move || run(&store, group)).await;
         done.map_err(io::Error::other)?.map_err(io::Error::other)
     }

@@ -72,7 +72,9 @@ pub(super) fn fail(number: u64) -> Command {
 
 fn change(number: u64, step: u32, change: CallChange) -> Command {
     // The first owner of a slot has epoch 1.
-    let (call, epoch, step) = (call(number), Epoch(1), Step(step));
+    let call = call(number);
+    let epoch = Epoch(1);
+    let step = Step(step);
     Command::Call(CallCommand {
         call,
         epoch,

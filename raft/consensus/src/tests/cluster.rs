@@ -169,7 +169,8 @@ impl Cluster {
 
     /// Founds the cluster, as soon as all nodes are listening.
     pub(super) async fn init(&self) {
-        let (founder, started) = (self.nodes.values().next_back().unwrap(), clock::now());
+        let founder = self.nodes.values().next_back().unwrap();
+        let started = clock::now();
         while let Err(error) = founder.handle.init(calls::CLUSTER, false).await {
             assert!(clock::now() - started < TIMEOUT, "{error}");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -195,7 +196,8 @@ impl Cluster {
         let lease = NumberFile::new(disk.directory.path(), "LEASE");
         let cluster_id = NumberFile::new(disk.directory.path(), "CLUSTER_ID");
         let storage = Storage { log, state, snapshots, lease, cluster_id };
-        let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let cancel = CancellationToken::new();
         let options = self.options(id);
         let address = self.members[&id].rpc.socket().unwrap();
         let started = std::thread::scope(|scope| {
@@ -275,7 +277,8 @@ impl Cluster {
     /// Stalls all threads of a node, and returns when they run again.
     #[expect(clippy::disallowed_methods, reason = "the stall is the subject of the test")]
     pub(super) async fn stall(&self, id: NodeId, duration: Duration) {
-        let (runtime, end) = (&self.nodes[&id].runtime, clock::now() + duration);
+        let runtime = &self.nodes[&id].runtime;
+        let end = clock::now() + duration;
         let block = || async move { std::thread::sleep(end.duration_since(clock::now())) };
         futures::future::join_all((0..THREADS).map(|_| runtime.spawn(block()))).await;
     }

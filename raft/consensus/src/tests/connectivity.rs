@@ -31,7 +31,8 @@ async fn all_have_leases(cluster: &Cluster) {
 async fn leadership_leaves_a_broken_path_and_both_ends_commit_again() {
     for size in [3, 5] {
         let cluster = leased(size).await;
-        let (old, far) = (cluster.leader().await, cluster.follower().await);
+        let old = cluster.leader().await;
+        let far = cluster.follower().await;
         cluster.break_path(old, far);
         let new = cluster.leader_of_the_others(old).await;
         assert_ne!(new, far);
@@ -74,7 +75,8 @@ async fn survivors_hold_their_addresses_through_an_election() {
 async fn a_node_that_the_leader_cannot_reach_releases_its_addresses_before_it_is_dead() {
     for is_isolated in [true, false] {
         let cluster = leased(3).await;
-        let (leader, far) = (cluster.leader().await, cluster.follower().await);
+        let leader = cluster.leader().await;
+        let far = cluster.follower().await;
         match is_isolated {
             true => cluster.isolate(far, true),
             false => cluster.break_path(leader, far),

@@ -10,7 +10,8 @@ use crate::{ProposeError, UnknownOutcome};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
     let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
-    let (old, leader) = (cluster.leader().await, cluster.follower().await);
+    let old = cluster.leader().await;
+    let leader = cluster.follower().await;
     let seen = cluster.handle(old).applied_index().unwrap();
     cluster.handle(old).propose(&calls::admit(1)).await.unwrap();
     let horizon = cluster.handle(leader).shared.peers.horizon();
@@ -30,7 +31,8 @@ async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_that_expires_at_its_first_attempt_is_renewed() {
     let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     // No node has seen this index yet, as if the follower lagged far behind.
     let next = cluster.handle(leader).applied_index().unwrap() + 1;
     cluster.handle(leader).shared.peers.horizon().advance(next);
@@ -52,7 +54,8 @@ async fn a_deposed_leader_forwards_its_proposals_but_not_its_decisions() {
         cluster.isolate(old, false);
         new
     };
-    let (decision, proposal) = (calls::admit(3), calls::admit(4));
+    let decision = calls::admit(3);
+    let proposal = calls::admit(4);
     let (decided, proposed, new) =
         tokio::join!(handle.propose_fenced(&decision, &fences), handle.propose(&proposal), heal);
     assert_eq!(proposed.unwrap(), Reply::Done);

@@ -68,7 +68,8 @@ async fn a_partitioned_follower_loses_its_lease_before_it_is_declared_dead() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_longer_timeouts_is_not_considered_silent() {
     let mut cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     cluster.kill(follower);
     cluster.tuning = test_tuning().scaled_to(test_tuning().longest_round_trip() * 16);
     cluster.boot(follower);
@@ -118,7 +119,8 @@ async fn a_partitioned_leader_loses_its_lease_and_declares_no_node_dead() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_does_not_apply_committed_entries_becomes_stuck() {
     let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     let lease = cluster.handle(follower).lease();
     eventually("a lease", || lease.is_valid(clock::now()).then_some(())).await;
     let handle = cluster.handle(leader);
@@ -139,8 +141,10 @@ async fn a_node_that_does_not_apply_committed_entries_becomes_stuck() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_reports_why_a_node_declines_its_lease() {
     let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
-    let (handle, lease) = (cluster.handle(leader), cluster.handle(follower).lease());
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
+    let handle = cluster.handle(leader);
+    let lease = cluster.handle(follower).lease();
     let mut previous = None;
     for cause in [Some(Impairment::ConfigUnreadable), Some(Impairment::InterfaceDown), None] {
         assert_eq!(lease.decline(cause), previous);

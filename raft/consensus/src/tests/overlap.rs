@@ -224,7 +224,8 @@ fn a_leader_that_a_quorum_could_not_reach_waits_a_whole_lease_again() {
     let kept = NumberFile::new(directory.path(), "LEASE");
     let detector =
         FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap(), base);
-    let (me, other) = (NodeId(NODE.0 + 1), NodeId(NODE.0 + 2));
+    let me = NodeId(NODE.0 + 1);
+    let other = NodeId(NODE.0 + 2);
     detector.lead(3, at(0), None, [NODE, other].into_iter());
     detector.set_voters(&[me, NODE, other].into());
     detector.nodes_to_probe(at(150));
@@ -297,8 +298,10 @@ fn a_member_that_was_silent_before_the_election_is_dead_a_lease_after_its_last_s
         let kept = NumberFile::new(directory.path(), name);
         FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap(), base)
     };
-    let (me, other) = (NodeId(NODE.0 + 1), NodeId(NODE.0 + 2));
-    let (leader, voter) = (detector("LEADER"), detector("VOTER"));
+    let me = NodeId(NODE.0 + 1);
+    let other = NodeId(NODE.0 + 2);
+    let leader = detector("LEADER");
+    let voter = detector("VOTER");
     let elect = |term, ms| {
         leader.lead(term, at(ms), None, [NODE, other].into_iter());
         leader.set_voters(&[me, NODE, other].into());

@@ -7,8 +7,8 @@ use super::cluster::{Cluster, Kind, eventually, test_tuning};
 use crate::{RaftTuning, clock};
 
 fn tuning(above: Duration) -> RaftTuning {
-    let (leader_affinity_delay, lease_renew) =
-        (Duration::from_millis(400), Duration::from_millis(20));
+    let leader_affinity_delay = Duration::from_millis(400);
+    let lease_renew = Duration::from_millis(20);
     RaftTuning {
         leader_affinity_min_rtt: above,
         leader_affinity_delay,

@@ -74,7 +74,8 @@ async fn proposals_in_flight_survive_the_leaders_death() {
     // Like a real call, propose the next command when the previous one has a reply.
     while replies.len() < usize::try_from(CALLS * 2).unwrap() + 1 {
         let next = tokio::time::timeout(TIMEOUT, decided.recv()).await.unwrap().unwrap();
-        let (token, reply) = (next.token, next.outcome.unwrap());
+        let token = next.token;
+        let reply = next.outcome.unwrap();
         assert_eq!(replies.insert(token, reply), None, "two outcomes of {token}");
         if token < CALLS {
             submit(&cluster, CALLS + token, &calls::fail(token));
@@ -163,7 +164,8 @@ async fn leadership_is_transferred_when_the_leader_stops() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retried_appends_do_not_prevent_an_election_after_a_failed_transfer() {
     let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     let old = cluster.handle(leader);
     old.shared.peers.is_lossy().store(true, std::sync::atomic::Ordering::Relaxed);
     // The result depends on which follower wins the election.

@@ -54,7 +54,8 @@ async fn a_partitioned_node_fails_linearizable_reads_and_becomes_stale() {
         .await;
         let outcome = handle.linearize(within).await;
         assert_eq!(outcome, Err(ReadError::NoQuorum { within }));
-        let (before, age) = (clock::now(), handle.state_age().unwrap());
+        let before = clock::now();
+        let age = handle.state_age().unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
         let later = handle.state_age().unwrap();
         assert!(later >= age + Duration::from_millis(50) && later <= age + before.elapsed());

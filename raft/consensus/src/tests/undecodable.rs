@@ -52,7 +52,8 @@ async fn an_undecodable_entry_stops_the_node_without_being_applied() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_rejects_a_malformed_proposal_from_a_peer() {
     let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     let peers = &cluster.handle(follower).shared.peers;
     let commands = vec![(1, admit(1)), (2, Bytes::from_static(MALFORMED))];
     let proposal = peers.envelope(leader, Proposal { budget_ms: 10_000, seen: 0, commands });

@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_synchronised_voter_overrides_the_system_clocks() {
-        let (off, right) = (report(Unknown, HOUR), report(Certain, 0));
+        let off = report(Unknown, HOUR);
+        let right = report(Certain, 0);
         assert_eq!(agree(&[off, right], 3, false), Some(time(0)));
         assert_eq!(agree(&[right], 5, false), Some(time(0)), "one synchronised voter is enough");
         // A voter that was paused and has not noticed yet is behind.

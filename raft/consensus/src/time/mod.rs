@@ -103,7 +103,9 @@ impl ClusterTime {
     /// Returns this node's clocks, as the response to a probe.
     pub(crate) fn probe_response(&self) -> ProbeResponse {
         let keeper = self.wall.timekeeper();
-        let (certainty, clock, machine) = (self.certainty(), keeper.read(), keeper.machine());
+        let certainty = self.certainty();
+        let clock = keeper.read();
+        let machine = keeper.machine();
         ProbeResponse { certainty, clock, machine, saved: keeper.saved() }
     }
 
@@ -135,15 +137,17 @@ impl ClusterTime {
             );
         }
         let mut state = self.state.lock();
-        (state.certainty, state.set, state.unsynced_since) =
-            (TimeCertainty::Certain, clock::now(), None);
+        state.certainty = TimeCertainty::Certain;
+        state.set = clock::now();
+        state.unsynced_since = None;
         true
     }
 
     /// Returns whether a majority has been reporting for so long that the other voters are not
     /// worth waiting for.
     fn has_waited(&self, has_majority: bool) -> bool {
-        let (mut state, now) = (self.state.lock(), clock::now());
+        let mut state = self.state.lock();
+        let now = clock::now();
         state.unsynced_since = has_majority.then(|| state.unsynced_since.unwrap_or(now));
         state.unsynced_since.is_some_and(|at| now.saturating_duration_since(at) > VOTER_TIMEOUT)
     }

@@ -135,7 +135,8 @@ pub(super) fn order(classes: &[ClassConfig]) -> Result<Vec<&ClassConfig>, LimitC
                 Some(parent) => match by_name.get(parent) {
                     Some(parent) => Some(*parent),
                     None => {
-                        let (class, parent) = (class.name.clone(), parent.clone());
+                        let class = class.name.clone();
+                        let parent = parent.clone();
                         return Err(LimitConfigError::UnknownParent { class, parent });
                     }
                 },
@@ -203,12 +204,14 @@ pub(super) fn class(
     if let Some(ceiling) = ceiling {
         bounds(&class.name, ceiling)?;
         if ceiling < assured {
-            let (ceiling, assured) = (Rate::Absolute(ceiling), Rate::Absolute(assured));
+            let ceiling = Rate::Absolute(ceiling);
+            let assured = Rate::Absolute(assured);
             return Err(LimitConfigError::CeilingBelowAssured { class: name(), ceiling, assured });
         }
         let bursts = Bursts::new(class, assured);
         if ceiling > assured && bursts.borrowed(ceiling, assured) < max_cost.0 {
-            let (burst, ceiling_burst) = (Tokens(bursts.own), Tokens(bursts.ceiling));
+            let burst = Tokens(bursts.own);
+            let ceiling_burst = Tokens(bursts.ceiling);
             let error = LimitConfigError::CeilingBurst {
                 class: name(),
                 ceiling_burst,
@@ -289,7 +292,8 @@ fn enough(
     if burst.0 > 0 && total >= cost.0 && total <= Tokens::MAX.0 {
         return Ok(());
     }
-    let (class, rate) = (name.clone(), Rate::Absolute(rate));
+    let class = name.clone();
+    let rate = Rate::Absolute(rate);
     Err(LimitConfigError::Burst { class, rate, burst: Tokens(total), cost })
 }
 
@@ -307,11 +311,13 @@ pub(super) fn sums(classes: &mut [Class], config: &LimitConfig) -> Result<(), Li
     for (class, (assured, burst)) in classes.iter_mut().zip(children) {
         let name = class.name.clone();
         if assured > class.assured {
-            let (own, children) = (Rate::Absolute(class.assured), Rate::Absolute(assured));
+            let own = Rate::Absolute(class.assured);
+            let children = Rate::Absolute(assured);
             return Err(LimitConfigError::AssuredSum { class: name, assured: own, children });
         }
         if burst > class.burst {
-            let (own, children) = (Tokens(class.burst), Tokens(burst));
+            let own = Tokens(class.burst);
+            let children = Tokens(burst);
             return Err(LimitConfigError::BurstSum { class: name, burst: own, children });
         }
         if matches!(class.penalty, Penalty::Delay { .. }) && !class.children.is_empty() {

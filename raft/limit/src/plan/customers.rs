@@ -19,13 +19,11 @@ pub(crate) const BUILT_IN: [&str; 6] =
     [TENANT_CPS, TENANT_CHANNELS, TRUNK_CPS, TRUNK_CHANNELS, LOGIN, ApiRate::LIMIT];
 
 impl LimitPlan {
-    /// Returns the limits of a tenant.
     #[must_use]
     pub fn of_tenant(&self, tenant: &str) -> Capacity {
         self.customers.tenants.get(tenant).copied().unwrap_or_default()
     }
 
-    /// Returns the limits of a trunk.
     #[must_use]
     pub fn of_trunk(&self, trunk: &str) -> Capacity {
         self.customers.trunks.get(trunk).copied().unwrap_or_default()

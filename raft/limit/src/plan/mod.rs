@@ -85,7 +85,6 @@ pub(crate) struct ConcurrentLimit {
 /// The properties of a class that a node needs in order to lease its tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeasableClass<'a> {
-    /// The name of the class.
     pub name: &'a Name,
     /// The smallest amount to lease: enough for the most expensive operation, yet small enough that
     /// several nodes can hold it at once.

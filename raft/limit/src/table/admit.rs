@@ -185,8 +185,8 @@ impl LimitTable {
         new.iter().try_for_each(|(_, payer)| self.check_suspension(payer))?;
         self.attempt_at(record, index).map_or(Ok(()), Err)?;
         if let Some((charge, _)) = &new {
-            let (payer, utc) =
-                (AdmissionRequest::of_charge(charge), record.admission.utc_offset.to_utc(at));
+            let payer = AdmissionRequest::of_charge(charge);
+            let utc = record.admission.utc_offset.to_utc(at);
             self.unaffordable(payer, charge.sell_rate(), utc).map_or(Ok(()), Err)?;
         }
         self.advance(node, at);
@@ -261,7 +261,8 @@ impl LimitTable {
         let is_watched = !self.suspensions.is_empty() || !self.plan.customers.fraud.is_empty();
         let payer = is_watched.then(|| Payer::of_admit(admit));
         payer.iter().try_for_each(|payer| self.check_suspension(payer))?;
-        let (request, utc) = (AdmissionRequest::new(admit), admit.utc_offset.to_utc(at));
+        let request = AdmissionRequest::new(admit);
+        let utc = admit.utc_offset.to_utc(at);
         self.unaffordable(request, admit.sell_rate(), utc).map_or(Ok(()), Err)?;
         let request = request.request();
         let first = self.first_available_target(call, &request, admit)?;
@@ -312,7 +313,8 @@ impl LimitTable {
         let (key, mut bucket) = self.buckets.peek((&class, shape), owner, self.clock.now_ms());
         let wait_ms = bucket.wait_ms(Tokens::ONE.0, shape);
         if wait_ms > 0 {
-            let (status, retry_after_ms) = (self.plan.status, wait_ms.min(MAX_RETRY_AFTER_MS));
+            let status = self.plan.status;
+            let retry_after_ms = wait_ms.min(MAX_RETRY_AFTER_MS);
             let shortage = LimitReason::Tokens;
             return Err(LimitRejection { class, shortage, status, retry_after_ms });
         }
@@ -347,7 +349,8 @@ impl LimitTable {
         request: &LimitRequest<'_>,
     ) -> Result<AdmissionTokens, LimitRejection> {
         let mut tokens = AdmissionTokens::default();
-        let (plan, now_ms) = (self.plan.clone(), self.clock.now_ms());
+        let plan = self.plan.clone();
+        let now_ms = self.clock.now_ms();
         let cost = plan.cost(request.operation).0;
         for root in &plan.roots {
             let Some(leaf) = plan.leaf(*root, request) else { continue };

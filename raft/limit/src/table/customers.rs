@@ -46,7 +46,8 @@ impl LimitTable {
             self.fraud.remove(&key);
             self.dirty.insert(LimitRecord::Fraud(key));
         }
-        let (version, config) = (self.settings.version + 1, self.settings.config.clone());
+        let version = self.settings.version + 1;
+        let config = self.settings.config.clone();
         let customers = customers.clone();
         self.settings = Arc::new(LimitSettings { version, set_at: at, config, customers });
         self.dirty.insert(LimitRecord::Settings);
@@ -57,9 +58,11 @@ impl LimitTable {
         let old = self.suspensions.get(customer);
         let was_ending = old.is_some_and(|old| old.hangs_up);
         if let Some(old) = old {
-            (new.since, new.hangs_up) = (old.since, new.hangs_up || old.hangs_up);
+            new.since = old.since;
+            new.hangs_up = new.hangs_up || old.hangs_up;
             if new.reason.is_empty() || matches!(new.by, SuspendedBy::Rule(_)) {
-                (new.by, new.reason) = (old.by.clone(), old.reason.clone());
+                new.by = old.by.clone();
+                new.reason = old.reason.clone();
             }
             if new == *old {
                 return true;
@@ -216,7 +219,8 @@ impl LimitTable {
         {
             return Ok(());
         }
-        let (class, shortage) = ("suspension".into(), LimitReason::Suspended);
+        let class = "suspension".into();
+        let shortage = LimitReason::Suspended;
         Err(LimitRejection { class, shortage, status: 403, retry_after_ms: 0 })
     }
 
@@ -287,7 +291,8 @@ impl LimitTable {
             });
         }
         if rule.suspends {
-            let (by, hangs_up) = (SuspendedBy::Rule(rule.name.clone()), rule.hangs_up);
+            let by = SuspendedBy::Rule(rule.name.clone());
+            let hangs_up = rule.hangs_up;
             let suspension = Suspension { since: at, by, reason, hangs_up };
             if !self.suspend(&key.customer, suspension.clone()) {
                 self.suspend(&Customer::of_tenant(&key.customer.tenant), suspension);

@@ -72,7 +72,8 @@ impl LimitTable {
         let spent = amount.min(lease.held().0);
         lease.spend(&self.plan, &mut self.levels, amount);
         if let (Some(Source::Tenant(tenant)), 1..) = (self.source(&key.class), spent) {
-            let (limit, shape) = (ApiRate::LIMIT.into(), self.plan.api_shape(tenant));
+            let limit = ApiRate::LIMIT.into();
+            let shape = self.plan.api_shape(tenant);
             let (key, mut bucket) = self.buckets.peek((&limit, shape), tenant, self.now_ms());
             bucket.take(spent);
             self.dirty.insert(LimitRecord::Bucket(key.clone()));
@@ -88,7 +89,8 @@ impl LimitTable {
         want: Tokens,
         lease: &mut TokenLease,
     ) -> Tokens {
-        let (limit, shape) = (ApiRate::LIMIT.into(), self.plan.api_shape(tenant));
+        let limit = ApiRate::LIMIT.into();
+        let shape = self.plan.api_shape(tenant);
         let (_, bucket) = self.buckets.peek((&limit, shape), tenant, self.now_ms());
         let others = self.leases.iter().filter(|(it, _)| it.class == key.class && *it != key);
         let own = lease.held().0;
@@ -101,9 +103,11 @@ impl LimitTable {
 
     /// Grants as much of `want` as is available, halving the amount each time it does not fit.
     fn lend(&mut self, class: usize, want: Tokens, lease: &mut TokenLease) -> Tokens {
-        let (plan, now_ms) = (Arc::clone(&self.plan), self.clock.now_ms());
+        let plan = Arc::clone(&self.plan);
+        let now_ms = self.clock.now_ms();
         let mut granted = 0_u64;
-        let (mut step, least) = (want.0, plan.min_cost());
+        let mut step = want.0;
+        let least = plan.min_cost();
         while step > 0 && granted < want.0 {
             let amount = step.min(want.0 - granted);
             match self.levels.find_tokens(&plan, class, amount, now_ms) {
@@ -144,7 +148,8 @@ impl LimitTable {
                 let parts = self.leases.values().flat_map(parts);
                 parts.filter(|(name, _)| *name == class.name).map(|(_, part)| part).sum()
             };
-            let (name, level) = (&class.name, self.levels.level(at));
+            let name = &class.name;
+            let level = self.levels.level(at);
             debug_assert_eq!(level.leased, held(|lease| &lease.buckets), "bucket of {name}");
             debug_assert_eq!(level.ceiling_leased, held(|lease| &lease.ceilings), "{name}");
             debug_assert!(level.leased <= level.missing, "{name}: {level:?}");

@@ -131,7 +131,8 @@ impl LimitTable {
         self.calls.recount(&plan);
         self.plan = Arc::new(plan);
         let version = self.settings.version + 1;
-        let (config, customers) = (config.clone(), self.settings.customers.clone());
+        let config = config.clone();
+        let customers = self.settings.customers.clone();
         self.settings = Arc::new(LimitSettings { version, set_at: at, config, customers });
         self.dirty.extend([LimitRecord::Settings, LimitRecord::Levels]);
         self.assert_leases();

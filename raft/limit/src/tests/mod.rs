@@ -107,7 +107,6 @@ impl World {
         }
     }
 
-    /// Returns a new INVITE.
     fn invite(&mut self, targets: &[&str]) -> (CallId, Admit) {
         self.calls += 1;
         (CallId { slot: SlotId(0), nonce: self.calls }, invite(self.calls, targets))

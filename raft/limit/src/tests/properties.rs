@@ -38,7 +38,8 @@ fn tree(rng: &mut TestRng) -> LimitConfig {
     while let Some((parent, rate, depth)) = open.pop() {
         let Some(Tokens(burst)) = classes.get(parent).map(|class| class.burst) else { continue };
         let children = if depth == 0 { 2 + rng.below(3) } else { rng.below(4) };
-        let (mut rate_left, mut burst_left) = (rate, (burst / Tokens::ONE.0).saturating_sub(2));
+        let mut rate_left = rate;
+        let mut burst_left = (burst / Tokens::ONE.0).saturating_sub(2);
         for _ in 0..children {
             let assured = if burst_left > 2 { rng.below(rate_left / 2 + 1) } else { 0 };
             let burst = 1 + rng.below(burst_left / 2);
@@ -218,7 +219,8 @@ fn send(table: &mut LimitTable, (node, stamp): (NodeId, Millis), tenant: &str) -
 fn run(seed: u64) -> Result<(), String> {
     let mut rng = TestRng(SplitMix64::seed_from_u64(seed));
     let limits = tree(&mut rng);
-    let (mut meters, mut clients) = (meters(&limits), clients(&limits, &mut rng));
+    let mut meters = meters(&limits);
+    let mut clients = clients(&limits, &mut rng);
     let mut clocks = Clocks::new(&mut rng);
     let mut table = LimitTable::default();
     table.set(&limits, Millis(START)).expect("the generator makes valid trees");

@@ -25,12 +25,14 @@ fn a_single_bucket_holds_its_burst_and_refills_at_its_rate() {
 
 #[test]
 fn an_assured_quarter_is_kept_regardless_of_other_classes() {
-    let (assured, borrow) = (Rate::Share(2_500), Borrow::Never);
+    let assured = Rate::Share(2_500);
+    let borrow = Borrow::Never;
     let paying = ClassConfig { assured, borrow, ..tenant("paying", "all", 0, 5) };
     let rest = class("rest", Some("all"), 0, 0);
     let mut world = World::new(&config(vec![class("all", None, 100, 20), paying, rest]));
     world.admitted("rest", 100);
-    let (mut paid, mut others) = (0, 0);
+    let mut paid = 0;
+    let mut others = 0;
     for _ in 0..100 {
         world.pass(100);
         others += world.admitted("rest", 200);
@@ -64,7 +66,9 @@ fn siblings_that_borrow_share_by_weight_and_priority() {
     for name in ["heavy", "light", "last"] {
         world.admitted(name, 100);
     }
-    let (mut heavy, mut light, mut last) = (0, 0, 0);
+    let mut heavy = 0;
+    let mut light = 0;
+    let mut last = 0;
     for _ in 0..100 {
         world.pass(100);
         last += world.admitted("last", 20);
@@ -210,8 +214,8 @@ fn only_the_admission_exempts_a_call_as_an_emergency() {
     {
         let mut admit = invite(nonce, &["carrier"]);
         admit.demand.called = if is_emergency { "110" } else { "112" }.to_owned();
-        (admit.demand.is_emergency, admit.demand.emergency_throttled) =
-            (is_emergency, is_throttled);
+        admit.demand.is_emergency = is_emergency;
+        admit.demand.emergency_throttled = is_throttled;
         let call = holdline_model::CallId { slot: holdline_model::SlotId(0), nonce };
         let verdict = world.table.admit(NodeId(1), Millis(START), call, &admit);
         assert_eq!(is_admitted(&verdict), nonce == 1);

@@ -45,7 +45,8 @@ impl ClassLevels {
         };
         match plan.classes.get(class).map(|class| &class.penalty) {
             Some(Penalty::Drop { status } | Penalty::Delay { status, .. }) => {
-                let (retry_after_ms, status) = (retry_ms(search.missing, rate), *status);
+                let retry_after_ms = retry_ms(search.missing, rate);
+                let status = *status;
                 Err(ClassShortage { class, shortage, retry_after_ms, status })
             }
             Some(Penalty::Mark { .. }) | None => {
@@ -81,7 +82,8 @@ impl ClassLevels {
             self.level_mut(at, |level| level.borrows_until_ms = now_ms + BORROWS_MS);
             self.pass_ceiling(class, at, &mut search);
             only_siblings = class.borrow == Borrow::Sibling;
-            (child, search.last) = (Some(at), parent);
+            child = Some(at);
+            search.last = parent;
         }
         borrowed_through(plan, leaf, &mut search.sources);
         search
@@ -92,7 +94,8 @@ impl ClassLevels {
         let Some(ceiling) = class.ceiling else { return };
         let left = ceiling.size.saturating_sub(self.level(at).ceiling_missing);
         if left < search.allowed {
-            (search.allowed, search.lowest) = (left, Some(at));
+            search.allowed = left;
+            search.lowest = Some(at);
         }
     }
 
@@ -112,7 +115,8 @@ impl ClassLevels {
         let owed = missing.saturating_add(search.missing).saturating_sub(class.size);
         let wait = wait_ms(owed, class.own_rate);
         if wait > max_wait_ms {
-            let (class, shortage) = (leaf, LimitReason::Queue);
+            let class = leaf;
+            let shortage = LimitReason::Queue;
             let retry_after_ms = wait - max_wait_ms;
             return Some(Err(ClassShortage { class, shortage, retry_after_ms, status }));
         }

@@ -267,7 +267,6 @@ pub enum AuditKind {
 }
 
 impl AuditKind {
-    /// All kinds.
     pub const ALL: [Self; 3] = [Self::Change, Self::Read, Self::Rejection];
 
     /// Returns the name used in the API and in metrics.

@@ -24,7 +24,6 @@ pub use crate::hash::Sha256Hash;
 pub enum AccessCommand {
     /// Creates or renews a token.
     PutToken {
-        /// The new token.
         token: ApiToken,
         /// The digest of the token being renewed, which must still exist.
         replaces: Option<Sha256Hash>,

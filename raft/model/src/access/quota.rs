@@ -32,7 +32,6 @@ enum Rank {
 }
 
 impl Holder {
-    /// Returns the holder for a token.
     #[must_use]
     pub fn token(name: &str, role: AccessRole, tenant: Option<&str>) -> Self {
         let rank = match tenant {

@@ -54,7 +54,6 @@ impl ApiToken {
         Holder::token(&self.created_by, role, self.tenant.as_deref())
     }
 
-    /// Returns whether the token has expired.
     #[must_use]
     pub fn has_expired(&self, now: Millis) -> bool {
         self.expires_at.is_some_and(|at| at <= now)
@@ -82,7 +81,6 @@ pub enum AccessRole {
 }
 
 impl AccessRole {
-    /// All roles.
     pub const ALL: [Self; 5] =
         [Self::Viewer, Self::Support, Self::Operator, Self::Billing, Self::Admin];
 

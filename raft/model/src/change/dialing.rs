@@ -79,7 +79,8 @@ impl CallRecord {
 
     /// Starts dialing another party. The untried targets of the previous one are discarded.
     pub(crate) fn dialed(&mut self, change: &Dial, at: Millis) {
-        let (first, is_added) = (self.round().end, self.is_gathering());
+        let first = self.round().end;
+        let is_added = self.is_gathering();
         self.targets.truncate(usize::from(first));
         self.targets.extend(change.targets.iter().cloned());
         let tried = self.round_from(first);
@@ -93,7 +94,8 @@ impl CallRecord {
             self.cancel_pending();
             self.best = None;
         } else if self.phase != Phase::Inviting {
-            (self.invite, self.controller) = (change.invite.clone(), Controller::Join(change.side));
+            self.invite = change.invite.clone();
+            self.controller = Controller::Join(change.side);
         }
         match self.targets.get_mut(usize::from(first)).filter(|_| is_added) {
             Some(target) => {
@@ -112,10 +114,13 @@ impl CallRecord {
     pub(crate) fn dial_failed(&mut self, fail: &Fail, at: Millis) {
         self.stop_dialing(fail, at);
         self.transfer_finished(fail.cause.status);
-        (self.controller, self.cancel, self.best) = (Controller::Bridge, None, None);
+        self.controller = Controller::Bridge;
+        self.cancel = None;
+        self.best = None;
         match self.script().map(|it| it.answer_by).filter(|_| self.phase == Phase::Inviting) {
             Some(answer_by) => {
-                (self.answer_by, *Side::Callee.of_mut(&mut self.ends)) = (answer_by, None);
+                self.answer_by = answer_by;
+                *Side::Callee.of_mut(&mut self.ends) = None;
                 let late = fail.is_answered_late.then_some(LegId::Outbound(fail.attempt));
                 self.dismiss_callee(at, late);
             }
@@ -138,7 +143,10 @@ impl CallRecord {
     pub(crate) fn woken(&mut self, change: &Woken) {
         let Woken { attempt, flow, uri, routes } = change.clone();
         if let Some(target) = self.targets.get_mut(usize::from(attempt)) {
-            (target.flow, target.uri, target.routes, target.asleep) = (flow, uri, routes, None);
+            target.flow = flow;
+            target.uri = uri;
+            target.routes = routes;
+            target.asleep = None;
         }
     }
 
@@ -223,7 +231,8 @@ impl CallRecord {
         self.invite = Bytes::new();
         self.reset_offers();
         if is_first {
-            (self.phase, self.controller) = (Phase::Confirmed, Controller::Bridge);
+            self.phase = Phase::Confirmed;
+            self.controller = Controller::Bridge;
             let end_by = self.terms().and_then(|terms| Some(at + terms.max_duration?));
             self.answer = Some(Box::new(AnswerState { end_by, ..AnswerState::new(at) }));
         }
@@ -283,7 +292,9 @@ impl CallRecord {
     pub(crate) fn cancel_pending(&mut self) {
         self.drop_sleeping();
         for leg in self.legs.iter_mut().filter(|leg| leg.pending_target().is_some()) {
-            (leg.state, leg.early, leg.sdp) = (LegState::Canceling, None, Sdp::default());
+            leg.state = LegState::Canceling;
+            leg.early = None;
+            leg.sdp = Sdp::default();
         }
     }
 }

@@ -23,7 +23,8 @@ use crate::{
 impl CallRecord {
     /// Applies the fields that every command carries: the step, the epoch, the attempts and the media.
     pub fn advance(&mut self, command: &CallCommand) {
-        (self.step, self.epoch) = (command.step, command.epoch);
+        self.step = command.step;
+        self.epoch = command.epoch;
         if let Some(attempts) = &command.attempts {
             self.attempts.clone_from(attempts);
         }
@@ -103,7 +104,8 @@ impl CallRecord {
         let Sdp { local, remote, .. } = callee.map(|leg| leg.sdp.clone()).unwrap_or_default();
         self.update_leg(LegId::Inbound, |leg| {
             leg.confirm(&change.caller, LegState::Connected);
-            (leg.sdp.local, leg.sdp.remote) = (remote, local);
+            leg.sdp.local = remote;
+            leg.sdp.remote = local;
         });
         self.phase = Phase::Answered;
         self.answer = Some(Box::new(AnswerState {

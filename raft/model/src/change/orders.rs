@@ -53,9 +53,11 @@ impl CallRecord {
     }
 
     pub(crate) fn digit_sent(&mut self, info: Option<&LocalRequest>, at: Millis) {
-        let (sent, rest) = (self.pending_digits().next(), self.pending_digits().skip(1).collect());
+        let sent = self.pending_digits().next();
+        let rest = self.pending_digits().skip(1).collect();
         if let Some((orders, sent)) = self.orders.as_mut().zip(sent) {
-            (orders.digits, orders.next_digit_at) = (rest, at.plus_ms(sent.interval_ms()));
+            orders.digits = rest;
+            orders.next_digit_at = at.plus_ms(sent.interval_ms());
         }
         if let Some(info) = info {
             self.update_leg(info.to, |leg| leg.local_request_sent(info));

@@ -15,11 +15,13 @@ impl CallRecord {
     /// Replaces the script, or gives an ordinary call one. It starts once the call's owner has
     /// canceled or hung up the party opposite the anchor.
     pub fn redirect(&mut self, tenant: &Name, dialect: Dialect, instructions: Instructions) {
-        let (script, admission) = (Script::new(instructions), &self.admission);
+        let script = Script::new(instructions);
+        let admission = &self.admission;
         if let Some(program) = &mut self.program {
             let Script { fetches, answer_by, .. } = program.script;
             program.script = Script { fetches, answer_by, ..script };
-            (program.tenant, program.dialect) = (tenant.clone(), dialect);
+            program.tenant = tenant.clone();
+            program.dialect = dialect;
             return;
         }
         let is_withheld = admission.presentation.is_withheld;
@@ -37,7 +39,8 @@ impl CallRecord {
 
     /// Applies a change that the script has asked for.
     pub(crate) fn scripted(&mut self, change: &ScriptChange, at: Millis) {
-        let (is_ringing, party) = (self.pending().next().is_some(), self.droppable_party());
+        let is_ringing = self.pending().next().is_some();
+        let party = self.droppable_party();
         let Some(Program { script, .. }) = self.program.as_deref_mut() else { return };
         match (change, &script.step) {
             (ScriptChange::Fetched(result), _) => script.fetched(result, at),
@@ -123,7 +126,8 @@ impl Script {
                 if !matches!(step, ScriptStep::Ending(_)) {
                     self.step = ScriptStep::Ending(ScriptEnd::Finished);
                 }
-                (self.verbs, self.dialed) = (Vec::new(), Vec::new());
+                self.verbs = Vec::new();
+                self.dialed = Vec::new();
             }
             (ScriptStep::Pending, _) if is_alone => self.run(at),
             (&ScriptStep::Routing(party), CallChange::Dial(_)) => {
@@ -148,7 +152,8 @@ impl Script {
             }
             (ScriptStep::Dialing(_), _) if is_joined => {
                 let step = ScriptStep::Connected { party: self.party_of(attempt), since: at };
-                (self.step, self.failure) = (step, None);
+                self.step = step;
+                self.failure = None;
             }
             (&ScriptStep::Connected { party, since }, _) if is_alone => {
                 let duration = Duration::from_millis(at.since(since));

@@ -137,7 +137,8 @@ impl CallRecord {
         let Reinviting { exchange, request, .. } = &change.reinvite;
         self.reinviting(&change.reinvite);
         if let Some(reinvite) = self.leg_mut(exchange.from).and_then(LegRecord::reinvite_mut) {
-            (reinvite.status, reinvite.answered_at) = (change.status, at);
+            reinvite.status = change.status;
+            reinvite.answered_at = at;
             reinvite.response = change.response.clone();
         }
         if change.status >= 300 {
@@ -147,7 +148,8 @@ impl CallRecord {
             self.update_leg(exchange.to, LegRecord::accepted_invite);
         }
         let sdp = [request, &change.response].map(|message| Sdp::in_message(message));
-        let (targets, session_by) = (change.targets.clone(), change.session_by);
+        let targets = change.targets.clone();
+        let session_by = change.session_by;
         self.updated(&Updated { exchange: *exchange, targets, sdp, session_by });
     }
 
@@ -155,7 +157,8 @@ impl CallRecord {
     pub(crate) fn reinvite_acked(&mut self, from: LegId, ack: &Bytes) {
         let Some(reinvite) = self.leg_mut(from).and_then(LegRecord::reinvite_mut) else { return };
         reinvite.discard_messages();
-        (reinvite.acked, reinvite.ack) = (true, ack.clone());
+        reinvite.acked = true;
+        reinvite.ack = ack.clone();
         let to = reinvite.exchange.to;
         self.relay_sdp(from, to, &Sdp::in_message(ack));
     }
@@ -186,7 +189,8 @@ impl CallRecord {
         let session = self.leg_mut(LegId::Inbound).and_then(|leg| leg.session.as_mut());
         let Some(reliable) = session.and_then(|it| it.reliable.get_mut(index)) else { return };
         reliable.acked = true;
-        let (to, [request, response]) = (LegId::Outbound(reliable.attempt), &change.sdp);
+        let to = LegId::Outbound(reliable.attempt);
+        let [request, response] = &change.sdp;
         self.relay_sdp(LegId::Inbound, to, request);
         self.relay_sdp(to, LegId::Inbound, response);
     }

@@ -107,7 +107,9 @@ impl CallRecord {
         for id in over.map(|leg| leg.id).collect::<Vec<_>>() {
             if self.is_kept(id) {
                 self.update_leg(id, |leg| {
-                    (leg.state, leg.sdp, leg.session) = (LegState::Closed, Sdp::default(), None);
+                    leg.state = LegState::Closed;
+                    leg.sdp = Sdp::default();
+                    leg.session = None;
                 });
             } else {
                 self.legs.retain(|leg| leg.id != id);

@@ -99,7 +99,6 @@ pub enum CallChange {
     Retargeted {
         /// The leg on which the 2xx arrived.
         leg: LegId,
-        /// The new target.
         target: Box<NewTarget>,
     },
     /// Records the CSeq numbers of a request. Committed before it is relayed, if its number is more
@@ -446,7 +445,8 @@ impl Fail {
     /// Returns a failure that the switch itself reports, without a target's response.
     #[must_use]
     pub fn new(attempt: u16, by: HangupBy, cause: Cause) -> Self {
-        let (disposition, response) = (Disposition::Failed, Bytes::new());
+        let disposition = Disposition::Failed;
+        let response = Bytes::new();
         Self {
             attempt,
             by,

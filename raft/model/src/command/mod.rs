@@ -43,7 +43,6 @@ pub enum Command {
     NodeUp(Box<NodeUp>),
     /// Starts or ends the drain of a node.
     SetDraining(SetDraining),
-    /// Forms the cluster.
     FormCluster(FormCluster),
     /// Removes expired tombstones.
     Sweep(Sweep),
@@ -156,7 +155,6 @@ pub struct NodeUp {
     pub listeners: Vec<Listener>,
     /// The gossip address.
     pub gossip: SocketAddr,
-    /// The node's role.
     pub role: NodeRole,
 }
 
@@ -198,7 +196,6 @@ pub struct Sweep {
 /// newer than the current one is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetFormat {
-    /// The new format.
     pub format: Format,
     /// The proposer's time.
     pub at: Millis,
@@ -219,7 +216,6 @@ pub struct TransferSlots {
 /// The move of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotMove {
-    /// The slot to move.
     pub slot: SlotId,
     /// The epoch that the leader saw.
     pub expected: Epoch,
@@ -240,7 +236,6 @@ pub struct AdmitNode {
     pub rpc: NodeAddress,
     /// The node's PoP.
     pub pop: Name,
-    /// The node's role.
     pub role: NodeRole,
     /// Whether the node stays a learner until an administrator promotes it.
     pub manual_promotion: bool,
@@ -251,7 +246,6 @@ pub struct AdmitNode {
 /// Removes a node permanently. The node must not own any slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveNode {
-    /// The node to remove.
     pub node: NodeId,
     /// The node that becomes the preferred owner of its slots, and so inherits its virtual IPs.
     pub successor: Option<NodeId>,
@@ -272,11 +266,9 @@ pub struct SetPreferredOwners {
 /// The new preferred owner of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreferredOwnerChange {
-    /// The slot to change.
     pub slot: SlotId,
     /// The preferred owner that the proposer saw.
     pub expected: NodeId,
-    /// The new preferred owner.
     pub preferred_owner: NodeId,
 }
 
@@ -294,7 +286,6 @@ pub struct SetManualPromotion {
 /// Adds or replaces a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutUser {
-    /// The new user record.
     pub record: UserRecord,
     /// Whether an existing user may be replaced. If not, the command is rejected when the user
     /// exists.
@@ -339,9 +330,7 @@ pub struct Register {
 pub enum BindingChange {
     /// Adds or replaces a binding.
     Put(Box<Binding>),
-    /// Removes a binding.
     Remove {
-        /// The [`Binding::key`] of the binding.
         key: String,
     },
     /// Removes all bindings of the address of record.

@@ -175,7 +175,6 @@ pub enum Rejection {
          change: first bring the balance to zero with `holdline tenant top-up`"
     )]
     CurrencyInUse {
-        /// The tenant.
         tenant: Name,
         /// The currency of its balance.
         currency: crate::Currency,

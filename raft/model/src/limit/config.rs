@@ -203,7 +203,6 @@ pub enum LimitAction {
 pub enum Dimension {
     /// The PoP.
     Pop,
-    /// The tenant.
     Tenant,
     /// The inbound trunk.
     Trunk,

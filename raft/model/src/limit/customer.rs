@@ -14,7 +14,6 @@ use crate::{Aor, Keyed, Keyspace, Millis, Money, Name};
 /// A whole tenant, or one of its users.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Customer {
-    /// The tenant.
     pub tenant: Name,
     /// The user, or `None` for the whole tenant.
     pub user: Option<Aor>,

@@ -26,7 +26,6 @@ impl Default for Rate {
 }
 
 impl Rate {
-    /// A rate of zero.
     pub const ZERO: Self = Self::Absolute(0);
     /// The maximum rate: a million tokens per second.
     pub const MAX_PER_MS: u64 = 1_000_000 * Self::PER_SECOND;
@@ -108,7 +107,8 @@ impl fmt::Display for Rate {
 }
 
 fn decimal_text(f: &mut fmt::Formatter<'_>, amount: u64, unit: u64, places: usize) -> fmt::Result {
-    let (whole, rest) = (amount / unit, amount % unit);
+    let whole = amount / unit;
+    let rest = amount % unit;
     if rest == 0 {
         return write!(f, "{whole}");
     }

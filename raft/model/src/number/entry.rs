@@ -40,7 +40,6 @@ pub enum NumberTarget<'a> {
 /// A number or range with its owner and its target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NumberEntry<'a> {
-    /// The numbers.
     pub range: NumberRange,
     /// The tenant that owns them.
     pub tenant: &'a str,
@@ -101,7 +100,8 @@ impl NumberRange {
     /// Returns the numbers that both ranges have, if any.
     #[must_use]
     pub fn intersection(self, other: Self) -> Option<Self> {
-        let (first, last) = (self.first.max(other.first), self.last.min(other.last));
+        let first = self.first.max(other.first);
+        let last = self.last.min(other.last);
         (first <= last).then_some(Self { first, last })
     }
 }
@@ -118,7 +118,8 @@ impl FromStr for NumberRange {
 
     fn from_str(text: &str) -> Result<Self, InvalidNumber> {
         if let Some((from, to)) = text.split_once("..") {
-            let (first, last) = (from.parse()?, to.parse()?);
+            let first = from.parse()?;
+            let last = to.parse()?;
             let is_valid = from.len() == to.len() && first <= last;
             return is_valid.then_some(Self { first, last }).ok_or(InvalidNumber::Range);
         }

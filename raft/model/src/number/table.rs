@@ -38,7 +38,6 @@ pub struct NumberTable {
 /// Assigns or removes a range of numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NumberEdit<'a> {
-    /// The numbers.
     pub range: NumberRange,
     /// Their new tenant and target, or `None` to remove them.
     pub assignment: Option<(&'a str, NumberTarget<'a>)>,
@@ -152,7 +151,8 @@ impl NumberTable {
         for _ in 0..=MAX_FORWARDS {
             let Some(entry) = self.get(number) else { return Ok(last) };
             let NumberTarget::Number(next) = entry.target else { return Ok(Some((number, entry))) };
-            (last, number) = (Some((number, entry)), next);
+            last = Some((number, entry));
+            number = next;
         }
         Err(ForwardingLoop)
     }
@@ -234,7 +234,8 @@ impl PageWriter<'_> {
         if self.ends_before(range.first) {
             self.end_page();
         }
-        let (tenant, target) = (self.span(tenant), self.span(&target.to_string()));
+        let tenant = self.span(tenant);
+        let target = self.span(&target.to_string());
         self.page.rows.push(Row { range, tenant, target });
     }
 

@@ -49,7 +49,9 @@ fn numbers_and_ranges_are_parsed_strictly() {
 #[test]
 fn random_edits_give_the_same_result_as_a_map() {
     const SPACE: u64 = 20_000;
-    let (mut table, mut map, mut seed) = (NumberTable::default(), BTreeMap::new(), 0);
+    let mut table = NumberTable::default();
+    let mut map = BTreeMap::new();
+    let mut seed = 0;
     let mut random = |below: u64| {
         seed += 1;
         mix(seed) % below
@@ -57,9 +59,11 @@ fn random_edits_give_the_same_result_as_a_map() {
     let mut most_pages = 0;
     for round in 0..40 {
         let (gap, width) = [(4, 2), (3_000, 3), (9_000, 4_000), (500, 60)][round % 4];
-        let (mut edits, mut first) = (Vec::new(), random(gap));
+        let mut edits = Vec::new();
+        let mut first = random(gap);
         while first < SPACE {
-            let (last, trunk) = (first + random(width), random(4));
+            let last = first + random(width);
+            let trunk = random(4);
             let mut edit = assign(range(first, last), trunk);
             edit.assignment.take_if(|_| trunk == 0);
             map.extend((first..=last).map(|number| (number, edit.assignment.clone())));

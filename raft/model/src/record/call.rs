@@ -521,7 +521,6 @@ pub struct EndState {
     pub at: Millis,
     /// The party that ended the call.
     pub by: HangupBy,
-    /// The cause.
     pub cause: Cause,
     /// For an unanswered call, the callee's final response as received. Empty if the switch
     /// generated the response.

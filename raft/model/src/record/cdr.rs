@@ -16,7 +16,6 @@ use crate::{CallId, CdrId, Millis, Name, UtcOffset};
 /// The billing record of one finished call, or of a party to which it was transferred or forwarded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cdr {
-    /// The ID of the CDR.
     pub id: CdrId,
     /// The ID of the call.
     pub call: CallId,
@@ -207,7 +206,8 @@ impl Cdr {
 /// hyphens of a name or an IP address are not separators.
 fn with_normalized_number(uri: &str) -> Option<String> {
     let (scheme, rest) = uri.split_once(':')?;
-    let (user, has_user) = (user_of(uri), rest.contains('@') || scheme.eq_ignore_ascii_case("tel"));
+    let user = user_of(uri);
+    let has_user = rest.contains('@') || scheme.eq_ignore_ascii_case("tel");
     if !has_user || !user.contains(['-', '.', '(', ')', '%']) {
         return None;
     }
@@ -246,13 +246,11 @@ impl NumberPattern {
         &self.text
     }
 
-    /// Returns whether the pattern is a prefix.
     #[must_use]
     pub const fn is_prefix(&self) -> bool {
         self.is_prefix
     }
 
-    /// Returns whether the number matches.
     #[must_use]
     pub fn matches(&self, number: &str) -> bool {
         if self.is_prefix { number.starts_with(&self.text) } else { number == self.text }

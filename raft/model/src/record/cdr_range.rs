@@ -44,7 +44,8 @@ impl CdrRange {
     /// Returns the IDs that are in both ranges, or `None` if there are none.
     #[must_use]
     pub fn intersection(self, other: Self) -> Option<Self> {
-        let (from, to) = (self.from.max(other.from), self.to.min(other.to));
+        let from = self.from.max(other.from);
+        let to = self.to.min(other.to);
         (from < to).then_some(Self { from, to })
     }
 

@@ -46,7 +46,6 @@ impl Side {
 /// The state needed to send and validate in-dialog requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dialog {
-    /// The Call-ID of the dialog.
     pub call_id: String,
     /// Our URI and tag: the From value of requests that we send.
     pub local: String,
@@ -113,7 +112,8 @@ impl Dialog {
 
     /// Sets the remote target (RFC 3261 section 12.2.1.2).
     pub fn retarget(&mut self, target: &NewTarget) {
-        (self.remote_target, self.flow) = (target.uri.clone(), target.flow);
+        self.remote_target = target.uri.clone();
+        self.flow = target.flow;
     }
 
     /// Skips the CSeq numbers that relayed requests may have used without a commit.

@@ -34,7 +34,8 @@ impl CallRecord {
     /// the answer. Records that an outage has prevented are not made up for.
     #[must_use]
     pub fn last_interim(&self) -> Option<Millis> {
-        let (answer, every) = (self.answer.as_ref()?, self.terms()?.interim_interval?);
+        let answer = self.answer.as_ref()?;
+        let every = self.terms()?.interim_interval?;
         let elapsed = answer.interim_at.since(answer.at);
         Some(answer.at.plus_ms(elapsed - elapsed.checked_rem(Millis::from(every).0)?))
     }

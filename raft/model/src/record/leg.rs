@@ -100,9 +100,7 @@ impl From<Flow> for LegPath {
 /// Everything that a successor needs to continue a leg.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LegRecord {
-    /// The ID of the leg.
     pub id: LegId,
-    /// The state of the leg.
     pub state: LegState,
     /// The last provisional response to our INVITE, until it has a final one.
     pub early: Option<Box<EarlyState>>,
@@ -227,7 +225,9 @@ impl LegRecord {
     }
 
     pub(crate) fn confirm(&mut self, dialog: &Dialog, state: LegState) {
-        (self.dialog, self.state, self.early) = (Some(Box::new(dialog.clone())), state, None);
+        self.dialog = Some(Box::new(dialog.clone()));
+        self.state = state;
+        self.early = None;
     }
 
     /// Marks the dialog for a BYE whose CSeq number is above all that an owner may have used.

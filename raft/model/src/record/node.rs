@@ -40,7 +40,6 @@ pub struct NodeRecord {
     pub listeners: Vec<Listener>,
     /// The gossip address, which other nodes use as a seed. A wildcard stands for the host of `rpc`.
     pub gossip: SocketAddr,
-    /// The node's role.
     pub role: NodeRole,
     /// Set once the node is removed. It then neither votes nor owns slots, and its ID is never
     /// reused.

@@ -119,7 +119,6 @@ pub enum CallEventKind {
 }
 
 impl CallEventKind {
-    /// All kinds.
     pub const ALL: [Self; 8] = [
         Self::Initiated,
         Self::Ringing,

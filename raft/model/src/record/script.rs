@@ -276,7 +276,8 @@ impl Script {
 
     /// Numbers the next request. Its response replaces all verbs.
     fn request(&mut self, endpoint: Endpoint, dialed: Option<DialOutcome>) {
-        (self.verbs, self.position) = (Vec::new(), 0);
+        self.verbs = Vec::new();
+        self.position = 0;
         if self.fetches >= MAX_FETCHES {
             self.step = ScriptStep::Ending(ScriptEnd::Failed(Self::too_many_requests()));
         } else {

@@ -102,12 +102,16 @@ impl Sdp {
     /// rejected or made inactive where they do not fit. Returns `None` if all are rejected.
     #[must_use]
     pub fn answering(&self, offer: &[u8]) -> Option<Bytes> {
-        let (ours, sent, offered) = (streams(&self.local), sections(&self.local), streams(offer));
+        let ours = streams(&self.local);
+        let sent = sections(&self.local);
+        let offered = streams(offer);
         let rejected = Self::rejecting(offer);
         let rejected = sections(&rejected);
         let kept = |index: usize| {
-            let (ours, theirs) = (ours.get(index)?, offered.get(index)?);
-            let (head, section) = (sent.first()?, sent.get(index + 1)?);
+            let ours = ours.get(index)?;
+            let theirs = offered.get(index)?;
+            let head = sent.first()?;
+            let section = sent.get(index + 1)?;
             if !ours.has_format_of(theirs) {
                 return None;
             }
@@ -138,7 +142,8 @@ impl Sdp {
     pub fn inactive(sdp: &[u8]) -> Bytes {
         let mut rest =
             lines(sdp).filter(|line| !is_hold_line(line) && *line != b"a=sendrecv").peekable();
-        let (mut all, mut is_stream) = (Vec::new(), false);
+        let mut all = Vec::new();
+        let mut is_stream = false;
         while let Some(line) = rest.next() {
             is_stream |= line.starts_with(b"m=");
             all.push(line);
@@ -221,10 +226,12 @@ fn is_direction(line: &[u8]) -> bool {
 /// Returns the media descriptions, each with the session-level lines that apply to it.
 fn streams(sdp: &[u8]) -> Vec<Stream<'_>> {
     const BINDINGS: [&[u8]; 4] = [b"a=crypto:", b"a=fingerprint:", b"a=ice-ufrag:", b"a=ice-pwd:"];
-    let (mut session, mut all) = (Stream { transport: vec![b""], ..Stream::default() }, Vec::new());
+    let mut session = Stream { transport: vec![b""], ..Stream::default() };
+    let mut all = Vec::new();
     for line in lines(sdp) {
         if line.starts_with(b"m=") {
-            let (mut stream, mut fields) = (session.clone(), line.split(|byte| *byte == b' '));
+            let mut stream = session.clone();
+            let mut fields = line.split(|byte| *byte == b' ');
             stream.transport.extend(fields.by_ref().take(3));
             stream.formats.extend(fields);
             all.push(stream);
@@ -249,7 +256,8 @@ fn is_hold_line(line: &[u8]) -> bool {
 fn next_origin(sdp: &[u8]) -> Option<String> {
     let origin = std::str::from_utf8(lines(sdp).find(|line| line.starts_with(b"o="))?).ok()?;
     let mut fields = origin.splitn(4, ' ');
-    let (user, session) = (fields.next()?, fields.next()?);
+    let user = fields.next()?;
+    let session = fields.next()?;
     let version = fields.next()?.parse::<u128>().ok()?.checked_add(1)?;
     Some(format!("{user} {session} {version} {}", fields.next()?))
 }

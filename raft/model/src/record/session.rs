@@ -139,7 +139,8 @@ impl Reinvite {
     }
 
     pub(crate) fn discard_messages(&mut self) {
-        (self.request, self.response) = (Bytes::new(), Bytes::new());
+        self.request = Bytes::new();
+        self.response = Bytes::new();
     }
 }
 

@@ -28,7 +28,6 @@ pub struct SlotRecord {
 /// One period of ownership of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnerSpan {
-    /// The owner.
     pub node: NodeId,
     /// The epoch of this period.
     pub epoch: Epoch,

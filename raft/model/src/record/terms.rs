@@ -57,7 +57,6 @@ pub struct RouteDecision {
 /// The settings of a trunk for the duration of one call. Passwords are not included.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrunkTerms {
-    /// The name of the trunk.
     pub name: Name,
     /// The trunk's trust level.
     pub trust: Trust,

@@ -7,7 +7,6 @@ use crate::{Millis, Name};
 /// The keys that identify a trunk across configuration versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrunkIdentity {
-    /// The name of the trunk.
     pub name: Name,
     /// Its `address` in canonical form.
     pub address: Name,

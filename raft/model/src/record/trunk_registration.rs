@@ -25,7 +25,6 @@ impl RegistrationId {
 /// Everything that a successor needs to continue a registration, or to remove it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrunkRegistration {
-    /// The ID of the registration.
     pub id: RegistrationId,
     /// The name of the trunk when the last request was sent.
     pub trunk: Name,

@@ -265,7 +265,8 @@ impl FrameCipher {
     }
 
     fn next_nonce(&mut self, kind: u8) -> ([u8; NONCE], [u8; 33]) {
-        let (mut nonce, mut context) = ([0; NONCE], [kind; 33]);
+        let mut nonce = [0; NONCE];
+        let mut context = [kind; 33];
         let (random, counter) = nonce.split_at_mut(16);
         random.copy_from_slice(&self.nonce);
         counter.copy_from_slice(&self.next.to_be_bytes());
@@ -286,8 +287,12 @@ fn checksum(kind: u8, length: [u8; 4], payload: &[u8]) -> u32 {
 /// Returns a placeholder that is used until the header has been read.
 fn no_header() -> BackupHeader {
     use holdline_model::{ClockReading, ClusterId, GroupId, NodeId};
-    let (cluster, at, node) = (String::new(), ClockReading::default(), NodeId(0));
-    let (applied_index, version, estimated_bytes) = (0, String::new(), 0);
+    let cluster = String::new();
+    let at = ClockReading::default();
+    let node = NodeId(0);
+    let applied_index = 0;
+    let version = String::new();
+    let estimated_bytes = 0;
     BackupHeader {
         format: 0,
         cluster: ClusterId(0),

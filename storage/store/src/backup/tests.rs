@@ -99,7 +99,8 @@ fn an_encrypted_backup_round_trips() {
     assert!(contents.frames > 1, "the test needs several record frames");
     let cdrs = contents.tables.iter().find(|(table, _)| *table == crate::Table::Cdrs);
     assert_eq!(cdrs.map(|(_, count)| *count), Some(3_000));
-    let (loaded, saved) = (open(&engine.crash()).reader(), store.reader());
+    let loaded = open(&engine.crash()).reader();
+    let saved = store.reader();
     assert_eq!(loaded.applied(), saved.applied());
     assert_eq!((loaded.cluster(), loaded.nodes()), (saved.cluster(), saved.nodes()));
     assert_eq!(loaded.slots(), saved.slots());

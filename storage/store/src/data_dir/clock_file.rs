@@ -30,7 +30,8 @@ impl ClockFile {
             text => text?,
         };
         let reading = text.trim().split_once(' ').and_then(|(now, offset)| {
-            let (now, offset) = (Millis(now.parse().ok()?), UtcOffset(offset.parse().ok()?));
+            let now = Millis(now.parse().ok()?);
+            let offset = UtcOffset(offset.parse().ok()?);
             Some(ClockReading { now, offset })
         });
         reading.map(Some).ok_or_else(|| ErrorKind::InvalidData.into())

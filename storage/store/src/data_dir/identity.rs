@@ -67,11 +67,13 @@ impl DataDirIdentity {
     pub(super) fn check(&self, expected: &Self, dir: &Path) -> Result<(), DataDirError> {
         let path = dir.to_owned();
         if self.cluster != expected.cluster {
-            let (found, expected) = (self.cluster.clone(), expected.cluster.clone());
+            let found = self.cluster.clone();
+            let expected = expected.cluster.clone();
             return Err(DataDirError::OtherCluster { path, found, expected });
         }
         if self.node != expected.node {
-            let (found, expected) = (self.node, expected.node);
+            let found = self.node;
+            let expected = expected.node;
             return Err(DataDirError::OtherNode { path, found, expected });
         }
         Ok(())

@@ -74,7 +74,8 @@ impl DataDir {
             write_identity(path, &text)?;
             Format::OLDEST
         };
-        let (identity, format) = (identity.clone(), Mutex::new(format));
+        let identity = identity.clone();
+        let format = Mutex::new(format);
         Ok(Self { path: path.to_owned(), identity, format, lock })
     }
 

@@ -49,7 +49,8 @@ impl FileWriter {
     pub(crate) fn create(path: &Path, keys: Option<&Keyring>) -> io::Result<Self> {
         let mut file = File::create(path)?;
         let cipher = keys.and_then(|keys| {
-            let (id, nonce) = (keys.current(), keys.nonce());
+            let id = keys.current();
+            let nonce = keys.nonce();
             Some((id, FileCipher { key: *keys.file_key(id)?, nonce }))
         });
         if let Some((id, cipher)) = &cipher {

@@ -222,7 +222,8 @@ fn decrypt_hash_key(
     let needed = key_id(bytes).ok_or_else(corrupt)?;
     let Some(key) = keys.iter().find(|key| key.id() == needed) else {
         let given: Vec<_> = keys.iter().map(|key| key.id().to_string()).collect();
-        let (path, given) = (dir.to_owned(), given.join(", "));
+        let path = dir.to_owned();
+        let given = given.join(", ");
         return Err(KeyringError::WrongKey { path, needed, given });
     };
     let (nonce, encrypted) =

@@ -88,7 +88,9 @@ impl EncryptedEngine {
             return Ok(());
         };
         let _guard = self.rewrite_lock.write();
-        let (mut old, mut left, mut last) = (Vec::new(), limit, None);
+        let mut old = Vec::new();
+        let mut left = limit;
+        let mut last = None;
         let range = KeyRange { from: &at.from, to: &END };
         if self.keys.coverage.includes(table) {
             self.inner.scan(table, range, ScanOrder::Forward, &mut |key, value| {
@@ -118,7 +120,8 @@ impl EncryptedEngine {
                 at.from = last;
             }
             Some(_) | None => {
-                (at.table, at.from) = (at.table + 1, Vec::new());
+                at.table = at.table + 1;
+                at.from = Vec::new();
                 if at.table == Table::ALL.len() {
                     // Without a flush, a crash could bring back values that need the old key.
                     self.inner.flush_state()?;
@@ -150,7 +153,8 @@ impl EncryptedEngine {
                 }
                 Op::Delete(table, key) => out.delete(table, self.keys.stored_key(table, &key)),
                 Op::DeleteRange(table, from, to) => {
-                    let (from, to) = (self.keys.bound(table, &from), self.keys.bound(table, &to));
+                    let from = self.keys.bound(table, &from);
+                    let to = self.keys.bound(table, &to);
                     out.delete_range(table, from, to);
                 }
             }
@@ -221,7 +225,8 @@ impl Engine for EncryptedEngine {
     }
 
     fn compact(&self, table: Table, range: KeyRange<'_>) -> Result<(), EngineError> {
-        let (from, to) = (self.keys.bound(table, range.from), self.keys.bound(table, range.to));
+        let from = self.keys.bound(table, range.from);
+        let to = self.keys.bound(table, range.to);
         self.inner.compact(table, KeyRange { from: &from, to: &to })
     }
 }
@@ -306,7 +311,8 @@ fn scan(
     if !keys.coverage.includes(table) {
         return inner.scan(table, range, direction, visit);
     }
-    let (from, to) = (keys.bound(table, range.from), keys.bound(table, range.to));
+    let from = keys.bound(table, range.from);
+    let to = keys.bound(table, range.to);
     let mut failed = None;
     let range = KeyRange { from: &from, to: &to };
     inner.scan(table, range, direction, &mut |key, value| {

@@ -21,7 +21,8 @@ pub(crate) struct Hooked<F>(pub(crate) MemoryEngine, pub(crate) F);
 
 /// Simulates a power failure: all writes and flushes fail after `writes` of them have succeeded.
 pub(crate) fn power_cut(writes: usize, engine: &MemoryEngine) -> Arc<dyn Engine> {
-    let (disk, left) = (engine.clone(), AtomicUsize::new(writes));
+    let disk = engine.clone();
+    let left = AtomicUsize::new(writes);
     Arc::new(Hooked(engine.clone(), move |moment| {
         let counts = matches!(moment, Moment::BeforeWrite | Moment::BeforeFlush);
         if counts && left.fetch_sub(1, Ordering::SeqCst) == 0 {

@@ -68,7 +68,8 @@ impl RocksEngine {
         });
         let db = DB::open_cf_descriptors(&database_options(options), path, tables)
             .map_err(|cause| describe(path, cause))?;
-        let (failed, corrupt) = (AtomicBool::new(false), AtomicBool::new(false));
+        let failed = AtomicBool::new(false);
+        let corrupt = AtomicBool::new(false);
         let index_options = table_options(Table::CdrIndex, options, &cache);
         Ok(Self {
             db,
@@ -220,7 +221,8 @@ impl Engine for RocksEngine {
         // Memtable keys that overlap the file must be flushed first. RocksDB would block all
         // writers to do that, so flush explicitly and retry instead.
         options.set_allow_blocking_flush(false);
-        let (table, file) = (self.table(Table::CdrIndex)?, self.path.join(STAGED));
+        let table = self.table(Table::CdrIndex)?;
+        let file = self.path.join(STAGED);
         let ingest = || self.db.ingest_external_file_cf_opts(table, &options, vec![&file]);
         let done = match ingest() {
             Err(cause) if cause.kind() == ErrorKind::InvalidArgument => {

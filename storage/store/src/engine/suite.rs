@@ -69,7 +69,8 @@ fn copy_of(dir: &Path) -> TempDir {
         entries.map(|entry| entry.unwrap().file_name()).collect::<BTreeSet<_>>()
     };
     loop {
-        let (copy, before) = (TempDir::new().unwrap(), names());
+        let copy = TempDir::new().unwrap();
+        let before = names();
         let copied: Result<Vec<_>, _> = before
             .iter()
             .map(|name| std::fs::copy(dir.join(name), copy.path().join(name)))
@@ -311,7 +312,8 @@ proptest! {
 
     #[test]
     fn both_engines_agree(steps in proptest::collection::vec(step(), 1..40)) {
-        let (mut memory, mut rocks) = (MemoryEngine::create(), Rocks::create());
+        let mut memory = MemoryEngine::create();
+        let mut rocks = Rocks::create();
         for step in steps {
             match step {
                 Step::Write(writes) => {

@@ -29,7 +29,6 @@ pub enum Table {
 }
 
 impl Table {
-    /// All tables.
     pub const ALL: [Self; 13] = [
         Self::Log,
         Self::Vote,

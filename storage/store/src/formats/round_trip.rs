@@ -53,7 +53,9 @@ fn header_fields_that_consecutive_targets_share_are_stored_once() {
         fields: fields.iter().map(|field| (*field).to_owned()).collect(),
         ..target()
     };
-    let (signed, plain, other) = (with(&[&identity]), with(&[]), with(&["X-A: b"]));
+    let signed = with(&[&identity]);
+    let plain = with(&[]);
+    let other = with(&["X-A: b"]);
     let record = |targets| CallRecord { targets, ..call(call_id(7, 0xfeed), Phase::Inviting) };
     check(&record([&signed, &signed, &plain, &plain, &other, &signed].map(Target::clone).into()));
 

@@ -255,7 +255,8 @@ pub(crate) fn target() -> Target {
 
 fn rate() -> std::sync::Arc<holdline_model::Rate> {
     use holdline_model::{Price, Rate, RateTerms};
-    let (per_minute, connect_fee) = (Price::from_millionths(4_200), Price::from_millionths(10));
+    let per_minute = Price::from_millionths(4_200);
+    let connect_fee = Price::from_millionths(10);
     std::sync::Arc::new(Rate {
         deck: "retail".into(),
         version: holdline_model::deck::RatesId([7; 16]),
@@ -271,7 +272,8 @@ fn best() -> BranchFailure {
 }
 
 fn dial() -> Dial {
-    let (invite, targets) = (Bytes::from_static(b"INVITE"), vec![target()]);
+    let invite = Bytes::from_static(b"INVITE");
+    let targets = vec![target()];
     let transfer = Some(Box::new(transfer::transfer()));
     Dial { side: Side::Callee, invite, targets, answer_by: Millis(62_000), transfer }
 }
@@ -635,7 +637,9 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let mut all: Vec<_> = changes()
         .into_iter()
         .map(|(name, change)| {
-            let (call, epoch, step) = (call_id(7, 0xfeed), Epoch(5), Step(2));
+            let call = call_id(7, 0xfeed);
+            let epoch = Epoch(5);
+            let step = Step(2);
             (
                 name,
                 Command::Call(CallCommand {
@@ -652,7 +656,8 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         })
         .collect();
     let moves = vec![SlotMove { slot: SlotId(7), expected: Epoch(5), to: NodeId(3) }];
-    let (node, incarnation) = (NodeId(2), Incarnation(0xabcdef));
+    let node = NodeId(2);
+    let incarnation = Incarnation(0xabcdef);
     let form = FormCluster {
         identifier_key: identifier_key(),
         cluster: ClusterId(77),
@@ -701,12 +706,16 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 /// Returns the replies and rejections.
 pub(crate) fn replies() -> Vec<Reply> {
     let permit = LimitPermit { marks: vec!["X-A: b".into()], hold_ms: 3, first: 1, late_ms: 9 };
-    let (class, shortage) = ("a".into(), LimitReason::Ceiling);
+    let class = "a".into();
+    let shortage = LimitReason::Ceiling;
     let rejection = LimitRejection { class, shortage, status: 429, retry_after_ms: 8 };
-    let (granted, version) = (Tokens(4), 7);
+    let granted = Tokens(4);
+    let version = 7;
     let grant = TokenGrant { granted, valid_ms: 5, retry_after_ms: 6, version };
     let call = call_id(7, 1);
-    let (slot, proposed, current) = (SlotId(7), Epoch(1), Epoch(2));
+    let slot = SlotId(7);
+    let proposed = Epoch(1);
+    let current = Epoch(2);
     let stale = Rejection::StaleEpoch { slot, proposed, current, owner: NodeId(3) };
     let CdrRetention { floor, .. } = cdr_retention();
     let cursor = CdrId { index: 5, position: 6 };
@@ -786,7 +795,8 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
 }
 
 fn cdr_commands(at: Millis) -> [(&'static str, Command); 4] {
-    let (before, floor) = (CdrId { index: 5, position: 6 }, CdrId { index: 1, position: 2 });
+    let before = CdrId { index: 5, position: 6 };
+    let floor = CdrId { index: 1, position: 2 };
     let change = CursorChange::Commit { from: floor, to: before, run: 8 };
     let cursor = Box::new(CursorCommand { name: "s1".into(), change, at });
     let purge = PurgeCdrs { before, records: 7, floor, version: 3, forced: true, at };
@@ -800,7 +810,8 @@ fn cdr_commands(at: Millis) -> [(&'static str, Command); 4] {
 }
 
 pub(crate) fn cdr_retention() -> CdrRetention {
-    let (floor, cursor) = (CdrId { index: 1, position: 2 }, CdrId { index: 5, position: 6 });
+    let floor = CdrId { index: 1, position: 2 };
+    let cursor = CdrId { index: 5, position: 6 };
     let cursors = vec![CdrCursor {
         kind: CursorKind::Sink,
         name: "s1".into(),
@@ -828,7 +839,10 @@ pub(crate) fn cdr_retention() -> CdrRetention {
 }
 
 fn attempts() -> TrunkAttempts {
-    let (trunk, rang_ms, over_ms, status) = ("a".into(), Some(3), Some(4), Some(200));
+    let trunk = "a".into();
+    let rang_ms = Some(3);
+    let over_ms = Some(4);
+    let status = Some(200);
     [TrunkAttempt {
         target: 1,
         trunk,

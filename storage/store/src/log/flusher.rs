@@ -153,7 +153,8 @@ impl LogShared {
         synced: SyncedWrites,
         wake: Option<WakeFlusher>,
     ) -> Self {
-        let (work, not_full) = (Condvar::new(), Condvar::new());
+        let work = Condvar::new();
+        let not_full = Condvar::new();
         let inner = Mutex::new(inner);
         let SyncedWrites { store, count } = synced;
         let synced = AtomicU64::new(count);
@@ -315,7 +316,8 @@ impl LogShared {
 
     fn report_written(&self, jobs: VecDeque<LogJob>) {
         let mut inner = self.lock();
-        let (entries, bytes) = (self.options.tail_entries, self.options.tail_bytes);
+        let entries = self.options.tail_entries;
+        let bytes = self.options.tail_bytes;
         for job in &jobs {
             if let LogChange::Append { entries: appended, generation } = &job.change
                 && let Some((last, _)) = appended.last()

@@ -290,7 +290,8 @@ impl LogStore {
         range: Range<u64>,
         budget: &mut ReadBudget,
     ) -> Result<Vec<(u64, Bytes)>, LogError> {
-        let (from, to) = (self.key(range.start), self.key(range.end));
+        let from = self.key(range.start);
+        let to = self.key(range.end);
         let mut entries = Vec::new();
         let mut expected = range.start;
         let range = KeyRange { from: &from, to: &to };
@@ -376,7 +377,8 @@ fn synced(engine: &dyn Engine, group: GroupId) -> Result<SyncedWrites, LogError>
         let bytes = read(engine, key)?;
         Ok(bytes.and_then(|bytes| bytes.first_chunk().copied()).map(u64::from_be_bytes))
     };
-    let (count, known) = (number(&synced_key(group))?, number(&store_key(group))?);
+    let count = number(&synced_key(group))?;
+    let known = number(&store_key(group))?;
     let new = || RandomState::new().hash_one(group).max(1);
     Ok(SyncedWrites { store: known.unwrap_or_else(new), count: count.unwrap_or(0) })
 }

@@ -52,7 +52,8 @@ fn ok(from: &Receiver<Report>) -> u64 {
 /// Returns an engine whose writes block until the sender is dropped, and a receiver of one message
 /// for each write that has started.
 fn gated(engine: &MemoryEngine) -> (Arc<dyn Engine>, SyncSender<()>, Receiver<()>) {
-    let ((arrived, arrivals), (gate, opened)) = (sync_channel(64), sync_channel(0));
+    let (arrived, arrivals) = sync_channel(64);
+    let (gate, opened) = sync_channel(0);
     let opened = Mutex::new(opened);
     let wait = move |moment| {
         if moment == Moment::BeforeWrite {

@@ -26,7 +26,8 @@ pub(super) struct LogWindow {
 
 impl LogWindow {
     pub(super) fn new(first: u64, next: u64) -> Self {
-        let (tail, tail_bytes) = (VecDeque::new(), 0);
+        let tail = VecDeque::new();
+        let tail_bytes = 0;
         Self { first, next, tail, tail_bytes, written: next, generation: 0 }
     }
 

@@ -69,7 +69,6 @@ impl SnapshotFile {
         self.sequence
     }
 
-    /// Returns the snapshot's header.
     #[must_use]
     pub fn header(&self) -> &SnapshotHeader {
         &self.header

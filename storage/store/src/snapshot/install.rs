@@ -31,7 +31,8 @@ pub(crate) fn install(
     file: &SnapshotFile,
 ) -> Result<(), SnapshotError> {
     if file.header.group != group {
-        let (path, found) = (file.path.clone(), file.header.group);
+        let path = file.path.clone();
+        let found = file.header.group;
         return Err(SnapshotError::OtherGroup { path, found, expected: group });
     }
     let mut registry = snapshots.lock();

@@ -71,7 +71,8 @@ impl SnapshotReceiver {
         }
         let mut checked = SnapshotFile::verify(&self.path, self.sequence, self.store.keys())?;
         if checked.header.group != self.group {
-            let (found, expected) = (checked.header.group, self.group);
+            let found = checked.header.group;
+            let expected = self.group;
             return Err(SnapshotError::OtherGroup { path: self.path.clone(), found, expected });
         }
         checked.path = self.store.publish(&self.path, self.group, self.sequence)?;

@@ -172,7 +172,8 @@ impl SnapshotStore {
         }
         let path = self.publish(&temporary, group, sequence)?;
         self.remove_where(group, |other| other < sequence)?;
-        (registry.corrupt, registry.needed) = (false, 0);
+        registry.corrupt = false;
+        registry.needed = 0;
         drop(registry);
         SnapshotFile::open(path, sequence, header, (bytes, records), self.keys())
     }
@@ -358,7 +359,8 @@ fn header(view: &dyn Read, group: GroupId) -> Result<SnapshotHeader, SnapshotErr
         Some(bytes) => Some(codec::decode::<ClusterRecord>(&bytes)?.cluster),
         None => None,
     };
-    let (applied, membership) = (Bytes::from(applied), Bytes::from(membership));
+    let applied = Bytes::from(applied);
+    let membership = Bytes::from(membership);
     let omitted_cdrs = omitted_cdrs(view, group)
         .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
     Ok(SnapshotHeader { cluster, group, applied, membership, omitted_cdrs })

@@ -27,7 +27,8 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let dir = TempDir::new().unwrap();
-        let (engine, snapshots) = (MemoryEngine::new(), SnapshotStore::open(dir.path()).unwrap());
+        let engine = MemoryEngine::new();
+        let snapshots = SnapshotStore::open(dir.path()).unwrap();
         let state = StateStore::open(Arc::new(engine.clone()), GROUP, &snapshots).unwrap();
         Self { engine, dir, snapshots, state }
     }
@@ -90,7 +91,8 @@ fn send(
 
 #[test]
 fn a_snapshot_is_built_sent_and_installed() {
-    let (source, sink) = (Fixture::new(), Fixture::new());
+    let source = Fixture::new();
+    let sink = Fixture::new();
     source.fill(1, 1000);
     sink.fill(2, 10);
     // Advance the sink's expiry floor past the source's entry. The installation must reset it.
@@ -200,7 +202,8 @@ fn every_corrupted_byte_and_every_truncation_is_detected() {
 
 #[test]
 fn an_installation_supersedes_a_concurrent_build() {
-    let (source, sink) = (Fixture::new(), Fixture::new());
+    let source = Fixture::new();
+    let sink = Fixture::new();
     source.fill(1, 3);
     sink.fill(2, 3);
     let received = send(&source.build(), &sink.snapshots, 1000).unwrap();
@@ -217,7 +220,8 @@ fn an_installation_supersedes_a_concurrent_build() {
 
 #[test]
 fn a_transfer_and_a_concurrent_build_do_not_interfere() {
-    let (source, sink) = (Fixture::new(), Fixture::new());
+    let source = Fixture::new();
+    let sink = Fixture::new();
     source.fill(1, 3);
     sink.fill(2, 3);
     let sent = source.build();
@@ -249,7 +253,8 @@ fn a_corrupt_newest_snapshot_is_skipped() {
 
 #[test]
 fn out_of_order_chunks_and_invalid_files_are_rejected() {
-    let (source, sink) = (Fixture::new(), Fixture::new());
+    let source = Fixture::new();
+    let sink = Fixture::new();
     source.fill(1, 3);
     let built = source.build();
     let mut receiver = sink.snapshots.receive(GROUP).unwrap();
@@ -276,8 +281,11 @@ fn out_of_order_chunks_and_invalid_files_are_rejected() {
 fn an_interrupted_installation_leaves_the_old_or_the_new_state() {
     let source = Fixture::new();
     source.fill(1, 3000);
-    let (built, wanted) = (source.build(), contents(&source.engine));
-    let (mut old, mut new, mut done) = (0, 0, false);
+    let built = source.build();
+    let wanted = contents(&source.engine);
+    let mut old = 0;
+    let mut new = 0;
+    let mut done = false;
     for cut in 0..20 {
         let sink = Fixture::new();
         sink.fill(2, 10);
@@ -328,9 +336,11 @@ fn an_interrupted_installation_without_its_file_fails_to_open() {
 
 #[test]
 fn a_reencrypted_snapshot_needs_only_the_new_key() {
-    let (fixture, dir) = (Fixture::new(), TempDir::new().unwrap());
+    let fixture = Fixture::new();
+    let dir = TempDir::new().unwrap();
     fixture.fill(1, 3);
-    let (old, new) = (EncryptionKey::new([1; 32]), EncryptionKey::new([2; 32]));
+    let old = EncryptionKey::new([1; 32]);
+    let new = EncryptionKey::new([2; 32]);
     let keys = |keys: &[EncryptionKey]| Arc::new(Keyring::of(keys, 1));
     let open = |keys| SnapshotStore::open_encrypted(dir.path(), Some(keys)).unwrap();
     let built = fixture.state.build_snapshot(&open(keys(std::slice::from_ref(&old)))).unwrap();

@@ -26,7 +26,8 @@ pub struct AuditSpool {
 
 impl AuditSpool {
     pub(super) fn open(shared: Arc<StateShared>) -> Result<Self, StateError> {
-        let (from, to) = (spool_key(shared.group, 0), spool_key(shared.group, u64::MAX));
+        let from = spool_key(shared.group, 0);
+        let to = spool_key(shared.group, u64::MAX);
         let mut waiting = VecDeque::new();
         scan(shared.raw_engine(), Table::Vote, &from, &to, |numbered| {
             waiting.push_back(numbered);

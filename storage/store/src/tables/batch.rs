@@ -519,7 +519,8 @@ fn erase(
     writes: &mut BatchWrites,
     urgent: &mut EngineBatch,
 ) -> Result<(), StateError> {
-    let (engine, group) = (shared.engine()?, shared.group);
+    let engine = shared.engine()?;
+    let group = shared.group;
     let stored = match writes.cdrs.get(&erasure.id) {
         Some(written) => Some(written.to_vec()),
         None => engine.get(Table::Cdrs, &cdrs::key(group, erasure.id))?,

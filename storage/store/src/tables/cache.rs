@@ -62,7 +62,8 @@ impl RecordCache {
         if let Some(bytes) = engine.get(Table::Meta, &key)? {
             cache.format = decode(Table::Meta, &key, &bytes)?;
         }
-        let (from, to) = (meta::config_key(group, 0), meta::config_key(group, u64::MAX));
+        let from = meta::config_key(group, 0);
+        let to = meta::config_key(group, u64::MAX);
         scan(engine, Table::Meta, &from, &to, |config: ConfigVersion| {
             cache.configs.insert(config.version, Arc::new(config));
             ControlFlow::Continue(())

@@ -46,7 +46,6 @@ pub(super) fn scan(
 pub struct CallCounts {
     /// Calls that have not been answered yet.
     pub inviting: u64,
-    /// Answered calls.
     pub answered: u64,
     /// Tombstones.
     pub finished: u64,

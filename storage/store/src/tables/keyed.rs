@@ -66,7 +66,8 @@ impl KeyedWrites {
         limit: usize,
     ) -> Result<KeyedRecords<R>, StateError> {
         let group = shared.group;
-        let (start, bound) = (whole::<R>(group, &[]), whole::<R>(group, bound));
+        let start = whole::<R>(group, &[]);
+        let bound = whole::<R>(group, bound);
         let prefix = start.len();
         let (from, to) = match order {
             ScanOrder::Forward => (bound, meta::keyspace(group, R::KEYSPACE as u8 + 1).to_vec()),

@@ -39,7 +39,8 @@ impl NumberWrites {
 impl NumberCache {
     pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<Self, StateError> {
         let [from, to] = [0, 1].map(|it| meta::keyspace(group, NumberPage::KEYSPACE as u8 + it));
-        let (range, mut pages) = (KeyRange { from: &from, to: &to }, Vec::new());
+        let range = KeyRange { from: &from, to: &to };
+        let mut pages = Vec::new();
         let page = |key: &[u8], value: &[u8]| {
             let own = key.get(from.len()..).unwrap_or_default().to_vec();
             Ok((own, Some(decode(Table::Meta, key, value)?)))

@@ -124,7 +124,8 @@ impl StateReader {
         let keyspace =
             super::meta::keyspace(self.shared.group, holdline_model::Keyspace::Standalone as u8);
         let from = keyspace.u16(slot.0).to_vec();
-        let (to, mut records) = (crate::key::after_prefix(&from), Vec::new());
+        let to = crate::key::after_prefix(&from);
+        let mut records = Vec::new();
         super::cache::scan(self.shared.raw_engine(), Table::Meta, &from, &to, |record| {
             records.push(record);
             ControlFlow::Continue(())
@@ -264,7 +265,6 @@ impl StateReader {
         RollupTable { shared: Arc::clone(&self.shared) }
     }
 
-    /// Returns the CDR retention state.
     #[must_use]
     pub fn cdr_retention(&self) -> CdrRetention {
         self.shared.cache().retention.clone()
@@ -312,7 +312,8 @@ impl StateReader {
     /// Reclaims the index entries of purged CDRs. They are spread over the whole index, so all of
     /// it is rewritten.
     pub fn compact_cdr_index(&self) -> Result<(), StateError> {
-        let (engine, group) = (self.shared.raw_engine(), self.shared.group);
+        let engine = self.shared.raw_engine();
+        let group = self.shared.group;
         let (from, to) = group_range(group);
         engine.set_index_floor(group, cdr_index::floor(self.cdr_retention().floor));
         Ok(engine.compact(Table::CdrIndex, KeyRange { from: &from, to: &to })?)
@@ -333,7 +334,8 @@ impl StateReader {
         let (from, to) = group_range(self.shared.group);
         let from = after.map_or(from, |aor| successor(&users::key(self.shared.group, aor)));
         let mut page = UserPage::default();
-        let (engine, range) = (self.shared.raw_engine(), KeyRange { from: &from, to: &to });
+        let engine = self.shared.raw_engine();
+        let range = KeyRange { from: &from, to: &to };
         scan_by(engine, Table::Users, range, users::decode, |user| {
             if page.users.len() == limit {
                 page.next = page.users.last().map(|last| last.aor.clone());

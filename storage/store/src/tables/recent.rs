@@ -59,7 +59,8 @@ mod tests {
 
     #[test]
     fn a_lookup_removes_the_record() {
-        let (mut recent, id) = (RecentCalls::default(), call_id(1, 7));
+        let mut recent = RecentCalls::default();
+        let id = call_id(1, 7);
         recent.written(id, record(7, Phase::Answered));
         assert_eq!(recent.take(id), record(7, Phase::Answered));
         assert_eq!(recent.take(id), None);
@@ -67,7 +68,8 @@ mod tests {
 
     #[test]
     fn a_finished_or_deleted_call_is_evicted() {
-        let (mut recent, id) = (RecentCalls::default(), call_id(1, 7));
+        let mut recent = RecentCalls::default();
+        let id = call_id(1, 7);
         recent.written(id, record(7, Phase::Answered));
         recent.written(id, record(7, Phase::Finished));
         assert_eq!(recent.take(id), None);
@@ -78,7 +80,8 @@ mod tests {
 
     #[test]
     fn the_newest_record_wins_over_both_generations() {
-        let (mut recent, id) = (RecentCalls::default(), call_id(1, 7));
+        let mut recent = RecentCalls::default();
+        let id = call_id(1, 7);
         recent.written(id, record(7, Phase::Inviting));
         for nonce in 100..100 + GENERATION as u64 {
             recent.written(call_id(1, nonce), record(nonce, Phase::Inviting));

@@ -86,7 +86,8 @@ impl RegistrarWrites {
     ) -> Result<Vec<(Millis, Aor)>, StateError> {
         let (from, _) = group_range(shared.group);
         let to = binding_ends::end(shared.group, up_to);
-        let (mut entries, mut malformed) = (Vec::new(), None);
+        let mut entries = Vec::new();
+        let mut malformed = None;
         let range = KeyRange { from: &from, to: &to };
         let table = Table::BindingEnds;
         shared.raw_engine().scan(table, range, ScanOrder::Forward, &mut |key, _| {

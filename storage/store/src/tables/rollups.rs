@@ -24,14 +24,12 @@ pub struct RollupTable {
 }
 
 impl RollupTable {
-    /// Returns a rollup.
     pub fn read<T: DeserializeOwned>(&self, tier: u8, at: Millis) -> Result<Option<T>, StateError> {
         let key = rollup_key(self.shared.group, tier, at.0);
         let bytes = self.shared.raw_engine().get(Table::Vote, &key)?;
         bytes.map(|bytes| decode(Table::Vote, &key, &bytes)).transpose()
     }
 
-    /// Writes a rollup.
     pub fn write<T: Serialize>(&self, tier: u8, at: Millis, value: &T) -> Result<(), StateError> {
         let table = Table::Vote;
         let bytes = codec::encode(value).map_err(|cause| StateError::Encode { table, cause })?;

@@ -59,14 +59,16 @@ impl StateShared {
         &self,
         install: impl FnOnce() -> Result<(), E>,
     ) -> Result<Result<(), E>, StateError> {
-        let (engine, group) = (self.raw_engine(), self.group);
+        let engine = self.raw_engine();
+        let group = self.group;
         let _guard = self.indexing();
         self.holdings().begin_to_replace();
         let installed = install();
         let held = CdrHoldings::load(engine, group)?;
         self.holdings().replace(held);
         if installed.is_ok() {
-            let (cache, limits) = (RecordCache::load(engine, group)?, limits::load(engine, group)?);
+            let cache = RecordCache::load(engine, group)?;
+            let limits = limits::load(engine, group)?;
             *self.cache_mut() = cache;
             *self.limits_slot() = Some(limits);
             self.recent().clear();

@@ -55,7 +55,8 @@ fn put(store: &StateStore, id: CallId, phase: Phase, mark: &[u8]) -> Result<(), 
 fn commits_are_buffered_until_a_scan_or_an_unbuffered_write() {
     let engine = MemoryEngine::new();
     let (store, _dir) = open(&engine);
-    let (reader, id) = (store.reader(), call_id(7, 1));
+    let reader = store.reader();
+    let id = call_id(7, 1);
     put(&store, id, Phase::Inviting, b"1").unwrap();
     put(&store, id, Phase::Answered, b"2").unwrap();
     assert_eq!(written(&engine, id), (None, None), "the commits must still be buffered");
@@ -269,7 +270,8 @@ fn configuration_versions_are_retained_until_deleted() {
 fn a_batch_reads_its_own_writes_and_readers_only_committed_ones() {
     let engine = MemoryEngine::new();
     let (store, _dir) = open(&engine);
-    let (reader, id) = (store.reader(), call_id(7, 1));
+    let reader = store.reader();
+    let id = call_id(7, 1);
     let mut batch = store.batch();
     batch.put_cluster(&cluster()).unwrap();
     batch.put_disabled_trunks(&disabled_trunks()).unwrap();
@@ -314,7 +316,9 @@ fn a_batch_reads_its_own_writes_and_readers_only_committed_ones() {
 #[test]
 fn expiry_entries_merge_with_the_batch_in_time_order() {
     let (store, _dir) = open(&MemoryEngine::new());
-    let (first, second, third) = (call_id(1, 1), call_id(2, 2), call_id(3, 3));
+    let first = call_id(1, 1);
+    let second = call_id(2, 2);
+    let third = call_id(3, 3);
     let mut batch = store.batch();
     for (at, call) in [(30, third), (10, first), (20, second), (40, first)] {
         batch.put_expiry(Millis(at), call).unwrap();
@@ -415,7 +419,8 @@ fn calls_are_listed_by_page_and_by_slot_and_counted() {
     }
     batch.commit(b"1").unwrap();
     let reader = store.reader();
-    let (mut seen, mut after) = (Vec::new(), None);
+    let mut seen = Vec::new();
+    let mut after = None;
     loop {
         let page = reader.calls(after, 3).unwrap();
         assert!(page.calls.len() <= 3);
@@ -452,7 +457,8 @@ fn cdrs_are_filtered_and_read_by_cursor() {
     batch.commit(b"1").unwrap();
     let reader = store.reader();
     let read_all = |mut query: CdrQuery| {
-        let (mut ended, mut pages) = (Vec::new(), 0);
+        let mut ended = Vec::new();
+        let mut pages = 0;
         loop {
             let page = reader.cdrs(&query).unwrap();
             ended.extend(page.cdrs.iter().map(|cdr| cdr.ended_at.0 / 100));
@@ -469,7 +475,8 @@ fn cdrs_are_filtered_and_read_by_cursor() {
     assert_eq!(read_all(tenant.clone()).0, [3, 6, 9, 12, 15, 18]);
     let (ended, pages) = read_all(CdrQuery { scan_limit: 4, ..tenant });
     assert_eq!((ended, pages), (vec![3, 6, 9, 12, 15, 18], 5));
-    let (ended_from, ended_before) = (Some(Millis(400)), Some(Millis(700)));
+    let ended_from = Some(Millis(400));
+    let ended_before = Some(Millis(700));
     assert_eq!(read_all(CdrQuery { ended_from, ended_before, ..CdrQuery::default() }).0, [4, 5, 6]);
 }
 

@@ -26,7 +26,8 @@ use crate::report::Sample;
 const GRACE: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
-    let (seconds, bytes) = (args.value(args.seconds, 8, 3), args.proposal_bytes);
+    let seconds = args.value(args.seconds, 8, 3);
+    let bytes = args.proposal_bytes;
     for _ in 0..args.value(args.runs, 3, 1) {
         for engine in ["disk", "memory"] {
             for writers in args.list(&args.writers, &[1, 16, 64, 256], &[1, 64]) {
@@ -46,7 +47,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
 async fn measure(engine: &str, writers: u32, seconds: u32, bytes: u32) -> Result<Sample> {
     let site = Site::claim(3)?;
     let directory = tempfile::Builder::new().prefix("holdline-store-").tempdir()?;
-    let (mut nodes, mut outputs) = (Vec::new(), Vec::new());
+    let mut nodes = Vec::new();
+    let mut outputs = Vec::new();
     for id in 1..=3 {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["store-node", &format!("--id={id}"), &format!("--engine={engine}")]);

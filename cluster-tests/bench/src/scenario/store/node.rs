@@ -54,7 +54,8 @@ pub(crate) async fn run(args: &NodeArgs) -> Result<()> {
         tuning: RaftTuning::default(),
         connect: Connect::default(),
     };
-    let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let cancel = CancellationToken::new();
     let node = RaftNode::start(options, storage(args)?, tasks.clone(), cancel).await?;
     tasks.spawn(Server::builder().add_routes(node.routes).serve_with_incoming(incoming));
 

@@ -86,7 +86,8 @@ fn register(writer: u32, bytes: usize) -> Result<Command> {
 }
 
 fn command(writer: u32, request: u64, padding: usize) -> Result<Command> {
-    let (cseq, at) = (u32::try_from(request)?, Millis(1_000));
+    let cseq = u32::try_from(request)?;
+    let at = Millis(1_000);
     let address = ([127, 0, 0, 1], 5060).into();
     let binding = Binding {
         key: "one".to_owned(),

@@ -19,15 +19,18 @@ fn phones(site: &Site) -> [SocketAddr; 2] {
 
 /// Returns the configuration of the phones' trunks.
 pub(crate) fn config(site: &Site) -> String {
-    let ([caller, callee], relay) = (phones(site), "media = \"relay\"");
+    let [caller, callee] = phones(site);
+    let relay = "media = \"relay\"";
     trunk_config("31", caller, relay) + &trunk_config("32", callee, relay)
 }
 
 /// Runs the phase, and returns a sentence with its result. Fails if the audio does not resume.
 pub(crate) async fn play(stage: &mut Stage, screen: &Screen) -> Result<String> {
     screen.step(&format!("{TITLE}: sending a tone in both directions"));
-    let (clock, [caller, callee]) = (AudioClock::start()?, phones(stage.cluster.site()));
-    let (caller, callee) = (AudioPhone::bind(&clock, caller)?, AudioPhone::bind(&clock, callee)?);
+    let clock = AudioClock::start()?;
+    let [caller, callee] = phones(stage.cluster.site());
+    let caller = AudioPhone::bind(&clock, caller)?;
+    let callee = AudioPhone::bind(&clock, callee)?;
     let node = stage.choose(Victim::Follower).await?;
     let address = stage.cluster.sip(node);
     let call = Conversation::start((&caller, &callee), "32001", address).await?;

@@ -164,7 +164,8 @@ async fn keep(screen: &Screen, stage: &Stage) {
     let holdline = stage.cluster.program().display();
     screen.line("\nThe cluster is still running (--keep). Press Ctrl-C to stop it.");
     for node in stage.cluster.nodes() {
-        let (sip, admin) = (stage.cluster.sip(node.id), stage.cluster.admin(node.id));
+        let sip = stage.cluster.sip(node.id);
+        let admin = stage.cluster.admin(node.id);
         let pid = node.pid().unwrap_or_default();
         screen.line(&format!(
             "  node {}: SIP {sip}, admin API {}, PID {pid}",

@@ -45,7 +45,8 @@ impl Row {
             || "no call was waiting for a response".to_owned(),
             |first| format!("first response after {} ms", first.as_millis()),
         );
-        let (calls, harmed) = (verdict.report.calls, verdict.report.harmed());
+        let calls = verdict.report.calls;
+        let harmed = verdict.report.harmed();
         format!("killed {killed} with {calls} active calls: {harmed} harmed, {takeover}")
     }
 

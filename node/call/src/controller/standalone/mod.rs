@@ -170,7 +170,8 @@ impl Standalone {
         }
         if self.remove_at().is_some_and(|at| at <= cx.now) && !self.commits.is_removing {
             self.end(cx, SubscriptionEnd::Expired);
-            (self.commits.is_removing, self.commits.is_dirty) = (true, true);
+            self.commits.is_removing = true;
+            self.commits.is_dirty = true;
         }
         self.commit(cx, start);
         CallFate::Keep
@@ -196,10 +197,14 @@ impl Standalone {
         if !is_due || commits.in_flight.is_some() {
             return;
         }
-        (commits.is_dirty, commits.at, commits.in_flight) = (false, None, Some(commits.held.len()));
+        commits.is_dirty = false;
+        commits.at = None;
+        commits.in_flight = Some(commits.held.len());
         let call = &mut self.record.call;
-        (call.step, call.epoch) = (call.step.next(), commits.epoch);
-        let (id, step) = (call.call, call.step);
+        call.step = call.step.next();
+        call.epoch = commits.epoch;
+        let id = call.call;
+        let step = call.step;
         let change = match commits.bounds {
             _ if commits.is_removing => StandaloneChange::Remove,
             Some(bounds) => StandaloneChange::Create(self.record.clone(), bounds),
@@ -224,7 +229,8 @@ impl Standalone {
             Err(Undecided) => {
                 let factor = 1 << commits.retries.min(super::MAX_DOUBLINGS);
                 commits.at = Some(cx.now + cx.env.options.propose_retry.saturating_mul(factor));
-                (commits.is_dirty, commits.retries) = (true, commits.retries.saturating_add(1));
+                commits.is_dirty = true;
+                commits.retries = commits.retries.saturating_add(1);
                 CallFate::Keep
             }
             Ok(Reply::Rejected(_)) => {
@@ -237,7 +243,8 @@ impl Standalone {
             }
             Ok(_) if commits.is_removing => CallFate::Forget,
             Ok(_) => {
-                (commits.bounds, commits.retries) = (None, 0);
+                commits.bounds = None;
+                commits.retries = 0;
                 let covered = if commits.is_dirty { covered } else { commits.held.len() };
                 let later = commits.held.split_off(covered);
                 let sends = std::mem::replace(&mut commits.held, later).into_iter();
@@ -267,7 +274,8 @@ impl Standalone {
         let Some(tag) = tag.filter(|tag| self.record.call.identifiers().has(tag)) else {
             return cx.out.dropped(DropReason::Forged);
         };
-        let (method, cseq) = (request.message.method().clone(), request.message.cseq().number);
+        let method = request.message.method().clone();
+        let cseq = request.message.cseq().number;
         let (leg, expected) = match tag.kind == IdentifierKind::CallerTag {
             true => (Some(LegId::Inbound), Method::Subscribe),
             false => (self.notifier(cx, &request), Method::Notify),
@@ -287,7 +295,8 @@ impl Standalone {
         }
         let key = Served::Other(cseq);
         let state = &*self.leg(cx, leg).leg;
-        let (is_known, seen) = (state.served(key).is_some(), state.peer.seen_cseq);
+        let is_known = state.served(key).is_some();
+        let seen = state.peer.seen_cseq;
         if is_known {
             return self.leg(cx, leg).on_retransmission(key, &request);
         }
@@ -400,7 +409,8 @@ impl Standalone {
             view.trunk().as_str() == Target::USERS
                 || is_from(cx.env, view, came, [Some(known.flow), None])
         };
-        let (flow, reach) = (came.unwrap_or(known.flow), view.reach(cx.env.hosts()));
+        let flow = came.unwrap_or(known.flow);
+        let reach = view.reach(cx.env.hosts());
         let target = dialog::new_target(known, message, flow, reach).filter(|_| may_move(flow));
         if let Some((target, dialog)) = target.zip(self.dialog_mut(id)) {
             dialog.retarget(&target);
@@ -418,7 +428,8 @@ impl Standalone {
                 !is_active || matches!(why, SubscriptionEnd::Rejected | SubscriptionEnd::TimedOut);
         }
         if is_active {
-            (subscription.state, self.record.expires) = (SubscriptionState::Ended(why), cx.now);
+            subscription.state = SubscriptionState::Ended(why);
+            self.record.expires = cx.now;
             self.commits.is_dirty = true;
             cx.out.event(Event::SubscriptionEnded { why });
         }

@@ -130,7 +130,8 @@ impl Standalone {
         response: &Message,
     ) -> bool {
         let call = &mut self.record.call;
-        let (view, next) = (LegView::of(call, LegId::Outbound(attempt)), call.round().end);
+        let view = LegView::of(call, LegId::Outbound(attempt));
+        let next = call.round().end;
         let Some(target) = view.target.filter(|_| call.targets.len() < limits::MAX_TARGETS) else {
             return false;
         };
@@ -184,7 +185,8 @@ impl Standalone {
     fn respond_initially(&mut self, cx: &mut Ctx<'_>, status: u16, content: Option<&Message>) {
         self.dialing = None;
         let call = &self.record.call;
-        let (key, tag) = (Served::Other(call.admission.cseq), call.identifiers().caller_tag());
+        let key = Served::Other(call.admission.cseq);
+        let tag = call.identifiers().caller_tag();
         let mut leg = self.leg(cx, LegId::Inbound);
         let Some(served) = leg.leg.served(key) else { return };
         let response =
@@ -200,7 +202,8 @@ impl Standalone {
         let call = &mut self.record.call;
         let leg = call.legs.iter_mut().find(|leg| leg.id == id);
         let Some((subscription, leg)) = pending.zip(leg) else { return };
-        (subscription.state, leg.dialog) = (SubscriptionState::Active, dialog.map(Box::new));
+        subscription.state = SubscriptionState::Active;
+        leg.dialog = dialog.map(Box::new);
         *Side::Callee.of_mut(&mut call.ends) = Some(id);
     }
 
@@ -216,7 +219,8 @@ impl Standalone {
     /// Returns the outbound leg of a request. A NOTIFY that overtakes the 2xx creates the dialog
     /// (RFC 6665 section 4.1.2.4).
     pub(super) fn notifier(&mut self, cx: &Ctx<'_>, request: &ReceivedRequest) -> Option<LegId> {
-        let (call, ReceivedRequest { flow, message }) = (&self.record.call, request);
+        let call = &self.record.call;
+        let ReceivedRequest { flow, message } = request;
         if self.subscription_state()? != SubscriptionState::Pending
             || *message.method() != Method::Notify
         {
@@ -227,7 +231,8 @@ impl Standalone {
             .filter(|it| it.is_dialog_of(message) && is_from(cx.env, *it, *flow, [None, None]));
         // Several devices may share a host.
         let view = views.min_by_key(|it| it.invite_flow().peer != flow.peer)?;
-        let (id, known) = (view.id, view.outbound_dialog(message, cx.env.hosts())?);
+        let id = view.id;
+        let known = view.outbound_dialog(message, cx.env.hosts())?;
         let route_set: Vec<String> =
             message.record_routes().into_iter().map(str::to_owned).collect();
         let reach = view.reach(cx.env.hosts());

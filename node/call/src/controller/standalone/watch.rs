@@ -139,8 +139,8 @@ impl Standalone {
 
     fn notify(&mut self, cx: &mut Ctx<'_>, watch: Watch) {
         let left = self.record.expires.since(cx.now).div_ceil(1_000);
-        let (kind, body) =
-            (RequestKind::Own(watch.sent), document(&self.record.call.admission.to, &watch));
+        let kind = RequestKind::Own(watch.sent);
+        let body = document(&self.record.call.admission.to, &watch);
         let Some(subscription) = &mut self.record.subscription else { return };
         let state = match subscription.state {
             SubscriptionState::Pending | SubscriptionState::Active => {
@@ -198,7 +198,8 @@ fn document(entity: &str, watch: &Watch) -> String {
     );
     for WatchedDialog { state, call, party } in &watch.dialogs {
         let direction = if party.is_some() { "recipient" } else { "initiator" };
-        let (party, state) = (party.map_or(0, |it| u16::from(it) + 1), state.as_str());
+        let party = party.map_or(0, |it| u16::from(it) + 1);
+        let state = state.as_str();
         // Writing to a `String` cannot fail.
         _ = writeln!(
             text,

@@ -108,7 +108,9 @@ impl World {
         for (left, turn) in (1..=pending.len()).rev().zip(0..) {
             let (from, datagram) = pending.remove(order % left);
             order /= left;
-            let (at, to, bytes) = (self.now, datagram.to, datagram.bytes);
+            let at = self.now;
+            let to = datagram.to;
+            let bytes = datagram.bytes;
             self.at(turn * REORDER_GAP_MS, Due::ToSwitch(from, to, bytes.clone()));
             self.trace.push(TraceEntry::Peer { at, from, to, bytes, arrives: true });
         }

@@ -289,7 +289,8 @@ proptest! {
 
     #[test]
     fn the_order_of_arguments_does_not_matter((slots, nodes) in any_cluster()) {
-        let (mut turned, mut round) = (slots.clone(), nodes.clone());
+        let mut turned = slots.clone();
+        let mut round = nodes.clone();
         turned.reverse();
         round.rotate_left(nodes.len() / 2);
         prop_assert_eq!(plan(&slots, &nodes, &OPTIONS), plan(&turned, &round, &OPTIONS));

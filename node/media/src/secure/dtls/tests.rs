@@ -141,7 +141,8 @@ fn shake_with_openssl(is_client: bool, key: &str, hash: &str) {
 
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut dtls = Dtls::new(&OURS.0, is_client, peer, Instant::now()).unwrap();
-    let (mut remote, mut buffer) = (None, [0; 2048]);
+    let mut remote = None;
+    let mut buffer = [0; 2048];
     while !dtls.is_complete || printed("Keying material: ").is_none() {
         assert!(Instant::now() < deadline, "{}", fs::read_to_string(&log).unwrap());
         if let Ok((length, from)) = socket.recv_from(&mut buffer) {

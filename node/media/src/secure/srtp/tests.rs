@@ -48,7 +48,8 @@ fn a_packet_matches_the_reference_implementation() {
 fn the_rollover_counter_is_found_in_the_middle_of_a_stream() {
     for (counter, most_lost) in [(0, 0), (1, 0), (11, 2), (31, 7), (32, 0), (400, 92), (4095, 1016)]
     {
-        let (mut receiver, start) = (srtp(), counter << 16 | 40_000);
+        let mut receiver = srtp();
+        let start = counter << 16 | 40_000;
         let mut packets = stream(start).zip(start..);
         let mut receive = || {
             let (mut packet, index) = packets.next().unwrap();
@@ -85,7 +86,8 @@ fn a_stream_is_found_again_after_a_long_gap_and_its_past_stays_rejected() {
 
 #[test]
 fn replays_are_rejected_until_the_key_changes() {
-    let (mut sender, mut receiver) = (srtp(), srtp());
+    let mut sender = srtp();
+    let mut receiver = srtp();
     let packet = protect(&mut sender, 1, 9).unwrap();
     let plain = vec![0x80, 201, 0, 2, 0, 0, 0, 1, 1, 2, 3, 4];
     let mut report = plain.clone();
@@ -116,7 +118,8 @@ fn an_index_is_never_used_twice() {
 
 #[test]
 fn the_number_of_sources_is_bounded() {
-    let (mut sender, mut receiver) = (srtp(), srtp());
+    let mut sender = srtp();
+    let mut receiver = srtp();
     for ssrc in 0..MAX_OUTBOUND_SOURCES as u32 {
         receiver.unprotect_rtp(&mut protect(&mut sender, ssrc, 1).unwrap()).unwrap();
     }
@@ -131,8 +134,10 @@ proptest! {
     fn any_jumps_give_fresh_packets_that_a_receiver_follows(
         jumps in vec(prop_oneof![any::<i16>(), -3..3i16, Just(i16::MAX), Just(i16::MIN)], 1..60),
     ) {
-        let (mut sender, mut receiver) = (srtp(), srtp());
-        let (mut sequence, mut seen) = (0u16, Vec::new());
+        let mut sender = srtp();
+        let mut receiver = srtp();
+        let mut sequence = 0u16;
+        let mut seen = Vec::new();
         for jump in jumps {
             sequence = sequence.wrapping_add_signed(jump);
             let Ok(mut packet) = protect(&mut sender, 1, sequence.into()) else { continue };

@@ -156,7 +156,8 @@ fn an_unusable_or_excluded_trunk_is_never_selected() {
 
 #[test]
 fn an_emergency_call_carries_no_parameter_that_routes_it_to_another_number() {
-    let (routing, from) = (routing(Policy::InOrder, WhenDown::Try), trunk("from", 9));
+    let routing = routing(Policy::InOrder, WhenDown::Try);
+    let from = trunk("from", 9);
     let request = request("sip:112;npdi;rn=+1900555@h");
     let request = TrunkRequest { from: Some(&from), is_emergency: true, ..request };
     let choice = selector(&[]).choose(&routing, &crate::NoNames, &request);
@@ -238,8 +239,10 @@ fn rate_decks_order_and_exclude_trunks() {
     ];
     let decks = decks.map(|(name, rate, file)| {
         let deck = holdline_deck::import(file.as_bytes(), Default::default(), None, Millis(0));
-        let (table, exchange_rate) = (deck.unwrap().table.into(), rate.parse().ok());
-        let (version, currency) = (holdline_deck::rates_id(file.as_bytes()), None);
+        let table = deck.unwrap().table.into();
+        let exchange_rate = rate.parse().ok();
+        let version = holdline_deck::rates_id(file.as_bytes());
+        let currency = None;
         (
             name.into(),
             crate::RateDeck { name: name.into(), version, table, exchange_rate, currency },
@@ -264,7 +267,8 @@ fn rate_decks_order_and_exclude_trunks() {
         assert_eq!(chosen(&mut selector(&[]), &routing, &request), want, "{uri}");
     }
     // A ported number is rated by its routing number, and a parameter in the URI alone is ignored.
-    let (uri, ported) = ("sip:+4940;rn=+331@h", crate::RouteBy::Ported(Some("+331".into())));
+    let uri = "sip:+4940;rn=+331@h";
+    let ported = crate::RouteBy::Ported(Some("+331".into()));
     for (route_by, want) in [(Some(&ported), "b a spare"), (None, "a")] {
         let origin = CallOrigin { route_by, ..CallOrigin::default() };
         let request = TrunkRequest { origin, ..request(uri) };
@@ -315,7 +319,8 @@ fn trunk_rules_do_not_change_112_or_911_even_if_unconfigured() {
 
 #[test]
 fn a_carrier_prices_the_jurisdiction_of_the_caller_id_that_it_is_shown() {
-    let (alabama, illinois) = ("+12515550100", "+13125550100");
+    let alabama = "+12515550100";
+    let illinois = "+13125550100";
     let mut carrier = trunk("a", 1);
     carrier.policy.outbound.caller_ids = Some([alabama, illinois].into_iter().collect());
     carrier.policy.outbound.default_caller_id = Some(alabama.to_owned());
@@ -324,7 +329,8 @@ fn a_carrier_prices_the_jurisdiction_of_the_caller_id_that_it_is_shown() {
     let file = b"code,inter,intra,ij\n1205,0.005,0.05,0.02\n";
     let table =
         holdline_deck::import(file, Default::default(), None, Millis(0)).unwrap().table.into();
-    let (name, version) = ("a".into(), holdline_deck::rates_id(file));
+    let name = "a".into();
+    let version = holdline_deck::rates_id(file);
     let deck = crate::RateDeck { name, version, table, exchange_rate: None, currency: None };
     let any = Route { trunks: vec!["a".into()], ..Route::default() };
     let routing = Routing::new(vec![carrier], vec![any]).unwrap();

@@ -60,7 +60,8 @@ fn start_lines_are_the_same() {
 #[test]
 fn values_are_the_same() {
     for text in PLAIN {
-        let (ours, other) = (parsed(text), parse_with_rsip(text));
+        let ours = parsed(text);
+        let other = parse_with_rsip(text);
         assert_eq!(ours.call_id(), other.call_id_header().unwrap().value());
         assert_eq!(ours.from().raw, other.from_header().unwrap().value().as_bytes());
         assert_eq!(ours.to().raw, other.to_header().unwrap().value().as_bytes());
@@ -73,7 +74,8 @@ fn values_are_the_same() {
 #[test]
 fn typed_views_are_the_same() {
     for text in PLAIN {
-        let (ours, other) = (parsed(text), parse_with_rsip(text));
+        let ours = parsed(text);
+        let other = parse_with_rsip(text);
         assert_views(&ours, &other);
     }
 }

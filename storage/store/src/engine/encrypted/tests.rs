@@ -189,7 +189,8 @@ fn put_one(engine: &EncryptedEngine, table: Table, value: &[u8]) {
 #[test]
 fn by_default_only_values_with_sdes_keys_are_encrypted() {
     let inner = MemoryEngine::new();
-    let (writer, restarted) = (sdes_engine(&inner, 1, 1), sdes_engine(&inner, 1, 2));
+    let writer = sdes_engine(&inner, 1, 1);
+    let restarted = sdes_engine(&inner, 1, 2);
     fill(&writer);
     for table in Table::ALL {
         assert_eq!(all(&inner, table), all(&restarted, table), "{table:?}");

@@ -17,7 +17,8 @@ pub(crate) fn token() -> ApiToken {
 }
 
 pub(crate) fn call_key() -> (IdempotencyRecord, IdempotencyExpiry) {
-    let (attempt, at) = (1, Millis(2));
+    let attempt = 1;
+    let at = Millis(2);
     let state = AttemptState::Placed(super::call_id(7, attempt));
     let record = IdempotencyRecord { attempt, fingerprint: [7; 32], at, state };
     (record, IdempotencyExpiry { number: 4, oldest: 3, key: [8; 32], attempt, at })
@@ -64,7 +65,8 @@ pub(crate) fn tenants() -> DefinedTenants {
 }
 
 pub(super) fn commands() -> [(&'static str, Command); 9] {
-    let (headers, body) = (vec![("a".into(), "b".into())], Some("c".into()));
+    let headers = vec![("a".into(), "b".into())];
+    let body = Some("c".into());
     let state = AttemptState::Completed { status: 200, headers, body };
     let record = IdempotencyRecord { attempt: 1, fingerprint: [7; 32], at: Millis(2), state };
     let cdrs = vec![holdline_model::privacy::CdrErasure {

@@ -44,8 +44,10 @@ pub(crate) fn table() -> AlarmTable {
 }
 
 pub(super) fn commands() -> [(&'static str, Command); 5] {
-    let (at, finding) = (Millis(5), event().alarm.finding);
-    let (end, receivers) = (vec![finding.key.clone()], ["r".into()].into());
+    let at = Millis(5);
+    let finding = event().alarm.finding;
+    let end = vec![finding.key.clone()];
+    let receivers = ["r".into()].into();
     let review = AlarmReview { revision: 1, at, begin: vec![finding], end, receivers };
     [
         ("review_alarms", AlarmCommand::Review(review)),

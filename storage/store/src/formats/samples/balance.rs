@@ -7,7 +7,9 @@ use holdline_model::limit::LimitReason;
 use holdline_model::{Millis, Money, Name};
 
 pub(super) fn limits() -> BTreeMap<Name, SpendLimits> {
-    let (credit, daily, low_balance) = (Some(Money::ONE), Some(Money(2)), Some(Money(3)));
+    let credit = Some(Money::ONE);
+    let daily = Some(Money(2));
+    let low_balance = Some(Money(3));
     let limits = SpendLimits { currency: "EUR".parse().ok(), credit, daily, low_balance };
     BTreeMap::from([("prepaid".into(), limits)])
 }
@@ -18,7 +20,8 @@ pub(super) fn top_up() -> TopUp {
 }
 
 pub(super) fn funds() -> Box<Funds> {
-    let (until, exhausted) = (Some(Millis(9000)), Some(LimitReason::Balance));
+    let until = Some(Millis(9000));
+    let exhausted = Some(LimitReason::Balance);
     let held = Reservation { party: Some(1), amount: Money(7), paid_ms: 6000, until, exhausted };
     Box::new(Funds { reservations: vec![held], checked_at: 8 })
 }

@@ -6,7 +6,8 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
     let Admission { tenant, trunk, from, to, call_id, branch, from_tag, cseq, flow, .. } =
         call(call_id(7, 1), Phase::Inviting).admission;
     let invite = Bytes::from_static(b"INVITE");
-    let (targets, answer_by) = (vec![target()], Millis(61_000));
+    let targets = vec![target()];
+    let answer_by = Millis(61_000);
     let admit = Admit {
         tenant,
         trunk,
@@ -114,7 +115,9 @@ fn dialing_changes() -> Vec<(&'static str, CallChange)> {
 }
 
 fn session_changes() -> Vec<(&'static str, CallChange)> {
-    let (exchange, leg, targets) = (EXCHANGE, EXCHANGE.from, [Some(new_target()), None]);
+    let exchange = EXCHANGE;
+    let leg = EXCHANGE.from;
+    let targets = [Some(new_target()), None];
     let [request, response, ack] = ["INVITE", "200", "ACK"].map(Bytes::from);
     let sdp = ["v=0 offer", "v=0 answer"].map(Bytes::from);
     let reinviting = Reinviting { exchange, flow: dialog().flow, request };
@@ -154,7 +157,8 @@ fn session_changes() -> Vec<(&'static str, CallChange)> {
 }
 
 fn ordered() -> holdline_model::Ordered {
-    let (side, digits) = (holdline_model::Side::Callee, "1w#".to_owned());
+    let side = holdline_model::Side::Callee;
+    let digits = "1w#".to_owned();
     holdline_model::Ordered {
         id: 7,
         order: holdline_model::program::Order::Digits { side, digits },

@@ -34,7 +34,8 @@ pub(crate) fn suspension() -> Suspension {
 }
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
-    let (at, failures) = (Millis(1000), vec![("trunk a".into(), 3)]);
+    let at = Millis(1000);
+    let failures = vec![("trunk a".into(), 3)];
     let peers = vec![("a".into(), ([192, 0, 2, 1], 5060).into())];
     let all = [
         ("suspend", CustomerCommand::Suspend(user(), suspension())),

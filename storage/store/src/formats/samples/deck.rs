@@ -4,7 +4,9 @@ use holdline_model::deck::*;
 use holdline_model::{Command, Millis};
 
 pub(super) fn commands() -> [(&'static str, Command); 3] {
-    let (id, at, chunk) = (RatesId([7; 16]), Millis(5), RatesChunk("b".into()));
+    let id = RatesId([7; 16]);
+    let at = Millis(5);
+    let chunk = RatesChunk("b".into());
     let seen =
         StoredRates { id, deck: "a".into(), chunks: 3, staged: 2, pinned_for: 4, touched_at: at };
     [

@@ -24,7 +24,8 @@ pub(super) fn call_media() -> Arc<CallMedia> {
         codecs: vec!["PCMA".to_owned()],
         networks: vec!["10.1.0.0/16".parse().unwrap()],
     });
-    let (address, advertised) = (addr(0).ip(), [198, 51, 100, 1].into());
+    let address = addr(0).ip();
+    let advertised = [198, 51, 100, 1].into();
     let legs = vec![LegMedia { leg: LEG, address, advertised, ports: vec![20_000], policy }];
     Arc::new(CallMedia {
         tenant: "acme".into(),
@@ -51,7 +52,8 @@ fn keys() -> DtlsKeys {
 }
 
 pub(crate) fn state() -> MediaState {
-    let (latch, keys) = (Some(latch()), Some(keys()));
+    let latch = Some(latch());
+    let keys = Some(keys());
     MediaState {
         endpoints: vec![LearnedEndpoint { leg: LEG, stream: 3, latch, keys }],
         quality: vec![(LEG, QUALITY)],

@@ -8,7 +8,9 @@ pub(super) fn commands() -> [(&'static str, Command); 1] {
         ["acme", "pbx", "fra", "+49", "limited"].map(Into::into);
     let group =
         RejectedGroup { tenant, trunk, pop, destination, reason, status: 503, has_cdr: true };
-    let (node, incarnation, at) = (NodeId(2), Incarnation(7), Millis(5));
+    let node = NodeId(2);
+    let incarnation = Incarnation(7);
+    let at = Millis(5);
     let counts = RejectedCounts([(group, 39)].into());
     let command = CountRejected { node, incarnation, batch: 3, at, counts };
     [("count_rejected", Command::CountRejected(Box::new(command)))]

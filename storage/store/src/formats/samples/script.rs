@@ -26,7 +26,8 @@ fn verbs() -> Vec<Verb> {
         time_limit: Some(Duration::from_secs(600)),
         action: Some(endpoint()),
     };
-    let (pause, reject) = (Verb::Pause(Duration::from_secs(2)), Verb::Reject { is_busy: true });
+    let pause = Verb::Pause(Duration::from_secs(2));
+    let reject = Verb::Reject { is_busy: true };
     vec![Verb::Dial(dial), pause, Verb::Redirect(endpoint()), reject, Verb::Hangup]
 }
 
@@ -39,9 +40,11 @@ pub(super) fn program() -> Box<Program> {
         fallback_to: party.clone(),
         timeout: Duration::from_secs(5),
     };
-    let (status, duration) = (CallStatus::Completed, Duration::from_secs(9));
+    let status = CallStatus::Completed;
+    let duration = Duration::from_secs(9);
     let dialed = Some(DialOutcome { status, sip_status: 200, party, duration });
-    let (by, disposition) = (HangupBy::Callee, Disposition::Busy);
+    let by = HangupBy::Callee;
+    let disposition = Disposition::Busy;
     Box::new(Program {
         tenant: "acme".into(),
         origin: Origin::Api,

@@ -14,7 +14,8 @@ pub(crate) fn record(id: CallId) -> StandaloneRecord {
 }
 
 pub(super) fn commands() -> [(&'static str, Command); 3] {
-    let (id, bounds) = (call_id(7, 0xbeef), SubscriptionBounds { per_user: 2, per_tenant: 3 });
+    let id = call_id(7, 0xbeef);
+    let bounds = SubscriptionBounds { per_user: 2, per_tenant: 3 };
     [
         ("create_standalone", StandaloneChange::Create(record(id), bounds)),
         ("update_standalone", StandaloneChange::Update(record(id))),

@@ -12,7 +12,9 @@ use super::call_id;
 const ID: EventId = EventId { index: 4711, position: 3, number: 1 };
 
 pub(crate) fn events() -> [Event; 7] {
-    let (price, currency, cause) = (Some(Money(7)), "EUR".parse().ok(), Some("canceled".into()));
+    let price = Some(Money(7));
+    let currency = "EUR".parse().ok();
+    let cause = Some("canceled".into());
     let call = CallEvent {
         call: call_id(7, 1),
         kind: CallEventKind::Completed,
@@ -57,7 +59,8 @@ pub(crate) fn records() -> (EventRing, StreamInterests, TakeoverCursor, PartyPri
 }
 
 pub(super) fn commands() -> [(&'static str, Command); 3] {
-    let (at, calls) = (Millis(5), vec![call_id(7, 1)]);
+    let at = Millis(5);
+    let calls = vec![call_id(7, 1)];
     let batch = TakenOver { slot: SlotId(7), epoch: Epoch(2), at, calls };
     [
         ("listen", StreamCommand::Listen { scope: Some("acme".into()), until: at }),

@@ -36,7 +36,8 @@ pub(super) fn transfer() -> Transfer {
 }
 
 pub(super) fn transfers() -> Transfers {
-    let (outcome, notice) = (Some(200), Some(NOTICE));
+    let outcome = Some(200);
+    let notice = Some(NOTICE);
     let party = ChargedParty {
         charge: charge(),
         tried: 2..4,
@@ -63,7 +64,9 @@ pub(super) fn transfers() -> Transfers {
 }
 
 pub(super) fn changes() -> [(&'static str, CallChange); 4] {
-    let (side, offer, answer_by) = (Side::Caller, "v=0".into(), Millis(9_000));
+    let side = Side::Caller;
+    let offer = "v=0".into();
+    let answer_by = Millis(9_000);
     let link = Link { side, target: target(), dialog: dialog(), offer, answer_by };
     [
         ("notify", CallChange::Notify(NOTICE)),

@@ -205,7 +205,8 @@ fn save(batch: &mut EngineBatch, group: GroupId, gaps: &[CdrRange]) -> Result<()
 fn cut(gaps: &[CdrRange], bounds: CdrRange) -> Vec<CdrRange> {
     let mut out: Vec<CdrRange> = Vec::new();
     for gap in gaps {
-        let (from, to) = (gap.from.max(bounds.from), gap.to.min(bounds.to));
+        let from = gap.from.max(bounds.from);
+        let to = gap.to.min(bounds.to);
         match out.last_mut() {
             _ if from >= to => {}
             Some(last) if last.to >= from => last.to = to,

@@ -121,7 +121,8 @@ impl GapsNode {
 
     /// Pages through all CDRs. Also returns the error that ended the listing, if any.
     fn list(&self) -> (Vec<Cdr>, Option<CdrReadError>) {
-        let (mut all, mut query) = (Vec::new(), CdrQuery { limit: 3, ..CdrQuery::default() });
+        let mut all = Vec::new();
+        let mut query = CdrQuery { limit: 3, ..CdrQuery::default() };
         loop {
             match self.reader().cdrs(&query) {
                 Ok(page) => {
@@ -206,7 +207,8 @@ enum Step {
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
-    let (node, behind) = (0_usize..3, 1_usize..3);
+    let node = 0_usize..3;
+    let behind = 1_usize..3;
     prop_oneof![
         3 => (0_u32..5).prop_map(Step::Write),
         1 => (0_usize..101).prop_map(Step::Purge),
@@ -257,7 +259,8 @@ proptest! {
 
     #[test]
     fn no_node_returns_a_hole_and_all_converge(steps in prop::collection::vec(any_step(), 1..60)) {
-        let (mut nodes, mut log) = (vec![GapsNode::new(), GapsNode::new(), GapsNode::new()], Vec::new());
+        let mut nodes = vec![GapsNode::new(), GapsNode::new(), GapsNode::new()];
+        let mut log = Vec::new();
         for step in &steps {
             take(step, &mut nodes, &mut log);
             nodes.iter().for_each(|node| check(node, &log));
@@ -276,7 +279,8 @@ proptest! {
 
 /// Returns a node with 40 CDRs, and a node that has installed its snapshot and is missing them.
 fn pair() -> (GapsNode, GapsNode, Vec<Entry>) {
-    let (full, empty) = (GapsNode::new(), GapsNode::new());
+    let full = GapsNode::new();
+    let empty = GapsNode::new();
     let log = vec![Entry::Records(4); 10];
     full.apply(&log);
     empty.install_from(&full);

@@ -87,7 +87,8 @@ pub(crate) fn read(
 ) -> Result<Option<CdrBatch>, StateError> {
     // Leave buffered CDRs for a later request. Writing them out here would make apply wait for this
     // thread.
-    let (engine, group) = (shared.raw_engine(), shared.group);
+    let engine = shared.raw_engine();
+    let group = shared.group;
     let held = shared.holdings().clone();
     let mut to = wanted.to.min(end(engine, group)?);
     // The requester may not have applied a loss yet, and must not take the range for an empty one.
@@ -97,7 +98,8 @@ pub(crate) fn read(
     if wanted.from < held.floor() || wanted.from >= to {
         return Ok(None);
     }
-    let (mut records, mut bytes) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut bytes = 0;
     let keys = (cdrs::key(group, wanted.from), cdrs::key(group, to));
     let range = KeyRange { from: &keys.0, to: &keys.1 };
     engine.scan(Table::Cdrs, range, ScanOrder::Forward, &mut |key, value| {

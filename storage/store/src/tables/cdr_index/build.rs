@@ -65,7 +65,8 @@ pub struct IndexBacklog {
 pub(crate) fn sort_backlog(shared: &StateShared, limit: usize) -> Result<IndexBacklog, StateError> {
     let engine = shared.raw_engine();
     let guard = shared.indexing();
-    let (at, held) = (resume(shared)?, shared.holdings().clone());
+    let at = resume(shared)?;
+    let held = shared.holdings().clone();
     drop(guard);
     let step = IndexBatch::read(shared, at, if engine.may_ingest_index() { limit } else { 0 })?;
     let staged = (step.state.indexed > 0).then(|| engine.stage_index(&mut step.entries()));
@@ -100,12 +101,14 @@ impl IndexBatch {
     fn read(shared: &StateShared, mut at: IndexProgress, limit: usize) -> Result<Self, StateError> {
         // Leave buffered CDRs for the next step. Writing them out would make apply wait for this
         // low-priority thread.
-        let (engine, group) = (shared.raw_engine(), shared.group);
+        let engine = shared.raw_engine();
+        let group = shared.group;
         let hash = TermHasher::new(group, engine.index_key());
         let floor = shared.cache().retention.floor;
         engine.set_index_floor(group, super::floor(floor));
         at.next = at.next.max(floor);
-        let (mut times, mut terms) = (Vec::new(), Vec::new());
+        let mut times = Vec::new();
+        let mut terms = Vec::new();
         let mut state = IndexState { indexed: 0, more: false };
         cdrs::scan(engine, &cdrs::key(group, at.next), &first_missing(shared), |cdr: Cdr| {
             if state.indexed == limit {
@@ -116,9 +119,11 @@ impl IndexBatch {
             times
                 .extend(at.advance(&cdr).map(|bucket| (time_key(group, bucket), id_bytes(cdr.id))));
             hash.of(&cdr, |term, hints| {
-                let (mut all, mut known) = ([0; HINTS], 0);
+                let mut all = [0; HINTS];
+                let mut known = 0;
                 for (place, hint) in all.iter_mut().zip(hints) {
-                    (*place, known) = (*hint, known + 1);
+                    *place = *hint;
+                    known = known + 1;
                 }
                 terms.push((term.entry(cdr.id), all, known));
             });
@@ -193,7 +198,8 @@ pub(crate) fn oldest(
     limit: usize,
     over_gaps: bool,
 ) -> Result<OldestCdrs, StateError> {
-    let (engine, group) = (shared.engine()?, shared.group);
+    let engine = shared.engine()?;
+    let group = shared.group;
     let floor = shared.cache().retention.floor;
     let to = if over_gaps { group_range(group).1 } else { first_missing(shared) };
     let mut oldest = OldestCdrs { before: floor, records: 0 };

@@ -58,9 +58,10 @@ impl Dates {
 
 impl OffsetSpan {
     fn merge(&mut self, other: Self) {
-        (self.lowest, self.highest) =
-            (self.lowest.min(other.lowest), self.highest.max(other.highest));
-        (self.first, self.last) = (self.first.min(other.first), self.last.max(other.last));
+        self.lowest = self.lowest.min(other.lowest);
+        self.highest = self.highest.max(other.highest);
+        self.first = self.first.min(other.first);
+        self.last = self.last.max(other.last);
     }
 }
 

@@ -44,9 +44,11 @@ fn read(
     begin: CdrId,
     gap: Option<CdrRange>,
 ) -> Result<CdrPage, CdrReadError> {
-    let (engine, group) = (shared.engine()?, shared.group);
+    let engine = shared.engine()?;
+    let group = shared.group;
     let hash = TermHasher::new(group, engine.index_key());
-    let (last, found) = (query.after, CdrPage::default());
+    let last = query.after;
+    let found = CdrPage::default();
     let mut page = PageWalk { query, begin, page: found, seen: 0, last, is_full: false };
     if let Some(at) = progress(engine, group, hash.fingerprint())? {
         page.indexed(shared, &hash, &at)?;
@@ -85,7 +87,8 @@ impl PageWalk<'_> {
         at: &IndexProgress,
     ) -> Result<(), StateError> {
         let engine = shared.raw_engine();
-        let (from, before_date) = (self.query.ended_from, self.query.ended_before);
+        let from = self.query.ended_from;
+        let before_date = self.query.ended_before;
         let Some(ended) = at.dates.on_cluster_clock(from, before_date) else { return Ok(()) };
         if from.is_some() {
             self.begin = self.begin.max(first_of(shared, ended.start)?);
@@ -99,7 +102,8 @@ impl PageWalk<'_> {
         if lists.is_empty() {
             return self.scanned(shared, Some(end));
         }
-        let (mut examined, bound) = (0, ENTRIES_PER_RECORD * self.query.scan_limit);
+        let mut examined = 0;
+        let bound = ENTRIES_PER_RECORD * self.query.scan_limit;
         let mut candidate = self.begin;
         rarest_first(&mut lists, engine, candidate, end, &mut examined)?;
         'candidates: while candidate < end {
@@ -254,9 +258,11 @@ impl TermEntries {
         end: CdrId,
         examined: &mut usize,
     ) -> Result<(), StateError> {
-        let (from, to) = (self.term.entry(self.next), self.term.entry(end.min(LAST)));
+        let from = self.term.entry(self.next);
+        let to = self.term.entry(end.min(LAST));
         let mut left = CHUNK_ENTRIES;
-        let (mut last, hint) = (None, self.hint);
+        let mut last = None;
+        let hint = self.hint;
         let range = KeyRange { from: &from, to: &to };
         engine.scan(Table::CdrIndex, range, ScanOrder::Forward, &mut |key, value| {
             left -= 1;
@@ -292,14 +298,16 @@ fn before(id: CdrId) -> CdrId {
 
 /// Returns a lower bound for the IDs of calls that ended at or after `from`.
 fn first_of(shared: &StateShared, from: Millis) -> Result<CdrId, StateError> {
-    let (group, bucket) = (shared.group, from.0 / BUCKET_MS);
+    let group = shared.group;
+    let bucket = from.0 / BUCKET_MS;
     let range = (time_key(group, 0), time_key(group, bucket.saturating_add(1)));
     Ok(first_in(shared, &range.0, &range.1, ScanOrder::Backward)?.unwrap_or(FIRST))
 }
 
 /// Returns an exclusive upper bound for the IDs of calls that ended before `to`, if one is known.
 fn first_beyond(shared: &StateShared, to: Millis) -> Result<Option<CdrId>, StateError> {
-    let (group, bucket) = (shared.group, to.0.div_ceil(BUCKET_MS));
+    let group = shared.group;
+    let bucket = to.0.div_ceil(BUCKET_MS);
     let range = (time_key(group, bucket), time_key(group, u64::MAX));
     first_in(shared, &range.0, &range.1, ScanOrder::Forward)
 }

@@ -173,7 +173,8 @@ fn backlog_ingestion_builds_the_same_index_even_if_a_crash_loses_its_progress() 
     let mut crash = EngineBatch::new();
     crash.put(Table::CdrIndex, super::progress_key(GROUP), early);
     engine.write(crash, Durability::State).unwrap();
-    let (ended_from, ended_before) = (Some(record(10).ended_at), Some(record(150).ended_at));
+    let ended_from = Some(record(10).ended_at);
+    let ended_before = Some(record(150).ended_at);
     let tenant = Some("acme".into());
     let query = CdrQuery { tenant, ended_from, ended_before, ..CdrQuery::default() };
     let expected: Vec<_> = records().filter(|it| query.matches(it)).map(|it| it.id).collect();
@@ -287,7 +288,8 @@ const DECADE_MS: i64 = 315_576_000_000;
 
 /// Returns a CDR that was written while UTC was `offset_ms` ahead of the cluster clock.
 fn dated(n: u64, offset_ms: i64) -> Cdr {
-    let (cdr, utc_offset) = (record(n), UtcOffset(offset_ms));
+    let cdr = record(n);
+    let utc_offset = UtcOffset(offset_ms);
     Cdr { ended_at: utc_offset.to_utc(cdr.ended_at), utc_offset, ..cdr }
 }
 
@@ -297,13 +299,15 @@ fn cdrs_dated_in_the_future_block_neither_purges_nor_the_time_index() {
     let records: Vec<_> = (0..600).map(|n| dated(n, if n < 3 { DECADE_MS } else { 0 })).collect();
     put(&store, records.clone());
     let reader = store.reader();
-    let (before, now) = (records[4].ended_at, records[599].ended_at);
+    let before = records[4].ended_at;
+    let now = records[599].ended_at;
     let clock = ClockReading { now, offset: UtcOffset(0) };
     for cutoff in [CdrCutoff::Expired(before), CdrCutoff::Date { before, clock }] {
         assert_eq!(reader.oldest_cdrs(cutoff, None, 100, false).unwrap().records, 4);
     }
     reader.index_cdrs(1_000).unwrap();
-    let (ended_from, ended_before) = (Some(records[504].ended_at), Some(records[507].ended_at));
+    let ended_from = Some(records[504].ended_at);
+    let ended_before = Some(records[507].ended_at);
     let query = CdrQuery { ended_from, ended_before, scan_limit: 100, ..CdrQuery::default() };
     let page = reader.cdrs(&query).unwrap();
     assert_eq!((&page.cdrs[..], page.next), (&records[504..507], None));
@@ -317,7 +321,8 @@ fn searches_by_date_are_complete_after_many_clock_steps() {
     put(&store, records.clone());
     store.reader().index_cdrs(1_000).unwrap();
     for from in (800_000..1_700_000).step_by(13_000) {
-        let (ended_from, ended_before) = (Some(Millis(from)), Some(Millis(from + 20_000)));
+        let ended_from = Some(Millis(from));
+        let ended_before = Some(Millis(from + 20_000));
         let query = CdrQuery { ended_from, ended_before, ..CdrQuery::default() };
         let expected = records.iter().filter(|cdr| query.matches(cdr)).map(|cdr| cdr.id);
         assert_eq!(ids(&store.reader(), query.clone()), expected.collect::<Vec<_>>());

@@ -11,7 +11,8 @@ fn keys(found: Result<Vec<(Vec<u8>, ApiToken)>, StateError>) -> Vec<u8> {
 fn a_scan_merges_the_batch_and_stays_within_its_keyspace() {
     let engine = MemoryEngine::default();
     let (store, _dir) = open(&engine);
-    let (reader, mut batch) = (store.reader(), store.batch());
+    let reader = store.reader();
+    let mut batch = store.batch();
     [1, 3, 5, 255].iter().for_each(|key| batch.put_keyed(&[*key], &token()).unwrap());
     batch.put_keyed(&[], &AuditLog::default()).unwrap();
     batch.commit(b"one").unwrap();
@@ -64,7 +65,8 @@ fn a_buffered_record_is_read_and_scanned_before_it_reaches_the_engine() {
 
     let engine = MemoryEngine::default();
     let (store, _dir) = open(&engine);
-    let (reader, ring) = (store.reader(), |next| EventRing { next, ..EventRing::default() });
+    let reader = store.reader();
+    let ring = |next| EventRing { next, ..EventRing::default() };
     let mut batch = store.batch();
     [1, 2].into_iter().for_each(|key| batch.put_keyed(&[key], &ring(1)).unwrap());
     batch.put_keyed(&[], &AuditLog::default()).unwrap();
